@@ -96,7 +96,10 @@ export class LogConsumer implements Consumer {
   }
 
   get position(): number {
-    return this.#parts.schedule.place
+    const { schedule } = this.#parts
+    // A follower that waits tells of other events only some time after it has passed them.
+    schedule.passed(this.#follower.position)
+    return schedule.place
   }
 
   get live(): boolean {

@@ -144,7 +144,7 @@ export class Schedule<E extends Positioned> {
 
   /** Notes that every event up to a position was added. */
   passed(upTo: number): void {
-    this.#upTo = upTo
+    this.#upTo = Math.max(this.#upTo, upTo)
   }
 
   /**
