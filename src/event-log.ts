@@ -5,7 +5,7 @@ import { integer } from './arguments/options.js'
 import { nameOptions, verifyOptions } from './arguments/store-options.js'
 import { queryWindow, readWindow } from './arguments/window.js'
 import { fromNative, invalidArgument } from './engine/errors.js'
-import { traced } from './engine/rejection.js'
+import { withCallerStack } from './engine/rejection.js'
 import { syncStore } from './lifecycle/close.js'
 import { readStats } from './lifecycle/info.js'
 import type { OpenStore } from './lifecycle/open.js'
@@ -389,7 +389,7 @@ export class EventLog<Events extends EventType> {
     try {
       return answer(EventLog.#of(store, method))
     } catch (error) {
-      return Promise.reject(traced(fromNative(error), EventLog.prototype[method]))
+      return Promise.reject(withCallerStack(fromNative(error), EventLog.prototype[method]))
     }
   }
 }

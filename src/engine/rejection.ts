@@ -6,7 +6,7 @@ import { makeRoomForCallers, TetralogError } from './errors.js'
 const { captureStackTrace } = Error
 
 /** Replaces the stack of a TetralogError by the calls that led to the function `below`, and gives the error back. */
-export function traced(error: unknown, below: (...args: never) => unknown): unknown {
+export function withCallerStack(error: unknown, below: (...args: never) => unknown): unknown {
   if (!(error instanceof TetralogError)) return error
   const done = makeRoomForCallers()
   captureStackTrace?.(error, below)
@@ -28,7 +28,7 @@ export function rejectTraced(
     begin = go
   })
   const failing = begun.then(function fail(): never {
-    traced(error, fail)
+    withCallerStack(error, fail)
     // Not earlier, because V8 follows a promise only if exactly one other waits for it.
     if (done !== undefined) failing.then(undefined, done)
     throw error

@@ -9,7 +9,7 @@ import {
 } from '../arguments/options.js'
 import { followedFilters } from '../arguments/subscription.js'
 import { closed, projectionClosed } from '../engine/errors.js'
-import { rejectTraced, traced } from '../engine/rejection.js'
+import { rejectTraced, withCallerStack } from '../engine/rejection.js'
 import { type FollowedBatch, Follower } from '../follow/follower.js'
 import { type Inspecting, shown, shownFilters } from '../inspection.js'
 import type { OpenStore } from '../lifecycle/open.js'
@@ -116,7 +116,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
   /** Waits for a position, and keeps the process alive for that if it `isAsked` for. */
   async #reach(upTo: number, isAsked: boolean): Promise<S> {
     if (this.#position >= upTo) return this.state
-    if (this.#end !== undefined) throw traced(this.#end.error(), this.upTo)
+    if (this.#end !== undefined) throw withCallerStack(this.#end.error(), this.upTo)
     return await new Promise<S>((resolve) => {
       this.#waiting.add({ position: upTo, resolve })
       if (isAsked) this.#follower?.ref()

@@ -1,7 +1,7 @@
 // Reads of one event or version. The engine answers at once, unless it would have to wait for the disk. The answers of
 // one turn of the event loop have a limited time; the others wait for a later turn.
 import { fromNative } from '../engine/errors.js'
-import { traced } from '../engine/rejection.js'
+import { withCallerStack } from '../engine/rejection.js'
 import { answering } from '../loop/turn-budget.js'
 import type { EventType, RecordedEvent } from '../types.js'
 import type { BatchSource } from './batch.js'
@@ -48,7 +48,7 @@ function inLaterTurn<T>(read: () => Promise<T>): Promise<T> {
     try {
       return read()
     } catch (error) {
-      throw traced(fromNative(error), readNow)
+      throw withCallerStack(fromNative(error), readNow)
     }
   })
 }

@@ -49,9 +49,11 @@ type Importable<E extends EventType> =
   | RecordedEvent<E>
   | EventJson
 
-/** An event as `append()` takes it, whose clock may also be a time in ISO 8601. */
+/** An event as `append()` takes it, whose clock may also be a time in ISO 8601, and whose id any text or number. */
 type GivenEvent<E extends EventType> = E extends EventType
-  ? Omit<NewEvent<E>, 'clock' | 'expect'> & { readonly clock?: ClockInput | string | undefined }
+  ? Omit<NewEvent<E>, 'clock' | 'expect' | 'id'> & {
+ readonly clock?: ClockInput | string | undefined
+ readonly id?: NewEvent<E>['id'] | number }
   : never
 
 export interface ExportOptions<E extends EventType = EventType> extends TransferOptions {

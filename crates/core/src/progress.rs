@@ -80,7 +80,7 @@ impl Drop for ProgressGuard<'_> {
 
 /// Counts long work and reports it.
 #[derive(Debug)]
-pub(crate) struct Watch<'a> {
+pub(crate) struct WorkCounter<'a> {
     observer: &'a dyn Progress,
     /// Bytes to read in total, as far as declared.
     total: Cell<u64>,
@@ -90,7 +90,7 @@ pub(crate) struct Watch<'a> {
     share: Cell<f64>,
 }
 
-impl<'a> Watch<'a> {
+impl<'a> WorkCounter<'a> {
     pub(crate) fn new(observer: &'a dyn Progress) -> Self {
         let zero = || Cell::new(0);
         let share = Cell::new(0.0);

@@ -8,7 +8,7 @@ use super::Part;
 use crate::error::{AtPath, Result};
 use crate::format::frame::SEAL_LEN;
 use crate::fs::{File, Fs, OpenMode, read_exact_at};
-use crate::progress::Watch;
+use crate::progress::WorkCounter;
 use crate::segment::HEADER_PAGE;
 
 const PIECE: u64 = 1 << 20;
@@ -37,7 +37,7 @@ fn first_page(file: &dyn File) -> Option<Vec<u8>> {
 }
 
 /// Copies a segment up to its part's end.
-pub(super) fn copy_segment(fs: &dyn Fs, path: &Path, part: &Part, watch: &Watch<'_>) -> Result<()> {
+pub(super) fn copy_segment(fs: &dyn Fs, path: &Path, part: &Part, watch: &WorkCounter<'_>) -> Result<()> {
     write_whole(fs, path, |to| {
         let from = part.source.file()?;
         let start = if part.is_partial() {
@@ -62,7 +62,7 @@ pub(super) fn copy_index(from: &dyn Fs, source: &Path, fs: &dyn Fs, path: &Path)
         index => index.at(source)?,
     };
     let range = 0..index.length().at(source)?;
-    write_whole(fs, path, |to| copy_range(&*index, source, to, path, range, &Watch::unobserved()))
+    write_whole(fs, path, |to| copy_range(&*index, source, to, path, range, &WorkCounter::unobserved()))
 }
 
 /// Writes a file beside its place, syncs it, and gives it its name.
@@ -88,7 +88,7 @@ fn copy_range(
     to: &dyn File,
     path: &Path,
     range: std::ops::Range<u64>,
-    watch: &Watch<'_>,
+    watch: &WorkCounter<'_>,
 ) -> Result<()> {
     let mut buffer = vec![0; PIECE.min(range.end - range.start) as usize];
     let mut at = range.start;

@@ -18,7 +18,7 @@ use crate::format::frame::{FrameKind, SEAL_LEN};
 use crate::format::manifest::Manifest;
 use crate::fs::Fs;
 use crate::log::{Reached, Shared, back_up_deletions};
-use crate::progress::Watch;
+use crate::progress::WorkCounter;
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader};
 use crate::store::Store;
 
@@ -73,7 +73,7 @@ pub(crate) fn run(
     store: &Store,
     fs: &Arc<dyn Fs>,
     directory: &Path,
-    watch: &Watch<'_>,
+    watch: &WorkCounter<'_>,
 ) -> Result<Backup> {
     let target = Target::open(store.shared(), fs, directory)?;
     target.check_is_older(&parts(store.shared(), &store.synced_end()?, &target)?)?;
@@ -119,7 +119,7 @@ struct Copy {
 
 impl Copy {
     /// Copies the log up to an end.
-    fn prepare(store: &Store, end: &Reached, target: Target, watch: &Watch<'_>) -> Result<Self> {
+    fn prepare(store: &Store, end: &Reached, target: Target, watch: &WorkCounter<'_>) -> Result<Self> {
         let shared = store.shared();
         if shared.is_damaged() {
             // A damaged copy must not take the place of a whole one.

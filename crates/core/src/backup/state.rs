@@ -9,7 +9,7 @@ use super::target::Target;
 use crate::error::{AtPath, Error, Result};
 use crate::format::manifest::Manifest;
 use crate::fs::{Fs, remove_all};
-use crate::progress::Watch;
+use crate::progress::WorkCounter;
 use crate::state::{self, Current, StateLog};
 use crate::store::Store;
 
@@ -30,7 +30,7 @@ impl StateCopy {
     pub(super) fn prepare(
         store: &Store,
         target: &Target,
-        watch: &Watch<'_>,
+        watch: &WorkCounter<'_>,
     ) -> Result<Option<Self>> {
         let (fs, directory) = (Arc::clone(&target.fs), target.directory.join(state::DIRECTORY));
         let Some((from, current)) = StateLog::new(store).whole()? else {

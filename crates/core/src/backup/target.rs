@@ -12,7 +12,7 @@ use crate::format::published::{self, Published, PublishedPage};
 use crate::format::record::{LINK_REMAINS, Record};
 use crate::fs::{File, Fs, OpenMode};
 use crate::log::Shared;
-use crate::progress::Watch;
+use crate::progress::WorkCounter;
 use crate::recovery::{self, UNFINISHED, find_foreign};
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, file_name, parse_file_name};
 use crate::store::take_lock;
@@ -147,7 +147,7 @@ impl Target {
     }
 
     /// Copies what the directory does not have yet. Returns the number of bytes of log.
-    pub(super) fn copy(&self, from: &dyn Fs, parts: &[Part], watch: &Watch<'_>) -> Result<u64> {
+    pub(super) fn copy(&self, from: &dyn Fs, parts: &[Part], watch: &WorkCounter<'_>) -> Result<u64> {
         let segments = self.segments();
         self.fs.create_dir_all(&segments).at(&segments)?;
         let missing: Vec<&Part> = parts.iter().filter(|part| !self.has(part)).collect();

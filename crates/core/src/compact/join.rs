@@ -10,7 +10,7 @@ use crate::error::Result;
 use crate::log::{Layout, View};
 use crate::options::StoreOptions;
 use crate::positions::Positions;
-use crate::progress::Watch;
+use crate::progress::WorkCounter;
 use crate::segment::Segment;
 use crate::store::Store;
 use crate::upkeep;
@@ -43,7 +43,7 @@ pub(super) fn next(layout: &Layout, options: &StoreOptions) -> Option<Range<usiz
 pub(super) fn join_all(
     store: &Store,
     renewed: &mut Positions,
-    watch: &Watch<'_>,
+    watch: &WorkCounter<'_>,
 ) -> Result<Compacted> {
     let (shared, mut sum) = (store.shared(), Compacted::default());
     while let Some(range) = next(&shared.layout(), store.options()) {

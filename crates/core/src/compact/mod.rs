@@ -9,11 +9,11 @@ mod rewrite;
 mod segments;
 
 pub(crate) use aside::{bytes_in, remove_aside};
-pub(crate) use rewrite::Excess;
+pub(crate) use rewrite::RemovalPlan;
 pub(crate) use segments::remove_files;
 
 use crate::error::Result;
-use crate::progress::Watch;
+use crate::progress::WorkCounter;
 use crate::store::Store;
 
 /// The extent of a compaction.
@@ -42,7 +42,7 @@ pub(crate) fn run(
     store: &Store,
     what: Compaction,
     dry_run: bool,
-    watch: &Watch<'_>,
+    watch: &WorkCounter<'_>,
 ) -> Result<Compacted> {
     if what == Compaction::Expired {
         return segments::compact(store, what, dry_run, watch);

@@ -2,7 +2,7 @@
 
 use hashbrown::{HashMap, HashSet};
 
-use super::rewrite::Excess;
+use super::rewrite::RemovalPlan;
 use crate::error::Result;
 use crate::format::checksum::Checksum;
 use crate::format::events::FrameParts;
@@ -30,7 +30,7 @@ pub(super) struct Names {
 }
 
 impl Names {
-    pub(super) fn new(checksum: Checksum, sources: &[Excess]) -> Result<Self> {
+    pub(super) fn new(checksum: Checksum, sources: &[RemovalPlan]) -> Result<Self> {
         let store_id = sources.first().map_or([0; 16], |one| one.index.segment().header.store_id);
         let (mut named, mut nameless) = (HashSet::new(), HashSet::new());
         for source in sources {

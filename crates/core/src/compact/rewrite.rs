@@ -17,7 +17,7 @@ use crate::fs::{Fs, OpenMode};
 use crate::index::{IndexFile, id_remains};
 use crate::limits::FRAME_MAX_BYTES;
 use crate::log::{Shared, View};
-use crate::progress::Watch;
+use crate::progress::WorkCounter;
 use crate::query::redacted;
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader, file_name};
 
@@ -26,12 +26,12 @@ const WAITING_BYTES: u64 = 1 << 20;
 
 /// Events of a segment, and parts of them, that are to be removed.
 #[derive(Debug)]
-pub(crate) struct Excess {
+pub(crate) struct RemovalPlan {
     /// The index of the whole segment.
     pub(crate) index: Arc<IndexFile>,
     /// Events that are removed, with those that were removed earlier.
     pub(crate) removed: RoaringBitmap,
-    /// Those of them of which a record stays.
+    /// Removed events of which a record stays.
     pub(crate) places: RoaringBitmap,
     /// Events that lose payload and metadata, or a part of these.
     pub(crate) redacted: RoaringBitmap,
@@ -44,9 +44,9 @@ pub(crate) struct Excess {
 pub(super) fn rewrite(
     shared: &Shared,
     view: &View,
-    sources: &[Excess],
+    sources: &[RemovalPlan],
     unlinked: &RoaringTreemap,
-    watch: &Watch<'_>,
+    watch: &WorkCounter<'_>,
 ) -> Result<Arc<Segment>> {
     let headers = || sources.iter().map(|source| &source.index.segment().header);
     let (Some(first), Some(last)) = (headers().next(), headers().next_back()) else {
@@ -116,7 +116,7 @@ impl<'a> Rewrite<'a> {
         path: &Path,
         header: &SegmentHeader,
         view: &'a View,
-        sources: &[Excess],
+        sources: &[RemovalPlan],
         unlinked: &'a RoaringTreemap,
     ) -> Result<Self> {
         let out = Output::create(fs, path, header)?;
@@ -125,7 +125,7 @@ impl<'a> Rewrite<'a> {
         Ok(Self { view, unlinked, names, base, body, out })
     }
 
-    fn run(mut self, sources: &[Excess], watch: &Watch<'_>) -> Result<()> {
+    fn run(mut self, sources: &[RemovalPlan], watch: &WorkCounter<'_>) -> Result<()> {
         for (nth, source) in sources.iter().enumerate() {
             self.names.next_segment();
             self.segment(source, nth + 1 == sources.len(), watch)?;
@@ -134,7 +134,7 @@ impl<'a> Rewrite<'a> {
     }
 
     /// Writes the frames of a segment. Only the last one keeps its seal.
-    fn segment(&mut self, source: &Excess, is_last: bool, watch: &Watch<'_>) -> Result<()> {
+    fn segment(&mut self, source: &RemovalPlan, is_last: bool, watch: &WorkCounter<'_>) -> Result<()> {
         let old = source.index.segment();
         let mut scanner = Scanner::new(old, HEADER_PAGE, old.file_length()?);
         loop {
@@ -165,7 +165,7 @@ impl<'a> Rewrite<'a> {
 
     /// Writes a frame of events without what is removed. If none of its records is left, it waits for the
     /// next frame.
-    fn events(&mut self, source: &Excess, frame: &Frame<'_>) -> Result<()> {
+    fn events(&mut self, source: &RemovalPlan, frame: &Frame<'_>) -> Result<()> {
         let (old, header) = (source.index.segment(), &frame.header);
         // A deletion stays in a frame of its own, with the events that came with it.
         let keeps_all = header.forgets();

@@ -10,14 +10,14 @@ use roaring::{RoaringBitmap, RoaringTreemap};
 
 use super::join;
 use super::places::{Later, places};
-use super::rewrite::{Excess, rewrite};
+use super::rewrite::{RemovalPlan, rewrite};
 use super::{Compacted, Compaction};
 use crate::error::{Error, Result};
 use crate::format::remains::REMNANT_BYTES;
 use crate::index::{Extent, IndexFile, Part};
 use crate::log::{View, record_of};
 use crate::positions::Positions;
-use crate::progress::Watch;
+use crate::progress::WorkCounter;
 use crate::query::redaction_saves;
 use crate::segment::Segment;
 use crate::store::Store;
@@ -32,7 +32,7 @@ pub(super) fn compact(
     store: &Store,
     what: Compaction,
     dry_run: bool,
-    watch: &Watch<'_>,
+    watch: &WorkCounter<'_>,
 ) -> Result<Compacted> {
     let find_all = |view: &View| estimate(view, what);
     let estimated = upkeep::with_view(store.shared(), find_all)?;
@@ -259,7 +259,7 @@ fn excess_of(
     nth: usize,
     what: Compaction,
     after: &After,
-) -> Result<Option<(View, Excess)>> {
+) -> Result<Option<(View, RemovalPlan)>> {
     let Some(index) = index_of(view, nth) else { return Ok(None) };
     let found = find(view, &Part::File(Arc::clone(index)), what)?;
     if !found.is_due() {
@@ -269,15 +269,15 @@ fn excess_of(
 }
 
 /// What is to be removed from a segment when it is written again for another reason.
-pub(super) fn excess_before(view: &View, index: &Arc<IndexFile>, after: &After) -> Result<Excess> {
+pub(super) fn excess_before(view: &View, index: &Arc<IndexFile>, after: &After) -> Result<RemovalPlan> {
     excess_with(view, index, Found::default(), after)
 }
 
-fn excess_with(view: &View, index: &Arc<IndexFile>, found: Found, after: &After) -> Result<Excess> {
+fn excess_with(view: &View, index: &Arc<IndexFile>, found: Found, after: &After) -> Result<RemovalPlan> {
     let (count, Found { removed, redacted, .. }) = (found.count(), found);
     let removed = removed | Part::File(Arc::clone(index)).removed()?;
     let places = places(view, index, &removed, &after.places)?;
-    Ok(Excess { index: Arc::clone(index), removed, places, redacted, count })
+    Ok(RemovalPlan { index: Arc::clone(index), removed, places, redacted, count })
 }
 
 /// Adds the events that are followed by a removed one of their entity. The newest event of an entity is

@@ -5,4 +5,4 @@ mod interests;
 mod watch;
 
 pub(crate) use interests::Interests;
-pub(crate) use watch::Watch;
+pub(crate) use watch::WriterWatch;

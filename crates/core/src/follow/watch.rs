@@ -20,12 +20,12 @@ struct Asked {
 
 /// Waits for the writer of another process.
 #[derive(Debug, Default)]
-pub(crate) struct Watch {
+pub(crate) struct WriterWatch {
     asked: Mutex<Asked>,
     changed: Condvar,
 }
 
-impl Watch {
+impl WriterWatch {
     /// Tells `sink` once, by an empty delivery, when the writer has published more than was read.
     pub(crate) fn tell(
         self: &Arc<Self>,

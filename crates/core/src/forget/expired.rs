@@ -67,7 +67,7 @@ fn newest_of_facts(
     let removed = part.removed()?;
     let mut end = if removed.is_empty() { 0 } else { view.count_in_view(part, entry)? };
     while end > 0 {
-        wait_policy::spend(0)?;
+        wait_policy::check_allowance()?;
         let start = end.saturating_sub(POSTINGS_AT_ONCE);
         for local in part.postings(entry, start..end)?.into_iter().rev() {
             let at = position(local);

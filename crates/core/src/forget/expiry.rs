@@ -201,7 +201,7 @@ impl Expiry {
         Ok(hidden)
     }
 
-    /// Those of some events that the rule hides.
+    /// Selects the events that the rule hides.
     fn those_hidden(&mut self, events: &[u64]) -> Result<Vec<u64>> {
         let mut hidden = Vec::new();
         for event in self.store.with_view(|view| looked_up(view, events))? {

@@ -11,7 +11,7 @@ use crate::log::View;
 use crate::positions::Positions;
 use crate::query::matches_at;
 
-/// Those of some events that readers see and that match any of the filters.
+/// Selects the events that readers see and that match any of the filters.
 pub(super) fn matching(view: &View, filters: &[Filter], events: &Positions) -> Result<Positions> {
     let mut matching = Vec::new();
     for part in view.parts() {
@@ -29,7 +29,7 @@ pub(super) fn matching(view: &View, filters: &[Filter], events: &Positions) -> R
     Ok(Positions::from_sorted(matching.into_iter()))
 }
 
-/// Those of some events that may match any of the filters, as far as indexes tell.
+/// Selects the events that may match any of the filters, as far as indexes tell.
 pub(crate) fn may_match(
     view: &View,
     filters: &[Filter],
@@ -57,7 +57,7 @@ fn range_in(view: &View, part: &Part, positions: &Range<u64>) -> Option<Range<u3
     (start < end).then(|| (start - base) as u32..(end - base) as u32)
 }
 
-/// Those of some events of a part that match any of the filters. Of what a compaction has removed, only the
+/// Selects the events of a part that match any of the filters. Of what a compaction has removed, only the
 /// entity can tell that it does not match.
 fn matching_in(
     part: &Part,

@@ -237,7 +237,7 @@ pub(crate) fn undo(view: &View, id: [u8; 16], pace: Pace<'_>) -> Result<Forgetti
     Ok(Forgetting { removal, is_undone: true, id, events, entities, positions, emptied })
 }
 
-/// Those of some events that a compaction has removed from the files, or of which it has removed what was
+/// Selects the events that a compaction has removed from the files, or of which it has removed what was
 /// redacted.
 fn gone_from_files(view: &View, removal: &Removal, positions: &Positions) -> Result<Positions> {
     let mut gone = Vec::new();

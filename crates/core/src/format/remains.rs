@@ -54,11 +54,11 @@ pub(crate) struct Remains<'a> {
     /// Number of frames that the frame stands for, itself included.
     pub(crate) frames: u64,
     gone: Places<'a>,
-    /// Those that end an append.
+    /// Removed events that end an append.
     ends: Places<'a>,
-    /// Those with a whole link.
+    /// Removed events with a whole link.
     linked: Places<'a>,
-    /// Those with an id that the caller gave, and those of them with a derived one.
+    /// Removed events whose caller gave an id, and those whose id is a derived one.
     named: Places<'a>,
     derived: Places<'a>,
     links: &'a [u8],

@@ -12,7 +12,7 @@ use super::held::HeldFs;
 use super::map::{Map, WaitMap, WriteMap};
 use super::rights::{Rights, inherit_owner};
 use super::store_directory::StoreDirectory;
-use super::system::{self, ANYWHERE, Folder, Identity};
+use super::system::{self, WORKING_DIRECTORY, Folder, Identity};
 use super::{File, Fs, Kind, OpenMode};
 
 /// Alignment of direct writes, in files and in memory. It is enough for every device.
@@ -36,21 +36,21 @@ impl Fs for DiskFs {
     }
 
     fn rights(&self, directory: &Path) -> Option<Rights> {
-        Rights::of_store(&ANYWHERE.folder(directory).ok()?)
+        Rights::of_store(&WORKING_DIRECTORY.folder(directory).ok()?)
     }
 
     fn give_rights(&self, directory: &Path, rights: &Rights) {
-        if let Ok(folder) = ANYWHERE.folder(directory) {
+        if let Ok(folder) = WORKING_DIRECTORY.folder(directory) {
             rights.give_folder(&folder);
         }
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        Ok(Arc::new(DiskFile::new(open_file(&ANYWHERE, path, mode, None)?.0, None)))
+        Ok(Arc::new(DiskFile::new(open_file(&WORKING_DIRECTORY, path, mode, None)?.0, None)))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        let is_missing = |path: &&Path| matches!(ANYWHERE.kind(path), Ok(None));
+        let is_missing = |path: &&Path| matches!(WORKING_DIRECTORY.kind(path), Ok(None));
         let missing: Vec<&Path> = path.ancestors().take_while(is_missing).collect();
         fs::create_dir_all(path)?;
         missing.into_iter().rev().for_each(inherit_owner);
@@ -58,40 +58,40 @@ impl Fs for DiskFs {
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
-        ANYWHERE.folder(path)?.list()
+        WORKING_DIRECTORY.folder(path)?.list()
     }
 
     fn kind(&self, path: &Path) -> io::Result<Option<Kind>> {
-        ANYWHERE.kind(path)
+        WORKING_DIRECTORY.kind(path)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        ANYWHERE.rename(from, (&ANYWHERE, to))
+        WORKING_DIRECTORY.rename(from, (&WORKING_DIRECTORY, to))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        ANYWHERE.remove(path)
+        WORKING_DIRECTORY.remove(path)
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        ANYWHERE.folder(path)?.sync()
+        WORKING_DIRECTORY.folder(path)?.sync()
     }
 
     fn lock(&self, path: &Path) -> io::Result<Option<Arc<dyn File>>> {
-        let locked = lock_file(&ANYWHERE, path, None)?;
+        let locked = lock_file(&WORKING_DIRECTORY, path, None)?;
         Ok(locked.map(|(file, _)| Arc::new(DiskFile::new(file, None)) as Arc<dyn File>))
     }
 
     fn lock_holder(&self, path: &Path) -> Option<u32> {
-        lock_holder(&ANYWHERE, path)
+        lock_holder(&WORKING_DIRECTORY, path)
     }
 
     fn network(&self, path: &Path) -> Option<&'static str> {
-        ANYWHERE.folder(path).ok()?.network()
+        WORKING_DIRECTORY.folder(path).ok()?.network()
     }
 
     fn keeps_allocations(&self, path: &Path) -> bool {
-        ANYWHERE.folder(path).is_ok_and(|folder| folder.keeps_allocations())
+        WORKING_DIRECTORY.folder(path).is_ok_and(|folder| folder.keeps_allocations())
     }
 }
 
@@ -186,19 +186,19 @@ pub(super) struct DiskFile {
     write_map: OnceLock<WriteMap>,
     /// Where other processes wait; `None` if the file cannot be mapped.
     wait_map: OnceLock<Option<WaitMap>>,
-    place: Option<Place>,
+    place: Option<FileLocation>,
 }
 
 /// The place of a store's file: its directory, and its name and identity there.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct FileLocation {
     pub(super) directory: Arc<StoreDirectory>,
     pub(super) name: PathBuf,
     pub(super) identity: Identity,
 }
 
 impl DiskFile {
-    pub(super) fn new(file: fs::File, place: Option<Place>) -> Self {
+    pub(super) fn new(file: fs::File, place: Option<FileLocation>) -> Self {
         Self { file, write_map: OnceLock::new(), wait_map: OnceLock::new(), place }
     }
 
@@ -302,7 +302,7 @@ impl File for DiskFile {
     }
 
     fn check_place(&self) -> io::Result<()> {
-        let Some(Place { directory, name, identity }) = &self.place else { return Ok(()) };
+        let Some(FileLocation { directory, name, identity }) = &self.place else { return Ok(()) };
         directory.check(name, *identity)
     }
 

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 
-use super::disk::{DiskFile, Place, lock_file, lock_holder, open_file};
+use super::disk::{DiskFile, FileLocation, lock_file, lock_holder, open_file};
 use super::rights::Rights;
 use super::store_directory::StoreDirectory;
-use super::system::{ANYWHERE, Folder};
+use super::system::{WORKING_DIRECTORY, Folder};
 use super::{File, Fs, Kind, OpenMode};
 
 /// A directory of the real file system and everything below it.
@@ -77,7 +77,7 @@ impl HeldFs {
         self.store.note_made(name, is_usable);
         let identity = self.store.hold(name, &file)?;
         let directory = Arc::clone(&self.store);
-        let place = Place { directory, name: name.to_owned(), identity };
+        let place = FileLocation { directory, name: name.to_owned(), identity };
         Ok(Arc::new(DiskFile::new(file, Some(place))))
     }
 }
@@ -155,7 +155,7 @@ impl Fs for HeldFs {
         match self.name(path) {
             Ok(name) => self.folder(name)?.sync(),
             // A directory above the store, which holds the store's own name.
-            Err(_) => ANYWHERE.folder(path)?.sync(),
+            Err(_) => WORKING_DIRECTORY.folder(path)?.sync(),
         }
     }
 

@@ -77,7 +77,7 @@ pub(super) fn links_of(file: &fs::File) -> Option<u64> {
 pub(super) struct Folder(Option<fs::File>);
 
 /// Stands for no directory in particular; names are whole paths.
-pub(super) static ANYWHERE: Folder = Folder(None);
+pub(super) static WORKING_DIRECTORY: Folder = Folder(None);
 
 impl Folder {
     fn fd(&self) -> BorrowedFd<'_> {

@@ -43,7 +43,7 @@ impl From<&fs::Metadata> for Identity {
 pub(super) struct Folder(Option<PathBuf>);
 
 /// Stands for no directory in particular; names are whole paths.
-pub(super) static ANYWHERE: Folder = Folder(None);
+pub(super) static WORKING_DIRECTORY: Folder = Folder(None);
 
 impl Folder {
     fn path(&self, name: &Path) -> PathBuf {

@@ -13,7 +13,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 
 use super::rights::Rights;
-use super::system::{ANYWHERE, Folder, Identity};
+use super::system::{WORKING_DIRECTORY, Folder, Identity};
 
 /// The directory of an open store.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ impl StoreDirectory {
         rights: Option<Rights>,
     ) -> io::Result<Self> {
         let path = std::path::absolute(path)?;
-        let folder = ANYWHERE.folder(&path)?;
+        let folder = WORKING_DIRECTORY.folder(&path)?;
         Ok(Self {
             rights: rights.map_or_else(OnceLock::new, |rights| Some(rights).into()),
             foreign: Mutex::default(),
@@ -105,7 +105,7 @@ impl StoreDirectory {
     /// Fails if the directory, or a file that only this process may replace, is no longer where it
     /// was.
     pub(super) fn look(&self) -> io::Result<()> {
-        check_identity((&ANYWHERE, &self.path), self.identity, "the store's directory")?;
+        check_identity((&WORKING_DIRECTORY, &self.path), self.identity, "the store's directory")?;
         let Some(held) = self.held.try_lock() else { return Ok(()) };
         held.iter().try_for_each(|(name, identity)| self.check_file(name, *identity))
     }

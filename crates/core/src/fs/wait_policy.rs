@@ -84,6 +84,12 @@ pub(crate) fn spend(bytes: usize) -> Result<()> {
     access(bytes).map(|_| ())
 }
 
+/// Fails if the allowance is used up.
+#[inline]
+pub(crate) fn check_allowance() -> Result<()> {
+    spend(0)
+}
+
 /// Like [`spend`], and returns when the current step began, if the thread must not wait.
 #[inline]
 pub(super) fn access(bytes: usize) -> Result<Option<Moment>> {
@@ -138,7 +144,7 @@ mod tests {
     fn a_step_ends_when_its_time_is_used_up() {
         let step = without_waiting(|| {
             loop {
-                spend(0)?;
+                check_allowance()?;
             }
         });
         assert!(matches!(step, Err::<(), _>(Error::WouldWait)));
@@ -147,8 +153,8 @@ mod tests {
     #[test]
     fn a_step_that_goes_on_after_its_time_is_used_up_fails_again() {
         let step = without_waiting(|| {
-            while spend(0).is_ok() {}
-            spend(0)
+            while check_allowance().is_ok() {}
+            check_allowance()
         });
         assert!(matches!(step, Err(Error::WouldWait)));
     }

@@ -10,7 +10,7 @@ use crate::error::{Damage, Error, Result};
 use crate::format::frame::{Frame, FrameKind};
 use crate::format::record::{LINK_REMAINS, MIN_LEN, Record};
 use crate::fs::borrowing;
-use crate::progress::Watch;
+use crate::progress::WorkCounter;
 use crate::segment::{Found, Scanner, Segment};
 
 /// The result of a scan over frames.
@@ -46,7 +46,7 @@ pub(crate) struct FrameScan<'a> {
     pub(crate) past_damage: bool,
     /// Totals over the frames before the first.
     pub(crate) before: FrameTotals,
-    pub(crate) watch: &'a Watch<'a>,
+    pub(crate) watch: &'a WorkCounter<'a>,
 }
 
 /// The result of indexing in runs, with the last tail, which is not full.
@@ -94,7 +94,7 @@ fn add_frames(
     let Range { start, end: limit } = offsets;
     let before = *frames;
     let base = tail.base() + u64::from(tail.count());
-    let watch = Watch::unobserved();
+    let watch = WorkCounter::unobserved();
     let scan = FrameScan { segment, start, base, limit, past_damage, before, watch: &watch };
     borrowing(|| scan.fill(tail, start, frames, max_events, max_bytes))
 }

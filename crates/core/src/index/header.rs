@@ -106,7 +106,7 @@ pub(crate) struct Summary {
 pub(crate) struct RemovedCount {
     /// All of them, with a record or without.
     pub(crate) all: u32,
-    /// Those without a record that had an id of the caller.
+    /// Events without a record that had an id of the caller.
     pub(crate) ids: u32,
 }
 

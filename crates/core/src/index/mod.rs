@@ -518,7 +518,7 @@ impl ByNames<'_> {
         self.is_all || filters.any(|sets| sets.iter().all(|any_of| any_of.contains(local)))
     }
 
-    /// Those of a range.
+    /// The events of a range.
     pub(crate) fn within(&self, range: &Range<u32>) -> RoaringBitmap {
         let mut found = RoaringBitmap::new();
         if self.is_all {

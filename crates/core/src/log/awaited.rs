@@ -32,11 +32,11 @@ struct AwaitedNames {
     facts: HashMap<String, Ids>,
     scopes: HashMap<String, Ids>,
     tags: HashMap<String, Ids>,
-    /// Those that no single name decides about.
+    /// Followers that no single name decides about.
     others: Ids,
     /// Positions of events that were compared with the names.
     compared: Range<u64>,
-    /// Those of them that followers may want.
+    /// Compared events that followers may want.
     found: Vec<(u64, Ids)>,
 }
 

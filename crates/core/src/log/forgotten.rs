@@ -25,7 +25,7 @@ pub(crate) type FrameAddress = (u64, u32);
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Forgotten {
     pub(crate) hidden: Positions,
-    /// Those that retention rules have hidden.
+    /// Events that retention rules have hidden.
     pub(crate) expired: Positions,
     /// The same, by the names of the rules.
     expired_by: BTreeMap<String, Positions>,
@@ -38,7 +38,7 @@ pub(crate) struct Forgotten {
     redacted: BTreeMap<Vec<String>, Positions>,
     /// The frames with blocks, oldest first.
     frames: Vec<FrameAddress>,
-    /// Those of them that retention rules have made.
+    /// Frames whose deletions were made by retention rules.
     expiries: Vec<FrameAddress>,
     /// Blocks whose frames are lost, by the addresses that stand for theirs.
     restored: BTreeMap<FrameAddress, CopiedBlock>,

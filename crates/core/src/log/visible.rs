@@ -219,7 +219,7 @@ impl View {
         let mut end = self.count_in_view(part, entry)?;
         let first = versions.place_of(first_version, end);
         while end > first {
-            wait_policy::spend(0)?;
+            wait_policy::check_allowance()?;
             let start = end.saturating_sub(POSTINGS_AT_ONCE).max(first);
             let locals = part.postings(entry, start..end)?;
             let position = |local: &u32| part.base() + u64::from(*local);

@@ -24,7 +24,7 @@ impl Interrupt {
             // The error reaches nobody, because a caller that cancels a read does not wait for it.
             return Err(Error::Closed);
         }
-        wait_policy::spend(0)
+        wait_policy::check_allowance()
     }
 }
 

@@ -15,7 +15,7 @@ use crate::index::{
 };
 use crate::limits::{FRAME_MAX_BYTES, SEGMENT_MAX_BYTES, UNSYNCED_MAX_BYTES};
 use crate::log::{End, Shared};
-use crate::progress::Watch;
+use crate::progress::WorkCounter;
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment};
 use crate::upkeep::keeper::Spare;
 use crate::upkeep::{unwritten, write_run};
@@ -33,7 +33,7 @@ pub(super) fn recover_active(
     spare: Option<Spare>,
     runs: &[String],
     is_last: bool,
-    watch: &Watch<'_>,
+    watch: &WorkCounter<'_>,
 ) -> Result<Recovered> {
     let length = active.file_length()?;
     active.advance(HEADER_PAGE);

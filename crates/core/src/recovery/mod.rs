@@ -27,7 +27,7 @@ use crate::format::manifest::Manifest;
 use crate::format::published::{Published, PublishedPage};
 use crate::fs::{OpenMode, borrowing};
 use crate::log::{End, Forgotten, FrameAddress, Shared, hide_removed, restore_deletions};
-use crate::progress::{Unobserved, Watch};
+use crate::progress::{Unobserved, WorkCounter};
 use crate::segment::{HEADER_PAGE, Segment};
 use crate::upkeep::keeper::Spare;
 use crate::upkeep::{load_key_index, rebuild, remove_unused_files};
@@ -75,7 +75,7 @@ pub(crate) fn recover(
     shared: &Shared,
     manifest: &Manifest,
     published: Option<Published>,
-    watch: &Watch<'_>,
+    watch: &WorkCounter<'_>,
 ) -> Result<Recovered> {
     let published = published.filter(|published| published.store_id == manifest.store_id);
     let mode = if shared.options.read_only { OpenMode::Read } else { OpenMode::Write };
@@ -196,7 +196,7 @@ fn declare_work(
     sealed: &[Arc<Segment>],
     active: &Segment,
     published: Option<Published>,
-    watch: &Watch<'_>,
+    watch: &WorkCounter<'_>,
 ) -> Result<()> {
     for segment in sealed {
         let path = segment.index_path();

@@ -28,13 +28,13 @@ const OWN: [&str; 12] = [
 ];
 /// Names that file systems and file managers put into any directory. Names that begin with a dot
 /// are ignored too.
-const ANYWHERE: [&str; 5] =
+const SYSTEM_FILES: [&str; 5] =
     ["lost+found", "Thumbs.db", "desktop.ini", "System Volume Information", "$RECYCLE.BIN"];
 
 /// Finds a name that shows that the directory is used for something else.
 pub(crate) fn find_foreign(names: &[String]) -> Option<&String> {
     names.iter().find(|name| {
-        !name.starts_with('.') && !OWN.iter().chain(&ANYWHERE).any(|known| known == name)
+        !name.starts_with('.') && !OWN.iter().chain(&SYSTEM_FILES).any(|known| known == name)
     })
 }
 

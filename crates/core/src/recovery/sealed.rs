@@ -7,7 +7,7 @@ use crate::error::Result;
 use crate::format::frame::{FrameKind, SEAL_LEN};
 use crate::index::{FrameScan, FrameTotals, IndexFile, Part, Summary, index_runs};
 use crate::log::Shared;
-use crate::progress::Watch;
+use crate::progress::WorkCounter;
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader};
 use crate::upkeep;
 
@@ -16,7 +16,7 @@ pub(super) fn load_sealed(
     shared: &Shared,
     segment: &Arc<Segment>,
     next: &SegmentHeader,
-    watch: &Watch<'_>,
+    watch: &WorkCounter<'_>,
 ) -> Result<()> {
     segment.set_sealed();
     // If the next segment cannot be opened, only the segment itself shows where it ends.
@@ -80,7 +80,7 @@ pub(super) fn load_runs(
     segment: &Arc<Segment>,
     limit: u64,
     names: Option<&[String]>,
-    watch: &Watch<'_>,
+    watch: &WorkCounter<'_>,
 ) -> Result<(u64, u64, FrameTotals)> {
     let (mut start, mut base) = (HEADER_PAGE, segment.header.base_position);
     let mut totals = FrameTotals { recorded_us: 0, frames: 0, running: segment.first_hash()? };

@@ -30,7 +30,7 @@ const SHORTEST: u64 = (HEADER_LEN + TRAILER_LEN) as u64;
 #[derive(Debug)]
 pub(super) struct Blocks {
     all: Vec<CopiedBlock>,
-    /// Those of them whose frames are lost.
+    /// Blocks whose frames are lost.
     lost: Vec<CopiedBlock>,
     end: End,
     /// Whether there may have been others.

@@ -5,7 +5,7 @@ use super::state_store::{StateStore, directory_of};
 use super::{Found, StateLog, replacement};
 use crate::compact::{bytes_in, remove_aside};
 use crate::error::{Error, Result};
-use crate::progress::Watch;
+use crate::progress::WorkCounter;
 use crate::segment::HEADER_PAGE;
 use crate::store::Store;
 
@@ -25,7 +25,7 @@ impl StateLog<'_> {
 
     /// Removes outdated values from the files, and state logs that were lost or damaged. Returns the
     /// bytes given back.
-    pub(crate) fn compact(self, dry_run: bool, watch: &Watch<'_>) -> Result<u64> {
+    pub(crate) fn compact(self, dry_run: bool, watch: &WorkCounter<'_>) -> Result<u64> {
         let _alone = (!dry_run).then(|| self.slot().writing.lock());
         let (open, number) = match self.find()? {
             Found::Open(open) => (Some(open.clone()), open.current.number),
@@ -61,7 +61,7 @@ impl StateLog<'_> {
 }
 
 /// Bytes of a state log that are not needed, about. `None` if it has only what is needed.
-fn outdated_bytes(outer: &Store, open: &StateStore, watch: &Watch<'_>) -> Result<Option<u64>> {
+fn outdated_bytes(outer: &Store, open: &StateStore, watch: &WorkCounter<'_>) -> Result<Option<u64>> {
     let (mut values, mut bytes) = (0, HEADER_PAGE);
     each_newest(open, outer, &replacement::next_of(open)?, &mut |events| {
         let read = events.iter().map(length_of).sum();

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 
 use crate::error::{Error, Result};
 use crate::limits::PAYLOAD_HARD_MAX_BYTES;
-use crate::progress::Watch;
+use crate::progress::WorkCounter;
 use crate::query::BatchEvent;
 use crate::store::Store;
 
@@ -433,7 +433,7 @@ impl<'a> StateLog<'a> {
         }
         let open = match self.find()? {
             Found::Open(open) if !open.is_damaged() => open,
-            Found::Open(damaged) => self.replace_with_next(&damaged, &Watch::unobserved())?,
+            Found::Open(damaged) => self.replace_with_next(&damaged, &WorkCounter::unobserved())?,
             Found::Lost => self.replace(replacement::make_after_loss(self.store))?,
             Found::Unknown | Found::Nothing => self.replace(replacement::make_first(self.store))?,
             Found::Closed => return Err(Error::Closed),
@@ -464,7 +464,7 @@ impl<'a> StateLog<'a> {
     /// Replaces the state log if that is due.
     fn replace_if_due(self, open: &Arc<StateStore>) -> Result<()> {
         if replacement::is_due(self.store, open)? {
-            self.replace_with_next(open, &Watch::unobserved())?;
+            self.replace_with_next(open, &WorkCounter::unobserved())?;
         }
         Ok(())
     }
@@ -473,7 +473,7 @@ impl<'a> StateLog<'a> {
     fn replace_with_next(
         self,
         open: &Arc<StateStore>,
-        watch: &Watch<'_>,
+        watch: &WorkCounter<'_>,
     ) -> Result<Arc<StateStore>> {
         let made = replacement::make_next(self.store, open, watch);
         if made.is_err() && open.has_new_damage() {

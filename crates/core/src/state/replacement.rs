@@ -11,7 +11,7 @@ use super::{DIRECTORY, StateKind};
 use crate::error::{AtPath, Error, Result};
 use crate::format::record::MIN_LEN;
 use crate::fs::remove_all;
-use crate::progress::Watch;
+use crate::progress::WorkCounter;
 use crate::query::BatchEvent;
 use crate::store::Store;
 use crate::submission::AppendOptions;
@@ -49,7 +49,7 @@ pub(super) fn make_after_loss(outer: &Store) -> Result<StateStore> {
 }
 
 /// Makes a state log with the newest values of another one, and the names of those that are lost.
-pub(super) fn make_next(outer: &Store, open: &StateStore, watch: &Watch<'_>) -> Result<StateStore> {
+pub(super) fn make_next(outer: &Store, open: &StateStore, watch: &WorkCounter<'_>) -> Result<StateStore> {
     make(outer, next_of(open)?, Some((open, watch)))
 }
 
@@ -61,7 +61,7 @@ pub(super) fn next_of(open: &StateStore) -> Result<Current> {
 }
 
 /// A state log to copy, and who watches that.
-type From<'a> = (&'a StateStore, &'a Watch<'a>);
+type From<'a> = (&'a StateStore, &'a WorkCounter<'a>);
 
 fn make(outer: &Store, current: Current, from: Option<From<'_>>) -> Result<StateStore> {
     let mut made = StateStore::create(outer, current)?;

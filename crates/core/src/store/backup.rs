@@ -8,7 +8,7 @@ use crate::backup::{Backup, run};
 use crate::error::{AtPath, Error, Result};
 use crate::fs::{DiskFs, Fs};
 use crate::log::Reached;
-use crate::progress::{Progress, Watch};
+use crate::progress::{Progress, WorkCounter};
 use crate::upkeep;
 
 impl Store {
@@ -30,7 +30,7 @@ impl Store {
         self.check_open()?;
         loop {
             let view = self.shared.view();
-            match run(self, fs, directory, &Watch::new(progress)) {
+            match run(self, fs, directory, &WorkCounter::new(progress)) {
                 // The writer has written a segment again meanwhile. What was copied is not copied again.
                 Err(error) if upkeep::was_replaced(&self.shared, &view, &error)? => {}
                 result => return result,

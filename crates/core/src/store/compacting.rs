@@ -11,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::Store;
 use crate::compact::{Compacted, Compaction, run};
 use crate::error::{Error, Result};
-use crate::progress::{OpenProgress, Progress, Watch};
+use crate::progress::{OpenProgress, Progress, WorkCounter};
 
 /// Time after which a compaction that waits for another one looks whether it was cancelled.
 const LOOK: Duration = Duration::from_millis(50);
@@ -26,7 +26,7 @@ pub(super) struct Compacting {
 
 impl Compacting {
     /// Waits for the compaction before, as long as the watch does not cancel that.
-    fn turn(&self, watch: &Watch<'_>) -> Result<MutexGuard<'_, ()>> {
+    fn turn(&self, watch: &WorkCounter<'_>) -> Result<MutexGuard<'_, ()>> {
         loop {
             let turn = self.turn.try_lock_for(LOOK);
             watch.report()?;
@@ -91,7 +91,7 @@ impl Store {
         }
         let step = Cell::new((Instant::now(), self.shared.watermark()));
         let observer = Considerate { store: self, observer: progress, step };
-        let watch = Watch::new(&observer);
+        let watch = WorkCounter::new(&observer);
         let turn = self.compacting.turn(&watch);
         match turn.and_then(|_one_at_a_time| run(self, what, dry_run, &watch)) {
             Err(Error::Cancelled) if self.compacting.is_ending.load(Ordering::Acquire) => {

@@ -18,7 +18,7 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::error::{AtPath, Damage, Error, Result};
 use crate::event::NewEvent;
-use crate::follow::{Interests, Watch};
+use crate::follow::{Interests, WriterWatch};
 use crate::forget::{Emptied, Touched};
 use crate::fs::{File, wait_policy};
 use crate::index::{Part, is_stand_in};
@@ -78,7 +78,7 @@ pub struct Store {
     tracker: Option<Arc<Tracker>>,
     /// The followers of the log that wait for events.
     interests: Mutex<Interests>,
-    watch: Arc<Watch>,
+    watch: Arc<WriterWatch>,
     /// Lock of the store, held while it is open for writing. The writer thread holds it too, until
     /// it has stopped.
     lock: Mutex<Option<Arc<dyn File>>>,

@@ -14,7 +14,7 @@ use crate::fs::{DiskFs, File, Fs, MemoryFs};
 use crate::host::{Host, SystemHost, random_uuid};
 use crate::log::{DeletionCopy, Durable, Shared};
 use crate::options::StoreOptions;
-use crate::progress::{Progress, Unobserved, Watch};
+use crate::progress::{Progress, Unobserved, WorkCounter};
 use crate::recovery::{self, LOCK, Recovered};
 use crate::state::{self, StateSlot};
 use crate::tracker::Tracker;
@@ -77,7 +77,7 @@ impl Store {
         if !options.network_file_system {
             recovery::refuse_network(&*fs, &directory)?;
         }
-        let watch = Watch::new(progress);
+        let watch = WorkCounter::new(progress);
         if options.read_only {
             return Self::open_reader(&fs, &host, &directory, &options, &watch);
         }
@@ -99,7 +99,7 @@ impl Store {
         options: StoreOptions,
         lock: Arc<dyn File>,
     ) -> Result<Self> {
-        Self::open_watched(fs, host, directory, options, lock, &Watch::new(&Unobserved))
+        Self::open_watched(fs, host, directory, options, lock, &WorkCounter::new(&Unobserved))
     }
 
     fn open_watched(
@@ -108,7 +108,7 @@ impl Store {
         directory: PathBuf,
         options: StoreOptions,
         lock: Arc<dyn File>,
-        watch: &Watch<'_>,
+        watch: &WorkCounter<'_>,
     ) -> Result<Self> {
         let manifest = recovery::survey(&*fs, &directory)?;
         let own_id = manifest.as_ref().map(|manifest| manifest.store_id);
@@ -176,7 +176,7 @@ impl Store {
         host: &Arc<dyn Host>,
         directory: &Path,
         options: &StoreOptions,
-        watch: &Watch<'_>,
+        watch: &WorkCounter<'_>,
     ) -> Result<Self> {
         let (mut tries, mut generation) = (0, None);
         loop {
@@ -206,7 +206,7 @@ impl Store {
         options: &StoreOptions,
         progress: &dyn Progress,
     ) -> Result<Self> {
-        Self::try_open_reader(fs, host, directory, options, &Watch::new(progress))
+        Self::try_open_reader(fs, host, directory, options, &WorkCounter::new(progress))
     }
 
     fn try_open_reader(
@@ -214,7 +214,7 @@ impl Store {
         host: &Arc<dyn Host>,
         directory: &Path,
         options: &StoreOptions,
-        watch: &Watch<'_>,
+        watch: &WorkCounter<'_>,
     ) -> Result<Self> {
         if fs.kind(directory).at(directory)?.is_none() {
             return Err(Error::no_directory(directory));

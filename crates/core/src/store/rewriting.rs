@@ -4,13 +4,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::Store;
-use crate::compact::{Excess, remove_files};
+use crate::compact::{RemovalPlan, remove_files};
 use crate::error::{AtPath, Error, Result};
 use crate::fs::OpenMode;
 use crate::index::Part;
 use crate::log::View;
 use crate::positions::Positions;
-use crate::progress::Watch;
+use crate::progress::WorkCounter;
 use crate::segment::Segment;
 use crate::upkeep;
 use crate::writer::Writer;
@@ -45,10 +45,10 @@ impl Store {
     /// removed.
     pub(crate) fn use_rewritten(
         &self,
-        sources: &[Excess],
+        sources: &[RemovalPlan],
         view: &View,
         new: &Arc<Segment>,
-        watch: &Watch<'_>,
+        watch: &WorkCounter<'_>,
     ) -> Result<bool> {
         let index = upkeep::index_rewritten(&self.shared, new, watch);
         let index = index.inspect_err(|_| remove_files(self, new))?;
@@ -109,7 +109,7 @@ impl Store {
 }
 
 /// Whether readers still see as much of a segment as in the view from which it was written again.
-fn is_up_to_date(source: &Excess, view: &View, fresh: &View) -> Result<bool> {
+fn is_up_to_date(source: &RemovalPlan, view: &View, fresh: &View) -> Result<bool> {
     let part = Part::File(Arc::clone(&source.index));
     let (before, after) = (view.forgotten(), fresh.forgotten());
     let mut redacted = source.redacted.iter().map(|local| part.base() + u64::from(local));

@@ -11,7 +11,7 @@ use crate::index::{
     merge_parts,
 };
 use crate::log::{Shared, View};
-use crate::progress::{Progress, Unobserved, Watch};
+use crate::progress::{Progress, Unobserved, WorkCounter};
 use crate::segment::{HEADER_PAGE, Segment};
 
 /// Builds a damaged index file of `view` again from the log, as one or more runs. The file is
@@ -35,7 +35,7 @@ pub(crate) fn rebuild(
         let _ = shared.fs.remove(path);
     }
     let shown = shared.rebuild.show(observer);
-    let watch = Watch::new(&shown);
+    let watch = WorkCounter::new(&shown);
     let extent = file.extent();
     watch.add_total(extent.end - extent.start);
     let mut parts = Vec::new();
@@ -77,7 +77,7 @@ pub(crate) fn rebuild(
 pub(crate) fn index_rewritten(
     shared: &Shared,
     segment: &Arc<Segment>,
-    watch: &Watch<'_>,
+    watch: &WorkCounter<'_>,
 ) -> Result<IndexFile> {
     let indexed = write_index(shared, segment, watch);
     remove_runs(shared, segment.header.number);
@@ -92,7 +92,7 @@ pub(crate) fn index_rewritten(
 }
 
 /// Reads a whole segment and writes its index. The runs that the index is merged from remain.
-fn write_index(shared: &Shared, segment: &Arc<Segment>, watch: &Watch<'_>) -> Result<Scanned> {
+fn write_index(shared: &Shared, segment: &Arc<Segment>, watch: &WorkCounter<'_>) -> Result<Scanned> {
     let scan = FrameScan {
         segment,
         start: HEADER_PAGE,
