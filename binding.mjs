@@ -4,11 +4,32 @@ import { isAbsolute } from 'node:path'
 /** Has to be the addon's too: the two speak a language that only they know. */
 const VERSION = '0.1.0'
 
-const kinds = { darwin: [''], linux: ['-gnu', '-musl'], win32: ['-msvc'] }
 const supported = 'Linux and macOS (x64, arm64) and Windows (x64)'
 
 function failure(message, cause) {
   return Object.assign(new Error(message, { cause }), { code: 'ERR_ADDON' })
+}
+
+/** Whether Node.js is linked with musl. Its file names its loader near the start; `process.report` would take 20 ms. */
+function isMusl() {
+  const { closeSync, openSync, readSync } = process.getBuiltinModule('node:fs')
+  const start = Buffer.alloc(4096)
+  try {
+    const file = openSync('/proc/self/exe')
+    readSync(file, start)
+    closeSync(file)
+  } catch {
+    // Both addons are tried in any case.
+  }
+  return start.includes('/ld-musl-')
+}
+
+/** Gives the endings of the addons' names that may fit this system, the best first. */
+function endings() {
+  if (process.platform === 'win32') return ['-msvc']
+  if (process.platform !== 'linux') return ['']
+  // With a layer for glibc, musl loads the other addon too.
+  return isMusl() ? ['-musl', '-gnu'] : ['-gnu', '-musl']
 }
 
 function load() {
@@ -21,7 +42,7 @@ function load() {
 
   const platform = `${process.platform}-${process.arch}`
   let cause
-  for (const kind of kinds[process.platform] ?? []) {
+  for (const kind of endings()) {
     const name = `tetralog.${platform}${kind}.node`
     // The last one is for bundles: their addon stays where the package is installed.
     for (const place of [`./${name}`, `tetralog-${platform}${kind}`, `tetralog/${name}`]) {
@@ -49,5 +70,5 @@ if (addon.version() !== VERSION) {
   )
 }
 
-// biome-ignore lint/style/noDefaultExport: its generated types describe a CommonJS module.
+// biome-ignore lint/style/noDefaultExport: the names of an addon are known only when it is loaded.
 export default addon

@@ -40,13 +40,14 @@ function describeMachine(folder: string): Machine {
   }
 }
 
-/** Gives the versions of Node.js and Tetralog. Refuses a debug build, which says nothing about speed. */
+/** Gives the versions of Node.js and Tetralog, and how the addon was built. Only a release build tells of speed. */
 function describeVersions(): Versions {
-  const build = addon.buildProfile()
-  if (build !== 'release') {
-    throw new Error('A debug build tells nothing about speed: build with "npm run build" first.')
+  const { builtFrom, version } = addon as Record<'builtFrom' | 'version', () => string>
+  const build = builtFrom().split('-').at(-1) as string
+  if (build !== 'release' && build !== 'symbols' && !process.argv.includes('--smoke')) {
+    throw new Error('This addon is not built for speed: run "npm run build -- --release" first.')
   }
-  return { node: process.version, tetralog: addon.version(), build }
+  return { node: process.version, tetralog: version(), build }
 }
 
 /** Gives the type of a folder's file system, which is that of the mount with the longest path above it. */

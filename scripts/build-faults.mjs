@@ -1,14 +1,12 @@
 // Builds the addon whose disk fails on request, for tests of what an application sees then, and prints where it
 // is. In the profile of the tests, so that of what they have built only the bindings are built again.
-import { copyFileSync, renameSync } from 'node:fs'
-import { fail, root, run } from './run.mjs'
+import { installAddon } from './build.mjs'
+import { libraryOf } from './platforms/list.mjs'
+import { fail, run, targetFolder } from './run.mjs'
 
-const built = `${root}target/debug/libtetralog_node.so`
-const addon = `${root}target/debug/tetralog.faults.node`
+const addon = `${targetFolder}/debug/tetralog.faults.node`
 
 const args = ['build', '-q', '-p', 'tetralog-node', '--features', 'faults']
 if ((await run('cargo', args)) !== 0) fail('The addon with faults was not built.')
-// Processes that have loaded the old addon keep it, because its file is replaced and not written to.
-copyFileSync(built, `${addon}.tmp`)
-renameSync(`${addon}.tmp`, addon)
+installAddon(`${targetFolder}/debug/${libraryOf(process.platform)}`, addon)
 console.log(addon)

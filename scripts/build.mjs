@@ -1,27 +1,61 @@
-// Builds the native addon (*.node, binding.d.cts) and compiles TypeScript into dist/.
-// What is up to date takes a moment. Arguments go to `napi build`: a platform to build for, for example.
-import { rmSync } from 'node:fs'
-import { pathToFileURL } from 'node:url'
-import { localCommand, root, run } from './run.mjs'
-import { addonMark, markDist } from './sources.mjs'
+// @ts-check
+// Builds the addon for this machine and compiles TypeScript into dist/, as far as they are outdated.
+//
+// The addon is built quickly, without the last tenth of its speed. `--release` builds it as for packages and benchmarks,
+// and `--symbols` does that with the names of functions, for a profiler.
+import { copyFileSync, existsSync, renameSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { parseArgs } from 'node:util'
+import { addonOf, libraryOf, ownPlatform } from './platforms/list.mjs'
+import { isMain, localCommand, root, run, targetFolder } from './run.mjs'
+import { addonMark, isAddonCurrent, isDistCurrent, markDist } from './sources.mjs'
 import { checkToolchain } from './toolchain.mjs'
 
-const addon = [
-  ...['build', '--platform', '--release', '--manifest-path', 'crates/node/Cargo.toml'],
-  ...['--output-dir', '.', '--no-js', '--dts', 'binding.d.cts'],
-]
+/** @import { Profile } from './sources.mjs' */
 
-/** Resolves with whether the native addon was built. */
-export async function buildAddon(options = []) {
-  checkToolchain()
-  const env = { TETRALOG_BUILT_FROM: addonMark() }
-  if ((await run(localCommand('napi'), [...addon, ...options], { env })) === 0) return true
-  console.error('The native addon was not built.')
-  return false
+/**
+ * Copies a library to where it is loaded from. Processes that have loaded the old one keep it, because its file is replaced
+ * and not written to.
+ *
+ * @param {string} library
+ * @param {string} addon
+ */
+export function installAddon(library, addon) {
+  copyFileSync(library, `${addon}.tmp`)
+  renameSync(`${addon}.tmp`, addon)
 }
 
-/** Resolves with whether TypeScript was compiled. */
-export async function compile() {
+/**
+ * Resolves with whether this machine has its addon.
+ *
+ * @param {Profile} profile
+ */
+async function buildAddonIfOutdated(profile) {
+  const platform = ownPlatform()
+  const addon = addonOf({ name: platform })
+  if (isAddonCurrent(addon, profile === 'quick' ? ['quick', 'release', 'symbols'] : [profile]))
+    return true
+  checkToolchain()
+  const cargoProfile = profile === 'quick' ? 'quick' : 'release'
+  const env = {
+    TETRALOG_BUILT_FROM: addonMark(profile),
+    ...(profile === 'symbols' && { TETRALOG_SYMBOLS: '1' }),
+    // An addon shares the C library of Node.js.
+    ...(platform.endsWith('-musl') && { RUSTFLAGS: '-Ctarget-feature=-crt-static' }),
+  }
+  const library = join(targetFolder, cargoProfile, libraryOf(process.platform))
+  const args = ['build', '-p', 'tetralog-node', '--profile', cargoProfile]
+  if ((await run('cargo', args, { env })) !== 0 || !existsSync(library)) {
+    console.error('The addon was not built.')
+    return false
+  }
+  installAddon(library, `${root}${addon}`)
+  return true
+}
+
+/** Resolves with whether dist/ is compiled. */
+export async function compileIfOutdated() {
+  if (isDistCurrent()) return true
   const compiler = localCommand('tsc')
   // The compiler would leave what sources have become that are gone.
   rmSync(`${root}dist`, { recursive: true, force: true })
@@ -33,11 +67,19 @@ export async function compile() {
   return false
 }
 
-/** Resolves with whether everything was built. */
-export async function build(options) {
-  return (await buildAddon(options)) && (await compile())
+/**
+ * Resolves with whether everything is built.
+ *
+ * @param {Profile} profile
+ */
+export async function build(profile = 'quick') {
+  return (await buildAddonIfOutdated(profile)) && (await compileIfOutdated())
 }
 
-if (import.meta.url === pathToFileURL(process.argv[1]).href) {
-  process.exitCode = (await build(process.argv.slice(2))) ? 0 : 1
+if (isMain(import.meta.url)) {
+  const { values } = parseArgs({
+    options: { release: { type: 'boolean' }, symbols: { type: 'boolean' } },
+  })
+  const profile = values.symbols ? 'symbols' : values.release ? 'release' : 'quick'
+  process.exitCode = (await build(profile)) ? 0 : 1
 }

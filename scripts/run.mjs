@@ -1,27 +1,56 @@
+// @ts-check
 import { spawn } from 'node:child_process'
 import { existsSync } from 'node:fs'
-import { fileURLToPath } from 'node:url'
+import { resolve } from 'node:path'
+import { fileURLToPath, pathToFileURL } from 'node:url'
 
 export const root = fileURLToPath(new URL('..', import.meta.url))
+
+/** The folder that Cargo builds in. */
+export const targetFolder = resolve(root, process.env.CARGO_TARGET_DIR ?? 'target')
+
+/**
+ * Whether a module is the program that was started.
+ *
+ * @param {string} url
+ */
+export const isMain = (url) => url === pathToFileURL(process.argv[1] ?? '').href
 
 /** There, the commands of packages are batch files, which only a shell starts. */
 const isWindows = process.platform === 'win32'
 
-/** Prints one sentence and ends the process as failed. */
+/**
+ * Prints one sentence and ends the process as failed.
+ *
+ * @param {string} sentence
+ * @returns {never}
+ */
 export function fail(sentence) {
   console.error(sentence)
   process.exit(1)
 }
 
-/** The path of a command that a development dependency brings along. */
+/**
+ * The path of a command that a development dependency brings along.
+ *
+ * @param {string} name
+ */
 export function localCommand(name) {
   const path = `${root}node_modules/.bin/${name}`
   if (!existsSync(path)) fail(`${name} is not installed: run "npm ci" first.`)
   return path
 }
 
-/** Runs a command at the root of the project with its output shown; resolves with its exit code. */
-export function run(command, args, { onLine, env } = {}) {
+/**
+ * Runs a command at the root of the project, and resolves with its exit code. Its output is shown, unless `isQuiet` leaves
+ * it to `onLine` alone.
+ *
+ * @param {string} command
+ * @param {readonly string[]} args
+ * @param {{ onLine?: (line: string) => void, isQuiet?: boolean, env?: NodeJS.ProcessEnv }} options
+ * @returns {Promise<number>}
+ */
+export function run(command, args, { onLine, isQuiet = false, env } = {}) {
   return new Promise((resolve) => {
     const child = spawn(isWindows ? `"${command}"` : command, args, {
       cwd: root,
@@ -29,7 +58,8 @@ export function run(command, args, { onLine, env } = {}) {
       stdio: ['ignore', onLine ? 'pipe' : 'inherit', 'inherit'],
       shell: isWindows,
     })
-    if (onLine) showLines(child.stdout, onLine)
+    if (onLine && child.stdout) readLines(child.stdout, onLine)
+    if (!isQuiet) child.stdout?.on('data', (text) => process.stdout.write(text))
     child.on('error', (error) => {
       console.error(`${command} could not be started: ${error.message}`)
       resolve(1)
@@ -41,11 +71,11 @@ export function run(command, args, { onLine, env } = {}) {
   })
 }
 
-function showLines(stream, onLine) {
+/** @type {(stream: import('node:stream').Readable, onLine: (line: string) => void) => void} */
+function readLines(stream, onLine) {
   let rest = ''
   stream.setEncoding('utf8')
   stream.on('data', (text) => {
-    process.stdout.write(text)
     const lines = (rest + text).split('\n')
     rest = lines.pop() ?? ''
     for (const line of lines) onLine(line)

@@ -1,8 +1,7 @@
 // Checks that what the build needs is there and new enough, and says in one sentence what is not.
 import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
-import { pathToFileURL } from 'node:url'
-import { fail, root } from './run.mjs'
+import { fail, isMain, root } from './run.mjs'
 
 /** The oldest version of each major one that can require() ES modules. All newer major versions can. */
 const nodeMinimums = { 20: '20.19', 21: '22.12', 22: '22.12' }
@@ -25,7 +24,8 @@ function versionOf(command) {
   }
 }
 
-function isOlder(version, minimum) {
+/** @type {(version: string, minimum: string) => boolean} */
+export function isOlder(version, minimum) {
   const have = version.split('.').map(Number)
   const need = minimum.split('.').map(Number)
   for (const [index, number] of need.entries()) {
@@ -61,7 +61,7 @@ export function checkToolchain() {
   }
 }
 
-if (import.meta.url === pathToFileURL(process.argv[1]).href) {
+if (isMain(import.meta.url)) {
   checkToolchain()
   const found = ['cargo', 'git'].map((command) => `${command} ${versionOf(command)}`)
   console.log(`node ${process.versions.node}, ${found.join(', ')}`)

@@ -82,8 +82,7 @@ test('npm installs from git, and builds what is missing', async () => {
   await git('add', '--all')
   // The build of the addon takes minutes, so only `npm run test:package` includes it.
   const addons = readdirSync(root).filter((name) => /^tetralog\..*\.node$/.test(name))
-  if (process.env.TETRALOG_PACKAGE !== 'full')
-    await git('add', '--force', 'binding.d.cts', ...addons)
+  if (process.env.TETRALOG_PACKAGE !== 'full') await git('add', '--force', ...addons)
   const author = ['-c', 'user.name=test', '-c', 'user.email=test@localhost']
   await git(...author, 'commit', '--quiet', '-m', 'All')
   await run(folder, 'npm', 'install', `git+file://${folder}/source.git`)

@@ -75,10 +75,10 @@ export function removeProjects() {
   for (const folder of folders) rmSync(folder, { recursive: true, force: true })
 }
 
-/** Packs the package with `npm pack`. */
+/** Packs the package as it is built. Its scripts would build the addon again for speed, under the other tests. */
 export async function pack(): Promise<string> {
   const folder = project()
-  await run(root, 'npm', 'pack', '--pack-destination', folder)
+  await run(root, 'npm', 'pack', '--ignore-scripts', '--pack-destination', folder)
   const name = readdirSync(folder).find((file) => file.endsWith('.tgz')) ?? ''
   return join(folder, name)
 }

@@ -64,21 +64,44 @@ fn link_old_libraries() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
+/// Leaves the names of functions out, which triple the size of the addon. The linker has to do that:
+/// stripping a finished addon breaks its signature on macOS.
+fn strip(os: &str, toolchain: &str) {
+    let arguments: &[&str] = match (os, toolchain) {
+        ("macos", _) => &["-Wl,-S", "-Wl,-x"],
+        // Microsoft's linker puts them into a file of their own.
+        (_, "msvc") => &[],
+        _ => &["-Wl,--strip-all"],
+    };
+    for argument in arguments {
+        println!("cargo::rustc-cdylib-link-arg={argument}");
+    }
+}
+
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=build.rs");
-    napi_build::setup();
+    let (os, toolchain) = (env::var("CARGO_CFG_TARGET_OS")?, env::var("CARGO_CFG_TARGET_ENV")?);
+    // On Windows it would only ask for libnode.dll.
+    if os != "windows" {
+        napi_build::setup();
+    }
     println!("cargo::rerun-if-env-changed=TETRALOG_BUILT_FROM");
     let sources = env::var("TETRALOG_BUILT_FROM").unwrap_or_else(|_| "unknown".to_owned());
     println!("cargo::rustc-env=TETRALOG_BUILT_FROM={sources}");
-    if env::var("CARGO_CFG_TARGET_OS")? == "linux" {
-        // A profiler needs the names of functions, which triple the size of the addon.
-        println!("cargo::rerun-if-env-changed=TETRALOG_SYMBOLS");
-        if env::var("PROFILE")? == "release" && env::var_os("TETRALOG_SYMBOLS").is_none() {
-            println!("cargo::rustc-cdylib-link-arg=-Wl,--strip-all");
+    // A profiler needs the names.
+    println!("cargo::rerun-if-env-changed=TETRALOG_SYMBOLS");
+    if env::var("PROFILE")? == "release" && env::var_os("TETRALOG_SYMBOLS").is_none() {
+        strip(&os, &toolchain);
+    }
+    match (os.as_str(), toolchain.as_str()) {
+        ("linux", "gnu") => link_old_libraries()?,
+        // Otherwise the addon is named after the folder that it was built in.
+        ("macos", _) => {
+            println!("cargo::rustc-cdylib-link-arg=-Wl,-install_name,@rpath/tetralog.node")
         }
-        if env::var("CARGO_CFG_TARGET_ENV")? == "gnu" {
-            link_old_libraries()?;
-        }
+        // Threads may outlive the worker that has loaded the addon.
+        ("linux", _) => println!("cargo::rustc-cdylib-link-arg=-Wl,-z,nodelete"),
+        _ => {}
     }
     Ok(())
 }

@@ -1,5 +1,4 @@
-// The only import of the native addon. Its interfaces are narrower than the types that napi generates, and the rest of
-// src relies on them alone.
+// The only import of the native addon. The rest of src relies on its interfaces alone.
 import native from '#binding'
 
 /** One read, bounded by the head at its beginning. Its calls must not overlap. */
@@ -281,9 +280,8 @@ interface Tools {
 
 export const { repair, linkOf, lendSlab, deriveIds, version, outputIsClosed } =
   native as unknown as Tools
-export const pointReads: () => PointReads = native.pointReads as unknown as () => PointReads
+export const pointReads: () => PointReads = native.pointReads as () => PointReads
 
-// Casts, because the generated types say less. Some promises are of unknown, for example.
-export const NativeOpening = native.NativeOpening as unknown as new () => NativeOpening
-export const NativeTime = native.NativeTime as unknown as new () => NativeTime
-export const nativeStore = native.NativeStore as unknown as NativeStoreClass
+export const NativeOpening = native.NativeOpening as new () => NativeOpening
+export const NativeTime = native.NativeTime as new () => NativeTime
+export const nativeStore = native.NativeStore as NativeStoreClass

@@ -52,8 +52,9 @@ type Importable<E extends EventType> =
 /** An event as `append()` takes it, whose clock may also be a time in ISO 8601, and whose id any text or number. */
 type GivenEvent<E extends EventType> = E extends EventType
   ? Omit<NewEvent<E>, 'clock' | 'expect' | 'id'> & {
- readonly clock?: ClockInput | string | undefined
- readonly id?: NewEvent<E>['id'] | number }
+      readonly clock?: ClockInput | string | undefined
+      readonly id?: NewEvent<E>['id'] | number
+    }
   : never
 
 export interface ExportOptions<E extends EventType = EventType> extends TransferOptions {

@@ -28,13 +28,7 @@ mod work;
 
 use napi_derive::napi;
 
-/// The build profile. Benchmarks refuse `debug`.
-#[napi(catch_unwind)]
-pub fn build_profile() -> String {
-    if cfg!(debug_assertions) { "debug" } else { "release" }.to_owned()
-}
-
-/// The mark of the sources that the addon was built from. `scripts/sources.mjs` looks for it in the
+/// The mark of the sources that the addon was built from, and of its profile. `scripts/sources.mjs` looks for it in the
 /// file; `unknown` if Cargo was called without it.
 #[napi(catch_unwind)]
 pub fn built_from() -> String {

@@ -37,7 +37,12 @@ fn first_page(file: &dyn File) -> Option<Vec<u8>> {
 }
 
 /// Copies a segment up to its part's end.
-pub(super) fn copy_segment(fs: &dyn Fs, path: &Path, part: &Part, watch: &WorkCounter<'_>) -> Result<()> {
+pub(super) fn copy_segment(
+    fs: &dyn Fs,
+    path: &Path,
+    part: &Part,
+    watch: &WorkCounter<'_>,
+) -> Result<()> {
     write_whole(fs, path, |to| {
         let from = part.source.file()?;
         let start = if part.is_partial() {
@@ -62,7 +67,9 @@ pub(super) fn copy_index(from: &dyn Fs, source: &Path, fs: &dyn Fs, path: &Path)
         index => index.at(source)?,
     };
     let range = 0..index.length().at(source)?;
-    write_whole(fs, path, |to| copy_range(&*index, source, to, path, range, &WorkCounter::unobserved()))
+    write_whole(fs, path, |to| {
+        copy_range(&*index, source, to, path, range, &WorkCounter::unobserved())
+    })
 }
 
 /// Writes a file beside its place, syncs it, and gives it its name.

@@ -119,7 +119,12 @@ struct Copy {
 
 impl Copy {
     /// Copies the log up to an end.
-    fn prepare(store: &Store, end: &Reached, target: Target, watch: &WorkCounter<'_>) -> Result<Self> {
+    fn prepare(
+        store: &Store,
+        end: &Reached,
+        target: Target,
+        watch: &WorkCounter<'_>,
+    ) -> Result<Self> {
         let shared = store.shared();
         if shared.is_damaged() {
             // A damaged copy must not take the place of a whole one.

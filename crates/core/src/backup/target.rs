@@ -147,7 +147,12 @@ impl Target {
     }
 
     /// Copies what the directory does not have yet. Returns the number of bytes of log.
-    pub(super) fn copy(&self, from: &dyn Fs, parts: &[Part], watch: &WorkCounter<'_>) -> Result<u64> {
+    pub(super) fn copy(
+        &self,
+        from: &dyn Fs,
+        parts: &[Part],
+        watch: &WorkCounter<'_>,
+    ) -> Result<u64> {
         let segments = self.segments();
         self.fs.create_dir_all(&segments).at(&segments)?;
         let missing: Vec<&Part> = parts.iter().filter(|part| !self.has(part)).collect();

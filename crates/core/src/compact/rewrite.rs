@@ -134,7 +134,12 @@ impl<'a> Rewrite<'a> {
     }
 
     /// Writes the frames of a segment. Only the last one keeps its seal.
-    fn segment(&mut self, source: &RemovalPlan, is_last: bool, watch: &WorkCounter<'_>) -> Result<()> {
+    fn segment(
+        &mut self,
+        source: &RemovalPlan,
+        is_last: bool,
+        watch: &WorkCounter<'_>,
+    ) -> Result<()> {
         let old = source.index.segment();
         let mut scanner = Scanner::new(old, HEADER_PAGE, old.file_length()?);
         loop {

@@ -269,11 +269,20 @@ fn excess_of(
 }
 
 /// What is to be removed from a segment when it is written again for another reason.
-pub(super) fn excess_before(view: &View, index: &Arc<IndexFile>, after: &After) -> Result<RemovalPlan> {
+pub(super) fn excess_before(
+    view: &View,
+    index: &Arc<IndexFile>,
+    after: &After,
+) -> Result<RemovalPlan> {
     excess_with(view, index, Found::default(), after)
 }
 
-fn excess_with(view: &View, index: &Arc<IndexFile>, found: Found, after: &After) -> Result<RemovalPlan> {
+fn excess_with(
+    view: &View,
+    index: &Arc<IndexFile>,
+    found: Found,
+    after: &After,
+) -> Result<RemovalPlan> {
     let (count, Found { removed, redacted, .. }) = (found.count(), found);
     let removed = removed | Part::File(Arc::clone(index)).removed()?;
     let places = places(view, index, &removed, &after.places)?;

@@ -12,7 +12,7 @@ use super::held::HeldFs;
 use super::map::{Map, WaitMap, WriteMap};
 use super::rights::{Rights, inherit_owner};
 use super::store_directory::StoreDirectory;
-use super::system::{self, WORKING_DIRECTORY, Folder, Identity};
+use super::system::{self, Folder, Identity, WORKING_DIRECTORY};
 use super::{File, Fs, Kind, OpenMode};
 
 /// Alignment of direct writes, in files and in memory. It is enough for every device.

@@ -10,7 +10,7 @@ use parking_lot::RwLock;
 use super::disk::{DiskFile, FileLocation, lock_file, lock_holder, open_file};
 use super::rights::Rights;
 use super::store_directory::StoreDirectory;
-use super::system::{WORKING_DIRECTORY, Folder};
+use super::system::{Folder, WORKING_DIRECTORY};
 use super::{File, Fs, Kind, OpenMode};
 
 /// A directory of the real file system and everything below it.

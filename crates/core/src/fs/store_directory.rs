@@ -13,7 +13,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 
 use super::rights::Rights;
-use super::system::{WORKING_DIRECTORY, Folder, Identity};
+use super::system::{Folder, Identity, WORKING_DIRECTORY};
 
 /// The directory of an open store.
 #[derive(Debug)]

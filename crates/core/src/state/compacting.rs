@@ -61,7 +61,11 @@ impl StateLog<'_> {
 }
 
 /// Bytes of a state log that are not needed, about. `None` if it has only what is needed.
-fn outdated_bytes(outer: &Store, open: &StateStore, watch: &WorkCounter<'_>) -> Result<Option<u64>> {
+fn outdated_bytes(
+    outer: &Store,
+    open: &StateStore,
+    watch: &WorkCounter<'_>,
+) -> Result<Option<u64>> {
     let (mut values, mut bytes) = (0, HEADER_PAGE);
     each_newest(open, outer, &replacement::next_of(open)?, &mut |events| {
         let read = events.iter().map(length_of).sum();

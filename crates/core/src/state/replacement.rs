@@ -49,7 +49,11 @@ pub(super) fn make_after_loss(outer: &Store) -> Result<StateStore> {
 }
 
 /// Makes a state log with the newest values of another one, and the names of those that are lost.
-pub(super) fn make_next(outer: &Store, open: &StateStore, watch: &WorkCounter<'_>) -> Result<StateStore> {
+pub(super) fn make_next(
+    outer: &Store,
+    open: &StateStore,
+    watch: &WorkCounter<'_>,
+) -> Result<StateStore> {
     make(outer, next_of(open)?, Some((open, watch)))
 }
 

@@ -92,7 +92,11 @@ pub(crate) fn index_rewritten(
 }
 
 /// Reads a whole segment and writes its index. The runs that the index is merged from remain.
-fn write_index(shared: &Shared, segment: &Arc<Segment>, watch: &WorkCounter<'_>) -> Result<Scanned> {
+fn write_index(
+    shared: &Shared,
+    segment: &Arc<Segment>,
+    watch: &WorkCounter<'_>,
+) -> Result<Scanned> {
     let scan = FrameScan {
         segment,
         start: HEADER_PAGE,
