@@ -9,6 +9,7 @@ export const { parse: parseJson, stringify: stringifyJson } = JSON
 export const { clearInterval, clearTimeout, setInterval, setTimeout } = timers
 export const now: () => number = performance.now.bind(performance)
 export const { now: dateNow } = Date
+export const { platform } = process
 export const emitWarning: typeof process.emitWarning = process.emitWarning.bind(process)
 
 /** Resolves after a number of milliseconds. */

@@ -215,6 +215,32 @@ describe('worker threads', () => {
 })
 
 describe('the garbage collector', () => {
+  test.runIf(process.platform === 'linux')(
+    'frees the files of a closed store of which a detached event is kept',
+    async () => {
+      const ended = await run(
+        `import { readFileSync } from 'node:fs'
+      async function read() {
+        ${OPEN}
+        await store.append({ entity: 'a', fact: 'f', tags: ['t'] })
+        const event = (await store.all().first()).detach()
+        await store.close()
+        return event
+      }
+      const event = await read()
+      const isMapped = () => readFileSync('/proc/self/maps', 'utf8').includes(process.argv[1])
+      for (let i = 0; i < 100 && isMapped(); i++) {
+        await new Promise((resolve) => setTimeout(resolve, 20))
+        globalThis.gc()
+      }
+      console.log(isMapped(), event.entity, event.tags)`,
+        [temporaryFolder()],
+        ['--expose-gc'],
+      )
+      expect(ended).toMatchObject({ code: 0, stdout: "false a [ 't' ]\n" })
+    },
+  )
+
   test('frees reads that were dropped in the middle, and the batches of detached events', async () => {
     const ended = await run(
       `${OPEN}

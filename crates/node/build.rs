@@ -81,10 +81,7 @@ fn strip(os: &str, toolchain: &str) {
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=build.rs");
     let (os, toolchain) = (env::var("CARGO_CFG_TARGET_OS")?, env::var("CARGO_CFG_TARGET_ENV")?);
-    // On Windows it would only ask for libnode.dll.
-    if os != "windows" {
-        napi_build::setup();
-    }
+    napi_build::setup();
     println!("cargo::rerun-if-env-changed=TETRALOG_BUILT_FROM");
     let sources = env::var("TETRALOG_BUILT_FROM").unwrap_or_else(|_| "unknown".to_owned());
     println!("cargo::rustc-env=TETRALOG_BUILT_FROM={sources}");
@@ -97,7 +94,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         ("linux", "gnu") => link_old_libraries()?,
         // Otherwise the addon is named after the folder that it was built in.
         ("macos", _) => {
-            println!("cargo::rustc-cdylib-link-arg=-Wl,-install_name,@rpath/tetralog.node")
+            println!("cargo::rustc-cdylib-link-arg=-Wl,-install_name,@rpath/tetralog.node");
         }
         // Threads may outlive the worker that has loaded the addon.
         ("linux", _) => println!("cargo::rustc-cdylib-link-arg=-Wl,-z,nodelete"),

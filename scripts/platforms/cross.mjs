@@ -1,7 +1,7 @@
 // @ts-check
 // Builds addons for other systems on Linux, with zig as the C compiler and linker.
 import { spawnSync } from 'node:child_process'
-import { existsSync } from 'node:fs'
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { delimiter, join } from 'node:path'
 import { fail, root, run, targetFolder } from '../run.mjs'
@@ -45,6 +45,15 @@ async function installTargets(platforms) {
   )
 }
 
+/** Makes an empty library of Node.js, which napi asks for on Windows although nothing is linked with it. Gives its folder. */
+function makeLibnode() {
+  const folder = join(targetFolder, 'tools', 'libnode')
+  mkdirSync(folder, { recursive: true })
+  writeFileSync(join(folder, 'libnode.dll'), '')
+  for (const name of ['libnode.dll.a', 'libnode.a']) writeFileSync(join(folder, name), '!<arch>\n')
+  return folder
+}
+
 /**
  * Gives the variables of Cargo for a platform.
  *
@@ -78,6 +87,7 @@ export async function crossBuild(platforms, profile, onBuilt) {
   const env = {
     ...Object.fromEntries(platforms.map(flagsOf)),
     PATH: `${await installZig()}${delimiter}${process.env.PATH}`,
+    LIBNODE_PATH: makeLibnode(),
     MACOSX_DEPLOYMENT_TARGET: MACOS,
     TETRALOG_BUILT_FROM: addonMark(profile),
   }

@@ -57,12 +57,12 @@ export class Outcomes {
     return this.#view.getUint32(this.#at + OUTCOME.eventCount, true)
   }
 
-  get #status(): number {
+  #status(): number {
     return this.#view.getUint8(this.#at + OUTCOME.status)
   }
 
   get failed(): boolean {
-    return this.#status === STATUS_ERROR
+    return this.#status() === STATUS_ERROR
   }
 
   /** Seconds by which the recorded time is ahead of the machine's clock; 0 if the append failed. */
@@ -80,7 +80,7 @@ export class Outcomes {
   receipt(entities: string | readonly string[]): Receipt {
     const receipt =
       typeof entities === 'string' ? this.#receiptOfOne(entities) : this.#receiptOfMany(entities)
-    return this.#status === STATUS_DELETED ? Object.assign(receipt, DELETED) : receipt
+    return this.#status() === STATUS_DELETED ? Object.assign(receipt, DELETED) : receipt
   }
 
   #receiptOfMany(entities: readonly string[]): Receipt {
@@ -92,7 +92,7 @@ export class Outcomes {
       version: view.getFloat64(at + OUTCOME.version, true),
       lastVersion: view.getFloat64(at + OUTCOME.lastVersion, true),
       count: this.count,
-      duplicate: this.#status !== STATUS_NEW,
+      duplicate: this.#status() !== STATUS_NEW,
     }
     Object.defineProperty(receipt, LAZY_VERSIONS, { value: new LazyVersions(view, at, entities) })
     return Object.defineProperty(receipt, 'versions', versionsGetter) as Receipt
@@ -111,7 +111,7 @@ export class Outcomes {
       version: view.getFloat64(at + OUTCOME.version, true),
       lastVersion,
       count,
-      duplicate: this.#status !== STATUS_NEW,
+      duplicate: this.#status() !== STATUS_NEW,
       versions,
     }
   }

@@ -36,6 +36,8 @@ export interface NativeIdentity {
 
 export interface NativeVerify {
   step(): Promise<string>
+  /** Lets go of the files that it reads. */
+  end(): void
 }
 
 export interface NativeStore {
@@ -71,6 +73,8 @@ export interface NativeStore {
   /** Gives the read of the last `readNow`, for its further batches. */
   begun(): NativeRead
   source(): NativeSource
+  /** Gives the first 8 bytes of the link of the event at a position, hidden or not. */
+  linkStart(position: number): Uint8Array
   /** Gives the newest position at once, without reading the log; -1 for none. */
   newest(): number
   /** Lets a follower wait. Gives the position up to which nothing is there for it, or NaN if it has to read. */

@@ -311,6 +311,12 @@ export function fromSystem(path: string, error: unknown): unknown {
 /** Errors whose cause may pass, as in the engine. */
 const PASSING = ['EACCES', 'EBUSY', 'EMFILE', 'ENFILE', 'ENOENT', 'EPERM', 'EROFS', 'ETXTBSY']
 
+/** Makes the error for an event of a whole batch whose previous link is asked for, and could not be read. */
+export function previousLinkLost(position: number): TetralogError {
+  const message = `The event before the one at position ${position} is damaged, and its link with it: store.verify() says where.`
+  return coded('ERR_CORRUPT', message, { damage: [] })
+}
+
 export function closed(): TetralogError {
   return coded('ERR_CLOSED', 'The store is closed: open it again to go on.', {})
 }

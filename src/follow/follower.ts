@@ -26,6 +26,8 @@ export interface FollowedBatch<E extends EventType> {
   readonly events: readonly RecordedEvent<E>[]
   /** The place after this batch: everything that matches up to this position was given. */
   readonly upTo: number
+  /** That place as a checkpoint, if the batch was a whole one. */
+  readonly checkpoint?: Checkpoint | undefined
   /** Whether nothing more was waiting when this batch was read. */
   readonly live: boolean
 }
@@ -218,13 +220,13 @@ export class Follower<E extends EventType> implements Waiting {
     const events = (await cursor.pull()) ?? []
     if (this.isStopped) return undefined
     this.#first = undefined
-    const upTo = this.#parts[this.#given++]?.upTo ?? this.position
+    const { upTo = this.position, checkpoint } = this.#parts[this.#given++] ?? {}
     this.#placeAfter = upTo
     this.missed.add(this.#gaps.filter(({ last }) => last <= upTo))
     this.#gaps = this.#gaps.filter(({ last }) => last > upTo)
     this.#isLive = cursor.hasEnded
     if (this.#isLive) this.#endCursor()
-    return { events, upTo, live: this.#isLive }
+    return { events, upTo, checkpoint, live: this.#isLive }
   }
 
   #endCursor(): void {

@@ -2,10 +2,10 @@
 import { EventEmitter } from 'node:events'
 import { inspect } from 'node:util'
 import { followedFilters, subscribeOptions } from '../arguments/subscription.js'
-import { subscriptionClosed } from '../engine/errors.js'
+import { closed, subscriptionClosed } from '../engine/errors.js'
 import { type Inspecting, shown, shownFilters } from '../inspection.js'
 import { inPresentContext } from '../loop/context.js'
-import type { Session, SharedSource } from '../read/session.js'
+import type { Session } from '../read/session.js'
 import { channels, traced } from '../telemetry.js'
 import type {
   Checkpoint,
@@ -14,7 +14,7 @@ import type {
   Subscription,
   SubscriptionTrace,
 } from '../types.js'
-import { type FollowedBatch, Follower, presentStart } from './follower.js'
+import { type FollowedBatch, Follower, placeBefore, presentStart } from './follower.js'
 
 type Happening = 'caughtUp' | 'fellBehind'
 type Listener = (position: number) => void
@@ -32,15 +32,18 @@ export function subscribe<E extends EventType>(
 ): Subscription<E> {
   const filters = followedFilters(match, 'filter')
   const { start, signal } = subscribeOptions(options)
-  const { source } = session
-  const follower = new Follower<E>(session, filters, presentStart(session, start), signal)
-  return new LogSubscription(follower, source, session.path)
+  session.refuseIfClosed()
+  const present = presentStart(session, start)
+  const follower = new Follower<E>(session, filters, present, signal)
+  return new LogSubscription(follower, session, placeBefore(present))
 }
 
 export class LogSubscription<E extends EventType> implements Subscription<E> {
   readonly caughtUp: Promise<void>
   readonly #follower: Follower<E>
-  readonly #source: SharedSource
+  readonly #checkpointAt: (position: number) => Checkpoint | undefined
+  /** The last checkpoint before the batch that is known without the store. Nothing matches between the two. */
+  #before: Checkpoint | undefined
   readonly #path: string | undefined
   readonly #emitter = new EventEmitter()
   #settle!: { readonly resolve: () => void; readonly reject: (error: unknown) => void }
@@ -51,11 +54,11 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
   #isLive = false
   #filling: Promise<boolean> | undefined
 
-  /** `source` makes checkpoints, after the store is closed too. */
-  constructor(follower: Follower<E>, source: SharedSource, path: string | undefined) {
+  constructor(follower: Follower<E>, session: Session, start: number | Checkpoint) {
     this.#follower = follower
-    this.#source = source
-    this.#path = path
+    this.#checkpointAt = session.checkpoints()
+    this.#before = typeof start === 'string' ? start : start < 0 ? '' : undefined
+    this.#path = session.path
     this.caughtUp = new Promise<void>((resolve, reject) => {
       this.#settle = { resolve, reject }
     })
@@ -94,7 +97,7 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
 
   async #nextBatch(): Promise<Result<readonly RecordedEvent<E>[]>> {
     // A loop over events may have left a part of a batch, or taken all of the next one.
-    while (this.#isHandedOut || this.#follower.isStopped) {
+    while (this.#isHandedOut() || this.#follower.isStopped) {
       if (!(await this.#fill(IDLE_EVENTS))) return END
       if (this.#batch.events.length === 0) break
     }
@@ -125,6 +128,7 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
         this.#end(subscriptionClosed())
         return false
       }
+      this.#before = this.#batch.checkpoint ?? this.#before
       this.#batch = batch
       this.#given = 0
       if (this.#isLive && !batch.live) {
@@ -162,26 +166,30 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     this.#settle.reject(error)
   }
 
-  get #isHandedOut(): boolean {
+  #isHandedOut(): boolean {
     return this.#given === this.#batch.events.length
   }
 
   /** The event that was handed out last, if others of its batch are left. */
-  get #last(): RecordedEvent<E> | undefined {
-    return this.#isHandedOut ? undefined : this.#batch.events[this.#given - 1]
+  #last(): RecordedEvent<E> | undefined {
+    return this.#isHandedOut() ? undefined : this.#batch.events[this.#given - 1]
   }
 
   get position(): number {
     // The follower's place is the one before the batch, until the loop asks for more. Then it moves on past what does not
     // match.
     const { position } = this.#follower
-    return this.#isHandedOut
+    return this.#isHandedOut()
       ? Math.max(this.#batch.upTo, position)
-      : (this.#last?.position ?? position)
+      : (this.#last()?.position ?? position)
   }
 
   get checkpoint(): Checkpoint {
-    return this.#last?.checkpoint ?? this.#source.checkpointAt(this.position)
+    const ofBatch = this.#isHandedOut() ? this.#batch.checkpoint : undefined
+    const checkpoint =
+      this.#last()?.checkpoint ?? this.#checkpointAt(this.position) ?? ofBatch ?? this.#before
+    if (checkpoint === undefined) throw closed()
+    return checkpoint
   }
 
   get missed(): number {
@@ -189,7 +197,7 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
   }
 
   get live(): boolean {
-    return this.#batch.live && this.#isHandedOut && !this.#follower.isStopped
+    return this.#batch.live && this.#isHandedOut() && !this.#follower.isStopped
   }
 
   on(event: Happening, listener: Listener): this {

@@ -4,7 +4,7 @@ import { boolean, optionalSignal, progressListener, readFields } from '../argume
 import { passDeletedEvents } from '../consume/forgotten.js'
 import type { OpenStore } from '../lifecycle/open.js'
 import { watched } from '../lifecycle/watch.js'
-import { parseJson } from '../platform.js'
+import { emitWarning, parseJson } from '../platform.js'
 import type { Session } from '../read/session.js'
 import {
   decodeHead,
@@ -40,8 +40,17 @@ export async function compactStore(open: OpenStore, options: unknown): Promise<C
     await Promise.all([...open.beforeCompaction].map((prepare) => prepare()))
     if (!open.info.readOnly) await open.models.removeExcess()
     await removeOutdatedStates(open, dryRun, signal)
-    return compactFiles(open.session, false, dryRun, { signal, onProgress })
+    const compacted = await compactFiles(open.session, false, dryRun, { signal, onProgress })
+    if (compacted.filesLeft !== undefined) warnOfFilesLeft(compacted.filesLeft)
+    return compacted
   })
+}
+
+function warnOfFilesLeft(files: number): void {
+  emitWarning(
+    `The compaction could not remove ${files} of the old files, which still have what was deleted. They go at the next opening or compaction, when no read and no other process uses them.`,
+    { type: 'TetralogWarning', code: 'TETRALOG_FILES_LEFT' },
+  )
 }
 
 /** Removes what retention rules have hidden, in files of which that is a large part. */

@@ -10,6 +10,7 @@ import { RetentionRules } from '../forget/retention.js'
 import type { MovedTime } from '../loop/manual-time.js'
 import { observed } from '../loop/observed-engine.js'
 import { systemTime, type Time } from '../loop/time.js'
+import { platform } from '../platform.js'
 import { Session } from '../read/session.js'
 import { StateLog } from '../state/state-log.js'
 import { channels, traced } from '../telemetry.js'
@@ -101,7 +102,8 @@ async function open(
     await native.close()
   }
   const native = await watched(watching, (opening) => openNative(queue, opening), discard)
-  const session = new Session(native, upcast, path)
+  // Windows cannot remove files that are in use, so events must not keep any.
+  const session = new Session(native, upcast, path, platform === 'win32' && path !== undefined)
   queue.attach(native, session.wakeUps)
   const [info, state] = [new StoreInfo(session), new StateLog(session, native)]
   const [turns, recentStates] = [new Turns(), new RecentStates()]

@@ -1,10 +1,13 @@
 // Packed batches of events, little-endian. A batch is a header, the records as they stand in the log, a row for each
-// record that says where its fields are, and the previous links, if they were asked for.
+// record that says where its fields are, and the previous links, if they were asked for. A whole batch has these,
+// and a supplement with its strings.
 
 import type { Gap } from '../follow/missed.js'
-import type { Bytes, Upcast } from '../types.js'
+import type { Bytes, Checkpoint, Upcast } from '../types.js'
+import { checkpointOf } from '../values/checkpoint.js'
 import { KIND_NONE, kindOf } from '../values/payload.js'
 import { readUuid } from '../values/uuid.js'
+import { partLink, SupplementTexts, supplementAt } from './supplement.js'
 import type { Texts } from './texts.js'
 
 export const BATCH_HEADER = 24
@@ -13,6 +16,7 @@ const LINK_BYTES = 32
 const UUID_BYTES = 16
 const FLAG_PREVIOUS_LINKS = 1
 const FLAG_LAST = 2
+const FLAG_WHOLE = 4
 
 /** Offsets in the header of a batch. */
 const HEADER = { count: 0, flags: 4, rowsAt: 8, partsAt: 12, head: 16 } as const
@@ -50,6 +54,15 @@ const LINK_AT = 8
 /** Whether a packed batch is the last one of its read. */
 export function isLast(bytes: Uint8Array): boolean {
   return ((bytes[HEADER.flags] as number) & FLAG_LAST) !== 0
+}
+
+function isWhole(bytes: Uint8Array): boolean {
+  return ((bytes[HEADER.flags] as number) & FLAG_WHOLE) !== 0
+}
+
+/** Gives the events of packed bytes. Those of a whole batch cannot be read again, so nobody gets their memory. */
+export function batchOf(bytes: Uint8Array, source: BatchSource): EventBatch {
+  return isWhole(bytes) ? new CopyingBatch(bytes, source) : new EventBatch(bytes, source)
 }
 
 /** Strings and links that events need and their batch does not have. */
@@ -99,7 +112,7 @@ export class EventBatch {
     this.#buffer = bytes.buffer as ArrayBuffer
     this.#byteOffset = bytes.byteOffset
     this.#source = source
-    this.#texts = source.texts
+    this.#texts = (flags & FLAG_WHOLE) === 0 ? source.texts : new SupplementTexts(view)
     this.#hasPreviousLinks = (flags & FLAG_PREVIOUS_LINKS) !== 0
     this.#rowsAt = view.getUint32(HEADER.rowsAt, true)
   }
@@ -123,7 +136,7 @@ export class EventBatch {
    * Whether it still has its memory. A program may give that away with the bytes of an event, as a byte stream does, and
    * Node.js refuses it only in part.
    */
-  get isWhole(): boolean {
+  get hasMemory(): boolean {
     return this.#bytes.length > 0
   }
 
@@ -134,6 +147,7 @@ export class EventBatch {
 
   /** The same batch for programs that may change what they get: byte fields are copies. */
   get copying(): EventBatch {
+    if (this instanceof CopyingBatch) return this
     this.#copying ??= new CopyingBatch(this.#bytes, this.#source)
     return this.#copying
   }
@@ -294,9 +308,14 @@ export class EventBatch {
     const own = fields.map((field) => this.#u32(row + field))
     const references = [...own, ...this.#tagReferences(row, count)]
     const texts = new Map(references.map((each) => [each, this.#string(row, each)]))
-    const get = (_serial: number, reference: number): string => texts.get(reference) as string
-    return { get, find: get }
+    return textsIn(texts)
   }
+}
+
+/** Stands outside the class, because a function that is made in a method keeps the batch, and with it the store's files. */
+function textsIn(texts: ReadonlyMap<number, string>): Texts {
+  const get = (_serial: number, reference: number): string => texts.get(reference) as string
+  return { get, find: get }
 }
 
 /** A batch whose memory nobody else gets, because the byte fields of its events are copies. */
@@ -332,6 +351,8 @@ export interface BatchPart {
   readonly end: number
   /** Everything that matches up to this position has been given with this part; -1 is the start. */
   readonly upTo: number
+  /** The same place as a checkpoint, if the batch is a whole one. */
+  readonly checkpoint: Checkpoint | undefined
 }
 
 const PART_BYTES = 16
@@ -344,11 +365,21 @@ export function decodeParts(bytes: Uint8Array): {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const parts: BatchPart[] = []
   const gaps: Gap[] = []
-  for (let at = view.getUint32(HEADER.partsAt, true); at < bytes.byteLength; at += PART_BYTES) {
+  const end = isWhole(bytes) ? supplementAt(view) : bytes.byteLength
+  const checkpointAt = (position: number): Checkpoint | undefined => {
+    if (!isWhole(bytes)) return undefined
+    return position < 0 ? '' : checkpointOf(position, partLink(view, parts.length))
+  }
+  for (let at = view.getUint32(HEADER.partsAt, true); at < end; at += PART_BYTES) {
     const position = view.getFloat64(at, true)
     const events = view.getUint32(at + 12, true)
     if (events > 0) gaps.push({ last: position, events })
-    else parts.push({ upTo: position, end: view.getUint32(at + 8, true) })
+    else
+      parts.push({
+        upTo: position,
+        end: view.getUint32(at + 8, true),
+        checkpoint: checkpointAt(position),
+      })
   }
   return { parts, gaps }
 }

@@ -15,7 +15,14 @@ import {
   METADATA_BYTES,
   METADATA_NONE,
 } from '../values/payload.js'
-import { BATCH_HEADER, type BatchSource, type Decoded, EventBatch, ROW } from './batch.js'
+import {
+  BATCH_HEADER,
+  type BatchSource,
+  batchOf,
+  type Decoded,
+  type EventBatch,
+  ROW,
+} from './batch.js'
 
 const UNREAD = Symbol('unread')
 
@@ -52,9 +59,12 @@ class LogEvent implements EventView<string, unknown, unknown> {
     this.#position = batch.view.getFloat64(row + ROW.position, true)
   }
 
-  /** The batch. The event is read again if the program has given the memory of the batch away with other bytes. */
-  get #whole(): EventBatch {
-    if (!this.#batch.isWhole) this.#readAgain()
+  /**
+   * Gives the batch. The event is read again if the program has given the memory of the batch away with other bytes. It is no
+   * getter, because V8 leaves compiled code for each call of a private one.
+   */
+  #intact(): EventBatch {
+    if (!this.#batch.hasMemory) this.#readAgain()
     return this.#batch
   }
 
@@ -66,15 +76,15 @@ class LogEvent implements EventView<string, unknown, unknown> {
   }
 
   get redacted(): boolean {
-    return this.#whole.isRedacted(this.#row)
+    return this.#intact().isRedacted(this.#row)
   }
 
   #f64(field: number): number {
-    return this.#whole.view.getFloat64(this.#row + field, true)
+    return this.#intact().view.getFloat64(this.#row + field, true)
   }
 
   #u32(field: number): number {
-    return this.#whole.view.getUint32(this.#row + field, true)
+    return this.#intact().view.getUint32(this.#row + field, true)
   }
 
   get position(): number {
@@ -86,19 +96,19 @@ class LogEvent implements EventView<string, unknown, unknown> {
   }
 
   get entity(): string {
-    return this.#whole.string(this.#row, ROW.entity)
+    return this.#intact().string(this.#row, ROW.entity)
   }
 
   get fact(): string {
-    return this.#whole.string(this.#row, ROW.fact)
+    return this.#intact().string(this.#row, ROW.fact)
   }
 
   get scope(): string {
-    return this.#whole.string(this.#row, ROW.scope)
+    return this.#intact().string(this.#row, ROW.scope)
   }
 
   get clock(): Bytes {
-    return this.#whole.clock(this.#row)
+    return this.#intact().clock(this.#row)
   }
 
   get occurredAt(): Date | undefined {
@@ -107,16 +117,16 @@ class LogEvent implements EventView<string, unknown, unknown> {
   }
 
   get id(): string {
-    return this.#whole.id(this.#row)
+    return this.#intact().id(this.#row)
   }
 
   get tags(): readonly string[] {
-    this.#tags ??= this.#whole.tags(this.#row)
+    this.#tags ??= this.#intact().tags(this.#row)
     return this.#tags
   }
 
   get contentType(): string {
-    return this.#whole.string(this.#row, ROW.contentType)
+    return this.#intact().string(this.#row, ROW.contentType)
   }
 
   get recordedAt(): Date {
@@ -128,7 +138,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
   }
 
   get payload(): unknown {
-    const { upcast } = this.#whole
+    const { upcast } = this.#intact()
     if (this.#payload === UNREAD) {
       this.#payload = this.#decodePayload()
       if (upcast !== undefined) this.#upcast(upcast)
@@ -149,7 +159,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
   }
 
   #decodePayload(): unknown {
-    switch (this.#whole.kind(this.#row)) {
+    switch (this.#intact().kind(this.#row)) {
       case KIND_NONE:
         return undefined
       case KIND_JSON:
@@ -157,7 +167,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
       case KIND_TEXT:
         return this.text()
       default:
-        return this.#whole.payload(this.#row)
+        return this.#intact().payload(this.#row)
     }
   }
 
@@ -167,27 +177,27 @@ class LogEvent implements EventView<string, unknown, unknown> {
   }
 
   #decodeMetadata(): unknown {
-    const kind = this.#whole.metadataKind(this.#row)
+    const kind = this.#intact().metadataKind(this.#row)
     if (kind === METADATA_NONE) return undefined
-    if (kind === METADATA_BYTES) return this.#whole.metadata(this.#row)
+    if (kind === METADATA_BYTES) return this.#intact().metadata(this.#row)
     const end = this.#u32(ROW.payloadOffset)
-    return decodeJson(this.#whole.buffer, end - this.#u32(ROW.metadataLength), end, this)
+    return decodeJson(this.#intact().buffer, end - this.#u32(ROW.metadataLength), end, this)
   }
 
   bytes(): Bytes {
-    return this.#whole.payload(this.#row).slice()
+    return this.#intact().payload(this.#row).slice()
   }
 
   text(): string {
     const offset = this.#u32(ROW.payloadOffset)
-    return decodeText(this.#whole.buffer, offset, offset + this.#u32(ROW.payloadLength), this)
+    return decodeText(this.#intact().buffer, offset, offset + this.#u32(ROW.payloadLength), this)
   }
 
   json(): unknown
   json<T>(): T
   json(): unknown {
     const offset = this.#u32(ROW.payloadOffset)
-    return decodeJson(this.#whole.buffer, offset, offset + this.#u32(ROW.payloadLength), this)
+    return decodeJson(this.#intact().buffer, offset, offset + this.#u32(ROW.payloadLength), this)
   }
 
   get checkpoint(): Checkpoint {
@@ -195,15 +205,15 @@ class LogEvent implements EventView<string, unknown, unknown> {
   }
 
   get link(): Bytes {
-    return this.#whole.link(this.#row)
+    return this.#intact().link(this.#row)
   }
 
   get previousLink(): Bytes {
-    return this.#whole.previousLink(this.#row)
+    return this.#intact().previousLink(this.#row)
   }
 
   detach(): this {
-    const batch = this.#whole.alone(this.#row)
+    const batch = this.#intact().alone(this.#row)
     return new LogEvent(batch, batch.row(0)) as this
   }
 
@@ -239,7 +249,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
   toJSON(): EventJson {
     // Test runners copy an object before they show it. The copy has the fields, but is no event.
     if (!(#batch in this)) return { ...(this as unknown as EventJson) }
-    const payload = this.#whole.upcast === undefined ? this.payload : this.#decodePayload()
+    const payload = this.#intact().upcast === undefined ? this.payload : this.#decodePayload()
     return this.#toObject(payload, this.metadata, hex(this.previousLink))
   }
 
@@ -268,12 +278,12 @@ class LogEvent implements EventView<string, unknown, unknown> {
   static {
     asStored = (given) => {
       const event = given as unknown as LogEvent
-      return new LogEvent(event.#whole.copying, event.#row) as unknown as RecordedEvent
+      return new LogEvent(event.#intact().copying, event.#row) as unknown as RecordedEvent
     }
     isStoredEvent = (value): value is RecordedEvent => #batch in value
     storedFields = (given) => {
       const event = given as unknown as LogEvent
-      const batch = event.#whole
+      const batch = event.#intact()
       const row = event.#row
       return {
         fields: event.#toObject(undefined, undefined, hex(event.previousLink)),
@@ -294,7 +304,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
     )
     const metadata = unlessItThrows(
       () => this.metadata,
-      () => this.#whole.metadata(this.#row),
+      () => this.#intact().metadata(this.#row),
     )
     const previousLink = unlessItThrows(
       () => hex(this.previousLink),
@@ -362,7 +372,7 @@ export const lastingEvent = decodeEvent(new Uint8Array(BATCH_HEADER), {
 
 /** Decodes a batch of events. */
 export function decodeEvents(bytes: Uint8Array, source: BatchSource): Decoded<RecordedEvent> {
-  const batch = new EventBatch(bytes, source)
+  const batch = batchOf(bytes, source)
   const { count, last, head } = batch
   // A plain loop, because one that calls a function for each event takes a tenth longer.
   const items = (from: number, to: number): LogEvent[] => {
@@ -375,7 +385,7 @@ export function decodeEvents(bytes: Uint8Array, source: BatchSource): Decoded<Re
 
 /** Decodes a batch of exactly one event. */
 export function decodeEvent(bytes: Uint8Array, source: BatchSource): RecordedEvent {
-  const batch = new EventBatch(bytes, source)
+  const batch = batchOf(bytes, source)
   return eventAt(batch, batch.row(0))
 }
 

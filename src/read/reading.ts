@@ -13,6 +13,7 @@ import { NotAwaited } from '../values/not-awaited.js'
 import { type BatchSource, type Decoded, isLast } from './batch.js'
 import { reduceBatches } from './reduce.js'
 import type { Session, WaitingRead } from './session.js'
+import { asWhole } from './spec.js'
 
 /** Number of items that are given out at once. Reading every field of them takes half a millisecond. */
 const PART_ITEMS = 512
@@ -137,7 +138,7 @@ export class Cursor<T> implements WaitingRead {
     const { native } = session
     this.#shared ??= session.source
     try {
-      const length = native.readNow(this.#request.spec(this.#limit), session.answer)
+      const length = native.readNow(this.#spec(), session.answer)
       const bytes = length < 0 ? undefined : session.takeAnswer(length)
       if (bytes === undefined || !isLast(bytes)) this.#native = native.begun()
       return bytes
@@ -158,6 +159,7 @@ export class Cursor<T> implements WaitingRead {
     this.#head = head
     this.#left = last ? 0 : this.#left - count
     if (this.#left > 0) this.#readAhead()
+    else this.#endNative()
     this.#given = 0
     this.#part = 0
     // The time of this turn begins here, because the caller may take long for these items.
@@ -166,6 +168,12 @@ export class Cursor<T> implements WaitingRead {
     if (count > 0 || !last) return this.#nextPart(batch)
     this.cancel()
     return undefined
+  }
+
+  /** Ends the engine's read, which keeps files open. */
+  #endNative(): void {
+    this.#native?.cancel()
+    this.#native = undefined
   }
 
   #readAhead(): void {
@@ -191,7 +199,7 @@ export class Cursor<T> implements WaitingRead {
   #countNow(): number {
     this.#check()
     try {
-      return this.#request.session.native.countNow(this.#request.spec(this.#limit))
+      return this.#request.session.native.countNow(this.#spec())
     } catch (error) {
       throw fromNative(error)
     }
@@ -222,7 +230,7 @@ export class Cursor<T> implements WaitingRead {
     this.#traced?.end(error)
     this.#ahead = undefined
     this.#batch = undefined
-    this.#native?.cancel()
+    this.#endNative()
     this.#stopWaiting()?.()
   }
 
@@ -258,11 +266,16 @@ export class Cursor<T> implements WaitingRead {
     if (signal?.aborted) throw signal.reason
   }
 
+  #spec(): Uint8Array {
+    const spec = this.#request.spec(this.#limit)
+    return this.#request.session.hasWholeBatches ? asWhole(spec) : spec
+  }
+
   #begin(): NativeRead {
     this.#check()
     this.#shared ??= this.#request.session.source
     try {
-      this.#native ??= this.#request.session.native.read(this.#request.spec(this.#limit))
+      this.#native ??= this.#request.session.native.read(this.#spec())
     } catch (error) {
       throw fromNative(error)
     }

@@ -1,12 +1,12 @@
 // The part of an open store that its reads share: the native handle, memory for answers, and whether it is closed.
-import { lendSlab, type NativeSource, type NativeStore } from '../engine/binding.js'
+import { lendSlab, type NativeStore } from '../engine/binding.js'
 import { closed, fromNative } from '../engine/errors.js'
 import { WakeUps } from '../follow/wake-ups.js'
-import type { Bytes, Checkpoint, Upcast } from '../types.js'
+import type { Checkpoint, Upcast } from '../types.js'
 import { checkpointOf } from '../values/checkpoint.js'
 import type { BatchSource } from './batch.js'
 import { PointReads } from './point-reads.js'
-import { TextCache } from './texts.js'
+import { SharedSource, wholeSource } from './source.js'
 
 /** A read that waits for the engine. `fail` ends it when the store closes. */
 export interface WaitingRead {
@@ -19,67 +19,15 @@ const LOOK_READS = 16
 /** Room for an answer that comes at once. The engine packs at most half of this without waiting. */
 const ANSWER_BYTES = 128 << 10
 
-/** The strings and links that the events of a store share. It lives as long as one of these events. */
-export class SharedSource implements BatchSource {
-  readonly texts: TextCache
-  readonly upcast: Upcast | undefined
-  readonly #native: NativeSource
-
-  constructor(native: NativeSource, upcast: Upcast | undefined) {
-    this.upcast = upcast
-    this.#native = native
-    this.texts = new TextCache((position, serial, reference) => {
-      try {
-        return native.text(position, serial, reference)
-      } catch (error) {
-        throw fromNative(error)
-      }
-    })
-  }
-
-  previousLinks(positions: Float64Array): Bytes {
-    try {
-      return this.#native.previousLinks(positions) as Bytes
-    } catch (error) {
-      throw fromNative(error)
-    }
-  }
-
-  event(position: number): Uint8Array {
-    try {
-      return this.#native.event(position)
-    } catch (error) {
-      throw fromNative(error)
-    }
-  }
-
-  /** Whether it keeps files that a compaction has replaced. */
-  get isOutdated(): boolean {
-    return this.#native.isOutdated
-  }
-
-  /** Lets it go, for reads that come. */
-  retire(): void {
-    this.#native.reportReplaced()
-  }
-
-  /** Gives the place after the event at a position as a checkpoint. -1 is the start. */
-  checkpointAt(position: number): Checkpoint {
-    if (position < 0) return ''
-    try {
-      return checkpointOf(position, this.#native.linkStart(position))
-    } catch (error) {
-      throw fromNative(error)
-    }
-  }
-}
-
 export class Session {
   /** The directory; undefined for a store in memory. */
   readonly path: string | undefined
   /** Wakes followers of the log. */
   readonly wakeUps: WakeUps
+  /** Whether batches bring all that their events need. Otherwise events keep the store's files open, to look it up. */
+  readonly hasWholeBatches: boolean
   readonly #native: NativeStore
+  readonly #wholeSource: BatchSource | undefined
   readonly #upcast: Upcast | undefined
   // Holds reads only while they wait, so that an iterator that was dropped can be collected.
   readonly #waiting = new Set<WaitingRead>()
@@ -92,7 +40,9 @@ export class Session {
   #points: PointReads | undefined
   #reads = 0
 
-  constructor(native: NativeStore, upcast?: Upcast, path?: string) {
+  constructor(native: NativeStore, upcast?: Upcast, path?: string, hasWholeBatches = false) {
+    this.hasWholeBatches = hasWholeBatches
+    this.#wholeSource = hasWholeBatches ? wholeSource(upcast) : undefined
     this.path = path
     this.#native = native
     this.wakeUps = new WakeUps(native)
@@ -119,7 +69,20 @@ export class Session {
     return this.#native
   }
 
-  get source(): SharedSource {
+  /** The source for the events of a read that begins now. */
+  get source(): BatchSource {
+    return this.#wholeSource ?? this.#shared()
+  }
+
+  /** Gives a function that makes checkpoints of positions: after the store is closed too, unless batches are whole. */
+  checkpoints(): (position: number) => Checkpoint | undefined {
+    if (this.hasWholeBatches)
+      return (position) => (this.#closed ? undefined : this.checkpointAt(position))
+    const source = this.#shared()
+    return (position) => source.checkpointAt(position)
+  }
+
+  #shared(): SharedSource {
     this.#look()
     this.#source ??= new SharedSource(this.native.source(), this.#upcast)
     return this.#source
@@ -148,7 +111,11 @@ export class Session {
 
   /** Gives the place after the event at a position as a checkpoint. -1 is the start. */
   checkpointAt(position: number): Checkpoint {
-    return this.source.checkpointAt(position)
+    try {
+      return position < 0 ? '' : checkpointOf(position, this.native.linkStart(position))
+    } catch (error) {
+      throw fromNative(error)
+    }
   }
 
   /** The memory into which the engine puts an answer that comes at once. */

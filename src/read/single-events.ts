@@ -6,12 +6,17 @@ import { answering } from '../loop/turn-budget.js'
 import type { EventType, RecordedEvent } from '../types.js'
 import type { BatchSource } from './batch.js'
 import { decodeEvent } from './event.js'
+import { eventRequest } from './event-request.js'
+import { PlainReading } from './reading.js'
 import type { Session } from './session.js'
+import { allSpec, streamSpec } from './spec.js'
 
 export function readLatest<E extends EventType>(
   session: Session,
   entity: string,
 ): Promise<RecordedEvent<E> | undefined> {
+  if (session.hasWholeBatches)
+    return readFirst<E>(session, (limit) => streamSpec(entity, { backwards: true }, limit))
   if (answering.isSpentSampled()) return inLaterTurn(() => readLatest<E>(session, entity))
   const event = session.points.latest(entity)
   if (event !== null) return Promise.resolve(event as RecordedEvent<E> | undefined)
@@ -23,6 +28,10 @@ export function readEvent<E extends EventType>(
   session: Session,
   position: number,
 ): Promise<RecordedEvent<E> | undefined> {
+  if (session.hasWholeBatches) {
+    const next = readFirst<E>(session, (limit) => allSpec({ from: position }, limit))
+    return next.then((event) => (event?.position === position ? event : undefined))
+  }
   if (answering.isSpentSampled()) return inLaterTurn(() => readEvent<E>(session, position))
   const event = session.points.event(position)
   if (event !== null) return Promise.resolve(event as RecordedEvent<E> | undefined)
@@ -40,6 +49,15 @@ export function readVersion(session: Session, entity: string): Promise<number> {
 
 export function readHead(session: Session): Promise<number> {
   return session.native.head().catch(rethrow)
+}
+
+/** Reads one event as any other read does, because single ones come without their strings. */
+function readFirst<E extends EventType>(
+  session: Session,
+  spec: (limit: number | undefined) => Uint8Array,
+): Promise<RecordedEvent<E> | undefined> {
+  session.refuseIfClosed()
+  return new PlainReading(eventRequest<E>(session, {}, spec)).first()
 }
 
 /** Reads in the next turn that has time for it. The stack of an error begins with the caller that waits. */

@@ -15,6 +15,8 @@ const BACKWARDS = 1
 const BY_CLOCK = 2
 const AFTER_CHECKPOINT = 4
 const FOLLOWS = 8
+const WHOLE = 16
+const FLAGS_AT = 1
 
 // One buffer serves all specs, because the native call that takes a spec copies it.
 const packer = new Packer()
@@ -38,6 +40,12 @@ function writeHeader(kind: number, window: Window, limit: number | undefined): v
   packer.f64(asOf ?? Number.NaN)
   packer.f64(limit ?? Number.NaN)
   if (checkpoint !== undefined) packer.raw(linkStartOf(checkpoint))
+}
+
+/** Lets a read ask for whole batches. */
+export function asWhole(spec: Uint8Array): Uint8Array {
+  spec[FLAGS_AT] = (spec[FLAGS_AT] as number) | WHOLE
+  return spec
 }
 
 export function allSpec(window: Window, limit: number | undefined): Uint8Array {

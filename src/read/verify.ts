@@ -15,14 +15,18 @@ export async function verify(
   { entity, signal, onProgress }: CheckedVerifyOptions,
 ): Promise<VerifyReport> {
   const native = begin(session, entity)
-  for (;;) {
-    if (signal?.aborted) throw signal.reason
-    const step = await nextStep(session, native, signal)
-    onProgress?.({ events: step.events, bytes: step.bytes, share: step.share })
-    if (step.done) {
-      const { ok, events, entities, damage } = step.report
-      return { ok, events, entities, damage: Object.freeze(damage.map(toDamage)) }
+  try {
+    for (;;) {
+      if (signal?.aborted) throw signal.reason
+      const step = await nextStep(session, native, signal)
+      onProgress?.({ events: step.events, bytes: step.bytes, share: step.share })
+      if (step.done) {
+        const { ok, events, entities, damage } = step.report
+        return { ok, events, entities, damage: Object.freeze(damage.map(toDamage)) }
+      }
     }
+  } finally {
+    native.end()
   }
 }
 

@@ -17,4 +17,9 @@ export interface Compacted {
   readonly bytes: number
   /** Files of the log that were written again. */
   readonly segments: number
+  /**
+   * Number of old files that could not be removed, and still have what was taken out: on Windows, those that a read or
+   * another process uses. They go at the next opening or compaction. Only there if there are any.
+   */
+  readonly filesLeft?: number
 }

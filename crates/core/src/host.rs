@@ -79,11 +79,7 @@ impl Host for ManualHost {
 }
 
 fn read_boot_id() -> [u8; 16] {
-    #[expect(clippy::disallowed_methods, reason = "a kernel file, not the store's")]
-    let text = std::fs::read("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-    if text.is_empty() {
-        return [0; 16];
-    }
+    let Some(text) = crate::fs::boot().filter(|text| !text.is_empty()) else { return [0; 16] };
     let hash = blake3::hash(&text);
     hash.as_bytes().first_chunk().copied().unwrap_or_default()
 }

@@ -23,8 +23,13 @@ impl NativeStore {
         let (store, watched) = (self.engine(), opening.watched());
         let what = if expired { Compaction::Expired } else { Compaction::All };
         let compact = move || {
-            let Compacted { events, bytes, segments } = store?.compact(what, dry_run, &*watched)?;
-            Ok(json!({ "events": events, "bytes": bytes, "segments": segments }).to_string())
+            let Compacted { events, bytes, segments, files_left } =
+                store?.compact(what, dry_run, &*watched)?;
+            let mut told = json!({ "events": events, "bytes": bytes, "segments": segments });
+            if files_left > 0 {
+                told["filesLeft"] = files_left.into();
+            }
+            Ok(told.to_string())
         };
         Work::start(compact, |text| text)
     }

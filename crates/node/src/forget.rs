@@ -1,8 +1,6 @@
 //! Deletions and retention. Each runs on a thread of the pool.
 #![expect(clippy::needless_pass_by_value, reason = "napi hands arguments over by value")]
 
-use std::sync::Arc;
-
 use napi::Result;
 use napi::bindgen_prelude::AsyncTask;
 use napi_derive::napi;
@@ -14,6 +12,7 @@ use tetralog_core::{
 };
 
 use crate::convert::to_js;
+use crate::lent::Lent;
 use crate::read::NativeRead;
 use crate::store::{NativeStore, to_u64};
 use crate::work::Work;
@@ -100,7 +99,7 @@ impl From<NativeRule> for Retention {
 /// The application of a retention rule.
 #[napi]
 pub struct NativeExpiry {
-    expiry: Arc<Mutex<Expiry>>,
+    expiry: Lent<Mutex<Expiry>>,
 }
 
 #[napi]
@@ -109,29 +108,29 @@ impl NativeExpiry {
     /// hidden, and 0 at the end.
     #[napi(catch_unwind, ts_return_type = "Promise<number | null>")]
     pub fn search(&self) -> AsyncTask<Work<Option<u64>, Option<f64>>> {
-        let expiry = Arc::clone(&self.expiry);
-        Work::start(move || expiry.lock().search(), |found| found.map(|events| events as f64))
+        let expiry = self.expiry.get();
+        Work::start(move || expiry?.lock().search(), |found| found.map(|events| events as f64))
     }
 
     /// The newest waiting event that a packed query matches.
     #[napi(catch_unwind, ts_return_type = "Promise<NativeFound | null>")]
     pub fn newest(&self, query: &[u8]) -> AsyncTask<Work<Option<Found>, Option<NativeFound>>> {
-        let (expiry, query) = (Arc::clone(&self.expiry), ReadSpec::decode(query));
-        Work::start(move || expiry.lock().newest(&query?), |found| found.map(NativeFound::from))
+        let (expiry, query) = (self.expiry.get(), ReadSpec::decode(query));
+        Work::start(move || expiry?.lock().newest(&query?), |found| found.map(NativeFound::from))
     }
 
     /// Leaves the waiting events that a packed query matches to the next application of the rule.
     #[napi(catch_unwind, ts_return_type = "Promise<void>")]
     pub fn spare(&self, query: &[u8]) -> AsyncTask<Work<(), ()>> {
-        let (expiry, query) = (Arc::clone(&self.expiry), ReadSpec::decode(query));
-        Work::start(move || expiry.lock().spare(&query?), |()| ())
+        let (expiry, query) = (self.expiry.get(), ReadSpec::decode(query));
+        Work::start(move || expiry?.lock().spare(&query?), |()| ())
     }
 
     /// Hides the waiting events. Returns their number.
     #[napi(catch_unwind, ts_return_type = "Promise<number>")]
     pub fn hide(&self) -> AsyncTask<Work<u64, f64>> {
-        let expiry = Arc::clone(&self.expiry);
-        Work::start(move || expiry.lock().hide(), |hidden| hidden as f64)
+        let expiry = self.expiry.get();
+        Work::start(move || expiry?.lock().hide(), |hidden| hidden as f64)
     }
 }
 
@@ -139,16 +138,21 @@ impl NativeExpiry {
 impl NativeStore {
     /// Begins to hide for good what a retention rule does not keep of the events of a packed query.
     #[napi(catch_unwind, ts_return_type = "Promise<NativeExpiry>")]
-    pub fn expire(&self, query: &[u8], rule: NativeRule) -> AsyncTask<Work<Expiry, NativeExpiry>> {
+    pub fn expire(
+        &self,
+        query: &[u8],
+        rule: NativeRule,
+    ) -> AsyncTask<Work<Lent<Mutex<Expiry>>, NativeExpiry>> {
         let (store, query) = (self.engine(), ReadSpec::decode(query));
+        let lender = self.lender.clone();
         let begin = move || {
             let Subject::Query(filters) = query?.subject else {
                 let reason = "is no query".to_owned();
                 return Err(Error::InvalidArgument { argument: "match".to_owned(), reason });
             };
-            Expiry::new(&store?, filters, rule.into())
+            Ok(lender.lend(Mutex::new(Expiry::new(&store?, filters, rule.into())?)))
         };
-        Work::start(begin, |expiry| NativeExpiry { expiry: Arc::new(Mutex::new(expiry)) })
+        Work::start(begin, |expiry| NativeExpiry { expiry })
     }
 
     /// Whether retention rules have hidden any event.
@@ -220,8 +224,8 @@ impl NativeStore {
         let removal = members.map_or(Removal::Delete, Removal::Redact);
         let forget = move || {
             let deleted = match append {
-                Some(append) => store?.forget(&read, &removal, append),
-                None => store?.would_forget(&read, &removal),
+                Some(append) => store?.forget(&*read?, &removal, append),
+                None => store?.would_forget(&*read?, &removal),
             };
             deleted.map(|deleted| deleted_json(&deleted))
         };
@@ -238,7 +242,7 @@ impl NativeStore {
     #[napi(catch_unwind, ts_return_type = "Promise<boolean>")]
     pub fn is_changed_since(&self, read: &NativeRead, since: f64) -> AsyncTask<Work<bool, bool>> {
         let (store, read) = (self.engine(), read.engine());
-        Work::start(move || store?.is_changed_since(&read, to_u64(since)), |changed| changed)
+        Work::start(move || store?.is_changed_since(&*read?, to_u64(since)), |changed| changed)
     }
 
     /// Takes the deletion or redaction with an id of 16 bytes back.

@@ -15,6 +15,7 @@ mod forget;
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod glibc;
 mod identity;
+mod lent;
 pub mod links;
 mod opening;
 pub mod output;

@@ -11,22 +11,23 @@ use tetralog_core::{Read, Source, StateReport, Store, Verification};
 
 use crate::buffers;
 use crate::convert::{progress_json, report_json, to_js};
+use crate::lent::{Lender, Lent};
 use crate::store::to_u64;
 use crate::work::Work;
 
 /// A single read of the log as it was when the read began.
 #[napi]
 pub struct NativeRead {
-    read: Arc<Read>,
+    read: Lent<Read>,
 }
 
 impl NativeRead {
-    pub fn new(read: Arc<Read>) -> Self {
-        Self { read }
+    pub fn new(lender: &Lender, read: Read) -> Self {
+        Self { read: lender.lend(read) }
     }
 
-    pub fn engine(&self) -> Arc<Read> {
-        Arc::clone(&self.read)
+    pub fn engine(&self) -> tetralog_core::Result<Arc<Read>> {
+        self.read.get()
     }
 }
 
@@ -35,29 +36,31 @@ impl NativeRead {
     /// Returns the next packed batch; null at the end.
     #[napi(catch_unwind, ts_return_type = "Promise<Uint8Array | null>")]
     pub fn next(&self) -> AsyncTask<Work<Option<Vec<u8>>, Option<Uint8Array>>> {
-        let read = Arc::clone(&self.read);
-        Work::start(move || read.next_into(buffers::take()), |batch| batch.map(buffers::hand_over))
+        let read = self.engine();
+        Work::start(move || read?.next_into(buffers::take()), |batch| batch.map(buffers::hand_over))
     }
 
     /// Makes events come with their previous links, from the next batch on.
     #[napi(catch_unwind)]
     pub fn want_previous_links(&self) {
-        self.read.want_previous_links();
+        if let Ok(read) = self.engine() {
+            read.want_previous_links();
+        }
     }
 
     /// Counts the events.
     #[napi(catch_unwind, ts_return_type = "Promise<number>")]
     pub fn count(&self) -> AsyncTask<Work<u64, f64>> {
-        let read = Arc::clone(&self.read);
-        Work::start(move || read.count(), |count| count as f64)
+        let read = self.engine();
+        Work::start(move || read?.count(), |count| count as f64)
     }
 
     /// The plan and its cost, as JSON.
     #[napi(catch_unwind, ts_return_type = "Promise<string>")]
     pub fn explain(&self) -> AsyncTask<Work<String, String>> {
-        let read = Arc::clone(&self.read);
+        let read = self.engine();
         let explain = move || {
-            let explanation = read.explain()?;
+            let explanation = read?.explain()?;
             let (plan, touched) = (explanation.plan, explanation.records_touched);
             Ok(json!({ "plan": plan, "recordsTouched": touched }).to_string())
         };
@@ -67,7 +70,9 @@ impl NativeRead {
     /// Ends the read, including a running step.
     #[napi(catch_unwind)]
     pub fn cancel(&self) {
-        self.read.cancel();
+        if let Some(read) = self.read.take() {
+            read.cancel();
+        }
     }
 }
 
@@ -154,15 +159,17 @@ impl NativeSource {
 
 /// A verification in progress.
 #[napi]
-pub struct NativeVerify {
-    verification: Arc<Mutex<Verification>>,
+pub struct NativeVerify(Lent<Verifying>);
+
+struct Verifying {
+    verification: Mutex<Verification>,
     /// The store, if its state log is verified too.
     whole: Option<Arc<Store>>,
 }
 
 impl NativeVerify {
-    pub fn new(verification: Verification, whole: Option<Arc<Store>>) -> Self {
-        Self { verification: Arc::new(Mutex::new(verification)), whole }
+    pub fn new(lender: &Lender, verification: Verification, whole: Option<Arc<Store>>) -> Self {
+        Self(lender.lend(Verifying { verification: Mutex::new(verification), whole }))
     }
 }
 
@@ -171,12 +178,14 @@ impl NativeVerify {
     /// Does a step of the work, and returns progress or the report as JSON.
     #[napi(catch_unwind, ts_return_type = "Promise<string>")]
     pub fn step(&self) -> AsyncTask<Work<String, String>> {
-        let (verification, whole) = (Arc::clone(&self.verification), self.whole.clone());
+        let verifying = self.0.get();
         let step = move || {
+            let Verifying { verification, whole } = &*verifying?;
             let mut verification = verification.lock();
             Ok(match verification.step()? {
                 Some(report) => {
                     let state = whole
+                        .as_ref()
                         .map_or_else(|| Ok(StateReport::default()), |one| one.state().verify())?;
                     report_json(&report, &state, &verification.progress())
                 }
@@ -184,5 +193,11 @@ impl NativeVerify {
             })
         };
         Work::start(step, |text| text)
+    }
+
+    /// Lets go of the files that it reads.
+    #[napi(catch_unwind)]
+    pub fn end(&self) {
+        self.0.take();
     }
 }

@@ -21,6 +21,7 @@ use tetralog_core::{
 use crate::convert::{backup_json, damage_json, pack_outcomes, stats_json, to_js};
 #[cfg(feature = "faults")]
 use crate::faults::open as engine;
+use crate::lent::Lender;
 use crate::opening::NativeOpening;
 #[cfg(not(feature = "faults"))]
 use crate::opening::Watched;
@@ -112,7 +113,8 @@ pub struct NativeStore {
     handle: u32,
     live: Mutex<Option<Live>>,
     /// The read that `read_now` has begun, until `begun` takes it.
-    begun: Mutex<Option<Arc<Read>>>,
+    begun: Mutex<Option<Read>>,
+    pub(crate) lender: Lender,
     /// The parts of a long append that have arrived so far.
     staged: Mutex<Vec<u8>>,
 }
@@ -131,6 +133,7 @@ fn finish(opened: Opened) -> NativeStore {
         handle: point::register(&live.store),
         live: Mutex::new(Some(live)),
         begun: Mutex::default(),
+        lender: Lender::default(),
         staged: Mutex::default(),
     }
 }
@@ -337,7 +340,7 @@ impl NativeStore {
     #[napi(catch_unwind)]
     pub fn read(&self, spec: &[u8]) -> Result<NativeRead> {
         let read = || self.engine()?.read(ReadSpec::decode(spec)?);
-        read().map(|read| NativeRead::new(Arc::new(read))).map_err(|error| to_js(&error))
+        read().map(|read| NativeRead::new(&self.lender, read)).map_err(|error| to_js(&error))
     }
 
     /// Begins a read and writes its first batch to `out`.
@@ -354,7 +357,7 @@ impl NativeStore {
             let read = self.engine()?.read(ReadSpec::decode(spec)?)?;
             let length = read.next_now(out)?;
             // A read that has ended is dropped, because it would keep its view of the log alive.
-            *self.begun.lock() = (!read.has_ended()).then(|| Arc::new(read));
+            *self.begun.lock() = (!read.has_ended()).then_some(read);
             Ok(length.and_then(|length| i32::try_from(length).ok()).unwrap_or(WOULD_WAIT))
         };
         begin().map_err(|error| to_js(&error))
@@ -372,7 +375,7 @@ impl NativeStore {
     #[napi(catch_unwind)]
     pub fn begun(&self) -> Result<NativeRead> {
         let read = self.begun.lock().take();
-        read.map(NativeRead::new).ok_or_else(|| to_js(&Error::Closed))
+        read.map(|read| NativeRead::new(&self.lender, read)).ok_or_else(|| to_js(&Error::Closed))
     }
 
     /// Returns an object that looks up strings and links, which batches leave out.
@@ -382,12 +385,19 @@ impl NativeStore {
         NativeSource::new(env, store.source())
     }
 
+    /// The first 8 bytes of the link of the event at a position.
+    #[napi(catch_unwind)]
+    pub fn link_start(&self, position: f64) -> Result<Uint8Array> {
+        let checkpoint = self.engine().and_then(|store| store.place_of(to_u64(position)));
+        checkpoint.map(|it| it.link.to_vec().into()).map_err(|error| to_js(&error))
+    }
+
     /// Begins a verification.
     #[napi(catch_unwind)]
     pub fn verify(&self, entity: Option<String>) -> Result<NativeVerify> {
         let store = self.live()?.store;
         let verification = store.verify(entity.as_deref()).map_err(|error| to_js(&error))?;
-        Ok(NativeVerify::new(verification, entity.is_none().then_some(store)))
+        Ok(NativeVerify::new(&self.lender, verification, entity.is_none().then_some(store)))
     }
 
     /// The store's statistics as JSON; null if reading them would have to wait.
@@ -429,13 +439,14 @@ impl NativeStore {
     pub fn close(&self) -> AsyncTask<Work<Option<String>, Option<String>>> {
         point::unregister(self.handle);
         *self.begun.lock() = None;
-        let live = self.live.lock().take();
-        let close = move || match live {
-            Some(live) => {
-                live.store.close()?;
-                Ok(live.store.foreign_file().map(|file| file.to_string_lossy().into_owned()))
-            }
-            None => Ok(None),
+        let (live, lender) = (self.live.lock().take(), self.lender.clone());
+        let close = move || {
+            let Some(Live { store, outcomes: _outcomes }) = live else { return Ok(None) };
+            let closed = store.close();
+            let foreign = store.foreign_file();
+            lender.take_back();
+            store.release();
+            closed.map(|()| foreign.map(|file| file.to_string_lossy().into_owned()))
         };
         Work::start(close, |file| file)
     }

@@ -24,7 +24,9 @@ What is removed cannot be restored. A service that has the store open must call 
       const compacted = await store.compact({ dryRun, signal, onProgress: terminal.progress })
       const removed = `${grouped(compacted.events)} events and ${size(compacted.bytes)}`
       const text = `${removed} ${dryRun ? 'would be' : 'were'} removed from the files`
-      await terminal.tell(text, compacted)
+      const { filesLeft } = compacted
+      const left = filesLeft === undefined ? '' : `, but for ${filesLeft} old ones that are in use`
+      await terminal.tell(text + left, compacted)
     })
     return undefined
   },

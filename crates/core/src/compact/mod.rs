@@ -15,6 +15,7 @@ pub(crate) use segments::remove_files;
 use crate::error::Result;
 use crate::progress::WorkCounter;
 use crate::store::Store;
+use crate::upkeep::remove_replaced;
 
 /// The extent of a compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,6 +36,8 @@ pub struct Compacted {
     pub bytes: u64,
     /// Segments of the log that were written again.
     pub segments: u64,
+    /// Old files that could not be removed yet. They still have what was taken out.
+    pub files_left: u64,
 }
 
 /// Compacts a store, or only tells what that would remove.
@@ -44,11 +47,19 @@ pub(crate) fn run(
     dry_run: bool,
     watch: &WorkCounter<'_>,
 ) -> Result<Compacted> {
-    if what == Compaction::Expired {
-        return segments::compact(store, what, dry_run, watch);
+    let mut compacted = match what {
+        Compaction::Expired => segments::compact(store, what, dry_run, watch)?,
+        Compaction::All => compact_all(store, dry_run, watch)?,
+    };
+    if !dry_run {
+        compacted.files_left = remove_replaced(store.shared())? + store.fs().finish_removals();
     }
+    Ok(compacted)
+}
+
+fn compact_all(store: &Store, dry_run: bool, watch: &WorkCounter<'_>) -> Result<Compacted> {
     watch.add_total(store.state().bytes()?);
-    let mut compacted = segments::compact(store, what, dry_run, watch)?;
+    let mut compacted = segments::compact(store, Compaction::All, dry_run, watch)?;
     compacted.bytes += store.state().compact(dry_run, watch)?;
     // A log from which nothing was ever hidden leaves it to people. It may be all that is left of events.
     if store.shared().layout().features() != 0 {

@@ -152,7 +152,7 @@ pub(super) fn lock_file(
             Some(made) => made,
             None => (folder.open_or_create(name)?, true),
         };
-        match file.try_lock() {
+        match system::try_lock(&file) {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Ok(None),
             Err(TryLockError::Error(error)) if system::is_not_offered(&error) => {
@@ -293,7 +293,12 @@ impl File for DiskFile {
         if length == 0 || system::allocate(&self.file, length)? {
             return Ok(());
         }
-        fill_with_zeros(&self.file, length)
+        fill_with_zeros(&self.file, self.length()?..length)
+    }
+
+    fn reserve(&self, range: Range<u64>) -> io::Result<()> {
+        self.may_write()?;
+        fill_with_zeros(&self.file, range)
     }
 
     fn release(&self, range: Range<u64>) -> io::Result<()> {
@@ -339,13 +344,11 @@ impl File for DiskFile {
     }
 }
 
-fn fill_with_zeros(file: &fs::File, length: u64) -> io::Result<()> {
-    let zeros = [0; 1 << 13];
-    let mut at = file.metadata()?.len();
-    while at < length {
-        let n = (length - at).min(zeros.len() as u64);
-        system::write_at(file, zeros.get(..n as usize).unwrap_or(&zeros), at)?;
-        at += n;
+fn fill_with_zeros(file: &fs::File, range: Range<u64>) -> io::Result<()> {
+    static ZEROS: [u8; 1 << 16] = [0; 1 << 16];
+    for at in range.clone().step_by(ZEROS.len()) {
+        let left = usize::try_from(range.end - at).unwrap_or(usize::MAX);
+        system::write_at(file, ZEROS.get(..left).unwrap_or(&ZEROS), at)?;
     }
     Ok(())
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 
 use super::disk::{DiskFile, FileLocation, lock_file, lock_holder, open_file};
+use super::removals::{self, KEEPS_USED_FILES};
 use super::rights::Rights;
 use super::store_directory::StoreDirectory;
 use super::system::{Folder, WORKING_DIRECTORY};
@@ -142,13 +143,20 @@ impl Fs for HeldFs {
         }
         let (folder, name) = self.locate(from)?;
         let (to_folder, to_name) = self.locate(to)?;
-        folder.rename(name, (&to_folder, to_name))
+        self.store.rename((&folder, name), (&to_folder, to_name))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         self.store.look()?;
         let (folder, name) = self.locate(path)?;
+        if KEEPS_USED_FILES && folder.kind(name)? == Some(Kind::File) {
+            return removals::remove(self.store.folder(), (&folder, name));
+        }
         folder.remove(name)
+    }
+
+    fn finish_removals(&self) -> u64 {
+        if KEEPS_USED_FILES { removals::finish(self.store.folder()) } else { 0 }
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {

@@ -218,6 +218,9 @@ pub(super) fn is_not_offered(error: &io::Error) -> bool {
 const NOT_OFFERED: [Errno; 5] =
     [Errno::OPNOTSUPP, Errno::NOSYS, Errno::INVAL, Errno::NODEV, Errno::NOLCK];
 
+/// Whether [`allocate`] leaves a hole.
+pub(crate) const ALLOCATES_HOLES: bool = false;
+
 /// Extends a file to a length and reserves its space. Returns false where the file system cannot
 /// reserve.
 pub(super) fn allocate(file: &fs::File, length: u64) -> io::Result<bool> {
@@ -236,6 +239,16 @@ pub(super) fn punch(file: &fs::File, range: &Range<u64>) -> io::Result<()> {
         Err(error) if NOT_OFFERED.contains(&error) => Ok(()),
         done => Ok(done?),
     }
+}
+
+pub(super) fn try_lock(file: &fs::File) -> Result<(), fs::TryLockError> {
+    file.try_lock()
+}
+
+/// Bytes that differ after every start of the system.
+#[expect(clippy::disallowed_methods, reason = "a kernel file, not the store's")]
+pub(super) fn boot() -> Option<Vec<u8>> {
+    fs::read("/proc/sys/kernel/random/boot_id").ok()
 }
 
 /// Reads some bytes at an offset.

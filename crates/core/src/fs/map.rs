@@ -111,10 +111,10 @@ impl Map {
     }
 
     /// Starts to load a range from memory into the processor's cache. Does nothing for pages that
-    /// are not mapped, nor on processors for which Rust offers no such instruction.
+    /// are not mapped.
     #[inline]
+    #[cfg(target_arch = "x86_64")]
     pub(crate) fn prefetch(&self, range: &Range<usize>) {
-        #[cfg(target_arch = "x86_64")]
         if range.end <= self.raw.len() {
             use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
             for at in (range.start / CACHE_LINE * CACHE_LINE..range.end).step_by(CACHE_LINE) {
@@ -124,6 +124,10 @@ impl Map {
             }
         }
     }
+
+    #[cfg(not(target_arch = "x86_64"))]
+    #[expect(clippy::unused_self, reason = "Rust offers no such instruction for this processor")]
+    pub(crate) fn prefetch(&self, _range: &Range<usize>) {}
 
     /// Whether a range was in memory when the kernel was last asked, at most a second before `now`.
     fn is_resident(&self, range: &Range<usize>, now: Moment) -> bool {

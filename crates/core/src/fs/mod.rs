@@ -8,6 +8,7 @@ mod map;
 mod memory;
 mod memory_budget;
 mod on_demand;
+mod removals;
 pub(crate) mod residency;
 mod rights;
 mod store_directory;
@@ -18,6 +19,8 @@ mod system;
 #[path = "portable.rs"]
 mod system;
 pub(crate) mod wait_policy;
+#[cfg(windows)]
+mod windows;
 
 use std::fmt::Debug;
 use std::io;
@@ -31,8 +34,15 @@ pub(crate) use first_touch::FirstTouch;
 pub use map::Map;
 pub use memory::MemoryFs;
 pub(crate) use on_demand::{OnDemand, Resource, borrowing};
+pub use removals::KEEPS_USED_FILES;
 pub(crate) use residency::Moment;
 pub use rights::Rights;
+pub(crate) use system::ALLOCATES_HOLES;
+
+/// Bytes that differ after every start of the system, where it tells.
+pub(crate) fn boot() -> Option<Vec<u8>> {
+    system::boot()
+}
 
 /// How a file is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -109,6 +119,11 @@ pub trait Fs: Send + Sync + Debug {
     fn remove(&self, _path: &Path) -> io::Result<()> {
         refused()
     }
+    /// Finishes the removal of files that were in use, where the system keeps those. Returns the number
+    /// of the ones that still are.
+    fn finish_removals(&self) -> u64 {
+        0
+    }
     /// Makes the names in a directory durable.
     fn sync_dir(&self, _path: &Path) -> io::Result<()> {
         refused()
@@ -165,6 +180,10 @@ pub trait File: Send + Sync + Debug {
     /// Extends the file to `length` and reserves its space. The new bytes read as zeros.
     fn allocate(&self, _length: u64) -> io::Result<()> {
         refused()
+    }
+    /// Reserves the space of an unused range, where `allocate` leaves a hole.
+    fn reserve(&self, _range: Range<u64>) -> io::Result<()> {
+        Ok(())
     }
     /// Frees the space of a range, where the file system can. The range reads as zeros afterwards.
     fn release(&self, _range: Range<u64>) -> io::Result<()> {

@@ -225,7 +225,8 @@ impl<T: Resource> Drop for Slot<T> {
         // SAFETY: the pointer came from a box, and borrowers of the resource borrow the slot's
         // owner too.
         let resource = unsafe { Box::from_raw(open) };
-        if *self.is_removed.get_mut() {
+        // Where files in use are kept, the space comes back later, and whoever removes the file must find it closed.
+        if *self.is_removed.get_mut() && !super::KEEPS_USED_FILES {
             // Giving back the space of a large file takes long, and the last owner may be the thread that
             // runs JavaScript. Without a thread it happens here.
             let _ =

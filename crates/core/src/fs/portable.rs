@@ -1,4 +1,4 @@
-//! The functions of `linux.rs` for other systems, by the standard library alone. They are slower
+//! The functions of `linux.rs` for other systems, nearly all by the standard library. They are slower
 //! and give weaker guarantees. The feature `portable` selects this file on Linux too, for tests.
 #![expect(clippy::disallowed_methods, reason = "this is where the engine meets std::fs")]
 
@@ -11,6 +11,8 @@ use std::time::Duration;
 
 use memmap2::MmapRaw;
 
+#[cfg(windows)]
+pub(super) use super::windows::{boot, try_lock};
 use super::{Kind, OpenMode};
 
 /// Tells a file or a directory from others. Windows needs none, because nobody can take away what
@@ -129,13 +131,7 @@ impl Folder {
     }
 
     pub(super) fn rename(&self, from: &Path, to: (&Self, &Path)) -> io::Result<()> {
-        let (from, to) = (self.path(from), to.0.path(to.1));
-        match fs::rename(&from, &to) {
-            Err(error) if cfg!(windows) && error.kind() == io::ErrorKind::PermissionDenied => {
-                replace_in_use(&from, &to)
-            }
-            done => done,
-        }
+        fs::rename(self.path(from), to.0.path(to.1))
     }
 
     pub(super) fn remove(&self, name: &Path) -> io::Result<()> {
@@ -181,19 +177,6 @@ impl Folder {
 #[cfg(windows)]
 const READ_OR_WRITE: u32 = 3;
 
-/// Replaces a file that is mapped. Windows refuses that, but allows renaming the old file first. If
-/// the old file cannot be removed, the next opening of the store removes it.
-fn replace_in_use(from: &Path, to: &Path) -> io::Result<()> {
-    let mut names = (0..).map(|nth: u32| to.with_extension(format!("{nth}.tmp")));
-    let free = names.find(|path| !path.exists()).unwrap_or_default();
-    fs::rename(to, &free)?;
-    fs::rename(from, to).inspect_err(|_| {
-        let _ = fs::rename(&free, to);
-    })?;
-    let _ = fs::remove_file(free);
-    Ok(())
-}
-
 /// Whether a call failed because the file system or the system lacks the feature, such as locks,
 /// mappings or syncs of directories.
 pub(super) fn is_not_offered(error: &io::Error) -> bool {
@@ -217,23 +200,58 @@ pub(super) fn mount_of(_file: &fs::File) -> Option<u64> {
 }
 
 /// Number of names that lead to a file. On Windows nobody tells.
+#[cfg(unix)]
 pub(super) fn links_of(file: &fs::File) -> Option<u64> {
-    #[cfg(unix)]
-    return file.metadata().ok().map(|metadata| std::os::unix::fs::MetadataExt::nlink(&metadata));
-    #[cfg(not(unix))]
-    return None;
+    file.metadata().ok().map(|metadata| std::os::unix::fs::MetadataExt::nlink(&metadata))
 }
 
-/// Returns false, because space cannot be reserved. The caller writes zeros.
-#[expect(clippy::unnecessary_wraps, reason = "on Linux it can fail")]
-pub(super) fn allocate(_file: &fs::File, _length: u64) -> io::Result<bool> {
-    Ok(false)
+#[cfg(not(unix))]
+pub(super) fn links_of(_file: &fs::File) -> Option<u64> {
+    None
 }
 
-/// Does nothing, because space cannot be freed.
+/// Space that is reserved here could not be freed while the file is mapped. So files have holes, and
+/// the writer fills them a little ahead of the log.
+pub(crate) const ALLOCATES_HOLES: bool = true;
+
+/// Extends a file to a length, with a hole.
+pub(super) fn allocate(file: &fs::File, length: u64) -> io::Result<bool> {
+    if file.metadata()?.len() < length {
+        #[cfg(windows)]
+        super::windows::make_sparse(file);
+        file.set_len(length)?;
+    }
+    Ok(true)
+}
+
+/// Does nothing, because the unused end of a file is a hole already.
 #[expect(clippy::unnecessary_wraps, reason = "on Linux it can fail")]
 pub(super) fn punch(_file: &fs::File, _range: &Range<u64>) -> io::Result<()> {
     Ok(())
+}
+
+#[cfg(not(windows))]
+pub(super) fn try_lock(file: &fs::File) -> Result<(), fs::TryLockError> {
+    file.try_lock()
+}
+
+/// Bytes that differ after every start of the system.
+#[cfg(target_os = "macos")]
+#[expect(unsafe_code, reason = "no small library offers this call in a safe way")]
+pub(super) fn boot() -> Option<Vec<u8>> {
+    let mut text = [0_u8; 64];
+    let mut length = text.len();
+    // SAFETY: the name ends with a zero, the buffer has the length that is given, and nothing is set.
+    let status = unsafe {
+        let (name, none) = (c"kern.bootsessionuuid".as_ptr(), std::ptr::null_mut());
+        libc::sysctlbyname(name, text.as_mut_ptr().cast(), &raw mut length, none, 0)
+    };
+    text.get(..length).filter(|_| status == 0).map(<[u8]>::to_vec)
+}
+
+#[cfg(not(any(windows, target_os = "macos")))]
+pub(super) fn boot() -> Option<Vec<u8>> {
+    fs::read("/proc/sys/kernel/random/boot_id").ok()
 }
 
 /// Returns `None`, because there are no writes past the page cache.
@@ -241,9 +259,9 @@ pub(super) fn open_direct(_file: &fs::File) -> Option<fs::File> {
     None
 }
 
-/// Returns `None`, because the system does not tell who holds a lock.
-pub(super) fn lock_holder(_file: &fs::File, _noted: Option<u32>) -> Option<u32> {
-    None
+/// The process that has noted itself in a file that is locked. The system does not tell.
+pub(super) fn lock_holder(_file: &fs::File, noted: Option<u32>) -> Option<u32> {
+    noted
 }
 
 /// The unit in which [`super::residency`] counts.
@@ -299,21 +317,3 @@ pub(super) fn wait(_: &AtomicU32, _: u32, _: Duration) -> bool {
 }
 
 pub(super) fn wake(_: &AtomicU32) {}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_file_replaces_one_in_use() {
-        let folder = tempfile::tempdir().unwrap();
-        let (from, to) = (folder.path().join("new.tmp"), folder.path().join("a.run"));
-        fs::write(&to, "old").unwrap();
-        fs::write(&from, "new").unwrap();
-        replace_in_use(&from, &to).unwrap();
-        assert_eq!(fs::read(&to).unwrap(), b"new");
-        assert!(replace_in_use(&from, &to).is_err());
-        assert_eq!(fs::read(&to).unwrap(), b"new", "the old file is back");
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
-    }
-}

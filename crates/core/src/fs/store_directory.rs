@@ -12,6 +12,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
+use super::removals::{self, KEEPS_USED_FILES};
 use super::rights::Rights;
 use super::system::{Folder, Identity, WORKING_DIRECTORY};
 
@@ -89,15 +90,25 @@ impl StoreDirectory {
         Ok(identity)
     }
 
+    /// Renames a file of the store, also in the place of one that is in use.
+    pub(super) fn rename(&self, from: (&Folder, &Path), to: (&Folder, &Path)) -> io::Result<()> {
+        match from.0.rename(from.1, to) {
+            Err(error) if KEEPS_USED_FILES && error.kind() == io::ErrorKind::PermissionDenied => {
+                removals::replace(&self.folder, from, to).map_err(|_| error)
+            }
+            renamed => renamed,
+        }
+    }
+
     /// Replaces a file by another one of the directory.
     pub(super) fn replace(&self, from: &Path, to: &Path) -> io::Result<()> {
         if !self.is_kept(to) {
-            return self.folder.rename(from, (&self.folder, to));
+            return self.rename((&self.folder, from), (&self.folder, to));
         }
         // While this lock is held, `look` leaves these files out.
         let mut held = self.held.lock();
         let identity = self.folder.identity(from)?;
-        self.folder.rename(from, (&self.folder, to))?;
+        self.rename((&self.folder, from), (&self.folder, to))?;
         remember(&mut held, to, identity);
         Ok(())
     }

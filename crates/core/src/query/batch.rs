@@ -13,7 +13,8 @@
 //! - for a follower, parts: the position up to which each goes (f64; -1 before the first event), the
 //!   number of events up to its end (u32), and a zero (u32);
 //! - for a follower, gaps between events: the position of the last event that it never gets (f64), a
-//!   zero (u32), and the number of these events (u32).
+//!   zero (u32), and the number of these events (u32);
+//! - the [`super::supplement`], if [`FLAG_WHOLE`] is set.
 //!
 //! Parts of a fixed size come last, so that the records are copied once, from the log to the buffer
 //! that is handed over. `src/read/batch.ts` reads the same layout.
@@ -24,6 +25,7 @@ use super::checked_frames::CheckedFrames;
 use super::definition_cache::DefinitionCache;
 use super::parts::{self, Gap, Part};
 use super::source::Source;
+use super::supplement::Supplement;
 use crate::chain::{Hash, MetadataKind};
 use crate::codec::{Reader, patch, u32_at};
 use crate::error::Result;
@@ -44,6 +46,8 @@ const RECORD_AT: usize = 44;
 const FLAG_PREVIOUS_LINKS: u32 = 1;
 /// Flag: the read ends with this batch.
 pub(super) const FLAG_LAST: u32 = 2;
+/// Flag: the batch ends with a supplement.
+const FLAG_WHOLE: u32 = 4;
 
 /// Flag beside the kind of the metadata: payload or metadata were redacted.
 const REDACTED: u8 = 0x80;
@@ -54,7 +58,7 @@ const KEPT_MAX: usize = 128 << 10;
 /// Packs events into one batch after another. It keeps its buffers, and remembers definitions that
 /// it has checked.
 ///
-/// Strings are not in a batch. A row refers to them as the record does, and [`Source`] returns the
+/// Strings are only in a whole batch. A row refers to them as the record does, and [`Source`] returns the
 /// text. So the caller asks once for each string that it uses, and a scan meets the same strings
 /// again and again. Definitions are checked when an event is packed, so that asking for the text
 /// does not fail later.
@@ -65,6 +69,7 @@ pub(crate) struct BatchBuilder {
     rows: Vec<u8>,
     previous_links: Vec<u8>,
     parts: Vec<u8>,
+    supplement: Option<Supplement>,
     definitions: DefinitionCache,
 }
 
@@ -89,6 +94,7 @@ impl BatchBuilder {
             rows: Vec::new(),
             previous_links: Vec::new(),
             parts: Vec::new(),
+            supplement: None,
             definitions: DefinitionCache::new(),
         }
     }
@@ -98,6 +104,7 @@ impl BatchBuilder {
         self.rows.clear();
         self.previous_links.clear();
         self.parts.clear();
+        self.supplement = None;
         self.out = buffer;
         self.out.clear();
         self.out.reserve(capacity);
@@ -110,6 +117,16 @@ impl BatchBuilder {
         self.begin(if own.capacity() > KEPT_MAX { Vec::new() } else { own }, 0);
     }
 
+    /// Lets the batch that has just begun bring the strings of its events.
+    pub(super) fn make_whole(&mut self) {
+        self.supplement = Some(Supplement::default());
+    }
+
+    /// The supplement, if the batch is a whole one.
+    pub(super) fn supplement(&mut self) -> Option<&mut Supplement> {
+        self.supplement.as_mut()
+    }
+
     /// The definitions and frames that earlier records referred to.
     pub(super) fn definitions(&mut self) -> &mut DefinitionCache {
         &mut self.definitions
@@ -118,7 +135,8 @@ impl BatchBuilder {
     /// Length of the batch so far.
     #[inline]
     pub(crate) fn length(&self) -> usize {
-        self.out.len() + self.rows.len() + self.previous_links.len()
+        let supplement = self.supplement.as_ref().map_or(0, Supplement::length);
+        self.out.len() + self.rows.len() + self.previous_links.len() + supplement
     }
 
     /// Position of the last event in the batch.
@@ -139,6 +157,11 @@ impl BatchBuilder {
         checked: &CheckedFrames,
     ) -> Result<()> {
         self.check_definitions(segment, record, checked)?;
+        if let Some(supplement) = &mut self.supplement {
+            for reference in strings(record).into_iter().chain(record.tags()) {
+                supplement.add_string(segment, reference)?;
+            }
+        }
         let start = self.out.len();
         self.out.extend_from_slice(bytes);
         self.rows.extend_from_slice(&row(segment, record, stamp, start, bytes.len()));
@@ -243,7 +266,11 @@ impl BatchBuilder {
         let parts_at = if self.parts.is_empty() { 0 } else { out.len() };
         out.extend_from_slice(&self.parts);
         let links = if self.previous_links.is_empty() { 0 } else { FLAG_PREVIOUS_LINKS };
-        let flags = links | if last { FLAG_LAST } else { 0 };
+        let mut flags = links | if last { FLAG_LAST } else { 0 };
+        if let Some(supplement) = self.supplement.take() {
+            supplement.append_to(out);
+            flags |= FLAG_WHOLE;
+        }
         let count = (self.rows.len() / ROW_LEN) as u32;
         let offsets = [(ROWS_AT, rows_at as u32), (PARTS_AT, parts_at as u32)];
         for (at, field) in [(COUNT_AT, count), (FLAGS_AT, flags)].into_iter().chain(offsets) {

@@ -23,6 +23,7 @@ mod single;
 mod source;
 mod spec;
 mod stream;
+mod supplement;
 mod verify;
 
 pub use batch::{Batch, BatchEvent, Put};

@@ -28,6 +28,16 @@ pub(super) struct Part {
     pub(super) next: u64,
 }
 
+impl Part {
+    /// The first bytes of the link of the event up to which it goes. Zeros if there is none, or it is lost.
+    pub(super) fn link(&self, view: &View) -> Result<[u8; 8]> {
+        match self.next.checked_sub(1).map(|position| view.link_at(position)) {
+            None | Some(Err(Error::Corrupt { .. })) => Ok([0; 8]),
+            Some(link) => Ok(link?.first_chunk().copied().unwrap_or_default()),
+        }
+    }
+}
+
 /// Events that a follower never gets, between two that it gets, or at the end of what it reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Gap {

@@ -67,12 +67,12 @@ impl Read {
         Self {
             shared,
             tracker,
+            previous_links: AtomicBool::new(spec.whole),
             spec,
             running: Mutex::default(),
             place: AtomicU64::new(NOT_BEGUN),
             scan: Mutex::default(),
             batch_bytes: AtomicUsize::new(FIRST_BATCH),
-            previous_links: AtomicBool::new(false),
             interrupt: Interrupt::default(),
         }
     }
@@ -136,6 +136,9 @@ impl Read {
     /// Fills a batch. That of a follower is divided into parts, and is the last one if nothing more
     /// is visible by now.
     fn fill(&self, running: &mut Running, builder: &mut BatchBuilder, limit: usize) -> Result<()> {
+        if self.spec.whole {
+            builder.make_whole();
+        }
         running.fill(builder, limit, self.has_previous_links())?;
         if self.spec.follows {
             let next = self.fill_append(running, builder)?;
@@ -143,6 +146,11 @@ impl Read {
             let passed = running.next..next;
             let missed = forget::missed(&running.view, &running.filters, &passed)?;
             builder.set_parts(&parts, &parts::gaps(builder, &missed));
+            if let Some(supplement) = builder.supplement() {
+                for part in &parts {
+                    supplement.add_part_link(part.link(&running.view)?);
+                }
+            }
             running.next = next;
             running.finished = next >= self.shared.watermark();
         }

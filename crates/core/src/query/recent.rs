@@ -7,6 +7,9 @@ use crate::chain::Hash;
 /// thousand busy entities.
 const REMEMBERED: u64 = 1 << 15;
 
+/// Events in a row after which links are remembered. A shorter read would spend its time on the memory.
+const LONG_SCAN: u64 = 256;
+
 /// Links of the last events, by position.
 #[derive(Debug)]
 pub(super) struct RecentLinks {
@@ -19,7 +22,7 @@ pub(super) struct RecentLinks {
 
 impl RecentLinks {
     pub(super) fn new() -> Self {
-        Self { links: vec![[0; 32]; REMEMBERED as usize].into(), start: 0, end: 0 }
+        Self { links: Box::default(), start: 0, end: 0 }
     }
 
     /// Remembers an event's link. If the event does not follow the last one, all others are
@@ -30,6 +33,10 @@ impl RecentLinks {
             self.start = position;
         }
         self.end = position + 1;
+        if self.links.is_empty() && self.end - self.start > LONG_SCAN {
+            self.links = vec![[0; 32]; REMEMBERED as usize].into();
+            self.start = position;
+        }
         self.start = self.start.max(self.end.saturating_sub(REMEMBERED));
         if let Some(slot) = self.links.get_mut((position % REMEMBERED) as usize) {
             *slot = *link;
@@ -51,10 +58,20 @@ impl RecentLinks {
 mod tests {
     use super::*;
 
+    /// Links at the end of a long scan.
+    fn of_long_scan() -> RecentLinks {
+        let mut recent = RecentLinks::new();
+        for position in 1000..=1000 + LONG_SCAN {
+            assert_eq!(recent.get(position - 1), None);
+            recent.add(position, &[9; 32]);
+        }
+        recent
+    }
+
     #[test]
     fn the_last_links_are_remembered_and_older_ones_are_not() {
         let link = |position: u64| [position as u8 ^ (position >> 8) as u8; 32];
-        let mut recent = RecentLinks::new();
+        let mut recent = of_long_scan();
         for position in (5..20).chain(100..100 + 2 * REMEMBERED) {
             recent.add(position, &link(position));
             assert_eq!(recent.get(position), Some(&link(position)));
@@ -70,7 +87,7 @@ mod tests {
 
     #[test]
     fn a_gap_between_events_clears_the_memory() {
-        let mut recent = RecentLinks::new();
+        let mut recent = of_long_scan();
         recent.add(7, &[1; 32]);
         recent.add(9, &[2; 32]);
         assert_eq!(recent.get(7), None);

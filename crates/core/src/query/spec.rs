@@ -96,6 +96,9 @@ pub struct ReadSpec {
     /// Whether to read for a follower: in position order, in parts that end where appends end. Each
     /// batch sees what is visible when it is read.
     pub follows: bool,
+    /// Whether batches bring the strings and previous links of their events, so that these need no
+    /// [`super::Source`].
+    pub whole: bool,
 }
 
 impl ReadSpec {
@@ -111,6 +114,7 @@ impl ReadSpec {
             as_of: None,
             limit: None,
             follows: false,
+            whole: false,
         }
     }
 
@@ -156,8 +160,19 @@ impl ReadSpec {
             return Err(Error::invalid("options.after", "is given together with from; choose one"));
         }
         let order = if flags & 2 != 0 { Order::Clock } else { Order::Position };
-        let (backwards, follows) = (flags & 1 != 0, flags & 8 != 0);
-        Ok(Self { subject, backwards, order, from, after, checkpoint, as_of, limit, follows })
+        let (backwards, follows, whole) = (flags & 1 != 0, flags & 8 != 0, flags & 16 != 0);
+        Ok(Self {
+            subject,
+            backwards,
+            order,
+            from,
+            after,
+            checkpoint,
+            as_of,
+            limit,
+            follows,
+            whole,
+        })
     }
 
     /// The position after which to go on, for a read whose range is in positions.

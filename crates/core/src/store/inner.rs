@@ -95,7 +95,7 @@ impl Store {
     }
 
     /// The place of the event at a position.
-    pub(crate) fn place_of(&self, position: u64) -> Result<Checkpoint> {
+    pub fn place_of(&self, position: u64) -> Result<Checkpoint> {
         self.with_view(|view| Checkpoint::at(view, position))
     }
 

@@ -13,6 +13,7 @@ pub use following::Woken;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
@@ -20,7 +21,7 @@ use crate::error::{AtPath, Damage, Error, Result};
 use crate::event::NewEvent;
 use crate::follow::{Interests, WriterWatch};
 use crate::forget::{Emptied, Touched};
-use crate::fs::{File, wait_policy};
+use crate::fs::{File, KEEPS_USED_FILES, wait_policy};
 use crate::index::{Part, is_stand_in};
 use crate::log::{Appended, DeletionCopy, Identity, Known, Shared};
 use crate::progress::OpenProgress;
@@ -364,7 +365,32 @@ impl Store {
     }
 }
 
+/// Longest wait for the steps that other threads have begun, when a store is released.
+const RELEASE_WAIT: Duration = Duration::from_secs(2);
+
 impl Store {
+    /// Drops a closed store. Where files in use cannot be removed, it waits until no other thread has any of
+    /// them, so that its directory can be removed afterwards.
+    pub fn release(self: Arc<Self>) {
+        if !KEEPS_USED_FILES {
+            return;
+        }
+        let (shared, began) = (Arc::clone(&self.shared), Instant::now());
+        let wait = |is_shared: &dyn Fn() -> bool| {
+            while is_shared() && began.elapsed() < RELEASE_WAIT {
+                std::thread::sleep(Duration::from_millis(1));
+            }
+        };
+        wait(&|| Arc::strong_count(&self) > 1);
+        drop(self);
+        wait(&|| Arc::strong_count(&shared) > 1);
+        let (fs, has_written) = (Arc::clone(&shared.fs), !shared.options.read_only);
+        drop(shared);
+        if has_written {
+            fs.finish_removals();
+        }
+    }
+
     /// Refuses further calls, and ends the thread that waits for another process.
     fn end(&self) {
         self.shared.close();

@@ -18,12 +18,12 @@ use super::{
 };
 use crate::error::{AtPath, Error, Result};
 use crate::format::manifest::{COMPACTED, Manifest, THINNED};
-use crate::fs::{File, OpenMode};
+use crate::fs::{ALLOCATES_HOLES, File, OpenMode};
 use crate::index::keys::Pace;
 use crate::index::{FrameTotals, Part, Tail};
 use crate::log::{Durable, Reached, Shared};
 use crate::positions::Positions;
-use crate::segment::{Segment, SegmentHeader, is_spare};
+use crate::segment::{HEADER_PAGE, Segment, SegmentHeader, is_spare};
 
 /// Jobs that may wait before the writer has to.
 const BACKLOG_MAX: usize = 4;
@@ -208,7 +208,14 @@ impl Keeper {
         let unfinished = path.with_extension("tmp");
         let made = fs
             .open(&unfinished, OpenMode::Create)
-            .and_then(|file| file.allocate(size).and_then(|()| file.sync()))
+            .and_then(|file| {
+                file.allocate(size)?;
+                if ALLOCATES_HOLES {
+                    // Its header is written after the segment before is sealed, when that must not fail.
+                    file.reserve(0..HEADER_PAGE)?;
+                }
+                file.sync()
+            })
             .and_then(|()| fs.rename(&unfinished, &path));
         if let Err(error) = made.at(&path) {
             let _ = fs.remove(&unfinished);

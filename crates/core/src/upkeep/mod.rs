@@ -412,6 +412,16 @@ pub(crate) fn remove_unused_files(shared: &Shared, runs: &[String], segments: &[
             let _ = shared.fs.remove(&shared.segments_directory().join(name));
         }
     }
+    shared.fs.finish_removals();
+}
+
+/// Removes the segments and indexes that compactions have replaced, and could not remove. Returns the
+/// number of those that stay.
+pub(crate) fn remove_replaced(shared: &Shared) -> Result<u64> {
+    let (layout, directory) = (shared.layout(), shared.segments_directory());
+    let names = shared.fs.list(&directory).at(&directory)?;
+    let old = names.iter().filter(|name| !is_own_unfinished(name) && is_replaced(name, &layout));
+    Ok(old.filter(|name| shared.fs.remove(&directory.join(name)).is_err()).count() as u64)
 }
 
 /// Whether a name is that of a segment, or of its index, that was written again. A compaction leaves such

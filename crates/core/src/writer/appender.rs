@@ -8,6 +8,7 @@ use super::group::Group;
 use super::queue::Queue;
 use crate::error::{AtPath, Error, Result};
 use crate::format::published::PublishedPage;
+use crate::fs::ALLOCATES_HOLES;
 use crate::index::{Part, RUN_MAX_BYTES, RUN_MAX_EVENTS};
 use crate::limits::UNSYNCED_MAX_BYTES;
 use crate::log::{Durable, End, Shared};
@@ -98,6 +99,18 @@ impl Appender {
         if self.end.segment().file()?.allocate(self.size).is_err() {
             self.size = self.end.offset();
         }
+        Ok(())
+    }
+
+    /// Makes sure that the disk has room for the active segment up to an offset, where allocating does not.
+    pub(super) fn reserve(&mut self, upto: u64) -> Result<()> {
+        if !ALLOCATES_HOLES || upto <= self.zeros_end {
+            return Ok(());
+        }
+        let segment = self.end.segment();
+        let end = (upto + ZEROS_BYTES).next_multiple_of(BLOCK_BYTES).min(self.size);
+        segment.file()?.reserve(self.zeros_end.max(self.end.offset())..end).at(&segment.path)?;
+        self.zeros_end = end;
         Ok(())
     }
 

@@ -75,7 +75,7 @@ impl Sequencer {
         if let Some(forgetting) = forgetting {
             self.group.forget(forgetting.encode());
         }
-        Ok(self.add_to_group(append, &slots))
+        self.add_to_group(append, &slots)
     }
 
     /// The log with every event that was sequenced so far, also those that no reader sees yet.
@@ -257,7 +257,7 @@ impl Sequencer {
     }
 
     /// Adds the append to the group, if there is room.
-    fn add_to_group(&mut self, append: &Append<'_>, slots: &[u32]) -> Verdict {
+    fn add_to_group(&mut self, append: &Append<'_>, slots: &[u32]) -> Result<Verdict> {
         let mark = self.group.mark(&self.dictionary);
         let times = self.times.clone();
         let mut versions = Vec::with_capacity(append.events.len());
@@ -268,23 +268,27 @@ impl Sequencer {
         let group = &mut self.group;
         let room = self.appender.size.saturating_sub(SEAL_LEN + group.offset).min(FRAME_MAX_BYTES);
         let fits = group.length() <= room;
-        if fits && (mark.is_first() || group.length() <= GROUP_BYTES) {
+        let is_taken = fits && (mark.is_first() || group.length() <= GROUP_BYTES);
+        let end = group.offset + group.length() + SEAL_LEN;
+        let reserved = if is_taken { self.appender.reserve(end) } else { Ok(()) };
+        if is_taken && reserved.is_ok() {
             let first = group.base + group.count() - versions.len() as u64;
             let recorded_ahead_s = self.times.ahead_s();
             let receipt = receipt(append, first, versions, false);
-            return Verdict::Accepted(Receipt { recorded_ahead_s, ..receipt });
+            return Ok(Verdict::Accepted(Receipt { recorded_ahead_s, ..receipt }));
         }
         let (length, bound) = (group.length(), group.bound(append));
         group.roll_back(mark, &mut self.dictionary, &mut self.heads);
         group.forget(Vec::new());
         self.times = times;
-        if !mark.is_first() {
+        reserved?;
+        Ok(if !mark.is_first() {
             Verdict::CommitFirst
         } else if length > FRAME_MAX_BYTES {
             Verdict::TooLong(length)
         } else {
             Verdict::NeedsSegment(bound.min(FRAME_MAX_BYTES))
-        }
+        })
     }
 
     /// Adds an event to the group, and returns its version.

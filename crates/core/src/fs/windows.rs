@@ -1,0 +1,64 @@
+//! Calls of Windows that the standard library does not offer.
+#![expect(unsafe_code, reason = "no library offers these calls in a safe way")]
+
+use std::fs::{File, TryLockError};
+use std::io;
+use std::os::windows::io::AsRawHandle;
+use std::ptr::{null, null_mut};
+
+use windows_sys::Wdk::System::SystemInformation::{
+    NtQuerySystemInformation, SystemTimeOfDayInformation,
+};
+use windows_sys::Win32::Foundation::ERROR_LOCK_VIOLATION;
+use windows_sys::Win32::Storage::FileSystem::LockFile;
+use windows_sys::Win32::System::IO::DeviceIoControl;
+use windows_sys::Win32::System::Ioctl::FSCTL_SET_SPARSE;
+
+/// Lets the parts of a file that nobody has written take no space, where the file system can.
+pub(super) fn make_sparse(file: &File) {
+    let mut returned = 0;
+    // SAFETY: the handle is open and not for overlapped calls, and this call takes no buffers.
+    unsafe {
+        let handle = file.as_raw_handle();
+        DeviceIoControl(
+            handle,
+            FSCTL_SET_SPARSE,
+            null(),
+            0,
+            null_mut(),
+            0,
+            &raw mut returned,
+            null_mut(),
+        );
+    }
+}
+
+/// Locks one byte far past the end of a file. Nobody can read bytes that are locked, and those of this file
+/// say who has the lock.
+pub(super) fn try_lock(file: &File) -> Result<(), TryLockError> {
+    // SAFETY: the handle is open.
+    if unsafe { LockFile(file.as_raw_handle(), 0, 1, 1, 0) } != 0 {
+        return Ok(());
+    }
+    let error = io::Error::last_os_error();
+    let is_held = error.raw_os_error() == Some(ERROR_LOCK_VIOLATION.cast_signed());
+    Err(if is_held { TryLockError::WouldBlock } else { TryLockError::Error(error) })
+}
+
+/// The time at which the system has started.
+pub(super) fn boot() -> Option<Vec<u8>> {
+    // The time of the start comes first. Setting the clock moves it, by the sum in the fifth field.
+    let mut times = [0_i64; 6];
+    // SAFETY: the buffer has the 48 bytes that this kind of information takes.
+    let status = unsafe {
+        let length = size_of_val(&times) as u32;
+        NtQuerySystemInformation(
+            SystemTimeOfDayInformation,
+            times.as_mut_ptr().cast(),
+            length,
+            null_mut(),
+        )
+    };
+    let [started, _, _, _, moved, _] = times;
+    (status == 0).then(|| started.wrapping_sub(moved).to_le_bytes().to_vec())
+}

@@ -1,0 +1,61 @@
+//! The supplement, which makes a batch whole: its events then need nothing of the store.
+//!
+//! It stands at the end of the batch:
+//! - for a follower, the first 8 bytes of the link of the event up to which each part goes;
+//! - the bytes of the strings;
+//! - a row for each string, in the order of its first two fields: the serial number of its segment, its
+//!   reference, and offset and length of its bytes in the batch (u32 each);
+//! - the number of these rows, and the offset of the supplement (u32 each).
+
+use hashbrown::HashSet;
+
+use crate::codec::put_u32;
+use crate::error::Result;
+use crate::segment::Segment;
+
+/// Collects what the events of a batch refer to.
+#[derive(Debug, Default)]
+pub(super) struct Supplement {
+    part_links: Vec<u8>,
+    texts: Vec<u8>,
+    rows: Vec<[u32; 4]>,
+    known: HashSet<(u32, u32)>,
+}
+
+impl Supplement {
+    pub(super) fn add_string(&mut self, segment: &Segment, reference: u32) -> Result<()> {
+        if reference == 0 || self.known.contains(&(segment.serial, reference)) {
+            return Ok(());
+        }
+        let text = segment.string(reference)?;
+        self.known.insert((segment.serial, reference));
+        self.rows.push([segment.serial, reference, self.texts.len() as u32, text.len() as u32]);
+        self.texts.extend_from_slice(text.as_bytes());
+        Ok(())
+    }
+
+    pub(super) fn add_part_link(&mut self, link: [u8; 8]) {
+        self.part_links.extend_from_slice(&link);
+    }
+
+    /// Bytes so far, about.
+    pub(super) fn length(&self) -> usize {
+        self.texts.len() + size_of_val(self.rows.as_slice())
+    }
+
+    /// Puts it at the end of a batch.
+    pub(super) fn append_to(mut self, out: &mut Vec<u8>) {
+        let start = out.len() as u32;
+        out.extend_from_slice(&self.part_links);
+        let texts_at = out.len() as u32;
+        out.extend_from_slice(&self.texts);
+        self.rows.sort_unstable();
+        for [serial, reference, offset, length] in &self.rows {
+            for field in [*serial, *reference, texts_at + offset, *length] {
+                put_u32(out, field);
+            }
+        }
+        put_u32(out, self.rows.len() as u32);
+        put_u32(out, start);
+    }
+}

@@ -1,0 +1,60 @@
+// The supplement at the end of a whole batch, by which its events need nothing of their store:
+// crates/core/src/query/supplement.rs has the layout.
+import type { Texts } from './texts.js'
+
+const END_BYTES = 8
+const ROW_BYTES = 16
+const PART_LINK_BYTES = 8
+
+/** Gives the offset at which the supplement of a whole batch begins. */
+export function supplementAt(view: DataView): number {
+  return view.getUint32(view.byteLength - 4, true)
+}
+
+/** Gives the first bytes of the link of the event up to which a part goes. */
+export function partLink(view: DataView, part: number): Uint8Array {
+  const at = view.byteOffset + supplementAt(view) + part * PART_LINK_BYTES
+  return new Uint8Array(view.buffer, at, PART_LINK_BYTES)
+}
+
+/** The strings of a whole batch. Each is decoded when it is first asked for. */
+export class SupplementTexts implements Texts {
+  readonly #view: DataView
+  readonly #count: number
+  readonly #rowsAt: number
+  readonly #decoded: (string | undefined)[]
+  #buffer: Buffer | undefined
+
+  constructor(view: DataView) {
+    this.#view = view
+    this.#count = view.getUint32(view.byteLength - END_BYTES, true)
+    this.#rowsAt = view.byteLength - END_BYTES - this.#count * ROW_BYTES
+    this.#decoded = new Array(this.#count)
+  }
+
+  get(serial: number, reference: number): string | undefined {
+    const view = this.#view
+    for (let low = 0, high = this.#count; low < high; ) {
+      const middle = (low + high) >>> 1
+      const row = this.#rowsAt + middle * ROW_BYTES
+      const order = view.getUint32(row, true) - serial || view.getUint32(row + 4, true) - reference
+      if (order === 0) return this.#decoded[middle] ?? this.#decode(middle, row)
+      if (order < 0) low = middle + 1
+      else high = middle
+    }
+    return undefined
+  }
+
+  find(): never {
+    throw new Error('a whole batch has all strings of its events')
+  }
+
+  #decode(index: number, row: number): string {
+    const view = this.#view
+    this.#buffer ??= Buffer.from(view.buffer, view.byteOffset, view.byteLength)
+    const start = view.getUint32(row + 8, true)
+    const text = this.#buffer.toString('utf8', start, start + view.getUint32(row + 12, true))
+    this.#decoded[index] = text
+    return text
+  }
+}
