@@ -79,6 +79,10 @@ export interface ErrorDetails {
   ERR_READ_ONLY: Record<never, never>
   /** A consumer of this name is running. A name belongs to one at a time. */
   ERR_CONSUMER_RUNNING: { consumer: string; pid: number | undefined }
+  /** The server does not know the token, or the call needs a right that the token does not give. */
+  ERR_FORBIDDEN: { needed: 'read' | 'append' | 'admin' }
+  /** The server does not answer. */
+  ERR_UNREACHABLE: { url: string }
   /** The store is closed. */
   ERR_CLOSED: Record<never, never>
 }
@@ -315,6 +319,23 @@ const PASSING = ['EACCES', 'EBUSY', 'EMFILE', 'ENFILE', 'ENOENT', 'EPERM', 'EROF
 export function previousLinkLost(position: number): TetralogError {
   const message = `The event before the one at position ${position} is damaged, and its link with it: store.verify() says where.`
   return coded('ERR_CORRUPT', message, { damage: [] })
+}
+
+export function forbidden(
+  call: string,
+  needed: ErrorDetails['ERR_FORBIDDEN']['needed'],
+  has: string | undefined,
+): TetralogError {
+  const given =
+    has === undefined ? 'no token that the server knows was given' : `the caller has '${has}'`
+  const message = `${call} needs the right '${needed}', but ${given}: use a token that has it.`
+  return coded('ERR_FORBIDDEN', message, { needed })
+}
+
+/** Makes the error for a limit of a server. `problem` says which, and what to do. */
+export function overloaded(problem: string, pendingBytes = 0): TetralogError {
+  const fields = { code: 'ERR_OVERLOADED', message: problem, retryable: true }
+  return new CodedError(fields, { pendingBytes }) as unknown as TetralogError
 }
 
 export function closed(): TetralogError {
