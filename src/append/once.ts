@@ -20,7 +20,12 @@ export async function receiptFor(
   try {
     const found = await session.native.appended(deriveIds(purpose, 1))
     if (found === null) return undefined
-    return earlierReceipt(parseJson(found) as EarlierAppend, entity)
+    const append = parseJson(found) as EarlierAppend
+    const isNamed = entity !== undefined || append.events.every(([name]) => name !== '')
+    if (isNamed) return earlierReceipt(append, entity)
+    const names = await session.native.entitiesFor(purpose)
+    const events = append.events.map(([, version], nth) => [names[nth] ?? '', version] as const)
+    return earlierReceipt({ ...append, events })
   } catch (error) {
     throw fromNative(error)
   }

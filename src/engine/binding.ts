@@ -61,6 +61,8 @@ export interface NativeStore {
   head(): Promise<number>
   /** Gives the append that holds a derived id as JSON, in the form of `EarlierAppend`. */
   appended(id: Uint8Array): Promise<string | null>
+  /** Gives the entity of each event of the append for a purpose, with names that `appended` lacks after a compaction. */
+  entitiesFor(purpose: Uint8Array): Promise<string[]>
   /** Gives for each event whether the store has it: 0 no, 1 yes, 2 it is deleted, 3 another event has its id. */
   identify(events: readonly NativeIdentity[]): Promise<Uint8Array>
   read(spec: Uint8Array): NativeRead
@@ -95,8 +97,10 @@ export interface NativeStore {
   forget(read: NativeRead, members: string[] | null, append: Uint8Array | null): Promise<string>
   /** Number of commits so far that hid events or showed them again. */
   readonly forgettings: number
-  /** Whether any commit since that number concerns the events of a read that has not begun. */
-  isChangedSince(read: NativeRead, since: number): Promise<boolean>
+  /** Whether any commit since that number concerns the events of a read that has not begun; of an entity, those of `facts`. */
+  isChangedSince(read: NativeRead, since: number, facts?: string[]): Promise<boolean>
+  /** Tells of each packed query whether `forget` would change events that it may match. */
+  wouldChange(read: NativeRead, members: string[] | null, queries: Uint8Array[]): Promise<boolean[]>
   /** Begins to apply a retention rule: finds those events of a packed query that the rule does not keep. */
   expire(query: Uint8Array, rule: NativeRule): Promise<NativeExpiry>
   /** Whether retention rules have hidden any event. */
@@ -133,6 +137,8 @@ export interface NativeStore {
   stats(): Promise<string>
   sync(): Promise<void>
   stateGet(kind: string, name: string): Promise<Uint8Array | null>
+  /** Gives the position that a value rests on, or -1. */
+  stateRestsOn(kind: string, name: string): Promise<number>
   /** Sets values, all or none; undefined removes one. `restsOn` has the position that each rests on, or -1. */
   stateSet(
     kinds: string[],

@@ -142,7 +142,12 @@ export class EntityInput<E extends EventType> implements FoldInput<E> {
   async #newest(reached: Reached, asOf: number): Promise<Reached> {
     const newest = await this.#stream({ asOf, backwards: true, limit: 1 }).pull()
     const { version: place = -1, position = -1 } = newest?.[0] ?? {}
-    return place > reached.place ? { place, position } : reached
+    if (place > reached.place) return { place, position }
+    const { session } = this.#open
+    if (place === reached.place || session.native.forgettings === 0) return reached
+    // A snapshot outlives deletions of other facts, which may have taken the event of its version.
+    const expired = await newestExpired(session, this.entity, place, asOf)
+    return { place: Math.max(place, expired), position: Math.max(position, reached.position) }
   }
 }
 

@@ -15,6 +15,7 @@ import { channels, traced } from '../telemetry.js'
 import { exportEvents } from '../transfer/export.js'
 import type { Deleted } from '../types.js'
 import { writeUuid } from '../values/uuid.js'
+import { modelsAtRisk, withLostModels } from './lost-models.js'
 import { type DeletedWithRisk, withLostStates } from './lost-states.js'
 
 const KEYS = ['expect', 'upTo', 'append', 'archive', 'dryRun', 'signal'] as const
@@ -99,18 +100,27 @@ async function forget(
     }
     const window = asOf === undefined ? {} : { asOf }
     const { native } = session
-    const read = native.read(
-      entity === undefined
-        ? querySpec(filters, window, undefined)
-        : streamSpec(entity, window, undefined),
-    )
+    const search = () =>
+      native.read(
+        entity === undefined
+          ? querySpec(filters, window, undefined)
+          : streamSpec(entity, window, undefined),
+      )
+    let read = search()
     const stop = () => read.cancel()
     onAbort(signal, stop)
     try {
+      const models = native.hasExpired ? await modelsAtRisk(open) : []
       const told = await native
         .forget(read, members, dryRun ? null : append)
         .finally(() => session.wakeUps.notify(false))
-      return await withLostStates(open, parseJson(told) as DeletedWithRisk, dryRun)
+      const deleted = await withLostStates(open, parseJson(told) as DeletedWithRisk, dryRun)
+      const wouldChange = (queries: Uint8Array[]) => {
+        signal?.throwIfAborted()
+        read = search()
+        return native.wouldChange(read, members, queries)
+      }
+      return await withLostModels(open, deleted, models, dryRun ? wouldChange : undefined)
     } finally {
       offAbort(signal, stop)
     }
@@ -126,8 +136,11 @@ export async function undeleteEvents(open: OpenStore, id: unknown): Promise<Dele
   writeUuid(bytes, 0, id, 'id')
   return traced(channels.deletion, { path: open.path, kind: 'undelete' }, async () => {
     try {
-      const told = await open.session.native.unforget(bytes)
-      return await withLostStates(open, parseJson(told) as DeletedWithRisk, false)
+      const { native } = open.session
+      const models = native.hasExpired ? await modelsAtRisk(open) : []
+      const told = await native.unforget(bytes)
+      const undone = await withLostStates(open, parseJson(told) as DeletedWithRisk, false)
+      return await withLostModels(open, undone, models)
     } catch (error) {
       throw fromNative(error)
     }

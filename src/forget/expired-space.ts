@@ -1,19 +1,25 @@
 // The space of what retention rules have hidden. It comes back beside the application of rules, which never waits for it.
 import { now } from '../platform.js'
 import type { Session } from '../read/session.js'
+import type { StateLog } from '../state/state-log.js'
 import { compactExpired } from './compact.js'
+import { renewStates } from './renewal.js'
 
 /** After a compaction, this many times as long passes before the next one. */
 const REST = 100
 
 export class ExpiredSpace {
   readonly #session: Session
+  readonly #state: StateLog
+  /** Number of deletions when states were last renewed. */
+  #renewed = 0
   #running: Promise<void> | undefined
   #restsUntil = Number.NEGATIVE_INFINITY
   /** Whether the files have little that is hidden. A process may have ended before it removed that. */
   #isCompact = false
 
-  constructor(session: Session) {
+  constructor(session: Session, state: StateLog) {
+    this.#state = state
     this.#session = session
   }
 
@@ -35,7 +41,11 @@ export class ExpiredSpace {
     const startedAt = now()
     this.#isCompact = true
     try {
-      if (this.#session.native.hasExpired) await compactExpired(this.#session)
+      const { hasExpired, forgettings } = this.#session.native
+      if (!hasExpired) return
+      if (forgettings > this.#renewed) await renewStates(this.#session, this.#state, '')
+      this.#renewed = forgettings
+      await compactExpired(this.#session)
     } catch (error) {
       this.#isCompact = false
       throw error

@@ -9,8 +9,8 @@ import { isOutdated } from './outdated.js'
 /** An entity of which only snapshots have some events, and of which a deletion changes events. */
 interface AtRisk {
   readonly entity: string
-  /** The oldest version that the deletion changes. */
-  readonly changed: number
+  /** For each fact the oldest version that the deletion changes. The empty fact may be any. */
+  readonly changed: readonly (readonly [fact: string, version: number])[]
 }
 
 /** A deletion as the engine tells of it. */
@@ -41,7 +41,9 @@ async function isLost(
       if (head === undefined || name !== keyOfEntity(entity, head.name)) continue
       const needed = await newestNeeded(open, entity, head)
       if (needed < 0 || head.version < needed) continue
-      if (dryRun && head.version >= changed) return true
+      const isInState = ([fact, version]: AtRisk['changed'][number]): boolean =>
+        version <= head.version && (fact === '' || (head.facts?.includes(fact) ?? true))
+      if (dryRun && changed.some(isInState)) return true
       if (await isOutdated(open.session, head, entity)) return true
     }
   }

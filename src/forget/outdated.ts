@@ -5,12 +5,12 @@ import type { Session } from '../read/session.js'
 import { querySpec, streamSpec } from '../read/spec.js'
 import type { SavedHead } from '../state/saved-states.js'
 
-type Made = Pick<SavedHead, 'forgettings' | 'version' | 'filters'>
+type Made = Pick<SavedHead, 'forgettings' | 'version' | 'filters' | 'facts'>
 
-/** `entity` is undefined for a state over filters. Deletions outdate it if the filters may match their events. */
+/** `entity` is undefined for a state over filters. Deletions outdate it if its filters or facts may match their events. */
 export async function isOutdated(
   { native }: Session,
-  { forgettings = 0, version, filters = EVERYTHING }: Made,
+  { forgettings = 0, version, filters = EVERYTHING, facts }: Made,
   entity: string | undefined,
 ): Promise<boolean> {
   // Most stores have no deletions, or none since.
@@ -20,7 +20,7 @@ export async function isOutdated(
       ? querySpec(filters, { asOf: version }, undefined)
       : streamSpec(entity, {}, version + 1)
   try {
-    return await native.isChangedSince(native.read(events), forgettings)
+    return await native.isChangedSince(native.read(events), forgettings, facts && [...facts])
   } catch (error) {
     throw fromNative(error)
   }

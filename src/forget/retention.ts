@@ -57,7 +57,7 @@ export class RetentionRules implements Retention {
     this.#time = time
     this.#readers = readers
     this.#records = new RuleRecords(state, (name) => session.native.hasExpiredBy(name))
-    this.#space = new ExpiredSpace(session)
+    this.#space = new ExpiredSpace(session, state)
     inUse.set(session, this)
   }
 

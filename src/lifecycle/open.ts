@@ -6,11 +6,13 @@ import { type NativeOpening, type NativeStore, nativeStore } from '../engine/bin
 import { ReadModels } from '../folds/read-models.js'
 import { RecentStates } from '../folds/recent-states.js'
 import { Turns } from '../folds/turns.js'
+import { renewStates } from '../forget/renewal.js'
 import { RetentionRules } from '../forget/retention.js'
 import type { MovedTime } from '../loop/manual-time.js'
 import { observed } from '../loop/observed-engine.js'
 import { systemTime, type Time } from '../loop/time.js'
 import { Session } from '../read/session.js'
+import { STATES_OF_ENTITIES } from '../state/saved-states.js'
 import { StateLog } from '../state/state-log.js'
 import { channels, traced } from '../telemetry.js'
 import { explainClosing } from './closing.js'
@@ -111,6 +113,7 @@ async function open(
   // A store in memory begins without rules.
   if (path !== undefined) retention.begin()
   const beforeCompaction = new Set<() => Promise<void>>()
+  if (!info.readOnly) beforeCompaction.add(() => renewStates(session, state, STATES_OF_ENTITIES))
   const above = { time, turns, recentStates, state, retention, models, shutdown, consumers }
   return { session, queue, info, path, beforeCompaction, ...above }
 }

@@ -50,8 +50,11 @@ export interface SavedState extends SavedHead {
 /** The name of a fold's newest state. The names of its kept states begin with it. Its parts have no NUL. */
 export type StateKey = string & { readonly isStateKey: never }
 
+/** The beginning of the names of all states of entities. */
+export const STATES_OF_ENTITIES = 'entity\0'
+
 /** The beginning of the names of an entity's states. */
-export const statesOf = (entity: string): string => `entity\0${entity}\0`
+export const statesOf = (entity: string): string => `${STATES_OF_ENTITIES}${entity}\0`
 
 export const keyOfEntity = (entity: string, fold: string): StateKey =>
   `${statesOf(entity)}${fold}\0` as StateKey

@@ -37,6 +37,8 @@ export class StateLog {
   readonly #native: NativeStore
   #waiting: Write[] = []
   #writing: Promise<void> | undefined
+  /** The values that are being replaced, until somebody sets them. */
+  readonly #replacing = new Set<{ readonly name: string }>()
 
   constructor(session: Session, native: NativeStore) {
     this.#session = session
@@ -70,9 +72,32 @@ export class StateLog {
   ): Promise<void> {
     return new Promise((resolve) => {
       this.#session.refuseIfClosed()
+      for (const one of this.#replacing) if (one.name === name) this.#replacing.delete(one)
       this.#waiting.push({ kind, name, value, restsOn, resolve })
       this.#writing ??= this.#writeAll()
     })
+  }
+
+  /** Sets a value that rests on the same event as the one `before`, unless another one has taken the place of that. */
+  async replace(
+    kind: StateKind,
+    name: string,
+    before: Uint8Array,
+    value: Uint8Array,
+  ): Promise<void> {
+    const own = { name }
+    this.#replacing.add(own)
+    try {
+      await this.settled()
+      const present = await this.get(kind, name)
+      if (present === undefined || Buffer.compare(present, before) !== 0) return
+      const restsOn = await this.#native.stateRestsOn(kind, name)
+      if (this.#replacing.has(own)) await this.set(kind, name, value, restsOn)
+    } catch (error) {
+      throw fromNative(error)
+    } finally {
+      this.#replacing.delete(own)
+    }
   }
 
   /** Lists the values whose names begin with a prefix, in the order of their names as UTF-8. Lost values are left out. */

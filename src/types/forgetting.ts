@@ -40,10 +40,12 @@ export interface Deleted {
    * that has these is of no use any more. Until the next `compact()`, `undelete()` brings it back.
    */
   readonly lostStates?: readonly string[]
+  /** The same of read models, by the names of their folds. */
+  readonly lostReadModels?: readonly string[]
 }
 
 /** A deletion or redaction that is in force, or what a retention rule has hidden at one time. */
-export interface Deletion extends Omit<Deleted, 'lostStates'> {
+export interface Deletion extends Omit<Deleted, 'lostStates' | 'lostReadModels'> {
   readonly kind: 'delete' | 'redact' | 'retention'
   readonly at: Date
   /** Whether the events are gone from the files, so that they cannot be restored. */

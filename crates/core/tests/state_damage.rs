@@ -139,8 +139,8 @@ fn try_all(files: &Files, values: &Values, what: &str) -> usize {
     verify(&store);
     check(&store, values, &format!("{what}, writer, again"));
     let after = verify(&store);
-    let is_all_lost = lost > 0 && report.lost.iter().all(|value| value.name.is_none());
-    assert!(after.damage.is_empty() || is_all_lost, "{what}: {after:?}");
+    // A loss is reported until a repair has told it.
+    assert!(after.damage.is_empty() || !after.lost.is_empty(), "{what}: {after:?}");
     let mut values = values.clone();
     set(&store, &mut values, StateKind::Meta, "newer", Some("than the damage"));
     let (store, _) = open(&closed(&store, &fs)).unwrap();

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use napi::Result;
-use napi::bindgen_prelude::AsyncTask;
+use napi::bindgen_prelude::{AsyncTask, Uint8Array};
 use napi_derive::napi;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -22,7 +22,7 @@ fn deleted_json(deleted: &Deleted) -> String {
     let Deleted { id, events, entities, at_risk } = deleted;
     let at_risk: Vec<_> = at_risk
         .iter()
-        .map(|AtRisk { entity, changed }| json!({ "entity": entity, "changed": changed }))
+        .map(|AtRisk { entity, changed }| json!({ "entity": entity, "changed": Vec::from_iter(changed) }))
         .collect();
     json!({ "id": format_uuid(id), "events": events, "entities": entities, "atRisk": at_risk })
         .to_string()
@@ -234,11 +234,40 @@ impl NativeStore {
         self.engine().map_or(0.0, |store| store.forgettings() as f64)
     }
 
-    /// Whether any commit since that number concerns the events of a read that has not begun.
-    #[napi(catch_unwind, ts_return_type = "Promise<boolean>")]
-    pub fn is_changed_since(&self, read: &NativeRead, since: f64) -> AsyncTask<Work<bool, bool>> {
+    /// Tells of each packed query whether `forget` would change events that it may match.
+    #[napi(catch_unwind, ts_return_type = "Promise<boolean[]>")]
+    pub fn would_change(
+        &self,
+        read: &NativeRead,
+        members: Option<Vec<String>>,
+        queries: Vec<Uint8Array>,
+    ) -> AsyncTask<Work<Vec<bool>, Vec<bool>>> {
         let (store, read) = (self.engine(), read.engine());
-        Work::start(move || store?.is_changed_since(&read, to_u64(since)), |changed| changed)
+        let removal = members.map_or(Removal::Delete, Removal::Redact);
+        let queries: tetralog_core::Result<Vec<_>> =
+            queries.iter().map(|query| ReadSpec::decode(query)).collect();
+        Work::start(move || store?.would_change(&read, &removal, &queries?), |changed| changed)
+    }
+
+    /// The entity of each event of the append that was made for a purpose, as far as it is known after a
+    /// compaction.
+    #[napi(catch_unwind, ts_return_type = "Promise<string[]>")]
+    pub fn entities_for(&self, purpose: &[u8]) -> AsyncTask<Work<Vec<String>, Vec<String>>> {
+        let (store, purpose) = (self.engine(), purpose.to_vec());
+        Work::start(move || store?.entities_for(&purpose), |entities| entities)
+    }
+
+    /// Whether any commit since that number concerns the events of a read that has not begun. Of an entity
+    /// only events of `facts` count, if there are some.
+    #[napi(catch_unwind, ts_return_type = "Promise<boolean>")]
+    pub fn is_changed_since(
+        &self,
+        read: &NativeRead,
+        since: f64,
+        facts: Option<Vec<String>>,
+    ) -> AsyncTask<Work<bool, bool>> {
+        let (store, read) = (self.engine(), read.engine());
+        Work::start(move || store?.is_changed_among(&read, facts, to_u64(since)), |changed| changed)
     }
 
     /// Takes the deletion or redaction with an id of 16 bytes back.

@@ -47,6 +47,14 @@ impl NativeStore {
         Work::start(get, |value| value.map(Uint8Array::from))
     }
 
+    /// The position that a value of the state log rests on, or -1.
+    #[napi(catch_unwind, ts_return_type = "Promise<number>")]
+    pub fn state_rests_on(&self, kind: String, name: String) -> AsyncTask<Work<Option<u64>, f64>> {
+        let store = self.engine();
+        let find = move || store?.state().newest_event_of(kind_of(&kind)?, &name);
+        Work::start(find, |position| position.map_or(-1.0, |position| position as f64))
+    }
+
     /// Sets values of the state log, all or none. A missing value removes the one of that name.
     /// `rests_on` has the position that each value rests on, or -1.
     #[napi(catch_unwind, ts_return_type = "Promise<void>")]

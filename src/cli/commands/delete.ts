@@ -60,10 +60,10 @@ export const deleteCommand = command({
   },
 })
 
-function lostStates({ lostStates = [] }: Pick<Deleted, 'lostStates'>): string {
-  if (lostStates.length === 0) return ''
-  const entities = lostStates.join(', ')
-  return `. This loses states, because a retention rule has hidden what they were made from: ${entities}`
+function lostStates({ lostStates = [], lostReadModels = [] }: Omit<Deleted, 'id'>): string {
+  const lost = [...lostStates, ...lostReadModels.map((name) => `the read model '${name}'`)]
+  if (lost.length === 0) return ''
+  return `. This loses states, because a retention rule has hidden what they were made from: ${lost.join(', ')}`
 }
 
 function listDeletions(store: Store, terminal: Terminal): Promise<void> {

@@ -1,12 +1,15 @@
 //! Finds the entities whose states a deletion may take for good: only their snapshots have what a
 //! retention rule has hidden, and a snapshot is of no use when something in it was deleted.
 
+use std::collections::BTreeMap;
+
 use hashbrown::HashMap;
 
 use super::{PACE_EVENTS, Pace};
 use crate::error::Result;
 use crate::filter::Pattern;
 use crate::format::forgetting::Forgetting;
+use crate::format::record::Kept;
 use crate::index::is_stand_in;
 use crate::log::{Forgotten, View};
 use crate::positions::Positions;
@@ -17,8 +20,9 @@ use crate::query::Subject;
 pub struct AtRisk {
     /// Its name.
     pub entity: String,
-    /// The oldest version that the deletion changes. Snapshots that have it are of no use with it.
-    pub changed: u64,
+    /// For each fact the oldest version that the deletion changes. Snapshots that have it are of no use
+    /// with it. The empty fact stands for events that a compaction has removed.
+    pub changed: BTreeMap<String, u64>,
 }
 
 /// The events of which a decision removes something, or brings it back. `after` has it.
@@ -37,17 +41,21 @@ pub(crate) fn at_risk(
     subject: Option<&Subject>,
     pace: Pace<'_>,
 ) -> Result<Vec<AtRisk>> {
-    let mut found: HashMap<[u64; 2], (Option<String>, u64)> = HashMap::new();
+    let mut found: HashMap<[u64; 2], (Option<String>, BTreeMap<String, u64>)> = HashMap::new();
     for (nth, position) in (0_u64..).zip(changed.iter()) {
         if nth.is_multiple_of(PACE_EVENTS) {
             pace()?;
         }
         // Of what a compaction has removed, enough records are left to tell the entities.
         let known = view.with_record_left(position, |segment, record| {
-            Ok((segment.string(record.entity)?.into_owned(), record.version))
+            let is_removed = record.kept == Kept::Place;
+            let fact =
+                if is_removed { String::new() } else { segment.string(record.fact)?.into_owned() };
+            Ok((segment.string(record.entity)?.into_owned(), fact, record.version))
         })?;
-        let Some((name, version)) = known else { continue };
-        let (known, _) = found.entry(view.name_hash(&name)).or_insert((None, version));
+        let Some((name, fact, version)) = known else { continue };
+        let (known, oldest) = found.entry(view.name_hash(&name)).or_default();
+        oldest.entry(fact).or_insert(version);
         if known.is_none() && !is_stand_in(name.as_bytes()) {
             *known = Some(name);
         }

@@ -1,5 +1,7 @@
 //! Finds events that a state lacks, because a retention rule has hidden them.
 
+use std::ops::Range;
+
 use super::hider::{Hider, StateNeeds};
 use crate::error::Result;
 use crate::filter::{Filter, Pattern};
@@ -11,12 +13,12 @@ use crate::positions::Positions;
 /// Events of an entity that are looked at together.
 const POSTINGS_AT_ONCE: u32 = 256;
 
-/// The newest version of an entity, from `first_version` on, that only retention rules hide and that a
-/// state needs.
+/// The newest version of an entity, from `first_version` on and before the position `end`, that only
+/// retention rules hide and that a state needs, or may need if a compaction has left no record of it.
 pub(crate) fn newest_needed(
     view: &View,
     entity: &str,
-    first_version: u64,
+    (first_version, end): (u64, u64),
     needs: &StateNeeds,
 ) -> Result<Option<u64>> {
     let forgotten = view.forgotten();
@@ -25,8 +27,88 @@ pub(crate) fn newest_needed(
     if sets.is_empty() {
         return Ok(None);
     }
-    let Some(head) = view.head_of(entity)? else { return Ok(None) };
     let is_hidden = |at| forgotten.is_expired(at) && sets.iter().any(|events| events.contains(at));
+    let newest = |view: &View| newest_with_record(view, entity, first_version, needs, &is_hidden);
+    let found = newest(&view.cut(end))?;
+    if found.is_some() || end >= view.end() || !view.is_thinned() {
+        return Ok(found);
+    }
+    // The newest event that a state needs keeps its record, so no later version is one of them.
+    let Some(last) = newest(view)? else { return Ok(None) };
+    newest_missing(view, entity, first_version..last, end, &is_hidden)
+}
+
+/// The newest of some versions of an entity that has no record, and may be a hidden event before the
+/// position `end`.
+fn newest_missing(
+    view: &View,
+    entity: &str,
+    wanted: Range<u64>,
+    end: u64,
+    is_hidden: &dyn Fn(u64) -> bool,
+) -> Result<Option<u64>> {
+    let Some(head) = view.head_of(entity)? else { return Ok(None) };
+    // Version and position of the record after the one that is looked at.
+    let mut next = (head.version, head.position);
+    for found in view.parts_of(entity, head.position) {
+        let (nth, entry) = found?;
+        let Some(part) = view.parts().get(nth) else { continue };
+        let versions = part.versions(&entry)?;
+        for place in (0..view.count_in_view(part, &entry)?).rev() {
+            let version = versions.at(place);
+            let missing = version + 1..next.0.min(wanted.end);
+            next.0 = version;
+            if missing.is_empty() && place > 0 && !versions.has_gap_before(place) {
+                continue;
+            }
+            wait_policy::check_allowance()?;
+            let Some(local) = part.posting(&entry, place)? else { continue };
+            let position = part.base() + u64::from(local);
+            if !missing.is_empty() {
+                let (gone, is_any) = gone_in(view, position + 1..next.1.min(end), is_hidden)?;
+                let newest = (missing.end - 1).min(version + gone);
+                if is_any && newest >= wanted.start {
+                    return Ok(Some(newest));
+                }
+            }
+            if version <= wanted.start {
+                return Ok(None);
+            }
+            next.1 = position;
+        }
+    }
+    Ok(None)
+}
+
+/// Number of events without a record at some positions, and whether one of them is hidden.
+fn gone_in(
+    view: &View,
+    positions: Range<u64>,
+    is_hidden: &dyn Fn(u64) -> bool,
+) -> Result<(u64, bool)> {
+    let (mut count, mut is_any) = (0, false);
+    for part in view.parts() {
+        let base = part.base();
+        let local = |at: u64| at.saturating_sub(base).min(part.count().into()) as u32;
+        let own = local(positions.start)..local(positions.end);
+        if !own.is_empty() {
+            let gone = part.gone()?;
+            count += gone.range_cardinality(own.clone());
+            is_any = is_any || gone.range(own).any(|local| is_hidden(base + u64::from(local)));
+        }
+    }
+    Ok((count, is_any))
+}
+
+/// The newest version that a state needs, among the hidden events that have a record.
+fn newest_with_record(
+    view: &View,
+    entity: &str,
+    first_version: u64,
+    needs: &StateNeeds,
+    is_hidden: &dyn Fn(u64) -> bool,
+) -> Result<Option<u64>> {
+    let Some(head) = view.head_of(entity)? else { return Ok(None) };
     let Some(facts) = &needs.facts else {
         let found = view.newest_wanted(entity, head, first_version, is_hidden)?;
         return Ok(found.map(|head| head.version));
@@ -34,7 +116,7 @@ pub(crate) fn newest_needed(
     for found in view.parts_of(entity, head.position) {
         let (nth, entry) = found?;
         let Some(part) = view.parts().get(nth) else { continue };
-        let newest = newest_of_facts(view, part, (entity, &entry), facts, &is_hidden)?;
+        let newest = newest_of_facts(view, part, (entity, &entry), facts, is_hidden)?;
         if let Some(position) = newest {
             let version = view.with_record(position, |_, record| Ok(record.version))?;
             return Ok(Some(version).filter(|version| *version >= first_version));

@@ -1,7 +1,10 @@
 //! Events by the ids that callers gave, and the appends that they came with.
 
+use hashbrown::HashMap;
+
 use super::gone::with_removed_id;
 use super::view::View;
+use crate::derived_id::derive_ids;
 use crate::error::{Error, Result};
 use crate::format::record::Kept;
 use crate::fs::borrowing;
@@ -84,6 +87,32 @@ impl View {
             Some(remnant) => Ok(remnant.ends_append),
             None => self.with_record(position, |_, record| Ok(record.ends_append)),
         }
+    }
+
+    /// The entity of each event of the append for a purpose. An event without a record is told by the hash
+    /// of its id, if an earlier event of the append names its entity. Otherwise the name is empty.
+    pub(crate) fn entities_of(&self, append: Appended, purpose: &[u8]) -> Result<Vec<String>> {
+        let Some(store_id) = self.store_id() else { return Ok(Vec::new()) };
+        let ids = derive_ids(purpose, append.events.len() as u32);
+        let mut by_next_version: HashMap<u64, Vec<String>> = HashMap::new();
+        let mut entities = Vec::new();
+        for ((position, id), (mut entity, version)) in
+            (append.position..).zip(ids).zip(append.events)
+        {
+            if entity.is_empty()
+                && let Some(names) = by_next_version.get(&version)
+                && let Some(removed) = self.remnant(position)?.and_then(|remnant| remnant.id)
+            {
+                let own = hashes_in_remains(&removed.hashes).next();
+                let is_own = |name: &&String| own == Some(id_hash(store_id, name, &id));
+                entity = names.iter().find(is_own).cloned().unwrap_or_default();
+            }
+            if !entity.is_empty() {
+                by_next_version.entry(version + 1).or_default().push(entity.clone());
+            }
+            entities.push(entity);
+        }
+        Ok(entities)
     }
 
     /// Finds the append with a derived id. Of an event without a record, the entity's name is empty.

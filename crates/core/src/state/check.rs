@@ -7,7 +7,7 @@ use super::current::{self, Current};
 use super::name::{kind_of, others_of};
 use super::state_store::{Entry, StateStore};
 use super::value::Stored;
-use super::{DIRECTORY, Found, StateKind, StateLog};
+use super::{DIRECTORY, Found, StateKind, StateLog, loss};
 use crate::error::{Damage, Error, MANIFEST, Result};
 use crate::format::manifest;
 use crate::progress::Unobserved;
@@ -75,7 +75,8 @@ impl StateLog<'_> {
         // Opening does not read every byte.
         self.verify()?;
         let _alone = self.slot().writing.lock();
-        self.writable().map(|_| ())
+        self.writable()?;
+        loss::forget(self.store)
     }
 
     fn report_of(self, open: &Arc<StateStore>) -> Result<StateReport> {
@@ -100,6 +101,10 @@ impl StateLog<'_> {
             Some(corrected) => add_corrected(&mut report, open, corrected),
             // Damage is found, and corrected by the caller.
             None => drop(repair::verify(&open.store, &Unobserved)?),
+        }
+        let is_missed = report.lost.iter().any(|value| value.kind.is_missed());
+        if report.damage.is_empty() && is_missed && loss::is_noted(self.store)? {
+            add_earlier_loss(&mut report);
         }
         Ok(report)
     }
@@ -165,6 +170,15 @@ fn add_corrected(report: &mut StateReport, open: &StateStore, corrected: &Correc
     if !corrected.damage.is_empty() {
         report.steps.push(copying());
     }
+}
+
+fn add_earlier_loss(report: &mut StateReport) {
+    let reason =
+        "values were lost with a damaged state log, which was replaced: Store.repair() names them";
+    let damage = damage_of(MANIFEST, reason);
+    report.damage.push(StateDamage { file: DIRECTORY.to_owned(), damage });
+    let file = format!("{DIRECTORY}/{}", loss::NAME);
+    report.steps.push(RepairStep { action: Action::Remove, file, ..copying() });
 }
 
 /// The step that writes the values into a new state log.

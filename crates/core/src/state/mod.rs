@@ -7,6 +7,7 @@
 mod check;
 mod compacting;
 mod current;
+mod loss;
 mod name;
 mod replacement;
 mod state_store;
@@ -203,7 +204,7 @@ impl<'a> StateLog<'a> {
 
     /// The position of the newest event that a value is made from. `None` if there is no value, or it
     /// rests on no event.
-    pub(crate) fn newest_event_of(self, kind: StateKind, name: &str) -> Result<Option<u64>> {
+    pub fn newest_event_of(self, kind: StateKind, name: &str) -> Result<Option<u64>> {
         let newest = self.read((Newest::Absent, Newest::Lost), |open| open.newest(kind, name))?;
         let Newest::Stored(stored) = newest else { return Ok(None) };
         let is_there = stored.value.is_some() && self.is_within_log(&stored)?;

@@ -7,7 +7,7 @@ use super::current::{self, Current};
 use super::name::{kind_of, others_of};
 use super::state_store::{Entry, StateStore, directory_of};
 use super::value::{Stored, copy_of, is_set, lost};
-use super::{DIRECTORY, StateKind};
+use super::{DIRECTORY, StateKind, loss};
 use crate::error::{AtPath, Error, Result};
 use crate::format::record::MIN_LEN;
 use crate::fs::remove_all;
@@ -93,6 +93,9 @@ fn finish(outer: &Store, made: &mut StateStore, from: Option<From<'_>>) -> Resul
             // What is copied as lost may be corrected.
             return Err(Error::Corrupt { damage: from.store.damage() });
         }
+    }
+    if from.map_or(made.current.first > 1, |(from, _)| !from.is_whole()) {
+        loss::note(outer)?;
     }
     made.current.bytes = made.store.stats()?.bytes;
     made.current.write(outer.fs(), &outer.directory().join(DIRECTORY), outer.id())?;

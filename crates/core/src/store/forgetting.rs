@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{Store, Waiter};
 use crate::error::{Error, Result};
+use crate::filter::Filter;
 use crate::forget::{self, AtRisk, Pace, StateNeeds};
 use crate::format::forgetting::{Forgetting, Removal};
 use crate::fs::wait_policy;
@@ -71,6 +72,24 @@ impl Store {
         self.deleted(&forgetting, false, Some(read.subject()), &|| read.check_cancelled())
     }
 
+    /// Tells of each query whether [`Store::forget`] would change events that it may match.
+    pub fn would_change(
+        &self,
+        read: &Read,
+        removal: &Removal,
+        queries: &[ReadSpec],
+    ) -> Result<Vec<bool>> {
+        let decision = self.removal_of(read, removal)?;
+        self.with_view(|view| {
+            let changed = forget::changed_by(view, &view.forgotten().with(&decision), &decision);
+            let is_changed = |query: &ReadSpec| {
+                let Subject::Query(filters) = &query.subject else { return Ok(true) };
+                Ok(!forget::may_match(view, filters, &changed, &query.positions())?.is_empty())
+            };
+            queries.iter().map(is_changed).collect()
+        })
+    }
+
     /// Takes a removal back. What another one covers stays removed.
     pub fn unforget(&self, id: [u8; 16]) -> Result<Deleted> {
         let _one_at_a_time = self.forgetting.lock();
@@ -94,6 +113,17 @@ impl Store {
     /// Whether readers see other parts of what a read finds than after that number of commits. The read
     /// must not have begun. Events that its filters may match count as found.
     pub fn is_changed_since(&self, read: &Read, since: u64) -> Result<bool> {
+        self.is_changed_among(read, None, since)
+    }
+
+    /// Like [`Store::is_changed_since`]. Of the events of an entity only those count that may have one of
+    /// `facts`, if there are some.
+    pub fn is_changed_among(
+        &self,
+        read: &Read,
+        facts: Option<Vec<String>>,
+        since: u64,
+    ) -> Result<bool> {
         if self.forgettings() == since {
             return Ok(false);
         }
@@ -105,6 +135,10 @@ impl Store {
             let mut touched = self.touched.lock();
             let Some(touched) = touched.since(view, since as usize)? else { return Ok(true) };
             let events = match (&own, read.subject()) {
+                (Some(own), _) if facts.is_some() => {
+                    let about = [Filter { fact: facts.clone(), ..Filter::default() }];
+                    forget::may_match(view, &about, &touched.common(own), &(0..u64::MAX))?
+                }
                 (Some(own), _) => touched.common(own),
                 (None, Subject::Query(filters)) => {
                     forget::may_match(view, filters, touched, &read.spec().positions())?
@@ -155,7 +189,7 @@ impl Store {
         needs: &StateNeeds,
     ) -> Result<Option<u64>> {
         let first = after.map_or(0, |after| after + 1);
-        self.with_view(|view| forget::newest_needed(&view.cut(end), entity, first, needs))
+        self.with_view(|view| forget::newest_needed(view, entity, (first, end), needs))
     }
 
     /// Whether retention rules may have hidden events that a query matches, within its positions. Of what a

@@ -247,6 +247,14 @@ impl Store {
         Ok(found)
     }
 
+    /// The entity of each event of the append that was made for a purpose. It has names that
+    /// [`Store::appended`] lacks after a compaction.
+    pub fn entities_for(&self, purpose: &[u8]) -> Result<Vec<String>> {
+        let first = crate::derived_id::derive_ids(purpose, 1).next().unwrap_or_default();
+        let Some(append) = self.appended(&first)? else { return Ok(Vec::new()) };
+        self.with_view(|view| view.entities_of(append.clone(), purpose))
+    }
+
     /// Looks for events by their ids.
     pub fn identify(&self, events: &[Identity]) -> Result<Vec<Known>> {
         self.with_view(|view| events.iter().map(|event| view.identify(event)).collect())
