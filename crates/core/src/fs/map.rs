@@ -19,6 +19,7 @@ use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use memmap2::Advice;
 use memmap2::{MmapOptions, MmapRaw};
 
+#[cfg(unix)]
 use super::memory_budget::{self, Mapped};
 use super::residency::{Moment, Residency};
 use super::system::ask_residency;
@@ -31,6 +32,7 @@ const CACHE_LINE: usize = 64;
 
 /// Bytes that are read around a missing page if memory allows. They take a device hardly longer
 /// than the page alone.
+#[cfg(unix)]
 const READ_BYTES: usize = 128 << 10;
 
 /// A read-only mapping of a file. Bytes become readable by [`Map::freeze`].
@@ -39,6 +41,7 @@ pub struct Map {
     raw: MmapRaw,
     frozen: AtomicUsize,
     residency: OnceLock<Residency>,
+    #[cfg(unix)]
     _mapped: Mapped,
 }
 
@@ -55,6 +58,7 @@ impl Map {
             raw,
             frozen: AtomicUsize::new(0),
             residency: OnceLock::new(),
+            #[cfg(unix)]
             _mapped: Mapped::new(length),
         })
     }
@@ -99,6 +103,7 @@ impl Map {
 
     /// Does nothing where the system takes no advice.
     #[cfg(not(unix))]
+    #[expect(clippy::unused_self, reason = "other systems advise the mapping")]
     fn begin_reading(&self, _range: &Range<usize>) {}
 
     #[cfg(unix)]

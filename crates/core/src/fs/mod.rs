@@ -6,6 +6,7 @@ mod first_touch;
 mod held;
 mod map;
 mod memory;
+#[cfg(unix)]
 mod memory_budget;
 mod on_demand;
 mod removals;

@@ -10,6 +10,7 @@ use std::path::Path;
 use super::system::Folder;
 
 /// Files that every store has, one of which shows the mode of the others.
+#[cfg(unix)]
 const FILES: [&str; 3] = ["MANIFEST", "HEAD", "LOCK"];
 
 /// Owner, group and modes of a store's files.
