@@ -90,8 +90,8 @@ function checkMachO({ cpu }, file) {
     must(library.startsWith('/usr/lib/'), `needs ${library}`)
   }
   const [symbols] = commands.get(MACH_O.symbols) ?? []
-  // A linker keeps some local symbols of its own.
-  must(symbols === undefined || file.readUInt32LE(symbols + 12) < 100, 'is not stripped')
+  // A linker keeps a local symbol of its own for each function of the system that is called.
+  must(symbols === undefined || file.readUInt32LE(symbols + 12) < 1000, 'is not stripped')
   const [version] = commands.get(MACH_O.version) ?? []
   must(version !== undefined, 'does not say which macOS it needs')
   const oldest = `${file.readUInt16LE(version + 14)}.${file.readUInt8(version + 13)}`
