@@ -10,6 +10,7 @@ import { EventLog, partsOf } from './event-log.js'
 import { compactStore } from './forget/compact.js'
 import { deleteEvents, redactEvents, undeleteEvents } from './forget/delete.js'
 import { deletionReading } from './forget/deletions.js'
+import { retentionOf } from './forget/retention.js'
 import { backUp } from './transfer/backup.js'
 import { exportEvents } from './transfer/export.js'
 import { importEvents } from './transfer/import.js'
@@ -35,6 +36,8 @@ import type {
 
 /** The log of a store, with what keeps its events, moves them and forgets them. */
 export class KeptLog<Events extends EventType> extends EventLog<Events> {
+  #retention: Retention | undefined
+
   /**
    * Copies the store to a directory while it is in use. The copy has the events of one moment, and opens as a store. A
    * later backup to the same directory copies only what is new. Until it is done, the directory has the backup before.
@@ -178,7 +181,8 @@ export class KeptLog<Events extends EventType> extends EventLog<Events> {
 
   /** Rules that hide events by their age or number, for good. */
   get retention(): Retention<Events> {
-    return partsOf(this, 'retention').retention
+    this.#retention ??= retentionOf(partsOf(this, 'retention'))
+    return this.#retention
   }
 
   /**

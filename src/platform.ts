@@ -9,13 +9,19 @@ export const { parse: parseJson, stringify: stringifyJson } = JSON
 export const { clearInterval, clearTimeout, setInterval, setTimeout } = timers
 export const now: () => number = performance.now.bind(performance)
 export const { now: dateNow } = Date
-export const { platform } = process
+export const { getBuiltinModule, pid, platform } = process
 export const emitWarning: typeof process.emitWarning = process.emitWarning.bind(process)
 
 /** Resolves after a number of milliseconds. */
 export const wait = (ms: number): Promise<void> =>
   new Promise((resolve) => {
     setTimeout(resolve, ms)
+  })
+
+/** The same without keeping the process alive. */
+export const pause = (ms: number): Promise<void> =>
+  new Promise((resolve) => {
+    setTimeout(resolve, ms).unref()
   })
 
 type Schedule = (callback: () => void) => void
@@ -47,3 +53,12 @@ given.nextTick(() => {
 nextTurn(() => {
   isTurnOver = true
 })
+
+/** Whether this machine has a process with an id. */
+export function isAlive(pid: number): boolean {
+  try {
+    return pid > 0 && process.kill(pid, 0)
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === 'EPERM'
+  }
+}

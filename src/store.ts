@@ -7,6 +7,8 @@
 //
 // Store extends KeptLog, which extends EventLog.
 import { inspect } from 'node:util'
+import { connectOptions } from './arguments/connect-options.js'
+import { serveOptions } from './arguments/serve-options.js'
 import { directoryOf } from './arguments/directory.js'
 import { memoryOptions, repairOptions, storeOptions } from './arguments/store-options.js'
 import { consume } from './consume/consume.js'
@@ -20,12 +22,15 @@ import { subscribe } from './follow/subscription.js'
 import { type Inspecting, shown } from './inspection.js'
 import { KeptLog } from './kept-log.js'
 import { closeStore } from './lifecycle/close.js'
-import { type OpenStore, openDirectory, openMemory } from './lifecycle/open.js'
+import { openMemory } from './lifecycle/open.js'
+import { openPath } from './lifecycle/path.js'
+import type { OpenStore } from './lifecycle/parts.js'
 import { repair } from './lifecycle/repair.js'
 import { metaOf } from './state/meta.js'
 import { snapshotsOf } from './state/snapshots.js'
 import type {
   AnyEvents,
+  ConnectOptions,
   Consumer,
   ConsumerOptions,
   Consumers,
@@ -51,6 +56,8 @@ import type {
   RepairOptions,
   RepairReport,
   Schemas,
+  ServeOptions,
+  Serving,
   Snapshots,
   StoreOptions,
   SubscribeOptions,
@@ -59,6 +66,9 @@ import type {
 
 // Keeps the constructor private at run time too.
 const INTERNAL = Symbol('internal')
+
+/** Makes the store of its parts, for commands and threads that open it in their own way. */
+export let storeOf: (open: OpenStore) => Store
 
 /**
  * An event store: one log, and an index for each of an event's four coordinates.
@@ -83,6 +93,10 @@ export class Store<Events extends EventType = AnyEvents>
   readonly snapshots: Snapshots
   #closing: Promise<void> | undefined
 
+  static {
+    storeOf = (open) => new Store(INTERNAL, open)
+  }
+
   private constructor(internal: symbol, open: OpenStore) {
     if (internal !== INTERNAL) {
       throw invalidArgument('new Store()', 'is not how stores are made: use Store.open(path)')
@@ -95,7 +109,8 @@ export class Store<Events extends EventType = AnyEvents>
   /**
    * Opens the store in a directory, or makes one there.
    *
-   * A store has one writer at a time. With `readOnly: true` any number of openers follow it, in any process.
+   * A store has one writer at a time. With `readOnly: true` any number of openers follow it, in any process. With
+   * `shared: true` any number of processes and threads write it.
    *
    * @param path The directory, as a path or a `file:` URL.
    * @param options How durable appends are, whether to open for reading only, schemas for payloads, and others.
@@ -131,8 +146,40 @@ export class Store<Events extends EventType = AnyEvents>
   ): Promise<Store<Events>> {
     return new Store<Events>(
       INTERNAL,
-      await openDirectory(directoryOf(path), storeOptions(options)),
+      await openPath(directoryOf(path), storeOptions(options)),
     )
+  }
+
+  /**
+   * Connects to a server, and gives its store. It is used as any other one, and goes on by itself after a lost connection.
+   *
+   * @param url The server's address, as `http://localhost:2113`.
+   * @param options A token, the certificate that the server's is signed with, and schemas for payloads.
+   *
+   * @example
+   * ```ts
+   * import { Store } from 'tetralog'
+   *
+   * await using served = await Store.memory()
+   * const { url } = await served.serve({ port: 0 })
+   * await using store = await Store.connect(url)
+   * await store.append({ entity: 'order:1', fact: 'placed' })
+   * console.log(await served.head()) // 0
+   * ```
+   * @throws {TetralogError} ERR_UNREACHABLE if nobody answers; ERR_FORBIDDEN, ERR_OVERLOADED, ERR_INVALID_ARGUMENT.
+   */
+  static connect<S extends Schemas, _>(url: string | URL, options: ConnectOptions & { readonly schemas: S }): Promise<Store<EventsOf<S>>>
+  /**
+   * Connects to a server, and gives its store. `Events` are the types of its events.
+   *
+   * @param url The server's address, as `http://localhost:2113`.
+   * @param options A token, and the certificate that the server's is signed with.
+   */
+  static connect<Events extends EventType = AnyEvents>(url: string | URL, options?: ConnectOptions): Promise<Store<Events>>
+  static async connect<Events extends EventType>(url: string | URL, options?: ConnectOptions): Promise<Store<Events>> {
+    const to = connectOptions(url, options)
+    const { connectTo } = await import('./link/connect.js')
+    return new Store<Events>(INTERNAL, await connectTo(to))
   }
 
   /**
@@ -462,6 +509,19 @@ export class Store<Events extends EventType = AnyEvents>
   }
 
   /**
+   * Serves the store on one port: to `Store.connect()`, over HTTP, to EventfoldDB's clients, and as a page for people. The
+   * server has a thread of its own, keeps the process alive, and ends with the store.
+   *
+   * @param options The address, TLS and tokens. Default: port 2113 of this machine alone.
+   * @throws {TetralogError} ERR_IO if the port is taken or a file cannot be read; ERR_INVALID_ARGUMENT.
+   */
+  async serve(options?: ServeOptions): Promise<Serving> {
+    const [open, settings] = [partsOf(this, 'serve'), serveOptions(options)]
+    const { serve } = await import('./link/serve.js')
+    return serve(open, settings)
+  }
+
+  /**
    * Lets pending appends finish, ends open reads with ERR_CLOSED, and frees the directory. Events
    * that were read stay valid. A second call gives the same promise.
    */
@@ -482,7 +542,7 @@ export class Store<Events extends EventType = AnyEvents>
       const { session, info, path } = partsOf(this, 'inspect')
       const { id, readOnly, damage } = info
       const found = damage.length > 0 ? damage : undefined
-      return { id, path: path ?? '(memory)', readOnly, closed: session.closed, damage: found }
+      return { id, path: path ?? (session.isRemote ? '(server)' : '(memory)'), readOnly, closed: session.closed, damage: found }
     }
     return shown('Store', fieldsOf, inspecting)
   }

@@ -32,10 +32,11 @@ interface Paused {
   readonly pending: PendingAppend
 }
 
-type Native = Pick<
-  NativeStore,
-  'submit' | 'stage' | 'submitStaged' | 'unstage' | 'appendSync' | 'ref' | 'unref'
->
+/** Where packed appends go: to the addon, or over the link. */
+export interface Appending extends Pick<NativeStore, 'submit' | 'stage' | 'submitStaged' | 'unstage' | 'appendSync' | 'ref' | 'unref'> {
+  /** Makes a submission ready for the link. */
+  stamp?(submission: Uint8Array): Uint8Array
+}
 
 // Queues with appends that have not settled. They are kept here, because a program may hold only the promise of an
 // append.
@@ -48,7 +49,7 @@ export class AppendQueue {
   #submission: Submission
   // Submissions to use again, which saves a tenth of the time of large appends.
   readonly #spares: Submission[] = []
-  #native: Native | undefined
+  #native: Appending | undefined
   #wakeUps: WakeUps | undefined
   #sequence = 0
   // Sequence number of the first append that the engine does not have yet.
@@ -141,7 +142,7 @@ export class AppendQueue {
   }
 
   /** `wakeUps` is notified whenever events may have been published. */
-  attach(native: Native, wakeUps?: WakeUps): void {
+  attach(native: Appending, wakeUps?: WakeUps): void {
     this.#native = native
     this.#wakeUps = wakeUps
     if (wakeUps !== undefined) this.#followers.wakeUps = new WeakRef(wakeUps)
@@ -204,7 +205,8 @@ export class AppendQueue {
   pack(events: unknown, options: unknown): Uint8Array {
     const submission = this.#newSubmission()
     submission.append({ entities: '' }, 0, events, options)
-    return submission.packer.written()
+    const packed = submission.packer.written()
+    return this.#native?.stamp?.(packed) ?? packed
   }
 
   /** Number of appends that have not settled. */
@@ -231,7 +233,7 @@ export class AppendQueue {
     const { packer } = this.#submission
     let long: Uint8Array | null
     try {
-      long = (this.#native as Native).appendSync(packer.written(), this.#outcomeBytes)
+      long = (this.#native as Appending).appendSync(packer.written(), this.#outcomeBytes)
     } catch (error) {
       throw fromNative(error)
     } finally {

@@ -20,6 +20,9 @@ export const APPEND_HEADER = 32
 
 /** Flag of an append that is made once for its purpose. */
 export const ONCE = 1
+/** Flags of an append that ends with a stamp, and of one that was sent before. */
+export const STAMPED = 2
+export const REPEATED = 4
 
 /** Offsets in the header of an event. Lengths are in bytes. */
 export const EVENT = {
@@ -44,3 +47,7 @@ export const EVENT_HEADER = 60
 /** Flags of an event. */
 export const CLOCK_GIVEN = 1
 export const ID_GIVEN = 2
+
+/** Offsets in the stamp that ends an append on its way over the link. */
+export const STAMP = { mark: 0, from: 8, maxPayloadBytes: 16, durability: 20 } as const
+export const STAMP_BYTES = 24

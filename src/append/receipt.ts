@@ -1,5 +1,6 @@
 // Outcomes of appends, as the engine packs them, and the receipts made of them.
-import { fromNativeText } from '../engine/errors.js'
+import { type ErrorCode, fromNativeText, hasCode } from '../engine/errors.js'
+import { stringifyJson } from '../platform.js'
 import type { Receipt } from '../types.js'
 
 /** Offsets in an outcome, little-endian. The fields from 16 on are a receipt's, or an error's if the append failed. */
@@ -42,6 +43,11 @@ export class Outcomes {
 
   get atEnd(): boolean {
     return this.#at >= this.#bytes.length
+  }
+
+  /** Bytes of the outcomes before the current one. */
+  get offset(): number {
+    return this.#at
   }
 
   next(): void {
@@ -115,6 +121,30 @@ export class Outcomes {
       versions,
     }
   }
+}
+
+/** Whether any of some packed outcomes is an error with a code. */
+export function hasError(bytes: Uint8Array, code: ErrorCode): boolean {
+  for (const outcomes = new Outcomes(bytes); !outcomes.atEnd; outcomes.next()) {
+    if (outcomes.failed && hasCode(outcomes.error(), code)) return true
+  }
+  return false
+}
+
+/** Packs the same error as the outcome of each of some appends. */
+export function failedOutcomes(sequences: readonly number[], error: object): Uint8Array {
+  const text = Buffer.from(stringifyJson(error))
+  const length = OUTCOME.error + text.length
+  const bytes = Buffer.alloc(sequences.length * length)
+  for (const [nth, sequence] of sequences.entries()) {
+    const at = nth * length
+    bytes.writeUInt32LE(length, at + OUTCOME.length)
+    bytes.writeUInt32LE(sequence, at + OUTCOME.sequence)
+    bytes.writeUInt8(STATUS_ERROR, at + OUTCOME.status)
+    bytes.writeUInt32LE(text.length, at + OUTCOME.errorLength)
+    bytes.set(text, at + OUTCOME.error)
+  }
+  return bytes
 }
 
 /**

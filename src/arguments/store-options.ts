@@ -1,5 +1,7 @@
 // Options of the calls that concern a whole store: opening, repairing, verifying, listing its names.
 import { PayloadSchemas } from '../append/payload-schemas.js'
+import type { NativeOptions } from '../engine/binding.js'
+import { invalidArgument } from '../engine/errors.js'
 import { type MovedTime, movedTime } from '../loop/manual-time.js'
 import type {
   Durability,
@@ -36,19 +38,6 @@ export function durabilityNumber(value: unknown, argument: string): number {
   return DURABILITIES.indexOf(oneOf(value, argument, DURABILITIES)) + 1
 }
 
-/** The settings that the native constructors take. NaN stands for the default. */
-export interface NativeOptions {
-  durability: number
-  readOnly: boolean
-  create: boolean
-  fsyncIntervalMs: number
-  fsyncEventCount: number
-  maxInFlightBytes: number
-  maxPayloadBytes: number
-  segmentMaxBytes: number
-  networkFileSystem: boolean
-}
-
 /** The settings of a store, of which the engine knows all but `upcast` and `schemas`. */
 export interface Settings extends NativeOptions {
   readonly upcast: Upcast | undefined
@@ -76,14 +65,26 @@ const STORE_KEYS = [
 ] as const
 const WATCHING_KEYS = ['signal', 'onProgress', 'lockTimeoutMs'] as const
 
-export function storeOptions(options: StoreOptions | undefined): Settings & Watching {
-  const fields = readFields(options ?? {}, 'options', [...STORE_KEYS, ...WATCHING_KEYS])
-  const { lockTimeoutMs = 0 } = fields
+/** The options of `Store.open()`, checked. */
+export interface Opening extends Settings, Watching {
+  readonly shared: boolean
+}
+
+export function storeOptions(options: StoreOptions | undefined): Opening {
+  const fields = readFields(options ?? {}, 'options', [...STORE_KEYS, ...WATCHING_KEYS, 'shared'])
+  const { lockTimeoutMs, shared = false } = fields
+  const given = settings(fields)
+  if (boolean(shared, 'options.shared') && given.readOnly) {
+    throw invalidArgument('options.shared', 'is for those who write: leave it out with readOnly, which works beside any writer')
+  }
   return {
-    ...settings(fields),
+    ...given,
+    shared: shared === true,
     signal: optionalSignal(fields.signal),
     onProgress: progressListener(fields.onProgress),
-    lockTimeoutMs: integer(lockTimeoutMs, 'options.lockTimeoutMs', 0, MAX_INTEGER),
+    ...(lockTimeoutMs !== undefined && {
+      lockTimeoutMs: integer(lockTimeoutMs, 'options.lockTimeoutMs', 0, MAX_INTEGER),
+    }),
   }
 }
 
@@ -97,7 +98,7 @@ export function memoryOptions(
   }
 }
 
-function settings(fields: Fields<(typeof STORE_KEYS)[number]>): Settings {
+export function settings(fields: Fields<(typeof STORE_KEYS)[number]>): Settings {
   const { readOnly = false, create = true, networkFileSystem = false, upcast, schemas } = fields
   const number = (key: keyof typeof fields, min: number, max: number): number =>
     fields[key] === undefined ? Number.NaN : integer(fields[key], `options.${key}`, min, max)

@@ -1,29 +1,26 @@
 // A running consumer: takes events from the log, and knows up to where they are done.
-import { inspect } from 'node:util'
-import { integer, readFields } from '../arguments/options.js'
 import { consumerClosed } from '../engine/errors.js'
 import { rejectTraced } from '../engine/rejection.js'
 import { Follower } from '../follow/follower.js'
-import { type Inspecting, shown, shownFilters } from '../inspection.js'
-import { offAbort, onAbort } from '../loop/abort.js'
-import { readHead } from '../read/single-events.js'
 import { publishChange } from '../telemetry.js'
-import type { Consumer, EventType, RecordedEvent } from '../types.js'
+import type { EventType, RecordedEvent } from '../types.js'
 import { type EventDelivery, presentDelivery } from './delivery.js'
 import { Handling, type HandlingParts } from './handling.js'
+import type { Progress, Running } from './holders.js'
 import { keyOf, OpenKeys } from './key.js'
 import { warnOfLongWait } from './long-wait.js'
+import type { Saved } from './managing.js'
 import { Place } from './place.js'
 import type { ConsumerRecord } from './records.js'
 import { Timers } from './timers.js'
 
-const CLOSING_MS = 5000
+export const CLOSING_MS = 5000
 
 export interface ConsumerParts
   extends Pick<HandlingParts, 'origin' | 'filters' | 'handler' | 'options' | 'schedule'> {
   readonly record: ConsumerRecord
-  /** Called when the consumer has ended, so that its name is free. */
-  readonly onEnd: () => void
+  /** Rejects with ERR_CONSUMER_RUNNING if the name has gone to another process. */
+  readonly save: (saved: Saved) => Promise<void>
 }
 
 /** Somebody who waits until everything up to a position is done. */
@@ -32,7 +29,7 @@ interface Waiter {
   resolve(value?: PromiseLike<never>): void
 }
 
-export class LogConsumer implements Consumer {
+export class LogConsumer implements Running {
   readonly stopped: Promise<void>
   readonly #parts: ConsumerParts
   readonly #timers: Timers
@@ -60,12 +57,8 @@ export class LogConsumer implements Consumer {
     this.#ending ??= this.#end(CLOSING_MS, { error })
   }
 
-  readonly #onAbort = (): void => {
-    void this.close()
-  }
-
   constructor(parts: ConsumerParts) {
-    const { origin, filters, options, record, schedule } = parts
+    const { origin, filters, record, schedule, save } = parts
     const { session, time } = origin.open
     this.#parts = parts
     this.#timers = new Timers(time)
@@ -75,6 +68,7 @@ export class LogConsumer implements Consumer {
       name: origin.name,
       record,
       schedule,
+      save,
       missed: this.#follower.missed,
       fail: this.#onFailure,
     })
@@ -87,7 +81,7 @@ export class LogConsumer implements Consumer {
     this.stopped = new Promise((resolve, reject) => {
       this.#settle = { resolve, reject }
     })
-    onAbort(options.signal, this.#onAbort)
+    publishChange({ path: origin.open.path, name: this.name, change: 'begin', position: this.position })
     void this.#takeEvents()
   }
 
@@ -106,31 +100,20 @@ export class LogConsumer implements Consumer {
     return this.#isLive && this.#parts.schedule.isIdle
   }
 
-  /** Whether nothing succeeds any more. */
-  get isPaused(): boolean {
-    return this.#handling.isPaused
-  }
-
-  /** The number of events that it has missed up to a position, to which the log was read. */
-  get missed(): { readonly events: number; readonly upTo: number } {
-    return this.#place.missed
-  }
-
-  get openKeys(): OpenKeys {
+  progress(): Progress {
     const open = new OpenKeys()
     for (const key of this.#parts.schedule.keys) {
       const position = key.events[0]?.event.position ?? key.position
       if (key.isAside || key.begunAt !== undefined) open.add({ ...key.record, position })
     }
-    return open
+    const { position } = this
+    const { first, unfinished, parked, error } = open
+    const done = Math.min(position, first - 1)
+    return { position, done, missed: this.#place.missed, unfinished, parked, error, paused: this.#handling.isPaused }
   }
 
-  async upTo(position?: number): Promise<void> {
+  async upTo(upTo: number): Promise<void> {
     const { origin, schedule } = this.#parts
-    const upTo =
-      position === undefined
-        ? await readHead(origin.open.session)
-        : integer(position, 'position', -1, Number.MAX_SAFE_INTEGER)
     if (this.#ending !== undefined) throw consumerClosed(this.name)
     if (schedule.isDone(upTo)) return
     const warning = warnOfLongWait(this.name, upTo, this.#handling, origin.open.time)
@@ -153,16 +136,11 @@ export class LogConsumer implements Consumer {
     this.#follower.hurry(this.#waiters.length > 0)
   }
 
-  ref(): this {
-    this.#follower.ref()
-    this.#timers.keepAlive(true)
-    return this
-  }
-
-  unref(): this {
-    this.#follower.unref()
-    this.#timers.keepAlive(false)
-    return this
+  /** Says whether waiting keeps the process alive. */
+  keepAlive(keepsAlive: boolean): void {
+    if (keepsAlive) this.#follower.ref()
+    else this.#follower.unref()
+    this.#timers.keepAlive(keepsAlive)
   }
 
   /** Takes up parked keys again, one or all. Gives their number. */
@@ -203,14 +181,8 @@ export class LogConsumer implements Consumer {
     return this.#place.save()
   }
 
-  async close(options?: { readonly timeoutMs?: number | undefined }): Promise<void> {
-    const { timeoutMs = CLOSING_MS } =
-      options === undefined ? {} : readFields(options, 'options', ['timeoutMs'])
-    const limitMs = integer(timeoutMs, 'options.timeoutMs', 0, Number.MAX_SAFE_INTEGER)
-    const ended = this.end(limitMs)
-    // The end waits for this handler, which may wait for this call.
-    if (this.#callingHandler() !== undefined) await this.saved().catch(() => {})
-    else await ended
+  get isCalledByHandler(): boolean {
+    return this.#callingHandler() !== undefined
   }
 
   /** Closes the consumer. Resolves when it has ended, and so after the handler that has called, if one has. */
@@ -227,21 +199,6 @@ export class LogConsumer implements Consumer {
     return within?.isFor(this.#parts.origin) ? within : undefined
   }
 
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.close()
-  }
-
-  [inspect.custom](...inspecting: Inspecting): string {
-    const fieldsOf = (): object => {
-      const { name, position, live, isPaused: paused } = this
-      const filters = shownFilters(this.#parts.filters)
-      const { unfinished, parked } = this.openKeys
-      const closed = this.#ending !== undefined
-      return { name, filters, position, live, unfinished, parked, paused, closed }
-    }
-    return shown('Consumer', fieldsOf, inspecting)
-  }
-
   async #takeEvents(): Promise<void> {
     const { schedule, options } = this.#parts
     try {
@@ -249,7 +206,7 @@ export class LogConsumer implements Consumer {
         while (!schedule.hasRoom) await this.#room()
         const batch = await this.#follower.next()
         if (this.#ending !== undefined) return
-        if (batch === undefined) return void this.close()
+        if (batch === undefined) return void this.end()
         for (const event of batch.events) schedule.add(keyOf(options.order, event), event)
         schedule.passed(batch.upTo)
         this.#isLive = batch.live
@@ -269,9 +226,7 @@ export class LogConsumer implements Consumer {
 
   /** Hands out no more events, waits for the handlers that run, and saves the place. */
   async #end(limitMs: number, failure: { readonly error: unknown } | undefined): Promise<void> {
-    const { options, onEnd } = this.#parts
     const closed = consumerClosed(this.name)
-    offAbort(options.signal, this.#onAbort)
     this.#follower.close()
     this.#timers.cancel()
     await this.#handling.stop(limitMs, closed)
@@ -280,7 +235,6 @@ export class LogConsumer implements Consumer {
       () => failure,
       (error: unknown) => failure ?? { error },
     )
-    onEnd()
     const { path } = this.#parts.origin.open
     const { name, position } = this
     publishChange({ path, name, change: 'end', position, ...end })

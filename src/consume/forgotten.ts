@@ -1,5 +1,5 @@
 // Records of keys, without what is in them of events that were deleted: names of entities, and messages of errors.
-import type { OpenStore } from '../lifecycle/open.js'
+import type { OpenStore, WritingStore } from '../lifecycle/parts.js'
 import { LogQuery } from '../read/query.js'
 import { filtersOf, type KeyRecord, triedAnew } from './key.js'
 import { type ConsumerRecord, encodeKey, keyRecordName, listKeys, listRecords } from './records.js'
@@ -20,21 +20,17 @@ export async function withoutDeleted(
 }
 
 /** Lets consumers go on behind deleted events, and removes the records of keys that have no others. */
-export async function passDeletedEvents(open: OpenStore): Promise<void> {
+export async function passDeletedEvents(open: WritingStore): Promise<void> {
   const { state } = open
   for await (const page of listRecords(state)) {
     for (const [name, consumer] of page) {
-      const running = open.consumers.get(name)
-      await running?.saved()
+      await open.holders.ask(name, 'saved')
       for await (const keys of listKeys(state, name, consumer.since)) {
         for (const [key, record] of keys) {
           if (record === undefined) continue
           const left = await withoutDeleted(open, consumer, key, record)
           if (left === record) continue
-          if (running !== undefined) {
-            await running.passDeleted(key)
-            continue
-          }
+          if ((await open.holders.ask(name, 'passDeleted', key)) !== undefined) continue
           const value = left && encodeKey(left, consumer.since)
           await state.set('waiting', keyRecordName(name, key), value, -1)
         }

@@ -1,14 +1,15 @@
 // The place of a consumer in the state log, with the keys that were set aside. It is saved at most ten times a second.
 import type { Missed } from '../follow/missed.js'
 import { syncStore } from '../lifecycle/close.js'
-import type { OpenStore } from '../lifecycle/open.js'
+import type { OpenStore } from '../lifecycle/parts.js'
 import type { Timer } from '../loop/time.js'
 import { emitWarning } from '../platform.js'
 import { readEvent, readHead } from '../read/single-events.js'
 import { encodeRecord } from '../state/records.js'
 import { withoutDeleted } from './forgotten.js'
 import type { Key, KeyRecord, Positioned } from './key.js'
-import { type ConsumerRecord, encodeKey, keyRecordName } from './records.js'
+import type { Saved } from './managing.js'
+import { type ConsumerRecord, encodeKey } from './records.js'
 import type { Schedule } from './schedule.js'
 
 const PAUSE_MS = 100
@@ -20,6 +21,7 @@ export interface PlaceParts<E extends Positioned> {
   readonly name: string
   readonly record: ConsumerRecord
   readonly schedule: Schedule<E>
+  readonly save: (saved: Saved) => Promise<void>
   /** The events that the follower has missed. */
   readonly missed: Missed
   /** Called if the place cannot be saved. */
@@ -30,6 +32,7 @@ export class Place<E extends Positioned> {
   readonly #open: OpenStore
   readonly #name: string
   readonly #schedule: Schedule<E>
+  readonly #write: (saved: Saved) => Promise<void>
   readonly #missed: Missed
   /** Number of events that were missed before this consumer has started. */
   readonly #missedBefore: number
@@ -48,7 +51,8 @@ export class Place<E extends Positioned> {
   #saving: Promise<void> | undefined
   #isClosed = false
 
-  constructor({ open, name, record, schedule, missed, fail }: PlaceParts<E>) {
+  constructor({ open, name, record, schedule, save, missed, fail }: PlaceParts<E>) {
+    this.#write = save
     this.#open = open
     this.#name = name
     this.#record = record
@@ -110,10 +114,14 @@ export class Place<E extends Positioned> {
     this.#isClosed = true
     this.#timer?.cancel()
     await this.save()
+    if (this.#record.holder === undefined) return
+    // The next one need not wait for this one to come back.
+    this.#record = { ...this.#record, holder: undefined }
+    await this.#write({ record: encodeRecord(this.#record), restsOn: this.#position })
   }
 
   async #save(): Promise<void> {
-    const { state, session, queue } = this.#open
+    const { session, queue } = this.#open
     // Taken together, before anything is awaited, because the records of keys have to fit the place.
     const place = this.#schedule.place
     const { ahead, doneCount } = this.#schedule
@@ -130,7 +138,7 @@ export class Place<E extends Positioned> {
       // Handlers may have appended without waiting for it.
       if (queue.size > 0) await syncStore(this.#open)
       restsOn = await readHead(session)
-      await Promise.all(keys.map((key, nth) => this.#saveKey(key, records[nth], restsOn)))
+      if (keys.length > 0) await this.#saveKeys(keys, records, restsOn)
     } catch (error) {
       this.#schedule.changedAgain(keys)
       throw error
@@ -140,19 +148,24 @@ export class Place<E extends Positioned> {
     // A deleted event has no checkpoint.
     if (place > this.#position) after = (await readEvent(session, place))?.checkpoint ?? place
     this.#record = { ...this.#record, after, ahead, missed, hasCaughtUp }
-    await state.set('consumer', this.#name, encodeRecord(this.#record), restsOn)
+    await this.#write({ record: encodeRecord(this.#record), restsOn })
     this.#position = place
     this.#doneCount = doneCount
   }
 
-  async #saveKey(key: Key<E>, record: KeyRecord | undefined, restsOn: number): Promise<void> {
-    const { seen } = key
-    const left = record && (await withoutDeleted(this.#open, this.#record, key.name, record))
-    const value = left && encodeKey(left, this.#record.since)
-    await this.#open.state.set('waiting', keyRecordName(this.#name, key.name), value, restsOn)
-    key.isSaved = value !== undefined
-    // An event that came meanwhile needs a record.
-    if (left === undefined && key.seen > seen) this.#schedule.changedAgain([key])
+  async #saveKeys(keys: readonly Key<E>[], records: readonly (KeyRecord | undefined)[], restsOn: number): Promise<void> {
+    const encode = async (key: Key<E>, nth: number) => {
+      const [{ seen }, record] = [key, records[nth]]
+      const left = record && (await withoutDeleted(this.#open, this.#record, key.name, record))
+      return { key, seen, value: left && encodeKey(left, this.#record.since) }
+    }
+    const encoded = await Promise.all(keys.map(encode))
+    await this.#write({ keys: encoded.map(({ key, value }) => [key.name, value]), restsOn })
+    for (const { key, seen, value } of encoded) {
+      key.isSaved = value !== undefined
+      // An event that came meanwhile needs a record.
+      if (value === undefined && key.seen > seen) this.#schedule.changedAgain([key])
+    }
   }
 }
 

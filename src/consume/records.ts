@@ -20,6 +20,16 @@ export interface ConsumerRecord {
   readonly hasCaughtUp?: boolean | undefined
   /** Differs after each reset. Records of keys belong to the consumer only if theirs is the same. */
   readonly since: string
+  /** Who runs it from another process, until that closes it. The next writer leaves it to that one. */
+  readonly holder?: Holder | undefined
+}
+
+/** One call of `consume()`. */
+export interface Holder {
+  /** Tells it from all others. */
+  readonly holding: string
+  readonly host: string
+  readonly pid: number
 }
 
 /** A key's record as the state log has it, with names that stores have had from the beginning. */

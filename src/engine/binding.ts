@@ -90,7 +90,7 @@ export interface NativeStore {
    */
   wokenNow(): number | number[] | null
   woken(): Promise<number | number[]>
-  /** Lets `onOutcomes` be called once, with no outcomes, when another process has published events. */
+  /** Lets `onOutcomes` be called once, with no outcomes, when another process or thread has published events. */
   watch(): void
   verify(entity: string | null): NativeVerify
   /**
@@ -98,11 +98,15 @@ export interface NativeStore {
    * these members, or everything if there are none. Without an append it only tells what that would do. Gives the result
    * as JSON.
    */
-  forget(read: NativeRead, members: string[] | null, append: Uint8Array | null): Promise<string>
+  forget(read: NativeRead, members: string[] | null, append: Uint8Array | null, id: Uint8Array): Promise<string>
+  /** Gives the result of the deletion with an id, or of taking it back, as JSON; null if that is not stored. */
+  decision(id: Uint8Array, isUndone: boolean): Promise<string | null>
+  /** Reads what another process has published, if that needs no waiting. Gives whether the numbers below are up to date. */
+  catchUpNow(): boolean
   /** Number of commits so far that hid events or showed them again. */
   readonly forgettings: number
-  /** Whether any commit since that number concerns the events of a read that has not begun; of an entity, those of `facts`. */
-  isChangedSince(read: NativeRead, since: number, facts?: string[]): Promise<boolean>
+  /** Whether any commit since that number concerns the events of a packed read; of an entity, those of `facts`. */
+  isChangedSince(spec: Uint8Array, since: number, facts?: string[]): Promise<boolean>
   /** Tells of each packed query whether `forget` would change events that it may match. */
   wouldChange(read: NativeRead, members: string[] | null, queries: Uint8Array[]): Promise<boolean[]>
   /** Begins to apply a retention rule: finds those events of a packed query that the rule does not keep. */
@@ -160,6 +164,12 @@ export interface NativeStore {
   backup(target: string, opening: NativeOpening): Promise<string>
   /** Gives a file that the store has made, and that the owner of its directory cannot write to. */
   close(): Promise<string | null>
+  /** Whether its path still leads to the store's files. */
+  isInPlace(): boolean
+  /** Gives the key by which other threads of this process attach to the store. */
+  key(): string
+  /** Lets go of the store, and leaves it open for the others. */
+  detach(): void
 }
 
 /** A state of an entity, as far as that decides which hidden events it needs. */
@@ -261,6 +271,10 @@ interface PointReads {
 
 /** Functions that need no store. */
 interface Tools {
+  /** Gives another object for the store with a key, with outcomes and followers of its own; null if this process has none. */
+  attach(key: string, onOutcomes: OnOutcomes): NativeStore | null
+  /** Throws if a packed read is one that every store refuses. */
+  checkRead(spec: Uint8Array): void
   /** Lends memory, which is used again when the array is collected. */
   lendSlab(): Uint8Array
   /** Derives the ids of the events of an append from its purpose, 16 bytes each. */
@@ -288,10 +302,40 @@ interface Tools {
   ): Uint8Array
 }
 
-export const { repair, linkOf, lendSlab, deriveIds, version, outputIsClosed } =
+export const { attach, checkRead, repair, linkOf, lendSlab, deriveIds, version, outputIsClosed } =
   native as unknown as Tools
 export const pointReads: () => PointReads = native.pointReads as () => PointReads
 
 export const NativeOpening = native.NativeOpening as new () => NativeOpening
 export const NativeTime = native.NativeTime as new () => NativeTime
 export const nativeStore = native.NativeStore as NativeStoreClass
+
+/** The settings that the native constructors take. NaN stands for the default. */
+export interface NativeOptions {
+  durability: number
+  readOnly: boolean
+  create: boolean
+  fsyncIntervalMs: number
+  fsyncEventCount: number
+  maxInFlightBytes: number
+  maxPayloadBytes: number
+  segmentMaxBytes: number
+  networkFileSystem: boolean
+}
+
+export function openNative(path: string, options: NativeOptions, opening: NativeOpening, onOutcomes: OnOutcomes): Promise<NativeStore> {
+  return nativeStore.open(
+    path,
+    options.durability,
+    options.readOnly,
+    options.create,
+    options.fsyncIntervalMs,
+    options.fsyncEventCount,
+    options.maxInFlightBytes,
+    options.maxPayloadBytes,
+    options.segmentMaxBytes,
+    options.networkFileSystem,
+    opening,
+    onOutcomes,
+  )
+}

@@ -126,7 +126,7 @@ type Coded<C extends ErrorCode> = Error & {
 export type TetralogError<C extends ErrorCode = ErrorCode> = { [K in C]: Coded<K> }[C]
 
 /** The fields of every error. Only errors of the engine have `written` or `retryable` other than false. */
-interface ErrorFields {
+export interface ErrorFields {
   readonly code: string
   readonly message: string
   readonly written?: Written | undefined
@@ -148,7 +148,7 @@ export function makeRoomForCallers(): () => void {
   return () => set(stackTraceLimit)
 }
 
-class CodedError extends Error {
+export class CodedError extends Error {
   readonly code: string
   readonly written: Written
   declare readonly retryable: boolean
@@ -391,8 +391,12 @@ export function stateLost(name: string): TetralogError {
   ) as unknown as TetralogError
 }
 
+export function hasCode(error: unknown, code: ErrorCode): boolean {
+  return (error as { code?: unknown } | undefined)?.code === code
+}
+
 export function isStateLost(error: unknown): boolean {
-  return (error as { code?: unknown }).code === 'ERR_STATE_LOST'
+  return hasCode(error, 'ERR_STATE_LOST')
 }
 
 export function snapshotNeeded(entity: string, version: number, name: string): TetralogError {
@@ -403,11 +407,13 @@ export function snapshotNeeded(entity: string, version: number, name: string): T
   )
 }
 
-export function consumerRunning(name: string): TetralogError {
+/** `pid` is that of its process, if that is on this machine. */
+export function consumerRunning(name: string, pid: number | undefined): TetralogError {
+  const where = pid === process.pid ? 'this process' : pid === undefined ? 'another process' : `process ${pid}`
   return coded(
     'ERR_CONSUMER_RUNNING',
-    `The consumer '${name}' is running in this process: close it first, or use another name.`,
-    { consumer: name, pid: process.pid },
+    `The consumer '${name}' is running in ${where}: close it first, or use another name.`,
+    { consumer: name, pid },
   )
 }
 
@@ -452,6 +458,7 @@ const OPTIONAL_FIELDS: Readonly<Record<string, string>> = {
   ERR_INVALID_ARGUMENT: 'suggestion',
   ERR_POSITION_AHEAD: 'index',
   ERR_LOCKED: 'pid',
+  ERR_CONSUMER_RUNNING: 'pid',
 }
 
 /** Says what to do about an error, for each remedy of the engine, in words of this package. */
@@ -459,7 +466,7 @@ const REMEDIES: Readonly<Record<string, string>> = {
   OpenForWriting: 'open it without readOnly',
   FindOrCreate: 'check the path: a store is made only without readOnly and without create: false',
   ShareOrRead: 'share that Store, or open another one with readOnly',
-  WaitOrRead: 'close it there, wait with lockTimeoutMs, or open it with readOnly',
+  WaitOrRead: 'close it there, wait with lockTimeoutMs, or open it with readOnly, or everywhere with shared',
   ReadOrUpgrade: 'open the store with readOnly, or with that version',
   AllowNetwork: 'use a local disk, or allow it with networkFileSystem',
   Repair: 'Store.repair() writes it again from the segments',

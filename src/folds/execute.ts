@@ -3,7 +3,7 @@ import { appendOnce, receiptFor } from '../append/once.js'
 import { describe, isRecord } from '../arguments/describe.js'
 import { boolean, integer, optionalSignal, readFields } from '../arguments/options.js'
 import { afterAppend, invalidArgument, TetralogError } from '../engine/errors.js'
-import type { OpenStore } from '../lifecycle/open.js'
+import type { OpenStore } from '../lifecycle/parts.js'
 import { unlessAborted } from '../loop/abort.js'
 import { inPresentContext } from '../loop/context.js'
 import { stringifyJson } from '../platform.js'
@@ -21,6 +21,7 @@ import { checkFold, checkFunction } from './fold.js'
 import { EntityInput, type FoldInput, inputOf, type Placed } from './input.js'
 import { goOn, loadState } from './load.js'
 import { decideAs, presentDecision, refuseNested } from './nesting.js'
+import { turnAmongAll } from './turns.js'
 
 const ATTEMPTS = 10
 
@@ -66,8 +67,10 @@ async function execute<S, E extends EventType>(
   const entity = input instanceof EntityInput ? input.entity : undefined
   const given = executeOptions(options, entity, purposeOf)
   const endTurn = await open.turns.begin(input.key, given.signal)
+  let endLinkedTurn: (() => void) | undefined
   try {
     refuseNested(within, open.turns, input.key)
+    if (open.writer.isLinked) endLinkedTurn = await turnAmongAll(open.writer, input.key, given.signal)
     let isAgain = false
     const decideInContext = inPresentContext(decide)
     const decideOnce: Decide<S> = (state, place) => {
@@ -86,6 +89,7 @@ async function execute<S, E extends EventType>(
       ? { state, version: place, receipt }
       : { state, head: place, receipt }
   } finally {
+    endLinkedTurn?.()
     endTurn()
   }
 }

@@ -5,9 +5,9 @@ import { entityName } from '../arguments/entity-name.js'
 import type { CheckedFilter } from '../arguments/filter.js'
 import { followedFilters } from '../arguments/subscription.js'
 import type { Window } from '../arguments/window.js'
-import { historyHidden, invalidArgument, type TetralogError } from '../engine/errors.js'
+import { hasCode, historyHidden, invalidArgument, type TetralogError } from '../engine/errors.js'
 import { newestExpired, newestNeeded } from '../forget/expired.js'
-import type { OpenStore } from '../lifecycle/open.js'
+import type { OpenStore } from '../lifecycle/parts.js'
 import { stringifyJson } from '../platform.js'
 import { eventRequest } from '../read/event-request.js'
 import { Cursor } from '../read/reading.js'
@@ -194,7 +194,15 @@ export class MatchInput<E extends EventType> implements FoldInput<E> {
     fold: string | undefined,
   ): Promise<TetralogError | undefined> {
     if (position >= 0 || asOf !== undefined || fold === undefined) return undefined
-    return this.#open.models.lossOf(this.stateKey(fold))
+    const { session, writer } = this.#open
+    if (!session.native.hasExpired) return undefined
+    try {
+      await writer.call('refuseLostState', { key: this.stateKey(fold), hasState: false })
+      return undefined
+    } catch (error) {
+      if (hasCode(error, 'ERR_HISTORY_HIDDEN')) return error as TetralogError
+      throw error
+    }
   }
 
   stateKey(fold: string): StateKey {

@@ -1,6 +1,6 @@
 // Loads states that are folded from events.
 import { boolean, integer, readFields } from '../arguments/options.js'
-import type { OpenStore } from '../lifecycle/open.js'
+import type { OpenStore } from '../lifecycle/parts.js'
 import type { EventType, Fold, Loaded, LoadedOver } from '../types.js'
 import { applyRead, checkFold } from './fold.js'
 import { type Bounds, EntityInput, type FoldInput, inputOf, type Placed } from './input.js'

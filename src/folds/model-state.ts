@@ -1,17 +1,18 @@
 // The state of a projection, as far as it is saved.
+import { fromNative, hasCode } from '../engine/errors.js'
 import { isOutdated } from '../forget/outdated.js'
-import type { OpenStore } from '../lifecycle/open.js'
+import type { OpenStore, OwnModel } from '../lifecycle/parts.js'
 import { inPresentContext } from '../loop/context.js'
 import type { Timer } from '../loop/time.js'
 import { now } from '../platform.js'
 import { refuseInvalid } from '../read/query.js'
-import { type CopiedState, type Parts, type StateKey, saveLarge } from '../state/saved-states.js'
+import type { CopiedState, StateKey } from '../state/saved-states.js'
 import type { EventType, Fold } from '../types.js'
 import type { MatchInput, Placed } from './input.js'
 import { loadState } from './load.js'
-import { makerOf } from './maker.js'
-import type { RunningModel } from './read-models.js'
-import { copyState, isDue, newestSnapshot, warnUnsaved } from './snapshots.js'
+import { makerOf, OTHER_FUNCTIONS } from './maker.js'
+import type { ModelAnswer, ModelQuestion } from './running-model.js'
+import { copyState, isDue, newestSnapshot, warnOfDoubt, warnUnsaved } from './snapshots.js'
 import { DAY_MS } from './state-records.js'
 
 /** The shortest time between two saved states, unless a retention rule needs one. */
@@ -30,12 +31,14 @@ export interface Progressing<S> {
   reach(position: number): Promise<unknown>
 }
 
-export class ModelState<S, E extends EventType> implements RunningModel {
+export class ModelState<S, E extends EventType> implements OwnModel {
   readonly key: StateKey | undefined
   readonly fold: string
   readonly functions: string
   readonly begun: Promise<Placed<S> | undefined>
-  hasBegun = false
+  #hasBegun = false
+  /** Whether states may be saved: not by a store that only reads, nor with a token that may only read. */
+  readonly #maySave: boolean
   readonly #open: OpenStore
   readonly #fold: Fold<S, E>
   readonly #input: MatchInput<E>
@@ -47,7 +50,6 @@ export class ModelState<S, E extends EventType> implements RunningModel {
   #savedAt: number
   /** Until then the state is not copied again, unless it is the last time. */
   #restsUntil = Number.NEGATIVE_INFINITY
-  #parts: Parts | undefined
   /** Number of deletions after which readers saw the events as the state has them. Those that are deleted later stay. */
   #forgettings: number
   /** Loads a state in the async context in which the projection was made. */
@@ -71,12 +73,20 @@ export class ModelState<S, E extends EventType> implements RunningModel {
     this.key = fold.name === undefined ? undefined : input.stateKey(fold.name)
     this.fold = fold.name ?? ''
     this.functions = makerOf(fold, open.session.hasUpcast).functions
-    const renew = (): Promise<void> => this.#renew()
-    open.beforeCompaction.add(renew)
-    const forget = open.models.add(this)
+    this.#maySave = open.mayAppend
+    const isOther = ({ key, functions }: OwnModel): boolean =>
+      key !== undefined && key === this.key && functions !== this.functions
+    if ([...open.ownModels].some(isOther)) warnOfDoubt(this.fold, OTHER_FUNCTIONS, false)
+    open.ownModels.add(this)
+    const running = new AbortController()
+    if (this.#maySave) {
+      const call = { signal: running.signal, ask: (question: ModelQuestion) => this.#answer(question) }
+      // Filters that are refused fail the beginning too.
+      open.writer.call('runModel', { key: this.key, filters: this.filters }, call).catch(() => {})
+    }
     this.#end = (error) => {
-      forget(error)
-      open.beforeCompaction.delete(renew)
+      running.abort(error === undefined ? undefined : ((error as Error)?.message ?? String(error)))
+      open.ownModels.delete(this)
       this.#alive?.cancel()
     }
     this.begun = this.#begin(partial)
@@ -84,10 +94,6 @@ export class ModelState<S, E extends EventType> implements RunningModel {
 
   get filters(): MatchInput<E>['filters'] {
     return this.#input.filters
-  }
-
-  get position(): number {
-    return this.#projection.position()
   }
 
   /** Counts events that were applied, and saves the state if it is time. It must not change meanwhile. */
@@ -104,9 +110,18 @@ export class ModelState<S, E extends EventType> implements RunningModel {
     this.#end(error)
   }
 
-  async keep(position: number): Promise<string | undefined> {
-    await this.#projection.reach(position)
-    if (this.key === undefined) return undefined
+  async #answer(question: ModelQuestion): Promise<ModelAnswer> {
+    const why = await this.#do(question).catch((error: unknown) => (fromNative(error) as Error).message)
+    return { position: this.#projection.position(), hasBegun: this.#hasBegun, why }
+  }
+
+  /** Does what the writer asks for. Says why it cannot; '' if that will pass. */
+  async #do(question: ModelQuestion): Promise<string | undefined> {
+    if (question.to === 'tell') return undefined
+    if (question.to === 'renew') return this.#renew().then(() => undefined)
+    if (!this.#hasBegun) return ''
+    await this.#projection.reach(question.position)
+    if (this.key === undefined || question.to === 'reach') return undefined
     if (now() < this.#restsUntil) return ''
     await this.#save(true)
     return undefined
@@ -117,20 +132,30 @@ export class ModelState<S, E extends EventType> implements RunningModel {
     const { key } = this
     refuseInvalid(this.#open.session, this.filters)
     const snapshot = await newestSnapshot(this.#open, this.#fold, this.#input, {})
-    this.#parts = snapshot?.parts
     if (key !== undefined) {
       const place = snapshot?.place ?? -1
-      await this.#open.models.begin(key, this.fold, this.filters, place, partial)
+      await this.#tellWriter(key, place, partial)
       this.#stayAlive()
     }
-    this.hasBegun = true
+    this.#hasBegun = true
     return snapshot
+  }
+
+  /** Rejects if rules have hidden what the state would lack. */
+  async #tellWriter(key: StateKey, position: number, partial: boolean): Promise<void> {
+    const { writer } = this.#open
+    if (this.#maySave || !writer.isLinked) {
+      return writer.call('beginModel', { key, name: this.fold, filters: this.filters, position, partial })
+    }
+    await writer.call('refuseLostState', { key, hasState: position >= 0 }).catch((error: unknown) => {
+      if (!partial || !hasCode(error, 'ERR_HISTORY_HIDDEN')) throw error
+    })
   }
 
   /** Lets rules know each day that it runs, however few events come. The timer must not keep the store. */
   #stayAlive(): void {
-    const { time, info } = this.#open
-    if (info.readOnly) return
+    const { time } = this.#open
+    if (!this.#maySave) return
     const weak = new WeakRef(this)
     this.#alive = time.after(DAY_MS, () => {
       const running = weak.deref()
@@ -140,7 +165,7 @@ export class ModelState<S, E extends EventType> implements RunningModel {
   }
 
   #touch(): void {
-    if (this.key !== undefined) this.#open.models.records.touch(this.key).catch(() => {})
+    if (this.key !== undefined) this.#open.writer.call('touchModel', this.key).catch(() => {})
     this.#stayAlive()
   }
 
@@ -163,7 +188,7 @@ export class ModelState<S, E extends EventType> implements RunningModel {
   async #saveNow(isNeeded: boolean): Promise<void> {
     const { session, info } = this.#open
     const count = this.#unsaved
-    if (this.key === undefined || count === 0 || info.readOnly) return
+    if (this.key === undefined || count === 0 || !this.#maySave || info.readOnly) return
     const { filters } = this
     const placed = this.#projection.present()
     const made = { forgettings: this.#forgettings, version: placed.place, filters }
@@ -195,12 +220,8 @@ export class ModelState<S, E extends EventType> implements RunningModel {
       this.#restsUntil = now() + (now() - startedAt) * REST
     }
     return async () => {
-      // Another projection of the same fold and events may be further.
-      const record = (await this.#open.models.records.all()).get(key)
-      if (record?.model !== undefined && record.model.position > placed.place) return
-      this.#parts = await saveLarge(this.#open, key, copy, placed.place, this.#parts)
+      await this.#open.writer.call('saveModel', { key, copy })
       this.#open.recentStates.delete(key)
-      await this.#open.models.records.noteSaved(key, placed.place, this.#parts)
     }
   }
 }

@@ -2,17 +2,16 @@
 // is saved if it has a name. A rule spares the events that a state still lacks.
 import type { CheckedFilter } from '../arguments/filter.js'
 import type { NativeExpiry, NativeFound } from '../engine/binding.js'
-import { fromNative, modelHistoryHidden, type TetralogError } from '../engine/errors.js'
+import { modelHistoryHidden, type TetralogError } from '../engine/errors.js'
 import type { StoreInfo } from '../lifecycle/info.js'
 import type { Time } from '../loop/time.js'
-import { clearTimeout, emitWarning, setTimeout } from '../platform.js'
+import { emitWarning } from '../platform.js'
 import type { Session } from '../read/session.js'
 import { readEvent } from '../read/single-events.js'
 import { querySpec } from '../read/spec.js'
 import { isPartOf, keyOfPart, type StateKey } from '../state/saved-states.js'
 import type { StateLog } from '../state/state-log.js'
-import { OTHER_FUNCTIONS } from './maker.js'
-import { warnOfDoubt } from './snapshots.js'
+import type { RunningModel } from './running-model.js'
 import {
   DAY_MS,
   type HiddenEvent,
@@ -21,28 +20,8 @@ import {
   WAITING_MS,
 } from './state-records.js'
 
-/** A rule waits this long for a state. Then it spares the events until the next time. */
-const SOON_MS = 5000
 /** A read model that has stood still for less is probably about to start. */
 const RESTART_MS = 3_600_000
-
-/** A read model that runs in this process. */
-export interface RunningModel {
-  /** Undefined if it has no name, so that nothing is saved. */
-  readonly key: StateKey | undefined
-  readonly fold: string
-  /** Stands for the functions of the fold, in this process. */
-  readonly functions: string
-  readonly filters: readonly CheckedFilter[]
-  /** Everything that matches up to here is in the state. */
-  readonly position: number
-  /** Whether it has gone on from its saved state, if there was one. */
-  readonly hasBegun: boolean
-  /** Resolves when that is so, or it has failed. */
-  readonly begun: Promise<unknown>
-  /** Applies everything up to a position, and saves the state. Says why it cannot; '' if that will pass. */
-  keep(position: number): Promise<string | undefined>
-}
 
 export class ReadModels {
   readonly records: StateRecords
@@ -56,6 +35,7 @@ export class ReadModels {
   readonly #openedAt: number
   /** Beginnings of read models, and events that are being hidden, one after the other. */
   #last: Promise<unknown> = Promise.resolve()
+  #saving: Promise<unknown> = Promise.resolve()
 
   constructor(session: Session, state: StateLog, info: StoreInfo, time: Time) {
     this.#session = session
@@ -66,22 +46,26 @@ export class ReadModels {
   }
 
   /** Adds a read model that runs. Gives a function that takes it out, with what has stopped it. */
-  add(model: RunningModel): (error?: unknown) => void {
-    const isOther = ({ key, functions }: RunningModel): boolean =>
-      key !== undefined && key === model.key && functions !== model.functions
-    if ([...this.#running].some(isOther)) warnOfDoubt(model.fold, OTHER_FUNCTIONS, false)
+  add(model: RunningModel): (error: string | undefined) => void {
     this.#running.add(model)
     return (error) => {
       this.#running.delete(model)
       if (model.key === undefined) return
       if (error === undefined) this.#errors.delete(model.key)
-      else this.#errors.set(model.key, (error as Error)?.message ?? String(error))
+      else this.#errors.set(model.key, error)
     }
   }
 
-  /** Resolves when all that run have begun. */
-  async begun(): Promise<void> {
-    await Promise.allSettled([...this.#running].map(({ begun }) => begun))
+  /** Lets all that run pass the deletions so far. */
+  async renew(): Promise<void> {
+    await Promise.all([...this.#running].map((model) => model.ask({ to: 'renew' })))
+  }
+
+  /** Saves one state after the other, because a large one has several parts. */
+  whileSaving(save: () => Promise<void>): Promise<void> {
+    const saved = this.#saving.then(save)
+    this.#saving = saved.catch(() => {})
+    return saved
   }
 
   /**
@@ -96,13 +80,13 @@ export class ReadModels {
     partial: boolean,
   ): Promise<void> {
     if (this.#info.readOnly) {
-      const loss = await this.#lossOf(key, position >= 0)
+      const loss = await this.lossOf(key, position >= 0)
       if (loss !== undefined && !partial) throw loss
       if (position < 0) await this.#warnOfMissing(key, name, filters)
       return
     }
     await this.#inTurn(async () => {
-      const loss = await this.#lossOf(key, position >= 0)
+      const loss = await this.lossOf(key, position >= 0)
       if (loss !== undefined && !partial) throw loss
       if (position < 0) await this.#warnOfMissing(key, name, filters)
       const usedAt = this.#time.now()
@@ -131,11 +115,6 @@ export class ReadModels {
     return parts === undefined || !isPartOf(key, parts, name)
   }
 
-  /** Gives the error for a state over a query that cannot be made again, because rules have hidden events that it had. */
-  async lossOf(key: StateKey): Promise<TetralogError | undefined> {
-    return this.#lossOf(key, false)
-  }
-
   /** Hides the events that a rule has found, but for those that a read model still lacks. Gives their number. */
   hide(rule: string, expiry: NativeExpiry): Promise<number> {
     return this.#inTurn(async () => {
@@ -146,13 +125,16 @@ export class ReadModels {
 
   async #prepare(rule: string, expiry: NativeExpiry): Promise<void> {
     const records = await this.records.all()
+    await Promise.all([...this.#running].map((model) => model.ask({ to: 'tell' })))
     for (const model of this.#running) {
       const { key, filters, hasBegun } = model
       // A full disk may have kept one from getting its record.
-      if (key !== undefined && hasBegun && records.get(key)?.model !== undefined) continue
+      const isRecorded = key !== undefined && hasBegun && records.get(key)?.model !== undefined
+      // The record says where one of them is. Another one of its name may be behind.
+      if (isRecorded && ![...this.#running].some((other) => other !== model && other.key === key)) continue
       const lacking = await newest(expiry, filters, { after: hasBegun ? model.position : -1 })
       if (lacking === undefined) continue
-      const why = hasBegun ? await whyNot(model.keep(lacking.position)) : ''
+      const why = await model.ask({ to: isRecorded ? 'reach' : 'keep', position: lacking.position })
       if (why !== undefined) await spare(expiry, filters, hasBegun ? model.position : -1)
     }
     for (const [key, { name, model }] of [...records]) {
@@ -175,7 +157,7 @@ export class ReadModels {
     let why = this.#errors.get(key)
     const running = [...this.#running].filter((model) => model.key === key)
     for (const model of running) {
-      why = model.hasBegun ? await whyNot(model.keep(position)) : ''
+      why = await model.ask({ to: 'keep', position })
       if (why === undefined) return undefined
     }
     if (why !== undefined) return why
@@ -208,7 +190,8 @@ export class ReadModels {
     })
   }
 
-  async #lossOf(key: StateKey, hasState: boolean): Promise<TetralogError | undefined> {
+  /** Gives the error for a state over a query that cannot be made again, because rules have hidden events that it had. */
+  async lossOf(key: StateKey, hasState: boolean): Promise<TetralogError | undefined> {
     if (!this.#session.native.hasExpired) return undefined
     const record = this.#info.readOnly
       ? await this.records.read(key).catch(() => undefined)
@@ -273,18 +256,4 @@ function spare(
   after: number,
 ): Promise<void> {
   return expiry.spare(querySpec(filters, { after }, undefined))
-}
-
-/** Waits for a state to be kept, but not for long. Says why it is not; '' if that will pass. */
-async function whyNot(kept: Promise<string | undefined>): Promise<string | undefined> {
-  let timer: NodeJS.Timeout | undefined
-  const late = new Promise<string>((resolve) => {
-    timer = setTimeout(resolve, SOON_MS, '')
-  })
-  const failed = (error: unknown): string => (fromNative(error) as Error).message
-  try {
-    return await Promise.race([kept.catch(failed), late])
-  } finally {
-    clearTimeout(timer)
-  }
 }

@@ -2,16 +2,13 @@
 // because of them.
 import type { NativeStore } from '../engine/binding.js'
 import { isOutdated } from '../forget/outdated.js'
-import type { OpenStore } from '../lifecycle/open.js'
+import type { OpenStore } from '../lifecycle/parts.js'
 import { emitWarning } from '../platform.js'
 import {
   type CopiedState,
   newestState,
-  type Parts,
   type SavedState,
-  STATES_OF_QUERIES,
   type StateKey,
-  saveEncoded,
   stateOf,
   withHead,
 } from '../state/saved-states.js'
@@ -35,8 +32,6 @@ const warned = new Set<string>()
 export interface Snapshot<S> extends Placed<S> {
   /** Number of events in it that no saved state has. */
   readonly unsaved: number
-  /** The values that it was divided into. */
-  readonly parts: Parts | undefined
 }
 
 /** Gives the newest snapshot of a fold, if it contains no event after `asOf`. */
@@ -62,12 +57,12 @@ export async function newestSnapshot<S, E extends EventType>(
   if (saved === undefined) return undefined
   const entity = input instanceof EntityInput ? input.entity : undefined
   if (await isOutdated(open.session, saved, entity)) return undefined
-  const { version: place, parts } = saved
+  const { version: place } = saved
   if (asOf !== undefined && !(await input.isWithin(place, asOf))) return undefined
   const state = isOwn(open, fold, input, saved)
     ? (saved.state as S)
     : await stateOfToday(open, fold, input, saved)
-  return state === undefined ? undefined : { state, place, unsaved, parts }
+  return state === undefined ? undefined : { state, place, unsaved }
 }
 
 /** Gives the newest snapshot of a fold in the state log, whatever was made in this process. */
@@ -156,7 +151,7 @@ export function keepState<S, E extends EventType>(
     const copy = copyState(open, fold, input, made, forgettings)
     if (copy.state.length > MAX_BYTES) throw new Error('one has more than 8 MiB')
     open.recentStates.set(key, { ...copy, unsaved: isSaved ? 0 : unsaved, expiries })
-    if (!isSaved || open.info.readOnly) return
+    if (!isSaved || !open.mayAppend || open.info.readOnly) return
     save(open, key, fold.name, withHead(copy.head, copy.state), made.position)
   } catch (error) {
     if (unsavable.size === MAX_UNSAVABLE) unsavable.clear()
@@ -181,27 +176,9 @@ function save(
   bytes: Uint8Array,
   restsOn: number,
 ): void {
-  if (!key.startsWith(STATES_OF_QUERIES)) {
-    saveEncoded(open, key, bytes, restsOn).catch(() => {})
-    return
-  }
-  const saved = saveOverQuery(open, key, fold, bytes, restsOn)
+  const saved = open.writer.call('saveState', { key, fold, bytes, restsOn })
   const forget = open.shutdown.add('projections', () => saved)
   saved.then(forget, forget)
-}
-
-async function saveOverQuery(
-  open: OpenStore,
-  key: StateKey,
-  fold: string,
-  bytes: Uint8Array,
-  restsOn: number,
-): Promise<void> {
-  const records = await open.models.records.all()
-  // A read model takes care of its own state, and rules rely on how new that is.
-  if (records.get(key)?.model !== undefined) return
-  const saved = saveEncoded(open, key, bytes, restsOn)
-  await Promise.all([saved, open.models.records.notePassing(key, fold)])
 }
 
 /** Copies a state as it is saved. Throws an error that says why it cannot be, or would come back as another one. */

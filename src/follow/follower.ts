@@ -1,6 +1,7 @@
 // Follows the log: reads what is after its place, then waits for news. Catching up and live are one path, so there is
 // neither a gap nor a duplicate between them.
 import type { CheckedFilter } from '../arguments/filter.js'
+import type { NativeRead } from '../engine/binding.js'
 import { fromNative } from '../engine/errors.js'
 import { offAbort, onAbort } from '../loop/abort.js'
 import { type BatchPart, decodeParts } from '../read/batch.js'
@@ -32,9 +33,13 @@ export interface FollowedBatch<E extends EventType> {
   readonly live: boolean
 }
 
-/** Gives where to begin, as it is at this call. `'now'` is the head. */
-export function presentStart({ native }: Session, start: FollowStart | 'now'): FollowStart {
-  return start === 'now' ? native.newest() : start
+/** Gives where to begin, as it is at this call. `'now'` is the head, which a server has to be asked for. */
+export function presentStart({ native }: Session, start: FollowStart | 'now'): FollowStart | Promise<number> {
+  if (start !== 'now') return start
+  const asked = native.askNewest?.()
+  // The caller may fail for another reason before it awaits this.
+  asked?.catch(() => {})
+  return asked ?? native.newest()
 }
 
 /** Gives the place before everything that may come. */
@@ -60,8 +65,13 @@ export class Follower<E extends EventType> implements Waiting {
   #place: number | Checkpoint
   /** Where to begin, if it was given by the first event. The first read compares it with the log. */
   #first: First | undefined
-  /** The place after the batch that was given last, until the next one is asked for. */
-  #placeAfter: number | undefined
+  /** Where to begin, until a server has said it. */
+  #starting: Promise<number> | undefined
+  /**
+   * The place after the batch that was given last, until the next one is asked for. From a server it is a checkpoint, because
+   * the next answer may come from a store that was restored.
+   */
+  #placeAfter: number | Checkpoint | undefined
   #cursor: Cursor<RecordedEvent<E>> | undefined
   /** The parts of the batch that the cursor gives out, and the number of those that were given. */
   #parts: readonly BatchPart[] = []
@@ -78,13 +88,15 @@ export class Follower<E extends EventType> implements Waiting {
   constructor(
     session: Session,
     filters: readonly CheckedFilter[],
-    start: FollowStart,
+    given: FollowStart | Promise<number>,
     signal?: AbortSignal,
   ) {
     this.id = session.wakeUps.newId()
     this.filters = filters
     this.#session = session
     this.#signal = signal
+    const start = given instanceof Promise ? session.native.newest() : given
+    this.#starting = given instanceof Promise ? given : undefined
     this.#first = typeof start === 'object' ? start : undefined
     this.#place = placeBefore(start)
     const isEverything = filters.some((filter) => Object.keys(filter).length === 0)
@@ -136,6 +148,8 @@ export class Follower<E extends EventType> implements Waiting {
    */
   async next(idleEvents = 1): Promise<FollowedBatch<E> | undefined> {
     try {
+      if (this.#starting !== undefined) this.#place = await this.#starting
+      this.#starting = undefined
       while (!this.#isClosed && !this.#session.closed) {
         this.#signal?.throwIfAborted()
         this.#place = this.#placeAfter ?? this.#place
@@ -179,7 +193,7 @@ export class Follower<E extends EventType> implements Waiting {
     const { wakeUps } = this.#session
     const upTo = wakeUps.wait(this, this.#request.spec(undefined))
     if (Number.isNaN(upTo)) return Promise.resolve(true)
-    this.#place = upTo
+    this.#passTo(upTo)
     return new Promise((resolve) => {
       this.#endWait = resolve
       if (this.#keepsAlive) wakeUps.keepProcessAlive()
@@ -189,8 +203,13 @@ export class Follower<E extends EventType> implements Waiting {
     })
   }
 
-  wake(upTo: number, hasEvents: boolean): void {
-    this.#place = Math.max(positionOf(this.#place), upTo)
+  #passTo(position: number): void {
+    if (position > positionOf(this.#place)) this.#place = position
+  }
+
+  wake(upTo: number, hasEvents: boolean, read?: NativeRead): void {
+    this.#passTo(upTo)
+    if (read !== undefined) this.#cursor = new Cursor(this.#request).adopt(read)
     const endWait = this.#endWait
     if (endWait === undefined) return
     this.#endWait = undefined
@@ -221,7 +240,7 @@ export class Follower<E extends EventType> implements Waiting {
     if (this.isStopped) return undefined
     this.#first = undefined
     const { upTo = this.position, checkpoint } = this.#parts[this.#given++] ?? {}
-    this.#placeAfter = upTo
+    this.#placeAfter = (this.#session.isRemote && checkpoint) || upTo
     this.missed.add(this.#gaps.filter(({ last }) => last <= upTo))
     this.#gaps = this.#gaps.filter(({ last }) => last > upTo)
     this.#isLive = cursor.hasEnded

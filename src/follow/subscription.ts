@@ -2,7 +2,7 @@
 import { EventEmitter } from 'node:events'
 import { inspect } from 'node:util'
 import { followedFilters, subscribeOptions } from '../arguments/subscription.js'
-import { closed, subscriptionClosed } from '../engine/errors.js'
+import { invalidArgument, subscriptionClosed } from '../engine/errors.js'
 import { type Inspecting, shown, shownFilters } from '../inspection.js'
 import { inPresentContext } from '../loop/context.js'
 import type { Session } from '../read/session.js'
@@ -35,7 +35,7 @@ export function subscribe<E extends EventType>(
   session.refuseIfClosed()
   const present = presentStart(session, start)
   const follower = new Follower<E>(session, filters, present, signal)
-  return new LogSubscription(follower, session, placeBefore(present))
+  return new LogSubscription(follower, session, present instanceof Promise ? undefined : placeBefore(present))
 }
 
 export class LogSubscription<E extends EventType> implements Subscription<E> {
@@ -54,10 +54,10 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
   #isLive = false
   #filling: Promise<boolean> | undefined
 
-  constructor(follower: Follower<E>, session: Session, start: number | Checkpoint) {
+  constructor(follower: Follower<E>, session: Session, start: number | Checkpoint | undefined) {
     this.#follower = follower
     this.#checkpointAt = session.checkpoints()
-    this.#before = typeof start === 'string' ? start : start < 0 ? '' : undefined
+    this.#before = typeof start === 'string' ? start : undefined
     this.#path = session.path
     this.caughtUp = new Promise<void>((resolve, reject) => {
       this.#settle = { resolve, reject }
@@ -188,7 +188,9 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     const ofBatch = this.#isHandedOut() ? this.#batch.checkpoint : undefined
     const checkpoint =
       this.#last()?.checkpoint ?? this.#checkpointAt(this.position) ?? ofBatch ?? this.#before
-    if (checkpoint === undefined) throw closed()
+    if (checkpoint === undefined) {
+      throw invalidArgument('checkpoint', 'is not known before the subscription has read once: await caughtUp, or take its position')
+    }
     return checkpoint
   }
 

@@ -1,6 +1,7 @@
 // Wakes the followers that wait when there are events for them. The engine knows what each of them wants, and looks at
 // new events once for all. So those that nothing concerns cost little, however many there are.
-import type { NativeStore } from '../engine/binding.js'
+import type { NativeRead, NativeStore } from '../engine/binding.js'
+import { FOREVER_MS } from '../loop/alive.js'
 import { clearInterval, setInterval, setTimeout } from '../platform.js'
 
 /** A follower that waits. */
@@ -13,17 +14,37 @@ export interface Waiting {
   readonly tellAt: number
   /** Whether it has to be woken at once then. */
   readonly isUrgent: boolean
-  /** Ends the wait. `upTo` is a position up to which nothing is there for it. After that is something, or not. */
-  wake(upTo: number, hasEvents: boolean): void
+  /**
+   * Ends the wait. `upTo` is a position up to which nothing is there for it. After that is something, or not. `read`
+   * may have it already.
+   */
+  wake(upTo: number, hasEvents: boolean, read?: NativeRead): void
+}
+
+export interface WakeUps {
+  newId(): number
+  /** Nothing is there up to this position for those who wait. */
+  readonly upTo: number
+  /**
+   * Lets a follower wait for what a packed read describes. Gives the position up to which nothing is there for it, or
+   * NaN if it has to read, and does not wait.
+   */
+  wait(one: Waiting, spec: Uint8Array): number
+  /** Ends a follower's wait without a word. */
+  stop(one: Waiting): void
+  /** Keeps the process alive until `release`, for one of those who wait. */
+  keepProcessAlive(): void
+  release(): void
+  /** Says that events may have been published. `isElsewhere` says that another process or thread did it. */
+  notify(isElsewhere: boolean): void
+  /** Wakes a follower that waits, if its place has moved as far as it wants to know: at once, or soon. */
+  updatePosition(one: Waiting): void
 }
 
 /** Time within which followers learn that nothing but their place has moved. To wake them for each append costs more. */
 const IDLE_MS = 10
 
-/** The longest interval that Node.js knows. Its timer only stands for those who wait. */
-const FOREVER_MS = 2 ** 31 - 1
-
-export class WakeUps {
+export class AddonWakeUps implements WakeUps {
   readonly #native: NativeStore
   readonly #waiting = new Map<number, Waiting>()
   readonly #urgent = new Set<Waiting>()
@@ -50,15 +71,10 @@ export class WakeUps {
     return ++this.#lastId
   }
 
-  /** Nothing is there up to this position for those who wait. */
   get upTo(): number {
     return this.#upTo
   }
 
-  /**
-   * Lets a follower wait for what a packed read describes. Gives the position up to which nothing is there for it, or
-   * NaN if it has to read, and does not wait.
-   */
   wait(one: Waiting, spec: Uint8Array): number {
     const upTo = this.#native.waitForEvents(one.id, spec)
     if (Number.isNaN(upTo)) return upTo
@@ -72,13 +88,11 @@ export class WakeUps {
     return upTo
   }
 
-  /** Ends a follower's wait without a word. */
   stop({ id }: Waiting): void {
     if (this.#waiting.has(id)) this.#native.stopWaiting(id)
     this.#remove(id)
   }
 
-  /** Keeps the process alive until `release`, for one of those who wait. */
   keepProcessAlive(): void {
     if (this.#alive++ === 0) this.#timer?.ref()
   }
@@ -87,7 +101,6 @@ export class WakeUps {
     if (--this.#alive === 0) this.#timer?.unref()
   }
 
-  /** Says that events may have been published. `isElsewhere` says that another process did it. */
   notify(isElsewhere: boolean): void {
     if (isElsewhere) this.#isWatching = false
     if (this.#waiting.size === 0) return
@@ -124,7 +137,6 @@ export class WakeUps {
     this.#watch()
   }
 
-  /** Wakes a follower that waits, if its place has moved as far as it wants to know: at once, or soon. */
   updatePosition(one: Waiting): void {
     if (one.isUrgent) {
       this.#urgent.add(one)

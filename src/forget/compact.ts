@@ -2,8 +2,9 @@
 // only the folds know what they contain.
 import { boolean, optionalSignal, progressListener, readFields } from '../arguments/options.js'
 import { passDeletedEvents } from '../consume/forgotten.js'
-import type { OpenStore } from '../lifecycle/open.js'
+import type { OpenStore, WritingStore } from '../lifecycle/parts.js'
 import { watched } from '../lifecycle/watch.js'
+import { offAbort, onAbort } from '../loop/abort.js'
 import { emitWarning, parseJson } from '../platform.js'
 import type { Session } from '../read/session.js'
 import {
@@ -12,11 +13,14 @@ import {
   removeParts,
   renewedState,
   type SavedHead,
+  STATES_OF_ENTITIES,
   type StateKey,
 } from '../state/saved-states.js'
 import { channels, traced } from '../telemetry.js'
 import type { Compacted, Progress } from '../types.js'
+import type { Call } from '../writer/writer.js'
 import { isOutdated } from './outdated.js'
+import { renewStates } from './renewal.js'
 
 interface Watching {
   readonly signal?: AbortSignal | undefined
@@ -30,20 +34,51 @@ export async function compactStore(open: OpenStore, options: unknown): Promise<C
   const onProgress = progressListener<Progress>(fields.onProgress)
   open.session.refuseIfClosed()
   signal?.throwIfAborted()
-  if (dryRun) {
-    const bytes = await removeOutdatedStates(open, dryRun, signal)
-    const compacted = await compactFiles(open.session, false, dryRun, { signal, onProgress })
-    return { ...compacted, bytes: compacted.bytes + bytes }
+  const { session, writer, recentStates } = open
+  // The engine stops if the listener throws.
+  const stop = new AbortController()
+  const abort = (): void => stop.abort(signal?.reason)
+  const ask = (progress: Progress): void => {
+    session.renewSource()
+    try {
+      if (!stop.signal.aborted) onProgress?.(progress)
+    } catch (error) {
+      stop.abort(error)
+    }
   }
-  return traced(channels.compaction, { path: open.path }, async () => {
-    if (open.session.native.forgettings > 0 && !open.info.readOnly) await passDeletedEvents(open)
-    await Promise.all([...open.beforeCompaction].map((prepare) => prepare()))
-    if (!open.info.readOnly) await open.models.removeExcess()
-    await removeOutdatedStates(open, dryRun, signal)
-    const compacted = await compactFiles(open.session, false, dryRun, { signal, onProgress })
+  const compact = async (): Promise<Compacted> => {
+    const compacted = await writer.call('compact', dryRun, { signal: stop.signal, ask })
+    stop.signal.throwIfAborted()
     if (compacted.filesLeft !== undefined) warnOfFilesLeft(compacted.filesLeft)
     return compacted
-  })
+  }
+  onAbort(signal, abort)
+  try {
+    return await (dryRun ? compact() : traced(channels.compaction, { path: open.path }, compact))
+  } finally {
+    offAbort(signal, abort)
+    session.renewSource()
+    if (!dryRun) recentStates.clear()
+  }
+}
+
+export async function compactHere(open: WritingStore, dryRun: boolean, call: Call<Progress>): Promise<Compacted> {
+  const { session, state, info, models } = open
+  const { signal } = call
+  // A caller that has gone hears of no progress.
+  const onProgress = (progress: Progress): void => void Promise.resolve(call.ask?.(progress)).catch(() => {})
+  if (dryRun) {
+    const bytes = await removeOutdatedStates(open, dryRun, signal)
+    const compacted = await compactFiles(session, false, dryRun, { signal, onProgress })
+    return { ...compacted, bytes: compacted.bytes + bytes }
+  }
+  if (!info.readOnly) {
+    if (session.native.forgettings > 0) await passDeletedEvents(open)
+    await Promise.all([renewStates(session, state, STATES_OF_ENTITIES), models.renew()])
+    await models.removeExcess()
+  }
+  await removeOutdatedStates(open, dryRun, signal)
+  return compactFiles(session, false, dryRun, { signal, onProgress })
 }
 
 function warnOfFilesLeft(files: number): void {
@@ -72,7 +107,7 @@ async function compactFiles(
   }
   const text = await watched(
     { signal, onProgress: report },
-    (opening) => session.native.compact(expired, dryRun, opening),
+    (opening) => session.addon.compact(expired, dryRun, opening),
     async () => {},
   )
   session.renewSource()
@@ -84,7 +119,7 @@ async function compactFiles(
  * number of deletions of now, because nobody can tell what a removed event matched.
  */
 async function removeOutdatedStates(
-  open: OpenStore,
+  open: WritingStore,
   dryRun: boolean,
   signal: AbortSignal | undefined,
 ): Promise<number> {

@@ -6,7 +6,8 @@ import { entityName } from '../arguments/entity-name.js'
 import { checkStrings } from '../arguments/filter.js'
 import { boolean, type Fields, integer, optionalSignal, readFields } from '../arguments/options.js'
 import { fromNative, invalidArgument } from '../engine/errors.js'
-import type { OpenStore } from '../lifecycle/open.js'
+import { syncStore } from '../lifecycle/close.js'
+import type { OpenStore, WritingStore } from '../lifecycle/parts.js'
 import { offAbort, onAbort } from '../loop/abort.js'
 import { parseJson } from '../platform.js'
 import { readHead } from '../read/single-events.js'
@@ -15,6 +16,7 @@ import { channels, traced } from '../telemetry.js'
 import { exportEvents } from '../transfer/export.js'
 import type { Deleted } from '../types.js'
 import { writeUuid } from '../values/uuid.js'
+import type { Call } from '../writer/writer.js'
 import { modelsAtRisk, withLostModels } from './lost-models.js'
 import { type DeletedWithRisk, withLostStates } from './lost-states.js'
 
@@ -61,7 +63,7 @@ async function forget(
   fields: Fields<(typeof KEYS)[number]>,
   members: string[] | null,
 ): Promise<Deleted> {
-  const { session, queue } = open
+  const { session, queue, writer } = open
   const upTo = optionalInteger(fields.upTo, 'options.upTo')
   const archive =
     fields.archive === undefined ? undefined : directoryOf(fields.archive, 'options.archive')
@@ -88,8 +90,7 @@ async function forget(
   try {
     // Appends that were called before belong to the log that is searched.
     if (queue.size > 0) {
-      await queue.handedOver()
-      await session.native.sync()
+      await syncStore(open)
     }
     // The same events are archived and hidden, whatever is appended meanwhile.
     const asOf = upTo ?? (archive === undefined ? undefined : await readHead(session))
@@ -99,52 +100,75 @@ async function forget(
       await exportEvents(open, archive, ndjson, asOf)
     }
     const window = asOf === undefined ? {} : { asOf }
-    const { native } = session
-    const search = () =>
-      native.read(
-        entity === undefined
-          ? querySpec(filters, window, undefined)
-          : streamSpec(entity, window, undefined),
-      )
-    let read = search()
-    const stop = () => read.cancel()
-    onAbort(signal, stop)
-    try {
-      const models = native.hasExpired ? await modelsAtRisk(open) : []
-      const told = await native
-        .forget(read, members, dryRun ? null : append)
-        .finally(() => session.wakeUps.notify(false))
-      const deleted = await withLostStates(open, parseJson(told) as DeletedWithRisk, dryRun)
-      const wouldChange = (queries: Uint8Array[]) => {
-        signal?.throwIfAborted()
-        read = search()
-        return native.wouldChange(read, members, queries)
-      }
-      return await withLostModels(open, deleted, models, dryRun ? wouldChange : undefined)
-    } finally {
-      offAbort(signal, stop)
-    }
+    const spec = entity === undefined ? querySpec(filters, window, undefined) : streamSpec(entity, window, undefined)
+    const id = uuidBytes(crypto.randomUUID())
+    const removal = { spec: new Uint8Array(spec), members, append: dryRun ? null : append, id }
+    session.refuseIfClosed()
+    return await writer.call(dryRun ? 'wouldForget' : 'forget', removal, { signal })
   } catch (error) {
     signal?.throwIfAborted()
     throw fromNative(error)
   }
 }
 
+/** A deletion or redaction, as the writer gets it. */
+interface Removal {
+  /** The packed read that finds its events. */
+  readonly spec: Uint8Array
+  readonly members: string[] | null
+  /** The packed append of the same commit; null for a dry run. */
+  readonly append: Uint8Array | null
+  readonly id: Uint8Array
+}
+
+export async function forgetHere(
+  open: WritingStore,
+  { spec, members, append, id }: Removal,
+  { signal, isRepeated = false }: Call,
+): Promise<Deleted> {
+  const { addon, wakeUps } = open.session
+  const dryRun = append === null
+  const stored = isRepeated ? await addon.decision(id, false) : null
+  signal?.throwIfAborted()
+  let read = addon.read(spec)
+  const stop = () => read.cancel()
+  onAbort(signal, stop)
+  try {
+    const models = addon.hasExpired ? await modelsAtRisk(open) : []
+    const told = stored ?? (await addon.forget(read, members, append, id).finally(() => wakeUps.notify(false)))
+    const deleted = await withLostStates(open, parseJson(told) as DeletedWithRisk, dryRun)
+    const wouldChange = (queries: Uint8Array[]) => {
+      signal?.throwIfAborted()
+      read = addon.read(spec)
+      return addon.wouldChange(read, members, queries)
+    }
+    return await withLostModels(open, deleted, models, dryRun ? wouldChange : undefined)
+  } finally {
+    offAbort(signal, stop)
+  }
+}
+
 /** Takes a deletion or redaction back. */
-export async function undeleteEvents(open: OpenStore, id: unknown): Promise<Deleted> {
+export async function undeleteEvents({ path, session, writer }: OpenStore, id: unknown): Promise<Deleted> {
+  const bytes = uuidBytes(id)
+  return traced(channels.deletion, { path, kind: 'undelete' }, async () => {
+    session.refuseIfClosed()
+    return writer.call('unforget', bytes)
+  })
+}
+
+export async function unforgetHere(open: WritingStore, id: Uint8Array, { isRepeated }: Call): Promise<Deleted> {
+  const { addon } = open.session
+  const models = addon.hasExpired ? await modelsAtRisk(open) : []
+  const told = (isRepeated && (await addon.decision(id, true))) || (await addon.unforget(id))
+  const undone = await withLostStates(open, parseJson(told) as DeletedWithRisk, false)
+  return withLostModels(open, undone, models)
+}
+
+function uuidBytes(id: unknown): Uint8Array {
   const bytes = new Uint8Array(UUID_BYTES)
   writeUuid(bytes, 0, id, 'id')
-  return traced(channels.deletion, { path: open.path, kind: 'undelete' }, async () => {
-    try {
-      const { native } = open.session
-      const models = native.hasExpired ? await modelsAtRisk(open) : []
-      const told = await native.unforget(bytes)
-      const undone = await withLostStates(open, parseJson(told) as DeletedWithRisk, false)
-      return await withLostModels(open, undone, models)
-    } catch (error) {
-      throw fromNative(error)
-    }
-  })
+  return bytes
 }
 
 /** Keeps an archive from taking the place of an older one. */

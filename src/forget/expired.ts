@@ -1,8 +1,9 @@
 // Events that retention rules have hidden.
 import type { NativeNeeds } from '../engine/binding.js'
 import { fromNative } from '../engine/errors.js'
-import type { OpenStore } from '../lifecycle/open.js'
+import type { OpenStore } from '../lifecycle/parts.js'
 import type { Session } from '../read/session.js'
+import { ruleRecords } from './rule-records.js'
 
 /** A state of an entity, as far as that decides which hidden events it needs. */
 export interface Needing {
@@ -25,7 +26,7 @@ export async function newestExpired(
 ): Promise<number> {
   if (!native.hasExpired) return -1
   try {
-    const version = native.newestExpiredNow(entity, after, asOf, needs)
+    const version = native.newestExpiredNow?.(entity, after, asOf, needs)
     return version ?? (await native.newestExpired(entity, after, asOf, needs))
   } catch (error) {
     throw fromNative(error)
@@ -34,12 +35,13 @@ export async function newestExpired(
 
 /** Gives the same of events without which a state would be another one: docs/internals/folds.md says which these are. */
 export async function newestNeeded(
-  { session, retention }: Pick<OpenStore, 'session' | 'retention'>,
+  open: Pick<OpenStore, 'session' | 'state'>,
   entity: string,
   state: Needing,
   after = -1,
   asOf?: number,
 ): Promise<number> {
+  const { session } = open
   const { name: snapshot, facts } = state
   const find = (unrelated: string[]) => {
     const needs = { snapshot, facts: facts && [...facts], unrelated }
@@ -47,6 +49,6 @@ export async function newestNeeded(
   }
   const version = await find([])
   if (version < 0) return version
-  const unrelated = await retention.unrelatedTo(state)
+  const unrelated = await ruleRecords(session, open.state).unrelatedTo(state)
   return unrelated.length === 0 ? version : find(unrelated)
 }

@@ -2,7 +2,7 @@
 // have what was deleted too.
 import { EVERYTHING } from '../arguments/filter.js'
 import type { StateRecord } from '../folds/state-records.js'
-import type { OpenStore } from '../lifecycle/open.js'
+import type { OpenStore } from '../lifecycle/parts.js'
 import { querySpec } from '../read/spec.js'
 import { decodeRecord } from '../state/records.js'
 import { decodeHead, type SavedHead, STATES_OF_QUERIES } from '../state/saved-states.js'

@@ -1,6 +1,6 @@
 // Entities whose state is lost with a deletion: only a snapshot had what a retention rule has hidden, and it has what was
 // deleted too.
-import type { OpenStore } from '../lifecycle/open.js'
+import type { OpenStore } from '../lifecycle/parts.js'
 import { decodeHead, keyOfEntity, statesOf } from '../state/saved-states.js'
 import type { Deleted } from '../types.js'
 import { newestNeeded } from './expired.js'

@@ -13,14 +13,16 @@ export async function isOutdated(
   { forgettings = 0, version, filters = EVERYTHING, facts }: Made,
   entity: string | undefined,
 ): Promise<boolean> {
-  // Most stores have no deletions, or none since.
-  if (native.forgettings === forgettings) return false
-  const events =
-    entity === undefined
-      ? querySpec(filters, { asOf: version }, undefined)
-      : streamSpec(entity, {}, version + 1)
   try {
-    return await native.isChangedSince(native.read(events), forgettings, facts && [...facts])
+    // Another process may have deleted events a moment ago.
+    if (!native.catchUpNow()) await native.head()
+    // Most stores have no deletions, or none since.
+    if (native.forgettings === forgettings) return false
+    const events =
+      entity === undefined
+        ? querySpec(filters, { asOf: version }, undefined)
+        : streamSpec(entity, {}, version + 1)
+    return await native.isChangedSince(events, forgettings, facts && [...facts])
   } catch (error) {
     throw fromNative(error)
   }

@@ -3,6 +3,7 @@ import { type CheckedRule, retentionRule, ruleName } from '../arguments/retentio
 import type { NativeExpiry } from '../engine/binding.js'
 import { fromNative, isStateLost } from '../engine/errors.js'
 import type { StoreInfo } from '../lifecycle/info.js'
+import type { OpenStore } from '../lifecycle/parts.js'
 import type { Time, Timer } from '../loop/time.js'
 import { emitWarning, now, setTimeout } from '../platform.js'
 import { Listing } from '../read/listing.js'
@@ -11,10 +12,9 @@ import type { Session } from '../read/session.js'
 import { querySpec } from '../read/spec.js'
 import type { StateLog } from '../state/state-log.js'
 import { channels, traced } from '../telemetry.js'
-import type { Reading, Retention, RetentionRule } from '../types.js'
-import type { Needing } from './expired.js'
+import type { Retention } from '../types.js'
 import { ExpiredSpace } from './expired-space.js'
-import { RuleRecords } from './rule-records.js'
+import { type RuleRecords, ruleRecords } from './rule-records.js'
 
 /** Time from the opening to the first application, so that neither opening nor short programs wait for it. */
 const BEGIN_MS = 1000
@@ -28,13 +28,28 @@ const inUse = new WeakMap<Session, RetentionRules>()
 
 /** What needs events before a rule hides them. */
 export interface Readers {
-  /** Resolves when all that are about to begin have begun. */
-  begun(): Promise<void>
   /** Hides the events that a rule has found and that nobody needs any more. Gives their number. */
   hide(rule: string, expiry: NativeExpiry): Promise<number>
 }
 
-export class RetentionRules implements Retention {
+export function retentionOf({ session, state, writer, ownModels }: OpenStore): Retention {
+  return {
+    async set(rule) {
+      const checked = retentionRule(rule)
+      refuseInvalid(session, checked.match)
+      // The rule must know of read models that are about to begin.
+      await Promise.allSettled([...ownModels].map(({ begun }) => begun))
+      await writer.call('setRule', checked)
+    },
+    list: () => new Listing('retention rules', () => ruleRecords(session, state).list()),
+    async delete(name) {
+      return writer.call('deleteRule', ruleName(name, 'name'))
+    },
+  }
+}
+
+/** The rules where the store is written. */
+export class RetentionRules {
   readonly #session: Session
   readonly #info: StoreInfo
   readonly #time: Time
@@ -56,15 +71,13 @@ export class RetentionRules implements Retention {
     this.#info = info
     this.#time = time
     this.#readers = readers
-    this.#records = new RuleRecords(state, (name) => session.native.hasExpiredBy(name))
+    this.#records = ruleRecords(session, state)
     this.#space = new ExpiredSpace(session, state)
     inUse.set(session, this)
   }
 
-  async set(rule: RetentionRule): Promise<void> {
-    const checked = retentionRule(rule)
+  set(checked: CheckedRule): Promise<void> {
     refuseInvalid(this.#session, checked.match)
-    await this.#readers.begun()
     return this.whileAtRest(async () => {
       if (!(await this.#records.set(checked))) return
       this.begin()
@@ -72,13 +85,8 @@ export class RetentionRules implements Retention {
     })
   }
 
-  list(): Reading<RetentionRule> {
-    return new Listing('retention rules', () => this.#records.list())
-  }
-
-  async delete(name: string): Promise<boolean> {
-    const key = ruleName(name, 'name')
-    return this.whileAtRest(() => this.#records.delete(key))
+  delete(name: string): Promise<boolean> {
+    return this.whileAtRest(() => this.#records.delete(name))
   }
 
   /** Applies all rules after a delay, if that is not to happen earlier, and then from time to time. */
@@ -112,11 +120,6 @@ export class RetentionRules implements Retention {
   close(): void {
     this.#isClosed = true
     this.#next?.timer.cancel()
-  }
-
-  /** Gives the names of rules by which older versions have hidden nothing that a state needs. */
-  unrelatedTo(state: Needing): Promise<string[]> {
-    return this.#records.unrelatedTo(state)
   }
 
   #inTurn<T>(work: () => Promise<T>): Promise<T> {
@@ -173,7 +176,7 @@ export class RetentionRules implements Retention {
     const byClock = ageOf === 'clock'
     try {
       const query = querySpec(match, {}, undefined)
-      const expiry = await this.#session.native.expire(query, { ...limits, byClock })
+      const expiry = await this.#session.addon.expire(query, { ...limits, byClock })
       for (;;) {
         if (isOutdated?.()) return
         const found = await expiry.search()

@@ -3,6 +3,7 @@
 import type { CheckedFilter } from '../arguments/filter.js'
 import type { CheckedRule } from '../arguments/retention.js'
 import { isStateLost } from '../engine/errors.js'
+import type { Session } from '../read/session.js'
 import { decodeRecord, encodeRecord } from '../state/records.js'
 import type { StateEntry, StateLog } from '../state/state-log.js'
 import type { Needing } from './expired.js'
@@ -23,12 +24,15 @@ const decode = (bytes: Uint8Array): SavedRule => decodeRecord(bytes) as SavedRul
 const takingOf = (rule: SavedRule): Taking | undefined =>
   rule.taking ?? (rule.isOnly ? rule : undefined)
 
+export const ruleRecords = (session: Session, state: StateLog): RuleRecords =>
+  new RuleRecords(state, (name) => session.native.hasExpiredBy(name))
+
 export class RuleRecords {
   readonly #state: StateLog
   /** Whether older versions have hidden events by rules of a name. */
-  readonly #hasOld: (name: string) => boolean
+  readonly #hasOld: (name: string) => boolean | Promise<boolean>
 
-  constructor(state: StateLog, hasOld: (name: string) => boolean) {
+  constructor(state: StateLog, hasOld: (name: string) => boolean | Promise<boolean>) {
     this.#state = state
     this.#hasOld = hasOld
   }
@@ -44,7 +48,7 @@ export class RuleRecords {
   /** Saves a rule. Gives false if it is there as it is. */
   async set(rule: CheckedRule): Promise<boolean> {
     const before = (await this.#get(rule.name)) ?? undefined
-    const record = encodeRecord({ ...rule, ...this.#notes(before) })
+    const record = encodeRecord({ ...rule, ...(await this.#notes(before)) })
     const isSame = before !== undefined && Buffer.compare(encodeRecord(before), record) === 0
     // Setting a rule ends the doubt about others whose names nobody knows.
     if (isSame && !(await this.#lacksNames())) return false
@@ -56,7 +60,7 @@ export class RuleRecords {
   async delete(name: string): Promise<boolean> {
     const before = await this.#get(name)
     if (before === undefined || before?.isDeleted) return false
-    const notes = this.#notes(before ?? undefined)
+    const notes = await this.#notes(before ?? undefined)
     const rest = notes && encodeRecord({ ...before, ...notes, isDeleted: true })
     await this.#state.set('retention', name, rest, -1)
     return true
@@ -70,7 +74,7 @@ export class RuleRecords {
     for await (const page of decoded(this.#state.list('retention', ''))) {
       for (const rule of page) {
         const taking = takingOf(rule)
-        if (taking === undefined || !this.#hasOld(rule.name)) continue
+        if (taking === undefined || !(await this.#hasOld(rule.name))) continue
         const isBehind = facts === undefined && taking.behindSnapshot !== undefined
         if (isBehind && taking.behindSnapshot === snapshot) continue
         if (taking.match.every(isElsewhere)) unrelated.push(rule.name)
@@ -79,8 +83,8 @@ export class RuleRecords {
     return unrelated
   }
 
-  #notes(before: SavedRule | undefined): Pick<SavedRule, 'taking'> | undefined {
-    const taking = before && this.#hasOld(before.name) ? takingOf(before) : undefined
+  async #notes(before: SavedRule | undefined): Promise<Pick<SavedRule, 'taking'> | undefined> {
+    const taking = before && (await this.#hasOld(before.name)) ? takingOf(before) : undefined
     if (taking === undefined) return undefined
     const { match, behindSnapshot } = taking
     return { taking: { match, ...(behindSnapshot !== undefined && { behindSnapshot }) } }

@@ -3,16 +3,12 @@ import { fromNative } from '../engine/errors.js'
 import { emitWarning } from '../platform.js'
 import { channels, traced } from '../telemetry.js'
 import { noteClosing } from './closing.js'
-import type { OpenStore } from './open.js'
+import type { OpenStore } from './parts.js'
 
-export async function syncStore({ session, queue }: OpenStore): Promise<void> {
-  try {
-    const { native } = session
-    await queue.handedOver()
-    await native.sync()
-  } catch (error) {
-    throw fromNative(error)
-  }
+export async function syncStore({ session, queue, writer }: OpenStore): Promise<void> {
+  session.refuseIfClosed()
+  await queue.handedOver()
+  await writer.call('sync', undefined)
 }
 
 export function closeStore(open: OpenStore): Promise<void> {
@@ -25,8 +21,8 @@ export function closeStore(open: OpenStore): Promise<void> {
 }
 
 async function closeParts(open: OpenStore): Promise<void> {
-  const { session, queue, info, state } = open
-  open.retention.close()
+  const { session, queue, info, state, writer } = open
+  writer.beginClosing()
   // Without anything to wait for, the store refuses calls at once.
   const ended = open.shutdown.close()
   if (ended !== undefined) await ended
@@ -35,9 +31,11 @@ async function closeParts(open: OpenStore): Promise<void> {
   const handedOver = queue.handedOver()
   const native = session.close()
   await handedOver
+  await open.shutdown.last?.()
   await state.settled()
+  if (writer.isLinked) await queue.drained()
   try {
-    warnOfForeignFile(await native.close())
+    await writer.close().finally(async () => warnOfForeignFile(await native.close()))
   } catch (error) {
     throw fromNative(error)
   } finally {

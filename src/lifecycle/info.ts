@@ -1,11 +1,11 @@
 // What a store says of itself: the state that its properties show, and counts and sizes.
 import { fromNative, toDamage } from '../engine/errors.js'
-import { parseJson } from '../platform.js'
+import { parseJson, stringifyJson } from '../platform.js'
 import type { Session } from '../read/session.js'
 import type { Damage, Recovery, StoreStats } from '../types.js'
-import type { OpenStore } from './open.js'
+import type { OpenStore } from './parts.js'
 
-interface Info {
+export interface Info {
   readonly id: string
   readonly readOnly: boolean
   readonly damage: readonly Damage[]
@@ -14,11 +14,14 @@ interface Info {
 
 export class StoreInfo {
   readonly #session: Session
+  readonly #ofWriter: (() => Pick<Info, 'readOnly' | 'recovery'>) | undefined
   #text = ''
   #info!: Info
 
-  constructor(session: Session) {
+  /** `ofWriter` gives what only the writer knows, if the engine is a reader beside it. */
+  constructor(session: Session, ofWriter?: () => Pick<Info, 'readOnly' | 'recovery'>) {
     this.#session = session
+    this.#ofWriter = ofWriter
     this.refresh()
   }
 
@@ -27,15 +30,21 @@ export class StoreInfo {
   }
 
   get recovery(): Recovery {
-    return this.#info.recovery
+    return this.#ofWriter?.().recovery ?? this.#info.recovery
   }
 
   get readOnly(): boolean {
-    return this.refresh().readOnly
+    return this.#ofWriter?.().readOnly ?? this.refresh().readOnly
   }
 
   get damage(): readonly Damage[] {
     return this.refresh().damage
+  }
+
+  /** All of it as JSON, for clients. */
+  get text(): string {
+    const own = this.refresh()
+    return this.#ofWriter === undefined ? this.#text : stringifyJson({ ...own, ...this.#ofWriter() })
   }
 
   /** Asks the engine for the state. After close() it stays as it was. */
@@ -59,7 +68,7 @@ export class StoreInfo {
 export async function readStats({ session, queue }: OpenStore): Promise<StoreStats> {
   try {
     const { native } = session
-    const stats = parseJson(native.statsNow() ?? (await native.stats())) as StoreStats
+    const stats = parseJson(native.statsNow?.() ?? (await native.stats())) as StoreStats
     return { ...stats, pendingAppends: queue.size }
   } catch (error) {
     throw fromNative(error)

@@ -1,121 +1,88 @@
-// Opening of stores, on disk and in memory.
+// Opening of stores that are their own writers, on disk and in memory.
 import { AppendQueue } from '../append/append-queue.js'
 import type { Settings, Watching } from '../arguments/store-options.js'
-import type { LogConsumer } from '../consume/consumer.js'
-import { type NativeOpening, type NativeStore, nativeStore } from '../engine/binding.js'
+import { Holders } from '../consume/holders.js'
+import { type NativeOpening, type NativeStore, nativeStore, type OnOutcomes, openNative } from '../engine/binding.js'
 import { ReadModels } from '../folds/read-models.js'
 import { RecentStates } from '../folds/recent-states.js'
 import { Turns } from '../folds/turns.js'
-import { renewStates } from '../forget/renewal.js'
 import { RetentionRules } from '../forget/retention.js'
 import type { MovedTime } from '../loop/manual-time.js'
 import { observed } from '../loop/observed-engine.js'
 import { systemTime, type Time } from '../loop/time.js'
-import { platform } from '../platform.js'
 import { Session } from '../read/session.js'
-import { STATES_OF_ENTITIES } from '../state/saved-states.js'
 import { StateLog } from '../state/state-log.js'
+import { intoEngine } from '../state/values.js'
 import { channels, traced } from '../telemetry.js'
+import { ownWriter } from '../writer/calls.js'
+import { Submissions } from '../writer/submissions.js'
 import { explainClosing } from './closing.js'
 import { StoreInfo } from './info.js'
+import type { OpenStore, WritingStore } from './parts.js'
 import { ShutdownSteps } from './shutdown-steps.js'
 import { watched } from './watch.js'
 
-/** The parts of an open store. */
-export interface OpenStore {
-  readonly session: Session
-  readonly queue: AppendQueue
-  readonly info: StoreInfo
-  /** The clock and timers of everything above the log. */
-  readonly time: Time
-  readonly turns: Turns
-  readonly recentStates: RecentStates
-  /** Small durable values by name. */
-  readonly state: StateLog
-  readonly retention: RetentionRules
-  readonly models: ReadModels
-  /** The parts that have to end before the log closes. */
-  readonly shutdown: ShutdownSteps
-  /** Called before a compaction removes events, by which it could be told whom a deletion concerns. */
-  readonly beforeCompaction: Set<() => Promise<void>>
-  /** Consumers by name. The name of one that starts, or is being changed, is there without it. */
-  readonly consumers: Map<string, LogConsumer | undefined>
-  /** The directory; undefined for a store in memory. */
-  readonly path: string | undefined
-}
-
 const UNWATCHED: Watching = { signal: undefined, onProgress: undefined }
 
-export function openDirectory(path: string, options: Settings & Watching): Promise<OpenStore> {
-  const openNative = (queue: AppendQueue, opening: NativeOpening): Promise<NativeStore> =>
-    nativeStore.open(
-      path,
-      options.durability,
-      options.readOnly,
-      options.create,
-      options.fsyncIntervalMs,
-      options.fsyncEventCount,
-      options.maxInFlightBytes,
-      options.maxPayloadBytes,
-      options.segmentMaxBytes,
-      options.networkFileSystem,
-      opening,
-      queue.onOutcomes,
-    )
-  let opened: OpenStore | undefined
-  const { readOnly } = options
-  // Listeners get what the opening had to do, and no parts of the store.
+/** Tells listeners of the opening of a directory. They get what it had to do, and no parts of the store. */
+export function tracedOpening<T extends OpenStore>(path: string, readOnly: boolean, open: () => Promise<T>): Promise<T> {
+  let opened: T | undefined
   const opening = traced(channels.opening, { path, readOnly }, async () => {
-    const parts = await explainClosing(path, () =>
-      open(options, path, options, systemTime, openNative),
-    )
-    opened = parts
-    return parts.info.recovery
+    opened = await explainClosing(path, open)
+    return opened.info.recovery
   })
-  return opening.then(() => opened as OpenStore)
+  return opening.then(() => opened as T)
 }
 
-export function openMemory(
-  options: Settings & { readonly time: MovedTime | undefined },
-): Promise<OpenStore> {
-  const { time } = options
-  return open(options, undefined, UNWATCHED, time ?? systemTime, async (queue) => {
-    const { maxPayloadBytes, segmentMaxBytes } = options
-    const { onOutcomes } = queue
-    const native = await nativeStore.memory(
-      maxPayloadBytes,
-      segmentMaxBytes,
-      time?.native,
-      onOutcomes,
-    )
+export function openDirectory(path: string, options: Settings & Watching): Promise<WritingStore> {
+  return openOwn(options, path, options, systemTime, (opening, onOutcomes) => openNative(path, options, opening, onOutcomes))
+}
+
+export function openMemory(options: Settings & { readonly time: MovedTime | undefined }): Promise<WritingStore> {
+  const { time, maxPayloadBytes, segmentMaxBytes } = options
+  return openOwn(options, undefined, UNWATCHED, time ?? systemTime, async (_, onOutcomes) => {
+    const native = await nativeStore.memory(maxPayloadBytes, segmentMaxBytes, time?.native, onOutcomes)
     return time === undefined ? native : observed(native, time)
   })
 }
 
-async function open(
-  { maxPayloadBytes, upcast, schemas }: Settings,
+/** Opens an engine, with reports of the progress. One that is open when that is stopped is closed again. */
+export function openEngine(watching: Watching, open: (opening: NativeOpening) => Promise<NativeStore>): Promise<NativeStore> {
+  return watched(watching, open, async (native) => void (await native.close()))
+}
+
+/** Makes the parts that begin empty. */
+export function newParts() {
+  return {
+    turns: new Turns(),
+    recentStates: new RecentStates(),
+    shutdown: new ShutdownSteps(),
+    ownModels: new Set(),
+    ownConsumers: new Set(),
+  } as Pick<OpenStore, 'turns' | 'recentStates' | 'shutdown' | 'ownModels' | 'ownConsumers'>
+}
+
+export async function openOwn(
+  { maxPayloadBytes, upcast, schemas, readOnly }: Settings,
   path: string | undefined,
   watching: Watching,
   time: Time,
-  openNative: (queue: AppendQueue, opening: NativeOpening) => Promise<NativeStore>,
-): Promise<OpenStore> {
+  open: (opening: NativeOpening, onOutcomes: OnOutcomes) => Promise<NativeStore>,
+): Promise<WritingStore> {
   const queue = new AppendQueue(maxPayloadBytes, path, schemas)
-  const discard = async (native: NativeStore): Promise<void> => {
-    await native.close()
-  }
-  const native = await watched(watching, (opening) => openNative(queue, opening), discard)
-  // Windows cannot remove files that are in use, so events must not keep any.
-  const session = new Session(native, upcast, path, platform === 'win32' && path !== undefined)
+  const native = await openEngine(watching, (opening) => open(opening, queue.onOutcomes))
+  const session = new Session(native, upcast, path)
   queue.attach(native, session.wakeUps)
-  const [info, state] = [new StoreInfo(session), new StateLog(session, native)]
-  const [turns, recentStates] = [new Turns(), new RecentStates()]
-  const [shutdown, consumers] = [new ShutdownSteps(), new Map<string, LogConsumer>()]
+  const [info, state] = [new StoreInfo(session), new StateLog(session, intoEngine(native))]
   const models = new ReadModels(session, state, info, time)
   const retention = new RetentionRules(session, state, info, time, models)
   // A store in memory begins without rules.
   if (path !== undefined) retention.begin()
-  const beforeCompaction = new Set<() => Promise<void>>()
-  if (!info.readOnly) beforeCompaction.add(() => renewStates(session, state, STATES_OF_ENTITIES))
-  const above = { time, turns, recentStates, state, retention, models, shutdown, consumers }
-  return { session, queue, info, path, beforeCompaction, ...above }
+  const parts: WritingStore = {
+    ...{ session, queue, info, time, state, path, mayAppend: !readOnly, ...newParts() },
+    ...{ addon: native, retention, models, holders: new Holders(state) },
+    submissions: new Submissions(() => native.key()),
+    writer: ownWriter(() => parts),
+  }
+  return parts
 }

@@ -3,14 +3,16 @@
 import { closed } from '../engine/errors.js'
 
 /**
- * Consumers and imports append until they have ended, and commands that are being stored get their answers. Projections see
+ * Servers let the calls of their clients finish. Consumers and imports append until they have ended, and commands that are being stored get their answers. Projections see
  * all that, and save their states.
  */
-const STAGES = ['consumers', 'commands', 'projections'] as const
+const STAGES = ['servers', 'consumers', 'commands', 'projections'] as const
 export type Stage = (typeof STAGES)[number]
 
 export class ShutdownSteps {
   readonly #byStage = new Map<Stage, Set<() => Promise<void>>>()
+  /** Ends what has to end while the lock is held, but keeps no call from being refused at once. */
+  last: (() => Promise<void>) | undefined
   #isClosing = false
   /** Number of stages that have begun to end. */
   #ending = 0

@@ -57,3 +57,11 @@ export function unlessAborted<T>(
     Promise.resolve(promise).then(resolve, reject).then(done)
   })
 }
+
+/** Resolves when the signal is aborted. */
+export function aborted(signal: AbortSignal | undefined): Promise<void> {
+  return new Promise((resolve) => {
+    if (signal?.aborted) resolve()
+    else onAbort(signal, resolve)
+  })
+}

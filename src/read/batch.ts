@@ -384,6 +384,18 @@ export function decodeParts(bytes: Uint8Array): {
   return { parts, gaps }
 }
 
+/** Tells how far a batch that is not the last one has brought its read: by its last event, or by its follower's place. */
+export function readUpTo(
+  bytes: Uint8Array,
+  order: 'position' | 'version' | 'place',
+): { readonly after: number; readonly head: number; readonly count: number } {
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+  const count = view.getUint32(HEADER.count, true)
+  const lastRow = view.getUint32(HEADER.rowsAt, true) + (count - 1) * ROW_BYTES
+  const after = order === 'place' ? (decodeParts(bytes).parts.at(-1)?.upTo ?? -1) : view.getFloat64(lastRow + ROW[order], true)
+  return { after, head: view.getFloat64(HEADER.head, true), count }
+}
+
 /** Reads the number of rows of a packed list that has no events, and whether it is the last one. */
 export function listHeader(view: DataView): Pick<Decoded<never>, 'count' | 'last' | 'head'> {
   return {

@@ -9,6 +9,7 @@ import {
   checkTagList,
 } from '../arguments/filter.js'
 import { checkWindow, refuseTwoStarts, type Window } from '../arguments/window.js'
+import { checkRead } from '../engine/binding.js'
 import { fromNative, invalidArgument } from '../engine/errors.js'
 import { type Inspecting, shown, shownFilters } from '../inspection.js'
 import { parseJson } from '../platform.js'
@@ -213,9 +214,10 @@ function givenTwice(name: string): Error {
 }
 
 /** Throws what a read with these filters would throw at once. Whoever stores filters asks before. */
-export function refuseInvalid({ native }: Session, filters: readonly CheckedFilter[]): void {
+export function refuseInvalid(session: Session, filters: readonly CheckedFilter[]): void {
+  session.refuseIfClosed()
   try {
-    native.read(querySpec(filters, {}, undefined)).cancel()
+    checkRead(querySpec(filters, {}, undefined))
   } catch (error) {
     throw fromNative(error)
   }

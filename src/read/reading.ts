@@ -136,11 +136,12 @@ export class Cursor<T> implements WaitingRead {
     this.#check()
     const { session } = this.#request
     const { native } = session
+    if (native.readNow === undefined) return undefined
     this.#shared ??= session.source
     try {
       const length = native.readNow(this.#spec(), session.answer)
       const bytes = length < 0 ? undefined : session.takeAnswer(length)
-      if (bytes === undefined || !isLast(bytes)) this.#native = native.begun()
+      if (bytes === undefined || !isLast(bytes)) this.#native = native.begun?.()
       return bytes
     } catch (error) {
       throw fromNative(error)
@@ -182,6 +183,12 @@ export class Cursor<T> implements WaitingRead {
     this.#ahead?.then(undefined, () => {})
   }
 
+  /** Goes on with a read that was begun for this request. */
+  adopt(native: NativeRead): this {
+    this.#native = native
+    return this
+  }
+
   count(): Promise<number> {
     if (this.#limit === 0) return this.#nothing(0)
     if (answering.isSpent()) return answering.nextTurn().then(() => this.count())
@@ -199,7 +206,7 @@ export class Cursor<T> implements WaitingRead {
   #countNow(): number {
     this.#check()
     try {
-      return this.#request.session.native.countNow(this.#spec())
+      return this.#request.session.native.countNow?.(this.#spec()) ?? Number.NaN
     } catch (error) {
       throw fromNative(error)
     }

@@ -1,7 +1,9 @@
 // The part of an open store that its reads share: the native handle, memory for answers, and whether it is closed.
 import { lendSlab, type NativeStore } from '../engine/binding.js'
+import type { Engine } from '../engine/engine.js'
 import { closed, fromNative } from '../engine/errors.js'
-import { WakeUps } from '../follow/wake-ups.js'
+import { AddonWakeUps, type WakeUps } from '../follow/wake-ups.js'
+import { platform } from '../platform.js'
 import type { Checkpoint, Upcast } from '../types.js'
 import { checkpointOf } from '../values/checkpoint.js'
 import type { BatchSource } from './batch.js'
@@ -26,7 +28,8 @@ export class Session {
   readonly wakeUps: WakeUps
   /** Whether batches bring all that their events need. Otherwise events keep the store's files open, to look it up. */
   readonly hasWholeBatches: boolean
-  readonly #native: NativeStore
+  readonly #native: Engine
+  readonly #addon: NativeStore | undefined
   readonly #wholeSource: BatchSource | undefined
   readonly #upcast: Upcast | undefined
   // Holds reads only while they wait, so that an iterator that was dropped can be collected.
@@ -40,13 +43,23 @@ export class Session {
   #points: PointReads | undefined
   #reads = 0
 
-  constructor(native: NativeStore, upcast?: Upcast, path?: string, hasWholeBatches = false) {
-    this.hasWholeBatches = hasWholeBatches
-    this.#wholeSource = hasWholeBatches ? wholeSource(upcast) : undefined
+  /** An engine that is no addon comes with its wake-ups. */
+  constructor(native: NativeStore, upcast?: Upcast, path?: string)
+  constructor(native: Engine, upcast: Upcast | undefined, path: undefined, wakeUps: WakeUps)
+  constructor(native: Engine, upcast?: Upcast, path?: string, wakeUps?: WakeUps) {
     this.path = path
     this.#native = native
-    this.wakeUps = new WakeUps(native)
+    this.#addon = wakeUps === undefined ? (native as NativeStore) : undefined
+    this.wakeUps = wakeUps ?? new AddonWakeUps(native as NativeStore)
     this.#upcast = upcast
+    // Windows cannot remove files that are in use, so events must not keep any.
+    this.hasWholeBatches = this.#addon === undefined || (platform === 'win32' && path !== undefined)
+    this.#wholeSource = this.hasWholeBatches ? wholeSource(upcast) : undefined
+  }
+
+  /** Whether the engine is a server's. */
+  get isRemote(): boolean {
+    return this.#addon === undefined
   }
 
   get closed(): boolean {
@@ -63,10 +76,16 @@ export class Session {
     if (this.#closed) throw closed()
   }
 
-  /** The native handle. Throws ERR_CLOSED after close(). */
-  get native(): NativeStore {
+  /** The engine. Throws ERR_CLOSED after close(). */
+  get native(): Engine {
     this.refuseIfClosed()
     return this.#native
+  }
+
+  /** The engine with all its calls, for what runs only where the store's files are. */
+  get addon(): NativeStore {
+    this.refuseIfClosed()
+    return this.#addon as NativeStore
   }
 
   /** The source for the events of a read that begins now. */
@@ -74,17 +93,29 @@ export class Session {
     return this.#wholeSource ?? this.#shared()
   }
 
-  /** Gives a function that makes checkpoints of positions: after the store is closed too, unless batches are whole. */
+  /**
+   * Gives a function that makes checkpoints of positions at once, where that can be done: not behind the link, and after the
+   * store is closed only if events keep its files.
+   */
   checkpoints(): (position: number) => Checkpoint | undefined {
-    if (this.hasWholeBatches)
-      return (position) => (this.#closed ? undefined : this.checkpointAt(position))
-    const source = this.#shared()
-    return (position) => source.checkpointAt(position)
+    if (!this.hasWholeBatches) {
+      const source = this.#shared()
+      return (position) => source.checkpointAt(position)
+    }
+    return (position) => {
+      if (position < 0) return ''
+      if (this.#closed || this.isRemote) return undefined
+      try {
+        return checkpointOf(position, this.addon.linkStart(position))
+      } catch (error) {
+        throw fromNative(error)
+      }
+    }
   }
 
   #shared(): SharedSource {
     this.#look()
-    this.#source ??= new SharedSource(this.native.source(), this.#upcast)
+    this.#source ??= new SharedSource(this.addon.source(), this.#upcast)
     return this.#source
   }
 
@@ -105,14 +136,14 @@ export class Session {
   /** Reads of single events that are answered at once. Throws ERR_CLOSED after close(). */
   get points(): PointReads {
     this.#look()
-    this.#points ??= new PointReads(this.native.handle, this.source)
+    this.#points ??= new PointReads(this.addon.handle, this.source)
     return this.#points
   }
 
   /** Gives the place after the event at a position as a checkpoint. -1 is the start. */
-  checkpointAt(position: number): Checkpoint {
+  async checkpointAt(position: number): Promise<Checkpoint> {
     try {
-      return position < 0 ? '' : checkpointOf(position, this.native.linkStart(position))
+      return position < 0 ? '' : checkpointOf(position, await this.native.linkStart(position))
     } catch (error) {
       throw fromNative(error)
     }
@@ -146,7 +177,7 @@ export class Session {
   }
 
   /** Ends the reads that wait, refuses later ones, and gives the handle, which the caller closes. */
-  close(): NativeStore {
+  close(): Engine {
     this.#closed = true
     this.#source = undefined
     this.#answer = undefined

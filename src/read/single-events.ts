@@ -20,8 +20,8 @@ export function readLatest<E extends EventType>(
   if (answering.isSpentSampled()) return inLaterTurn(() => readLatest<E>(session, entity))
   const event = session.points.latest(entity)
   if (event !== null) return Promise.resolve(event as RecordedEvent<E> | undefined)
-  const { native, source } = session
-  return native.latestAsync(entity).then((bytes) => decodeOptional<E>(bytes, source), rethrow)
+  const { addon, source } = session
+  return addon.latestAsync(entity).then((bytes) => decodeOptional<E>(bytes, source), rethrow)
 }
 
 export function readEvent<E extends EventType>(
@@ -35,11 +35,12 @@ export function readEvent<E extends EventType>(
   if (answering.isSpentSampled()) return inLaterTurn(() => readEvent<E>(session, position))
   const event = session.points.event(position)
   if (event !== null) return Promise.resolve(event as RecordedEvent<E> | undefined)
-  const { native, source } = session
-  return native.eventAsync(position).then((bytes) => decodeOptional<E>(bytes, source), rethrow)
+  const { addon, source } = session
+  return addon.eventAsync(position).then((bytes) => decodeOptional<E>(bytes, source), rethrow)
 }
 
 export function readVersion(session: Session, entity: string): Promise<number> {
+  if (session.isRemote) return session.native.versionAsync(entity)
   if (answering.isSpentSampled()) return inLaterTurn(() => readVersion(session, entity))
   const version = session.points.version(entity)
   return Number.isNaN(version)

@@ -16,7 +16,11 @@ const BY_CLOCK = 2
 const AFTER_CHECKPOINT = 4
 const FOLLOWS = 8
 const WHOLE = 16
-const FLAGS_AT = 1
+
+/** Offsets in the header. A checkpoint's link follows it. */
+const AT = { kind: 0, flags: 1, from: 8, after: 16, asOf: 24, limit: 32 } as const
+const HEADER = 40
+const LINK_BYTES = 8
 
 // One buffer serves all specs, because the native call that takes a spec copies it.
 const packer = new Packer()
@@ -44,8 +48,31 @@ function writeHeader(kind: number, window: Window, limit: number | undefined): v
 
 /** Lets a read ask for whole batches. */
 export function asWhole(spec: Uint8Array): Uint8Array {
-  spec[FLAGS_AT] = (spec[FLAGS_AT] as number) | WHOLE
+  spec[AT.flags] = (spec[AT.flags] as number) | WHOLE
   return spec
+}
+
+export const isFollowing = (spec: Uint8Array): boolean => ((spec[AT.flags] as number) & FOLLOWS) !== 0
+
+/** Gives the number by which a read can go on after a batch, if there is one. */
+export function orderOf(spec: Uint8Array): 'position' | 'version' | 'place' | undefined {
+  if (isFollowing(spec)) return 'place'
+  if (spec[AT.kind] === KIND_STREAM) return 'version'
+  const isByClock = ((spec[AT.flags] as number) & BY_CLOCK) !== 0
+  return (spec[AT.kind] as number) <= KIND_QUERY && !isByClock ? 'position' : undefined
+}
+
+/** Describes the rest of a read after a number of events, of the log up to the same head. */
+export function continued(spec: Uint8Array, { after, head, count }: { readonly after: number; readonly head: number; readonly count: number }): Uint8Array {
+  const flags = spec[AT.flags] as number
+  const subject = spec.subarray(HEADER + ((flags & AFTER_CHECKPOINT) === 0 ? 0 : LINK_BYTES))
+  const rest = Buffer.concat([spec.subarray(0, HEADER), subject])
+  rest[AT.flags] = flags & ~AFTER_CHECKPOINT
+  rest.writeDoubleLE(Number.NaN, AT.from)
+  rest.writeDoubleLE(after, AT.after)
+  if (!isFollowing(spec)) rest.writeDoubleLE(head, AT.asOf)
+  rest.writeDoubleLE(rest.readDoubleLE(AT.limit) - count, AT.limit)
+  return rest
 }
 
 export function allSpec(window: Window, limit: number | undefined): Uint8Array {

@@ -2,7 +2,7 @@
 // replaced. States that the application saves are kept beside it, under their versions.
 import { deserialize, serialize } from 'node:v8'
 import type { CheckedFilter } from '../arguments/filter.js'
-import type { OpenStore } from '../lifecycle/open.js'
+import type { OpenStore } from '../lifecycle/parts.js'
 import { channels, traced } from '../telemetry.js'
 import type { StateLog } from './state-log.js'
 

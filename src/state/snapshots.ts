@@ -6,7 +6,7 @@ import { snapshotName } from '../arguments/text.js'
 import { invalidArgument, snapshotNeeded, stateLost, wrapThrown } from '../engine/errors.js'
 import { newestNeeded } from '../forget/expired.js'
 import { isOutdated } from '../forget/outdated.js'
-import type { OpenStore } from '../lifecycle/open.js'
+import type { OpenStore, WritingStore } from '../lifecycle/parts.js'
 import { Listing } from '../read/listing.js'
 import { streamReading } from '../read/plain-readings.js'
 import type { NewSnapshot, Snapshot, Snapshots } from '../types.js'
@@ -22,31 +22,12 @@ import {
   saveEncoded,
   statesOf,
 } from './saved-states.js'
-import type { StateEntry } from './state-log.js'
+import type { StateEntry, StateLog } from './state-log.js'
 
 const MAX = Number.MAX_SAFE_INTEGER
 
 export function snapshotsOf(open: OpenStore): Snapshots {
-  const { session, state: log, retention, recentStates, time } = open
-
-  /** The saved states of an entity, those of a name or all: by name, the newest first. Throws at one that is lost. */
-  async function* entries(
-    entity: string,
-    name: string | undefined,
-    onLost?: (key: string) => void,
-  ): AsyncGenerator<StateEntry & { readonly head: SavedHead }> {
-    const start = name === undefined ? statesOf(entity) : keyOfEntity(entity, name)
-    for await (const page of log.find('snapshot', start)) {
-      for (const { name: key, value } of page) {
-        if (value !== undefined) {
-          const head = decodeHead(value)
-          if (head !== undefined) yield { name: key, value, head }
-        } else if (onLost !== undefined) onLost(key)
-        // Without a name there is no fold, and the newest state is a kept one too.
-        else if (key !== keyOfEntity(entity, '')) throw stateLost(entity)
-      }
-    }
-  }
+  const { session, state: log, recentStates, time } = open
 
   return {
     async save(entity, snapshot) {
@@ -77,7 +58,7 @@ export function snapshotsOf(open: OpenStore): Snapshots {
     async load<S>(entity: string, options?: { atMost?: number; name?: string }) {
       const of = entityName(entity, 'snapshots')
       const { version = MAX, name = '' } = which(options, 'atMost')
-      for await (const { head, value } of entries(of, name)) {
+      for await (const { head, value } of entries(log, of, name)) {
         const saved = head.version <= version ? decodeState(value) : undefined
         if (saved === undefined || (await isOutdated(session, saved, of))) continue
         return { ...toInfo(of, saved), state: saved.state as S }
@@ -90,7 +71,7 @@ export function snapshotsOf(open: OpenStore): Snapshots {
       const { name } = which(options)
       return new Listing(`snapshots of ${of}`, async function* () {
         let last: SavedHead | undefined
-        for await (const { head } of entries(of, name)) {
+        for await (const { head } of entries(log, of, name)) {
           // The newest state of a fold may be a kept one too.
           const isSame = last?.name === head.name && last.version === head.version
           if (!isSame && !(await isOutdated(session, head, of))) yield [toInfo(of, head)]
@@ -102,6 +83,38 @@ export function snapshotsOf(open: OpenStore): Snapshots {
     async delete(entity, options) {
       const of = entityName(entity, 'snapshots')
       const { version, name } = which(options, 'version')
+      recentStates.clear()
+      return open.writer.call('deleteSnapshots', { entity: of, version, name }).finally(() => recentStates.clear())
+    },
+  }
+}
+
+  /** The saved states of an entity, those of a name or all: by name, the newest first. Throws at one that is lost. */
+  async function* entries(
+ log: StateLog,
+    entity: string,
+    name: string | undefined,
+    onLost?: (key: string) => void,
+  ): AsyncGenerator<StateEntry & { readonly head: SavedHead }> {
+    const start = name === undefined ? statesOf(entity) : keyOfEntity(entity, name)
+    for await (const page of log.find('snapshot', start)) {
+      for (const { name: key, value } of page) {
+        if (value !== undefined) {
+          const head = decodeHead(value)
+          if (head !== undefined) yield { name: key, value, head }
+        } else if (onLost !== undefined) onLost(key)
+        // Without a name there is no fold, and the newest state is a kept one too.
+        else if (key !== keyOfEntity(entity, '')) throw stateLost(entity)
+      }
+    }
+  }
+
+/** Deletes snapshots where the store is written, because retention rules rest on them. Gives their number. */
+export function deleteSnapshots(
+  open: WritingStore,
+  { entity: of, version, name }: { readonly entity: string; readonly version: number | undefined; readonly name: string | undefined },
+): Promise<number> {
+  const { session, state: log, retention, recentStates } = open
       return retention.whileAtRest(async () => {
         const deleted = new Set<string>()
         const keys: string[] = []
@@ -111,7 +124,7 @@ export function snapshotsOf(open: OpenStore): Snapshots {
           if (version === undefined || key.endsWith(keptName('' as StateKey, version)))
             keys.push(key)
         }
-        for await (const { head, name: key } of entries(of, name, removeLost)) {
+        for await (const { head, name: key } of entries(log, of, name, removeLost)) {
           if (version !== undefined && head.version !== version) continue
           const isNewest = key === keyOfEntity(of, head.name)
           const needed = isNewest ? await newestNeeded(open, of, head) : -1
@@ -126,8 +139,6 @@ export function snapshotsOf(open: OpenStore): Snapshots {
         await Promise.all(keys.map((key) => log.set('snapshot', key, undefined, -1)))
         return deleted.size
       })
-    },
-  }
 }
 
 function toInfo(entity: string, head: SavedHead): Omit<Snapshot, 'state'> {

@@ -1,6 +1,6 @@
 // Small durable values by name, for everything above the log. The engine has their rules (crates/core/src/state).
-import type { NativeStore } from '../engine/binding.js'
-import { fromNative, stateLost } from '../engine/errors.js'
+import type { Engine } from '../engine/engine.js'
+import { fromNative, hasCode, stateLost } from '../engine/errors.js'
 import { rejectTraced } from '../engine/rejection.js'
 import type { Session } from '../read/session.js'
 
@@ -18,12 +18,19 @@ export interface FoundEntry {
   readonly value: Uint8Array | undefined
 }
 
-/** A set that waits for the ones before it. */
-interface Write {
+/** A value to be set, or to be removed if it is undefined. */
+export interface NewValue {
   readonly kind: StateKind
   readonly name: string
   readonly value: Uint8Array | undefined
   readonly restsOn: number
+}
+
+/** Sets values, all or none. */
+export type SetValues = (values: readonly NewValue[]) => Promise<void>
+
+/** A set that waits for the ones before it. */
+interface Write extends NewValue {
   resolve(value?: PromiseLike<never>): void
 }
 
@@ -34,15 +41,17 @@ const isWhole = (entry: FoundEntry): entry is StateEntry => entry.value !== unde
 
 export class StateLog {
   readonly #session: Session
-  readonly #native: NativeStore
+  readonly #native: Engine
+  readonly #setValues: SetValues
   #waiting: Write[] = []
   #writing: Promise<void> | undefined
   /** The values that are being replaced, until somebody sets them. */
   readonly #replacing = new Set<{ readonly name: string }>()
 
-  constructor(session: Session, native: NativeStore) {
+  constructor(session: Session, setValues: SetValues) {
     this.#session = session
-    this.#native = native
+    this.#native = session.native
+    this.#setValues = setValues
   }
 
   /**
@@ -91,7 +100,7 @@ export class StateLog {
       await this.settled()
       const present = await this.get(kind, name)
       if (present === undefined || Buffer.compare(present, before) !== 0) return
-      const restsOn = await this.#native.stateRestsOn(kind, name)
+      const restsOn = await this.#session.addon.stateRestsOn(kind, name)
       if (this.#replacing.has(own)) await this.set(kind, name, value, restsOn)
     } catch (error) {
       throw fromNative(error)
@@ -156,17 +165,13 @@ export class StateLog {
 
   async #write(writes: readonly Write[]): Promise<void> {
     try {
-      await this.#native.stateSet(
-        writes.map(({ kind }) => kind),
-        writes.map(({ name }) => name),
-        writes.map(({ value }) => value),
-        writes.map(({ restsOn }) => restsOn),
-      )
+      await this.#setValues(writes.map(({ resolve: _, ...value }) => value))
       for (const { resolve } of writes) resolve()
     } catch (error) {
       // Each gets its own outcome. Writing a value twice does no harm.
-      if (writes.length > 1) for (const write of writes) await this.#write([write])
-      else if (writes[0] !== undefined) rejectTraced(writes[0].resolve, fromNative(error))
+      const isOwn = !hasCode(error, 'ERR_UNREACHABLE') && !hasCode(error, 'ERR_LOCKED')
+      if (writes.length > 1 && isOwn) for (const write of writes) await this.#write([write])
+      else for (const { resolve } of writes) rejectTraced(resolve, fromNative(error))
     }
   }
 }

@@ -1,6 +1,7 @@
 // Backups of a store in use.
 import type { CheckedBackup } from '../arguments/transfer-options.js'
-import type { OpenStore } from '../lifecycle/open.js'
+import { invalidArgument } from '../engine/errors.js'
+import type { OpenStore } from '../lifecycle/parts.js'
 import { watched } from '../lifecycle/watch.js'
 import { parseJson } from '../platform.js'
 import { channels, traced } from '../telemetry.js'
@@ -11,18 +12,21 @@ export function backUp(open: OpenStore, target: string, options: CheckedBackup):
 }
 
 async function copy(
-  { session, queue, consumers }: OpenStore,
+  { session, queue, writer }: OpenStore,
   target: string,
   { signal, onProgress }: CheckedBackup,
 ): Promise<Backup> {
-  const { native } = session
+  const { addon } = session
+  if (session.isRemote) {
+    throw invalidArgument('backup()', "copies the store's files, which are the server's: run 'tetralog backup' on its machine")
+  }
   // Without their places, the copy would do again what they have done last. One that cannot save its place tells its owner.
-  await Promise.allSettled([...consumers.values()].map((consumer) => consumer?.saved()))
+  await writer.call('saveConsumers', undefined)
   await queue.handedOver()
   // Nothing is undone after an abort. The next backup uses what was copied.
   const text = await watched(
     { signal, onProgress: onProgress && (({ bytes, share }) => onProgress({ bytes, share })) },
-    (opening) => native.backup(target, opening),
+    (opening) => addon.backup(target, opening),
     async () => {},
   )
   return parseJson(text) as Backup

@@ -1,6 +1,6 @@
 // Exports: events of a store, written to a file or stream.
 import type { exportOptions } from '../arguments/transfer-options.js'
-import type { OpenStore } from '../lifecycle/open.js'
+import type { OpenStore } from '../lifecycle/parts.js'
 import { answering } from '../loop/turn-budget.js'
 import { LogQuery } from '../read/query.js'
 import { readHead } from '../read/single-events.js'

@@ -1,6 +1,6 @@
 // The appends of an import, one after the other. The next one is prepared while the store writes.
 import { fromNative, TetralogError } from '../engine/errors.js'
-import type { OpenStore } from '../lifecycle/open.js'
+import type { OpenStore } from '../lifecycle/parts.js'
 import { clearTimeout, now, setTimeout, wait } from '../platform.js'
 import { readEvent } from '../read/single-events.js'
 import { uuidBytes } from '../values/uuid.js'
@@ -75,7 +75,7 @@ export class Importer {
     const { session } = this.#store
     const event = await readEvent(session, position)
     // Deleted events keep their places.
-    if ((event?.checkpoint ?? session.checkpointAt(position)) !== checkpoint) return false
+    if ((event?.checkpoint ?? (await session.checkpointAt(position))) !== checkpoint) return false
     this.#skip(event === undefined)
     return true
   }

@@ -1,6 +1,6 @@
 // Ends an export or import when it is aborted or the store closes, also while the stream of the caller stands still.
 import { closed } from '../engine/errors.js'
-import type { OpenStore } from '../lifecycle/open.js'
+import type { OpenStore } from '../lifecycle/parts.js'
 import { offAbort, onAbort } from '../loop/abort.js'
 
 /** Does some work with a signal that is aborted with the given one, and with ERR_CLOSED when the store closes. */

@@ -59,9 +59,11 @@ export interface ConsumerOptions {
   readonly onPaused?: ((failure: Failure) => void) | undefined
 }
 
-/** A consumer that runs in this process. */
+/** A consumer that runs in this process, or stands by here. */
 export interface Consumer extends AsyncDisposable {
   readonly name: string
+  /** Whether it runs here. False while another process runs the consumer of this name: this one takes over when that ends. */
+  readonly active: boolean
   /** Everything up to here is done, but for entities that take long or are parked. */
   readonly position: number
   /** Whether everything that was stored when the log was last looked at has been handled. */

@@ -41,6 +41,11 @@ export interface StoreOptions extends Omit<MemoryOptions, 'time'> {
   readonly durability?: Durability | undefined
   /** Opens the store for reading only. Any number of such openers may follow a store that another process writes. */
   readonly readOnly?: boolean | undefined
+  /**
+   * Lets any number of processes and threads write the store, if all open it so. One of them writes for all, and another one
+   * takes over when it ends. Default: `false`.
+   */
+  readonly shared?: boolean | undefined
   /** Whether a store is made if there is none. With `false` a mistyped path is an error. Default: `true`. */
   readonly create?: boolean | undefined
   /** The longest time between syncs with durability `'interval'`. Default: 100. */
@@ -49,7 +54,10 @@ export interface StoreOptions extends Omit<MemoryOptions, 'time'> {
   readonly fsyncEventCount?: number | undefined
   /** The bytes that may wait for the writer. Further appends fail with ERR_OVERLOADED. Default: 256 MiB. */
   readonly maxInFlightBytes?: number | undefined
-  /** The time to wait for another writer to close the store, before ERR_LOCKED. Default: 0. */
+  /**
+   * The time to wait for another writer to close the store, before ERR_LOCKED. Default: 0. With `shared` it is the time that
+   * calls wait for a writer that does not answer, and 30 seconds by default.
+   */
   readonly lockTimeoutMs?: number | undefined
   /**
    * Allows a directory on NFS or SMB, which is refused by default. It is safe only if a single machine uses the store,
@@ -63,6 +71,15 @@ export interface StoreOptions extends Omit<MemoryOptions, 'time'> {
    * are missing. Not called when there is no such part.
    */
   readonly onProgress?: ((progress: OpenProgress) => void) | undefined
+}
+
+export interface ConnectOptions extends Pick<MemoryOptions, 'upcast' | 'schemas'> {
+  /** Gives a right on the server. On its own machine, reading and appending may need none. */
+  readonly token?: string | undefined
+  /** The certificate that the server's is signed with, in PEM. Default: those that Node.js trusts. */
+  readonly ca?: string | Uint8Array | undefined
+  /** Stops the first connecting on an abort, and rejects it with `signal.reason`. */
+  readonly signal?: AbortSignal | undefined
 }
 
 /** Progress of reading the log, for opening, a repair, or an index that is built again. */

@@ -62,6 +62,7 @@ pub use derived_id::derive_ids;
 pub use error::{Damage, Error, Expected, Remedy, Result, Written, format_uuid};
 pub use event::NewEvent;
 pub use filter::{ClockRange, Filter, Pattern};
+pub use follow::{Followers, Woken};
 pub use forget::{Age, AtRisk, Expiry, Found, Retention, StateNeeds};
 pub use format::forgetting::Removal;
 pub use host::{Host, ManualHost, SystemHost};
@@ -77,6 +78,6 @@ pub use query::{
 pub use recovery::Recovery;
 pub use repair::{Action, RepairReport, RepairStep, repair, repair_with};
 pub use state::{LostValue, StateDamage, StateKind, StateLog, StatePage, StateReport, StateValue};
-pub use store::{Deleted, Store, StoreStats, Woken};
+pub use store::{Deleted, Store, StoreStats};
 pub use submission::{AppendOptions, Condition, Durability, SubmissionBuilder, set_length};
 pub use writer::{Outcome, OutcomeSink, Receipt};

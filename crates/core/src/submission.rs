@@ -7,7 +7,7 @@ use crate::derived_id::is_derived;
 use crate::error::{Error, Expected, Result};
 use crate::event::NewEvent;
 use crate::filter::{Filter, too_many};
-use crate::limits::{APPEND_MAX_EVENTS, FILTER_MAX_ITEMS, POSITION_MAX};
+use crate::limits::{APPEND_MAX_EVENTS, FILTER_MAX_ITEMS, PAYLOAD_HARD_MAX_BYTES, POSITION_MAX};
 
 /// The moment at which an append counts as done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,7 +55,40 @@ pub(crate) struct Append<'a> {
     pub(crate) unless: Vec<Condition>,
     pub(crate) durability: Option<Durability>,
     pub(crate) once: bool,
+    pub(crate) stamp: Option<Stamp>,
 }
+
+/// The end of an append that came over a link. Its sender may have to send it again, and has options of
+/// its own.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Stamp {
+    /// The last 48 bits of the id that the store makes for the first event, by which it is found again.
+    pub(crate) mark: u64,
+    /// The append was not stored before this position.
+    pub(crate) from: u64,
+    /// Whether it was sent before.
+    pub(crate) is_repeated: bool,
+    /// The options of the sender's opening; `None` leaves them to the writer's.
+    payload_max: Option<u64>,
+    pub(crate) durability: Option<Durability>,
+}
+
+impl Stamp {
+    fn read(reader: &mut Reader<'_>, is_repeated: bool) -> Option<Self> {
+        let (mark, from) = (position(reader.f64()?)?, position(reader.f64()?)?);
+        let payload_max = u64::from(reader.u32()?).min(PAYLOAD_HARD_MAX_BYTES);
+        let durability = durability_from(reader.array::<4>()?[0]);
+        let payload_max = Some(payload_max).filter(|max| *max > 0);
+        (mark <= MARK_MASK).then_some(Self { mark, from, is_repeated, payload_max, durability })
+    }
+}
+
+/// The bits of an id that a mark takes.
+pub(crate) const MARK_MASK: u64 = (1 << 48) - 1;
+/// Flags of an append.
+const ONCE: u16 = 1;
+const STAMPED: u16 = 2;
+const REPEATED: u16 = 4;
 
 /// Bytes of an append before its variable parts.
 const FIXED_LEN: usize = 32;
@@ -94,6 +127,7 @@ impl<'a> Append<'a> {
     pub(crate) fn decode(bytes: &'a [u8], payload_max: u64) -> Result<Self> {
         let mut append =
             Self::fields(bytes)?.ok_or_else(|| Error::invalid("submission", "is malformed"))?;
+        let payload_max = append.stamp.and_then(|stamp| stamp.payload_max).unwrap_or(payload_max);
         for (index, event) in append.events.iter_mut().enumerate() {
             event.check(index, payload_max)?;
         }
@@ -114,7 +148,7 @@ impl<'a> Append<'a> {
             return Ok(None);
         }
         let kind = fixed.u8().unwrap_or(0);
-        let once = fixed.u16().unwrap_or(0) & 1 != 0;
+        let flags = fixed.u16().unwrap_or(0);
         let version = fixed.f64().unwrap_or(0.0);
         let events = fixed.u32().unwrap_or(0) as usize;
         let by_entity = fixed.u32().unwrap_or(0) as usize;
@@ -155,14 +189,17 @@ impl<'a> Append<'a> {
             };
             list.push(event);
         }
-        let complete = reader.remaining() == 0;
+        let is_stamped = flags & STAMPED != 0;
+        let stamp = is_stamped.then(|| Stamp::read(&mut reader, flags & REPEATED != 0)).flatten();
+        let complete = reader.remaining() == 0 && stamp.is_some() == is_stamped;
         Ok(complete.then_some(Self {
             events: list,
             expected,
             expected_by_entity,
             unless,
             durability,
-            once,
+            once: flags & ONCE != 0,
+            stamp,
         }))
     }
 

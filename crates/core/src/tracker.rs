@@ -167,11 +167,16 @@ impl Tracker {
     /// Waits until HEAD says something that was not `told` before, until reads fail because the store's
     /// files were moved or replaced, or until the store closes. It does not matter whether a read has seen
     /// the events, because followers that wait were not looked at then.
-    pub(crate) fn wait_for_news(&self, shared: &Shared, told: &mut Option<Published>) {
+    pub(crate) fn wait_for_news(
+        &self,
+        shared: &Shared,
+        told: &mut Option<Published>,
+        is_given_up: &dyn Fn() -> bool,
+    ) {
         let [first, longest] = WAITS;
         let (mut wait, mut seen) = (first, None);
         let mut looked = Instant::now();
-        while shared.check_open().is_ok() {
+        while shared.check_open().is_ok() && !is_given_up() {
             let page = self.state.lock().page.clone();
             let found = page.as_ref().and_then(|page| page.read_with_crc());
             if let Some((published, _)) = found

@@ -47,43 +47,46 @@ fn wanted() -> Vec<(Subject, bool)> {
 #[test]
 fn a_follower_is_woken_if_and_only_if_it_wants_the_event() {
     let store = Store::memory(StoreOptions::default()).unwrap();
+    let followers = store.followers();
     append(&store, &[event("a", "placed", &["new", "vip"])]);
     let mut woken = Vec::new();
     for (id, (subject, wants)) in (0..).zip(wanted()) {
-        assert_eq!(store.wait_for_events(id, &later(&store, subject)).unwrap(), Some(1));
+        assert_eq!(followers.wait_for_events(id, &later(&store, subject)).unwrap(), Some(1));
         woken.extend(wants.then_some(id));
     }
-    assert_eq!(store.woken().unwrap().unwrap().ids, []);
+    assert_eq!(followers.woken().unwrap().unwrap().ids, []);
     append(&store, &[event("c", "shipped", &[]), event("a", "placed", &["new", "vip"])]);
-    let mut found = store.woken().unwrap().unwrap();
+    let mut found = followers.woken().unwrap().unwrap();
     found.ids.sort_unstable();
     assert_eq!((found.ids, found.next), (woken, 3));
     append(&store, &[event("c", "shipped", &[])]);
-    let found = store.woken().unwrap().unwrap();
+    let found = followers.woken().unwrap().unwrap();
     assert_eq!((found.ids, found.next), (Vec::new(), 4));
 }
 
 #[test]
 fn a_follower_does_not_wait_if_something_is_there_for_it() {
     let store = Store::memory(StoreOptions::default()).unwrap();
+    let followers = store.followers();
     for (subject, wants) in wanted() {
         let spec = later(&store, subject);
         append(&store, &[event("a", "placed", &["new", "vip"]), event("c", "shipped", &[])]);
-        let waits = store.wait_for_events(0, &spec).unwrap();
+        let waits = followers.wait_for_events(0, &spec).unwrap();
         assert_eq!(waits, (!wants).then(|| store.next_position()), "{spec:?}");
-        store.stop_waiting(0);
+        followers.stop_waiting(0);
     }
 }
 
 #[test]
 fn a_follower_that_has_stopped_waiting_is_not_woken() {
     let store = Store::memory(StoreOptions::default()).unwrap();
+    let followers = store.followers();
     for id in 0..3 {
-        store.wait_for_events(id, &later(&store, Subject::All)).unwrap();
+        followers.wait_for_events(id, &later(&store, Subject::All)).unwrap();
     }
-    store.stop_waiting(1);
+    followers.stop_waiting(1);
     append(&store, &[event("a", "placed", &[])]);
-    let mut ids = store.woken().unwrap().unwrap().ids;
+    let mut ids = followers.woken().unwrap().unwrap().ids;
     ids.sort_unstable();
     assert_eq!(ids, [0, 2]);
 }
@@ -110,11 +113,12 @@ fn writer_and_reader(directory: &Path) -> (Store, Store) {
 fn a_read_only_store_is_told_each_time_that_its_writer_has_published() {
     let directory = tempfile::tempdir().unwrap();
     let (writer, reader) = writer_and_reader(directory.path());
+    let followers = reader.followers();
     let (sender, told) = channel();
     let sink = Arc::new(Told(sender));
     for next in 2..5 {
         assert_eq!(reader.head().unwrap(), Some(next - 2));
-        reader.watch(Arc::clone(&sink) as _).unwrap();
+        followers.watch(Arc::clone(&sink) as _).unwrap();
         append(&writer, &[event("a", "placed", &[])]);
         assert_eq!(told.recv().unwrap(), 0);
         assert_eq!(reader.next_position(), next);
@@ -127,17 +131,38 @@ fn a_read_only_store_is_told_each_time_that_its_writer_has_published() {
 fn a_follower_of_another_process_learns_of_events_that_a_read_has_seen_before() {
     let directory = tempfile::tempdir().unwrap();
     let (writer, reader) = writer_and_reader(directory.path());
+    let followers = reader.followers();
     let (sender, told) = channel();
     let sink = Arc::new(Told(sender));
     for head in 0..3 {
-        let waits = reader.wait_for_events(1, &later(&reader, Subject::All)).unwrap();
+        let waits = followers.wait_for_events(1, &later(&reader, Subject::All)).unwrap();
         assert_eq!(waits, Some(head + 1));
         append(&writer, &[event("a", "placed", &[])]);
         assert_eq!(reader.head().unwrap(), Some(head + 1));
-        reader.watch(Arc::clone(&sink) as _).unwrap();
+        followers.watch(Arc::clone(&sink) as _).unwrap();
         told.recv_timeout(Duration::from_secs(30)).unwrap();
-        assert_eq!(reader.woken().unwrap().unwrap().ids, [1]);
+        assert_eq!(followers.woken().unwrap().unwrap().ids, [1]);
     }
     reader.close().unwrap();
     writer.close().unwrap();
+}
+
+#[test]
+fn each_listener_is_told_of_a_commit_and_gets_its_own_followers() {
+    let store = Store::memory(StoreOptions::default()).unwrap();
+    append(&store, &[event("c", "shipped", &[])]);
+    let listeners = [store.followers(), store.followers()];
+    let (sender, told) = channel();
+    for (followers, entity) in listeners.iter().zip(["a", "b"]) {
+        let only = Filter { entity: Some(vec![Pattern::entity(entity)]), ..Filter::default() };
+        followers.wait_for_events(1, &later(&store, Subject::Query(vec![only]))).unwrap();
+        followers.watch(Arc::new(Told(sender.clone()))).unwrap();
+    }
+    assert!(told.try_recv().is_err());
+    append(&store, &[event("b", "placed", &[])]);
+    assert_eq!(told.try_iter().count(), 2);
+    assert_eq!(
+        listeners.map(|followers| followers.woken().unwrap().unwrap().ids),
+        [vec![], vec![1]]
+    );
 }

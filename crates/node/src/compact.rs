@@ -13,7 +13,7 @@ use crate::work::Work;
 impl NativeStore {
     /// Removes from the files what readers do not see any more; with `expired` only what rules of
     /// retention have hidden. Returns the result as JSON.
-    #[napi(catch_unwind, ts_return_type = "Promise<string>")]
+    #[napi(catch_unwind)]
     pub fn compact(
         &self,
         expired: bool,

@@ -35,16 +35,23 @@ impl NativeStore {
         Ok(before(store.next_position()))
     }
 
+    /// Reads what another process has published, if that needs no waiting. Returns whether the store is up to
+    /// date.
+    #[napi(catch_unwind)]
+    pub fn catch_up_now(&self) -> bool {
+        self.engine().is_ok_and(|store| store.catch_up_now())
+    }
+
     /// Lets a follower wait. Returns the position up to which nothing is there for it; NaN if it
     /// has to read.
     #[napi(catch_unwind)]
     pub fn wait_for_events(&self, id: u32, spec: &[u8]) -> Result<f64> {
-        let wait = || self.engine()?.wait_for_events(id, &ReadSpec::decode(spec)?);
+        let wait = || self.followers()?.wait_for_events(id, &ReadSpec::decode(spec)?);
         wait().map(|next| next.map_or(f64::NAN, before)).map_err(|error| to_js(&error))
     }
 
     /// Number of events that a follower will miss, because retention rules hide them already.
-    #[napi(catch_unwind, ts_return_type = "Promise<number>")]
+    #[napi(catch_unwind)]
     pub fn missed(&self, spec: &[u8]) -> AsyncTask<Work<u64, f64>> {
         let (store, spec) = (self.engine(), ReadSpec::decode(spec));
         Work::start(move || store?.missed(&spec?), |events| events as f64)
@@ -53,31 +60,37 @@ impl NativeStore {
     /// Ends a follower's wait.
     #[napi(catch_unwind)]
     pub fn stop_waiting(&self, id: u32) {
-        if let Ok(store) = self.engine() {
-            store.stop_waiting(id);
+        if let Ok(followers) = self.followers() {
+            followers.stop_waiting(id);
         }
     }
 
     /// Ends the waits of followers that have events. Returns the position up to which nothing is
     /// there for the others, and the numbers of the followers; null if another thread has to look.
-    #[napi(catch_unwind, ts_return_type = "number | number[] | null")]
+    #[napi(catch_unwind)]
     pub fn woken_now(&self) -> Result<Option<Either<f64, Vec<f64>>>> {
-        let woken = || self.engine()?.woken_now();
+        let woken = || self.followers()?.woken_now();
         woken().map(|woken| woken.map(numbers)).map_err(|error| to_js(&error))
     }
 
     /// Like `woken_now`, on a thread that may wait.
-    #[napi(catch_unwind, ts_return_type = "Promise<number | number[]>")]
+    #[napi(catch_unwind)]
     pub fn woken(&self) -> AsyncTask<Work<Woken, Either<f64, Vec<f64>>>> {
-        let store = self.engine();
-        Work::start(move || store?.woken()?.ok_or(Error::WouldWait), numbers)
+        let followers = self.followers();
+        Work::start(move || followers?.woken()?.ok_or(Error::WouldWait), numbers)
     }
 
-    /// Calls the outcomes' callback without outcomes, once, when the writer of another process has
+    /// Calls the outcomes' callback without outcomes, once, when another process or thread has
     /// published more than was read here.
     #[napi(catch_unwind)]
     pub fn watch(&self) -> Result<()> {
         let live = self.live()?;
-        live.store.watch(Arc::clone(&live.outcomes) as _).map_err(|error| to_js(&error))
+        live.followers.watch(Arc::clone(&live.outcomes) as _).map_err(|error| to_js(&error))
     }
+}
+
+/// Fails if a packed read is one that every store refuses.
+#[napi(catch_unwind)]
+pub fn check_read(spec: &[u8]) -> Result<()> {
+    ReadSpec::decode(spec).map(drop).map_err(|error| to_js(&error))
 }

@@ -106,28 +106,28 @@ pub struct NativeExpiry {
 impl NativeExpiry {
     /// Does a step of the search. Returns null while it goes on, then the number of events that wait to be
     /// hidden, and 0 at the end.
-    #[napi(catch_unwind, ts_return_type = "Promise<number | null>")]
+    #[napi(catch_unwind)]
     pub fn search(&self) -> AsyncTask<Work<Option<u64>, Option<f64>>> {
         let expiry = self.expiry.get();
         Work::start(move || expiry?.lock().search(), |found| found.map(|events| events as f64))
     }
 
     /// The newest waiting event that a packed query matches.
-    #[napi(catch_unwind, ts_return_type = "Promise<NativeFound | null>")]
+    #[napi(catch_unwind)]
     pub fn newest(&self, query: &[u8]) -> AsyncTask<Work<Option<Found>, Option<NativeFound>>> {
         let (expiry, query) = (self.expiry.get(), ReadSpec::decode(query));
         Work::start(move || expiry?.lock().newest(&query?), |found| found.map(NativeFound::from))
     }
 
     /// Leaves the waiting events that a packed query matches to the next application of the rule.
-    #[napi(catch_unwind, ts_return_type = "Promise<void>")]
+    #[napi(catch_unwind)]
     pub fn spare(&self, query: &[u8]) -> AsyncTask<Work<(), ()>> {
         let (expiry, query) = (self.expiry.get(), ReadSpec::decode(query));
         Work::start(move || expiry?.lock().spare(&query?), |()| ())
     }
 
     /// Hides the waiting events. Returns their number.
-    #[napi(catch_unwind, ts_return_type = "Promise<number>")]
+    #[napi(catch_unwind)]
     pub fn hide(&self) -> AsyncTask<Work<u64, f64>> {
         let expiry = self.expiry.get();
         Work::start(move || expiry?.lock().hide(), |hidden| hidden as f64)
@@ -137,7 +137,7 @@ impl NativeExpiry {
 #[napi]
 impl NativeStore {
     /// Begins to hide for good what a retention rule does not keep of the events of a packed query.
-    #[napi(catch_unwind, ts_return_type = "Promise<NativeExpiry>")]
+    #[napi(catch_unwind)]
     pub fn expire(
         &self,
         query: &[u8],
@@ -169,7 +169,7 @@ impl NativeStore {
 
     /// The newest version of an entity, later than the version `after` and up to the position `as_of`, that
     /// only a retention rule hides; -1 if there is none. With `needs` one that such a state needs.
-    #[napi(catch_unwind, ts_return_type = "Promise<number>")]
+    #[napi(catch_unwind)]
     pub fn newest_expired(
         &self,
         entity: String,
@@ -203,7 +203,7 @@ impl NativeStore {
     }
 
     /// Whether retention rules may have hidden events that a packed query matches.
-    #[napi(catch_unwind, ts_return_type = "Promise<boolean>")]
+    #[napi(catch_unwind)]
     pub fn may_have_expired(&self, query: &[u8]) -> AsyncTask<Work<bool, bool>> {
         let (store, query) = (self.engine(), ReadSpec::decode(query));
         Work::start(move || store?.may_have_expired(&query?), |may| may)
@@ -212,19 +212,21 @@ impl NativeStore {
     /// Hides the events of a read that has not begun, in the same commit as one packed append. With
     /// `members` it redacts these members, or everything if there are none. Without an append it only
     /// tells what that would do. Returns the result as JSON.
-    #[napi(catch_unwind, ts_return_type = "Promise<string>")]
+    #[napi(catch_unwind)]
     pub fn forget(
         &self,
         read: &NativeRead,
         members: Option<Vec<String>>,
         append: Option<&[u8]>,
+        id: &[u8],
     ) -> AsyncTask<Work<String, String>> {
         let (store, read) = (self.engine(), read.engine());
-        let append = append.map(<[u8]>::to_vec);
+        let (append, id) =
+            (append.map(<[u8]>::to_vec), id.first_chunk().copied().unwrap_or_default());
         let removal = members.map_or(Removal::Delete, Removal::Redact);
         let forget = move || {
             let deleted = match append {
-                Some(append) => store?.forget(&*read?, &removal, append),
+                Some(append) => store?.forget_as(id, &*read?, &removal, append),
                 None => store?.would_forget(&*read?, &removal),
             };
             deleted.map(|deleted| deleted_json(&deleted))
@@ -239,7 +241,7 @@ impl NativeStore {
     }
 
     /// Tells of each packed query whether `forget` would change events that it may match.
-    #[napi(catch_unwind, ts_return_type = "Promise<boolean[]>")]
+    #[napi(catch_unwind)]
     pub fn would_change(
         &self,
         read: &NativeRead,
@@ -255,30 +257,45 @@ impl NativeStore {
 
     /// The entity of each event of the append that was made for a purpose, as far as it is known after a
     /// compaction.
-    #[napi(catch_unwind, ts_return_type = "Promise<string[]>")]
+    #[napi(catch_unwind)]
     pub fn entities_for(&self, purpose: &[u8]) -> AsyncTask<Work<Vec<String>, Vec<String>>> {
         let (store, purpose) = (self.engine(), purpose.to_vec());
         Work::start(move || store?.entities_for(&purpose), |entities| entities)
     }
 
-    /// Whether any commit since that number concerns the events of a read that has not begun. Of an entity
+    /// Whether any commit since that number concerns the events of a packed read. Of an entity
     /// only events of `facts` count, if there are some.
-    #[napi(catch_unwind, ts_return_type = "Promise<boolean>")]
+    #[napi(catch_unwind)]
     pub fn is_changed_since(
         &self,
-        read: &NativeRead,
+        spec: &[u8],
         since: f64,
         facts: Option<Vec<String>>,
     ) -> AsyncTask<Work<bool, bool>> {
-        let (store, read) = (self.engine(), read.engine());
+        let (store, spec) = (self.engine(), ReadSpec::decode(spec));
+        let ask = move || {
+            let store = store?;
+            store.is_changed_among(&store.read(spec?)?, facts, to_u64(since))
+        };
+        Work::start(ask, |changed| changed)
+    }
+
+    /// The result of the deletion with an id, or of taking it back, as JSON; null if that is not stored.
+    #[napi(catch_unwind)]
+    pub fn decision(
+        &self,
+        id: &[u8],
+        is_undone: bool,
+    ) -> AsyncTask<Work<Option<String>, Option<String>>> {
+        let (store, id) = (self.engine(), id.first_chunk().copied().unwrap_or_default());
         Work::start(
-            move || store?.is_changed_among(&*read?, facts, to_u64(since)),
-            |changed| changed,
+            move || Ok(store?.decision(id, is_undone)?.as_ref().map(deleted_json)),
+            |text| text,
         )
     }
 
     /// Takes the deletion or redaction with an id of 16 bytes back.
-    #[napi(catch_unwind, ts_return_type = "Promise<string>")]
+    #[napi(catch_unwind)]
     pub fn unforget(&self, id: &[u8]) -> AsyncTask<Work<String, String>> {
         let store = self.engine();
         let id = id.first_chunk().copied().unwrap_or_default();

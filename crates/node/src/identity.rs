@@ -30,7 +30,7 @@ impl From<NativeIdentity> for Identity {
 impl NativeStore {
     /// Looks for events by their ids. Returns a byte for each: 0 if its entity has none with that id, 1 if
     /// it is stored, 2 if it is stored but readers do not see it, 3 if another event has the id.
-    #[napi(catch_unwind, ts_return_type = "Promise<Uint8Array>")]
+    #[napi(catch_unwind)]
     pub fn identify(&self, events: Vec<NativeIdentity>) -> AsyncTask<Work<Vec<u8>, Uint8Array>> {
         let store = self.engine();
         let events: Vec<Identity> = events.into_iter().map(Identity::from).collect();

@@ -4,6 +4,7 @@
 
 #[cfg(target_os = "linux")]
 mod allocator;
+pub mod attach;
 pub mod buffers;
 mod compact;
 mod convert;

@@ -34,7 +34,7 @@ impl NativeRead {
 #[napi]
 impl NativeRead {
     /// Returns the next packed batch; null at the end.
-    #[napi(catch_unwind, ts_return_type = "Promise<Uint8Array | null>")]
+    #[napi(catch_unwind)]
     pub fn next(&self) -> AsyncTask<Work<Option<Vec<u8>>, Option<Uint8Array>>> {
         let read = self.engine();
         Work::start(move || read?.next_into(buffers::take()), |batch| batch.map(buffers::hand_over))
@@ -49,14 +49,14 @@ impl NativeRead {
     }
 
     /// Counts the events.
-    #[napi(catch_unwind, ts_return_type = "Promise<number>")]
+    #[napi(catch_unwind)]
     pub fn count(&self) -> AsyncTask<Work<u64, f64>> {
         let read = self.engine();
         Work::start(move || read?.count(), |count| count as f64)
     }
 
     /// The plan and its cost, as JSON.
-    #[napi(catch_unwind, ts_return_type = "Promise<string>")]
+    #[napi(catch_unwind)]
     pub fn explain(&self) -> AsyncTask<Work<String, String>> {
         let read = self.engine();
         let explain = move || {
@@ -176,7 +176,7 @@ impl NativeVerify {
 #[napi]
 impl NativeVerify {
     /// Does a step of the work, and returns progress or the report as JSON.
-    #[napi(catch_unwind, ts_return_type = "Promise<string>")]
+    #[napi(catch_unwind)]
     pub fn step(&self) -> AsyncTask<Work<String, String>> {
         let verifying = self.0.get();
         let step = move || {

@@ -11,7 +11,7 @@ use crate::work::Work;
 
 /// Repairs the store in a directory, or only plans the repair if `dry_run` is set. Returns the
 /// report as JSON.
-#[napi(catch_unwind, ts_return_type = "Promise<string>")]
+#[napi(catch_unwind)]
 pub fn repair(
     path: String,
     dry_run: bool,

@@ -36,7 +36,7 @@ fn page(page: StatePage) -> NativeStatePage {
 #[napi]
 impl NativeStore {
     /// A value of the state log.
-    #[napi(catch_unwind, ts_return_type = "Promise<Uint8Array | null>")]
+    #[napi(catch_unwind)]
     pub fn state_get(
         &self,
         kind: String,
@@ -48,7 +48,7 @@ impl NativeStore {
     }
 
     /// The position that a value of the state log rests on, or -1.
-    #[napi(catch_unwind, ts_return_type = "Promise<number>")]
+    #[napi(catch_unwind)]
     pub fn state_rests_on(&self, kind: String, name: String) -> AsyncTask<Work<Option<u64>, f64>> {
         let store = self.engine();
         let find = move || store?.state().newest_event_of(kind_of(&kind)?, &name);
@@ -57,7 +57,7 @@ impl NativeStore {
 
     /// Sets values of the state log, all or none. A missing value removes the one of that name.
     /// `rests_on` has the position that each value rests on, or -1.
-    #[napi(catch_unwind, ts_return_type = "Promise<void>")]
+    #[napi(catch_unwind)]
     pub fn state_set(
         &self,
         kinds: Vec<String>,
@@ -88,7 +88,7 @@ impl NativeStore {
     }
 
     /// Values of the state log whose names begin with a prefix. `after` is `next` of the page before.
-    #[napi(catch_unwind, ts_return_type = "Promise<NativeStatePage>")]
+    #[napi(catch_unwind)]
     pub fn state_list(
         &self,
         kind: String,

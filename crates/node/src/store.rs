@@ -14,8 +14,8 @@ use napi_derive::napi;
 use parking_lot::Mutex;
 use serde_json::json;
 use tetralog_core::{
-    Appended, Durability, Error, Outcome, OutcomeSink, Read, ReadSpec, Store, StoreOptions,
-    SystemHost,
+    Appended, Durability, Error, Followers, Outcome, OutcomeSink, Read, ReadSpec, Store,
+    StoreOptions, SystemHost,
 };
 
 use crate::convert::{backup_json, damage_json, pack_outcomes, stats_json, to_js};
@@ -80,7 +80,7 @@ impl OutcomeSink for Outcomes {
 }
 
 impl Outcomes {
-    fn new(env: Env, callback: &Function<'_, BufferSlice<'static>, ()>) -> Result<Self> {
+    pub fn new(env: Env, callback: &Function<'_, BufferSlice<'static>, ()>) -> Result<Self> {
         // The bytes are copied, because V8 needs a microsecond of each collection to release memory
         // of Rust.
         let function = callback
@@ -105,6 +105,7 @@ pub struct Live {
     pub store: Arc<Store>,
     /// Receives the outcomes of all appends, so that those of a group are handed over together.
     pub outcomes: Arc<Outcomes>,
+    pub followers: Arc<Followers>,
 }
 
 /// A store. Closing releases the engine and the callback, even if JavaScript keeps the object.
@@ -127,8 +128,13 @@ fn engine(path: String, options: StoreOptions, watched: &Watched) -> tetralog_co
     Store::open_observed(path, options, watched)
 }
 
-fn finish(opened: Opened) -> NativeStore {
-    let live = Live { store: Arc::new(opened.0), outcomes: Arc::new(opened.1) };
+fn finish(Opened(store, outcomes): Opened) -> NativeStore {
+    object_of(Arc::new(store), outcomes)
+}
+
+/// Makes the object by which one thread uses a store.
+pub fn object_of(store: Arc<Store>, outcomes: Outcomes) -> NativeStore {
+    let live = Live { followers: Arc::new(store.followers()), store, outcomes: Arc::new(outcomes) };
     NativeStore {
         handle: point::register(&live.store),
         live: Mutex::new(Some(live)),
@@ -149,7 +155,7 @@ type Opening = AsyncTask<Work<Opened, NativeStore>>;
 #[napi]
 impl NativeStore {
     /// Opens a store on disk.
-    #[napi(catch_unwind, ts_return_type = "Promise<NativeStore>")]
+    #[napi(catch_unwind)]
     pub fn open(
         env: Env,
         path: String,
@@ -189,7 +195,7 @@ impl NativeStore {
     }
 
     /// Creates a store in memory.
-    #[napi(catch_unwind, ts_return_type = "Promise<NativeStore>")]
+    #[napi(catch_unwind)]
     pub fn memory(
         env: Env,
         max_payload_bytes: f64,
@@ -259,12 +265,8 @@ impl NativeStore {
 
     /// Submits one packed append and waits for its outcome. The outcome is written to `out`, or
     /// returned if it is too long.
-    #[napi(catch_unwind, ts_return_type = "Uint8Array | null")]
-    pub fn append_sync(
-        &self,
-        submission: &[u8],
-        #[napi(ts_arg_type = "Uint8Array")] out: Out<'_>,
-    ) -> Option<Uint8Array> {
+    #[napi(catch_unwind)]
+    pub fn append_sync(&self, submission: &[u8], out: Out<'_>) -> Option<Uint8Array> {
         let sequence = submission.get(SEQUENCE_AT..).and_then(|rest| rest.first_chunk());
         let sequence = sequence.map_or(0, |bytes| u32::from_le_bytes(*bytes));
         let outcome = match self.engine() {
@@ -290,7 +292,7 @@ impl NativeStore {
     }
 
     /// The newest event of an entity, as a packed batch.
-    #[napi(catch_unwind, ts_return_type = "Promise<Uint8Array | null>")]
+    #[napi(catch_unwind)]
     pub fn latest_async(
         &self,
         entity: String,
@@ -300,7 +302,7 @@ impl NativeStore {
     }
 
     /// The event at a position, as a packed batch.
-    #[napi(catch_unwind, ts_return_type = "Promise<Uint8Array | null>")]
+    #[napi(catch_unwind)]
     pub fn event_async(
         &self,
         position: f64,
@@ -310,7 +312,7 @@ impl NativeStore {
     }
 
     /// The newest version of an entity; -1 for none.
-    #[napi(catch_unwind, ts_return_type = "Promise<number>")]
+    #[napi(catch_unwind)]
     pub fn version_async(&self, entity: String) -> AsyncTask<Work<Option<u64>, f64>> {
         let store = self.engine();
         let convert = |version: Option<u64>| version.map_or(-1.0, |version| version as f64);
@@ -318,7 +320,7 @@ impl NativeStore {
     }
 
     /// The newest visible position.
-    #[napi(catch_unwind, ts_return_type = "Promise<number>")]
+    #[napi(catch_unwind)]
     pub fn head(&self) -> AsyncTask<Work<Option<u64>, f64>> {
         let store = self.engine();
         Work::start(move || store?.head(), |head| head.map_or(-1.0, |head| head as f64))
@@ -326,7 +328,7 @@ impl NativeStore {
 
     /// The append that holds a derived id, as JSON: its position, entity and version of each event, and
     /// whether readers do not see all of them any more.
-    #[napi(catch_unwind, ts_return_type = "Promise<string | null>")]
+    #[napi(catch_unwind)]
     pub fn appended(&self, id: &[u8]) -> AsyncTask<Work<Option<String>, Option<String>>> {
         let (store, id) = (self.engine(), id.first_chunk().copied().unwrap_or_default());
         let convert = |found: Appended| {
@@ -348,11 +350,7 @@ impl NativeStore {
     /// Returns the batch's length, or -1 if another thread has to begin the read. Unless that batch
     /// is the last one, `begun` returns the read.
     #[napi(catch_unwind)]
-    pub fn read_now(
-        &self,
-        spec: &[u8],
-        #[napi(ts_arg_type = "Uint8Array")] out: Out<'_>,
-    ) -> Result<i32> {
+    pub fn read_now(&self, spec: &[u8], out: Out<'_>) -> Result<i32> {
         let mut begin = || {
             let read = self.engine()?.read(ReadSpec::decode(spec)?)?;
             let length = read.next_now(out)?;
@@ -408,21 +406,21 @@ impl NativeStore {
     }
 
     /// Like `stats_now`, on a thread that may wait.
-    #[napi(catch_unwind, ts_return_type = "Promise<string>")]
+    #[napi(catch_unwind)]
     pub fn stats(&self) -> AsyncTask<Work<String, String>> {
         let store = self.engine();
         Work::start(move || store?.stats().map(|stats| stats_json(&stats)), |text| text)
     }
 
     /// Waits until everything that was submitted is synced.
-    #[napi(catch_unwind, ts_return_type = "Promise<void>")]
+    #[napi(catch_unwind)]
     pub fn sync(&self) -> AsyncTask<Work<(), ()>> {
         let store = self.engine();
         Work::start(move || store?.sync(), |()| ())
     }
 
     /// Copies the store to a directory. Returns the result as JSON.
-    #[napi(catch_unwind, ts_return_type = "Promise<string>")]
+    #[napi(catch_unwind)]
     pub fn backup(
         &self,
         target: String,
@@ -435,15 +433,16 @@ impl NativeStore {
 
     /// Waits for pending appends, then closes the store. Returns a file that it has made, and that the
     /// owner of its directory cannot write to.
-    #[napi(catch_unwind, ts_return_type = "Promise<string | null>")]
+    #[napi(catch_unwind)]
     pub fn close(&self) -> AsyncTask<Work<Option<String>, Option<String>>> {
-        point::unregister(self.handle);
-        *self.begun.lock() = None;
-        let (live, lender) = (self.live.lock().take(), self.lender.clone());
+        let (live, lender) = (self.take_live(), self.lender.clone());
         let close = move || {
-            let Some(Live { store, outcomes: _outcomes }) = live else { return Ok(None) };
+            let Some(Live { store, outcomes: _outcomes, followers }) = live else {
+                return Ok(None);
+            };
             let closed = store.close();
             let foreign = store.foreign_file();
+            drop(followers);
             lender.take_back();
             store.release();
             closed.map(|()| foreign.map(|file| file.to_string_lossy().into_owned()))
@@ -451,8 +450,19 @@ impl NativeStore {
         Work::start(close, |file| file)
     }
 
+    /// Ends the use of the store by this object.
+    pub(crate) fn take_live(&self) -> Option<Live> {
+        point::unregister(self.handle);
+        *self.begun.lock() = None;
+        self.live.lock().take()
+    }
+
     pub fn live(&self) -> Result<Live> {
         self.live.lock().clone().ok_or_else(|| to_js(&Error::Closed))
+    }
+
+    pub(crate) fn followers(&self) -> tetralog_core::Result<Arc<Followers>> {
+        self.live.lock().as_ref().map(|live| Arc::clone(&live.followers)).ok_or(Error::Closed)
     }
 
     pub(crate) fn engine(&self) -> tetralog_core::Result<Arc<Store>> {

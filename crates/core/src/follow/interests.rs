@@ -107,6 +107,11 @@ impl Interests {
         Ok(true)
     }
 
+    /// Whether events before `end` were not looked at yet.
+    pub(crate) fn is_behind(&self, end: u64) -> bool {
+        self.next < end
+    }
+
     /// Wakes everybody, because nobody can tell what the new events are.
     pub(crate) fn wake_all(&mut self, awaited: &Awaited) {
         let ids: Vec<u32> = self.waiting.keys().copied().collect();
@@ -146,7 +151,8 @@ mod tests {
     #[test]
     fn a_follower_that_comes_late_misses_nothing_that_was_looked_at_meanwhile() {
         let store = Store::memory(StoreOptions::default()).unwrap();
-        let (awaited, mut interests) = (&store.shared().awaited, Interests::default());
+        let listener = store.shared().listeners.add();
+        let (awaited, mut interests) = (&listener.awaited, Interests::default());
         let wanted = [Filter { entity: Some(vec![Pattern::entity("b")]), ..Filter::default() }];
         for others_wait in [true, false] {
             let before = append(&store, "a");

@@ -52,14 +52,14 @@ impl WriterWatch {
     fn run(&self, shared: &Shared, tracker: &Tracker) {
         let mut told = None;
         while self.wait_until_asked() {
-            tracker.wait_for_news(shared, &mut told);
+            tracker.wait_for_news(shared, &mut told, &|| self.asked.lock().is_closed);
             if let Some(sink) = self.asked.lock().sink.take() {
                 sink.deliver(Vec::new());
             }
         }
     }
 
-    /// Returns false once the store is closed.
+    /// Returns false once the watch is closed.
     fn wait_until_asked(&self) -> bool {
         let mut asked = self.asked.lock();
         while asked.sink.is_none() && !asked.is_closed {
@@ -68,7 +68,7 @@ impl WriterWatch {
         !asked.is_closed
     }
 
-    /// Ends the thread, after the store was marked as closed.
+    /// Ends the thread.
     pub(crate) fn close(&self, tracker: &Tracker) {
         let mut asked = self.asked.lock();
         asked.is_closed = true;

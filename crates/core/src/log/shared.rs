@@ -7,11 +7,11 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 
-use super::awaited::Awaited;
 use super::catalog::Catalog;
 use super::damage::FoundDamage;
 use super::forgotten::Forgotten;
 use super::layout::Layout;
+use super::listeners::Listeners;
 use super::replaced::Replaced;
 use super::view::View;
 use crate::error::{AtPath, Damage, Error, MANIFEST, OPENED_FOR_READING, Result};
@@ -37,7 +37,7 @@ pub(crate) struct Shared {
     layout: RwLock<Arc<Layout>>,
     /// The end of the list of segments that were replaced.
     replaced: Mutex<Arc<Replaced>>,
-    pub(crate) awaited: Awaited,
+    pub(crate) listeners: Listeners,
     damage: FoundDamage,
     poisoned: Mutex<Option<String>>,
     closed: AtomicBool,
@@ -69,7 +69,7 @@ impl Shared {
             synced: AtomicU64::new(0),
             layout: RwLock::default(),
             replaced: Mutex::default(),
-            awaited: Awaited::default(),
+            listeners: Listeners::default(),
             damage: FoundDamage::default(),
             poisoned: Mutex::default(),
             closed: AtomicBool::new(false),
@@ -86,7 +86,9 @@ impl Shared {
 
     /// Lets readers see all events below `next`.
     pub(crate) fn publish(&self, next: u64) {
-        self.watermark.fetch_max(next, Ordering::Release);
+        if self.watermark.fetch_max(next, Ordering::Release) < next {
+            self.listeners.tell();
+        }
     }
 
     /// Hides events from readers, or shows them again, at the same moment at which all events below

@@ -139,9 +139,11 @@ impl Read {
         if self.spec.whole {
             builder.make_whole();
         }
-        running.fill(builder, limit, self.has_previous_links())?;
+        // Read once, because either all events of a batch have their previous links, or none has.
+        let links = self.previous_links.load(Ordering::Relaxed);
+        running.fill(builder, limit, links)?;
         if self.spec.follows {
-            let next = self.fill_append(running, builder)?;
+            let next = self.fill_append(running, builder, links)?;
             let parts = parts::divide(&running.view, builder, next)?;
             let passed = running.next..next;
             let missed = forget::missed(&running.view, &running.filters, &passed)?;
@@ -159,7 +161,12 @@ impl Read {
 
     /// Adds the rest of the append that the last event of a full batch belongs to, unless it is
     /// large. Returns the position up to which the batch has everything that matches, plus one.
-    fn fill_append(&self, running: &Running, builder: &mut BatchBuilder) -> Result<u64> {
+    fn fill_append(
+        &self,
+        running: &Running,
+        builder: &mut BatchBuilder,
+        links: bool,
+    ) -> Result<u64> {
         let Some(last) = builder.last_event().filter(|_| !running.finished) else {
             return Ok(running.view.end());
         };
@@ -169,7 +176,7 @@ impl Read {
         }
         let Some(end) = parts::end_from(&running.view, next)? else { return Ok(next) };
         let mut rest = self.running_from(next, running.view.cut(end))?;
-        rest.fill(builder, builder.length() + LARGEST_BATCH, self.has_previous_links())?;
+        rest.fill(builder, builder.length() + LARGEST_BATCH, links)?;
         let last = builder.last_event().map_or(next, |last| last.position + 1);
         Ok(if rest.finished { end } else { last })
     }
@@ -214,10 +221,6 @@ impl Read {
             }
             Subject::Names { .. } | Subject::Deletions => false,
         }
-    }
-
-    fn has_previous_links(&self) -> bool {
-        self.previous_links.load(Ordering::Relaxed)
     }
 
     /// Makes events come with their previous links, from the next batch on.

@@ -12,8 +12,9 @@ use crate::fs::Fs;
 pub(crate) const UNFINISHED: &str = "UNFINISHED";
 const SEGMENTS: &str = "segments";
 /// Names that may stand in a directory before a store is made there.
-const OWN: [&str; 12] = [
+const OWN: [&str; 13] = [
     LOCK,
+    "LINK",
     "LOCK.tmp",
     published::NAME,
     "HEAD.tmp",

@@ -7,7 +7,6 @@ use crate::error::{Error, Result};
 use crate::filter::Filter;
 use crate::forget::{self, AtRisk, Pace, StateNeeds};
 use crate::format::forgetting::{Forgetting, Removal};
-use crate::fs::wait_policy;
 use crate::host::random_uuid;
 use crate::positions::Positions;
 use crate::query::{Read, ReadSpec, Subject};
@@ -35,9 +34,6 @@ fn nothing() -> Vec<u8> {
     nothing.finish()
 }
 
-/// A number of commits that no store reaches.
-const UNKNOWN: u64 = u32::MAX as u64;
-
 impl Store {
     /// Removes the events of a read that has not begun, or a part of them, for every reader, in the same
     /// commit as one packed append, which may have no events. It is synced when this returns.
@@ -45,8 +41,20 @@ impl Store {
     /// Events that are hidden already belong to the removal too, so that they stay hidden when the
     /// earlier one is taken back.
     pub fn forget(&self, read: &Read, removal: &Removal, append: Vec<u8>) -> Result<Deleted> {
+        self.forget_as(random_uuid(&*self.shared.host), read, removal, append)
+    }
+
+    /// Like [`Store::forget`], with an id that the caller has made, so that it can ask with
+    /// [`Store::decision`] whether the removal was stored.
+    pub fn forget_as(
+        &self,
+        id: [u8; 16],
+        read: &Read,
+        removal: &Removal,
+        append: Vec<u8>,
+    ) -> Result<Deleted> {
         let _one_at_a_time = self.forgetting.lock();
-        let forgetting = self.removal_of(read, removal)?;
+        let forgetting = Forgetting { id, ..self.removal_of(read, removal)? };
         let subject = Some(read.subject());
         let pace = || read.check_cancelled();
         let deleted = self.deleted(&forgetting, false, subject, &pace)?;
@@ -64,6 +72,23 @@ impl Store {
             ));
         };
         self.deleted(&earlier, true, subject, &pace)
+    }
+
+    /// The result of the removal with an id, or of taking it back, if that is stored. It waits for one that is
+    /// being decided.
+    pub fn decision(&self, id: [u8; 16], is_undone: bool) -> Result<Option<Deleted>> {
+        let _one_at_a_time = self.forgetting.lock();
+        let found = self.with_view(|view| {
+            let places: Vec<_> = view.forgotten().decisions().collect();
+            for place in places.into_iter().rev() {
+                let (_, block) = view.forgetting_at(place)?;
+                if block.id == id && block.is_undone == is_undone {
+                    return Ok(Some(block));
+                }
+            }
+            Ok(None)
+        })?;
+        found.map(|block| self.deleted(&block, true, None, &|| Ok(()))).transpose()
     }
 
     /// Tells what [`Store::forget`] would remove.
@@ -99,14 +124,9 @@ impl Store {
     }
 
     /// Number of commits so far that hid events or showed them again, without those of retention rules.
-    /// Something that was made of events is as new as this number when they were read.
+    /// Something that was made of events is as new as this number when they were read. Beside a writer
+    /// in another process it is that of the last read.
     pub fn forgettings(&self) -> u64 {
-        if let Some(tracker) = &self.tracker
-            && wait_policy::without_waiting(|| tracker.refresh(&self.shared)).is_err()
-        {
-            // Nothing that was made counts as up to date then, and is looked at more closely.
-            return UNKNOWN;
-        }
         self.shared.layout().forgotten.decision_count() as u64
     }
 
@@ -124,7 +144,7 @@ impl Store {
         facts: Option<Vec<String>>,
         since: u64,
     ) -> Result<bool> {
-        if self.forgettings() == since {
+        if self.with_view(|view| Ok(view.forgotten().decision_count() as u64))? == since {
             return Ok(false);
         }
         let own = match read.subject() {

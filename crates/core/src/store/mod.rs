@@ -8,8 +8,6 @@ mod inner;
 mod opening;
 mod rewriting;
 
-pub use following::Woken;
-
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -19,7 +17,6 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::error::{AtPath, Damage, Error, Result};
 use crate::event::NewEvent;
-use crate::follow::{Interests, WriterWatch};
 use crate::forget::{Emptied, Touched};
 use crate::fs::{File, KEEPS_USED_FILES, wait_policy};
 use crate::index::{Part, is_stand_in};
@@ -77,9 +74,6 @@ pub struct Store {
     writer: Option<Arc<Writer>>,
     threads: Mutex<Threads>,
     tracker: Option<Arc<Tracker>>,
-    /// The followers of the log that wait for events.
-    interests: Mutex<Interests>,
-    watch: Arc<WriterWatch>,
     /// Lock of the store, held while it is open for writing. The writer thread holds it too, until
     /// it has stopped.
     lock: Mutex<Option<Arc<dyn File>>>,
@@ -131,6 +125,12 @@ impl Store {
     /// process may not give files away.
     pub fn foreign_file(&self) -> Option<PathBuf> {
         self.shared.fs.foreign_file()
+    }
+
+    /// Whether its path still leads to the store's files.
+    pub fn is_in_place(&self) -> bool {
+        let layout = self.shared.layout();
+        layout.segments.last().is_some_and(|active| self.shared.check_place(active).is_ok())
     }
 
     /// The damage found by opening and since.
@@ -279,11 +279,7 @@ impl Store {
         &self,
         step: impl FnMut(&crate::log::View) -> Result<T>,
     ) -> Result<T> {
-        self.shared.check_open()?;
-        if let Some(tracker) = &self.tracker {
-            tracker.refresh(&self.shared)?;
-        }
-        upkeep::with_view(&self.shared, step)
+        upkeep::with_present_view(&self.shared, step)
     }
 
     /// Begins a read. The first step fixes the newest event that it sees.
@@ -361,7 +357,7 @@ impl Store {
             (Threads::Waiting, Some(writer)) => writer.finish(),
             _ => {}
         }
-        self.end();
+        self.shared.close();
         let lock = self.lock.lock().take();
         if let Some(error) = self.shared.poisoned() {
             return Err(error);
@@ -398,14 +394,6 @@ impl Store {
             fs.finish_removals();
         }
     }
-
-    /// Refuses further calls, and ends the thread that waits for another process.
-    fn end(&self) {
-        self.shared.close();
-        if let Some(tracker) = &self.tracker {
-            self.watch.close(tracker);
-        }
-    }
 }
 
 impl Drop for Store {
@@ -414,7 +402,7 @@ impl Drop for Store {
         if let Some(writer) = &self.writer {
             writer.close();
         }
-        self.end();
+        self.shared.close();
     }
 }
 

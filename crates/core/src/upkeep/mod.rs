@@ -424,6 +424,18 @@ pub(crate) fn remove_replaced(shared: &Shared) -> Result<u64> {
     Ok(old.filter(|name| shared.fs.remove(&directory.join(name)).is_err()).count() as u64)
 }
 
+/// Like [`with_view`], in a store that is open, with all that the writer of another process has published.
+pub(crate) fn with_present_view<T: 'static>(
+    shared: &Shared,
+    step: impl FnMut(&View) -> Result<T>,
+) -> Result<T> {
+    shared.check_open()?;
+    if let Some(tracker) = shared.tracker.get() {
+        tracker.refresh(shared)?;
+    }
+    with_view(shared, step)
+}
+
 /// Whether a name is that of a segment, or of its index, that was written again. A compaction leaves such
 /// a file if it is interrupted.
 fn is_replaced(name: &str, layout: &Layout) -> bool {

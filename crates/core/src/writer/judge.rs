@@ -4,6 +4,7 @@
 
 use super::group::Content;
 use super::heads::WriterHead;
+use super::marks::find_marked;
 use super::queue::Receipt;
 use super::sequencer::{Sequencer, Verdict};
 use crate::chain::{Digestible, GENESIS, MetadataKind, content_hash};
@@ -46,17 +47,15 @@ impl Sequencer {
             self.index_group();
         }
         let view = self.sequenced_view();
-        if given_ids {
-            let found = if append.once {
-                self.find_first(append, &view)?
-            } else {
-                self.find_duplicate(append, &view)?
-            };
-            match found {
-                IdSearch::New => {}
-                IdSearch::Duplicate(receipt) => return Ok(Verdict::NothingToWrite(receipt)),
-                IdSearch::InGroup => return Ok(Verdict::CommitFirst),
-            }
+        let found = match (given_ids, append.once) {
+            (false, _) => self.find_sent_before(append, &view)?,
+            (true, true) => self.find_first(append, &view)?,
+            (true, false) => self.find_duplicate(append, &view)?,
+        };
+        match found {
+            IdSearch::New => {}
+            IdSearch::Duplicate(receipt) => return Ok(Verdict::NothingToWrite(receipt)),
+            IdSearch::InGroup => return Ok(Verdict::CommitFirst),
         }
         let slots = self.check_expected(append, &view)?;
         self.check_conditions(append, &view)?;
@@ -99,6 +98,25 @@ impl Sequencer {
         }
         let stored = view.cut(self.group.base).appended(&id)?;
         Ok(stored.map_or(IdSearch::New, |stored| IdSearch::Duplicate(stored.receipt())))
+    }
+
+    /// Looks for an append without ids that a link has sent before. Its caller has called once, so the receipt
+    /// is no duplicate.
+    fn find_sent_before(&self, append: &Append<'_>, view: &View) -> Result<IdSearch> {
+        let stamp = append.stamp.filter(|stamp| self.marks.may_be_stored(*stamp));
+        let Some((stamp, event)) = stamp.zip(append.events.first()) else {
+            return Ok(IdSearch::New);
+        };
+        if self.marks.is_in_group(stamp) {
+            return Ok(IdSearch::InGroup);
+        }
+        let written = view.cut(self.group.base);
+        let Some(first) = find_marked(&written, event.entity, stamp)? else {
+            return Ok(IdSearch::New);
+        };
+        let positions = first..(first + append.events.len() as u64).min(written.end());
+        let versions = positions.map(|position| written.version_with_id(position));
+        Ok(IdSearch::Duplicate(receipt(append, first, versions.collect::<Result<_>>()?, false)))
     }
 
     /// Looks for an earlier append with the same ids.
@@ -261,8 +279,9 @@ impl Sequencer {
         let mark = self.group.mark(&self.dictionary);
         let times = self.times.clone();
         let mut versions = Vec::with_capacity(append.events.len());
+        let mut id_mark = append.stamp.map(|stamp| stamp.mark);
         for (event, slot) in append.events.iter().zip(slots) {
-            versions.push(self.push(event, *slot));
+            versions.push(self.push(event, *slot, id_mark.take()));
         }
         self.group.end_append();
         let group = &mut self.group;
@@ -274,6 +293,9 @@ impl Sequencer {
         if is_taken && reserved.is_ok() {
             let first = group.base + group.count() - versions.len() as u64;
             let recorded_ahead_s = self.times.ahead_s();
+            if let Some(stamp) = append.stamp {
+                self.marks.add(stamp);
+            }
             let receipt = receipt(append, first, versions, false);
             return Ok(Verdict::Accepted(Receipt { recorded_ahead_s, ..receipt }));
         }
@@ -292,7 +314,7 @@ impl Sequencer {
     }
 
     /// Adds an event to the group, and returns its version.
-    fn push(&mut self, event: &NewEvent<'_>, slot: u32) -> u64 {
+    fn push(&mut self, event: &NewEvent<'_>, slot: u32, mark: Option<u64>) -> u64 {
         let made_clock;
         let clock = if let Some(clock) = event.clock {
             clock
@@ -301,7 +323,7 @@ impl Sequencer {
             &made_clock[..]
         };
         let recorded_us = self.group.recorded_us;
-        let id = event.id.unwrap_or_else(|| self.make_id());
+        let id = event.id.unwrap_or_else(|| self.make_id(mark));
         let whole = Digestible {
             entity: event.entity,
             version: self.heads.get(slot).next_version,
@@ -344,6 +366,7 @@ impl Sequencer {
         let (heads, dictionary, group) = (&mut self.heads, &mut self.dictionary, &self.group);
         let (segment, tail) = (self.appender.end.segment(), self.appender.end.tail().base());
         let mut events = group.events(group.indexed).zip(group.base + group.indexed as u64..);
+        let listeners = self.shared.listeners.all();
         let mut more = true;
         while more {
             let mut entries = self.appender.end.tail().adding();
@@ -370,7 +393,7 @@ impl Sequencer {
                     scope: dictionary.scope_of(planned.scope, tail),
                 };
                 let numbers = entries.add(segment, &keys, known, 0);
-                self.shared.awaited.compare(position, &keys);
+                listeners.iter().for_each(|listener| listener.awaited.compare(position, &keys));
                 if known.fact.is_none() || known.scope.is_none() {
                     let fact = (planned.fact, numbers.fact);
                     dictionary.set_tail_numbers(tail, fact, (planned.scope, numbers.scope));
@@ -384,9 +407,9 @@ impl Sequencer {
         self.group.indexed = self.group.count() as usize;
     }
 
-    fn make_id(&mut self) -> [u8; 16] {
+    fn make_id(&mut self, mark: Option<u64>) -> [u8; 16] {
         let host = &self.shared.host;
-        self.times.id(|| {
+        self.times.id(mark, || {
             let mut seed = [0; 16];
             host.random(&mut seed);
             u128::from_le_bytes(seed)

@@ -18,6 +18,7 @@ mod dictionary;
 mod group;
 mod heads;
 mod judge;
+mod marks;
 mod queue;
 mod release;
 mod rotate;

@@ -8,6 +8,7 @@ use super::delivery::Delivery;
 use super::dictionary::Dictionary;
 use super::group::Group;
 use super::heads::Heads;
+use super::marks::Marks;
 use super::queue::{Outcome, Receipt, Submission, Work};
 use super::release::{LazyReleaseLock, Release};
 use super::times::Times;
@@ -56,6 +57,7 @@ pub(super) struct Sequencer {
     pub(super) dictionary: Dictionary,
     pub(super) heads: Heads,
     pub(super) times: Times,
+    pub(super) marks: Marks,
     lanes: Lanes,
     stage: Stage,
 }
@@ -72,6 +74,7 @@ impl Sequencer {
                 appender.end.next_position(),
                 store_clock,
             ),
+            marks: Marks::default(),
             lanes: Lanes::default(),
             stage: Stage::Opened,
             appender,
@@ -134,13 +137,15 @@ impl Sequencer {
     /// Unpacks an append, and refuses what the options of this opening do not allow.
     fn admit<'a>(&self, bytes: &'a [u8]) -> Result<Append<'a>> {
         let options = &self.shared.options;
-        let append = Append::decode(bytes, options.max_payload_bytes)?;
-        if append.durability.is_some_and(|asked| asked < options.durability) {
+        let mut append = Append::decode(bytes, options.max_payload_bytes)?;
+        let senders = append.stamp.and_then(|stamp| stamp.durability);
+        if append.durability.is_some_and(|asked| asked < senders.unwrap_or(options.durability)) {
             return Err(Error::invalid(
                 "options.durability",
                 "is weaker than the store's; an append can only ask for more",
             ));
         }
+        append.durability = append.durability.or(senders);
         Ok(append)
     }
 
@@ -235,6 +240,7 @@ impl Sequencer {
 
     pub(super) fn start_group(&mut self) {
         self.heads.trim();
+        self.marks.start_group();
         if self.shared.options.isolates_damage {
             self.dictionary.clear();
         } else {

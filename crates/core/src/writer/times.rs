@@ -1,6 +1,8 @@
 //! Times and ids that the writer gives to events: the recorded time, and the clocks and ids that
 //! callers leave out.
 
+use crate::submission::MARK_MASK;
+
 /// Largest step back of the machine's clock after which clocks and ids go on counting from where
 /// they were. After a larger step the clock was wrong before, and they go back with it.
 const PUT_BACK_MAX_MS: u64 = 1000;
@@ -64,9 +66,9 @@ impl Times {
         self.last_clock
     }
 
-    /// Makes an id. `seed` is called once a millisecond.
-    pub(super) fn id(&mut self, seed: impl FnOnce() -> u128) -> [u8; 16] {
-        self.ids.next(self.now_us / 1000, seed)
+    /// Makes an id that ends with `mark`, if there is one. `seed` is called once a millisecond.
+    pub(super) fn id(&mut self, mark: Option<u64>, seed: impl FnOnce() -> u128) -> [u8; 16] {
+        self.ids.next(self.now_us / 1000, mark, seed)
     }
 
     /// A position before which no event was recorded in a millisecond.
@@ -85,7 +87,7 @@ struct IdMaker {
 }
 
 impl IdMaker {
-    fn next(&mut self, now_ms: u64, seed: impl FnOnce() -> u128) -> [u8; 16] {
+    fn next(&mut self, now_ms: u64, mark: Option<u64>, seed: impl FnOnce() -> u128) -> [u8; 16] {
         const LOW_MASK: u128 = (1 << 74) - 1;
         if now_ms > self.ms || self.ms - now_ms > PUT_BACK_MAX_MS || self.low == 0 {
             self.ms = now_ms;
@@ -93,6 +95,10 @@ impl IdMaker {
             self.low = seed() & (LOW_MASK >> 1);
         } else {
             self.low = (self.low + 1) & LOW_MASK;
+        }
+        if let Some(mark) = mark {
+            // The bits above the mark count up, so that the id is above the one before.
+            self.low = ((self.low | u128::from(MARK_MASK)) + 1 + u128::from(mark)) & LOW_MASK;
         }
         let rand_a = (self.low >> 62) & 0xfff;
         let rand_b = self.low & ((1 << 62) - 1);
@@ -114,7 +120,9 @@ mod tests {
         let mut maker = IdMaker::default();
         let mut last = [0; 16];
         for i in 0..10_000_u64 {
-            let id = maker.next(1_700_000_000_000 + i / 1000, || u128::MAX);
+            let mark = (i % 3 == 0).then_some(MARK_MASK - i);
+            let id = maker.next(1_700_000_000_000 + i / 1000, mark, || u128::MAX);
+            assert!(mark.is_none_or(|mark| id[10..] == mark.to_be_bytes()[2..]));
             assert_eq!(id[6] >> 4, 7);
             assert_eq!(id[8] >> 6, 2);
             assert!(id > last);
@@ -129,7 +137,7 @@ mod tests {
         for now in [NOW, NOW - SECOND / 2, NOW - SECOND + 1000, NOW, NOW + SECOND] {
             times.set(now, 0);
             for _ in 0..3 {
-                let next = (times.clock(), times.id(|| 5));
+                let next = (times.clock(), times.id(None, || 5));
                 assert!(next.0 > last.0 && next.1 > last.1, "{next:?} after {last:?}");
                 last = next;
             }
@@ -144,14 +152,14 @@ mod tests {
         times.set(NOW, 0);
         assert_eq!(times.clock(), NOW);
         assert_eq!(times.clock(), NOW + 1);
-        assert_eq!(made_at_ms(&times.id(|| 5)), Some(NOW / 1_000_000));
+        assert_eq!(made_at_ms(&times.id(None, || 5)), Some(NOW / 1_000_000));
         assert_eq!((times.recorded_us(), times.ahead_s()), (ahead / 1000, 7200));
         // The same holds within one process.
         times.set(ahead, 0);
-        times.id(|| 5);
+        times.id(None, || 5);
         times.set(NOW + SECOND, 0);
         assert_eq!(times.clock(), NOW + SECOND);
-        assert_eq!(made_at_ms(&times.id(|| 5)), Some((NOW + SECOND) / 1_000_000));
+        assert_eq!(made_at_ms(&times.id(None, || 5)), Some((NOW + SECOND) / 1_000_000));
     }
 
     #[test]

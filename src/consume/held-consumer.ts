@@ -1,0 +1,220 @@
+// A consumer as programs have it: it runs while this process holds its name, and stands by while another one does.
+import { inspect } from 'node:util'
+import { integer, readFields } from '../arguments/options.js'
+import { closed, consumerClosed, hasCode } from '../engine/errors.js'
+import { type Inspecting, shown, shownFilters } from '../inspection.js'
+import { offAbort, onAbort } from '../loop/abort.js'
+import { KeepAlive } from '../loop/alive.js'
+import { inPresentContext } from '../loop/context.js'
+import { wait } from '../platform.js'
+import { readHead } from '../read/single-events.js'
+import type { Consumer } from '../types.js'
+import { CLOSING_MS, LogConsumer } from './consumer.js'
+import type { HolderAnswer, HolderQuestion } from './holders.js'
+import { type Job, prepare } from './start.js'
+
+/** The pause before the writer is asked again for a consumer that nobody runs at the moment. */
+const PAUSE_MS = 20
+
+export class HeldConsumer implements Consumer {
+  readonly stopped: Promise<void>
+  readonly #job: Job
+  readonly #onEnd: () => void
+  /** Gives the name up. */
+  readonly #hold = new AbortController()
+  /** Keeps the process alive while it stands by. */
+  readonly #alive = new KeepAlive()
+  #keepsAlive = true
+  #running: LogConsumer | undefined
+  /** The place at which it has stopped running. */
+  #position = -1
+  /** Starts and stops, one after the other. */
+  #changing: Promise<void> = Promise.resolve()
+  #ending: Promise<void> | undefined
+  #settle!: { resolve(): void; reject(error: unknown): void }
+  /** Settles the call of `consume()`, until it is known whether this one runs. */
+  #begun: { resolve(): void; reject(error: unknown): void } | undefined
+  #forget: (() => void) | undefined
+
+  readonly #onAbort = (): void => void this.close()
+
+  /** Resolves when the consumer runs, or stands by. `onEnd` is called when it has ended. */
+  static async begin(job: Job, onEnd: () => void): Promise<Consumer> {
+    const consumer = new HeldConsumer(job, onEnd)
+    await new Promise<void>((resolve, reject) => {
+      consumer.#begun = { resolve, reject }
+      const { open, name, holder } = job
+      const ask = inPresentContext((question: HolderQuestion) => consumer.#answer(question))
+      consumer.#alive.set(true)
+      open.writer
+        .call('holdConsumer', { name, holder }, { signal: consumer.#hold.signal, ask })
+        .catch((error: unknown) => consumer.#fail(error))
+    })
+    return consumer
+  }
+
+  private constructor(job: Job, onEnd: () => void) {
+    this.#job = job
+    this.#onEnd = onEnd
+    this.stopped = new Promise((resolve, reject) => {
+      this.#settle = { resolve, reject }
+    })
+  }
+
+  get name(): string {
+    return this.#job.name
+  }
+
+  get active(): boolean {
+    return this.#running !== undefined && this.#ending === undefined
+  }
+
+  get position(): number {
+    return this.#running?.position ?? this.#position
+  }
+
+  get live(): boolean {
+    return this.#running?.live ?? false
+  }
+
+  async #answer(question: HolderQuestion): Promise<HolderAnswer> {
+    if ('given' in question) {
+      const running = this.#running
+      return running && { value: await running[question.to](question.given as never) }
+    }
+    const change = question.to === 'run' ? () => this.#run() : () => this.#standBy()
+    this.#changing = this.#changing.then(change).catch((error: unknown) => {
+      // The writer says what to do when the name has gone to another process.
+      if (!hasCode(error, 'ERR_CONSUMER_RUNNING')) this.#fail(error)
+    })
+    await this.#changing
+    return undefined
+  }
+
+  async #run(): Promise<void> {
+    if (this.#running !== undefined || this.#ending !== undefined) return
+    const parts = await prepare(this.#job)
+    if (this.#ending !== undefined) return
+    this.#noteBegun()
+    const running = new LogConsumer(parts)
+    this.#running = running
+    this.#applyKeepsAlive()
+    running.stopped.then(
+      () => this.#running === running && this.end(),
+      (error: unknown) => this.#running === running && !hasCode(error, 'ERR_CONSUMER_RUNNING') && this.#fail(error),
+    )
+  }
+
+  async #standBy(): Promise<void> {
+    const running = this.#running
+    if (this.#ending !== undefined) return
+    this.#noteBegun()
+    this.#position = this.position
+    this.#running = undefined
+    this.#applyKeepsAlive()
+    await running?.end()
+  }
+
+  /** Lets `consume()` resolve. From here on the consumer ends with the store and the signal. */
+  #noteBegun(): void {
+    if (this.#begun === undefined) return
+    const { open, options } = this.#job
+    if (open.shutdown.isClosing) throw closed()
+    options.signal?.throwIfAborted()
+    this.#forget = open.shutdown.add('consumers', () => this.end())
+    onAbort(options.signal, this.#onAbort)
+    this.#begun.resolve()
+    this.#begun = undefined
+  }
+
+  async upTo(position?: number): Promise<void> {
+    const { open, name } = this.#job
+    const upTo =
+      position === undefined ? await readHead(open.session) : integer(position, 'position', -1, Number.MAX_SAFE_INTEGER)
+    for (;;) {
+      if (this.#ending !== undefined) throw consumerClosed(name)
+      const running = this.#running
+      try {
+        if (running !== undefined) return await running.upTo(upTo)
+        if (await open.writer.call('awaitConsumer', { name, position: upTo }, { signal: this.#hold.signal })) return
+      } catch (error) {
+        const isLost = running !== this.#running || hasCode(error, 'ERR_CONSUMER_RUNNING')
+        if (running === undefined ? !this.#hold.signal.aborted : !isLost) throw error
+      }
+      await wait(PAUSE_MS)
+    }
+  }
+
+  ref(): this {
+    this.#keepsAlive = true
+    return this.#applyKeepsAlive()
+  }
+
+  unref(): this {
+    this.#keepsAlive = false
+    return this.#applyKeepsAlive()
+  }
+
+  #applyKeepsAlive(): this {
+    this.#running?.keepAlive(this.#keepsAlive)
+    // One that runs elsewhere keeps it alive while it waits for a server too.
+    const isWaiting = this.#running === undefined || this.#job.open.writer.isLinked
+    this.#alive.set(this.#keepsAlive && isWaiting && this.#ending === undefined)
+    return this
+  }
+
+  async close(options?: { readonly timeoutMs?: number | undefined }): Promise<void> {
+    const { timeoutMs = CLOSING_MS } = options === undefined ? {} : readFields(options, 'options', ['timeoutMs'])
+    const limitMs = integer(timeoutMs, 'options.timeoutMs', 0, Number.MAX_SAFE_INTEGER)
+    const running = this.#running
+    const ended = this.end(limitMs)
+    // The end waits for this handler, which may wait for this call.
+    if (running?.isCalledByHandler) await running.saved().catch(() => {})
+    else await ended
+  }
+
+  /** Closes the consumer. Resolves when it has ended, and so after the handler that has called, if one has. */
+  end(limitMs = CLOSING_MS): Promise<void> {
+    void this.#running?.end(limitMs)
+    this.#ending ??= this.#finish(undefined)
+    return this.#ending
+  }
+
+  #fail(error: unknown): void {
+    void this.#running?.end()
+    this.#ending ??= this.#finish({ error })
+  }
+
+  /** Gives the name up when the place is saved. */
+  async #finish(failure: { readonly error: unknown } | undefined): Promise<void> {
+    offAbort(this.#job.options.signal, this.#onAbort)
+    const ended = await this.#running?.stopped.then(
+      () => undefined,
+      (error: unknown) => (hasCode(error, 'ERR_CONSUMER_RUNNING') ? undefined : { error }),
+    )
+    this.#hold.abort()
+    this.#alive.set(false)
+    this.#forget?.()
+    this.#onEnd()
+    const end = failure ?? ended
+    if (this.#begun !== undefined) this.#begun.reject(end?.error)
+    else if (end === undefined) this.#settle.resolve()
+    else this.#settle.reject(end.error)
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
+  }
+
+  [inspect.custom](...inspecting: Inspecting): string {
+    const fieldsOf = (): object => {
+      const { name, position, live } = this
+      const filters = shownFilters(this.#job.filters)
+      const { unfinished = 0, parked = 0, paused = false } = this.#running?.progress() ?? {}
+      const closed = this.#ending !== undefined
+      const active = closed || this.active ? undefined : false
+      return { name, filters, active, position, live, unfinished, parked, paused, closed }
+    }
+    return shown('Consumer', fieldsOf, inspecting)
+  }
+}

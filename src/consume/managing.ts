@@ -1,0 +1,227 @@
+// The writer's calls about consumers. What concerns one that runs is done by that one.
+import { AGAIN } from '../append/payload-schemas.js'
+import { consumerName } from '../arguments/consumer.js'
+import { describe } from '../arguments/describe.js'
+import type { CheckedFilter } from '../arguments/filter.js'
+import { suggest } from '../arguments/suggestion.js'
+import { fromNative, invalidArgument, isStateLost } from '../engine/errors.js'
+import type { FollowStart } from '../follow/follower.js'
+import type { WritingStore } from '../lifecycle/parts.js'
+import { unlessAborted } from '../loop/abort.js'
+import { LogQuery } from '../read/query.js'
+import type { Session } from '../read/session.js'
+import { readHead } from '../read/single-events.js'
+import { querySpec } from '../read/spec.js'
+import { encodeRecord } from '../state/records.js'
+import type { ConsumerInfo, Parked } from '../types.js'
+import { positionOf } from '../values/checkpoint.js'
+import type { Call } from '../writer/writer.js'
+import type { HolderCall, Progress } from './holders.js'
+import { filtersOf, type KeyRecord, OpenKeys, triedAnew } from './key.js'
+import { type ConsumerRecord, encodeKey, type Holder, keyRecordName, listKeys, listRecords, readRecord } from './records.js'
+import { checkStart, placeOf, resetsOf } from './start.js'
+
+export function hold({ holders }: WritingStore, { name, holder }: { readonly name: string; readonly holder: Holder }, call: HolderCall): Promise<void> {
+  return holders.hold(consumerName(name), holder, call)
+}
+
+/** What a consumer saves at once. */
+export interface Saved {
+  /** The records of keys. Undefined removes one. */
+  readonly keys?: readonly (readonly [key: string, record: Uint8Array | undefined])[]
+  readonly record?: Uint8Array
+  readonly restsOn: number
+}
+
+export function save(
+  { holders, state }: WritingStore,
+  { name, holding, keys = [], record, restsOn }: Saved & { readonly name: string; readonly holding: string },
+): Promise<void> {
+  return holders.whileHeld(name, holding, () =>
+    Promise.all([
+      ...keys.map(([key, value]) => state.set('waiting', keyRecordName(name, key), value, restsOn)),
+      record && state.set('consumer', name, record, restsOn),
+    ]),
+  )
+}
+
+/** Lets all that run save their places. One that cannot tells its owner. */
+export async function saveAll({ holders }: WritingStore, _: undefined): Promise<void> {
+  await Promise.allSettled(holders.names.map((name) => holders.ask(name, 'saved')))
+}
+
+/** Waits until the holder of a name has done everything up to a position. Gives false if there is none, or it ends before. */
+export async function awaitPosition(
+  { holders }: WritingStore,
+  { name, position }: { readonly name: string; readonly position: number },
+  { signal }: Call,
+): Promise<boolean> {
+  return (await unlessAborted(holders.ask(name, 'upTo', position).catch(() => undefined), signal)) !== undefined
+}
+
+export async function get(open: WritingStore, name: string): Promise<ConsumerInfo | undefined> {
+  const record = await readRecord(open.state, name)
+  if (record === undefined) return undefined
+  const running = (await open.holders.ask(name, 'progress'))?.value
+  const { position, done, missed, unfinished, parked, error, paused } = running ?? (await savedProgress(open, name, record))
+  return {
+    name,
+    position,
+    lag: Math.max((await readHead(open.session)) - done, 0),
+    missed: missed.events + (await missedAfter(open.session, record.filters, missed.upTo)),
+    unfinished,
+    parked,
+    error,
+    running: running !== undefined,
+    paused,
+    filters: record.filters,
+  }
+}
+
+export async function parked(open: WritingStore, name: string): Promise<Parked[]> {
+  await open.holders.ask(name, 'saved')
+  const consumer = await readRecord(open.state, name)
+  if (consumer === undefined) throw await noConsumer(open, name)
+  const { filters, order, since } = consumer
+  const all: Parked[] = []
+  for await (const [key, record] of parkedKeys(open, name, since)) {
+    const { position, attempts, error, parkedAt = 0 } = record
+    const rest = new LogQuery(open.session, filtersOf(filters, order, key), { after: position })
+    all.push({ key, position, waiting: await rest.count(), attempts, error, parkedAt: new Date(parkedAt) })
+  }
+  return all
+}
+
+export async function retry(open: WritingStore, { name, key }: { readonly name: string; readonly key: string | undefined }): Promise<number> {
+  const running = await open.holders.ask(name, 'retry', key)
+  return running?.value ?? changeParked(open, name, key, (record) => record.position)
+}
+
+export async function skip(open: WritingStore, { name, key }: { readonly name: string; readonly key: string }, { isRepeated }: Call): Promise<void> {
+  const running = await open.holders.ask(name, 'skip', key)
+  const isSkipped = running?.value ?? (await changeParked(open, name, key, (record) => record.position + 1)) > 0
+  if (isSkipped || isRepeated) return
+  throw invalidArgument('key', `is ${describe(key)}, which has no parked event in the consumer '${name}'`)
+}
+
+interface Reset {
+  readonly name: string
+  readonly start: FollowStart
+  readonly isAgain: boolean
+  /** Tells this reset from others. */
+  readonly since: string
+}
+
+export function reset(open: WritingStore, { name, start, isAgain, since }: Reset): Promise<void> {
+  return open.holders.whileStopped(name, async () => {
+    const old = await readRecord(open.state, name).catch(nullIfLost)
+    if (old === undefined) throw await noConsumer(open, name)
+    // It was sent before.
+    if (old?.since === since) return
+    await checkStart(open, start)
+    const after = await placeOf(open, start)
+    if (isAgain) await open.queue.append({ entity: resetsOf(name), fact: AGAIN }, undefined)
+    const { order = 'entity', filters = [] } = old ?? {}
+    // Records of keys belong to the consumer as it was before, so they no longer count.
+    const hasCaughtUp = positionOf(after) >= open.session.native.newest()
+    const record: ConsumerRecord = { after, hasCaughtUp, order, filters, since }
+    await open.state.set('consumer', name, encodeRecord(record), await readHead(open.session))
+    await removeKeys(open, name, since)
+  })
+}
+
+export function remove(open: WritingStore, name: string): Promise<boolean> {
+  return open.holders.whileStopped(name, async () => {
+    if ((await readRecord(open.state, name).catch(nullIfLost)) === undefined) return false
+    await open.state.set('consumer', name, undefined, -1)
+    await removeKeys(open, name, '')
+    return true
+  })
+}
+
+/** Makes the error for a name that no consumer has ever had. */
+async function noConsumer({ state }: WritingStore, name: string): Promise<Error> {
+  const names: string[] = []
+  for await (const page of listRecords(state)) names.push(...page.map(([known]) => known))
+  return invalidArgument(
+    'name',
+    `is ${describe(name)}, but no consumer is called so`,
+    suggest(name, names),
+  )
+}
+
+/** Gives null for a record that may be lost, because it is about to be replaced. */
+function nullIfLost(error: unknown): null {
+  if (isStateLost(error)) return null
+  throw error
+}
+
+async function savedProgress(open: WritingStore, name: string, record: ConsumerRecord): Promise<Progress> {
+  const position = positionOf(record.after)
+  const { first, unfinished, parked, error } = await savedKeys(open, name, record.since)
+  const missed = { events: record.missed ?? 0, upTo: position }
+  return { position, done: Math.min(position, first - 1), missed, unfinished, parked, error, paused: false }
+}
+
+/** Gives the number of events after a position that a consumer will miss, because retention rules hide them already. */
+async function missedAfter(
+  { native }: Session,
+  filters: readonly CheckedFilter[],
+  after: number,
+): Promise<number> {
+  if (!native.hasExpired) return 0
+  try {
+    return await native.missed(querySpec(filters, { after }, undefined))
+  } catch (error) {
+    throw fromNative(error)
+  }
+}
+
+async function savedKeys({ state }: WritingStore, name: string, since: string): Promise<OpenKeys> {
+  const keys = new OpenKeys()
+  for await (const page of listKeys(state, name, since)) {
+    for (const [, record] of page) if (record !== undefined) keys.add(record)
+  }
+  return keys
+}
+
+async function* parkedKeys(
+  { state }: WritingStore,
+  name: string,
+  since: string,
+): AsyncGenerator<readonly [key: string, record: KeyRecord], void> {
+  for await (const page of listKeys(state, name, since)) {
+    for (const [key, record] of page) if (record?.parkedAt !== undefined) yield [key, record]
+  }
+}
+
+/** Takes up parked keys of a consumer that does not run, from the position that `next` gives. Gives their number. */
+async function changeParked(
+  open: WritingStore,
+  name: string,
+  one: string | undefined,
+  next: (record: KeyRecord) => number,
+): Promise<number> {
+  return open.holders.whileStopped(name, async () => {
+    const since = (await readRecord(open.state, name))?.since
+    if (since === undefined) throw await noConsumer(open, name)
+    const changes: Promise<void>[] = []
+    for await (const [key, record] of parkedKeys(open, name, since)) {
+      if (one !== undefined && key !== one) continue
+      const again = triedAnew(record, next(record))
+      changes.push(open.state.set('waiting', keyRecordName(name, key), encodeKey(again, since), -1))
+    }
+    await Promise.all(changes)
+    return changes.length
+  })
+}
+
+/** Removes the records of keys that do not belong to the consumer as it is. */
+async function removeKeys({ state }: WritingStore, name: string, since: string): Promise<void> {
+  for await (const page of listKeys(state, name, since)) {
+    const old = page.filter(([, record]) => record === undefined)
+    await Promise.all(
+      old.map(([key]) => state.set('waiting', keyRecordName(name, key), undefined, -1)),
+    )
+  }
+}

@@ -1,0 +1,33 @@
+// The engine as everything above the log reads it: the addon of this process, or a server behind the link. What changes a
+// store goes to its writer instead (src/writer).
+import type { NativeStore } from './binding.js'
+
+/** Calls that answer by promise. */
+export type EngineCall =
+  | 'head'
+  | 'versionAsync'
+  | 'appended'
+  | 'entitiesFor'
+  | 'identify'
+  | 'missed'
+  | 'isChangedSince'
+  | 'newestExpired'
+  | 'mayHaveExpired'
+  | 'stats'
+  | 'stateGet'
+  | 'stateList'
+
+/** What an engine knows at once. Behind the link it is as new as the last answer. */
+type Known = 'info' | 'newest' | 'forgettings' | 'expiries' | 'hasExpired' | 'catchUpNow'
+
+/** Ways of the addon that answer at once if they can, and so spare the switch to another thread. */
+type FastWay = 'readNow' | 'begun' | 'countNow' | 'statsNow' | 'newestExpiredNow'
+
+export interface Engine
+  extends Pick<NativeStore, EngineCall | Known | 'read' | 'verify' | 'close'>,
+    Partial<Pick<NativeStore, FastWay>> {
+  hasExpiredBy(rule: string): boolean | Promise<boolean>
+  linkStart(position: number): Uint8Array | Promise<Uint8Array>
+  /** Gives the newest position as it is at this call, where `newest` may be older. */
+  askNewest?(): Promise<number>
+}

@@ -1,0 +1,56 @@
+// Saves the states of folds where the store is written. Several processes may save states of one fold, in any order.
+import { isOutdated } from '../forget/outdated.js'
+import type { WritingStore } from '../lifecycle/parts.js'
+import {
+  type CopiedState,
+  decodeHead,
+  entityOfState,
+  type SavedHead,
+  STATES_OF_QUERIES,
+  type StateKey,
+  saveEncoded,
+  saveLarge,
+} from '../state/saved-states.js'
+import type { Call } from '../writer/writer.js'
+
+interface EncodedState {
+  readonly key: StateKey
+  readonly fold: string
+  readonly bytes: Uint8Array
+  readonly restsOn: number
+}
+
+/** Saves a state that `load()` or `execute()` has made. */
+export async function saveState(open: WritingStore, { key, fold, bytes, restsOn }: EncodedState, { isLinked }: Call): Promise<void> {
+  if (isLinked && (await isBehind(open, key, decodeHead(bytes)))) return
+  if (!key.startsWith(STATES_OF_QUERIES)) return saveEncoded(open, key, bytes, restsOn)
+  const { records } = open.models
+  // A read model takes care of its own state, and rules rely on how new that is.
+  if ((await records.all()).get(key)?.model !== undefined) return
+  await Promise.all([saveEncoded(open, key, bytes, restsOn), records.notePassing(key, fold)])
+}
+
+/** Saves the state of a read model. */
+export function saveModel(open: WritingStore, { key, copy }: { readonly key: StateKey; readonly copy: CopiedState }, { isLinked }: Call): Promise<void> {
+  const { models } = open
+  const { version: position } = copy.head
+  return models.whileSaving(async () => {
+    // Another projection of the same fold and events may be further.
+    const model = (await models.records.all()).get(key)?.model
+    if (model !== undefined && model.position > position) return
+    if (isLinked && (await isBehind(open, key, copy.head))) return
+    const parts = await saveLarge(open, key, copy, position, model?.parts)
+    open.recentStates.delete(key)
+    await models.records.noteSaved(key, position, parts)
+  })
+}
+
+/** Whether the saved state is of a higher revision than a new one, or goes further. */
+async function isBehind({ session, state }: WritingStore, key: StateKey, head: SavedHead | undefined): Promise<boolean> {
+  await state.settled()
+  const bytes = await state.get('snapshot', key).catch(() => undefined)
+  const saved = bytes && decodeHead(bytes)
+  if (saved === undefined || head === undefined) return false
+  if (saved.revision !== head.revision) return saved.revision > head.revision
+  return saved.version > head.version && !(await isOutdated(session, saved, entityOfState(key)))
+}

@@ -1,0 +1,60 @@
+// The parts of an open store.
+import type { AppendQueue } from '../append/append-queue.js'
+import type { Holders } from '../consume/holders.js'
+import type { NativeOptions, NativeStore } from '../engine/binding.js'
+import type { ReadModels } from '../folds/read-models.js'
+import type { RecentStates } from '../folds/recent-states.js'
+import type { Turns } from '../folds/turns.js'
+import type { RetentionRules } from '../forget/retention.js'
+import type { Time } from '../loop/time.js'
+import type { Session } from '../read/session.js'
+import type { StateKey } from '../state/saved-states.js'
+import type { StateLog } from '../state/state-log.js'
+import type { Submissions } from '../writer/submissions.js'
+import type { Writer } from '../writer/writer.js'
+import type { StoreInfo } from './info.js'
+import type { ShutdownSteps } from './shutdown-steps.js'
+
+/** A read model that runs through this opening. */
+export interface OwnModel {
+  readonly key: StateKey | undefined
+  /** Stands for the functions of the fold, in this process. */
+  readonly functions: string
+  /** Settles when it has gone on from its saved state. */
+  readonly begun: Promise<unknown>
+}
+
+/** The parts that every opening has. It reads through its session, and changes the store through its queue and its writer. */
+export interface OpenStore {
+  readonly session: Session
+  readonly queue: AppendQueue
+  readonly writer: Writer
+  readonly info: StoreInfo
+  /** The clock and timers of everything above the log. */
+  readonly time: Time
+  readonly turns: Turns
+  readonly recentStates: RecentStates
+  /** Small durable values by name. */
+  readonly state: StateLog
+  /** The parts that have to end before the log closes. */
+  readonly shutdown: ShutdownSteps
+  readonly ownModels: Set<OwnModel>
+  /** Names of the consumers that run or stand by through this opening. */
+  readonly ownConsumers: Set<string>
+  /** False if it was opened to be read, or with a token that may only read. */
+  readonly mayAppend: boolean
+  /** The directory; undefined for a store in memory or on a server. */
+  readonly path: string | undefined
+  /** Its options, if it shares its directory with other processes. */
+  readonly shared?: NativeOptions & { readonly directory: string; readonly lockTimeoutMs?: number }
+}
+
+/** An opening that is its own writer, with what guards the calls of all processes against each other. */
+export interface WritingStore extends OpenStore {
+  /** The engine, also for what was called before the store began to close. */
+  readonly addon: NativeStore
+  readonly retention: RetentionRules
+  readonly models: ReadModels
+  readonly holders: Holders
+  readonly submissions: Submissions
+}

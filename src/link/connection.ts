@@ -1,0 +1,313 @@
+// The server's side of one connection of the link: runs its calls, as far as its right allows.
+import { closed, fromNative, hasCode, overloaded } from '../engine/errors.js'
+import type { OpenStore } from '../lifecycle/parts.js'
+import { clearTimeout, setTimeout } from '../platform.js'
+import { demand, type Right } from '../server/rights.js'
+import { WRITER_CALLS } from '../writer/calls.js'
+import { type AppendSettings, restamp } from '../writer/packed.js'
+import type { Call, CallName } from '../writer/writer.js'
+import type { Channel, Receiver } from './channel.js'
+import { type ErrorData, fromData, toData, unknownCall } from './errors.js'
+import type { Greeting, Status, Welcome } from './greeting.js'
+import { encode, KIND, type Message, VERSION } from './messages.js'
+import { READING_CALLS, type ReadingCall, Reads } from './reading-calls.js'
+
+/** The most bytes of a greeting, and the time for it. */
+export const GREETING_BYTES = 4096
+const GREETING_MS = 60_000
+/** Calls of a connection at a time. Each subscription, consumer and read model has one or two. */
+const MOST_CALLS = 16_384
+/** Reads of a connection that make batches at a time, and the unsent bytes from which on none begins. */
+const MOST_READING = 4
+const FULL_BYTES = 2 << 20
+/** Unsent bytes, and bytes of calls under way, from which on nothing more is taken from a connection. */
+const PAUSE_BYTES = 64 << 20
+/** The time that a connection has to take its last answers. */
+const LAST_MS = 2000
+
+/** What a listener says of its connections. */
+export interface Terms {
+  readonly open: OpenStore
+  readonly right: Right
+  /** The most bytes of a message. */
+  readonly maxBytes: number
+  /** Set for clients on the network: these count for their appends, whatever they say. They read here too. */
+  readonly settings?: AppendSettings
+  /** Throws if a greeting is not that of a process of this directory. Gives what proves the same in return. */
+  admit?(greeting: Greeting): Pick<Welcome, 'proof' | 'key'>
+  /** Gives up the lock of a shared directory. */
+  resign?(): void
+}
+
+class ServedCall implements Call<unknown> {
+  readonly isLinked = true
+  readonly isRepeated: boolean
+  readonly ask: (question: unknown) => Promise<unknown>
+  /** Whether it may last for ever. */
+  readonly isWaiting: boolean
+  /** Made when it is asked for, because most calls do not. */
+  #controller: AbortController | undefined
+
+  constructor(isRepeated: boolean, isWaiting: boolean, ask: ServedCall['ask']) {
+    this.isRepeated = isRepeated
+    this.isWaiting = isWaiting
+    this.ask = ask
+  }
+
+  get signal(): AbortSignal {
+    this.#controller ??= new AbortController()
+    return this.#controller.signal
+  }
+
+  stop(reason?: string): void {
+    this.#controller ??= new AbortController()
+    this.#controller.abort(reason)
+  }
+}
+
+interface Question {
+  readonly of: number
+  resolve(answer: unknown): void
+  reject(error: unknown): void
+}
+
+export class Connection implements Receiver {
+  /** Resolves when the connection has ended, and its calls too. */
+  readonly done: Promise<void>
+  readonly #channel: Channel
+  readonly #terms: Terms
+  readonly #reads: Reads
+  readonly #calls = new Map<number, ServedCall>()
+  readonly #questions = new Map<number, Question>()
+  #lastQuestion = 0
+  #isGreeted = false
+  #isClosing = false
+  #info = ''
+  #reading = 0
+  readonly #waitingForRoom: (() => void)[] = []
+  #callBytes = 0
+  #isPaused = false
+  #onDone!: () => void
+
+  constructor(channel: Channel, terms: Terms) {
+    this.#channel = channel
+    this.#terms = terms
+    this.#reads = new Reads(terms.open.session, (work) => this.#whenRoom(work))
+    this.done = new Promise((resolve) => {
+      this.#onDone = resolve
+    })
+    channel.receiver = this
+    Connection.#endUnlessGreeted(new WeakRef(this))
+  }
+
+  static #endUnlessGreeted(own: WeakRef<Connection>): void {
+    setTimeout(() => {
+      const connection = own.deref()
+      if (connection !== undefined && !connection.#isGreeted) connection.#channel.destroy()
+    }, GREETING_MS).unref()
+  }
+
+  receive({ kind, id, value }: Message): void {
+    if (kind === KIND.call || kind === KIND.repeat) {
+      const [name, given] = value as [string, unknown]
+      if (!this.#isGreeted) this.#welcome(id, name, given as Greeting)
+      // What a closing server does not answer is sent to the next one, in order.
+      else if (!this.#isClosing) void this.#run(id, name, given, kind === KIND.repeat)
+    } else if (kind === KIND.stop) this.#stop(id, typeof value === 'string' ? value : undefined)
+    else if (kind === KIND.ping) this.#send(KIND.pong, 0, null)
+    else if (kind === KIND.answer || kind === KIND.refusal) {
+      const question = this.#questions.get(id)
+      this.#questions.delete(id)
+      if (kind === KIND.answer) question?.resolve(value)
+      else question?.reject(fromData({ ...(value as ErrorData) }))
+    }
+  }
+
+  #welcome(id: number, name: string, greeting: Greeting): void {
+    const { right, maxBytes, admit } = this.#terms
+    if (name !== 'hello' || !(greeting.version >= 0)) return this.#channel.destroy()
+    try {
+      const proofs = admit?.(greeting)
+      const version = Math.min(greeting.version, VERSION)
+      const welcome = { version, right, status: this.#status(), ...proofs }
+      this.#send(KIND.result, id, welcome)
+      this.#isGreeted = true
+      this.#channel.maxBytes = maxBytes
+    } catch {
+      // A listener of another store, or one that closes. The client looks for the right one.
+      this.#channel.destroy()
+    }
+  }
+
+  #status(): Status {
+    const { session, info: known } = this.#terms.open
+    const { native } = session
+    native.catchUpNow()
+    const { forgettings, expiries, hasExpired } = native
+    const info = known.text
+    const isNews = info !== this.#info
+    this.#info = info
+    return { newest: native.newest(), forgettings, expiries, hasExpired, info: isNews ? info : undefined }
+  }
+
+  first(): Buffer | undefined {
+    const { open, settings } = this.#terms
+    const isNeeded = settings !== undefined && this.#isGreeted && !open.session.closed
+    return isNeeded ? encode(KIND.status, 0, this.#status()) : undefined
+  }
+
+  async #run(id: number, name: string, given: unknown, isRepeated: boolean): Promise<void> {
+    if (name === 'resign') return this.#terms.resign?.()
+    const row = Object.hasOwn(WRITER_CALLS, name) ? WRITER_CALLS[name as CallName] : undefined
+    const reading = Object.hasOwn(READING_CALLS, name) ? READING_CALLS[name as ReadingCall] : undefined
+    const kind = row ?? reading
+    if (kind === undefined) return this.#send(KIND.error, id, unknownCall(String(name).slice(0, 100)))
+    if (this.#calls.has(id)) return this.#channel.destroy()
+    const call = new ServedCall(isRepeated, 'lasts' in kind, (question) => this.#ask(id, question))
+    const bytes = given instanceof Uint8Array ? given.length : 0
+    this.#calls.set(id, call)
+    this.#callBytes += bytes
+    try {
+      if (this.#calls.size > MOST_CALLS) {
+        throw overloaded(`A connection may have ${MOST_CALLS} calls and subscriptions at a time: end some, or connect once more.`)
+      }
+      demand(this.#terms.right, row?.right ?? 'read', `The call '${name}'`)
+      this.#pauseIfFull()
+      const result = reading === undefined ? this.#write(name as CallName, given, call) : reading.run(this.#reads, given as never, call)
+      this.#send(KIND.result, id, await result)
+    } catch (error) {
+      this.#refuse(id, fromNative(error), call)
+    } finally {
+      this.#calls.delete(id)
+      this.#callBytes -= bytes
+      this.#dropQuestions(id)
+      this.#pauseIfFull()
+      this.#endIfDone()
+    }
+  }
+
+  #write(name: CallName, given: unknown, call: ServedCall): Promise<unknown> {
+    const { open, settings } = this.#terms
+    const append = name === 'forget' ? (given as { readonly append: Uint8Array }).append : undefined
+    if (append !== undefined) restamp(append, call.isRepeated, settings)
+    if (name !== 'append') return open.writer.call(name, given as never, call as never)
+    restamp(given as Uint8Array, call.isRepeated, settings)
+    // An append is never stopped.
+    return open.writer.call(name, given as Uint8Array)
+  }
+
+  #refuse(id: number, error: unknown, call: ServedCall): void {
+    if (this.#isClosing && call.signal.aborted) return
+    // The store has closed. Later appends must not pass this one, so the connection takes nothing more.
+    if (hasCode(error, 'ERR_CLOSED') && this.#terms.open.session.closed) void this.close()
+    else this.#send(KIND.error, id, toData(error))
+  }
+
+  #send(kind: number, id: number, value: unknown): void {
+    // A call that a closing server has stopped has not ended for its caller.
+    if (kind === KIND.result && this.#isClosing && this.#calls.get(id)?.isWaiting && this.#calls.get(id)?.signal.aborted) return
+    this.#channel.send(encode(kind, id, value))
+    this.#pauseIfFull()
+  }
+
+  #ask(of: number, question: unknown): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      if (this.#calls.get(of)?.signal.aborted !== false) throw closed()
+      this.#lastQuestion = (this.#lastQuestion % 0xffff_ffff) + 1
+      this.#questions.set(this.#lastQuestion, { of, resolve, reject })
+      this.#send(KIND.question, this.#lastQuestion, [of, question])
+    })
+  }
+
+  #stop(id: number, reason?: string): void {
+    this.#calls.get(id)?.stop(reason)
+    this.#dropQuestions(id)
+  }
+
+  #dropQuestions(call: number): void {
+    for (const [id, { of, reject }] of this.#questions) {
+      if (of === call && this.#questions.delete(id)) reject(closed())
+    }
+  }
+
+  #hasRoom(): boolean {
+    const channel = this.#channel
+    return !channel.isOpen || (this.#reading < MOST_READING && channel.unsentBytes < FULL_BYTES)
+  }
+
+  /** So a client that does not read costs no memory, however much it asks for. */
+  async #whenRoom<T>(work: () => T | Promise<T>): Promise<T> {
+    if (this.#waitingForRoom.length > 0 || !this.#hasRoom()) {
+      await new Promise<void>((resolve) => this.#waitingForRoom.push(resolve))
+    } else this.#reading++
+    try {
+      if (!this.#channel.isOpen) throw closed()
+      return await work()
+    } finally {
+      this.#reading--
+      this.#makeRoom()
+    }
+  }
+
+  #makeRoom(): void {
+    while (this.#waitingForRoom.length > 0 && this.#hasRoom()) {
+      this.#reading++
+      this.#waitingForRoom.shift()?.()
+    }
+  }
+
+  sent(): void {
+    this.#makeRoom()
+    this.#pauseIfFull()
+  }
+
+  #pauseIfFull(): void {
+    const isFull = this.#channel.unsentBytes > PAUSE_BYTES || this.#callBytes > PAUSE_BYTES
+    if (isFull !== this.#isPaused) this.#channel.pause(isFull)
+    this.#isPaused = isFull
+  }
+
+  ended(): void {
+    for (const id of this.#calls.keys()) this.#stop(id)
+    this.#makeRoom()
+    this.#endIfDone()
+  }
+
+  /** Takes no more calls, lets short ones finish, and stops the others, which the client makes again elsewhere. */
+  close(): Promise<void> {
+    if (this.#isClosing) return this.done
+    this.#isClosing = true
+    const timer = setTimeout(() => this.#channel.destroy(), LAST_MS)
+    void this.done.then(() => clearTimeout(timer))
+    for (const [id, call] of this.#calls) if (call.isWaiting) this.#stop(id)
+    this.#endIfDone()
+    return this.done
+  }
+
+  #endIfDone(): void {
+    if (this.#calls.size > 0) return
+    if (!this.#channel.isOpen) {
+      this.#reads.close()
+      this.#onDone()
+    } else if (this.#isClosing) this.#channel.end()
+  }
+}
+
+/** The connections of a listener. */
+export class Connections {
+  readonly #all = new Set<Connection>()
+
+  get size(): number {
+    return this.#all.size
+  }
+
+  add(channel: Channel, terms: Terms): void {
+    const connection = new Connection(channel, terms)
+    this.#all.add(connection)
+    void connection.done.then(() => this.#all.delete(connection))
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([...this.#all].map((connection) => connection.close()))
+  }
+}

@@ -1,0 +1,58 @@
+// The first call of each connection, and its answer.
+import type { Right } from '../server/rights.js'
+import type { Channel } from './channel.js'
+import { type ErrorData, fromData } from './errors.js'
+import { encode, KIND, VERSION } from './messages.js'
+
+export interface Greeting {
+  readonly version: number
+  /** Between processes of a directory: the secret from `LINK`, and what tells the directory from its copies. */
+  readonly secret?: string
+  readonly directory?: string
+}
+
+/** What a client has to know at once of a server's engine. It comes before all answers that are as new. */
+export interface Status {
+  readonly newest: number
+  readonly forgettings: number
+  readonly expiries: number
+  readonly hasExpired: boolean
+  /** The store's id and state as JSON, if that has changed. */
+  readonly info?: string | undefined
+}
+
+export interface Welcome {
+  readonly version: number
+  readonly right: Right
+  readonly status: Status & { readonly info: string }
+  /** Between processes of a directory: the proof from `LINK`, and the key for threads of the writer's own process. */
+  readonly proof?: string | undefined
+  readonly key?: string | undefined
+}
+
+/** A channel whose other side has answered. */
+export interface Greeted {
+  readonly channel: Channel
+  readonly welcome: Welcome
+}
+
+/** Greets the other side. Gives undefined if the channel ends before it answers, and rejects if it refuses. */
+export function greet(channel: Channel, greeting: Omit<Greeting, 'version'>, signal: AbortSignal): Promise<Greeted | undefined> {
+  const stop = (): void => channel.destroy()
+  return new Promise<Greeted | undefined>((resolve, reject) => {
+    channel.receiver = {
+      receive({ kind, value }) {
+        if (kind === KIND.result) return resolve({ channel, welcome: value as Welcome })
+        if (kind === KIND.error) reject(fromData(value as ErrorData))
+        if (kind !== KIND.status) channel.destroy()
+      },
+      ended: () => resolve(undefined),
+    }
+    signal.addEventListener('abort', stop)
+    if (signal.aborted || !channel.isOpen) {
+      stop()
+      resolve(undefined)
+    }
+    channel.send(encode(KIND.call, 0, ['hello', { ...greeting, version: VERSION }]))
+  }).finally(() => signal.removeEventListener('abort', stop))
+}

@@ -1,0 +1,314 @@
+// The client's side of the link. It keeps each call until it is answered, and sends it again over the next connection.
+import { hasError } from '../append/receipt.js'
+import { closed, limitExceeded } from '../engine/errors.js'
+import { offAbort, onAbort } from '../loop/abort.js'
+import { clearInterval, setInterval } from '../platform.js'
+import type { CallKind } from '../writer/calls.js'
+import { restamp } from '../writer/packed.js'
+import { Submissions } from '../writer/submissions.js'
+import type { Call } from '../writer/writer.js'
+import { type ErrorData, fromData, toData } from './errors.js'
+import type { Greeted, Status, Welcome } from './greeting.js'
+import { asRepeat, decode, encode, KIND, type Message } from './messages.js'
+
+/** Calls that are under way at a time, without those that last. The others wait here, so that the server need not refuse them. */
+const MOST_UNDER_WAY = 1024
+/** A silent connection is asked for a sign of life after this long, if only standing calls wait. */
+const PING_MS = 20_000
+const TICK_MS = 1000
+/** The patience of a store that closes. */
+const CLOSING_MS = 5000
+
+/** Finds the other side. */
+export interface Dialer {
+  /** Makes a connection, and tries until it has one or the signal is aborted. Rejects if trying again is of no use. */
+  dial(signal: AbortSignal): Promise<Greeted>
+  /** How long calls wait while nobody answers. */
+  readonly patienceMs: number
+  /** The error of calls that have waited so long. */
+  silence(): ErrorData
+  /** Whether a silent connection may be dead. Between processes of one machine the system says when it is. */
+  readonly isNetwork: boolean
+  /** Whether another process can take the writer's place. */
+  readonly canTakeOver: boolean
+  close(): Promise<void>
+}
+
+export interface LinkCall extends Call<never>, Pick<CallKind, 'lasts'> {
+  /** Whether it waits for the other side however long that is away. A standing call does. */
+  readonly isPatient?: boolean
+}
+
+interface Pending {
+  readonly id: number
+  readonly name: string
+  message: Buffer
+  readonly call: LinkCall
+  /** Whether it was sent over the present connection, and over any. */
+  isSent: boolean
+  wasSent: boolean
+  /** Milliseconds for which it has waited while nobody answered. */
+  waited: number
+  readonly stop: () => void
+  resolve(value: unknown): void
+  reject(error: unknown): void
+}
+
+export class Link {
+  /** What the other side has said at the last connection, and since. */
+  welcome!: Welcome
+  status!: Status
+  info!: string
+  readonly #dialer: Dialer
+  readonly #closing = new AbortController()
+  #patienceMs: number
+  #greeted: Greeted | undefined
+  /** The way past the connection, if the writer is a thread of this process. */
+  #direct: Submissions | undefined
+  #dialing: Promise<void> | undefined
+  /** In the order of the calls. */
+  readonly #pending = new Map<number, Pending>()
+  readonly #unsent = new Set<Pending>()
+  #lastId = 0
+  #underWay = 0
+  /** Number of calls that keep the process alive. */
+  #alive = 0
+  #ticker: NodeJS.Timeout | undefined
+  #silentMs = 0
+
+  constructor(dialer: Dialer, first: Greeted) {
+    this.#dialer = dialer
+    this.#patienceMs = dialer.patienceMs
+    this.#use(first)
+  }
+
+  call(name: string, given: unknown, call: LinkCall = {}): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      if (this.#closing.signal.aborted) throw closed()
+      const { signal, isRepeated = false } = call
+      signal?.throwIfAborted()
+      this.#lastId = (this.#lastId % 0xffff_ffff) + 1
+      const id = this.#lastId
+      const message = encode(isRepeated ? KIND.repeat : KIND.call, id, [name, given])
+      const stop = (): void => this.#stop(pending)
+      const pending = { id, name, message, call, isSent: false, wasSent: isRepeated, waited: 0, stop, resolve, reject }
+      this.#pending.set(id, pending)
+      this.#unsent.add(pending)
+      onAbort(signal, stop)
+      this.#ticker ??= setInterval(() => this.#tick(), this.#tickMs()).unref()
+      if (call.lasts !== 'standing' && this.#alive++ === 0) this.#ticker.ref()
+      if (this.#greeted === undefined) this.#redial()
+      else if (call.lasts === undefined) this.#sendSome()
+      else this.#send(pending)
+    })
+  }
+
+  /** Makes a call that matters only to the present connection, and whose answer nobody needs. */
+  tell(name: string, given?: unknown): void {
+    this.#lastId = (this.#lastId % 0xffff_ffff) + 1
+    this.#greeted?.channel.send(encode(KIND.call, this.#lastId, [name, given]))
+  }
+
+  /** The error of a call that nobody has answered. */
+  get silence(): ErrorData {
+    return this.#dialer.silence()
+  }
+
+  /** The appends that have no outcomes yet, as they were given. */
+  get unsettled(): Uint8Array[] {
+    const appends = [...this.#pending.values()].filter(({ name }) => name === 'append')
+    return appends.map(({ message }) => givenOf(message) as Uint8Array)
+  }
+
+  /** The writer's engine, if it is in this process and has all appends so far. */
+  get directEngine(): Submissions['native'] {
+    return this.#unsent.size === 0 ? (this.#direct?.native ?? null) : null
+  }
+
+  #use(greeted: Greeted): void {
+    const { channel, welcome } = greeted
+    this.#greeted = greeted
+    this.welcome = welcome
+    this.#takeStatus(welcome.status)
+    this.#silentMs = 0
+    const { key } = welcome
+    const direct = key === undefined ? undefined : new Submissions(() => key)
+    this.#direct = direct?.native === null ? undefined : direct
+    channel.receiver = { receive: (message) => this.#receive(message, greeted), ended: () => this.#lose(greeted) }
+    if (!channel.isOpen) return this.#lose(greeted)
+    for (const pending of this.#unsent) if (pending.call.lasts === 'standing') this.#send(pending)
+    for (const pending of this.#unsent) {
+      if (pending.call.lasts !== undefined || this.#underWay < MOST_UNDER_WAY) this.#send(pending)
+    }
+  }
+
+  #takeStatus(status: Status): void {
+    this.status = status
+    this.info = status.info ?? this.info
+  }
+
+  #lose(greeted: Greeted): void {
+    if (this.#greeted !== greeted) return
+    this.#greeted = undefined
+    this.#direct?.close()
+    this.#direct = undefined
+    this.#underWay = 0
+    this.#unsent.clear()
+    for (const pending of this.#pending.values()) {
+      pending.isSent = false
+      if (pending.call.signal?.aborted) this.#stop(pending)
+      else this.#unsent.add(pending)
+    }
+    if (this.#dialer.canTakeOver || this.#pending.size > 0) this.#redial()
+  }
+
+  #redial(): void {
+    const { signal } = this.#closing
+    if (signal.aborted) return
+    this.#dialing ??= this.#dialer.dial(signal).then(
+      (greeted) => {
+        this.#dialing = undefined
+        if (signal.aborted) greeted.channel.destroy()
+        else this.#use(greeted)
+      },
+      (error: unknown) => {
+        // The next call tries again.
+        this.#dialing = undefined
+        for (const pending of this.#pending.values()) this.#fail(pending, toData(error))
+      },
+    )
+  }
+
+  #sendSome(): void {
+    for (const pending of this.#unsent) {
+      if (this.#underWay >= MOST_UNDER_WAY) return
+      this.#send(pending)
+    }
+  }
+
+  #send(pending: Pending): void {
+    const greeted = this.#greeted
+    if (greeted === undefined) return
+    const { maxBytes } = greeted.channel
+    if (pending.message.length > maxBytes) {
+      const argument = pending.name === 'append' ? 'events' : 'value'
+      return this.#settle(pending).reject(limitExceeded(argument, 'bytes', maxBytes, pending.message.length))
+    }
+    const { wasSent } = pending
+    if (wasSent) pending.message = asRepeat(pending.message)
+    this.#unsent.delete(pending)
+    pending.isSent = true
+    pending.wasSent = true
+    if (pending.call.lasts === undefined) this.#underWay++
+    if (pending.name !== 'append' || this.#direct === undefined) return greeted.channel.send(pending.message)
+    const submission = givenOf(pending.message) as Uint8Array
+    if (wasSent) restamp(submission, true)
+    const answer = (kind: number, value: unknown): void => this.#receive({ kind, id: pending.id, value }, greeted)
+    this.#direct.append(submission).then(
+      (outcomes) => answer(KIND.result, outcomes),
+      // A writer that closes ends the connection too.
+      (error: unknown) => toData(error).code !== 'ERR_CLOSED' && answer(KIND.error, toData(error)),
+    )
+  }
+
+  #receive({ kind, id, value }: Message, greeted: Greeted): void {
+    if (this.#greeted !== greeted) return
+    if (kind === KIND.status) return this.#takeStatus(value as Status)
+    if (kind === KIND.question) return void this.#answer(id, value as [number, never], greeted)
+    const pending = this.#pending.get(id)
+    if (pending === undefined || (kind !== KIND.result && kind !== KIND.error)) return
+    const { canTakeOver } = this.#dialer
+    if (kind === KIND.result) {
+      // A writer that is poisoned writes nothing more, and the next one recovers the log.
+      if (canTakeOver && pending.name === 'append' && hasError(value as Uint8Array, 'ERR_POISONED')) this.tell('resign')
+      this.#settle(pending).resolve(value)
+    } else if (canTakeOver && (value as ErrorData).isUnknownCall === true) return this.tell('resign')
+    else {
+      const { signal } = pending.call
+      this.#settle(pending).reject(signal?.aborted ? signal.reason : fromData(value as ErrorData))
+    }
+    this.#sendSome()
+  }
+
+  async #answer(id: number, [of, question]: [number, never], { channel }: Greeted): Promise<void> {
+    try {
+      channel.send(encode(KIND.answer, id, await this.#pending.get(of)?.call.ask?.(question)))
+    } catch (error) {
+      channel.send(encode(KIND.refusal, id, toData(error)))
+    }
+  }
+
+  /** Stops a call. One that is under way may be done all the same, so its answer is waited for. */
+  #stop(pending: Pending): void {
+    const { signal, lasts, isPatient } = pending.call
+    const reason: unknown = signal?.reason
+    if (pending.isSent) {
+      this.#greeted?.channel.send(encode(KIND.stop, pending.id, typeof reason === 'string' ? reason : undefined))
+    }
+    if (lasts === 'standing') this.#settle(pending).resolve(undefined)
+    else if (!pending.isSent || isPatient) this.#settle(pending).reject(reason)
+  }
+
+  #settle(pending: Pending): Pending {
+    if (!this.#pending.delete(pending.id)) return pending
+    this.#unsent.delete(pending)
+    offAbort(pending.call.signal, pending.stop)
+    if (pending.isSent && pending.call.lasts === undefined) this.#underWay--
+    if (pending.call.lasts !== 'standing' && --this.#alive === 0) this.#ticker?.unref()
+    return pending
+  }
+
+  #fail(pending: Pending, error: ErrorData): void {
+    const mayBeWritten = pending.wasSent && WRITING.has(pending.name)
+    this.#settle(pending).reject(fromData({ ...error, written: mayBeWritten && 'unknown' }))
+  }
+
+  #tickMs(): number {
+    return Math.max(Math.min(TICK_MS, this.#dialer.patienceMs / 4), 1)
+  }
+
+  /** Counts ticks and not the time, because this thread may have been too busy to hear. */
+  #tick(): void {
+    const tickMs = this.#tickMs()
+    const channel = this.#greeted?.channel
+    if (this.#pending.size === 0) {
+      clearInterval(this.#ticker)
+      this.#ticker = undefined
+      this.#silentMs = 0
+      return
+    }
+    const hasHeard = channel?.hasHeard === true
+    if (channel !== undefined) channel.hasHeard = false
+    this.#silentMs = hasHeard ? 0 : this.#silentMs + tickMs
+    if (this.#alive > 0 || this.#silentMs >= PING_MS) channel?.send(encode(KIND.ping, 0, null))
+    for (const pending of this.#pending.values()) {
+      pending.waited = hasHeard ? 0 : pending.waited + tickMs
+      const { lasts, isPatient } = pending.call
+      if (pending.waited < this.#patienceMs || lasts === 'standing' || isPatient) continue
+      if (pending.isSent) channel?.send(encode(KIND.stop, pending.id, undefined))
+      this.#fail(pending, this.#dialer.silence())
+    }
+    if (this.#dialer.isNetwork && this.#silentMs >= this.#dialer.patienceMs) channel?.destroy()
+  }
+
+  /** Lets calls wait less long from now on. */
+  hurry(): void {
+    this.#patienceMs = Math.min(this.#patienceMs, CLOSING_MS)
+  }
+
+  /** Ends all calls with ERR_CLOSED, and the connection. */
+  async close(): Promise<void> {
+    this.#closing.abort(closed())
+    clearInterval(this.#ticker)
+    for (const pending of this.#pending.values()) this.#fail(pending, toData(closed()))
+    this.#direct?.close()
+    this.#greeted?.channel.end()
+    this.#greeted = undefined
+    await this.#dialer.close()
+  }
+}
+
+/** Calls after which a caller has to be told if nobody knows whether they were stored. */
+const WRITING = new Set(['append', 'forget', 'unforget', 'setValues'])
+
+const givenOf = (message: Buffer): unknown => (decode(message).value as [string, unknown])[1]

@@ -1,0 +1,80 @@
+// The way of appends over the link, for the queue that packs them. Their outcomes come back in order, whatever happens.
+import type { Appending } from '../append/append-queue.js'
+import { APPEND } from '../append/layout.js'
+import { failedOutcomes } from '../append/receipt.js'
+import type { OnOutcomes } from '../engine/binding.js'
+import { overloaded } from '../engine/errors.js'
+import { type AppendSettings, sequencesOf, stamped, viewOf } from '../writer/packed.js'
+import { toData } from './errors.js'
+import type { Link } from './link.js'
+
+export interface LinkedAppendsParts {
+  readonly link: Link
+  readonly settings: AppendSettings
+  readonly maxInFlightBytes: number
+  /** Gives a position that the log has reached. */
+  newest(): number
+  readonly onOutcomes: OnOutcomes
+  /** Appends while the thread waits, and gives the packed outcome. */
+  appendSync(submission: Uint8Array): Uint8Array
+}
+
+export class LinkedAppends implements Appending {
+  readonly #parts: LinkedAppendsParts
+  /** The submissions whose outcomes were not handed on, in order. */
+  readonly #sent: { outcomes: Uint8Array | undefined }[] = []
+  #bytes = 0
+  #staged: Uint8Array[] = []
+
+  constructor(parts: LinkedAppendsParts) {
+    this.#parts = parts
+  }
+
+  stamp(submission: Uint8Array): Uint8Array {
+    return stamped(submission, this.#parts.newest() + 1, this.#parts.settings)
+  }
+
+  submit(packed: Uint8Array): void {
+    if (packed.length === 0) return
+    const { link, maxInFlightBytes, onOutcomes } = this.#parts
+    const { length } = packed
+    const sequences = sequencesOf(packed)
+    const own: { outcomes: Uint8Array | undefined } = { outcomes: undefined }
+    const settle = (outcomes: unknown): void => {
+      own.outcomes = outcomes as Uint8Array
+      this.#bytes -= length
+      while (this.#sent[0]?.outcomes !== undefined) onOutcomes(this.#sent.shift()?.outcomes as Uint8Array)
+    }
+    const isTooMuch = this.#bytes > 0 && this.#bytes + length > maxInFlightBytes
+    const problem = 'wait for the writer, which is more than maxInFlightBytes: try again when earlier appends have settled.'
+    const answer = isTooMuch
+      ? Promise.reject(overloaded(`${this.#bytes} bytes ${problem}`, this.#bytes))
+      : link.call('append', this.stamp(packed))
+    this.#bytes += length
+    this.#sent.push(own)
+    answer.then(settle, (error: unknown) => settle(failedOutcomes(sequences, toData(error))))
+  }
+
+  stage(part: Uint8Array): void {
+    this.#staged.push(new Uint8Array(part))
+  }
+
+  submitStaged(): void {
+    const append = Buffer.concat(this.#staged)
+    this.#staged = []
+    viewOf(append).setUint32(APPEND.length, append.length, true)
+    this.submit(append)
+  }
+
+  unstage(): void {
+    this.#staged = []
+  }
+
+  appendSync(submission: Uint8Array): Uint8Array {
+    return this.#parts.appendSync(this.stamp(submission))
+  }
+
+  /** The link keeps the process alive while it has calls. */
+  ref(): void {}
+  unref(): void {}
+}

@@ -1,0 +1,63 @@
+// The parts of a store whose writer is behind the link.
+import type { AppendQueue } from '../append/append-queue.js'
+import type { Info } from '../lifecycle/info.js'
+import { StoreInfo } from '../lifecycle/info.js'
+import { newParts } from '../lifecycle/open.js'
+import type { OpenStore } from '../lifecycle/parts.js'
+import { systemTime } from '../loop/time.js'
+import { parseJson } from '../platform.js'
+import type { Session } from '../read/session.js'
+import { StateLog } from '../state/state-log.js'
+import { overLink } from '../state/values.js'
+import { type CallKind, WRITER_CALLS } from '../writer/calls.js'
+import type { Call, Writer } from '../writer/writer.js'
+import type { Link } from './link.js'
+import { LinkedAppends, type LinkedAppendsParts } from './linked-appends.js'
+
+export const DEFAULT_IN_FLIGHT_BYTES = 256 << 20
+
+export function linkedWriter(link: Link): Writer {
+  return {
+    isLinked: true,
+    call(name, given, call) {
+      const { lasts }: CallKind = WRITER_CALLS[name]
+      const own = (call ?? {}) as Call<never>
+      const ask = own.ask && ((question: never) => own.ask?.(question))
+      const linked = { signal: own.signal, isRepeated: own.isRepeated, ...(lasts && { lasts }), ...(ask && { ask }) }
+      return link.call(name, given, linked) as Promise<never>
+    },
+    beginClosing: () => link.hurry(),
+    close: () => link.close(),
+  }
+}
+
+export function linkedParts(
+  session: Session,
+  queue: AppendQueue,
+  writer: Writer,
+  appends: Omit<LinkedAppendsParts, 'newest' | 'onOutcomes'>,
+): OpenStore {
+  const { link } = appends
+  const { native, path } = session
+  const onOutcomes = (outcomes: Uint8Array): void => queue.receive(outcomes)
+  queue.attach(new LinkedAppends({ ...appends, newest: () => native.newest(), onOutcomes }), session.wakeUps)
+  return {
+    ...{ session, queue, writer, path, time: systemTime, ...newParts() },
+    info: session.isRemote ? new StoreInfo(session) : new StoreInfo(session, ofWriter(link)),
+    state: new StateLog(session, overLink(native, writer)),
+    mayAppend: link.welcome.right !== 'read',
+  }
+}
+
+function ofWriter(link: Link): () => Pick<Info, 'readOnly' | 'recovery'> {
+  let text: string | undefined
+  let known: Pick<Info, 'readOnly' | 'recovery'>
+  return () => {
+    if (text !== link.info) {
+      const { readOnly, recovery } = parseJson(link.info) as Info
+      known = { readOnly, recovery: Object.freeze(recovery) }
+      text = link.info
+    }
+    return known
+  }
+}

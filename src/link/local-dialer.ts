@@ -1,0 +1,138 @@
+// Finds the writer of a shared directory, or lets this process become it.
+import { connect } from 'node:net'
+import type { Worker } from 'node:worker_threads'
+import type { NativeOptions } from '../engine/binding.js'
+import { fromSystem } from '../engine/errors.js'
+import { now, pause } from '../platform.js'
+import { Channel, LOCAL_MAX_BYTES, overSocket } from './channel.js'
+import { type ErrorData, fromData, toData, writerSilent } from './errors.js'
+import { type Greeted, greet } from './greeting.js'
+import type { Dialer } from './link.js'
+import { addressOf, identityOf, type LinkFile, readLinkFile } from './link-file.js'
+import type { Candidacy, WriterNews } from './threads/writer.js'
+import { startThread } from './threads.js'
+
+export const PATIENCE_MS = 30_000
+const TRY_MS = 10
+/** A process that was asked for the lock leaves it to the others this long. */
+const HOLD_BACK_MS = 500
+
+/** The thread by which this process tries for the lock, and writes if it gets it. */
+interface Candidate {
+  readonly worker: Worker
+  readonly isNeedless: Int32Array
+  /** Resolves when it has ended, with its error if it has one. */
+  readonly ended: Promise<ErrorData | undefined>
+}
+
+export class LocalDialer implements Dialer {
+  readonly isNetwork = false
+  readonly patienceMs: number
+  readonly canTakeOver = true
+  /** What the lock has said last, while this process has not got it. */
+  locked: ErrorData | undefined
+  /** The `LINK` that was read last. */
+  found: LinkFile | undefined
+  /** Whether the thread of this process has the lock. */
+  hasLock = false
+  readonly #directory: string
+  readonly #options: NativeOptions
+  readonly #joinsAny: boolean
+  #candidate: Candidate | undefined
+  #failure: ErrorData | undefined
+  #holdsBackUntil = 0
+  /** That of the directory at the first connection. */
+  #identity: string | undefined
+
+  /** With `joinsAny` it also joins a writer that has not opened the store as shared. */
+  constructor(directory: string, options: NativeOptions, patienceMs: number, joinsAny: boolean) {
+    this.#directory = directory
+    this.#options = options
+    this.patienceMs = patienceMs
+    this.#joinsAny = joinsAny
+  }
+
+  silence(): ErrorData {
+    const isPlain = this.found?.isShared !== true && !this.#joinsAny
+    return (isPlain ? this.locked : undefined) ?? writerSilent(this.#directory, (this.locked?.pid as number | undefined) ?? this.found?.pid)
+  }
+
+  async dial(signal: AbortSignal): Promise<Greeted> {
+    this.#failure = undefined
+    for (;;) {
+      const greeted = await this.#join(signal)
+      if (greeted !== undefined) {
+        if (this.#candidate !== undefined) Atomics.store(this.#candidate.isNeedless, 0, 1)
+        this.locked = undefined
+        return greeted
+      }
+      signal.throwIfAborted()
+      if (this.#failure !== undefined) throw fromData(this.#failure)
+      if (now() >= this.#holdsBackUntil) this.#candidate ??= this.#tryForLock()
+      await pause(TRY_MS)
+    }
+  }
+
+  async #join(signal: AbortSignal): Promise<Greeted | undefined> {
+    const directory = this.#directory
+    const found = await readLinkFile(directory).catch((error: unknown) => Promise.reject(fromSystem(directory, error)))
+    this.found = found
+    const identity = await identityOf(directory).catch(() => undefined)
+    if (this.#identity !== undefined && identity !== this.#identity) {
+      const message = `${directory}: the store's directory was renamed, removed or replaced while the store was open: put it back, or close the store and open it again.`
+      throw fromData({ code: 'ERR_IO', message, path: directory, errno: 'ESTALE' })
+    }
+    if (found === undefined || identity === undefined || !(found.isShared || this.#joinsAny)) return undefined
+    const reached = await addressOf(directory, found).catch(() => undefined)
+    if (reached === undefined) return undefined
+    try {
+      const channel = new Channel(overSocket(connect(reached.address)), LOCAL_MAX_BYTES)
+      const greeted = await greet(channel, { secret: found.secret, directory: identity }, signal)
+      // Somebody else may have taken the address of a writer that is gone.
+      if (greeted?.welcome.proof !== found.proof) return void channel.destroy()
+      this.#identity = identity
+      return greeted
+    } finally {
+      await reached.close()
+    }
+  }
+
+  #tryForLock(): Candidate {
+    const isNeedless = new Int32Array(new SharedArrayBuffer(4))
+    // Only the first opening may make a store.
+    const options = { ...this.#options, create: this.#options.create && this.#identity === undefined }
+    const worker = startThread('writer', { directory: this.#directory, options, isNeedless } satisfies Candidacy)
+    let failure: ErrorData | undefined
+    worker.on('message', (news: WriterNews) => {
+      if (news.is === 'locked') this.locked = news.error
+      else if (news.is === 'opening') this.hasLock = true
+      else if (news.is === 'resigned') this.#holdsBackUntil = now() + HOLD_BACK_MS
+      else if (news.is === 'ended') failure = news.error
+    })
+    worker.on('error', (error) => {
+      failure = toData(error)
+    })
+    const ended = new Promise<ErrorData | undefined>((resolve) => {
+      worker.on('exit', () => {
+        this.#candidate = undefined
+        this.hasLock = false
+        this.#failure = failure
+        resolve(failure)
+      })
+    })
+    worker.unref()
+    return { worker, isNeedless, ended }
+  }
+
+  /** Gives up the lock, if this process has it. Rejects if its writer has failed to close. */
+  async close(): Promise<void> {
+    if (this.#candidate === undefined) return
+    const { worker, isNeedless, ended } = this.#candidate
+    const { hasLock } = this
+    Atomics.store(isNeedless, 0, 1)
+    worker.ref()
+    worker.postMessage('end')
+    const failure = await ended
+    if (failure !== undefined && hasLock) throw fromData(failure)
+  }
+}

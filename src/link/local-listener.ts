@@ -1,0 +1,106 @@
+// The socket on which the writer of a directory takes the calls of other processes.
+import { chmod, chown, readdir, rm } from 'node:fs/promises'
+import { connect, createServer, type Socket } from 'node:net'
+import { join } from 'node:path'
+import { fromSystem } from '../engine/errors.js'
+import type { WritingStore } from '../lifecycle/parts.js'
+import { pid, platform } from '../platform.js'
+import { Channel, LOCAL_MAX_BYTES, overSocket } from './channel.js'
+import { Connections, GREETING_BYTES } from './connection.js'
+import type { Greeting } from './greeting.js'
+import { addressOf, identityOf, type LinkFile, readLinkFile, removeLinkFile, writeLinkFile, writersOf } from './link-file.js'
+
+/** Bytes of the longest address on Linux. Versions of Node.js fill shorter ones without a file in different ways. */
+const ADDRESS_BYTES = 108
+const SOCKET = /^\.link-[\da-f-]+$/
+
+export interface Listening {
+  /** Lets the calls under way finish. The lock must be held until this resolves. */
+  close(): Promise<void>
+}
+
+export interface Invitation {
+  readonly directory: string
+  /** Gives the store, unless the program has let go of it. */
+  open(): WritingStore | undefined
+  readonly isShared: boolean
+  /** Set by a writer that another process can take over from. */
+  resign?(): void
+}
+
+/**
+ * Names a new socket. That of a shared directory lies in it, so that all containers with the volume reach it. A plain store
+ * gets no file that programs which copy it would stumble over.
+ */
+function newSocket(isInside: boolean): Pick<LinkFile, 'socket' | 'isOutside'> {
+  const name = crypto.randomUUID()
+  if (platform === 'win32') return { socket: `\\\\.\\pipe\\tetralog-${name}`, isOutside: true }
+  if (platform !== 'linux') return { socket: `/tmp/tetralog-${name}`, isOutside: true }
+  if (isInside) return { socket: `.link-${name}`, isOutside: false }
+  return { socket: `\0tetralog-${name}`.padEnd(ADDRESS_BYTES, '-'), isOutside: true }
+}
+
+/** Removes the sockets of writers that were killed. */
+async function removeOldSockets(directory: string): Promise<void> {
+  const { socket = '' } = (await readLinkFile(directory).catch(() => undefined)) ?? {}
+  const inside = (await readdir(directory)).filter((name) => SOCKET.test(name)).map((name) => join(directory, name))
+  const outside = platform !== 'linux' && /^\/tmp\/tetralog-[\da-f-]{36}$/.test(socket) && !(await isAnswering(socket)) ? [socket] : []
+  await Promise.allSettled([...inside, ...outside].map((path) => rm(path)))
+}
+
+/** The `LINK` of a copy names the socket of its original. */
+function isAnswering(address: string): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect(address, () => socket.end(() => resolve(true))).on('error', () => resolve(false))
+  })
+}
+
+/** Listens, and says so in `LINK`. The listener keeps no process alive. */
+export async function listenLocally({ directory, open, isShared, resign }: Invitation): Promise<Listening> {
+  const own = { ...newSocket(resign !== undefined), pid, isShared, secret: crypto.randomUUID(), proof: crypto.randomUUID() }
+  const connections = new Connections()
+  let identity = ''
+  const accept = (socket: Socket): void => {
+    const store = open()
+    if (store === undefined) return void socket.destroy()
+    const admit = (greeting: Greeting) => {
+      if (greeting.secret !== own.secret || greeting.directory !== identity) throw new Error('not of this directory')
+      return { proof: own.proof, key: store.session.addon.key() }
+    }
+    const terms = { open: store, right: 'admin', maxBytes: LOCAL_MAX_BYTES, admit, ...(resign && { resign }) } as const
+    connections.add(new Channel(overSocket(socket), GREETING_BYTES), terms)
+  }
+  const server = createServer(accept).unref()
+  let reached: Awaited<ReturnType<typeof addressOf>> | undefined
+  const close = async (): Promise<void> => {
+    server.close()
+    await reached?.close()
+    // Another store may have taken the path, and its `LINK` stays.
+    if ((await readLinkFile(directory).catch(() => undefined))?.secret === own.secret) {
+      await removeLinkFile(directory).catch(() => {})
+    }
+    await connections.close()
+  }
+  try {
+    identity = await identityOf(directory)
+    await removeOldSockets(directory)
+    reached = await addressOf(directory, own)
+    const { address } = reached
+    await new Promise<void>((resolve, reject) => {
+      // Without `exclusive`, the primary of a cluster would listen in the place of its worker.
+      server.on('error', reject).listen({ path: address, exclusive: true }, resolve)
+    })
+    if (address.startsWith('/')) await giveToWriters(directory, address)
+    await writeLinkFile(directory, own)
+    return { close }
+  } catch (error) {
+    await close()
+    throw fromSystem(directory, error)
+  }
+}
+
+async function giveToWriters(directory: string, path: string): Promise<void> {
+  const { uid, gid, mode } = await writersOf(directory)
+  await chown(path, uid, gid).catch(() => chown(path, -1, gid).catch(() => {}))
+  await chmod(path, mode).catch(() => {})
+}

@@ -1,0 +1,81 @@
+// A read of a server's store. It goes on after its last batch if the server has lost it.
+import type { NativeRead } from '../engine/binding.js'
+import { closed } from '../engine/errors.js'
+import { isLast, readUpTo } from '../read/batch.js'
+import { continued, isFollowing, orderOf } from '../read/spec.js'
+import { fromData } from './errors.js'
+import type { Link } from './link.js'
+import { NOT_OPEN } from './reading-calls.js'
+
+let lastId = 0
+
+export const newReadId = (): number => ++lastId
+
+export class RemoteRead implements NativeRead {
+  readonly #link: Link
+  readonly #id = newReadId()
+  /** Describes what is left to be read; undefined if that cannot be said. */
+  #rest: Uint8Array | undefined
+  /** A batch that came with a wake-up. */
+  #first: Uint8Array | undefined
+  #isOpen = false
+  #isCancelled = false
+  #stop: AbortController | undefined
+
+  constructor(link: Link, spec: Uint8Array, first?: Uint8Array) {
+    this.#link = link
+    this.#rest = new Uint8Array(spec)
+    this.#first = first
+  }
+
+  async next(): Promise<Uint8Array | null> {
+    const bytes = this.#first ?? (await this.#ask())
+    this.#first = undefined
+    if (bytes === null || isLast(bytes)) this.#isOpen = false
+    else if (this.#rest !== undefined) {
+      const order = orderOf(this.#rest)
+      this.#rest = order && continued(this.#rest, readUpTo(bytes, order))
+    }
+    return bytes
+  }
+
+  async #ask(): Promise<Uint8Array | null> {
+    const rest = this.#rest
+    // Followers wait for their server however long it is away.
+    const call = rest !== undefined && isFollowing(rest) ? { isPatient: true, signal: this.#signal() } : {}
+    if (this.#isOpen) {
+      const bytes = await this.#link.call('next', this.#id, call)
+      if (bytes !== NOT_OPEN) return bytes as Uint8Array | null
+    }
+    if (this.#isCancelled) throw closed()
+    if (rest === undefined) {
+      const message = 'The connection was lost in the middle of a list, or of a read by clock: read it again.'
+      throw fromData({ ...this.#link.silence, message })
+    }
+    this.#isOpen = true
+    return (await this.#link.call('read', [this.#id, rest], call)) as Uint8Array | null
+  }
+
+  #signal(): AbortSignal {
+    this.#stop ??= new AbortController()
+    return this.#stop.signal
+  }
+
+  count(): Promise<number> {
+    return this.#link.call('count', this.#rest, { signal: this.#signal() }) as Promise<number>
+  }
+
+  explain(): Promise<string> {
+    return this.#link.call('explain', this.#rest, { signal: this.#signal() }) as Promise<string>
+  }
+
+  /** Whole batches have them. */
+  wantPreviousLinks(): void {}
+
+  cancel(): void {
+    this.#isCancelled = true
+    this.#stop?.abort()
+    if (this.#isOpen) this.#link.tell('end', this.#id)
+    this.#isOpen = false
+  }
+}

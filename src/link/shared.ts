@@ -1,0 +1,47 @@
+// Opens a directory that several processes write. Each reads the files itself, and sends the writer what it wants to change.
+import { resolve } from 'node:path'
+import { AppendQueue } from '../append/append-queue.js'
+import type { Settings, Watching } from '../arguments/store-options.js'
+import { openNative } from '../engine/binding.js'
+import { openEngine } from '../lifecycle/open.js'
+import type { OpenStore } from '../lifecycle/parts.js'
+import { Session } from '../read/session.js'
+import type { AppendSettings } from '../writer/packed.js'
+import { BlockingAppends } from './blocking.js'
+import { joinDirectory } from './joining.js'
+import { DEFAULT_IN_FLIGHT_BYTES, linkedParts, linkedWriter } from './linked-store.js'
+import { PATIENCE_MS } from './local-dialer.js'
+
+const DEFAULT_PAYLOAD_BYTES = 16 << 20
+const SYNC = 1
+
+/** Gives the options of an opening that go with each of its appends. */
+export function appendSettingsOf({ maxPayloadBytes, durability }: Pick<Settings, keyof AppendSettings>): AppendSettings {
+  return { maxPayloadBytes: maxPayloadBytes || DEFAULT_PAYLOAD_BYTES, durability: durability || SYNC }
+}
+
+/** With `joinsAny` it also joins a writer that does not share the directory, as commands do. */
+export async function openShared(path: string, given: Settings & Watching, joinsAny = false): Promise<OpenStore> {
+  const { upcast, schemas, signal, onProgress, lockTimeoutMs, ...options } = given
+  // The process may change its directory.
+  const directory = resolve(path)
+  const waiting = lockTimeoutMs === undefined ? {} : { lockTimeoutMs }
+  const link = await joinDirectory(directory, options, { signal, ...waiting }, joinsAny)
+  try {
+    const queue = new AppendQueue(options.maxPayloadBytes, path, schemas)
+    const reading = { ...options, readOnly: true }
+    const reader = await openEngine({ signal, onProgress }, (opening) => openNative(directory, reading, opening, queue.onOutcomes))
+    const blocking = new BlockingAppends(link, { directory, options, patienceMs: lockTimeoutMs || PATIENCE_MS })
+    const writer = { ...linkedWriter(link), close: () => link.close().finally(() => blocking.close()) }
+    const parts = linkedParts(new Session(reader, upcast, path), queue, writer, {
+      link,
+      settings: appendSettingsOf(options),
+      maxInFlightBytes: options.maxInFlightBytes || DEFAULT_IN_FLIGHT_BYTES,
+      appendSync: (submission) => blocking.append(submission),
+    })
+    return { ...parts, shared: { ...options, ...waiting, directory } }
+  } catch (error) {
+    await link.close().catch(() => {})
+    throw error
+  }
+}

@@ -1,0 +1,31 @@
+// The thread that appends for appendSync() of a shared store, while the program's thread waits.
+import { workerData } from 'node:worker_threads'
+import type { Blocking, BlockingAnswer, BlockingCall } from '../blocking.js'
+import { toData } from '../errors.js'
+import type { Link } from '../link.js'
+import { joinDirectory } from '../joining.js'
+import { end, toldToEnd } from './parent.js'
+
+const { directory, options, patienceMs, port, answered } = workerData as Blocking
+let link: Link | undefined
+
+async function append({ id, earlier, submission }: BlockingCall): Promise<BlockingAnswer> {
+  try {
+    link ??= await joinDirectory(directory, { ...options, create: false }, { lockTimeoutMs: patienceMs }, true)
+    // Their outcomes reach the program over its own link.
+    for (const one of earlier) link.call('append', one, { isRepeated: true }).catch(() => {})
+    return { id, outcome: new Uint8Array((await link.call('append', submission)) as Uint8Array) }
+  } catch (error) {
+    return { id, error: toData(error) }
+  }
+}
+
+port.on('message', async (call: BlockingCall) => {
+  port.postMessage(await append(call))
+  Atomics.store(answered, 0, call.id)
+  Atomics.notify(answered, 0)
+})
+
+await toldToEnd
+await link?.close()
+end({})

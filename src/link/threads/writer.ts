@@ -1,0 +1,56 @@
+// The thread that tries for the lock of a shared directory, and writes for all its processes if it gets it. Several processes
+// start one at the same time, so it loads little until it has the lock.
+import { workerData } from 'node:worker_threads'
+import { NativeOpening, type NativeOptions, type NativeStore, openNative } from '../../engine/binding.js'
+import { fromNative, hasCode } from '../../engine/errors.js'
+import { wait } from '../../platform.js'
+import { type ErrorData, toData } from '../errors.js'
+import { end, parent, toldToEnd } from './parent.js'
+
+export interface Candidacy {
+  readonly directory: string
+  readonly options: NativeOptions
+  /** Its only number becomes 1 when the parent has found another writer. */
+  readonly isNeedless: Int32Array
+}
+
+export type WriterNews =
+  | { readonly is: 'locked'; readonly error: ErrorData }
+  | { readonly is: 'opening' | 'resigned' }
+  | { readonly is: 'ended'; readonly error?: ErrorData }
+
+const TRY_MS = 10
+/** Tries after which a directory is no store. Until then another process may be making one there. */
+const FORMAT_TRIES = 20
+
+const { directory, options, isNeedless } = workerData as Candidacy
+const tell = (news: WriterNews): void => parent.postMessage(news)
+
+async function lock(): Promise<NativeStore | undefined> {
+  for (let tries = 1; Atomics.load(isNeedless, 0) === 0; tries++) {
+    try {
+      return await openNative(directory, options, new NativeOpening(), () => {})
+    } catch (thrown) {
+      const error = fromNative(thrown)
+      if (hasCode(error, 'ERR_LOCKED')) tell({ is: 'locked', error: toData(error) })
+      else if (!hasCode(error, 'ERR_FORMAT') || tries >= FORMAT_TRIES) throw error
+    }
+    await wait(TRY_MS)
+  }
+  return undefined
+}
+
+async function write(): Promise<WriterNews> {
+  const native = await lock()
+  if (native === undefined) return { is: 'ended' }
+  tell({ is: 'opening' })
+  try {
+    const { writeForAll } = await import('../writing.js')
+    const hasResigned = await writeForAll(native, directory, options, toldToEnd)
+    return { is: hasResigned ? 'resigned' : 'ended' }
+  } finally {
+    await native.close()
+  }
+}
+
+end(await write().catch((error: unknown): WriterNews => ({ is: 'ended', error: toData(error) })))

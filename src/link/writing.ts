@@ -1,0 +1,33 @@
+// The work of the thread that has the lock of a shared directory.
+import { attach, type NativeOptions, type NativeStore } from '../engine/binding.js'
+import { closeStore } from '../lifecycle/close.js'
+import { openOwn } from '../lifecycle/open.js'
+import { systemTime } from '../loop/time.js'
+import { listenLocally } from './local-listener.js'
+
+/** Takes the calls of all processes, until `toEnd` resolves or one of them asks for the lock. Gives whether one has. */
+export async function writeForAll(
+  locked: NativeStore,
+  directory: string,
+  options: NativeOptions,
+  toEnd: Promise<void>,
+): Promise<boolean> {
+  const settings = { ...options, upcast: undefined, schemas: undefined }
+  const watching = { signal: undefined, onProgress: undefined }
+  const open = await openOwn(settings, directory, watching, systemTime, async (_, onOutcomes) => attach(locked.key(), onOutcomes) as NativeStore)
+  locked.detach()
+  let resign = (): void => {}
+  const resigned = new Promise<true>((resolve) => {
+    resign = () => resolve(true)
+  })
+  let hasResigned = false
+  try {
+    const listening = await listenLocally({ directory, open: () => open, isShared: true, resign })
+    hasResigned = (await Promise.race([resigned, toEnd])) === true
+    await listening.close()
+  } finally {
+    // Whoever has asked a poisoned writer for the lock knows its error.
+    await closeStore(open).catch((error: unknown) => hasResigned || Promise.reject(error))
+  }
+  return hasResigned
+}

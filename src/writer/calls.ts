@@ -1,0 +1,110 @@
+// The calls of a writer, each with the right that it needs. They run as a whole where the store is written, because what
+// guards one against another is there.
+import { checkFilters } from '../arguments/filter.js'
+import { type CheckedRule, retentionRule } from '../arguments/retention.js'
+import * as consumers from '../consume/managing.js'
+import { fromNative } from '../engine/errors.js'
+import { runModel } from '../folds/running-model.js'
+import { saveModel, saveState } from '../folds/saving.js'
+import { compactHere } from '../forget/compact.js'
+import { forgetHere, unforgetHere } from '../forget/delete.js'
+import type { WritingStore } from '../lifecycle/parts.js'
+import type { Right } from '../server/rights.js'
+import { deleteSnapshots } from '../state/snapshots.js'
+import type { StateKey } from '../state/saved-states.js'
+import { setValues } from '../state/values.js'
+import type { CheckedFilter } from '../arguments/filter.js'
+import type { Call, Writer } from './writer.js'
+
+export interface CallKind {
+  readonly right: Right
+  /** A `long` call may wait for others. A `standing` one lasts until it is stopped, and keeps no process alive. */
+  readonly lasts?: 'long' | 'standing'
+}
+
+interface Row extends CallKind {
+  run(open: WritingStore, given: never, call: never): Promise<unknown>
+}
+
+interface ModelStart {
+  readonly key: StateKey
+  readonly name: string
+  readonly filters: readonly CheckedFilter[]
+  readonly position: number
+  readonly partial: boolean
+}
+
+export const WRITER_CALLS = {
+  append: { right: 'append', run: (open, submission: Uint8Array) => open.submissions.append(submission) },
+  sync: { right: 'append', run: ({ addon }, _: undefined) => addon.sync() },
+  setValues: { right: 'append', run: setValues },
+  turn: {
+    right: 'append',
+    lasts: 'long',
+    run: ({ turns }, key: string, call: Call<'go', void>) => turns.hold(key, call),
+  },
+
+  wouldForget: {
+    right: 'read',
+    lasts: 'long',
+    run: (open, given: Parameters<typeof forgetHere>[1], call: Call) => forgetHere(open, { ...given, append: null }, call),
+  },
+  forget: { right: 'admin', lasts: 'long', run: forgetHere },
+  unforget: { right: 'admin', lasts: 'long', run: unforgetHere },
+  compact: { right: 'admin', lasts: 'long', run: compactHere },
+  setRule: {
+    right: 'admin',
+    lasts: 'long',
+    run: ({ retention }, rule: CheckedRule) => retention.set(retentionRule(rule)),
+  },
+  deleteRule: { right: 'admin', lasts: 'long', run: ({ retention }, name: string) => retention.delete(name) },
+
+  saveState: { right: 'append', run: saveState },
+  deleteSnapshots: { right: 'append', lasts: 'long', run: deleteSnapshots },
+  runModel: { right: 'append', lasts: 'standing', run: runModel },
+  beginModel: {
+    right: 'append',
+    lasts: 'long',
+    run: ({ models }, { key, name, filters, position, partial }: ModelStart) =>
+      models.begin(key, name, checkFilters(filters, 'over'), position, partial),
+  },
+  saveModel: { right: 'append', lasts: 'long', run: saveModel },
+  touchModel: { right: 'append', run: ({ models }, key: StateKey) => models.records.touch(key) },
+  refuseLostState: {
+    right: 'read',
+    async run({ models }, { key, hasState }: { readonly key: StateKey; readonly hasState: boolean }) {
+      const loss = await models.lossOf(key, hasState)
+      if (loss !== undefined) throw loss
+    },
+  },
+
+  holdConsumer: { right: 'append', lasts: 'standing', run: consumers.hold },
+  saveConsumer: { right: 'append', run: consumers.save },
+  saveConsumers: { right: 'append', lasts: 'long', run: consumers.saveAll },
+  awaitConsumer: { right: 'read', lasts: 'long', run: consumers.awaitPosition },
+  getConsumer: { right: 'read', lasts: 'long', run: consumers.get },
+  listParked: { right: 'read', lasts: 'long', run: consumers.parked },
+  retryParked: { right: 'admin', lasts: 'long', run: consumers.retry },
+  skipParked: { right: 'admin', lasts: 'long', run: consumers.skip },
+  resetConsumer: { right: 'admin', lasts: 'long', run: consumers.reset },
+  deleteConsumer: { right: 'admin', lasts: 'long', run: consumers.remove },
+} as const satisfies Readonly<Record<string, Row>>
+
+export type WriterCalls = typeof WRITER_CALLS
+
+/** Gives the writer of a store that is written in this thread, or only read. */
+export function ownWriter(openOf: () => WritingStore): Writer {
+  return {
+    isLinked: false,
+    async call(name, given, call) {
+      const { run }: Row = WRITER_CALLS[name]
+      try {
+        return (await run(openOf(), given as never, (call ?? {}) as never)) as never
+      } catch (error) {
+        throw fromNative(error)
+      }
+    },
+    beginClosing: () => openOf().retention.close(),
+    close: async () => openOf().submissions.close(),
+  }
+}
