@@ -1,0 +1,80 @@
+// The files of the console, which lie in the folder console/ of the package.
+import { readdirSync, readFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
+import { dirname, extname, join } from 'node:path'
+
+export interface ConsoleFile {
+  readonly body: Buffer
+  readonly headers: Record<string, string>
+}
+
+const TYPES: Readonly<Record<string, string>> = {
+  '.css': 'text/css; charset=utf-8',
+  '.js': 'text/javascript; charset=utf-8',
+  '.svg': 'image/svg+xml',
+}
+
+/** Only the server's own files count, and the browser refuses every call that makes markup of a string. */
+const POLICY = [
+  "default-src 'none'",
+  "script-src 'self'",
+  "style-src 'self'",
+  "img-src 'self'",
+  "connect-src 'self'",
+  "base-uri 'none'",
+  "form-action 'none'",
+  "frame-ancestors 'none'",
+  "require-trusted-types-for 'script'",
+  "trusted-types 'none'",
+].join('; ')
+
+const MISSING = `The console is not here: its files are in the package tetralog, and a bundle does not take them along.
+Install tetralog where the bundle runs. The HTTP API works without it.
+`
+
+let files: ReadonlyMap<string, ConsoleFile> | undefined
+
+/** Gives the file for `/` or `/console/…`. A path is only ever a key of a table, so it reaches nothing else on the disk. */
+export function consoleFile(path: string): ConsoleFile | undefined {
+  files ??= readFiles()
+  return files.get(path)
+}
+
+/** Reads all files at once, so that an upgrade of the package under a running server does not mix two versions. */
+function readFiles(): Map<string, ConsoleFile> {
+  const folder = consoleFolder()
+  if (folder === undefined) {
+    return new Map([['/', fileOf(Buffer.from(MISSING), 'text/plain; charset=utf-8')]])
+  }
+  const page = readFileSync(join(folder, 'index.html'))
+  const found = new Map([['/', fileOf(page, 'text/html; charset=utf-8')]])
+  for (const name of readdirSync(folder, { recursive: true, encoding: 'utf8' })) {
+    const type = TYPES[extname(name)]
+    if (type === undefined) continue
+    const body = readFileSync(join(folder, name))
+    found.set(`/console/${name.replaceAll('\\', '/')}`, fileOf(body, type))
+  }
+  return found
+}
+
+/** The package finds itself by its name: from src/, from dist/, and from a bundle beside which it is installed. */
+function consoleFolder(): string | undefined {
+  try {
+    // A bundler would take a name that stands in the call for a file to include.
+    const manifest = ['tetralog', 'package.json'].join('/')
+    return join(dirname(createRequire(import.meta.url).resolve(manifest)), 'console')
+  } catch {
+    return undefined
+  }
+}
+
+function fileOf(body: Buffer, type: string): ConsoleFile {
+  const headers = {
+    'content-type': type,
+    'content-security-policy': POLICY,
+    'x-content-type-options': 'nosniff',
+    'referrer-policy': 'same-origin',
+    'cache-control': 'no-cache',
+  }
+  return { body, headers }
+}
