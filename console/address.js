@@ -1,0 +1,55 @@
+// @ts-check
+// Addresses of views. All stands after the #, so the page works under any path, and no filter reaches a proxy's log.
+
+/** @typedef {Record<string, string | number | undefined>} Values */
+
+export const FILTERS = /** @type {const} */ (['entity', 'fact', 'scope', 'tag'])
+
+export function here() {
+  const [, path = '', query = ''] = /^#?\/?([^?]*)\??(.*)$/.exec(location.hash) ?? []
+  return { path, query: new URLSearchParams(query) }
+}
+
+/**
+ * Gives a copy of a query with other values. `undefined` removes one.
+ * @param {URLSearchParams | undefined} query
+ * @param {Values} values
+ */
+export function changed(query, values) {
+  const copy = new URLSearchParams(query)
+  for (const [name, value] of Object.entries(values)) {
+    if (value === undefined) copy.delete(name)
+    else copy.set(name, String(value))
+  }
+  return copy
+}
+
+/**
+ * @param {string} path
+ * @param {Values} [values]
+ * @param {URLSearchParams} [query] What the values are added to.
+ */
+export function to(path, values = {}, query = undefined) {
+  // Colons and slashes are in most names, and people read these addresses.
+  const text = String(changed(query, values)).replace(/%3A|%2F/g, decodeURIComponent)
+  return text === '' ? `#/${path}` : `#/${path}?${text}`
+}
+
+/** @param {URLSearchParams} query */
+export function filtersOf(query) {
+  return new URLSearchParams([...query].filter(([name]) => FILTERS.some((one) => one === name)))
+}
+
+/**
+ * Goes to a view, or shows it anew if it is the present one.
+ * @param {string} address
+ */
+export function go(address) {
+  const before = location.href
+  location.hash = address
+  if (location.href === before) showAgain()
+}
+
+export function showAgain() {
+  dispatchEvent(new HashChangeEvent('hashchange'))
+}

@@ -1,0 +1,54 @@
+// @ts-check
+// Numbers, sizes, times and names as people read them.
+
+const whole = new Intl.NumberFormat('en')
+const short = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 })
+const rounded = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 })
+
+/** @param {number} value */
+export const number = (value) => whole.format(value)
+/** @param {number} value */
+export const about = (value) => short.format(value)
+
+/**
+ * @param {number} count
+ * @param {string} one
+ */
+export const counted = (count, one) => `${number(count)} ${one}${count === 1 ? '' : 's'}`
+
+/** @param {number} bytes */
+export function size(bytes) {
+  const power = Math.min(Math.max(Math.floor(Math.log2(bytes) / 10), 0), 4)
+  return `${rounded.format(bytes / 1024 ** power)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`
+}
+
+/**
+ * Gives day and time where the reader is.
+ * @param {string | number} time
+ */
+export function dayAndTime(time) {
+  const date = new Date(time)
+  const local = new Date(date.getTime() - date.getTimezoneOffset() * 60_000).toISOString()
+  return /** @type {const} */ ([local.slice(0, 10), local.slice(11, 19)])
+}
+
+/** @param {string | number} time */
+export const moment = (time) => dayAndTime(time).join(' ')
+
+/** Characters that show nothing, or turn the text around them, so that one name could pass for another. */
+const HIDDEN = /(?![\n\t])[\p{Cc}\u200b\u200e\u200f\u202a-\u202e\u2066-\u2069\ufeff]/gu
+
+/** @param {string} text */
+export function visible(text) {
+  return text.replace(HIDDEN, (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, '0')}`)
+}
+
+/**
+ * Gives a fact the same hue in every view.
+ * @param {string} name
+ */
+export function hueOf(name) {
+  let hash = 2166136261
+  for (let at = 0; at < name.length; at++) hash = Math.imul(hash ^ name.charCodeAt(at), 16777619)
+  return (hash >>> 0) % 360
+}

@@ -1,0 +1,150 @@
+// @ts-check
+// The console: shows the view that the address names, and tells when the server is away.
+import { here, showAgain, to } from './address.js'
+import { isOutage, needsToken } from './api.js'
+import { fill, h, part } from './dom.js'
+import { badge, failure, heading, loading, messageOf } from './parts.js'
+import { beat, onBeat, pulse } from './pulse.js'
+import { readSession, session } from './session.js'
+import { consumers } from './views/consumers.js'
+import { entity } from './views/entity.js'
+import { event } from './views/event.js'
+import { events } from './views/events.js'
+import { live } from './views/live.js'
+import { names } from './views/names.js'
+import { overview } from './views/overview.js'
+import { signInView, signOutButton } from './views/sign-in.js'
+
+/** @import { View } from './parts.js' */
+
+/** @type {Map<string, [view: View, section: string]>} */
+const VIEWS = new Map([
+  ['', [overview, 'overview']],
+  ['events', [events, 'events']],
+  ['event', [event, 'events']],
+  ['entity', [entity, 'names']],
+  ['live', [live, 'live']],
+  ['entities', [names('entities'), 'names']],
+  ['facts', [names('facts'), 'names']],
+  ['scopes', [names('scopes'), 'names']],
+  ['tags', [names('tags'), 'names']],
+  ['consumers', [consumers, 'consumers']],
+  ['sign-in', [signInView, '']],
+])
+
+/** @type {View} */
+const unknown = () => ({
+  title: 'No such view',
+  top: heading('No such view', 'The address may have been cut on its way.'),
+  body: h('a', { class: 'button', href: to('') }, 'Go to the overview'),
+})
+
+const main = part('main')
+let leaving = new AbortController()
+let waitsForServer = false
+
+/** @param {boolean} movesFocus Not at the first view, where the browser has it in the right place. */
+async function show(movesFocus) {
+  leaving.abort()
+  leaving = new AbortController()
+  const { signal } = leaving
+  const focused = main.contains(document.activeElement) ? document.activeElement?.id : undefined
+  const body = h('div', { class: 'stack' }, loading())
+  waitsForServer = false
+  try {
+    if (session.right === undefined) {
+      fill(main, body)
+      await readSession(signal)
+    }
+    const { path, query } = here()
+    // The address stays, so a link from a colleague leads to its view after signing in.
+    const [view, section] = session.right === null ? [signInView] : (VIEWS.get(path) ?? [unknown])
+    showBar(section)
+    const shown = view(query, signal)
+    document.title = `${shown.title} · Tetralog`
+    fill(main, shown.top, body)
+    const title = main.querySelector('h1')
+    const staying = () => (focused ? document.getElementById(focused) : null)
+    if (movesFocus) {
+      scrollTo(0, 0)
+      ;(staying() ?? title)?.focus({ preventScroll: true })
+    }
+    const content = await shown.body
+    if (signal.aborted) return
+    fill(body, content)
+    const next = staying() ?? body.querySelector('[autofocus]')
+    if (document.activeElement === title) next?.focus({ preventScroll: true })
+  } catch (error) {
+    if (signal.aborted) return
+    if (needsToken(error) && session.right !== null) return askForToken()
+    waitsForServer = isOutage(error)
+    fill(body, failure(error))
+  }
+}
+
+function askForToken() {
+  session.right = null
+  showAgain()
+}
+
+/** @param {string | undefined} section */
+function showBar(section) {
+  for (const link of document.querySelectorAll('[data-section]')) {
+    link.ariaCurrent = link.getAttribute('data-section') === section ? 'page' : null
+  }
+  const { right } = session
+  const signIn = h(
+    'a',
+    { class: 'button', href: to('sign-in', { next: location.hash }) },
+    'Sign in',
+  )
+  const isAsking = section === ''
+  fill(
+    part('session'),
+    right && !isAsking
+      ? [
+          badge(`may ${right === 'admin' ? 'do all' : right}`, 'plain'),
+          session.isSignedIn ? signOutButton() : signIn,
+        ]
+      : undefined,
+  )
+}
+
+function showConnection() {
+  const { error } = pulse
+  const notice = part('connection')
+  const wasLost = notice.hasChildNodes()
+  if (error === undefined || needsToken(error)) fill(notice)
+  else if (!wasLost) {
+    const what = isOutage(error) ? 'The connection to the server is lost.' : messageOf(error)
+    fill(notice, h('p', {}, h('strong', {}, what), ' What you see may be old. Trying again…'))
+  }
+  if (needsToken(error)) askForToken()
+  else if (error === undefined && waitsForServer) showAgain()
+  // A server that has started again has a new token for admin, and the cookie has the old one.
+  else if (error === undefined && wasLost) checkRight()
+}
+
+async function checkRight() {
+  const before = session.right
+  await readSession(leaving.signal).catch(() => {})
+  if (session.right !== before) showAgain()
+}
+
+/** @param {KeyboardEvent} pressed */
+function onKey(pressed) {
+  const { key, target, ctrlKey, metaKey, altKey } = pressed
+  if (key !== '/' || ctrlKey || metaKey || altKey || target instanceof HTMLInputElement) return
+  const field = main.querySelector('input')
+  if (field === null) return
+  pressed.preventDefault()
+  field.focus()
+  field.select()
+}
+
+part('skip').addEventListener('click', () => main.querySelector('h1')?.focus())
+addEventListener('hashchange', () => show(true))
+addEventListener('keydown', onKey)
+onBeat(showConnection)
+beat(() => session.right !== null)
+show(false)

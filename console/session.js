@@ -1,0 +1,26 @@
+// @ts-check
+// What the reader may do. The token goes into a cookie that scripts cannot read, and the page keeps no copy.
+import { getJson, send } from './api.js'
+
+/** @import { Right } from './api.js' */
+
+export const session = {
+  /** @type {Right | null | undefined} `null` if a token is needed, `undefined` until the server has told. */
+  right: undefined,
+}
+
+/** @param {AbortSignal} signal */
+export async function readSession(signal) {
+  session.right = (await getJson('session', signal)).right
+}
+
+/** @param {string} token */
+export async function signIn(token) {
+  await send('POST', 'session', { token })
+  session.right = undefined
+}
+
+export async function signOut() {
+  await send('DELETE', 'session')
+  session.right = undefined
+}

@@ -1,0 +1,97 @@
+// @ts-check
+// The history of one entity, from its first event on.
+import { to } from '../address.js'
+import { getEvents, Problem } from '../api.js'
+import { inFull, payloadOf, preview } from '../content.js'
+import { fill, h } from '../dom.js'
+import { readPage, recorded } from '../event-list.js'
+import { counted, hueOf, moment, visible } from '../format.js'
+import { badge, heading, nameLink, nothing, step } from '../parts.js'
+
+/** @import { StoredEvent } from '../api.js' */
+
+/** A payload up to this length is shown whole in its line. */
+const SHORT = 160
+
+/** @type {import('../parts.js').View} */
+export function entity(query, signal) {
+  const name = query.get('name') ?? ''
+  const note = h('span', {}, 'The history of an entity, the oldest event first.')
+  const actions = [
+    step('Newest first', to('events', { entity: name })),
+    step('Follow live', to('live', { entity: name })),
+  ]
+  const title = visible(name) || 'Entity'
+  return { title, top: heading(title, note, actions), body: read(name, query, note, signal) }
+}
+
+/**
+ * @param {string} name
+ * @param {URLSearchParams} query
+ * @param {HTMLElement} note
+ * @param {AbortSignal} signal
+ */
+async function read(name, query, note, signal) {
+  if (name === '' || name.endsWith('*'))
+    throw new Problem(400, 'The address names no single entity.')
+  const filters = new URLSearchParams({ entity: name })
+  const addressOf = (/** @type {import('../address.js').Values} */ place) =>
+    to('entity', { name, ...place })
+  const [{ events, pager }, newest] = await Promise.all([
+    readPage({ filters, query, isNewestFirst: false, addressOf }, signal),
+    getEvents(new URLSearchParams({ entity: name, backwards: 'true' }), 1, signal),
+  ])
+  const last = newest.events[0]
+  if (last === undefined) {
+    const similar = h('a', { href: to('entities', { prefix: name }) }, 'Entities that begin so')
+    return h('div', { class: 'card' }, nothing('This entity has no events', similar))
+  }
+  fill(note, `An entity at version ${last.version}, last changed ${moment(last.recordedAt)}.`)
+  const label = `History: ${counted(events.length, 'event')}`
+  const list = h('ol', { class: 'history', 'aria-label': label }, events.map(entry))
+  return [
+    h('div', { class: 'card' }, events.length > 0 ? list : nothing('No events on this page')),
+    pager,
+  ]
+}
+
+/** @param {StoredEvent} event */
+function entry(event) {
+  const { position, version, fact, scope, tags, redacted } = event
+  const item = h(
+    'li',
+    {},
+    h('span', { class: 'version', title: 'Version' }, `v${version}`),
+    h(
+      'div',
+      { class: 'entry-top' },
+      nameLink('fact', fact),
+      redacted && badge('redacted', 'warning'),
+      scope !== '' && nameLink('scope', scope),
+      tags.map((tag) => nameLink('tag', tag)),
+      h(
+        'span',
+        { class: 'entry-end' },
+        recorded(event),
+        h('a', { href: to('event', { position }) }, `Event ${position}`),
+      ),
+    ),
+    payloadPart(event),
+  )
+  item.style.setProperty('--hue', String(hueOf(fact)))
+  return item
+}
+
+/** @param {StoredEvent} event */
+function payloadPart(event) {
+  const content = payloadOf(event)
+  if (content === undefined) return undefined
+  if (content.kind !== 'bytes' && content.json.length <= SHORT) {
+    return h('p', { class: 'preview' }, preview(event))
+  }
+  const details = h('details', {}, h('summary', { class: 'preview' }, preview(event)))
+  details.addEventListener('toggle', () => details.append(h('div', {}, inFull(content))), {
+    once: true,
+  })
+  return details
+}

@@ -1,0 +1,117 @@
+// @ts-check
+// One event in full.
+import { changed, to } from '../address.js'
+import { eventOf, getEvents, getText, Problem } from '../api.js'
+import { blobOf, inFull, lengthOf, metadataOf, payloadOf, textOf } from '../content.js'
+import { h } from '../dom.js'
+import { moment, size, visible } from '../format.js'
+import { card, copyButton, heading, nameLink, nothing, step, terms } from '../parts.js'
+
+/** @import { StoredEvent } from '../api.js' */
+
+const ENDINGS = { json: 'json', text: 'txt', bytes: 'bin' }
+
+/** @type {import('../parts.js').View} */
+export function event(query, signal) {
+  const position = query.get('position') ?? ''
+  const title = /^\d+$/.test(position) ? `Event ${position}` : 'Event'
+  const actions = h('div', { class: 'actions' })
+  return { title, top: heading(title, undefined, actions), body: read(position, actions, signal) }
+}
+
+/**
+ * @param {string} position
+ * @param {HTMLElement} actions
+ * @param {AbortSignal} signal
+ */
+async function read(position, actions, signal) {
+  if (!/^\d+$/.test(position)) throw new Problem(400, 'A position is a whole number, from 0.')
+  const line = (await getText(`events/${position}`, signal)).trim()
+  const found = eventOf(line)
+  const entity = new URLSearchParams({ entity: found.entity })
+  const neighbour = async (/** @type {import('../address.js').Values} */ place) => {
+    // Damage next door must not hide this event.
+    const page = await getEvents(changed(entity, place), 1, signal).catch(() => undefined)
+    const other = page?.events[0]
+    return other && to('event', { position: other.position })
+  }
+  const [earlier, later] = await Promise.all([
+    neighbour({ before: position, backwards: 'true' }),
+    neighbour({ after: position }),
+  ])
+  actions.append(
+    step('Previous version', earlier, 'earlier'),
+    step('Next version', later, 'later'),
+    step('In the log', to('events', { before: found.position + 1 })),
+  )
+  const [payload, metadata] = [payloadOf(found), metadataOf(found)]
+  const redacted = 'Payload or metadata of this event were redacted, in whole or in part.'
+  return [
+    found.redacted && h('p', { class: 'notice warning' }, redacted),
+    h(
+      'div',
+      { class: 'halves' },
+      card(
+        'Fields',
+        copyButton('Copy event', () => line),
+        fields(found),
+      ),
+      h(
+        'div',
+        { class: 'stack' },
+        payload
+          ? contentCard('Payload', payload, position)
+          : card('Payload', undefined, nothing('No payload')),
+        metadata && contentCard('Metadata', metadata, position),
+      ),
+    ),
+  ]
+}
+
+/** @param {StoredEvent} event */
+function fields(event) {
+  const code = (/** @type {string} */ text) => h('code', {}, visible(text))
+  const time = (/** @type {string} */ iso) => [
+    moment(iso),
+    h('code', { class: 'faint below' }, iso),
+  ]
+  const tags = event.tags.map((tag) => nameLink('tag', tag))
+  return terms([
+    ['Entity', nameLink('entity', event.entity)],
+    ['Fact', nameLink('fact', event.fact)],
+    ['Version', String(event.version)],
+    ['Scope', nameLink('scope', event.scope)],
+    tags.length > 0 && ['Tags', h('span', { class: 'tags' }, tags)],
+    ['Recorded', time(event.recordedAt)],
+    event.occurredAt !== undefined && ['Occurred', time(event.occurredAt)],
+    event.contentType !== '' && ['Content type', code(event.contentType)],
+    ['Id', code(event.id)],
+    ['Clock', code(event.clock)],
+    ['Link', code(event.link)],
+    ['Previous link', code(event.previousLink)],
+  ])
+}
+
+/**
+ * @param {string} title
+ * @param {import('../content.js').Content} content
+ * @param {string} position
+ */
+function contentCard(title, content, position) {
+  const what = title.toLowerCase()
+  const download = () => {
+    const href = URL.createObjectURL(blobOf(content))
+    h('a', { href, download: `event-${position}-${what}.${ENDINGS[content.kind]}` }).click()
+    setTimeout(() => URL.revokeObjectURL(href), 60_000)
+  }
+  const actions = [
+    h('span', { class: 'faint' }, size(lengthOf(content))),
+    content.kind !== 'bytes' && copyButton('Copy', () => textOf(content)),
+    h(
+      'button',
+      { type: 'button', click: download, 'aria-label': `Download the ${what}` },
+      'Download',
+    ),
+  ]
+  return card(title, actions, inFull(content))
+}

@@ -1,0 +1,66 @@
+// @ts-check
+// The events that match the filters, the newest first.
+import { filtersOf, go, to } from '../address.js'
+import { h } from '../dom.js'
+import { eventRow, eventTable, readPage } from '../event-list.js'
+import { filterForm } from '../filter-form.js'
+import { heading, nothing, step } from '../parts.js'
+
+/** @type {import('../parts.js').View} */
+export function events(query, signal) {
+  const filters = filtersOf(query)
+  const top = [
+    heading(
+      'Events',
+      'The newest first.',
+      positionForm(),
+      step('Follow live', to('live', {}, filters)),
+    ),
+    filterForm('events', filters, signal),
+  ]
+  return { title: 'Events', top, body: read(filters, query, signal) }
+}
+
+/**
+ * @param {URLSearchParams} filters
+ * @param {URLSearchParams} query
+ * @param {AbortSignal} signal
+ */
+async function read(filters, query, signal) {
+  const addressOf = (/** @type {import('../address.js').Values} */ place) =>
+    to('events', place, filters)
+  const page = await readPage({ filters, query, isNewestFirst: true, addressOf }, signal)
+  const content =
+    page.events.length > 0
+      ? eventTable(h('tbody', {}, page.events.map(eventRow)))
+      : noEvents(page.isPlaced, String(filters) !== '')
+  return [h('div', { class: 'card' }, content), page.pager]
+}
+
+/**
+ * @param {boolean} isPlaced
+ * @param {boolean} isFiltered
+ */
+function noEvents(isPlaced, isFiltered) {
+  if (isPlaced) return nothing('No events on this page')
+  if (!isFiltered) return nothing('This store has no events')
+  const advice = 'A name has to match in full. An entity may end in *, and a scope in /*.'
+  return nothing('No event matches', h('p', {}, advice))
+}
+
+function positionForm() {
+  const input = h('input', {
+    inputmode: 'numeric',
+    pattern: '\\d+',
+    required: true,
+    autocomplete: 'off',
+    placeholder: 'Position',
+    title: 'A whole number, from 0',
+    'aria-label': 'Position of an event',
+  })
+  const submit = (/** @type {Event} */ event) => {
+    event.preventDefault()
+    go(to('event', { position: input.value }))
+  }
+  return h('form', { class: 'joined', submit }, input, h('button', {}, 'Open'))
+}

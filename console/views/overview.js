@@ -1,0 +1,247 @@
+// @ts-check
+// What is in the store, and how it grows.
+import { to } from '../address.js'
+import { getEvents, getJson, getNames, NAME_OF } from '../api.js'
+import { h, showing } from '../dom.js'
+import { eventRow, eventTable } from '../event-list.js'
+import { about, counted, number, size, visible } from '../format.js'
+import { badge, card, heading, meter, nameLink, nothing } from '../parts.js'
+import { plot } from '../plot.js'
+import { keepFresh, onBeat, pulse, readStats } from '../pulse.js'
+
+/** @import { Name, Stats } from '../api.js' */
+/** @import { Point } from '../plot.js' */
+/** @import { ConsumerInfo } from '../../src/types/consumers.js' */
+
+const NEWEST = 6
+const RANKED = 6
+/** Names come in the order of the alphabet, so the most frequent ones are only known among those that were read. */
+const NAMES_READ = 1000
+const PROBES = 32
+const PROBED_BYTES = 4_000_000
+const NAMES_EVERY_MS = 10_000
+
+/** @type {import('../parts.js').View} */
+export function overview(_query, signal) {
+  const identity = h('span', {}, '\u00a0')
+  return { title: 'Overview', top: heading('Overview', identity), body: read(identity, signal) }
+}
+
+/**
+ * @param {HTMLElement} identity
+ * @param {AbortSignal} signal
+ */
+async function read(identity, signal) {
+  const stats = await readStats(signal)
+  identity.replaceChildren('Store ', h('code', {}, stats.id), ' ')
+  if (stats.readOnly) identity.append(badge('read only', 'plain'))
+  if (stats.head < 0) {
+    const place = h('div', { class: 'stack' }, emptyStore())
+    let isFilled = false
+    keepFresh(async () => {
+      if (isFilled || (pulse.stats?.head ?? -1) < 0) return
+      place.replaceChildren(await filled(await readStats(signal), signal))
+      isFilled = true
+    }, signal)
+    return place
+  }
+  return filled(stats, signal)
+}
+
+function emptyStore() {
+  const address = new URL('events', location.href)
+  const event = '{"entity":"order:1","fact":"placed","payload":{"total":30}}'
+  const advice = h('p', {}, 'Append the first one, and it shows here at once:')
+  const command = h(
+    'pre',
+    {},
+    `curl ${address} \\\n  -H 'content-type: application/json' \\\n  -d '${event}'`,
+  )
+  return h('div', { class: 'card' }, nothing('This store has no events yet', advice, command))
+}
+
+/**
+ * @param {Stats} stats
+ * @param {AbortSignal} signal
+ */
+async function filled(stats, signal) {
+  const troubles = h('div', { class: 'stack' })
+  const ranks = h('div', { class: 'thirds' })
+  const rows = h('tbody')
+  const showTroubles = showing(troubles, troublesOf)
+  const showRanks = showing(
+    ranks,
+    (/** @type {Name[][]} */ [facts = [], scopes = [], tags = []]) => [
+      ranking('Facts', 'facts', facts),
+      ranking('Scopes', 'scopes', scopes),
+      ranking('Tags', 'tags', tags),
+    ],
+  )
+  const showNewest = showing(rows, (/** @type {import('../api.js').StoredEvent[]} */ events) =>
+    events.map(eventRow),
+  )
+  let [newestOf, ranksOf, ranksAt] = ['', '', 0]
+
+  async function refresh() {
+    const { head, events, damage = [] } = pulse.stats ?? stats
+    const state = `${head} ${events}`
+    await Promise.all([
+      // Consumers may be lost with damage, which must not hide the rest.
+      getJson('consumers', signal)
+        .catch(() => [])
+        .then((/** @type {ConsumerInfo[]} */ all) => {
+          const stuck = all.filter(({ parked, paused }) => parked > 0 || paused)
+          showTroubles({ damage: damage.length, stuck: stuck.map(({ name }) => name) })
+        }),
+      state !== newestOf && readNewest(state),
+      state !== ranksOf && Date.now() > ranksAt + NAMES_EVERY_MS && readRanks(state),
+    ])
+  }
+  /** @param {string} state */
+  async function readNewest(state) {
+    showNewest((await getEvents(new URLSearchParams({ backwards: 'true' }), NEWEST, signal)).events)
+    newestOf = state
+  }
+  /** @param {string} state */
+  async function readRanks(state) {
+    const query = new URLSearchParams({ limit: String(NAMES_READ) })
+    const kinds = /** @type {const} */ (['facts', 'scopes', 'tags'])
+    showRanks(await Promise.all(kinds.map((kind) => getNames(kind, query, signal))))
+    ;[ranksOf, ranksAt] = [state, Date.now()]
+  }
+
+  await refresh()
+  keepFresh(refresh, signal)
+  const newest = card(
+    'Newest events',
+    h('a', { href: to('events') }, 'All events'),
+    eventTable(rows),
+  )
+  return h('div', { class: 'stack' }, troubles, figures(stats, signal), newest, ranks)
+}
+
+/** @param {{ damage: number, stuck: string[] }} troubles */
+function troublesOf({ damage, stuck }) {
+  const repair = [' Run ', h('code', {}, 'tetralog verify'), ' to learn what is affected.']
+  const names = stuck.map(visible).join(', ')
+  return [
+    damage > 0 &&
+      h(
+        'p',
+        { class: 'notice bad' },
+        `The store is damaged in ${counted(damage, 'place')}.`,
+        repair,
+      ),
+    stuck.length > 0 &&
+      h(
+        'p',
+        { class: 'notice warning' },
+        h(
+          'a',
+          { href: to('consumers') },
+          `${counted(stuck.length, 'consumer')} cannot handle some events`,
+        ),
+        `: ${names}`,
+      ),
+  ]
+}
+
+/**
+ * The counts and plots, which follow the pulse.
+ * @param {Stats} first
+ * @param {AbortSignal} signal
+ */
+function figures(first, signal) {
+  const tiles = h('div', { class: 'tiles' })
+  const showTiles = showing(tiles, (/** @type {[string, string, string, string?][]} */ all) =>
+    all.map(([label, value, note, href]) =>
+      h(
+        href ? 'a' : 'div',
+        { class: 'card tile', href },
+        h('span', {}, label),
+        h('strong', {}, value),
+        h('small', {}, note),
+      ),
+    ),
+  )
+  const growth = plot('Events ever appended', about)
+  const rate = plot('Events a second', about)
+  const bytes = plot('Size', size, 1024)
+  /** @type {Point[]} */
+  let past = []
+
+  function draw() {
+    const { samples, stats = first } = pulse
+    const rates = samples.slice(1).map(({ time, head }, nth) => {
+      const before = samples[nth] ?? { time: 0, head }
+      return /** @type {Point} */ ([time, ((head - before.head) / (time - before.time)) * 1000])
+    })
+    const now = rates.at(-1)?.[1]
+    showTiles([
+      ['Events', number(stats.events), `up to position ${stats.head}`, to('events')],
+      ['Entities', number(stats.entities), 'each with its history', to('entities')],
+      ['Size', size(stats.bytes), `in ${counted(stats.segments, 'segment')}`],
+      ['Rate', now === undefined ? '…' : about(now), 'events a second', to('live')],
+    ])
+    rate.draw(rates)
+    bytes.draw(samples.map((sample) => [sample.time, sample.bytes]))
+    const since = past.at(-1)?.[0]
+    if (since === undefined) return
+    const later = samples.filter(({ time }) => time > since)
+    growth.draw([
+      ...past,
+      ...later.map(({ time, head }) => /** @type {Point} */ ([time, head + 1])),
+    ])
+  }
+  draw()
+  onBeat(draw, signal)
+  probe(first, signal).then((points) => {
+    past = points
+    draw()
+  })
+  return [tiles, h('div', { class: 'thirds' }, growth.element, rate.element, bytes.element)]
+}
+
+/**
+ * Gives the growth of the log since its first event. Times of recording never decrease, so a few events tell it.
+ * @param {Stats} stats
+ * @param {AbortSignal} signal
+ */
+async function probe({ head, events, bytes }, signal) {
+  const steps = Math.max(
+    Math.min(PROBES, head, Math.floor((PROBED_BYTES * events) / (bytes + 1))),
+    1,
+  )
+  /** @type {Point[]} */
+  const points = []
+  // One at a time, so that the reader's next click does not wait behind them.
+  for (let step = 0; step <= steps && !signal.aborted; step++) {
+    const position = Math.round((head * step) / steps)
+    const query = new URLSearchParams(position > 0 ? { after: String(position - 1) } : {})
+    const event = (await getEvents(query, 1, signal).catch(() => undefined))?.events[0]
+    if (event !== undefined) points.push([Date.parse(event.recordedAt), event.position + 1])
+  }
+  return points
+}
+
+/**
+ * @param {string} title
+ * @param {'facts' | 'scopes' | 'tags'} kind
+ * @param {Name[]} names
+ */
+function ranking(title, kind, names) {
+  if (names.length === 0) return card(title, undefined, nothing(`No ${kind}`))
+  const ranked = names.toSorted((one, other) => other.events - one.events).slice(0, RANKED)
+  const most = ranked[0]?.events ?? 1
+  const items = ranked.map(({ name, events }) =>
+    h('li', {}, nameLink(NAME_OF[kind], name), h('span', {}, number(events)), meter(events / most)),
+  )
+  const isCut = names.length === NAMES_READ
+  const all = isCut || names.length === 1 ? `All ${kind}` : `All ${number(names.length)} ${kind}`
+  return card(
+    title,
+    h('a', { href: to(kind) }, all),
+    h('ol', { class: 'ranking' }, items),
+    isCut && h('p', { class: 'card-foot' }, `Among the first ${number(NAMES_READ)} by name.`),
+  )
+}
