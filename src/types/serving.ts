@@ -1,0 +1,27 @@
+// Serving a store to other processes and machines.
+
+export interface ServeOptions {
+  /** The address to listen on. Default: `127.0.0.1` and `::1`. Any beyond loopback needs `tls` and `tokens`, or `insecure`. */
+  readonly host?: string | undefined
+  /** Default: 2113. With 0 the system chooses one. */
+  readonly port?: number | undefined
+  /** Paths of the certificate chain and of its key, in PEM. The files are read again when they change. */
+  readonly tls?: { readonly cert: string; readonly key: string } | undefined
+  /**
+   * The path of a file with a line for each token: its right, the token, and a name, as in `append Zk3v… shop`. It is read
+   * again when it changes. With this file, every caller needs a token.
+   */
+  readonly tokens?: string | undefined
+  /** Serves beyond loopback without `tls` or without `tokens`. Without `tokens`, whoever reaches the port may read and append. */
+  readonly insecure?: boolean | undefined
+}
+
+/** A server that runs. */
+export interface Serving {
+  /** Where it answers, as `http://localhost:2113`. */
+  readonly url: string
+  /** A token with the right `admin`, made at the start. */
+  readonly token: string
+  /** Takes no more calls, lets those under way finish, and ends streams. The store stays open. */
+  close(): Promise<void>
+}
