@@ -61,9 +61,10 @@ async function request(path, init) {
 /**
  * @param {string} path
  * @param {AbortSignal} signal
+ * @param {RequestCredentials} [credentials]
  */
-export async function getText(path, signal) {
-  const response = await request(path, { signal })
+export async function getText(path, signal, credentials = 'same-origin') {
+  const response = await request(path, { signal, credentials })
   return response.text().catch(() => {
     throw noAnswer()
   })
@@ -72,9 +73,10 @@ export async function getText(path, signal) {
 /**
  * @param {string} path
  * @param {AbortSignal} signal
+ * @param {RequestCredentials} [credentials]
  */
-export async function getJson(path, signal) {
-  return JSON.parse(await getText(path, signal))
+export async function getJson(path, signal, credentials) {
+  return JSON.parse(await getText(path, signal, credentials))
 }
 
 /**

@@ -3,7 +3,7 @@
 import { here, showAgain, to } from './address.js'
 import { isOutage, needsToken } from './api.js'
 import { fill, h, part } from './dom.js'
-import { badge, failure, heading, loading, messageOf } from './parts.js'
+import { badge, failure, heading, loading, messageOf, step } from './parts.js'
 import { beat, onBeat, pulse } from './pulse.js'
 import { readSession, session } from './session.js'
 import { consumers } from './views/consumers.js'
@@ -38,6 +38,8 @@ const unknown = () => ({
   top: heading('No such view', 'The address may have been cut on its way.'),
   body: h('a', { class: 'button', href: to('') }, 'Go to the overview'),
 })
+
+const RIGHTS = { read: 'May read', append: 'May append', admin: 'Admin' }
 
 const main = part('main')
 let leaving = new AbortController()
@@ -92,22 +94,12 @@ function showBar(section) {
   for (const link of document.querySelectorAll('[data-section]')) {
     link.ariaCurrent = link.getAttribute('data-section') === section ? 'page' : null
   }
-  const { right } = session
-  const signIn = h(
-    'a',
-    { class: 'button', href: to('sign-in', { next: location.hash }) },
-    'Sign in',
-  )
-  const isAsking = section === ''
-  fill(
-    part('session'),
-    right && !isAsking
-      ? [
-          badge(`may ${right === 'admin' ? 'do all' : right}`, 'plain'),
-          session.isSignedIn ? signOutButton() : signIn,
-        ]
-      : undefined,
-  )
+  const { right, isSignedIn } = session
+  if (!right || section === '') return fill(part('session'))
+  const action = isSignedIn
+    ? signOutButton()
+    : step('Sign in', to('sign-in', { next: location.hash }))
+  fill(part('session'), badge(RIGHTS[right], 'plain'), action)
 }
 
 function showConnection() {

@@ -7,11 +7,18 @@ import { getJson, send } from './api.js'
 export const session = {
   /** @type {Right | null | undefined} `null` if a token is needed, `undefined` until the server has told. */
   right: undefined,
+  isSignedIn: false,
 }
 
 /** @param {AbortSignal} signal */
 export async function readSession(signal) {
-  session.right = (await getJson('session', signal)).right
+  // The cookie cannot be seen, only what difference it makes.
+  const [own, anybodys] = await Promise.all([
+    getJson('session', signal),
+    getJson('session', signal, 'omit').catch(() => ({ right: null })),
+  ])
+  session.right = own.right
+  session.isSignedIn = own.right !== anybodys.right
 }
 
 /** @param {string} token */

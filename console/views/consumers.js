@@ -193,6 +193,7 @@ function parkedCard(name, events, count, act) {
  * @returns {Promise<boolean>}
  */
 function confirmSkip(name, { position }) {
+  /** @type {HTMLDialogElement} */
   const dialog = h(
     'dialog',
     { class: 'card', 'aria-labelledby': 'question' },

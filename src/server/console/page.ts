@@ -1,7 +1,7 @@
 // The files of the console, which lie in the folder console/ of the package.
 import { readdirSync, readFileSync } from 'node:fs'
-import { createRequire } from 'node:module'
-import { dirname, extname, join } from 'node:path'
+import { dirname, extname, isAbsolute, join } from 'node:path'
+import process from 'node:process'
 
 export interface ConsoleFile {
   readonly body: Buffer
@@ -59,10 +59,12 @@ function readFiles(): Map<string, ConsoleFile> {
 
 /** The package finds itself by its name: from src/, from dist/, and from a bundle beside which it is installed. */
 function consoleFolder(): string | undefined {
+  // As in binding.mjs: a CommonJS bundle has no URL, and webpack breaks an imported createRequire().
+  const isBundled = typeof __filename === 'string' && isAbsolute(__filename)
+  const { createRequire } = process.getBuiltinModule('node:module')
+  const { resolve } = createRequire(isBundled ? __filename : import.meta.url)
   try {
-    // A bundler would take a name that stands in the call for a file to include.
-    const manifest = ['tetralog', 'package.json'].join('/')
-    return join(dirname(createRequire(import.meta.url).resolve(manifest)), 'console')
+    return join(dirname(resolve('tetralog/package.json')), 'console')
   } catch {
     return undefined
   }

@@ -1,0 +1,292 @@
+// The console in Chromium, behind a proxy that puts it under a path.
+import { once } from 'node:events'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { createServer, request } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { delimiter, join } from 'node:path'
+import { type Browser, type BrowserContextOptions, chromium, type Page } from 'playwright-core'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { Store } from '../../index.js'
+import { serveOptions } from '../../src/arguments/serve-options.js'
+import { consoleFile } from '../../src/server/console/page.js'
+import { listen } from '../../src/server/listen.js'
+import { eventsOf, temporaryFolder } from '../helpers/stores.js'
+
+const PATIENCE = { timeout: 40_000 }
+vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
+
+describe('the files of the console', () => {
+  test('come with a policy that allows nothing from elsewhere, and nothing inline', () => {
+    const policy = consoleFile('/')?.headers['content-security-policy']
+    expect(policy).toContain("default-src 'none'")
+    expect(policy).not.toMatch(/unsafe|\*|https?:|data:/)
+  })
+
+  test('are all there', () => {
+    const page = String(consoleFile('/')?.body)
+    const named = [...page.matchAll(/"(console\/[^"]+)"/g)].map(([, path]) => `/${path}`)
+    expect(named).toContain('/console/main.js')
+    expect(named.filter((path) => consoleFile(path) === undefined)).toEqual([])
+  })
+
+  test.each(['/console/', '/console/../binding.mjs', '/console/tsconfig.json', '/console/views'])(
+    'do not include %s',
+    (path) => expect(consoleFile(path)).toBeUndefined(),
+  )
+})
+
+const executablePath = (process.env.PATH ?? '')
+  .split(delimiter)
+  .flatMap((folder) => ['chromium', 'chromium-browser'].map((name) => join(folder, name)))
+  .find((path) => existsSync(path))
+
+let browser: Browser
+
+/** Serves a store in memory under /store/ of a proxy, whose address outlasts a restart of the server. */
+async function visit(options: { tokens?: string; context?: BrowserContextOptions } = {}) {
+  const store = await Store.memory()
+  const settings = serveOptions({ host: '127.0.0.1', port: 0, tokens: options.tokens })
+  let serving = await listen(store, settings)
+  let outage: 'cut' | 502 | undefined
+  const refused: string[] = []
+  const complaints: string[] = []
+  const proxy = createServer((incoming, response) => {
+    const { url = '', method, headers } = incoming
+    if (!url.startsWith('/store/')) complaints.push(`asked for ${url}`)
+    if (outage !== undefined) {
+      refused.push(headers.accept ?? '')
+      return outage === 'cut' ? response.destroy() : response.writeHead(outage).end()
+    }
+    const port = new URL(serving.url).port
+    const path = url.slice('/store'.length)
+    const passed = request({ host: '127.0.0.1', port, path, method, headers, agent: false })
+    passed.on('response', (answer) => {
+      response.writeHead(answer.statusCode ?? 502, answer.headers).flushHeaders()
+      answer.on('error', () => response.destroy()).pipe(response)
+    })
+    passed.on('error', () => response.destroy())
+    response.on('close', () => passed.destroy())
+    incoming.pipe(passed)
+    return undefined
+  })
+  await once(proxy.listen(0, '127.0.0.1'), 'listening')
+  const root = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}/store/`
+
+  const context = await browser.newContext(options.context)
+  context.setDefaultTimeout(PATIENCE.timeout)
+  const page = await context.newPage()
+  page.on('pageerror', (error) => complaints.push(error.message))
+  page.on('console', (message) => {
+    if (/Content Security Policy|Trusted/.test(message.text())) complaints.push(message.text())
+  })
+  onTestFinished(async () => {
+    await context.close()
+    proxy.close().closeAllConnections()
+    await serving.close()
+    await store.close()
+    expect(complaints).toEqual([])
+  })
+  return {
+    store,
+    page,
+    refused,
+    token: serving.token,
+    open: (view: string) => page.goto(`${root}#/${view}`),
+    async stop(how: 'cut' | 502) {
+      outage = how
+      refused.length = 0
+      await serving.close()
+    },
+    async start() {
+      serving = await listen(store, settings)
+      outage = undefined
+    },
+  }
+}
+
+const sees = (page: Page, text: string | RegExp) => page.getByText(text).first().waitFor()
+const link = (page: Page, name: string) => page.getByRole('link', { name, exact: true })
+const button = (page: Page, name: string) => page.getByRole('button', { name, exact: true })
+
+/** Waits until the table of events has these positions. */
+async function lists(page: Page, positions: number[]): Promise<void> {
+  const shown = () => page.locator('.events td.at').allTextContents()
+  await expect.poll(shown, PATIENCE).toEqual(positions.map(String))
+}
+
+const down = (from: number, to: number, by = 1) =>
+  Array.from({ length: (from - to) / by + 1 }, (_, nth) => from - nth * by)
+
+/** Parks the first event of each entity, until `failing.size` is 0. */
+async function park(store: Store, name: string, failing: Set<string>, message: string) {
+  const handled: string[] = []
+  const handle = ({ entity }: { entity: string }) => {
+    if (failing.has(entity)) throw new Error(message)
+    handled.push(entity)
+  }
+  const options = { attempts: 1, onParked() {}, onPaused() {} }
+  await (await store.consume(name, {}, handle, options)).upTo()
+  return handled
+}
+
+describe.skipIf(executablePath === undefined)('the console (needs chromium on PATH)', () => {
+  beforeAll(async () => {
+    const args = ['--disable-gpu', '--disable-quic', '--disable-background-networking']
+    browser = await chromium.launch({ executablePath: executablePath ?? '', args })
+  })
+  afterAll(() => browser.close())
+
+  test('an empty store says so, and shows its first events without a reload', async () => {
+    const { store, page, open } = await visit()
+    await open('')
+    await sees(page, 'This store has no events yet')
+    await store.append(eventsOf('order:1', 3))
+    await lists(page, [2, 1, 0])
+    expect(await page.locator('.tile strong').first().textContent()).toBe('3')
+    await page.getByRole('img', { name: /^Events ever appended: 1 at .*, 3 at/ }).waitFor()
+  })
+
+  test('the keyboard filters and pages, and the address shows the same events again', async () => {
+    const { store, page, open } = await visit()
+    const facts = ['a & b?', 'other']
+    await store.append(down(239, 0).map((_, nth) => ({ entity: 'e', fact: facts[nth % 2] ?? '' })))
+    await open('events')
+    await lists(page, down(239, 190))
+    await page.keyboard.press('/')
+    await page.keyboard.press('Tab')
+    await page.keyboard.type('a & b?\n')
+    await lists(page, down(238, 140, 2))
+    await link(page, 'Older').press('Enter')
+    await lists(page, down(138, 40, 2))
+    await page.keyboard.press('Enter')
+    await lists(page, down(38, 0, 2))
+    expect(await link(page, 'Older').isDisabled()).toBe(true)
+    await link(page, 'Newer').press('Enter')
+    await lists(page, down(138, 40, 2))
+    await store.append({ entity: 'e', fact: 'a & b?' })
+    await page.reload()
+    await lists(page, down(138, 40, 2))
+    expect(await page.getByLabel('Fact', { exact: true }).inputValue()).toBe('a & b?')
+    await open('events?before=soon')
+    await sees(page, 'ERR_INVALID_ARGUMENT')
+  })
+
+  test("what users wrote is text in every view, and none is wider than a phone's", async () => {
+    const { store, page, open } = await visit({
+      context: { viewport: { width: 320, height: 640 } },
+    })
+    const text = `<b id="made">${'x'.repeat(90)}`
+    const fields = { entity: text, fact: text, scope: text, tags: [text] }
+    await store.append([
+      { ...fields, payload: { [text]: text }, metadata: { text } },
+      { ...fields, payload: text, contentType: 'text/html' },
+      { entity: 'fine', fact: 'fine' },
+    ])
+    await park(store, text, new Set([text]), text)
+    const views = ['', 'events', 'live', 'entities', 'facts', 'scopes', 'tags', 'consumers']
+    const entity = `entity?name=${encodeURIComponent(text)}`
+    for (const view of [...views, entity, 'event?position=0', 'event?position=1']) {
+      const before = await page.title()
+      await open(view)
+      await expect.poll(() => page.title(), PATIENCE).not.toBe(before)
+      await page.locator('main > .stack').getByText(text).first().waitFor()
+      expect(await page.locator('#made').count(), view).toBe(0)
+      expect(await page.evaluate('document.documentElement.scrollWidth'), view).toBe(320)
+    }
+  })
+
+  test('an event shows every digit of its numbers, and gives its bytes as they are', async () => {
+    const { store, page, open } = await visit()
+    const json = Buffer.from('{"2":12345678901234567890,"1":["\\"}",{}]}')
+    const bytes = Buffer.from([0, 255, 65, 10])
+    await store.append([
+      { entity: 'e', fact: 'json', payload: json, contentType: 'application/json' },
+      { entity: 'other', fact: 'between' },
+      { entity: 'e', fact: 'bytes', payload: bytes },
+    ])
+    await open('event?position=0')
+    expect(await page.locator('pre').textContent()).toBe(
+      '{\n  "2": 12345678901234567890,\n  "1": [\n    "\\"}",\n    {}\n  ]\n}',
+    )
+    await link(page, 'Next version').click()
+    await sees(page, '00 ff 41 0a')
+    const [download] = await Promise.all([
+      page.waitForEvent('download'),
+      button(page, 'Download the payload').click(),
+    ])
+    expect(readFileSync(await download.path())).toEqual(bytes)
+  })
+
+  test('the live tail pauses, and keeps no more than 200 events', async () => {
+    const { store, page, open } = await visit()
+    await open('live?entity=e')
+    await sees(page, 'Following')
+    await store.append([...eventsOf('e', 250), ...eventsOf('other', 1)])
+    await lists(page, down(249, 50))
+    await button(page, 'Pause').click()
+    await store.append(eventsOf('e', 1))
+    await page.waitForResponse(/stats$/)
+    await lists(page, down(249, 50))
+    await button(page, 'Resume').click()
+    await lists(page, [251, ...down(249, 51)])
+  })
+
+  test.each(['cut', 502] as const)(
+    'the live tail misses and repeats nothing over a restart, when the proxy answers with %s',
+    async (how) => {
+      const { store, page, open, stop, start, refused } = await visit()
+      await store.append(eventsOf('e', 1))
+      await open('live')
+      await sees(page, 'Following')
+      await store.append(eventsOf('e', 1))
+      await lists(page, [1, 0])
+      await stop(how)
+      await store.append(eventsOf('e', 2))
+      await sees(page, 'The connection to the server is lost.')
+      await expect.poll(() => refused, PATIENCE).toContain('text/event-stream')
+      await start()
+      await lists(page, [3, 2, 1, 0])
+      await page.getByText('The connection to the server is lost.').waitFor({ state: 'detached' })
+    },
+  )
+
+  test('an admin takes up one parked event and skips another', async () => {
+    const { store, page, open, token } = await visit()
+    await store.append(['a', 'fine', 'b', 'fine'].flatMap((entity) => eventsOf(entity, 1)))
+    const failing = new Set(['a', 'b'])
+    const handled = await park(store, 'mail/eu', failing, 'no such mailbox')
+    await open('consumers')
+    await link(page, 'Sign in as admin to retry or skip').click()
+    await page.getByLabel('Token').fill(token)
+    await page.keyboard.press('Enter')
+    failing.clear()
+    await button(page, 'Retry a').click()
+    await expect.poll(() => handled, PATIENCE).toContain('a')
+    await button(page, 'Skip b').click()
+    await button(page, 'Keep it parked').click()
+    expect((await store.consumers.get('mail/eu'))?.parked).toBe(1)
+    await button(page, 'Skip b').click()
+    await button(page, 'Skip the event').click()
+    await page.getByText('Parked by').waitFor({ state: 'detached' })
+    expect(handled).not.toContain('b')
+  })
+
+  test('a link leads to its view after signing in, and signing out ends that', async () => {
+    const tokens = join(temporaryFolder(), 'tokens')
+    const token = 'a-token-that-may-only-read-events'
+    writeFileSync(tokens, `read ${token} colleague\n`)
+    const { store, page, open } = await visit({
+      tokens,
+      context: { extraHTTPHeaders: { via: '1.1 proxy' } },
+    })
+    await store.append([...eventsOf('a', 1), ...eventsOf('b', 1)])
+    await open('events?entity=b')
+    await page.getByLabel('Token').fill('mistyped')
+    await page.keyboard.press('Enter')
+    await sees(page, 'The server does not know this token.')
+    await page.keyboard.type(`${token}\n`)
+    await lists(page, [1])
+    await button(page, 'Sign out').click()
+    await sees(page, 'This store is only shown with a token.')
+  })
+})
