@@ -1,7 +1,7 @@
 // @ts-check
 // Following the log with an EventSource, across cut connections and restarts of the server.
 import { changed } from './address.js'
-import { getEvents, isOutage } from './api.js'
+import { getEvents, isOutage, Problem } from './api.js'
 
 const AGAIN_MS = 2000
 
@@ -11,7 +11,7 @@ const AGAIN_MS = 2000
  * @param {string | undefined} tail.after A position; without one, the log is read from its start.
  * @param {(line: string) => void} tail.onEvent
  * @param {(isConnected: boolean) => void} tail.onConnection
- * @param {(error: unknown) => void} tail.onRefusal The following has ended.
+ * @param {(error: unknown) => void} tail.onRefusal The server will not go on.
  * @param {AbortSignal} signal
  */
 export function follow({ filters, after, onEvent, onConnection, onRefusal }, signal) {
@@ -27,6 +27,11 @@ export function follow({ filters, after, onEvent, onConnection, onRefusal }, sig
       after = lastEventId
       onEvent(data)
     }
+    source.addEventListener('problem', ({ data }) => {
+      const { status, detail, code } = JSON.parse(data)
+      const problem = new Problem(status, detail, code)
+      if (!isOutage(problem)) onRefusal(problem)
+    })
     source.onerror = () => {
       onConnection(false)
       if (source?.readyState === EventSource.CLOSED) askWhy()

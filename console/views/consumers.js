@@ -13,6 +13,8 @@ import { session } from '../session.js'
 /** @typedef {(action: 'retry' | 'skip', name: string, key?: string) => Promise<void>} Act */
 
 const SHOWN_PARKED = 50
+/** Listing what is parked costs the server a count for each, so it is rare while the numbers stay. */
+const PARKED_EVERY_MS = 10_000
 
 /** @param {string} name */
 const pathOf = (name) => `consumers/${encodeURIComponent(name)}`
@@ -33,14 +35,19 @@ async function read(signal) {
     all.map(([name, events, count]) => parkedCard(name, events, count, act)),
   )
 
+  let [parkedOf, parkedAt] = ['', 0]
+
   async function refresh() {
     /** @type {ConsumerInfo[]} */
     const all = await getJson('consumers', signal)
+    showList(all)
     const stuck = all.filter((consumer) => consumer.parked > 0)
+    const state = JSON.stringify(stuck.map(({ name, parked, error }) => [name, parked, error]))
+    if (state === parkedOf && Date.now() < parkedAt + PARKED_EVERY_MS) return
     const events = await Promise.all(
       stuck.map(({ name }) => getJson(`${pathOf(name)}/parked`, signal)),
     )
-    showList(all)
+    ;[parkedOf, parkedAt] = [state, Date.now()]
     showParked(
       stuck.map(({ name }, nth) => [name, events[nth].slice(0, SHOWN_PARKED), events[nth].length]),
     )
@@ -58,6 +65,7 @@ async function read(signal) {
     } catch (error) {
       say(`That did not work. ${messageOf(error)}`)
     }
+    parkedAt = 0
     await refresh().catch(() => {})
     // The button is gone with its event.
     if (document.activeElement === document.body)
