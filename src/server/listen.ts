@@ -1,18 +1,49 @@
-// A server for a store, on one port.
-import { randomBytes } from 'node:crypto'
-import { once } from 'node:events'
-import { createServer } from 'node:http'
-import type { AddressInfo } from 'node:net'
+// A server for a store: puts its parts together, and takes them apart.
+import { isIPv6 } from 'node:net'
 import type { ServeSettings } from '../arguments/serve-options.js'
 import type { Store } from '../store.js'
 import type { Serving } from '../types/serving.js'
+import { Access } from './access.js'
+import { tlsServer } from './certificates.js'
+import { Dispatcher } from './dispatcher.js'
+import { LIMITS, type Limits } from './limits.js'
+import { Port } from './port.js'
+import { Tokens } from './tokens.js'
 
-export async function listen(store: Store, settings: ServeSettings): Promise<Serving> {
-  const server = createServer((_, response) => response.end(store.id))
-  await once(server.listen(settings.port, settings.host ?? '127.0.0.1'), 'listening')
-  return {
-    url: `http://localhost:${(server.address() as AddressInfo).port}`,
-    token: randomBytes(24).toString('base64url'),
-    close: async () => void (await once(server.close(), 'close')),
+/** Serves a store until `close()`, which leaves the store open. Only tests give `limits`. */
+export async function listen(
+  store: Store,
+  settings: ServeSettings,
+  limits: Limits = LIMITS,
+): Promise<Serving> {
+  const tokens = new Tokens()
+  const access = new Access(tokens, settings, store.id)
+  const dispatcher = new Dispatcher(store, access, limits, () => port?.connections ?? 0)
+  const watches: (() => void)[] = []
+  let port: Port | undefined
+  let closing: Promise<void> | undefined
+  const close = (): Promise<void> => {
+    for (const stop of watches.splice(0)) stop()
+    closing ??= Promise.all([dispatcher.close(), port?.close()]).then(() => {})
+    return closing
   }
+  try {
+    if (settings.tokens !== undefined) {
+      const onChange = (): void => dispatcher.cutRevoked()
+      watches.push(await tokens.follow(settings.tokens, limits.lookMs, onChange))
+    }
+    const tls = settings.tls && (await tlsServer(settings.tls, limits.lookMs))
+    if (tls !== undefined) watches.push(tls.stop)
+    port = new Port(dispatcher, limits, tls?.server)
+    const url = urlOf(settings, await port.listen(settings.host, settings.port))
+    return { url, token: tokens.own, close }
+  } catch (error) {
+    await close()
+    throw error
+  }
+}
+
+function urlOf({ host = 'localhost', tls }: ServeSettings, port: number): string {
+  const name = host === '0.0.0.0' || host === '::' ? 'localhost' : host
+  return `${tls === undefined ? 'http' : 'https'}://${isIPv6(name) ? `[${name}]` : name}:${port}`
 }

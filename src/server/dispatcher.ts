@@ -1,0 +1,196 @@
+// What happens to each call: its route is found, its caller judged, the limits are kept, and it is counted.
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import {
+  Http2ServerRequest,
+  Http2ServerResponse,
+  type IncomingHttpHeaders,
+  type ServerHttp2Stream,
+} from 'node:http2'
+import type { Socket } from 'node:net'
+import { now } from '../platform.js'
+import type { Store } from '../store.js'
+import type { Access, Asking, Caller } from './access.js'
+import type { Connection } from './connection.js'
+import { Exchange } from './http/exchange.js'
+import { Metrics } from './http/metrics.js'
+import { readParameters } from './http/parameters.js'
+import { Refusal, refusalOf, refuseSocket, stopping, tooMany } from './http/problem.js'
+import type { Route, Shared } from './http/route.js'
+import { findRoute, LINK } from './http/routes.js'
+import type { Limits } from './limits.js'
+import type { Answerer } from './port.js'
+import { demand, RIGHTS, type Right } from './rights.js'
+
+const GRPC_UNAVAILABLE = 14
+
+/** A call under way that has a right. */
+interface Granted {
+  readonly asking: Asking
+  readonly right: Right
+  cut(): void
+}
+
+export class Dispatcher implements Answerer {
+  readonly #shared: Shared
+  readonly #granted = new Set<Granted>()
+  readonly #stop = new AbortController()
+
+  constructor(store: Store, access: Access, limits: Limits, connections: () => number) {
+    const load = { requests: 0, streams: 0, bodyBytes: 0 }
+    const metrics = new Metrics(load, connections)
+    const { signal: stopping } = this.#stop
+    this.#shared = { store, access, limits, load, metrics, stopping, followers: new Set() }
+  }
+
+  request(connection: Connection, request: IncomingMessage, response: ServerResponse): void {
+    void this.#answer(connection, new Exchange(request, response, this.#shared))
+  }
+
+  stream(
+    connection: Connection,
+    stream: ServerHttp2Stream,
+    headers: IncomingHttpHeaders,
+    rawHeaders: string[],
+  ): void {
+    if (headers['content-type']?.startsWith('application/grpc')) {
+      this.#callGrpc(connection, stream, headers)
+      return
+    }
+    const request = new Http2ServerRequest(stream, headers, {}, rawHeaders)
+    const exchange = new Exchange(request, new Http2ServerResponse(stream), this.#shared)
+    void this.#answer(connection, exchange)
+  }
+
+  webSocket(connection: Connection, request: IncomingMessage, socket: Socket, head: Buffer): void {
+    const { method = '', url = '', headers } = request
+    const asking = { method, headers, isHttp2: false }
+    try {
+      if (findRoute(method, url).route !== LINK) {
+        throw new Refusal(404, 'ERR_NOT_FOUND', 'The only WebSocket is at /link.')
+      }
+      const right = judge(this.#shared.access.callerOf(asking), LINK) as Right
+      const release = this.#admit(connection, 'streams', asking, right, () => connection.cut())
+      connection.begin(release)
+      //LINK
+    } catch (error) {
+      refuseSocket(socket, refusalOf(error, method))
+    }
+  }
+
+  /** Ends the calls whose tokens no longer give the right that they began with. */
+  cutRevoked(): void {
+    for (const { asking, right, cut } of this.#granted) {
+      const present = this.#shared.access.callerOf(asking).right
+      if (present === undefined || RIGHTS.indexOf(present) < RIGHTS.indexOf(right)) cut()
+    }
+  }
+
+  /** Refuses further calls, and ends streams. */
+  async close(): Promise<void> {
+    this.#stop.abort()
+    for (const follower of this.#shared.followers) follower.abort()
+    //CLOSE
+  }
+
+  async #answer(connection: Connection, exchange: Exchange): Promise<void> {
+    const shared = this.#shared
+    const start = now()
+    let release: (() => void) | undefined
+    let name = 'other'
+    let isStream = false
+    let isWorking = true
+    let isOver = false
+    // A call counts until its work is done too, or callers could pile up work by going away.
+    const settle = (): void => {
+      if (isWorking || !isOver) return
+      release?.()
+      exchange.releaseBody()
+      shared.metrics.answered(name, exchange.status, isStream ? undefined : now() - start)
+    }
+    exchange.onClose(
+      connection.begin(() => {
+        exchange.abandon()
+        isOver = true
+        settle()
+      }),
+    )
+    try {
+      const { route, path, inPath, search } = findRoute(exchange.method, exchange.url)
+      name = `${route.method} ${route.path}`
+      isStream = route.isStream?.(exchange) ?? false
+      const caller = shared.access.callerOf(exchange)
+      const right = judge(caller, route)
+      // Probes are answered under any load: a server that is killed for being busy makes the others busier.
+      if (!route.isProbe) {
+        const pool = isStream ? 'streams' : 'requests'
+        const held = route.right === null ? undefined : right
+        release = this.#admit(connection, pool, exchange, held, () => exchange.cut())
+      }
+      const parameters = readParameters(route, inPath, search)
+      await route.answer({ ...shared, exchange, right, path, parameters })
+    } catch (error) {
+      if (!exchange.isAbandoned) exchange.refuse(refusalOf(error, exchange.method))
+    }
+    if (connection.isSurplus) connection.leave()
+    isWorking = false
+    settle()
+  }
+
+  #callGrpc(connection: Connection, stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
+    const asking = { method: 'POST', headers, isHttp2: true }
+    const { right } = this.#shared.access.callerOf(asking)
+    try {
+      const cut = (): void => void stream.destroy(new Error('The token was taken back.'))
+      const release = this.#admit(connection, 'streams', asking, right, cut)
+      stream.once('close', connection.begin(release))
+      //GRPC
+    } catch (error) {
+      if (stream.destroyed || stream.headersSent) return void stream.destroy()
+      const refusal = {
+        ':status': 200,
+        'content-type': 'application/grpc',
+        'grpc-status': GRPC_UNAVAILABLE,
+        'grpc-message': encodeURIComponent(refusalOf(error, 'POST').message),
+      }
+      stream.respond(refusal, { endStream: true })
+      stream.resume()
+      if (connection.isSurplus) connection.leave()
+    }
+  }
+
+  /** Gives a call its place within the limits, or throws. Gives the function that frees the place. */
+  #admit(
+    connection: Connection,
+    pool: 'requests' | 'streams',
+    asking: Asking,
+    right: Right | undefined,
+    cut: () => void,
+  ): () => void {
+    const { limits, load, metrics } = this.#shared
+    if (this.#stop.signal.aborted) throw stopping()
+    const full = connection.isSurplus ? 'connections' : load[pool] >= limits[pool] && pool
+    if (full) {
+      metrics.refused(full)
+      throw tooMany(`${limits[full]} ${full}`, limits[full])
+    }
+    load[pool]++
+    const granted = right && { asking, right, cut }
+    if (granted) this.#granted.add(granted)
+    return () => {
+      load[pool]--
+      if (granted) this.#granted.delete(granted)
+    }
+  }
+}
+
+/** Gives the right of a caller who may take a route, or throws. */
+function judge({ right, reason = '', isForeign }: Caller, route: Route): Right | undefined {
+  const { right: needed, method, path } = route
+  if (isForeign && (needed !== null || method !== 'GET')) {
+    throw new Refusal(403, 'ERR_FORBIDDEN', reason, { needed: needed ?? undefined })
+  }
+  if (needed === null) return right
+  if (right === undefined) throw new Refusal(401, 'ERR_FORBIDDEN', reason, { needed })
+  demand(right, needed, `${method} ${path}`)
+  return right
+}

@@ -1,0 +1,233 @@
+// A request and its answer, the same over HTTP/1 and HTTP/2.
+import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
+import type { Http2ServerRequest, Http2ServerResponse, ServerHttp2Stream } from 'node:http2'
+import { clearInterval, clearTimeout, setInterval, setTimeout, stringifyJson } from '../../platform.js'
+import { LINGER_MS, Refusal, tooMany } from './problem.js'
+import type { Shared } from './route.js'
+
+type Headers = Readonly<Record<string, string | number>>
+
+/** No browser takes what users wrote for a page, and no cache keeps it. */
+const OF_DATA: Headers = {
+  'cache-control': 'no-store',
+  'content-security-policy': "default-src 'none'; frame-ancestors 'none'",
+}
+
+/** Bytes that are written at once. A reader has to take so many within `stallMs`. */
+export const SLICE_BYTES = 64 * 1024
+
+/** The status in metrics of a request whose caller left before its answer. */
+const ABANDONED = 499
+
+export class Exchange {
+  readonly method: string
+  readonly url: string
+  readonly headers: IncomingHttpHeaders
+  readonly isHttp2: boolean
+  status = ABANDONED
+  /** Whether nobody takes the answer any more. */
+  isAbandoned = false
+  // Node.js gives the classes of HTTP/2 the methods of these, as far as they are used here.
+  readonly #request: IncomingMessage
+  readonly #response: ServerResponse
+  readonly #stream: ServerHttp2Stream | undefined
+  readonly #shared: Shared
+  #abandoned: AbortController | undefined
+  #bodyBytes = 0
+  #awaitsContinue: boolean
+  #lastWait: NodeJS.Timeout | undefined
+
+  constructor(
+    request: IncomingMessage | Http2ServerRequest,
+    response: ServerResponse | Http2ServerResponse,
+    shared: Shared,
+  ) {
+    this.method = request.method ?? ''
+    this.url = request.url ?? ''
+    this.headers = request.headers
+    this.#stream = 'stream' in request ? request.stream : undefined
+    this.isHttp2 = this.#stream !== undefined
+    this.#request = request as IncomingMessage
+    this.#response = response as ServerResponse
+    this.#shared = shared
+    this.#awaitsContinue = request.headers.expect?.toLowerCase() === '100-continue'
+  }
+
+  /** Aborts when nobody takes the answer any more. */
+  get signal(): AbortSignal {
+    this.#abandoned ??= new AbortController()
+    if (this.isAbandoned) this.#abandoned.abort(null)
+    return this.#abandoned.signal
+  }
+
+  get hasBegun(): boolean {
+    return this.status !== ABANDONED
+  }
+
+  onClose(listener: () => void): void {
+    ;(this.#stream ?? this.#response).once('close', listener)
+  }
+
+  abandon(): void {
+    this.isAbandoned = true
+    clearTimeout(this.#lastWait)
+    // A reason of its own saves making an error for every request.
+    this.#abandoned?.abort(null)
+  }
+
+  /** Ends the answer so that its reader sees that it is not whole. */
+  cut(): void {
+    this.abandon()
+    if (this.#stream === undefined) this.#request.socket.destroy()
+    else this.#stream.destroy(new Error('The answer was cut.'))
+  }
+
+  /** Reads the whole body. It counts against the limit of all bodies until `releaseBody()`. */
+  async body(limit = this.#shared.limits.bodyBytes): Promise<Buffer> {
+    const { limits, load, metrics } = this.#shared
+    const { signal } = this
+    const request = this.#request
+    const tooLarge = (actual: number): Refusal => {
+      metrics.refused('body')
+      const detail = `The body has more than ${limit} bytes: send less at once.`
+      return new Refusal(413, 'ERR_LIMIT_EXCEEDED', detail, { argument: 'body', limit, actual })
+    }
+    const announced = Number(this.headers['content-length'] ?? 0)
+    if (announced > limit) throw tooLarge(announced)
+    if ((this.headers['content-encoding'] ?? 'identity') !== 'identity') {
+      const detail = 'The body must not be compressed: send it without Content-Encoding.'
+      throw new Refusal(415, 'ERR_INVALID_ARGUMENT', detail, { argument: 'Content-Encoding' })
+    }
+    if (this.#awaitsContinue) this.#response.writeContinue()
+    this.#awaitsContinue = false
+    return new Promise((resolve, reject) => {
+      const chunks: Buffer[] = []
+      let before = 0
+      const pace = setInterval(() => {
+        const grown = this.#bodyBytes - before
+        before = this.#bodyBytes
+        if (grown >= limits.sendBytes) return
+        metrics.refused('slow_sender')
+        const detail = `The body came too slowly, with less than ${limits.sendBytes} bytes in ${limits.sendMs / 1000} seconds: send it again.`
+        fail(new Refusal(408, 'ERR_TIMEOUT', detail))
+      }, limits.sendMs)
+      const take = (chunk: Buffer): void => {
+        chunks.push(chunk)
+        this.#bodyBytes += chunk.length
+        load.bodyBytes += chunk.length
+        if (this.#bodyBytes > limit) fail(tooLarge(this.#bodyBytes))
+        else if (load.bodyBytes > limits.allBodyBytes) {
+          metrics.refused('bodies')
+          fail(tooMany(`${limits.allBodyBytes} bytes in bodies`, limits.allBodyBytes))
+        }
+      }
+      const stop = (): void => {
+        clearInterval(pace)
+        request.off('data', take).off('end', end)
+        signal.removeEventListener('abort', fail)
+      }
+      const fail = (reason: unknown): void => {
+        stop()
+        this.releaseBody()
+        reject(reason)
+      }
+      const end = (): void => {
+        // Over HTTP/2, a body that was broken off ends too. Half of a list of lines would look whole.
+        if (this.#stream?.closed || this.#stream?.aborted) return this.abandon()
+        stop()
+        resolve(Buffer.concat(chunks.splice(0)))
+      }
+      request.on('data', take).on('end', end)
+      signal.addEventListener('abort', fail)
+    })
+  }
+
+  releaseBody(): void {
+    this.#shared.load.bodyBytes -= this.#bodyBytes
+    this.#bodyBytes = 0
+  }
+
+  json(status: number, value: unknown, headers?: Headers): void {
+    const type = { 'content-type': 'application/json' }
+    this.send(status, `${stringifyJson(value)}\n`, { ...type, ...headers })
+  }
+
+  /** Answers with an error. An answer that has begun is cut. */
+  refuse({ status, body, headers }: Refusal): void {
+    if (this.hasBegun) this.cut()
+    else this.send(status, body, headers)
+  }
+
+  /** Answers at once. */
+  send(status: number, body: string | Buffer, headers: Headers): void {
+    if (this.isAbandoned) return
+    const request = this.#request
+    const length = status === 204 ? undefined : { 'content-length': Buffer.byteLength(body) }
+    const hasBody =
+      Number(this.headers['content-length']) > 0 || this.headers['transfer-encoding'] !== undefined
+    const isSending = this.#stream ? !this.#stream.state.remoteClose : hasBody && !request.complete
+    if (!isSending) {
+      this.begin(status, { ...headers, ...length })
+      this.end(body)
+      return
+    }
+    // What still comes is dropped for a while, so that the sender gets to read the answer.
+    request.resume()
+    const stream = this.#stream
+    if (stream !== undefined) {
+      this.begin(status, { ...headers, ...length })
+      this.#response.end(body)
+      this.#lastWait = setTimeout(() => stream.destroy(), LINGER_MS)
+      return
+    }
+    this.begin(status, { ...headers, ...length, connection: 'close' })
+    if (this.#awaitsContinue) return this.end(body)
+    this.#response.write(body)
+    request.once('end', () => this.end())
+    this.#lastWait = setTimeout(() => this.cut(), LINGER_MS)
+  }
+
+  /** Begins an answer that is written in parts. */
+  begin(status: number, headers: Headers): void {
+    this.status = status
+    const isLast = this.#shared.stopping.aborted && !this.isHttp2
+    this.#response.writeHead(status, {
+      'x-content-type-options': 'nosniff',
+      ...OF_DATA,
+      ...headers,
+      ...(isLast && { connection: 'close' }),
+    })
+  }
+
+  /** Writes a part. Resolves when the connection has taken it, or the answer is abandoned, as that of a stalled reader is. */
+  async write(text: string): Promise<void> {
+    const { limits, metrics } = this.#shared
+    const { signal } = this
+    const bytes = Buffer.from(text)
+    for (let at = 0; at < bytes.length && !this.isAbandoned; at += SLICE_BYTES) {
+      if (this.#response.write(bytes.subarray(at, at + SLICE_BYTES))) continue
+      await new Promise<void>((resolve) => {
+        const stalled = setTimeout(() => {
+          metrics.refused('slow_reader')
+          this.cut()
+        }, limits.stallMs)
+        const goOn = (): void => {
+          clearTimeout(stalled)
+          this.#response.off('drain', goOn)
+          signal.removeEventListener('abort', goOn)
+          resolve()
+        }
+        this.#response.on('drain', goOn)
+        signal.addEventListener('abort', goOn)
+      })
+    }
+  }
+
+  end(last: string | Buffer = ''): void {
+    if (this.isAbandoned) return
+    clearTimeout(this.#lastWait)
+    this.#lastWait = setTimeout(() => this.cut(), this.#shared.limits.stallMs)
+    if (last.length === 0) this.#response.end()
+    else this.#response.end(last)
+  }
+}

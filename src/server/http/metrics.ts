@@ -1,0 +1,109 @@
+// Figures of a server and its store, in the text format of Prometheus.
+import { memoryUsage } from 'node:process'
+import type { Store } from '../../store.js'
+import type { ConsumerInfo } from '../../types.js'
+import type { Load } from './route.js'
+
+export const METRICS_TYPE = 'text/plain; version=0.0.4; charset=utf-8'
+
+const BUCKET_SECONDS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10, Infinity]
+const REFUSALS = [
+  'connections',
+  'requests',
+  'streams',
+  'body',
+  'bodies',
+  'slow_sender',
+  'slow_reader',
+] as const
+
+type Sample = readonly [rest: string, value: number]
+
+export class Metrics {
+  /** Events that came by POST. */
+  appended = 0
+  readonly #load: Load
+  readonly #connections: () => number
+  readonly #answers = new Map<string, number>()
+  readonly #times = new Map<string, { seconds: number; readonly counts: number[] }>()
+  readonly #refusals = new Map(REFUSALS.map((limit) => [limit, 0]))
+
+  constructor(load: Load, connections: () => number) {
+    this.#load = load
+    this.#connections = connections
+  }
+
+  /** `route` is one of the table, never what a caller wrote. Streams have no time. */
+  answered(route: string, status: number, ms: number | undefined): void {
+    const labels = `{route="${route}",status="${status}"}`
+    this.#answers.set(labels, (this.#answers.get(labels) ?? 0) + 1)
+    if (ms === undefined) return
+    const times = this.#times.get(route) ?? { seconds: 0, counts: BUCKET_SECONDS.map(() => 0) }
+    this.#times.set(route, times)
+    times.seconds += ms / 1000
+    for (const [at, bound] of BUCKET_SECONDS.entries()) {
+      if (ms / 1000 <= bound) (times.counts[at] as number)++
+    }
+  }
+
+  refused(limit: (typeof REFUSALS)[number]): void {
+    this.#refusals.set(limit, (this.#refusals.get(limit) ?? 0) + 1)
+  }
+
+  async text(store: Store): Promise<string> {
+    const [stats, consumers] = await Promise.all([store.stats(), store.consumers.list().toArray()])
+    const ofConsumers = (field: keyof ConsumerInfo): Sample[] =>
+      consumers.map((one) => [`{consumer="${escaped(one.name)}"}`, Number(one[field])])
+    const refusals = [...this.#refusals].map(([limit, n]): Sample => [`{limit="${limit}"}`, n])
+    return [
+      gauge('events', 'Events in the store.', stats.events),
+      gauge('entities', 'Entities in the store.', stats.entities),
+      gauge('head_position', 'Position of the newest event.', stats.head),
+      gauge('synced_position', 'Newest position that is on the device.', stats.syncedPosition),
+      gauge('size_bytes', 'Size of the store.', stats.bytes),
+      gauge('segments', 'Segments of the log.', stats.segments),
+      gauge('pending_appends', 'Appends that wait for the writer.', stats.pendingAppends),
+      gauge('pending_bytes', 'Size of the appends that wait.', stats.pendingBytes),
+      gauge('read_only', '1 if the store refuses appends.', Number(store.readOnly)),
+      gauge('damaged_places', 'Places of damage that were found.', store.damage.length),
+      gauge('consumer_lag', 'Positions that a consumer is behind.', ofConsumers('lag')),
+      gauge('consumer_parked', 'Keys that a consumer has parked.', ofConsumers('parked')),
+      gauge('consumer_running', '1 if a consumer runs.', ofConsumers('running')),
+      gauge('consumer_paused', '1 if nothing succeeds in a consumer.', ofConsumers('paused')),
+      gauge('connections', 'Open connections.', this.#connections()),
+      gauge('requests_under_way', 'Requests under way, without streams.', this.#load.requests),
+      gauge('streams', 'Followers, links and calls of gRPC.', this.#load.streams),
+      gauge('resident_memory_bytes', 'Memory of the process.', memoryUsage.rss()),
+      family('counter', 'refusals_total', 'Calls that a limit has refused or cut.', refusals),
+      family('counter', 'http_appended_events_total', 'Events that came by POST.', this.appended),
+      family('counter', 'http_requests_total', 'Requests that have ended.', [...this.#answers]),
+      family('histogram', 'http_request_duration_seconds', 'Times of requests.', this.#buckets()),
+    ].join('')
+  }
+
+  #buckets(): Sample[] {
+    return [...this.#times].flatMap(([route, { seconds, counts }]): Sample[] => [
+      ...counts.map((count, at): Sample => {
+        const bound = String(BUCKET_SECONDS[at]).replace('Infinity', '+Inf')
+        return [`_bucket{route="${route}",le="${bound}"}`, count]
+      }),
+      [`_sum{route="${route}"}`, seconds],
+      [`_count{route="${route}"}`, counts.at(-1) as number],
+    ])
+  }
+}
+
+function gauge(name: string, help: string, samples: number | Sample[]): string {
+  return family('gauge', name, help, samples)
+}
+
+function family(type: string, short: string, help: string, samples: number | Sample[]): string {
+  const name = `tetralog_${short}`
+  const all = typeof samples === 'number' ? [['', samples]] : samples
+  const lines = all.map(([rest, value]) => `${name}${rest} ${value}\n`)
+  return `# HELP ${name} ${help}\n# TYPE ${name} ${type}\n${lines.join('')}`
+}
+
+function escaped(text: string): string {
+  return text.replaceAll(/["\\]/g, '\\$&').replaceAll('\n', '\\n')
+}

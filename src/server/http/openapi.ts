@@ -1,0 +1,81 @@
+// The OpenAPI document, made of the table of routes.
+import { version } from '../../engine/binding.js'
+import { PROBLEM_TYPE } from './problem.js'
+import type { Answer, Route, Schema } from './route.js'
+import { ref, SCHEMAS, TEXT } from './schemas.js'
+
+export function openApiOf(routes: readonly Route[]): object {
+  const paths: Record<string, Record<string, object>> = {}
+  for (const route of routes) {
+    if (route.id === undefined) continue
+    paths[route.path] = { ...paths[route.path], [route.method.toLowerCase()]: operationOf(route) }
+  }
+  return {
+    openapi: '3.1.0',
+    info: {
+      title: 'Tetralog',
+      version: version(),
+      description:
+        'An event store. A server without a file of tokens lets callers without a token read and append. Schemas of NDJSON are those of one line.',
+      license: { name: 'MIT', identifier: 'MIT' },
+    },
+    paths,
+    components: {
+      schemas: SCHEMAS,
+      securitySchemes: { token: { type: 'http', scheme: 'bearer' } },
+    },
+  }
+}
+
+function operationOf(route: Route): object {
+  const { id, summary, right, parameters = [], body, answers = {} } = route
+  const problems = Object.entries(problemsOf(route)).map(([status, description]) => [
+    status,
+    { description, content: contentOf({ [PROBLEM_TYPE]: ref('Problem') }) },
+  ])
+  const successes = Object.entries(answers).map(([status, one]) => [status, responseOf(one)])
+  return {
+    operationId: id,
+    summary,
+    description: right === null ? 'Needs no token.' : `Needs the right \`${right}\`.`,
+    security: right === null ? [] : [{ token: [right] }],
+    parameters: parameters.map((one) => ({ ...one, required: one.in === 'path' })),
+    ...(body && { requestBody: { required: body.required, content: contentOf(body.content) } }),
+    responses: Object.fromEntries([...successes, ...problems]),
+  }
+}
+
+function problemsOf({ right, method, body, problems }: Route): Record<number, string> {
+  return {
+    400: 'A parameter or the body is wrong.',
+    ...(right !== null && { 401: 'A token is needed, or the one given is not known.' }),
+    ...((right !== null || method !== 'GET') && {
+      403: 'The right is not enough, or a page of another site has made the request.',
+    }),
+    ...(body && {
+      408: 'The body came too slowly.',
+      413: 'The body, or something in it, is too large.',
+      415: 'The body is compressed.',
+    }),
+    431: 'The address and the headers are too large.',
+    500: 'The store cannot be read or written.',
+    503: 'The server is at a limit, or is stopping.',
+    ...problems,
+  }
+}
+
+function responseOf({ description, content, headers = {} }: Answer): object {
+  const described = Object.entries(headers).map(([name, description]) => [
+    name,
+    { description, schema: TEXT },
+  ])
+  return {
+    description,
+    ...(described.length > 0 && { headers: Object.fromEntries(described) }),
+    ...(content && { content: contentOf(content) }),
+  }
+}
+
+function contentOf(content: Readonly<Record<string, Schema>>): object {
+  return Object.fromEntries(Object.entries(content).map(([type, schema]) => [type, { schema }]))
+}

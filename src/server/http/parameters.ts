@@ -1,0 +1,57 @@
+// Parameters of requests. Unknown ones are refused: a mistyped filter would match everything.
+import { describe } from '../../arguments/describe.js'
+import { integer } from '../../arguments/options.js'
+import { suggest } from '../../arguments/suggestion.js'
+import { invalidArgument } from '../../engine/errors.js'
+import type { Route } from './route.js'
+
+export function readParameters(
+  { id, parameters = [], method, path }: Route,
+  inPath: Readonly<Record<string, string>>,
+  search: string,
+): URLSearchParams {
+  if (id === undefined) return new URLSearchParams()
+  // URLSearchParams would put other characters in the place of wrong ones.
+  decoded(search, 'The query')
+  const given = new URLSearchParams(search)
+  const known = parameters.filter((parameter) => parameter.in === 'query')
+  for (const name of new Set(given.keys())) {
+    const parameter = known.find((parameter) => parameter.name === name)
+    if (parameter === undefined) {
+      const names = known.map(({ name }) => name)
+      const problem = `is no parameter of ${method} ${path}, which has ${names.join(', ') || 'none'}`
+      throw invalidArgument(name, problem, suggest(name, names))
+    }
+    if (parameter.schema.type !== 'array' && given.getAll(name).length > 1) {
+      throw invalidArgument(name, 'is given more than once')
+    }
+  }
+  for (const [name, value] of Object.entries(inPath)) given.set(name, decoded(value, name))
+  return given
+}
+
+function decoded(text: string, argument: string): string {
+  try {
+    return decodeURIComponent(text)
+  } catch {
+    throw invalidArgument(argument, 'has a % that begins no character of UTF-8: write % as %25')
+  }
+}
+
+/** Gives the number that a text is; other texts stay as they are. */
+export function numberOrText(text: string): number | string {
+  return /^-?\d+$/.test(text) ? Number(text) : text
+}
+
+/** Gives a parameter that is a number from 0 on. */
+export function countOf(parameters: URLSearchParams, name: string): number | undefined {
+  const text = parameters.get(name)
+  if (text === null) return undefined
+  return integer(numberOrText(text), name, 0, Number.MAX_SAFE_INTEGER)
+}
+
+export function flagOf(parameters: URLSearchParams, name: string): boolean {
+  const text = parameters.get(name) ?? 'false'
+  if (text === 'true' || text === 'false') return text === 'true'
+  throw invalidArgument(name, `must be true or false, not ${describe(text)}`)
+}

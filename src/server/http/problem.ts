@@ -1,0 +1,102 @@
+// Errors as problem details (RFC 9457).
+import { STATUS_CODES } from 'node:http'
+import type { Socket } from 'node:net'
+import { type ErrorCode, TetralogError } from '../../engine/errors.js'
+import { setTimeout, stringifyJson } from '../../platform.js'
+import { warn } from '../watched-files.js'
+
+/** The codes of the library, and those that only HTTP has. */
+type Code =
+  | ErrorCode
+  | 'ERR_NOT_FOUND'
+  | 'ERR_METHOD_NOT_ALLOWED'
+  | 'ERR_TIMEOUT'
+  | 'ERR_KEY_REUSED'
+  | 'ERR_INTERNAL'
+
+export const PROBLEM_TYPE = 'application/problem+json'
+
+/** Time for a refused sender to see its answer. To close while bytes still come would reset the connection. */
+export const LINGER_MS = 2000
+
+/** All other errors are failures of the server. */
+const STATUS: { readonly [C in ErrorCode]?: number } = {
+  ERR_INVALID_ARGUMENT: 400,
+  ERR_FORBIDDEN: 403,
+  ERR_WRONG_EXPECTED_VERSION: 409,
+  ERR_CONDITION_FAILED: 409,
+  ERR_ID_CONFLICT: 409,
+  ERR_POSITION_AHEAD: 409,
+  ERR_CHECKPOINT_DIVERGED: 409,
+  ERR_CONSUMER_RUNNING: 409,
+  ERR_READ_ONLY: 409,
+  ERR_LIMIT_EXCEEDED: 413,
+  ERR_OVERLOADED: 503,
+  ERR_LOCKED: 503,
+  ERR_UNREACHABLE: 503,
+  ERR_POISONED: 503,
+  ERR_CLOSED: 503,
+  ERR_DISK_FULL: 507,
+}
+
+export class Refusal extends Error {
+  readonly status: number
+  readonly code: Code
+  readonly headers: Record<string, string> = { 'content-type': PROBLEM_TYPE }
+  readonly #fields: object
+
+  constructor(status: number, code: Code, detail: string, fields: object = {}) {
+    super(detail)
+    this.status = status
+    this.code = code
+    this.#fields = fields
+    if (status === 401) this.headers['www-authenticate'] = 'Bearer realm="tetralog"'
+    if (status === 503) this.headers['retry-after'] = '1'
+  }
+
+  get body(): string {
+    const { status, code, message: detail } = this
+    const retryable = status === 503 || status === 408
+    const common = { title: STATUS_CODES[status], status, code, detail, written: false, retryable }
+    return `${stringifyJson({ ...common, ...this.#fields })}\n`
+  }
+}
+
+export function stopping(): Refusal {
+  return new Refusal(503, 'ERR_CLOSED', 'The server is stopping: try again, or another one.')
+}
+
+export function tooMany(what: string, limit: number): Refusal {
+  const detail = `The server is at its limit of ${what}: try again later.`
+  return new Refusal(503, 'ERR_OVERLOADED', detail, { limit })
+}
+
+export function refusalOf(error: unknown, method: string): Refusal {
+  if (error instanceof Refusal) return error
+  if (!(error instanceof TetralogError)) {
+    warn('TETRALOG_SERVER_FAILED', `A request has failed: ${(error as Error)?.stack ?? error}`)
+    const detail = 'The server has failed; its standard error says why.'
+    return new Refusal(500, 'ERR_INTERNAL', detail, {
+      written: method === 'POST' ? 'unknown' : false,
+    })
+  }
+  const { code, path: _, ...fields } = error as TetralogError & { path?: string }
+  // Callers over HTTP have no object of options, but parameters and members of the same names.
+  const plain = (text: string): string => text.replace(/^(?:options|filter)\./, '')
+  const status = code === 'ERR_LIMIT_EXCEEDED' && method !== 'POST' ? 400 : (STATUS[code] ?? 500)
+  return new Refusal(status, code, plain(error.message), {
+    ...fields,
+    ...('argument' in error && { argument: plain(error.argument) }),
+    retryable: error.retryable || code === 'ERR_CLOSED',
+  })
+}
+
+/** Answers on a connection of HTTP/1 where Node.js does not, and closes it. */
+export function refuseSocket(socket: Socket, { status, headers, body }: Refusal): void {
+  if (!socket.writable) return
+  const all = { ...headers, 'content-length': Buffer.byteLength(body), connection: 'close' }
+  const lines = Object.entries(all).map(([name, value]) => `${name}: ${value}\r\n`)
+  socket.end(`HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\n${lines.join('')}\r\n${body}`)
+  socket.resume()
+  setTimeout(() => socket.destroy(), LINGER_MS).unref()
+}

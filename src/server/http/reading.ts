@@ -1,0 +1,149 @@
+// Reads over HTTP: events, the stream of them, and lists of names.
+import { checkWindow } from '../../arguments/window.js'
+import { invalidArgument } from '../../engine/errors.js'
+import { clearInterval, setInterval, stringifyJson } from '../../platform.js'
+import { writeLine } from '../../transfer/ndjson.js'
+import type { Checkpoint, Filter, RecordedEvent, Subscription } from '../../types.js'
+import type { Exchange } from './exchange.js'
+import { countOf, flagOf, numberOrText } from './parameters.js'
+import { Refusal, refusalOf, stopping } from './problem.js'
+import { pump, type Source } from './pump.js'
+import type { Call } from './route.js'
+
+export const NDJSON = 'application/x-ndjson'
+export const EVENT_STREAM = 'text/event-stream'
+
+type Place = number | Checkpoint
+
+export function wantsStream({ headers }: Exchange): boolean {
+  return headers.accept?.toLowerCase().includes(EVENT_STREAM) ?? false
+}
+
+function filterOf(parameters: URLSearchParams): Filter {
+  const given = (['entity', 'fact', 'scope'] as const).filter((name) => parameters.has(name))
+  return {
+    ...Object.fromEntries(given.map((name) => [name, parameters.getAll(name)])),
+    ...(parameters.has('tag') && { tags: { all: parameters.getAll('tag') } }),
+  }
+}
+
+function placeOf(text: string | null, argument: string): Place | 'now' | undefined {
+  if (text === null) return undefined
+  return text === 'now' ? text : checkWindow.after(numberOrText(text), argument)
+}
+
+export async function readEvents({ store, exchange, parameters }: Call): Promise<void> {
+  const filter = filterOf(parameters)
+  const start = placeOf(parameters.get('after'), 'after')
+  const before = countOf(parameters, 'before') ?? Number.POSITIVE_INFINITY
+  const backwards = flagOf(parameters, 'backwards')
+  let limit = countOf(parameters, 'limit')
+  const head = await store.head()
+  const asOf = Math.min(head, before - 1)
+  let after = start === 'now' ? head : start
+  const { signal } = exchange
+  const source: Source<RecordedEvent> = {
+    read: () => store.query(filter, { after, asOf, limit, backwards, signal }).batches(),
+    textOf(event) {
+      after = event.position
+      if (limit !== undefined) limit--
+      return `${writeLine(event)}\n`
+    },
+  }
+  const headers = { 'content-type': NDJSON, 'tetralog-head': asOf, vary: 'accept' }
+  await pump(exchange, source, () => exchange.begin(200, headers))
+  exchange.end()
+}
+
+export async function followEvents(call: Call): Promise<void> {
+  const { store, exchange, parameters, limits, followers } = call
+  for (const name of ['before', 'backwards']) {
+    if (parameters.has(name)) throw invalidArgument(name, 'does not go with a stream: leave it out')
+  }
+  const filter = filterOf(parameters)
+  // A browser that comes back asks for the same address, so the header has to win.
+  const resumed = placeOf(String(exchange.headers['last-event-id'] ?? '') || null, 'Last-Event-ID')
+  let after = resumed ?? placeOf(parameters.get('after'), 'after') ?? -1
+  let left = countOf(parameters, 'limit') ?? Number.POSITIVE_INFINITY
+
+  const end = new AbortController()
+  const { signal } = end
+  exchange.signal.addEventListener('abort', () => end.abort(null))
+  let subscription: Subscription
+  let isWaiting = false
+  const source: Source<RecordedEvent> = {
+    async *read() {
+      const start = after === 'now' ? { from: 'now' as const } : { after }
+      subscription = store.subscribe(filter, { ...start, signal })
+      try {
+        for await (const events of subscription.batches()) {
+          isWaiting = false
+          yield events
+          isWaiting = true
+        }
+      } finally {
+        isWaiting = false
+        // It holds its last batch.
+        subscription = undefined as never
+      }
+    },
+    textOf(event) {
+      after = event.checkpoint
+      left--
+      return `id: ${after}\ndata: ${writeLine(event)}\n\n`
+    },
+    // An id without data moves the place of a browser, and is no event for it. An empty id would remove the place.
+    textOfNone() {
+      after = subscription.checkpoint || -1
+      return `id: ${after}\n\n`
+    },
+    isDone: () => left === 0,
+  }
+  const heartbeat = setInterval(() => {
+    if (isWaiting) void exchange.write(':\n\n')
+  }, limits.heartbeatMs)
+  followers.add(end)
+  try {
+    await pump(exchange, source, () => {
+      const headers = { 'content-type': EVENT_STREAM, 'x-accel-buffering': 'no', vary: 'accept' }
+      exchange.begin(200, { ...headers, 'cache-control': 'no-store, no-transform' })
+      if (exchange.method !== 'HEAD') void exchange.write('retry: 1000\n\n')
+    })
+    exchange.end()
+  } catch (error) {
+    if (!exchange.hasBegun) throw signal.aborted ? stopping() : error
+    exchange.end(signal.aborted ? '' : `event: problem\ndata: ${refusalOf(error, 'GET').body}\n`)
+  } finally {
+    followers.delete(end)
+    clearInterval(heartbeat)
+  }
+}
+
+export async function readEvent({ store, exchange, parameters }: Call): Promise<void> {
+  const position = countOf(parameters, 'position') as number
+  const event = await store.event(position)
+  if (event === undefined) {
+    const detail = `There is no event at position ${position}: it was not appended yet, or is deleted.`
+    throw new Refusal(404, 'ERR_NOT_FOUND', detail, { position })
+  }
+  exchange.send(200, `${writeLine(event)}\n`, { 'content-type': 'application/json' })
+}
+
+export const NAMES = { entities: 'entity', facts: 'fact', scopes: 'scope', tags: 'tag' } as const
+
+export async function readNames(list: keyof typeof NAMES, call: Call): Promise<void> {
+  const { store, exchange, parameters } = call
+  const prefix = parameters.get('prefix') ?? undefined
+  let after = parameters.get('after') ?? undefined
+  let limit = countOf(parameters, 'limit')
+  const source: Source<object> = {
+    read: () => store[list]({ prefix, after, limit, signal: exchange.signal }).batches(),
+    textOf(row) {
+      after = (row as Record<string, string>)[NAMES[list]]
+      if (limit !== undefined) limit--
+      return `${stringifyJson(row)}\n`
+    },
+  }
+  await pump(exchange, source, () => exchange.begin(200, { 'content-type': NDJSON }))
+  exchange.end()
+}

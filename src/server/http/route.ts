@@ -1,0 +1,72 @@
+// What a route is, and what its answer is given.
+import type { Store } from '../../store.js'
+import type { Access } from '../access.js'
+import type { Limits } from '../limits.js'
+import type { Right } from '../rights.js'
+import type { Exchange } from './exchange.js'
+import type { Metrics } from './metrics.js'
+
+/** A JSON Schema. */
+export type Schema = Readonly<Record<string, unknown>>
+
+export interface Parameter {
+  readonly name: string
+  readonly in: 'query' | 'path' | 'header'
+  readonly description: string
+  /** One of the type `array` may be repeated. */
+  readonly schema: Schema
+}
+
+/** An answer that is no error. `content` has its schemas by media type. */
+export interface Answer {
+  readonly description: string
+  readonly content?: Readonly<Record<string, Schema>>
+  readonly headers?: Readonly<Record<string, string>>
+}
+
+export interface Route {
+  readonly method: 'GET' | 'POST' | 'DELETE'
+  /** `{name}` stands for one part of a path, and a star at the end for all the rest. */
+  readonly path: string
+  /** The right that it needs; `null` if everybody may call it. */
+  readonly right: Right | null
+  readonly summary: string
+  /** Its name in OpenAPI. A route without one is no part of the API, and takes any parameters. */
+  readonly id?: string
+  readonly parameters?: readonly Parameter[]
+  readonly body?: { readonly required: boolean; readonly content: Readonly<Record<string, Schema>> }
+  readonly answers?: Readonly<Record<number, Answer>>
+  /** What its own errors mean, by status. */
+  readonly problems?: Readonly<Record<number, string>>
+  /** Whether it is answered beyond the limits, and while the server stops. */
+  readonly isProbe?: true
+  isStream?(exchange: Exchange): boolean
+  answer(call: Call): Promise<void> | void
+}
+
+/** What is under way. */
+export interface Load {
+  requests: number
+  streams: number
+  bodyBytes: number
+}
+
+/** What all calls of a server have in common. */
+export interface Shared {
+  readonly store: Store
+  readonly access: Access
+  readonly limits: Limits
+  readonly load: Load
+  readonly metrics: Metrics
+  readonly stopping: AbortSignal
+  /** What ends each stream of events. */
+  readonly followers: Set<AbortController>
+}
+
+export interface Call extends Shared {
+  readonly exchange: Exchange
+  readonly right: Right | undefined
+  readonly path: string
+  /** Those of the path and of the query. */
+  readonly parameters: URLSearchParams
+}

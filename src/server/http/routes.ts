@@ -1,0 +1,340 @@
+// The table of all routes, with the right that each needs. Routing, the OpenAPI document and the test of rights are made
+// of it. The link and gRPC judge each of their calls again.
+import { describe } from '../../arguments/describe.js'
+import { suggest } from '../../arguments/suggestion.js'
+import { appendEvents, MAX_KEY_LENGTH } from './appending.js'
+import { listConsumers, listParked, retryParked, skipParked } from './consumers.js'
+import { METRICS_TYPE } from './metrics.js'
+import { openApiOf } from './openapi.js'
+import { Refusal, stopping } from './problem.js'
+import {
+  EVENT_STREAM,
+  followEvents,
+  NAMES,
+  NDJSON,
+  readEvent,
+  readEvents,
+  readNames,
+  wantsStream,
+} from './reading.js'
+import type { Answer, Call, Parameter, Route, Schema } from './route.js'
+import { COUNT, FLAG, listOf, nameOf, objectOf, onlyOf, ref, TEXT } from './schemas.js'
+import { beginSession, endSession, showSession } from './session.js'
+
+const JSON_TYPE = 'application/json'
+
+const json = (description: string, schema: Schema): Answer => ({
+  description,
+  content: { [JSON_TYPE]: schema },
+})
+
+const parameter =
+  (place: Parameter['in']) =>
+  (name: string, schema: Schema, description: string): Parameter => ({
+    name,
+    in: place,
+    description,
+    schema,
+  })
+const [query, inPath, header] = [parameter('query'), parameter('path'), parameter('header')]
+
+const PLACE: Schema = { type: 'string', pattern: '^(-?[0-9]+|[0-9]{16}:[0-9a-f]{16}|now)?$' }
+const LIMIT = query('limit', COUNT, 'So many at most. Default: all.')
+const CONSUMER = inPath('name', nameOf(256), 'The name of the consumer.')
+const NO_CONSUMER = { 404: 'No consumer is called so.' }
+const KEYS = json('The number of keys that go on.', objectOf({ keys: COUNT }))
+const HEALTHY = json('It is.', objectOf({ status: TEXT }))
+
+export const LINK: Route = {
+  method: 'GET',
+  path: '/link',
+  right: 'read',
+  summary: 'The WebSocket of Store.connect()',
+  answer({ exchange }) {
+    const detail =
+      'This is the WebSocket of Store.connect(): a proxy has to pass on Upgrade and Connection, over HTTP/1.1.'
+    const refusal = new Refusal(426, 'ERR_INVALID_ARGUMENT', detail, { argument: 'Upgrade' })
+    if (!exchange.isHttp2) refusal.headers.upgrade = 'websocket'
+    throw refusal
+  },
+}
+
+export const ROUTES: readonly Route[] = [
+  {
+    method: 'POST',
+    path: '/events',
+    right: 'append',
+    id: 'append',
+    summary: 'Appends events, all or none',
+    parameters: [
+      query(
+        'expect',
+        { type: 'string', pattern: '^(-?[0-9]+|any|none|exists)$' },
+        'The version that the entity must have, or any, none or exists.',
+      ),
+      header('Idempotency-Key', nameOf(MAX_KEY_LENGTH), 'Makes a repetition harmless.'),
+    ],
+    body: {
+      required: true,
+      content: {
+        [JSON_TYPE]: { anyOf: [ref('NewEvent'), listOf(ref('NewEvent')), ref('Append')] },
+        [NDJSON]: ref('NewEvent'),
+      },
+    },
+    answers: {
+      200: json('Nothing was written: the events were stored before.', ref('Receipt')),
+      201: {
+        ...json('The events are stored.', ref('Receipt')),
+        headers: { Location: 'The first event.' },
+      },
+    },
+    problems: {
+      409: 'A version or condition does not hold, ids are stored in part, or the store is read-only.',
+      422: 'The Idempotency-Key was used for other events.',
+      507: 'The disk is full.',
+    },
+    answer: appendEvents,
+  },
+  {
+    method: 'GET',
+    path: '/events',
+    right: 'read',
+    id: 'read',
+    summary: 'Reads events, or follows the log with Accept: text/event-stream',
+    parameters: [
+      query('entity', listOf(TEXT), 'One of these entities. Each may end in a star.'),
+      query('fact', listOf(TEXT), 'One of these facts.'),
+      query('scope', listOf(TEXT), "One of these scopes. 'a/*' takes in what is below 'a'."),
+      query('tag', listOf(TEXT), 'All of these tags.'),
+      query('after', PLACE, 'The last position or checkpoint that was read before, or now.'),
+      query('before', COUNT, 'Only smaller positions. Not for streams.'),
+      LIMIT,
+      query('backwards', FLAG, 'The newest first. Not for streams.'),
+      header('Last-Event-ID', TEXT, 'For streams: counts in the place of after.'),
+    ],
+    answers: {
+      200: {
+        description: 'An event on each line, or in the data of each message, with its checkpoint as id.',
+        content: { [NDJSON]: ref('Event'), [EVENT_STREAM]: TEXT },
+        headers: { 'Tetralog-Head': 'The position up to which the log is read. Not for streams.' },
+      },
+    },
+    problems: { 409: 'The log does not have the place to go on after.' },
+    isStream: wantsStream,
+    answer: (call) => (wantsStream(call.exchange) ? followEvents(call) : readEvents(call)),
+  },
+  {
+    method: 'GET',
+    path: '/events/{position}',
+    right: 'read',
+    id: 'event',
+    summary: 'Reads one event',
+    parameters: [inPath('position', COUNT, 'Its position in the log.')],
+    answers: { 200: json('The event.', ref('Event')) },
+    problems: { 404: 'There is no event, or it is deleted.' },
+    answer: readEvent,
+  },
+  namesRoute('entities', 'Entity'),
+  namesRoute('facts', 'Fact'),
+  namesRoute('scopes', 'Scope'),
+  namesRoute('tags', 'Tag'),
+  {
+    method: 'GET',
+    path: '/stats',
+    right: 'read',
+    id: 'stats',
+    summary: 'Gives counts and sizes',
+    answers: { 200: json('The figures.', ref('Stats')) },
+    async answer({ store, exchange }) {
+      const stats = await store.stats()
+      exchange.json(200, { id: store.id, ...stats, readOnly: store.readOnly, damage: store.damage })
+    },
+  },
+  {
+    method: 'GET',
+    path: '/consumers',
+    right: 'read',
+    id: 'consumers',
+    summary: 'Lists the consumers',
+    answers: { 200: json('The consumers, by name.', listOf(ref('Consumer'))) },
+    answer: listConsumers,
+  },
+  {
+    method: 'GET',
+    path: '/consumers/{name}/parked',
+    right: 'read',
+    id: 'parked',
+    summary: 'Lists what a consumer has parked',
+    parameters: [CONSUMER],
+    answers: { 200: json('The parked keys.', listOf(ref('Parked'))) },
+    problems: NO_CONSUMER,
+    answer: listParked,
+  },
+  {
+    method: 'POST',
+    path: '/consumers/{name}/retry',
+    right: 'admin',
+    id: 'retry',
+    summary: 'Delivers parked events again, of one key or of all',
+    parameters: [CONSUMER],
+    body: { required: false, content: { [JSON_TYPE]: onlyOf({ 'key?': TEXT }) } },
+    answers: { 200: KEYS },
+    problems: { ...NO_CONSUMER, 409: 'The consumer cannot be changed now.' },
+    answer: retryParked,
+  },
+  {
+    method: 'POST',
+    path: '/consumers/{name}/skip',
+    right: 'admin',
+    id: 'skip',
+    summary: 'Gives up the parked event of a key',
+    parameters: [CONSUMER],
+    body: { required: true, content: { [JSON_TYPE]: onlyOf({ key: TEXT }) } },
+    answers: { 200: KEYS },
+    problems: { ...NO_CONSUMER, 409: 'The consumer cannot be changed now.' },
+    answer: skipParked,
+  },
+  {
+    method: 'GET',
+    path: '/session',
+    right: null,
+    id: 'session',
+    summary: 'Tells the right of the caller',
+    answers: { 200: json('The right, or null.', ref('Session')) },
+    answer: showSession,
+  },
+  {
+    method: 'POST',
+    path: '/session',
+    right: null,
+    id: 'beginSession',
+    summary: 'Exchanges a token for a cookie',
+    body: { required: true, content: { [JSON_TYPE]: onlyOf({ token: TEXT }) } },
+    answers: {
+      200: { ...json('The right.', ref('Session')), headers: { 'Set-Cookie': 'The cookie.' } },
+    },
+    problems: { 401: 'The token is not known.' },
+    answer: beginSession,
+  },
+  {
+    method: 'DELETE',
+    path: '/session',
+    right: null,
+    id: 'endSession',
+    summary: 'Removes the cookie',
+    answers: { 204: { description: 'The browser forgets it.' } },
+    answer: endSession,
+  },
+  {
+    method: 'GET',
+    path: '/metrics',
+    right: 'read',
+    id: 'metrics',
+    summary: 'Gives figures for Prometheus',
+    answers: { 200: { description: 'The figures.', content: { 'text/plain': TEXT } } },
+    isProbe: true,
+    async answer({ store, exchange, metrics }) {
+      exchange.send(200, await metrics.text(store), { 'content-type': METRICS_TYPE })
+    },
+  },
+  {
+    method: 'GET',
+    path: '/health/live',
+    right: null,
+    id: 'live',
+    summary: 'Tells whether the server runs',
+    answers: { 200: HEALTHY },
+    isProbe: true,
+    answer: ({ exchange }) => exchange.json(200, { status: 'live' }),
+  },
+  {
+    method: 'GET',
+    path: '/health/ready',
+    right: null,
+    id: 'ready',
+    summary: 'Tells whether the store answers',
+    answers: { 200: HEALTHY },
+    isProbe: true,
+    async answer(call) {
+      if (call.stopping.aborted) throw stopping()
+      await call.store.stats().catch(({ code }) => {
+        // The message may name files, and this caller has no right.
+        throw new Refusal(503, code, 'The store does not answer: GET /stats says why.')
+      })
+      call.exchange.json(200, { status: 'ready' })
+    },
+  },
+  {
+    method: 'GET',
+    path: '/openapi.json',
+    right: null,
+    id: 'openApi',
+    summary: 'Describes this API',
+    answers: { 200: json('This document.', { type: 'object' }) },
+    answer: ({ exchange }) => exchange.json(200, openApiOf(ROUTES)),
+  },
+  LINK,
+  //CONSOLE
+]
+
+function namesRoute(list: keyof typeof NAMES, row: string): Route {
+  return {
+    method: 'GET',
+    path: `/${list}`,
+    right: 'read',
+    id: list,
+    summary: `Lists the ${list}, with their numbers of events`,
+    parameters: [
+      query('prefix', TEXT, 'Only names that begin so.'),
+      query('after', TEXT, 'The last name that was read before.'),
+      LIMIT,
+    ],
+    answers: { 200: { description: `One ${NAMES[list]} on each line.`, content: { [NDJSON]: ref(row) } } },
+    answer: (call) => readNames(list, call),
+  }
+}
+
+const PATTERNS = ROUTES.map((route) => {
+  const source = route.path
+    .replaceAll('.', '\\.')
+    .replace(/\*$/, '.*')
+    .replaceAll(/\{(\w+)\}/g, '(?<$1>[^/]+)')
+  return { route, pattern: new RegExp(`^${source}$`) }
+})
+
+interface Found {
+  readonly route: Route
+  readonly path: string
+  /** The parameters of the path, not decoded. */
+  readonly inPath: Readonly<Record<string, string>>
+  readonly search: string
+}
+
+/** Finds the route of a request, or throws. HEAD takes those of GET. */
+export function findRoute(method: string, url: string): Found {
+  const mark = url.includes('?') ? url.indexOf('?') : url.length
+  const path = url.slice(0, mark).replace(/^https?:\/\/[^/]*/, '')
+  const allowed: string[] = []
+  for (const { route, pattern } of PATTERNS) {
+    const match = pattern.exec(path)
+    if (match === null) continue
+    const methods = route.method === 'GET' ? ['GET', 'HEAD'] : [route.method]
+    if (methods.includes(method)) {
+      return { route, path, inPath: match.groups ?? {}, search: url.slice(mark + 1) }
+    }
+    allowed.push(...methods)
+  }
+  if (allowed.length === 0) throw nothingAt(path)
+  const allow = allowed.join(', ')
+  const detail = `${describe(path)} takes ${allow}, not ${describe(method)}.`
+  const refusal = new Refusal(405, 'ERR_METHOD_NOT_ALLOWED', detail)
+  refusal.headers.allow = allow
+  throw refusal
+}
+
+function nothingAt(path: string): Refusal {
+  const meant = suggest(path, [...new Set(ROUTES.map((route) => route.path))])
+  const hint = meant === undefined ? '' : ` Did you mean '${meant}'?`
+  const detail = `There is nothing at ${describe(path)}: /openapi.json lists what there is.${hint}`
+  return new Refusal(404, 'ERR_NOT_FOUND', detail)
+}

@@ -1,0 +1,170 @@
+// The JSON Schemas of what goes over HTTP.
+import { RIGHTS } from '../rights.js'
+import type { Schema } from './route.js'
+
+export const ref = (name: string): Schema => ({ $ref: `#/components/schemas/${name}` })
+export const listOf = (items: Schema): Schema => ({ type: 'array', items })
+const oneOrMore = (one: Schema): Schema => ({ anyOf: [one, listOf(one)] })
+const about = (schema: Schema, description: string): Schema => ({ ...schema, description })
+
+/** An object that may get more members in later versions. A name that ends in `?` may be missing. */
+export function objectOf(members: Readonly<Record<string, Schema>>): Schema {
+  const properties = Object.entries(members).map(([name, one]) => [name.replace('?', ''), one])
+  const required = Object.keys(members).filter((name) => !name.endsWith('?'))
+  return { type: 'object', properties: Object.fromEntries(properties), required }
+}
+
+/** An object whose unknown members are refused. */
+export function onlyOf(members: Readonly<Record<string, Schema>>): Schema {
+  return { ...objectOf(members), additionalProperties: false }
+}
+
+export const TEXT: Schema = { type: 'string' }
+export const FLAG: Schema = { type: 'boolean' }
+export const COUNT: Schema = { type: 'integer', minimum: 0, maximum: Number.MAX_SAFE_INTEGER }
+const POSITION: Schema = { ...COUNT, minimum: -1 }
+const TIME: Schema = { type: 'string', format: 'date-time' }
+const UUID: Schema = { type: 'string', format: 'uuid' }
+const HEX: Schema = { type: 'string', pattern: '^([0-9a-f]{2})*$' }
+export const nameOf = (maxLength: number): Schema => ({ type: 'string', minLength: 1, maxLength })
+const orNull = (schema: Schema): Schema => ({ ...schema, type: [schema.type, 'null'] })
+const PATTERN: Schema = { anyOf: [TEXT, onlyOf({ exact: TEXT }), onlyOf({ prefix: TEXT })] }
+const IGNORED: Schema = { description: 'Ignored, so that events which were read can be sent.' }
+const PAYLOAD: Schema = {
+  description: 'Any JSON, kept as it is written. A string is text, and {"base64":"…"} are bytes.',
+}
+
+export const SCHEMAS: Readonly<Record<string, Schema>> = {
+  NewEvent: {
+    ...onlyOf({
+      entity: about(nameOf(1024), 'What it is about.'),
+      fact: about(nameOf(256), 'What has happened.'),
+      'payload?': PAYLOAD,
+      'metadata?': { description: 'Any JSON, or {"base64":"…"}.' },
+      'scope?': about(orNull({ ...TEXT, maxLength: 1024 }), 'Where it belongs: a path with /.'),
+      'tags?': orNull(listOf(nameOf(256))),
+      'id?': {
+        type: ['string', 'integer', 'null'],
+        description: 'A UUID, or a text of which one is made. The same ids are stored once.',
+      },
+      'occurredAt?': about(orNull(TIME), 'When it happened. Default: now.'),
+      'clock?': about(orNull(TEXT), 'The same as a time, or as bytes in hexadecimal.'),
+      'contentType?': orNull({ ...TEXT, maxLength: 256 }),
+      'expect?': ref('ExpectedVersion'),
+      'payloadIs?': { description: "'bytes' if the payload is bytes despite its content type." },
+      'metadataIs?': { description: "'json' if metadata only looks like bytes." },
+      ...Object.fromEntries(
+        ['position', 'version', 'recordedAt', 'redacted', 'link', 'previousLink'].map((name) => [
+          `${name}?`,
+          IGNORED,
+        ]),
+      ),
+    }),
+    examples: [{ entity: 'order:1', fact: 'placed', payload: { total: 30 } }],
+  },
+  ExpectedVersion: {
+    description: 'The version of the newest event of the entity; -1 is the same as none.',
+    anyOf: [POSITION, { type: 'string', enum: ['any', 'none', 'exists'] }],
+  },
+  Filter: onlyOf({
+    'entity?': oneOrMore(PATTERN),
+    'fact?': oneOrMore(TEXT),
+    'scope?': oneOrMore(PATTERN),
+    'tags?': onlyOf({ 'any?': listOf(TEXT), 'all?': listOf(TEXT) }),
+    'payload?': { type: 'object', minProperties: 1, description: 'Members that it must have.' },
+    'metadata?': { type: 'object', minProperties: 1, description: 'Members that it must have.' },
+  }),
+  Condition: about(
+    onlyOf({ match: oneOrMore(ref('Filter')), 'after?': POSITION }),
+    'Makes the append fail if an event after this position matches.',
+  ),
+  Append: onlyOf({
+    events: listOf(ref('NewEvent')),
+    'expect?': {
+      anyOf: [
+        ref('ExpectedVersion'),
+        { type: 'object', additionalProperties: ref('ExpectedVersion') },
+      ],
+    },
+    'unless?': oneOrMore(ref('Condition')),
+  }),
+  Receipt: objectOf({
+    position: POSITION,
+    lastPosition: POSITION,
+    version: POSITION,
+    lastVersion: POSITION,
+    count: COUNT,
+    duplicate: about(FLAG, 'Whether the events were stored before, and nothing was written.'),
+    'deleted?': about(FLAG, 'Whether they were deleted since.'),
+    versions: { type: 'object', additionalProperties: COUNT },
+  }),
+  Event: objectOf({
+    position: COUNT,
+    version: COUNT,
+    entity: TEXT,
+    fact: TEXT,
+    scope: TEXT,
+    clock: HEX,
+    'occurredAt?': TIME,
+    id: UUID,
+    tags: listOf(TEXT),
+    recordedAt: TIME,
+    contentType: TEXT,
+    'payload?': PAYLOAD,
+    'payloadIs?': { type: 'string', enum: ['bytes'] },
+    'metadata?': {},
+    'metadataIs?': { type: 'string', enum: ['json'] },
+    'redacted?': FLAG,
+    link: HEX,
+    previousLink: HEX,
+  }),
+  Entity: objectOf({ entity: TEXT, events: COUNT, version: COUNT, position: COUNT }),
+  Fact: objectOf({ fact: TEXT, events: COUNT }),
+  Scope: objectOf({ scope: TEXT, events: COUNT }),
+  Tag: objectOf({ tag: TEXT, events: COUNT }),
+  Stats: objectOf({
+    id: UUID,
+    events: COUNT,
+    entities: COUNT,
+    head: POSITION,
+    syncedPosition: POSITION,
+    bytes: COUNT,
+    segments: COUNT,
+    pendingAppends: COUNT,
+    pendingBytes: COUNT,
+    readOnly: FLAG,
+    damage: listOf({ type: 'object' }),
+  }),
+  Consumer: objectOf({
+    name: TEXT,
+    position: POSITION,
+    lag: COUNT,
+    missed: COUNT,
+    unfinished: COUNT,
+    parked: COUNT,
+    'error?': TEXT,
+    running: FLAG,
+    paused: FLAG,
+    filters: listOf({ type: 'object' }),
+  }),
+  Parked: objectOf({
+    key: TEXT,
+    position: COUNT,
+    waiting: COUNT,
+    attempts: COUNT,
+    error: TEXT,
+    parkedAt: TIME,
+  }),
+  Session: objectOf({ right: { type: ['string', 'null'], enum: [...RIGHTS, null] } }),
+  Problem: about(
+    objectOf({
+      title: TEXT,
+      status: { type: 'integer' },
+      code: about({ type: 'string', pattern: '^ERR_' }, 'Stays the same from version to version.'),
+      detail: about(TEXT, 'What happened, and what to do.'),
+      written: { enum: [true, false, 'unknown'], description: 'Whether events were stored.' },
+      retryable: about(FLAG, 'Whether the same request may succeed later.'),
+    }),
+    'Problem details, with further fields that depend on the code.',
+  ),
+}

@@ -1,0 +1,34 @@
+// What a server bears. docs/server.md has the same figures.
+const KIB = 1024
+const MIB = 1024 * KIB
+
+export const LIMITS = {
+  connections: 10_000,
+  /** Further connections that are held only to be told of the limit. */
+  refusedConnections: 256,
+  /** Requests under way, without streams. */
+  requests: 2048,
+  /** Followers of the log, links, and calls of gRPC. */
+  streams: 8192,
+  headerBytes: 16 * KIB,
+  /** Room for a payload of 16 MiB in base64. */
+  bodyBytes: 32 * MIB,
+  /** The bodies of all requests under way. */
+  allBodyBytes: 256 * MIB,
+  /** Time for a new connection to bring its first request. */
+  firstRequestMs: 10_000,
+  /** Longer than the minute for which proxies keep a connection, so that they are the ones who close it. */
+  idleMs: 65_000,
+  /** A body has to grow by `sendBytes` within each `sendMs`. */
+  sendMs: 20_000,
+  sendBytes: 16 * KIB,
+  /** Time for which a reader may take nothing. */
+  stallMs: 60_000,
+  heartbeatMs: 15_000,
+  /** Time that a stop gives to calls under way. Docker kills after 10 seconds. */
+  stopMs: 8000,
+  /** Time between two looks at the files of tokens and certificates. */
+  lookMs: 500,
+}
+
+export type Limits = Readonly<typeof LIMITS>
