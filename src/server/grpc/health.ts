@@ -1,0 +1,48 @@
+// The service grpc.health.v1.Health.
+import { describe } from '../../arguments/describe.js'
+import type { Store } from '../../store.js'
+import type { Exchange } from './exchange.js'
+import { Writer } from './protobuf.js'
+import { plainRequest } from './requests.js'
+import { Refusal, stopping } from './status.js'
+
+const SERVICES = ['', 'eventfold.EventStore']
+const SERVING = 1
+const NOT_SERVING = 2
+
+export async function check(store: Store, request: Buffer, exchange: Exchange): Promise<void> {
+  await exchange.answer(response(await isServing(store, request, exchange)))
+}
+
+export async function watch(store: Store, request: Buffer, exchange: Exchange): Promise<void> {
+  const goodbye = (): void => {
+    // A message of one piece is written before send() returns.
+    exchange.send(response(false)).catch(() => {})
+    exchange.fail(stopping())
+  }
+  if (!(await isServing(store, request, exchange))) return goodbye()
+  exchange.onStop = goodbye
+  await exchange.send(response(true))
+}
+
+async function isServing(store: Store, request: Buffer, { shared }: Exchange): Promise<boolean> {
+  const { name } = plainRequest(request, 'name')
+  if (!SERVICES.includes(name)) {
+    const message = `There is no service ${describe(name)}: ask for '' or 'eventfold.EventStore'.`
+    throw new Refusal('NOT_FOUND', message)
+  }
+  try {
+    await store.head()
+    return !shared.isStopping
+  } catch {
+    return false
+  }
+}
+
+function response(isServing: boolean): Buffer {
+  const writer = new Writer()
+  const start = writer.beginMessage()
+  writer.uint64(1, isServing ? SERVING : NOT_SERVING)
+  writer.endMessage(start)
+  return writer.take()
+}

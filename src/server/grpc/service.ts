@@ -1,0 +1,86 @@
+// EventfoldDB's protocol: gRPC on the streams of node:http2. docs/eventfold.md says what callers see.
+import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
+import { describe } from '../../arguments/describe.js'
+import { forbidden } from '../../engine/errors.js'
+import type { Store } from '../../store.js'
+import { demand, type Right } from '../rights.js'
+import { CALLS } from './calls.js'
+import { Exchange, type Shared } from './exchange.js'
+import { httpRefusal, refuseCompression, timeoutOf } from './headers.js'
+import { LIMITS, type Limits } from './limits.js'
+import { Refusal, stopping } from './status.js'
+
+export class GrpcService {
+  readonly #store: Store
+  readonly #shared: Shared
+  readonly #open = new Set<Exchange>()
+  #closing: Promise<void> | undefined
+  #onIdle: (() => void) | undefined
+
+  constructor(store: Store, limits: Limits = LIMITS) {
+    this.#store = store
+    this.#shared = { limits, heldBytes: 0, isStopping: false }
+  }
+
+  /** Answers a call. It never throws. `right` is undefined for a caller that the server does not know. */
+  handle(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, right: Right | undefined): void {
+    if (stream.destroyed) return
+    const exchange = new Exchange(stream, this.#shared, () => {
+      this.#open.delete(exchange)
+      if (this.#open.size === 0) this.#onIdle?.()
+    })
+    this.#open.add(exchange)
+    this.#run(exchange, headers, right).catch((error) => exchange.fail(error))
+  }
+
+  /**
+   * Lets appends and reads finish, and ends all other calls with UNAVAILABLE, later ones too. Resolves when their streams
+   * are closed; those of callers that do not read are reset. The store and the connections stay open.
+   */
+  close(): Promise<void> {
+    this.#closing ??= new Promise((resolve) => {
+      this.#shared.isStopping = true
+      this.#onIdle = resolve
+      for (const exchange of this.#open) exchange.stop()
+      if (this.#open.size === 0) resolve()
+    })
+    return this.#closing
+  }
+
+  async #run(
+    exchange: Exchange,
+    headers: IncomingHttpHeaders,
+    right: Right | undefined,
+  ): Promise<void> {
+    const status = httpRefusal(headers)
+    if (status !== undefined) return exchange.refuse(status)
+    const path = headers[':path'] ?? ''
+    const call = CALLS.get(path)
+    if (call === undefined) {
+      const message = `There is no call ${describe(path)}: the services are eventfold.EventStore and grpc.health.v1.Health.`
+      throw new Refusal('UNIMPLEMENTED', message)
+    }
+    const { limits, isStopping } = this.#shared
+    const { needs, run } = call
+    if (needs !== 'nothing') {
+      admit(right, needs, path.slice(1))
+      if (isStopping) throw stopping()
+    }
+    refuseCompression(headers)
+    exchange.endAfter(timeoutOf(headers))
+    const maxBytes = needs === 'nothing' ? limits.openRequestBytes : limits.requestBytes
+    const request = await exchange.request(maxBytes)
+    if (request === undefined) return
+    // The server may have begun to stop since the request was whole, when a subscription could not be told yet.
+    if (needs !== 'nothing' && this.#shared.isStopping) throw stopping()
+    await run(this.#store, request, exchange)
+  }
+}
+
+function admit(right: Right | undefined, needed: Right, call: string): void {
+  if (right === undefined) {
+    const { code, message } = forbidden(call, needed, right)
+    throw new Refusal('UNAUTHENTICATED', `${code}: ${message}`)
+  }
+  demand(right, needed, call)
+}

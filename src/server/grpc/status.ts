@@ -1,0 +1,77 @@
+// How a call ends: gRPC's status codes, and the one that each error of the store becomes.
+import { type ErrorCode, TetralogError } from '../../engine/errors.js'
+import { emitWarning } from '../../platform.js'
+
+export const STATUS = {
+  OK: 0,
+  CANCELLED: 1,
+  INVALID_ARGUMENT: 3,
+  DEADLINE_EXCEEDED: 4,
+  NOT_FOUND: 5,
+  PERMISSION_DENIED: 7,
+  RESOURCE_EXHAUSTED: 8,
+  FAILED_PRECONDITION: 9,
+  UNIMPLEMENTED: 12,
+  INTERNAL: 13,
+  UNAVAILABLE: 14,
+  DATA_LOSS: 15,
+  UNAUTHENTICATED: 16,
+} as const
+
+export type Status = keyof typeof STATUS
+
+/** An end of a call that the caller is told as it stands. */
+export class Refusal extends Error {
+  readonly status: Status
+
+  constructor(status: Status, message: string) {
+    super(message)
+    this.status = status
+  }
+}
+
+/** Clients decide anew after FAILED_PRECONDITION, so only a version conflict may become it. The rest is INTERNAL. */
+const OF_CODE: Readonly<Partial<Record<ErrorCode, Status>>> = {
+  ERR_WRONG_EXPECTED_VERSION: 'FAILED_PRECONDITION',
+  ERR_ID_CONFLICT: 'INVALID_ARGUMENT',
+  ERR_INVALID_ARGUMENT: 'INVALID_ARGUMENT',
+  ERR_LIMIT_EXCEEDED: 'INVALID_ARGUMENT',
+  ERR_FORBIDDEN: 'PERMISSION_DENIED',
+  ERR_READ_ONLY: 'PERMISSION_DENIED',
+  ERR_CLOSED: 'UNAVAILABLE',
+  ERR_LOCKED: 'UNAVAILABLE',
+  ERR_OVERLOADED: 'UNAVAILABLE',
+  ERR_POISONED: 'UNAVAILABLE',
+  ERR_UNREACHABLE: 'UNAVAILABLE',
+  ERR_DISK_FULL: 'RESOURCE_EXHAUSTED',
+  ERR_CORRUPT: 'DATA_LOSS',
+}
+
+export function refusalOf(error: unknown): Refusal {
+  if (error instanceof Refusal) return error
+  if (error instanceof TetralogError) {
+    return new Refusal(OF_CODE[error.code] ?? 'INTERNAL', `${error.code}: ${error.message}`)
+  }
+  emitWarning(`A gRPC call has failed: ${error instanceof Error ? error.stack : String(error)}`, {
+    code: 'TETRALOG_CALL_FAILED',
+  })
+  return new Refusal('INTERNAL', 'The server has failed: its warnings say why.')
+}
+
+export function stopping(): Refusal {
+  return new Refusal('UNAVAILABLE', 'The server is stopping: call again after a pause.')
+}
+
+/** Clients take 8 KiB of trailers, and an escaped byte has three characters. */
+const MESSAGE_BYTES = 1024
+
+/** Gives the trailers of a refusal. Its message is escaped, because it may quote the caller. */
+export function trailersOf({ status, message }: Refusal): Record<string, string> {
+  const escaped = Buffer.from(message)
+    .toString('latin1', 0, MESSAGE_BYTES)
+    .replace(
+      /[^ -$&-~]| $/g,
+      (byte) => `%${Buffer.from(byte, 'latin1').toString('hex').toUpperCase()}`,
+    )
+  return { 'grpc-status': String(STATUS[status]), 'grpc-message': escaped }
+}
