@@ -34,7 +34,14 @@ export function filterForm(path, filters, signal) {
     h('button', { class: 'primary', id: 'filter' }, 'Filter'),
     String(filters) !== '' && h('a', { class: 'button', href: to(path) }, 'Clear'),
   )
-  const form = h('form', { class: 'filters', role: 'search', submit }, fields, actions)
+  // On a phone, empty fields would push the events off the screen.
+  const click = () => {
+    unfold.hidden = true
+    form.querySelector('input')?.focus()
+  }
+  const hidden = String(filters) !== ''
+  const unfold = h('button', { type: 'button', class: 'unfold', hidden, click }, 'Filter…')
+  const form = h('form', { class: 'filters', role: 'search', submit }, unfold, fields, actions)
   return form
 }
 

@@ -127,8 +127,8 @@ async function checkRight() {
 function onKey(pressed) {
   const { key, target, ctrlKey, metaKey, altKey } = pressed
   if (key !== '/' || ctrlKey || metaKey || altKey || target instanceof HTMLInputElement) return
-  const field = main.querySelector('input')
-  if (field === null) return
+  const field = main.querySelector('[role=search] input')
+  if (!(field instanceof HTMLInputElement)) return
   pressed.preventDefault()
   field.focus()
   field.select()

@@ -96,5 +96,5 @@ function roundAbove(value, unit) {
   if (value < 2) return 2
   const large = unit ** Math.floor(Math.log(value) / Math.log(unit))
   const step = large * 10 ** Math.floor(Math.log10(value / large))
-  return step * ([2, 4, 6, 8].find((times) => times * step > value) ?? 10)
+  return step * ([1.2, 1.6, 2, 3, 4, 6, 8].find((times) => times * step > value) ?? 10)
 }

@@ -8,6 +8,7 @@ import { about, counted, number, size, visible } from '../format.js'
 import { badge, card, heading, meter, nameLink, nothing } from '../parts.js'
 import { plot } from '../plot.js'
 import { keepFresh, onBeat, pulse, readStats } from '../pulse.js'
+import { session } from '../session.js'
 
 /** @import { Name, Stats } from '../api.js' */
 /** @import { Point } from '../plot.js' */
@@ -36,7 +37,7 @@ async function read(identity, signal) {
   identity.replaceChildren('Store ', h('code', {}, stats.id), ' ')
   if (stats.readOnly) identity.append(badge('read only', 'plain'))
   if (stats.head < 0) {
-    const place = h('div', { class: 'stack' }, emptyStore())
+    const place = h('div', { class: 'stack' }, emptyStore(stats))
     let isFilled = false
     keepFresh(async () => {
       if (isFilled || (pulse.stats?.head ?? -1) < 0) return
@@ -48,16 +49,20 @@ async function read(identity, signal) {
   return filled(stats, signal)
 }
 
-function emptyStore() {
-  const address = new URL('events', location.href)
-  const event = '{"entity":"order:1","fact":"placed","payload":{"total":30}}'
-  const advice = h('p', {}, 'Append the first one, and it shows here at once:')
-  const command = h(
-    'pre',
-    {},
-    `curl ${address} \\\n  -H 'content-type: application/json' \\\n  -d '${event}'`,
-  )
-  return h('div', { class: 'card' }, nothing('This store has no events yet', advice, command))
+/** @param {Stats} stats */
+function emptyStore({ readOnly }) {
+  const lines = [
+    `curl ${new URL('events', location.href)}`,
+    ...(session.isSignedIn ? ['-H "authorization: Bearer $TETRALOG_TOKEN"'] : []),
+    "-H 'content-type: application/json'",
+    `-d '{"entity":"order:1","fact":"placed","payload":{"total":30}}'`,
+  ]
+  const advice = !readOnly &&
+    session.right !== 'read' && [
+      h('p', {}, 'Append the first one, and it shows here:'),
+      h('pre', {}, lines.join(' \\\n  ')),
+    ]
+  return h('div', { class: 'card' }, nothing('This store has no events yet', advice))
 }
 
 /**
@@ -93,7 +98,8 @@ async function filled(stats, signal) {
           const stuck = all.filter(({ parked, paused }) => parked > 0 || paused)
           showTroubles({ damage: damage.length, stuck: stuck.map(({ name }) => name) })
         }),
-      state !== newestOf && readNewest(state),
+      // Rows stay under somebody who goes through them by keyboard.
+      state !== newestOf && !rows.matches(':focus-within') && readNewest(state),
       state !== ranksOf && Date.now() > ranksAt + NAMES_EVERY_MS && readRanks(state),
     ])
   }
