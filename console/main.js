@@ -74,7 +74,7 @@ async function show(movesFocus) {
     const content = await shown.body
     if (signal.aborted) return
     fill(body, content)
-    const next = staying() ?? body.querySelector('[autofocus]')
+    const next = staying() ?? main.querySelector('[autofocus]')
     if (document.activeElement === title) next?.focus({ preventScroll: true })
   } catch (error) {
     if (signal.aborted) return

@@ -117,14 +117,14 @@ async function lists(page: Page, positions: number[]): Promise<void> {
 const down = (from: number, to: number, by = 1) =>
   Array.from({ length: (from - to) / by + 1 }, (_, nth) => from - nth * by)
 
-/** Parks the first event of each entity, until `failing.size` is 0. */
+/** Runs a consumer that parks the entities in `failing`. Gives the entities of the events that it handles. */
 async function park(store: Store, name: string, failing: Set<string>, message: string) {
   const handled: string[] = []
   const handle = ({ entity }: { entity: string }) => {
     if (failing.has(entity)) throw new Error(message)
     handled.push(entity)
   }
-  const options = { attempts: 1, onParked() {}, onPaused() {} }
+  const options = { attempts: 1, onRetry() {}, onParked() {}, onPaused() {} }
   await (await store.consume(name, {}, handle, options)).upTo()
   return handled
 }
@@ -180,7 +180,7 @@ describe.skipIf(executablePath === undefined)('the console (needs chromium on PA
     await store.append([
       { ...fields, payload: { [text]: text }, metadata: { text } },
       { ...fields, payload: text, contentType: 'text/html' },
-      { entity: 'fine', fact: 'fine' },
+      { entity: 'order:12345', fact: 'fine' },
     ])
     await park(store, text, new Set([text]), text)
     const views = ['', 'events', 'live', 'entities', 'facts', 'scopes', 'tags', 'consumers']
@@ -193,6 +193,11 @@ describe.skipIf(executablePath === undefined)('the console (needs chromium on PA
       expect(await page.locator('#made').count(), view).toBe(0)
       expect(await page.evaluate('document.documentElement.scrollWidth'), view).toBe(320)
     }
+    await open('events')
+    await lists(page, [2, 1, 0])
+    const cut =
+      "{ const name = document.querySelector('.who a'); name.scrollWidth - name.clientWidth }"
+    expect(await page.evaluate(cut)).toBe(0)
   })
 
   test('an event shows every digit of its numbers, and gives its bytes as they are', async () => {
@@ -257,14 +262,16 @@ describe.skipIf(executablePath === undefined)('the console (needs chromium on PA
     const handled = await park(store, 'mail/eu', failing, 'no such mailbox')
     await open('consumers')
     await link(page, 'Sign in as admin to retry or skip').click()
-    await page.getByLabel('Token').fill(token)
+    await page.locator('#token:focus').waitFor()
+    await page.keyboard.insertText(token)
     await page.keyboard.press('Enter')
-    failing.clear()
+    failing.delete('a')
     await button(page, 'Retry a').click()
     await expect.poll(() => handled, PATIENCE).toContain('a')
     await button(page, 'Skip b').click()
     await button(page, 'Keep it parked').click()
     expect((await store.consumers.get('mail/eu'))?.parked).toBe(1)
+    failing.clear()
     await button(page, 'Skip b').click()
     await button(page, 'Skip the event').click()
     await page.getByText('Parked by').waitFor({ state: 'detached' })
