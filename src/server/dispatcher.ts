@@ -11,6 +11,7 @@ import { now } from '../platform.js'
 import type { Store } from '../store.js'
 import type { Access, Asking, Caller } from './access.js'
 import type { Connection } from './connection.js'
+import { GrpcService } from './grpc/service.js'
 import { Exchange } from './http/exchange.js'
 import { Metrics } from './http/metrics.js'
 import { readParameters } from './http/parameters.js'
@@ -32,10 +33,12 @@ interface Granted {
 
 export class Dispatcher implements Answerer {
   readonly #shared: Shared
+  readonly #grpc: GrpcService
   readonly #granted = new Set<Granted>()
   readonly #stop = new AbortController()
 
   constructor(store: Store, access: Access, limits: Limits, connections: () => number) {
+    this.#grpc = new GrpcService(store)
     const load = { requests: 0, streams: 0, bodyBytes: 0 }
     const metrics = new Metrics(load, connections)
     const { signal: stopping } = this.#stop
@@ -71,7 +74,8 @@ export class Dispatcher implements Answerer {
       const right = judge(this.#shared.access.callerOf(asking), LINK) as Right
       const release = this.#admit(connection, 'streams', asking, right, () => connection.cut())
       connection.begin(release)
-      //LINK
+      socket.unshift(head)
+      throw new Refusal(501, 'ERR_INTERNAL', 'This server has no link.')
     } catch (error) {
       refuseSocket(socket, refusalOf(error, method))
     }
@@ -89,7 +93,7 @@ export class Dispatcher implements Answerer {
   async close(): Promise<void> {
     this.#stop.abort()
     for (const follower of this.#shared.followers) follower.abort()
-    //CLOSE
+    await this.#grpc.close()
   }
 
   async #answer(connection: Connection, exchange: Exchange): Promise<void> {
@@ -143,7 +147,7 @@ export class Dispatcher implements Answerer {
       const cut = (): void => void stream.destroy(new Error('The token was taken back.'))
       const release = this.#admit(connection, 'streams', asking, right, cut)
       stream.once('close', connection.begin(release))
-      //GRPC
+      this.#grpc.handle(stream, headers, right)
     } catch (error) {
       if (stream.destroyed || stream.headersSent) return void stream.destroy()
       const refusal = {

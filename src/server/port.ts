@@ -81,7 +81,11 @@ export class Port {
     })
 
     this.#http2 = createHttp2({
-      settings: { maxConcurrentStreams: limits.streams, maxHeaderListSize: 4 * limits.headerBytes },
+      settings: {
+        // More than the limits, so that a caller is refused with a reason, and does not wait in its own queue.
+        maxConcurrentStreams: limits.streams + limits.requests + 100,
+        maxHeaderListSize: limits.headerBytes,
+      },
       // In MB. What waits for slow readers counts, and with the default of 10 they would lock out new streams.
       maxSessionMemory: 1024,
     })

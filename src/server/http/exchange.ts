@@ -165,7 +165,8 @@ export class Exchange {
     const length = status === 204 ? undefined : { 'content-length': Buffer.byteLength(body) }
     const hasBody =
       Number(this.headers['content-length']) > 0 || this.headers['transfer-encoding'] !== undefined
-    const isSending = this.#stream ? !this.#stream.state.remoteClose : hasBody && !request.complete
+    const stream = this.#stream
+    const isSending = stream ? !stream.endAfterHeaders && !stream.state.remoteClose : hasBody && !request.complete
     if (!isSending) {
       this.begin(status, { ...headers, ...length })
       this.end(body)
@@ -173,7 +174,6 @@ export class Exchange {
     }
     // What still comes is dropped for a while, so that the sender gets to read the answer.
     request.resume()
-    const stream = this.#stream
     if (stream !== undefined) {
       this.begin(status, { ...headers, ...length })
       this.#response.end(body)

@@ -2,6 +2,7 @@
 // of it. The link and gRPC judge each of their calls again.
 import { describe } from '../../arguments/describe.js'
 import { suggest } from '../../arguments/suggestion.js'
+import { consoleFile } from '../console/page.js'
 import { appendEvents, MAX_KEY_LENGTH } from './appending.js'
 import { listConsumers, listParked, retryParked, skipParked } from './consumers.js'
 import { METRICS_TYPE } from './metrics.js'
@@ -274,8 +275,15 @@ export const ROUTES: readonly Route[] = [
     answer: ({ exchange }) => exchange.json(200, openApiOf(ROUTES)),
   },
   LINK,
-  //CONSOLE
+  { method: 'GET', path: '/', right: null, summary: 'The console', answer: sendConsole },
+  { method: 'GET', path: '/console/*', right: null, summary: 'Its files', answer: sendConsole },
 ]
+
+function sendConsole({ exchange, path }: Call): void {
+  const file = consoleFile(path)
+  if (file === undefined) throw nothingAt(path)
+  exchange.send(200, file.body, file.headers)
+}
 
 function namesRoute(list: keyof typeof NAMES, row: string): Route {
   return {

@@ -1,0 +1,152 @@
+// What docs/http.md and docs/server.md show, with the real programs. A test is skipped where its program is not installed.
+import { type ChildProcess, execFile, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { connect } from 'node:http2'
+import { request } from 'node:https'
+import { connect as connectTo } from 'node:net'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { expect, onTestFinished, test } from 'vitest'
+import { ROUTES } from '../../src/server/http/routes.js'
+import { temporaryFolder } from '../helpers/stores.js'
+import {
+  bearer,
+  certificate,
+  collected,
+  eventually,
+  FOLLOW,
+  isInstalled,
+  objectsIn,
+  PLACED,
+  positionsIn,
+  served,
+  TOKENS,
+  tokensFile,
+} from './servers.js'
+
+const page = (name: string) => readFileSync(new URL(`../../docs/${name}`, import.meta.url), 'utf8')
+
+function blocks(name: string, language: string): string {
+  const found = page(name).matchAll(new RegExp(`^\`\`\`${language}\\n([^]*?)^\`\`\``, 'gm'))
+  return [...found].map(([, source]) => source).join('')
+}
+
+const env = { ...process.env, no_proxy: '*', NO_PROXY: '*' }
+
+function untilTestEnds<C extends ChildProcess>(child: C): C {
+  const ended = once(child, 'exit')
+  onTestFinished(async () => {
+    child.kill('SIGKILL')
+    await ended
+  })
+  return child
+}
+
+test('the page has every route with its right, and the other one every metric', async () => {
+  const rows = page('http.md').split('\n')
+  for (const { method, path, right } of ROUTES.filter(({ id }) => id !== undefined)) {
+    const row = rows.find((row) => row.startsWith('|') && row.includes(`\`${method} ${path}\``))
+    expect(row?.split('|')[2]?.trim(), path).toBe(right === null ? '' : `\`${right}\``)
+  }
+  const { text } = await (await served()).call('/metrics')
+  for (const [, name] of text.matchAll(/^# TYPE tetralog_(\w+)/gm)) {
+    expect(page('server.md')).toContain(`\`${name}\``)
+  }
+})
+
+test.skipIf(!isInstalled('curl')).each(['', '--http2', '--http2-prior-knowledge'])(
+  'the commands work with curl %s',
+  async (option) => {
+    const { port, store } = await served()
+    const commands = blocks('http.md', 'bash')
+      .replaceAll('localhost:2113', `localhost:${port}`)
+      .replaceAll(/^curl/gm, `curl -fsS ${option}`)
+    const { stdout } = await promisify(execFile)('sh', ['-ec', commands], { env })
+    expect(stdout).toContain(blocks('http.md', 'json').split('\n')[0])
+    expect(positionsIn(stdout)).toEqual([0, 0, 1, 3, 4, 4, 0, 1, 4, 4, 0, 4])
+    expect(await store.head()).toBe(4)
+  },
+)
+
+test.skipIf(!isInstalled('python3'))('the Python program appends, and follows over a break', async () => {
+  const program = blocks('http.md', 'python')
+  expect(program.trimEnd().split('\n').length).toBeLessThanOrEqual(20)
+  const tokens = tokensFile()
+  const { url, store, close, port } = await served({ tokens })
+  const given = { ...env, TETRALOG_URL: url, TETRALOG_TOKEN: TOKENS.append }
+  const got = collected(untilTestEnds(spawn('python3', ['-c', program], { env: given })).stdout)
+  await eventually(() => expect(got()).toBe('order:7\n'))
+  await close()
+  await eventually(() => served({ tokens, store, port }))
+  await store.append([{ entity: 'user:1', fact: 'registered' }, PLACED])
+  await eventually(() => expect(got().match(/^order.*/gm)).toEqual(['order:7', 'order:1']))
+})
+
+test.skipIf(!isInstalled('nginx') || !isInstalled('openssl'))(
+  'nginx passes on requests, streams, WebSockets and gRPC, and they need a token',
+  async () => {
+    const { port, token, store } = await served()
+    const [folder, { cert, key }] = [temporaryFolder(), certificate()]
+    const socketPath = join(folder, 's')
+    const site = blocks('server.md', 'nginx')
+      .replaceAll(':2113', `:${port}`)
+      .replace('listen 443', `listen unix:${socketPath}`)
+      .replace('/etc/tetralog/fullchain.pem', cert)
+      .replace('/etc/tetralog/privkey.pem', key)
+    const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
+      .map((name) => `${name}_temp_path ${join(folder, name)};`)
+      .join('\n')
+    const config = join(folder, 'nginx.conf')
+    writeFileSync(
+      config,
+      `daemon off; master_process off; pid ${folder}/pid; error_log stderr;
+      events {} http { access_log off; ${paths} ${site} }`,
+    )
+    untilTestEnds(spawn('nginx', ['-c', config, '-p', folder], { stdio: 'ignore' }))
+    const tls = { ca: readFileSync(cert), servername: 'localhost' }
+    const ask = async (path: string, headers: object, body?: string) => {
+      const method = body === undefined ? 'GET' : 'POST'
+      const sent = request({ ...tls, socketPath, path, method, headers: { ...headers }, agent: false })
+      sent.on('upgrade', (answer, socket) => {
+        socket.destroy()
+        sent.emit('response', answer)
+      })
+      const [answer] = await once(sent.end(body), 'response')
+      sent.on('error', () => {})
+      return { status: answer.statusCode, got: collected(answer) }
+    }
+    await eventually(async () => expect((await ask('/health/ready', {})).status).toBe(200))
+
+    expect((await ask('/stats', {})).status).toBe(401)
+    const { got } = await ask('/events', { ...FOLLOW, ...bearer(token) })
+    expect((await ask('/events', bearer(token), JSON.stringify(PLACED))).status).toBe(201)
+    await eventually(() => expect(objectsIn(got())).toMatchObject([PLACED]))
+    expect(await store.head()).toBe(0)
+
+    const upgrade = {
+      ...{ connection: 'Upgrade', upgrade: 'websocket', 'sec-websocket-version': '13' },
+      'sec-websocket-key': Buffer.alloc(16).toString('base64'),
+      'sec-websocket-protocol': 'tetralog.1',
+    }
+    expect((await ask('/link', upgrade)).status).toBe(401)
+    // 426 is the answer to a request that has lost its upgrade on the way.
+    expect([401, 426, 502]).not.toContain((await ask('/link', { ...upgrade, ...bearer(token) })).status)
+
+    const session = connect('https://localhost', { ...tls, socket: connectTo(socketPath) })
+    session.on('error', () => {})
+    onTestFinished(() => session.destroy())
+    const grpcStatus = (path: string) =>
+      new Promise((resolve) => {
+        const headers = { ':method': 'POST', ':path': path, 'content-type': 'application/grpc' }
+        const take = (answer: Record<string, unknown>) => {
+          if ('grpc-status' in answer) resolve(answer['grpc-status'])
+        }
+        const stream = session.request({ ...headers, te: 'trailers' })
+        stream.on('response', take).on('trailers', take).on('close', resolve)
+        stream.resume().end(Buffer.alloc(5))
+      })
+    expect(await grpcStatus('/grpc.health.v1.Health/Check')).toBe('0')
+    expect(await grpcStatus('/eventfold.EventStore/Append')).toBe('16')
+  },
+)

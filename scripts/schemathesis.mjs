@@ -1,0 +1,41 @@
+// Tries the HTTP API against its OpenAPI document, on a store and a port of its own. Needs the built package, and
+// schemathesis (pip install schemathesis) on the PATH. Further words go to it, as in `--max-examples 1000`.
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+
+const built = (/** @type {string} */ path) => import(new URL(`../dist/${path}`, import.meta.url).href)
+const { Store } = await built('index.js')
+const { serveOptions } = await built('src/arguments/serve-options.js')
+const { listen } = await built('src/server/listen.js')
+
+const folder = mkdtempSync(join(tmpdir(), 'tetralog-schemathesis-'))
+const store = await Store.open(join(folder, 'data'), { durability: 'none' })
+await store.append({ entity: 'order:1', fact: 'placed', payload: { total: 30 }, tags: ['new'] })
+const fail = () => Promise.reject(new Error('no mail'))
+await store.consume('mails', { entity: 'order:1' }, fail, { attempts: 1, onParked() {} })
+
+// With a file of tokens, even an empty one, calls without a token are refused, which is checked too.
+const tokens = join(folder, 'tokens')
+writeFileSync(tokens, '')
+const { url, token, close } = await listen(store, serveOptions({ port: 0, tokens }))
+
+const words = [
+  ...['run', `${url}/openapi.json`, '--header', `Authorization: Bearer ${token}`],
+  // That check wants all taken that fits a schema. But schemas cannot count bytes, or say that all events have an id or none.
+  ...['--checks', 'all', '--exclude-checks', 'positive_data_acceptance'],
+  ...process.argv.slice(2),
+]
+try {
+  const [code] = await once(spawn('schemathesis', words, { cwd: folder, stdio: 'inherit' }), 'exit')
+  process.exitCode = code ?? 1
+} catch (error) {
+  console.error(`schemathesis could not be started: pip install schemathesis (${error})`)
+  process.exitCode = 1
+} finally {
+  await close()
+  await store.close()
+  rmSync(folder, { recursive: true, force: true })
+}
