@@ -112,15 +112,14 @@ function showConnection() {
     fill(notice, h('p', {}, h('strong', {}, what), ' What you see may be old. Trying again…'))
   }
   if (needsToken(error)) askForToken()
-  else if (error === undefined && waitsForServer) showAgain()
-  // A server that has started again has a new token for admin, and the cookie has the old one.
-  else if (error === undefined && wasLost) checkRight()
+  else if (error === undefined && (wasLost || waitsForServer)) goOn()
 }
 
-async function checkRight() {
+async function goOn() {
+  // A server that has started again has a new token for admin, and the cookie has the old one.
   const before = session.right
   await readSession(leaving.signal).catch(() => {})
-  if (session.right !== before) showAgain()
+  if (waitsForServer || session.right !== before) showAgain()
 }
 
 /** @param {KeyboardEvent} pressed */

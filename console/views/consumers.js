@@ -1,7 +1,7 @@
 // @ts-check
 // Consumers with their lag, and the events that they have parked.
-import { to } from '../address.js'
-import { getJson, send } from '../api.js'
+import { showAgain, to } from '../address.js'
+import { getJson, Problem, send } from '../api.js'
 import { h, say, showing } from '../dom.js'
 import { counted, moment, number, visible } from '../format.js'
 import { badge, card, heading, messageOf, nothing, table, terms } from '../parts.js'
@@ -64,6 +64,10 @@ async function read(signal) {
       )
     } catch (error) {
       say(`That did not work. ${messageOf(error)}`)
+      if (error instanceof Problem && error.code === 'ERR_FORBIDDEN') {
+        session.right = undefined
+        return showAgain()
+      }
     }
     parkedAt = 0
     await refresh().catch(() => {})

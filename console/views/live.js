@@ -101,7 +101,8 @@ class Tail {
 
   #stop() {
     this.#following.abort()
-    this.#draw()
+    this.#waiting = []
+    this.#waitingCharacters = 0
   }
 
   /** @param {boolean} isPaused */
