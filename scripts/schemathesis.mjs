@@ -6,7 +6,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
-const built = (/** @type {string} */ path) => import(new URL(`../dist/${path}`, import.meta.url).href)
+const built = (/** @type {string} */ path) =>
+  import(new URL(`../dist/${path}`, import.meta.url).href)
 const { Store } = await built('index.js')
 const { serveOptions } = await built('src/arguments/serve-options.js')
 const { listen } = await built('src/server/listen.js')
@@ -15,12 +16,33 @@ const folder = mkdtempSync(join(tmpdir(), 'tetralog-schemathesis-'))
 const store = await Store.open(join(folder, 'data'), { durability: 'none' })
 await store.append({ entity: 'order:1', fact: 'placed', payload: { total: 30 }, tags: ['new'] })
 const fail = () => Promise.reject(new Error('no mail'))
-await store.consume('mails', { entity: 'order:1' }, fail, { attempts: 1, onParked() {} })
+await store.consume('mails', { entity: 'order:1' }, fail, {
+  attempts: 1,
+  onParked() {},
+  onRetry() {},
+})
 
 // With a file of tokens, even an empty one, calls without a token are refused, which is checked too.
 const tokens = join(folder, 'tokens')
 writeFileSync(tokens, '')
 const { url, token, close } = await listen(store, serveOptions({ port: 0, tokens }))
+
+writeFileSync(
+  join(folder, 'hooks.py'),
+  `import json, schemathesis
+
+@schemathesis.serializer("application/x-ndjson")
+def write(context, value):
+    # Values that are no list, or have lists, would be right again as lines.
+    is_lines = isinstance(value, list) and not any(isinstance(item, list) for item in value)
+    return "".join(json.dumps(item) + "\\n" for item in value).encode() if is_lines else b"no lines"
+
+@schemathesis.deserializer("application/x-ndjson")
+def read(context, response):
+    return [json.loads(line) for line in response.content.splitlines()]
+`,
+)
+const env = { ...process.env, SCHEMATHESIS_HOOKS: 'hooks' }
 
 const words = [
   ...['run', `${url}/openapi.json`, '--header', `Authorization: Bearer ${token}`],
@@ -29,7 +51,10 @@ const words = [
   ...process.argv.slice(2),
 ]
 try {
-  const [code] = await once(spawn('schemathesis', words, { cwd: folder, stdio: 'inherit' }), 'exit')
+  const [code] = await once(
+    spawn('schemathesis', words, { cwd: folder, env, stdio: 'inherit' }),
+    'exit',
+  )
   process.exitCode = code ?? 1
 } catch (error) {
   console.error(`schemathesis could not be started: pip install schemathesis (${error})`)

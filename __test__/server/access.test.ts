@@ -89,7 +89,9 @@ describe('without a file of tokens', () => {
   })
 
   test('insecure lets in who calls by an address or a private name', async () => {
-    const all = ['192.0.2.1:2113', 'store', 'store.shop.svc.cluster.local'].map((host) => ({ host }))
+    const all = ['192.0.2.1:2113', 'store', 'store.shop.svc.cluster.local'].map((host) => ({
+      host,
+    }))
     expect(await rightsOf(true, all)).toEqual(['append', 'append', 'append'])
     expect(await rightsOf(false, all)).toEqual([null, null, null])
   })
@@ -124,7 +126,7 @@ test('WebSockets and gRPC are judged like requests', async () => {
     'GET /link HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n',
   )
   await closed
-  expect(got()).toMatch(/^HTTP\/1.1 401 [^]*"code":"ERR_FORBIDDEN"/)
+  expect(got()).toMatch(/^HTTP\/1.1 401 [\s\S]*"code":"ERR_FORBIDDEN"/)
   const statusOf = async (headers: object) => {
     const stream = session().request({
       ...{ ':method': 'POST', ':path': '/eventfold.EventStore/Append', te: 'trailers' },

@@ -69,19 +69,22 @@ test.skipIf(!isInstalled('curl')).each(['', '--http2', '--http2-prior-knowledge'
   },
 )
 
-test.skipIf(!isInstalled('python3'))('the Python program appends, and follows over a break', async () => {
-  const program = blocks('http.md', 'python')
-  expect(program.trimEnd().split('\n').length).toBeLessThanOrEqual(20)
-  const tokens = tokensFile()
-  const { url, store, close, port } = await served({ tokens })
-  const given = { ...env, TETRALOG_URL: url, TETRALOG_TOKEN: TOKENS.append }
-  const got = collected(untilTestEnds(spawn('python3', ['-c', program], { env: given })).stdout)
-  await eventually(() => expect(got()).toBe('order:7\n'))
-  await close()
-  await eventually(() => served({ tokens, store, port }))
-  await store.append([{ entity: 'user:1', fact: 'registered' }, PLACED])
-  await eventually(() => expect(got().match(/^order.*/gm)).toEqual(['order:7', 'order:1']))
-})
+test.skipIf(!isInstalled('python3'))(
+  'the Python program appends, and follows over a break',
+  async () => {
+    const program = blocks('http.md', 'python')
+    expect(program.trimEnd().split('\n').length).toBeLessThanOrEqual(20)
+    const tokens = tokensFile()
+    const { url, store, close, port } = await served({ tokens })
+    const given = { ...env, TETRALOG_URL: url, TETRALOG_TOKEN: TOKENS.append }
+    const got = collected(untilTestEnds(spawn('python3', ['-c', program], { env: given })).stdout)
+    await eventually(() => expect(got()).toBe('order:7\n'))
+    await close()
+    await eventually(() => served({ tokens, store, port }))
+    await store.append([{ entity: 'user:1', fact: 'registered' }, PLACED])
+    await eventually(() => expect(got().match(/^order.*/gm)).toEqual(['order:7', 'order:1']))
+  },
+)
 
 test.skipIf(!isInstalled('nginx') || !isInstalled('openssl'))(
   'nginx passes on requests, streams, WebSockets and gRPC, and they need a token',
@@ -107,7 +110,14 @@ test.skipIf(!isInstalled('nginx') || !isInstalled('openssl'))(
     const tls = { ca: readFileSync(cert), servername: 'localhost' }
     const ask = async (path: string, headers: object, body?: string) => {
       const method = body === undefined ? 'GET' : 'POST'
-      const sent = request({ ...tls, socketPath, path, method, headers: { ...headers }, agent: false })
+      const sent = request({
+        ...tls,
+        socketPath,
+        path,
+        method,
+        headers: { ...headers },
+        agent: false,
+      })
       sent.on('upgrade', (answer, socket) => {
         socket.destroy()
         sent.emit('response', answer)
@@ -131,7 +141,9 @@ test.skipIf(!isInstalled('nginx') || !isInstalled('openssl'))(
     }
     expect((await ask('/link', upgrade)).status).toBe(401)
     // 426 is the answer to a request that has lost its upgrade on the way.
-    expect([401, 426, 502]).not.toContain((await ask('/link', { ...upgrade, ...bearer(token) })).status)
+    expect([401, 426, 502]).not.toContain(
+      (await ask('/link', { ...upgrade, ...bearer(token) })).status,
+    )
 
     const session = connect('https://localhost', { ...tls, socket: connectTo(socketPath) })
     session.on('error', () => {})

@@ -223,7 +223,11 @@ describe('an Idempotency-Key', () => {
       { contentType: 'application/other+json' },
       { occurredAt: '2020-01-01T00:00:00Z' },
     ]
-    for (const body of [...changes.map((change) => ({ ...event, ...change })), [event, event], []]) {
+    for (const body of [
+      ...changes.map((change) => ({ ...event, ...change })),
+      [event, event],
+      [],
+    ]) {
       const { json } = await call('/events', keyed('k', body))
       expect([body, json]).toMatchObject([body, { status: 422, code: 'ERR_KEY_REUSED' }])
     }
@@ -252,6 +256,16 @@ describe('an Idempotency-Key', () => {
   })
 })
 
+test('streams share their messages, but none that was redacted since', async () => {
+  const { open, call, store } = await served()
+  await store.append({ ...PLACED, payload: { name: 'Ada' } })
+  await open('/events', { headers: FOLLOW })
+  const first = async () => (await call('/events?limit=1', { headers: FOLLOW })).text
+  expect(await first()).toContain('Ada')
+  await store.redact('order:1')
+  expect(await first()).toMatch(/^(?![\s\S]*Ada)[\s\S]*"redacted":true/)
+})
+
 test('parked events are listed, tried again and skipped', async () => {
   const { call, store, token, metric } = await served()
   await store.append([PLACED, { ...PLACED, entity: 'order:2' }])
@@ -261,7 +275,7 @@ test('parked events are listed, tried again and skipped', async () => {
     () => {
       throw new Error('no mail')
     },
-    { attempts: 1, onParked: () => {} },
+    { attempts: 1 },
   )
   const path = `/consumers/${encodeURIComponent('mails/"x"')}`
   await eventually(async () => expect((await call(`${path}/parked`)).json).toHaveLength(2))

@@ -40,7 +40,9 @@ describe.each([1, 2] as const)('over HTTP/%i', (http) => {
     const { open, store, metric } = await served({ http, limits: { stallMs: 1000 } })
     await fill(store)
     const { body } = await open('/events')
-    await eventually(async () => expect(await metric('refusals_total{limit="slow_reader"}')).toBe(1))
+    await eventually(async () =>
+      expect(await metric('refusals_total{limit="slow_reader"}')).toBe(1),
+    )
     await expect(text(body)).rejects.toThrow()
     await eventually(async () => expect(await metric('requests_under_way')).toBe(0))
   })
@@ -113,7 +115,7 @@ test('too many requests, and too many bytes of bodies, are refused until there i
 
 test('a slow body gets 408', async () => {
   const { got, socket } = (await served({ limits: { sendMs: 50 } })).raw(`${post(100)}{`)
-  await eventually(() => expect(got()).toMatch(/^HTTP\/1.1 408 [^]*ERR_TIMEOUT/))
+  await eventually(() => expect(got()).toMatch(/^HTTP\/1.1 408 [\s\S]*ERR_TIMEOUT/))
   socket.destroy()
 })
 
@@ -151,7 +153,7 @@ test('a stop lets an append finish that has begun', async () => {
   await expect(call('/stats')).rejects.toThrow()
   socket.write(LINE)
   await Promise.all([closing, closed])
-  expect(got()).toMatch(/^HTTP\/1.1 100 [^]*HTTP\/1.1 201 [^]*connection: close/)
+  expect(got()).toMatch(/^HTTP\/1.1 100 [\s\S]*HTTP\/1.1 201 [\s\S]*connection: close/)
   expect(await store.head()).toBe(0)
 })
 

@@ -148,7 +148,12 @@ export async function served(setup: Setup = {}): Promise<Served> {
     },
     async metric(name) {
       const lines = (await call('/metrics', { headers: bearer(serving.token) })).text.split('\n')
-      return Number(lines.find((line) => line.startsWith(`tetralog_${name} `))?.split(' ').at(-1))
+      return Number(
+        lines
+          .find((line) => line.startsWith(`tetralog_${name} `))
+          ?.split(' ')
+          .at(-1),
+      )
     },
   }
 }

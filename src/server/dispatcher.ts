@@ -13,6 +13,7 @@ import type { Access, Asking, Caller } from './access.js'
 import type { Connection } from './connection.js'
 import { GrpcService } from './grpc/service.js'
 import { Exchange } from './http/exchange.js'
+import { Followers } from './http/followers.js'
 import { Metrics } from './http/metrics.js'
 import { readParameters } from './http/parameters.js'
 import { Refusal, refusalOf, refuseSocket, stopping, tooMany } from './http/problem.js'
@@ -42,7 +43,7 @@ export class Dispatcher implements Answerer {
     const load = { requests: 0, streams: 0, bodyBytes: 0 }
     const metrics = new Metrics(load, connections)
     const { signal: stopping } = this.#stop
-    this.#shared = { store, access, limits, load, metrics, stopping, followers: new Set() }
+    this.#shared = { store, access, limits, load, metrics, stopping, followers: new Followers() }
   }
 
   request(connection: Connection, request: IncomingMessage, response: ServerResponse): void {
@@ -92,7 +93,7 @@ export class Dispatcher implements Answerer {
   /** Refuses further calls, and ends streams. */
   async close(): Promise<void> {
     this.#stop.abort()
-    for (const follower of this.#shared.followers) follower.abort()
+    this.#shared.followers.endAll()
     await this.#grpc.close()
   }
 

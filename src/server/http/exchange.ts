@@ -1,7 +1,13 @@
 // A request and its answer, the same over HTTP/1 and HTTP/2.
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
 import type { Http2ServerRequest, Http2ServerResponse, ServerHttp2Stream } from 'node:http2'
-import { clearInterval, clearTimeout, setInterval, setTimeout, stringifyJson } from '../../platform.js'
+import {
+  clearInterval,
+  clearTimeout,
+  setInterval,
+  setTimeout,
+  stringifyJson,
+} from '../../platform.js'
 import { LINGER_MS, Refusal, tooMany } from './problem.js'
 import type { Shared } from './route.js'
 
@@ -133,7 +139,7 @@ export class Exchange {
       }
       const end = (): void => {
         // Over HTTP/2, a body that was broken off ends too. Half of a list of lines would look whole.
-        if (this.#stream?.closed || this.#stream?.aborted) return this.abandon()
+        if (this.#stream?.closed || this.#stream?.aborted) return void this.abandon()
         stop()
         resolve(Buffer.concat(chunks.splice(0)))
       }
@@ -166,7 +172,9 @@ export class Exchange {
     const hasBody =
       Number(this.headers['content-length']) > 0 || this.headers['transfer-encoding'] !== undefined
     const stream = this.#stream
-    const isSending = stream ? !stream.endAfterHeaders && !stream.state.remoteClose : hasBody && !request.complete
+    const isSending = stream
+      ? !stream.endAfterHeaders && !stream.state.remoteClose
+      : hasBody && !request.complete
     if (!isSending) {
       this.begin(status, { ...headers, ...length })
       this.end(body)
@@ -181,7 +189,7 @@ export class Exchange {
       return
     }
     this.begin(status, { ...headers, ...length, connection: 'close' })
-    if (this.#awaitsContinue) return this.end(body)
+    if (this.#awaitsContinue) return void this.end(body)
     this.#response.write(body)
     request.once('end', () => this.end())
     this.#lastWait = setTimeout(() => this.cut(), LINGER_MS)

@@ -16,7 +16,7 @@ export function openApiOf(routes: readonly Route[]): object {
       title: 'Tetralog',
       version: version(),
       description:
-        'An event store. A server without a file of tokens lets callers without a token read and append. Schemas of NDJSON are those of one line.',
+        'An event store. A server without a file of tokens lets callers without a token read and append. The schema of NDJSON is that of a list, with an item on each line.',
       license: { name: 'MIT', identifier: 'MIT' },
     },
     paths,

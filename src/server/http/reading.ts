@@ -3,7 +3,7 @@ import { checkWindow } from '../../arguments/window.js'
 import { invalidArgument } from '../../engine/errors.js'
 import { clearInterval, setInterval, stringifyJson } from '../../platform.js'
 import { writeLine } from '../../transfer/ndjson.js'
-import type { Checkpoint, Filter, RecordedEvent, Subscription } from '../../types.js'
+import type { Checkpoint, Filter, RecordedEvent } from '../../types.js'
 import type { Exchange } from './exchange.js'
 import { countOf, flagOf, numberOrText } from './parameters.js'
 import { Refusal, refusalOf, stopping } from './problem.js'
@@ -69,34 +69,30 @@ export async function followEvents(call: Call): Promise<void> {
   const end = new AbortController()
   const { signal } = end
   exchange.signal.addEventListener('abort', () => end.abort(null))
-  let subscription: Subscription
   let isWaiting = false
   const source: Source<RecordedEvent> = {
     async *read() {
       const start = after === 'now' ? { from: 'now' as const } : { after }
-      subscription = store.subscribe(filter, { ...start, signal })
+      const subscription = store.subscribe(filter, { ...start, signal })
       try {
         for await (const events of subscription.batches()) {
+          // An empty id would remove the place that a browser has.
+          if (events.length === 0) after = subscription.checkpoint || -1
           isWaiting = false
           yield events
           isWaiting = true
         }
       } finally {
         isWaiting = false
-        // It holds its last batch.
-        subscription = undefined as never
       }
     },
     textOf(event) {
-      after = event.checkpoint
+      after = event.position
       left--
-      return `id: ${after}\ndata: ${writeLine(event)}\n\n`
+      return followers.messageOf(event)
     },
-    // An id without data moves the place of a browser, and is no event for it. An empty id would remove the place.
-    textOfNone() {
-      after = subscription.checkpoint || -1
-      return `id: ${after}\n\n`
-    },
+    // An id without data moves the place of a browser, and is no event for it.
+    textOfNone: () => `id: ${after}\n\n`,
     isDone: () => left === 0,
   }
   const heartbeat = setInterval(() => {

@@ -4,6 +4,7 @@ import type { Access } from '../access.js'
 import type { Limits } from '../limits.js'
 import type { Right } from '../rights.js'
 import type { Exchange } from './exchange.js'
+import type { Followers } from './followers.js'
 import type { Metrics } from './metrics.js'
 
 /** A JSON Schema. */
@@ -59,8 +60,7 @@ export interface Shared {
   readonly load: Load
   readonly metrics: Metrics
   readonly stopping: AbortSignal
-  /** What ends each stream of events. */
-  readonly followers: Set<AbortController>
+  readonly followers: Followers
 }
 
 export interface Call extends Shared {

@@ -79,7 +79,7 @@ export const ROUTES: readonly Route[] = [
       required: true,
       content: {
         [JSON_TYPE]: { anyOf: [ref('NewEvent'), listOf(ref('NewEvent')), ref('Append')] },
-        [NDJSON]: ref('NewEvent'),
+        [NDJSON]: { ...listOf(ref('NewEvent')), minItems: 1 },
       },
     },
     answers: {
@@ -115,8 +115,9 @@ export const ROUTES: readonly Route[] = [
     ],
     answers: {
       200: {
-        description: 'An event on each line, or in the data of each message, with its checkpoint as id.',
-        content: { [NDJSON]: ref('Event'), [EVENT_STREAM]: TEXT },
+        description:
+          'An event on each line, or in the data of each message, with its checkpoint as id.',
+        content: { [NDJSON]: listOf(ref('Event')), [EVENT_STREAM]: TEXT },
         headers: { 'Tetralog-Head': 'The position up to which the log is read. Not for streams.' },
       },
     },
@@ -297,7 +298,12 @@ function namesRoute(list: keyof typeof NAMES, row: string): Route {
       query('after', TEXT, 'The last name that was read before.'),
       LIMIT,
     ],
-    answers: { 200: { description: `One ${NAMES[list]} on each line.`, content: { [NDJSON]: ref(row) } } },
+    answers: {
+      200: {
+        description: `One ${NAMES[list]} on each line.`,
+        content: { [NDJSON]: listOf(ref(row)) },
+      },
+    },
     answer: (call) => readNames(list, call),
   }
 }

@@ -1,0 +1,38 @@
+// The streams of events that a server has open.
+import { writeLine } from '../../transfer/ndjson.js'
+import type { RecordedEvent } from '../../types.js'
+
+const KEPT_MESSAGES = 1024
+const KEPT_LENGTH = 4096
+
+export class Followers {
+  readonly #ends = new Set<AbortController>()
+  /** By position. Most followers want the same few events, and writing one costs more than reading and sending it. */
+  readonly #messages = new Map<number, string>()
+
+  add(end: AbortController): void {
+    this.#ends.add(end)
+  }
+
+  delete(end: AbortController): void {
+    this.#ends.delete(end)
+    if (this.#ends.size < 2) this.#messages.clear()
+  }
+
+  endAll(): void {
+    for (const end of this.#ends) end.abort()
+  }
+
+  messageOf(event: RecordedEvent): string {
+    // Only a redaction changes what stands at a position.
+    const isShared = this.#ends.size > 1 && !event.redacted
+    const kept = isShared ? this.#messages.get(event.position) : undefined
+    if (kept !== undefined) return kept
+    const message = `id: ${event.checkpoint}\ndata: ${writeLine(event)}\n\n`
+    if (isShared && message.length <= KEPT_LENGTH) {
+      if (this.#messages.size === KEPT_MESSAGES) this.#messages.clear()
+      this.#messages.set(event.position, message)
+    }
+    return message
+  }
+}
