@@ -16,6 +16,7 @@ import { info } from './commands/info.js'
 import { entities, facts, scopes, tags } from './commands/names.js'
 import { read } from './commands/read.js'
 import { repair } from './commands/repair.js'
+import { serve } from './commands/serve.js'
 import { verify } from './commands/verify.js'
 import { completionOf } from './completion.js'
 import { helpOf, overview } from './help.js'
@@ -27,6 +28,7 @@ const COMMANDS: Readonly<Record<string, Command>> = {
   read,
   follow,
   browse,
+  serve,
   entities,
   facts,
   scopes,
@@ -105,7 +107,8 @@ async function runCommand(
   const { signal } = stop
   const terminal = new Terminal(streams, stop, values as { json?: boolean; table?: boolean })
   const code = await command.run({ words, values, terminal, signal })
-  await terminal.flush()
+  // A signal is how a server ends, so it is no failure there. Flushing would throw it.
+  if (command !== serve) await terminal.flush()
   return code ?? 0
 }
 
