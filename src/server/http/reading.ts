@@ -122,7 +122,13 @@ export async function readEvent({ store, exchange, parameters }: Call): Promise<
     const detail = `There is no event at position ${position}: it was not appended yet, or is deleted.`
     throw new Refusal(404, 'ERR_NOT_FOUND', detail, { position })
   }
-  exchange.send(200, `${writeLine(event)}\n`, { 'content-type': 'application/json' })
+  const body = `${writeLine(event)}\n`
+  const length = Buffer.byteLength(body)
+  if (exchange.isAbandoned) return
+  // In parts, so that a large event may take long while its reader goes on.
+  exchange.begin(200, { 'content-type': 'application/json', 'content-length': length })
+  if (exchange.method !== 'HEAD') await exchange.write(body)
+  exchange.end()
 }
 
 export const NAMES = { entities: 'entity', facts: 'fact', scopes: 'scope', tags: 'tag' } as const
