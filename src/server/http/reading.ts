@@ -3,7 +3,7 @@ import { checkWindow } from '../../arguments/window.js'
 import { invalidArgument } from '../../engine/errors.js'
 import { clearInterval, setInterval, stringifyJson } from '../../platform.js'
 import { writeLine } from '../../transfer/ndjson.js'
-import type { Checkpoint, Filter, RecordedEvent, Subscription } from '../../types.js'
+import type { Checkpoint, Filter, RecordedEvent } from '../../types.js'
 import type { Exchange } from './exchange.js'
 import { countOf, flagOf, numberOrText } from './parameters.js'
 import { Refusal, refusalOf, stopping } from './problem.js'
@@ -69,34 +69,30 @@ export async function followEvents(call: Call): Promise<void> {
   const end = new AbortController()
   const { signal } = end
   exchange.signal.addEventListener('abort', () => end.abort(null))
-  let subscription: Subscription
   let isWaiting = false
   const source: Source<RecordedEvent> = {
     async *read() {
       const start = after === 'now' ? { from: 'now' as const } : { after }
-      subscription = store.subscribe(filter, { ...start, signal })
+      const subscription = store.subscribe(filter, { ...start, signal })
       try {
         for await (const events of subscription.batches()) {
+          // An empty id would remove the place that a browser has.
+          if (events.length === 0) after = subscription.checkpoint || -1
           isWaiting = false
           yield events
           isWaiting = true
         }
       } finally {
         isWaiting = false
-        // It holds its last batch.
-        subscription = undefined as never
       }
     },
     textOf(event) {
-      after = event.checkpoint
+      after = event.position
       left--
-      return `id: ${after}\ndata: ${writeLine(event)}\n\n`
+      return followers.messageOf(event)
     },
-    // An id without data moves the place of a browser, and is no event for it. An empty id would remove the place.
-    textOfNone() {
-      after = subscription.checkpoint || -1
-      return `id: ${after}\n\n`
-    },
+    // An id without data moves the place of a browser, and is no event for it.
+    textOfNone: () => `id: ${after}\n\n`,
     isDone: () => left === 0,
   }
   const heartbeat = setInterval(() => {
@@ -126,7 +122,13 @@ export async function readEvent({ store, exchange, parameters }: Call): Promise<
     const detail = `There is no event at position ${position}: it was not appended yet, or is deleted.`
     throw new Refusal(404, 'ERR_NOT_FOUND', detail, { position })
   }
-  exchange.send(200, `${writeLine(event)}\n`, { 'content-type': 'application/json' })
+  const body = `${writeLine(event)}\n`
+  const length = Buffer.byteLength(body)
+  if (exchange.isAbandoned) return
+  // In parts, so that a large event may take long while its reader goes on.
+  exchange.begin(200, { 'content-type': 'application/json', 'content-length': length })
+  if (exchange.method !== 'HEAD') await exchange.write(body)
+  exchange.end()
 }
 
 export const NAMES = { entities: 'entity', facts: 'fact', scopes: 'scope', tags: 'tag' } as const
