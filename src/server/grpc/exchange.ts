@@ -25,9 +25,8 @@ export interface Shared {
 
 export class Exchange {
   readonly shared: Shared
-  /** Says goodbye when the server stops. A call without one is left to finish. */
-  onStop: (() => void) | undefined
   readonly #stream: ServerHttp2Stream
+  #onStop: (() => void) | undefined
   #isOver = false
   #trailers: Record<string, string> = OK
   #aborter: AbortController | undefined
@@ -102,7 +101,7 @@ export class Exchange {
       const message = `The request has not arrived within ${patienceMs} ms: send one message, and end the stream.`
       this.fail(new Refusal('DEADLINE_EXCEEDED', message))
     }, patienceMs)
-    this.onStop = () => this.fail(stopping())
+    this.#onStop = () => this.fail(stopping())
     await new Promise<void>((resolve) => {
       this.#wake = resolve
       stream.on('end', resolve)
@@ -116,7 +115,7 @@ export class Exchange {
       })
     })
     if (this.isOver) return undefined
-    this.onStop = undefined
+    this.#onStop = undefined
     clearTimeout(this.#patience)
     this.#patience = undefined
     return arriving.whole()
@@ -173,8 +172,14 @@ export class Exchange {
     })
   }
 
+  /** Says how a call without an end of its own ends when the server stops. Other calls are left to finish. */
+  whenStopping(goodbye: () => void): void {
+    if (this.shared.isStopping) goodbye()
+    else this.#onStop = goodbye
+  }
+
   stop(): void {
-    if (this.onStop !== undefined && !this.isOver) this.onStop()
+    if (this.#onStop !== undefined && !this.isOver) this.#onStop()
     else if (this.#patience !== undefined) this.#awaitCaller()
   }
 

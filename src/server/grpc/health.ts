@@ -21,7 +21,7 @@ export async function watch(store: Store, request: Buffer, exchange: Exchange): 
     exchange.fail(stopping())
   }
   if (!(await isServing(store, request, exchange))) return goodbye()
-  exchange.onStop = goodbye
+  exchange.whenStopping(goodbye)
   await exchange.send(response(true))
 }
 

@@ -70,10 +70,7 @@ export class GrpcService {
     exchange.endAfter(timeoutOf(headers))
     const maxBytes = needs === 'nothing' ? limits.openRequestBytes : limits.requestBytes
     const request = await exchange.request(maxBytes)
-    if (request === undefined) return
-    // The server may have begun to stop since the request was whole, when a subscription could not be told yet.
-    if (needs !== 'nothing' && this.#shared.isStopping) throw stopping()
-    await run(this.#store, request, exchange)
+    if (request !== undefined) await run(this.#store, request, exchange)
   }
 }
 

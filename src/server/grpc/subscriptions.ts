@@ -17,7 +17,7 @@ export async function subscribeAll(
   exchange: Exchange,
 ): Promise<void> {
   const { from } = plainRequest(request, 'from')
-  exchange.onStop = () => exchange.fail(stopping())
+  exchange.whenStopping(() => exchange.fail(stopping()))
   // The store refuses a place that the log has not reached. These clients wait for it.
   const start = Math.min(from, (await store.head()) + 1)
   const isWanted = (event: RecordedEvent) => event.position >= from && isStream(event.entity)
@@ -31,7 +31,7 @@ export async function subscribeStream(
 ): Promise<void> {
   const { name, from } = plainRequest(request, 'name', 'from')
   const entity = usualUuid(name, 'stream_id')
-  exchange.onStop = () => exchange.fail(stopping())
+  exchange.whenStopping(() => exchange.fail(stopping()))
   const start = await positionOf(store, entity, from)
   await new Feed(store, exchange, { entity }, (event) => event.version >= from, start).run()
 }
