@@ -77,7 +77,7 @@ describe('Append', () => {
           const stream_id = randomUUID()
           await call('Append', appending(stream_id, given.map(proposed)))
           const { events } = await call('ReadStream', { stream_id, max_count: ALL })
-          const hex = (event: (typeof given)[number]) => [
+          const hex = (event: { metadata: Buffer; payload: Buffer }) => [
             event.metadata.toString('hex'),
             event.payload.toString('hex'),
           ]
