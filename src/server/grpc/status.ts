@@ -53,6 +53,7 @@ export function refusalOf(error: unknown): Refusal {
     return new Refusal(OF_CODE[error.code] ?? 'INTERNAL', `${error.code}: ${error.message}`)
   }
   emitWarning(`A gRPC call has failed: ${error instanceof Error ? error.stack : String(error)}`, {
+    type: 'TetralogWarning',
     code: 'TETRALOG_CALL_FAILED',
   })
   return new Refusal('INTERNAL', 'The server has failed: its warnings say why.')
