@@ -270,6 +270,38 @@ describe('callers that do not read', () => {
     expect((await call('ReadAll', everything)).events).toHaveLength(1000)
   })
 
+  test('calls that are reset at any moment leave nothing behind', async () => {
+    const { open, call, store, streams } = await served({ heldBytes: 3_000_000, stalledMs: 1 })
+    await fill(store, 300)
+    const warn = vi.fn()
+    process.on('warning', warn)
+    const names = fc.constantFrom(...(Object.keys(METHODS) as Name[]))
+    const codes = fc.constantFrom(constants.NGHTTP2_CANCEL, constants.NGHTTP2_INTERNAL_ERROR)
+    await fc.assert(
+      fc.asyncProperty(
+        names,
+        codes,
+        fc.nat(6),
+        fc.boolean(),
+        async (name, code, turns, isWhole) => {
+          const { stream, outcome } = open(name)
+          const request = requestOf(name, { ...appending(A, [proposed()]), max_count: ALL })
+          if (isWhole) stream.end(request)
+          else stream.write(request.subarray(0, 4))
+          for (let turn = 0; turn < turns; turn++) await new Promise(setImmediate)
+          stream.close(code)
+          await outcome()
+        },
+      ),
+      { numRuns: 200 },
+    )
+    await soon(() => streams.size).toBe(0)
+    process.off('warning', warn)
+    expect(warn).not.toHaveBeenCalled()
+    await fill(store, 2000)
+    expect(await statusOf(call('ReadAll', { max_count: ALL }))).toBe('OK')
+  })
+
   test('a cut connection leaves nothing behind', async () => {
     const { send, open, store, streams, session, service } = await served()
     await fill(store, 1000)
