@@ -9,7 +9,8 @@ export const { parse: parseJson, stringify: stringifyJson } = JSON
 export const { clearInterval, clearTimeout, setInterval, setTimeout } = timers
 export const now: () => number = performance.now.bind(performance)
 export const { now: dateNow } = Date
-export const { getBuiltinModule, pid, platform } = process
+export const { pid, platform } = process
+export const getBuiltinModule: typeof process.getBuiltinModule = process.getBuiltinModule
 export const emitWarning: typeof process.emitWarning = process.emitWarning.bind(process)
 
 /** Resolves after a number of milliseconds. */

@@ -8,8 +8,8 @@
 // Store extends KeptLog, which extends EventLog.
 import { inspect } from 'node:util'
 import { connectOptions } from './arguments/connect-options.js'
-import { serveOptions } from './arguments/serve-options.js'
 import { directoryOf } from './arguments/directory.js'
+import { serveOptions } from './arguments/serve-options.js'
 import { memoryOptions, repairOptions, storeOptions } from './arguments/store-options.js'
 import { consume } from './consume/consume.js'
 import { consumersOf } from './consume/consumers.js'
@@ -23,8 +23,8 @@ import { type Inspecting, shown } from './inspection.js'
 import { KeptLog } from './kept-log.js'
 import { closeStore } from './lifecycle/close.js'
 import { openMemory } from './lifecycle/open.js'
-import { openPath } from './lifecycle/path.js'
 import type { OpenStore } from './lifecycle/parts.js'
+import { openPath } from './lifecycle/path.js'
 import { repair } from './lifecycle/repair.js'
 import { metaOf } from './state/meta.js'
 import { snapshotsOf } from './state/snapshots.js'
@@ -144,10 +144,7 @@ export class Store<Events extends EventType = AnyEvents>
     path: string | URL,
     options?: StoreOptions,
   ): Promise<Store<Events>> {
-    return new Store<Events>(
-      INTERNAL,
-      await openPath(directoryOf(path), storeOptions(options)),
-    )
+    return new Store<Events>(INTERNAL, await openPath(directoryOf(path), storeOptions(options)))
   }
 
   /**
@@ -168,15 +165,24 @@ export class Store<Events extends EventType = AnyEvents>
    * ```
    * @throws {TetralogError} ERR_UNREACHABLE if nobody answers; ERR_FORBIDDEN, ERR_OVERLOADED, ERR_INVALID_ARGUMENT.
    */
-  static connect<S extends Schemas, _>(url: string | URL, options: ConnectOptions & { readonly schemas: S }): Promise<Store<EventsOf<S>>>
+  static connect<S extends Schemas, _>(
+    url: string | URL,
+    options: ConnectOptions & { readonly schemas: S },
+  ): Promise<Store<EventsOf<S>>>
   /**
    * Connects to a server, and gives its store. `Events` are the types of its events.
    *
    * @param url The server's address, as `http://localhost:2113`.
    * @param options A token, and the certificate that the server's is signed with.
    */
-  static connect<Events extends EventType = AnyEvents>(url: string | URL, options?: ConnectOptions): Promise<Store<Events>>
-  static async connect<Events extends EventType>(url: string | URL, options?: ConnectOptions): Promise<Store<Events>> {
+  static connect<Events extends EventType = AnyEvents>(
+    url: string | URL,
+    options?: ConnectOptions,
+  ): Promise<Store<Events>>
+  static async connect<Events extends EventType>(
+    url: string | URL,
+    options?: ConnectOptions,
+  ): Promise<Store<Events>> {
     const to = connectOptions(url, options)
     const { connectTo } = await import('./link/connect.js')
     return new Store<Events>(INTERNAL, await connectTo(to))
@@ -542,7 +548,13 @@ export class Store<Events extends EventType = AnyEvents>
       const { session, info, path } = partsOf(this, 'inspect')
       const { id, readOnly, damage } = info
       const found = damage.length > 0 ? damage : undefined
-      return { id, path: path ?? (session.isRemote ? '(server)' : '(memory)'), readOnly, closed: session.closed, damage: found }
+      return {
+        id,
+        path: path ?? (session.isRemote ? '(server)' : '(memory)'),
+        readOnly,
+        closed: session.closed,
+        damage: found,
+      }
     }
     return shown('Store', fieldsOf, inspecting)
   }

@@ -33,7 +33,11 @@ interface Paused {
 }
 
 /** Where packed appends go: to the addon, or over the link. */
-export interface Appending extends Pick<NativeStore, 'submit' | 'stage' | 'submitStaged' | 'unstage' | 'appendSync' | 'ref' | 'unref'> {
+export interface Appending
+  extends Pick<
+    NativeStore,
+    'submit' | 'stage' | 'submitStaged' | 'unstage' | 'appendSync' | 'ref' | 'unref'
+  > {
   /** Makes a submission ready for the link. */
   stamp?(submission: Uint8Array): Uint8Array
 }

@@ -75,7 +75,10 @@ export function storeOptions(options: StoreOptions | undefined): Opening {
   const { lockTimeoutMs, shared = false } = fields
   const given = settings(fields)
   if (boolean(shared, 'options.shared') && given.readOnly) {
-    throw invalidArgument('options.shared', 'is for those who write: leave it out with readOnly, which works beside any writer')
+    throw invalidArgument(
+      'options.shared',
+      'is for those who write: leave it out with readOnly, which works beside any writer',
+    )
   }
   return {
     ...given,

@@ -81,7 +81,12 @@ export class LogConsumer implements Running {
     this.stopped = new Promise((resolve, reject) => {
       this.#settle = { resolve, reject }
     })
-    publishChange({ path: origin.open.path, name: this.name, change: 'begin', position: this.position })
+    publishChange({
+      path: origin.open.path,
+      name: this.name,
+      change: 'begin',
+      position: this.position,
+    })
     void this.#takeEvents()
   }
 
@@ -109,7 +114,15 @@ export class LogConsumer implements Running {
     const { position } = this
     const { first, unfinished, parked, error } = open
     const done = Math.min(position, first - 1)
-    return { position, done, missed: this.#place.missed, unfinished, parked, error, paused: this.#handling.isPaused }
+    return {
+      position,
+      done,
+      missed: this.#place.missed,
+      unfinished,
+      parked,
+      error,
+      paused: this.#handling.isPaused,
+    }
   }
 
   async upTo(upTo: number): Promise<void> {

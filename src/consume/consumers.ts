@@ -39,7 +39,10 @@ export function consumersOf(open: OpenStore): Consumers {
     },
     async retry(given, key) {
       const name = consumerName(given)
-      return writer().call('retryParked', { name, key: key === undefined ? undefined : wellFormed(key, 'key') })
+      return writer().call('retryParked', {
+        name,
+        key: key === undefined ? undefined : wellFormed(key, 'key'),
+      })
     },
     async skip(given, key) {
       return writer().call('skipParked', { name: consumerName(given), key: wellFormed(key, 'key') })

@@ -100,8 +100,13 @@ export class HeldConsumer implements Consumer {
     this.#running = running
     this.#applyKeepsAlive()
     running.stopped.then(
-      () => this.#running === running && this.end(),
-      (error: unknown) => this.#running === running && !hasCode(error, 'ERR_CONSUMER_RUNNING') && this.#fail(error),
+      async () => {
+        if (this.#running === running) await this.end()
+      },
+      async (error: unknown) => {
+        if (this.#running === running && !hasCode(error, 'ERR_CONSUMER_RUNNING'))
+          await this.#fail(error)
+      },
     )
   }
 
@@ -130,13 +135,22 @@ export class HeldConsumer implements Consumer {
   async upTo(position?: number): Promise<void> {
     const { open, name } = this.#job
     const upTo =
-      position === undefined ? await readHead(open.session) : integer(position, 'position', -1, Number.MAX_SAFE_INTEGER)
+      position === undefined
+        ? await readHead(open.session)
+        : integer(position, 'position', -1, Number.MAX_SAFE_INTEGER)
     for (;;) {
       if (this.#ending !== undefined) throw consumerClosed(name)
       const running = this.#running
       try {
         if (running !== undefined) return await running.upTo(upTo)
-        if (await open.writer.call('awaitConsumer', { name, position: upTo }, { signal: this.#hold.signal })) return
+        if (
+          await open.writer.call(
+            'awaitConsumer',
+            { name, position: upTo },
+            { signal: this.#hold.signal },
+          )
+        )
+          return
       } catch (error) {
         const isLost = running !== this.#running || hasCode(error, 'ERR_CONSUMER_RUNNING')
         if (running === undefined ? !this.#hold.signal.aborted : !isLost) throw error
@@ -164,7 +178,8 @@ export class HeldConsumer implements Consumer {
   }
 
   async close(options?: { readonly timeoutMs?: number | undefined }): Promise<void> {
-    const { timeoutMs = CLOSING_MS } = options === undefined ? {} : readFields(options, 'options', ['timeoutMs'])
+    const { timeoutMs = CLOSING_MS } =
+      options === undefined ? {} : readFields(options, 'options', ['timeoutMs'])
     const limitMs = integer(timeoutMs, 'options.timeoutMs', 0, Number.MAX_SAFE_INTEGER)
     const running = this.#running
     const ended = this.end(limitMs)

@@ -82,12 +82,15 @@ export class Holders {
       const isOwn = (this.#last.get(name) ?? previous?.holding) === holder.holding
       const isFree = isOwn || (taken === undefined && !this.#mayComeBack(name, previous))
       // One that comes back has to learn first that another one has run meanwhile.
-      const mustBeTold = isFree ? call.isRepeated === true && !isOwn : taken === undefined || taken.holder !== undefined
+      const mustBeTold = isFree
+        ? call.isRepeated === true && !isOwn
+        : taken === undefined || taken.holder !== undefined
       if (mustBeTold && !standsBy) {
         standsBy = true
         await call.ask?.({ to: 'standBy' })
       } else if (isFree) return this.#run(name, own)
-      else if (taken === undefined || this.#taken.has(name)) await this.#change(taken === undefined, signal)
+      else if (taken === undefined || this.#taken.has(name))
+        await this.#change(taken === undefined, signal)
     }
   }
 
@@ -169,7 +172,9 @@ export class Holders {
     const answer = Promise.resolve(call.ask?.({ to, given })).catch((error: unknown) => {
       if (!call.signal?.aborted) throw error
     })
-    return (await (to === 'upTo' || !call.isLinked ? answer : within(ANSWER_MS, answer, undefined))) as never
+    return (await (to === 'upTo' || !call.isLinked
+      ? answer
+      : within(ANSWER_MS, answer, undefined))) as never
   }
 
   #running(name: string): Error {

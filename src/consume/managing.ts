@@ -18,10 +18,22 @@ import { positionOf } from '../values/checkpoint.js'
 import type { Call } from '../writer/writer.js'
 import type { HolderCall, Progress } from './holders.js'
 import { filtersOf, type KeyRecord, OpenKeys, triedAnew } from './key.js'
-import { type ConsumerRecord, encodeKey, type Holder, keyRecordName, listKeys, listRecords, readRecord } from './records.js'
+import {
+  type ConsumerRecord,
+  encodeKey,
+  type Holder,
+  keyRecordName,
+  listKeys,
+  listRecords,
+  readRecord,
+} from './records.js'
 import { checkStart, placeOf, resetsOf } from './start.js'
 
-export function hold({ holders }: WritingStore, { name, holder }: { readonly name: string; readonly holder: Holder }, call: HolderCall): Promise<void> {
+export function hold(
+  { holders }: WritingStore,
+  { name, holder }: { readonly name: string; readonly holder: Holder },
+  call: HolderCall,
+): Promise<void> {
   return holders.hold(consumerName(name), holder, call)
 }
 
@@ -35,7 +47,13 @@ export interface Saved {
 
 export function save(
   { holders, state }: WritingStore,
-  { name, holding, keys = [], record, restsOn }: Saved & { readonly name: string; readonly holding: string },
+  {
+    name,
+    holding,
+    keys = [],
+    record,
+    restsOn,
+  }: Saved & { readonly name: string; readonly holding: string },
 ): Promise<void> {
   return holders.whileHeld(name, holding, () =>
     Promise.all([
@@ -56,14 +74,20 @@ export async function awaitPosition(
   { name, position }: { readonly name: string; readonly position: number },
   { signal }: Call,
 ): Promise<boolean> {
-  return (await unlessAborted(holders.ask(name, 'upTo', position).catch(() => undefined), signal)) !== undefined
+  return (
+    (await unlessAborted(
+      holders.ask(name, 'upTo', position).catch(() => undefined),
+      signal,
+    )) !== undefined
+  )
 }
 
 export async function get(open: WritingStore, name: string): Promise<ConsumerInfo | undefined> {
   const record = await readRecord(open.state, name)
   if (record === undefined) return undefined
   const running = (await open.holders.ask(name, 'progress'))?.value
-  const { position, done, missed, unfinished, parked, error, paused } = running ?? (await savedProgress(open, name, record))
+  const { position, done, missed, unfinished, parked, error, paused } =
+    running ?? (await savedProgress(open, name, record))
   return {
     name,
     position,
@@ -87,21 +111,39 @@ export async function parked(open: WritingStore, name: string): Promise<Parked[]
   for await (const [key, record] of parkedKeys(open, name, since)) {
     const { position, attempts, error, parkedAt = 0 } = record
     const rest = new LogQuery(open.session, filtersOf(filters, order, key), { after: position })
-    all.push({ key, position, waiting: await rest.count(), attempts, error, parkedAt: new Date(parkedAt) })
+    all.push({
+      key,
+      position,
+      waiting: await rest.count(),
+      attempts,
+      error,
+      parkedAt: new Date(parkedAt),
+    })
   }
   return all
 }
 
-export async function retry(open: WritingStore, { name, key }: { readonly name: string; readonly key: string | undefined }): Promise<number> {
+export async function retry(
+  open: WritingStore,
+  { name, key }: { readonly name: string; readonly key: string | undefined },
+): Promise<number> {
   const running = await open.holders.ask(name, 'retry', key)
   return running?.value ?? changeParked(open, name, key, (record) => record.position)
 }
 
-export async function skip(open: WritingStore, { name, key }: { readonly name: string; readonly key: string }, { isRepeated }: Call): Promise<void> {
+export async function skip(
+  open: WritingStore,
+  { name, key }: { readonly name: string; readonly key: string },
+  { isRepeated }: Call,
+): Promise<void> {
   const running = await open.holders.ask(name, 'skip', key)
-  const isSkipped = running?.value ?? (await changeParked(open, name, key, (record) => record.position + 1)) > 0
+  const isSkipped =
+    running?.value ?? (await changeParked(open, name, key, (record) => record.position + 1)) > 0
   if (isSkipped || isRepeated) return
-  throw invalidArgument('key', `is ${describe(key)}, which has no parked event in the consumer '${name}'`)
+  throw invalidArgument(
+    'key',
+    `is ${describe(key)}, which has no parked event in the consumer '${name}'`,
+  )
 }
 
 interface Reset {
@@ -156,11 +198,23 @@ function nullIfLost(error: unknown): null {
   throw error
 }
 
-async function savedProgress(open: WritingStore, name: string, record: ConsumerRecord): Promise<Progress> {
+async function savedProgress(
+  open: WritingStore,
+  name: string,
+  record: ConsumerRecord,
+): Promise<Progress> {
   const position = positionOf(record.after)
   const { first, unfinished, parked, error } = await savedKeys(open, name, record.since)
   const missed = { events: record.missed ?? 0, upTo: position }
-  return { position, done: Math.min(position, first - 1), missed, unfinished, parked, error, paused: false }
+  return {
+    position,
+    done: Math.min(position, first - 1),
+    missed,
+    unfinished,
+    parked,
+    error,
+    paused: false,
+  }
 }
 
 /** Gives the number of events after a position that a consumer will miss, because retention rules hide them already. */

@@ -153,7 +153,11 @@ export class Place<E extends Positioned> {
     this.#doneCount = doneCount
   }
 
-  async #saveKeys(keys: readonly Key<E>[], records: readonly (KeyRecord | undefined)[], restsOn: number): Promise<void> {
+  async #saveKeys(
+    keys: readonly Key<E>[],
+    records: readonly (KeyRecord | undefined)[],
+    restsOn: number,
+  ): Promise<void> {
     const encode = async (key: Key<E>, nth: number) => {
       const [{ seen }, record] = [key, records[nth]]
       const left = record && (await withoutDeleted(this.#open, this.#record, key.name, record))

@@ -32,32 +32,47 @@ export function resetsOf(consumer: string): string {
 }
 
 /** Reads where the consumer of this name has stopped, and notes that this one goes on. */
-export async function prepare({ open, name, filters, handler, options, start, holder }: Job): Promise<ConsumerParts> {
+export async function prepare({
+  open,
+  name,
+  filters,
+  handler,
+  options,
+  start,
+  holder,
+}: Job): Promise<ConsumerParts> {
   const { session, state, writer } = open
-    const stored = await readRecord(state, name)
-    const after = stored?.after ?? (await placeOf(open, start))
-    const since = stored?.since ?? crypto.randomUUID()
-    const ahead = stored?.ahead
-    const place = positionOf(after)
-    // A record of an older version does not say it.
-    const hasCaughtUp = stored ? stored.hasCaughtUp !== false : place >= session.native.newest()
-    const missed = stored?.missed
-    const progress = { after, ahead, missed, hasCaughtUp }
-    const record: ConsumerRecord = { ...progress, order: options.order, filters, since, holder: writer.isLinked ? holder : undefined }
-    const isOneKey = options.order === 'log'
-    const schedule = new Schedule<RecordedEvent>(options.concurrency, isOneKey, place, ahead)
-    for await (const page of listKeys(state, name, since)) {
-      for (const [key, waiting] of page) if (waiting !== undefined) schedule.restore(key, waiting)
-    }
-    if (stored !== undefined && stored.order !== options.order && schedule.hasKeys) {
-      throw invalidArgument(
-        'options.order',
-        `is '${options.order}', but events of '${name}' still wait in the order '${stored.order}': let it finish them in that order, or use consumers.skip() or reset()`,
-      )
-    }
-    const generation = (await readVersion(session, resetsOf(name))) + 1
-    await checkStart(open, stored?.after ?? start)
-  const save = (saved: Saved): Promise<void> => writer.call('saveConsumer', { ...saved, name, holding: holder.holding })
+  const stored = await readRecord(state, name)
+  const after = stored?.after ?? (await placeOf(open, start))
+  const since = stored?.since ?? crypto.randomUUID()
+  const ahead = stored?.ahead
+  const place = positionOf(after)
+  // A record of an older version does not say it.
+  const hasCaughtUp = stored ? stored.hasCaughtUp !== false : place >= session.native.newest()
+  const missed = stored?.missed
+  const progress = { after, ahead, missed, hasCaughtUp }
+  const record: ConsumerRecord = {
+    ...progress,
+    order: options.order,
+    filters,
+    since,
+    holder: writer.isLinked ? holder : undefined,
+  }
+  const isOneKey = options.order === 'log'
+  const schedule = new Schedule<RecordedEvent>(options.concurrency, isOneKey, place, ahead)
+  for await (const page of listKeys(state, name, since)) {
+    for (const [key, waiting] of page) if (waiting !== undefined) schedule.restore(key, waiting)
+  }
+  if (stored !== undefined && stored.order !== options.order && schedule.hasKeys) {
+    throw invalidArgument(
+      'options.order',
+      `is '${options.order}', but events of '${name}' still wait in the order '${stored.order}': let it finish them in that order, or use consumers.skip() or reset()`,
+    )
+  }
+  const generation = (await readVersion(session, resetsOf(name))) + 1
+  await checkStart(open, stored?.after ?? start)
+  const save = (saved: Saved): Promise<void> =>
+    writer.call('saveConsumer', { ...saved, name, holding: holder.holding })
   await save({ record: encodeRecord(record), restsOn: place })
   return { origin: { open, name, generation }, filters, handler, options, record, schedule, save }
 }
@@ -79,4 +94,3 @@ export async function placeOf(
   if (typeof place === 'string' || place < 0) return place
   return (await readEvent(session, place))?.checkpoint ?? place
 }
-

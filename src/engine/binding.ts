@@ -98,7 +98,12 @@ export interface NativeStore {
    * these members, or everything if there are none. Without an append it only tells what that would do. Gives the result
    * as JSON.
    */
-  forget(read: NativeRead, members: string[] | null, append: Uint8Array | null, id: Uint8Array): Promise<string>
+  forget(
+    read: NativeRead,
+    members: string[] | null,
+    append: Uint8Array | null,
+    id: Uint8Array,
+  ): Promise<string>
   /** Gives the result of the deletion with an id, or of taking it back, as JSON; null if that is not stored. */
   decision(id: Uint8Array, isUndone: boolean): Promise<string | null>
   /** Reads what another process has published, if that needs no waiting. Gives whether the numbers below are up to date. */
@@ -323,7 +328,12 @@ export interface NativeOptions {
   networkFileSystem: boolean
 }
 
-export function openNative(path: string, options: NativeOptions, opening: NativeOpening, onOutcomes: OnOutcomes): Promise<NativeStore> {
+export function openNative(
+  path: string,
+  options: NativeOptions,
+  opening: NativeOpening,
+  onOutcomes: OnOutcomes,
+): Promise<NativeStore> {
   return nativeStore.open(
     path,
     options.durability,

@@ -409,7 +409,8 @@ export function snapshotNeeded(entity: string, version: number, name: string): T
 
 /** `pid` is that of its process, if that is on this machine. */
 export function consumerRunning(name: string, pid: number | undefined): TetralogError {
-  const where = pid === process.pid ? 'this process' : pid === undefined ? 'another process' : `process ${pid}`
+  const where =
+    pid === process.pid ? 'this process' : pid === undefined ? 'another process' : `process ${pid}`
   return coded(
     'ERR_CONSUMER_RUNNING',
     `The consumer '${name}' is running in ${where}: close it first, or use another name.`,
@@ -466,7 +467,8 @@ const REMEDIES: Readonly<Record<string, string>> = {
   OpenForWriting: 'open it without readOnly',
   FindOrCreate: 'check the path: a store is made only without readOnly and without create: false',
   ShareOrRead: 'share that Store, or open another one with readOnly',
-  WaitOrRead: 'close it there, wait with lockTimeoutMs, or open it with readOnly, or everywhere with shared',
+  WaitOrRead:
+    'close it there, wait with lockTimeoutMs, or open it with readOnly, or everywhere with shared',
   ReadOrUpgrade: 'open the store with readOnly, or with that version',
   AllowNetwork: 'use a local disk, or allow it with networkFileSystem',
   Repair: 'Store.repair() writes it again from the segments',

@@ -70,7 +70,8 @@ async function execute<S, E extends EventType>(
   let endLinkedTurn: (() => void) | undefined
   try {
     refuseNested(within, open.turns, input.key)
-    if (open.writer.isLinked) endLinkedTurn = await turnAmongAll(open.writer, input.key, given.signal)
+    if (open.writer.isLinked)
+      endLinkedTurn = await turnAmongAll(open.writer, input.key, given.signal)
     let isAgain = false
     const decideInContext = inPresentContext(decide)
     const decideOnce: Decide<S> = (state, place) => {

@@ -80,7 +80,10 @@ export class ModelState<S, E extends EventType> implements OwnModel {
     open.ownModels.add(this)
     const running = new AbortController()
     if (this.#maySave) {
-      const call = { signal: running.signal, ask: (question: ModelQuestion) => this.#answer(question) }
+      const call = {
+        signal: running.signal,
+        ask: (question: ModelQuestion) => this.#answer(question),
+      }
       // Filters that are refused fail the beginning too.
       open.writer.call('runModel', { key: this.key, filters: this.filters }, call).catch(() => {})
     }
@@ -111,7 +114,9 @@ export class ModelState<S, E extends EventType> implements OwnModel {
   }
 
   async #answer(question: ModelQuestion): Promise<ModelAnswer> {
-    const why = await this.#do(question).catch((error: unknown) => (fromNative(error) as Error).message)
+    const why = await this.#do(question).catch(
+      (error: unknown) => (fromNative(error) as Error).message,
+    )
     return { position: this.#projection.position(), hasBegun: this.#hasBegun, why }
   }
 
@@ -145,11 +150,19 @@ export class ModelState<S, E extends EventType> implements OwnModel {
   async #tellWriter(key: StateKey, position: number, partial: boolean): Promise<void> {
     const { writer } = this.#open
     if (this.#maySave || !writer.isLinked) {
-      return writer.call('beginModel', { key, name: this.fold, filters: this.filters, position, partial })
+      return writer.call('beginModel', {
+        key,
+        name: this.fold,
+        filters: this.filters,
+        position,
+        partial,
+      })
     }
-    await writer.call('refuseLostState', { key, hasState: position >= 0 }).catch((error: unknown) => {
-      if (!partial || !hasCode(error, 'ERR_HISTORY_HIDDEN')) throw error
-    })
+    await writer
+      .call('refuseLostState', { key, hasState: position >= 0 })
+      .catch((error: unknown) => {
+        if (!partial || !hasCode(error, 'ERR_HISTORY_HIDDEN')) throw error
+      })
   }
 
   /** Lets rules know each day that it runs, however few events come. The timer must not keep the store. */

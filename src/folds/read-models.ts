@@ -131,7 +131,8 @@ export class ReadModels {
       // A full disk may have kept one from getting its record.
       const isRecorded = key !== undefined && hasBegun && records.get(key)?.model !== undefined
       // The record says where one of them is. Another one of its name may be behind.
-      if (isRecorded && ![...this.#running].some((other) => other !== model && other.key === key)) continue
+      if (isRecorded && ![...this.#running].some((other) => other !== model && other.key === key))
+        continue
       const lacking = await newest(expiry, filters, { after: hasBegun ? model.position : -1 })
       if (lacking === undefined) continue
       const why = await model.ask({ to: isRecorded ? 'reach' : 'keep', position: lacking.position })

@@ -47,7 +47,9 @@ export class RunningModel {
 
   /** Says why the model has not done what was asked; '' if that will pass. */
   async ask(question: ModelQuestion): Promise<string | undefined> {
-    const answer = await within(SOON_MS, this.#call.ask?.(question), undefined).catch(() => undefined)
+    const answer = await within(SOON_MS, this.#call.ask?.(question), undefined).catch(
+      () => undefined,
+    )
     if (answer === undefined) return ''
     this.position = answer.position
     this.hasBegun = answer.hasBegun
@@ -56,7 +58,11 @@ export class RunningModel {
 }
 
 /** Lets rules know of a read model until the call is stopped. A reason that is text says what has broken it. */
-export async function runModel({ models }: WritingStore, described: Described, call: Call<ModelQuestion, ModelAnswer>): Promise<void> {
+export async function runModel(
+  { models }: WritingStore,
+  described: Described,
+  call: Call<ModelQuestion, ModelAnswer>,
+): Promise<void> {
   const forget = models.add(new RunningModel(described, call))
   await aborted(call.signal)
   const reason: unknown = call.signal?.reason

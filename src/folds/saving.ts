@@ -21,7 +21,11 @@ interface EncodedState {
 }
 
 /** Saves a state that `load()` or `execute()` has made. */
-export async function saveState(open: WritingStore, { key, fold, bytes, restsOn }: EncodedState, { isLinked }: Call): Promise<void> {
+export async function saveState(
+  open: WritingStore,
+  { key, fold, bytes, restsOn }: EncodedState,
+  { isLinked }: Call,
+): Promise<void> {
   if (isLinked && (await isBehind(open, key, decodeHead(bytes)))) return
   if (!key.startsWith(STATES_OF_QUERIES)) return saveEncoded(open, key, bytes, restsOn)
   const { records } = open.models
@@ -31,7 +35,11 @@ export async function saveState(open: WritingStore, { key, fold, bytes, restsOn 
 }
 
 /** Saves the state of a read model. */
-export function saveModel(open: WritingStore, { key, copy }: { readonly key: StateKey; readonly copy: CopiedState }, { isLinked }: Call): Promise<void> {
+export function saveModel(
+  open: WritingStore,
+  { key, copy }: { readonly key: StateKey; readonly copy: CopiedState },
+  { isLinked }: Call,
+): Promise<void> {
   const { models } = open
   const { version: position } = copy.head
   return models.whileSaving(async () => {
@@ -46,7 +54,11 @@ export function saveModel(open: WritingStore, { key, copy }: { readonly key: Sta
 }
 
 /** Whether the saved state is of a higher revision than a new one, or goes further. */
-async function isBehind({ session, state }: WritingStore, key: StateKey, head: SavedHead | undefined): Promise<boolean> {
+async function isBehind(
+  { session, state }: WritingStore,
+  key: StateKey,
+  head: SavedHead | undefined,
+): Promise<boolean> {
   await state.settled()
   const bytes = await state.get('snapshot', key).catch(() => undefined)
   const saved = bytes && decodeHead(bytes)

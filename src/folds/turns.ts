@@ -45,7 +45,11 @@ export class Turns {
 }
 
 /** Waits for a turn among the processes of a store, and gives the function that ends it. */
-export function turnAmongAll(writer: Writer, key: string, signal: AbortSignal | undefined): Promise<() => void> {
+export function turnAmongAll(
+  writer: Writer,
+  key: string,
+  signal: AbortSignal | undefined,
+): Promise<() => void> {
   return new Promise((resolve, reject) => {
     let hasBegun = false
     // A call that is repeated after its turn has begun is answered at once.

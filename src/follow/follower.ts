@@ -34,7 +34,10 @@ export interface FollowedBatch<E extends EventType> {
 }
 
 /** Gives where to begin, as it is at this call. `'now'` is the head, which a server has to be asked for. */
-export function presentStart({ native }: Session, start: FollowStart | 'now'): FollowStart | Promise<number> {
+export function presentStart(
+  { native }: Session,
+  start: FollowStart | 'now',
+): FollowStart | Promise<number> {
   if (start !== 'now') return start
   const asked = native.askNewest?.()
   // The caller may fail for another reason before it awaits this.

@@ -35,7 +35,11 @@ export function subscribe<E extends EventType>(
   session.refuseIfClosed()
   const present = presentStart(session, start)
   const follower = new Follower<E>(session, filters, present, signal)
-  return new LogSubscription(follower, session, present instanceof Promise ? undefined : placeBefore(present))
+  return new LogSubscription(
+    follower,
+    session,
+    present instanceof Promise ? undefined : placeBefore(present),
+  )
 }
 
 export class LogSubscription<E extends EventType> implements Subscription<E> {
@@ -189,7 +193,10 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     const checkpoint =
       this.#last()?.checkpoint ?? this.#checkpointAt(this.position) ?? ofBatch ?? this.#before
     if (checkpoint === undefined) {
-      throw invalidArgument('checkpoint', 'is not known before the subscription has read once: await caughtUp, or take its position')
+      throw invalidArgument(
+        'checkpoint',
+        'is not known before the subscription has read once: await caughtUp, or take its position',
+      )
     }
     return checkpoint
   }

@@ -62,11 +62,16 @@ export async function compactStore(open: OpenStore, options: unknown): Promise<C
   }
 }
 
-export async function compactHere(open: WritingStore, dryRun: boolean, call: Call<Progress>): Promise<Compacted> {
+export async function compactHere(
+  open: WritingStore,
+  dryRun: boolean,
+  call: Call<Progress>,
+): Promise<Compacted> {
   const { session, state, info, models } = open
   const { signal } = call
   // A caller that has gone hears of no progress.
-  const onProgress = (progress: Progress): void => void Promise.resolve(call.ask?.(progress)).catch(() => {})
+  const onProgress = (progress: Progress): void =>
+    void Promise.resolve(call.ask?.(progress)).catch(() => {})
   if (dryRun) {
     const bytes = await removeOutdatedStates(open, dryRun, signal)
     const compacted = await compactFiles(session, false, dryRun, { signal, onProgress })

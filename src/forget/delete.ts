@@ -100,7 +100,10 @@ async function forget(
       await exportEvents(open, archive, ndjson, asOf)
     }
     const window = asOf === undefined ? {} : { asOf }
-    const spec = entity === undefined ? querySpec(filters, window, undefined) : streamSpec(entity, window, undefined)
+    const spec =
+      entity === undefined
+        ? querySpec(filters, window, undefined)
+        : streamSpec(entity, window, undefined)
     const id = uuidBytes(crypto.randomUUID())
     const removal = { spec: new Uint8Array(spec), members, append: dryRun ? null : append, id }
     session.refuseIfClosed()
@@ -135,7 +138,8 @@ export async function forgetHere(
   onAbort(signal, stop)
   try {
     const models = addon.hasExpired ? await modelsAtRisk(open) : []
-    const told = stored ?? (await addon.forget(read, members, append, id).finally(() => wakeUps.notify(false)))
+    const told =
+      stored ?? (await addon.forget(read, members, append, id).finally(() => wakeUps.notify(false)))
     const deleted = await withLostStates(open, parseJson(told) as DeletedWithRisk, dryRun)
     const wouldChange = (queries: Uint8Array[]) => {
       signal?.throwIfAborted()
@@ -149,7 +153,10 @@ export async function forgetHere(
 }
 
 /** Takes a deletion or redaction back. */
-export async function undeleteEvents({ path, session, writer }: OpenStore, id: unknown): Promise<Deleted> {
+export async function undeleteEvents(
+  { path, session, writer }: OpenStore,
+  id: unknown,
+): Promise<Deleted> {
   const bytes = uuidBytes(id)
   return traced(channels.deletion, { path, kind: 'undelete' }, async () => {
     session.refuseIfClosed()
@@ -157,7 +164,11 @@ export async function undeleteEvents({ path, session, writer }: OpenStore, id: u
   })
 }
 
-export async function unforgetHere(open: WritingStore, id: Uint8Array, { isRepeated }: Call): Promise<Deleted> {
+export async function unforgetHere(
+  open: WritingStore,
+  id: Uint8Array,
+  { isRepeated }: Call,
+): Promise<Deleted> {
   const { addon } = open.session
   const models = addon.hasExpired ? await modelsAtRisk(open) : []
   const told = (isRepeated && (await addon.decision(id, true))) || (await addon.unforget(id))

@@ -44,7 +44,9 @@ export class StoreInfo {
   /** All of it as JSON, for clients. */
   get text(): string {
     const own = this.refresh()
-    return this.#ofWriter === undefined ? this.#text : stringifyJson({ ...own, ...this.#ofWriter() })
+    return this.#ofWriter === undefined
+      ? this.#text
+      : stringifyJson({ ...own, ...this.#ofWriter() })
   }
 
   /** Asks the engine for the state. After close() it stays as it was. */

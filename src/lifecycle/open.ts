@@ -2,7 +2,13 @@
 import { AppendQueue } from '../append/append-queue.js'
 import type { Settings, Watching } from '../arguments/store-options.js'
 import { Holders } from '../consume/holders.js'
-import { type NativeOpening, type NativeStore, nativeStore, type OnOutcomes, openNative } from '../engine/binding.js'
+import {
+  type NativeOpening,
+  type NativeStore,
+  nativeStore,
+  type OnOutcomes,
+  openNative,
+} from '../engine/binding.js'
 import { ReadModels } from '../folds/read-models.js'
 import { RecentStates } from '../folds/recent-states.js'
 import { Turns } from '../folds/turns.js'
@@ -25,7 +31,11 @@ import { watched } from './watch.js'
 const UNWATCHED: Watching = { signal: undefined, onProgress: undefined }
 
 /** Tells listeners of the opening of a directory. They get what it had to do, and no parts of the store. */
-export function tracedOpening<T extends OpenStore>(path: string, readOnly: boolean, open: () => Promise<T>): Promise<T> {
+export function tracedOpening<T extends OpenStore>(
+  path: string,
+  readOnly: boolean,
+  open: () => Promise<T>,
+): Promise<T> {
   let opened: T | undefined
   const opening = traced(channels.opening, { path, readOnly }, async () => {
     opened = await explainClosing(path, open)
@@ -35,19 +45,31 @@ export function tracedOpening<T extends OpenStore>(path: string, readOnly: boole
 }
 
 export function openDirectory(path: string, options: Settings & Watching): Promise<WritingStore> {
-  return openOwn(options, path, options, systemTime, (opening, onOutcomes) => openNative(path, options, opening, onOutcomes))
+  return openOwn(options, path, options, systemTime, (opening, onOutcomes) =>
+    openNative(path, options, opening, onOutcomes),
+  )
 }
 
-export function openMemory(options: Settings & { readonly time: MovedTime | undefined }): Promise<WritingStore> {
+export function openMemory(
+  options: Settings & { readonly time: MovedTime | undefined },
+): Promise<WritingStore> {
   const { time, maxPayloadBytes, segmentMaxBytes } = options
   return openOwn(options, undefined, UNWATCHED, time ?? systemTime, async (_, onOutcomes) => {
-    const native = await nativeStore.memory(maxPayloadBytes, segmentMaxBytes, time?.native, onOutcomes)
+    const native = await nativeStore.memory(
+      maxPayloadBytes,
+      segmentMaxBytes,
+      time?.native,
+      onOutcomes,
+    )
     return time === undefined ? native : observed(native, time)
   })
 }
 
 /** Opens an engine, with reports of the progress. One that is open when that is stopped is closed again. */
-export function openEngine(watching: Watching, open: (opening: NativeOpening) => Promise<NativeStore>): Promise<NativeStore> {
+export function openEngine(
+  watching: Watching,
+  open: (opening: NativeOpening) => Promise<NativeStore>,
+): Promise<NativeStore> {
   return watched(watching, open, async (native) => void (await native.close()))
 }
 

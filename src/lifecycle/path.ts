@@ -7,18 +7,27 @@ import { openDirectory, tracedOpening } from './open.js'
 import type { OpenStore } from './parts.js'
 
 export function openPath(path: string, { shared, ...options }: Opening): Promise<OpenStore> {
-  return tracedOpening(path, options.readOnly, () => (shared ? join(path, options, false) : openAlone(path, options, false)))
+  return tracedOpening(path, options.readOnly, () =>
+    shared ? join(path, options, false) : openAlone(path, options, false),
+  )
 }
 
 /** Opens a store for a command that changes it: beside its writer if it has one, and for others to join if not. */
-export function openForCommand(path: string, { shared: _, ...options }: Opening): Promise<OpenStore> {
+export function openForCommand(
+  path: string,
+  { shared: _, ...options }: Opening,
+): Promise<OpenStore> {
   return openAlone(path, options, true).catch((error: unknown) => {
     if (!hasCode(error, 'ERR_LOCKED')) throw error
     return join(path, options, true)
   })
 }
 
-async function openAlone(path: string, options: Omit<Opening, 'shared'>, mayBeJoined: boolean): Promise<OpenStore> {
+async function openAlone(
+  path: string,
+  options: Omit<Opening, 'shared'>,
+  mayBeJoined: boolean,
+): Promise<OpenStore> {
   const directory = resolve(path)
   const open = await openDirectory(path, options)
   if (!options.readOnly) open.shutdown.last = inviteCommands(open, directory, mayBeJoined)
@@ -26,7 +35,11 @@ async function openAlone(path: string, options: Omit<Opening, 'shared'>, mayBeJo
 }
 
 /** The link is loaded only by those who need it. */
-async function join(path: string, options: Omit<Opening, 'shared'>, joinsAny: boolean): Promise<OpenStore> {
+async function join(
+  path: string,
+  options: Omit<Opening, 'shared'>,
+  joinsAny: boolean,
+): Promise<OpenStore> {
   const { openShared } = await import('../link/shared.js')
   return openShared(path, options, joinsAny)
 }

@@ -1,5 +1,10 @@
 // appendSync() of a shared store. The link needs the event loop, so a thread with a link of its own appends while this one waits.
-import { MessageChannel, type MessagePort, receiveMessageOnPort, type Worker } from 'node:worker_threads'
+import {
+  MessageChannel,
+  type MessagePort,
+  receiveMessageOnPort,
+  type Worker,
+} from 'node:worker_threads'
 import { hasError } from '../append/receipt.js'
 import type { NativeOptions } from '../engine/binding.js'
 import { type ErrorData, fromData } from './errors.js'
@@ -22,7 +27,10 @@ export interface BlockingCall {
   readonly submission: Uint8Array
 }
 
-export type BlockingAnswer = { readonly id: number } & ({ readonly outcome: Uint8Array } | { readonly error: ErrorData })
+export type BlockingAnswer = { readonly id: number } & (
+  | { readonly outcome: Uint8Array }
+  | { readonly error: ErrorData }
+)
 
 /** The thread gives up by itself. This much later it counts as gone. */
 const MARGIN_MS = 30_000
@@ -31,7 +39,9 @@ export class BlockingAppends {
   readonly #link: Link
   readonly #where: Omit<Blocking, 'port' | 'answered'>
   readonly #answered = new Int32Array(new SharedArrayBuffer(4))
-  #thread: { readonly worker: Worker; readonly port: MessagePort; readonly ended: Promise<unknown> } | undefined
+  #thread:
+    | { readonly worker: Worker; readonly port: MessagePort; readonly ended: Promise<unknown> }
+    | undefined
   #lastId = 0
 
   constructor(link: Link, where: Omit<Blocking, 'port' | 'answered'>) {
@@ -63,7 +73,11 @@ export class BlockingAppends {
 
   #start() {
     const { port1, port2: port } = new MessageChannel()
-    const worker = startThread('blocking', { ...this.#where, port, answered: this.#answered } satisfies Blocking, [port])
+    const worker = startThread(
+      'blocking',
+      { ...this.#where, port, answered: this.#answered } satisfies Blocking,
+      [port],
+    )
     const ended = new Promise((resolve) => worker.on('error', () => {}).on('exit', resolve))
     worker.unref()
     return { worker, port: port1, ended }

@@ -153,7 +153,10 @@ export function overPort(port: MessagePort): Transport {
       done()
     },
     listen(onBytes, onEnd) {
-      port.on('message', (bytes: Uint8Array) => onBytes(Buffer.from(bytes.buffer))).on('close', onEnd).unref()
+      port
+        .on('message', (bytes: Uint8Array) => onBytes(Buffer.from(bytes.buffer)))
+        .on('close', onEnd)
+        .unref()
     },
     pause() {},
     end: () => port.close(),

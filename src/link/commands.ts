@@ -10,7 +10,11 @@ const DELAY_MS = 200
 const collected = new FinalizationRegistry<() => Promise<void>>((close) => void close())
 
 /** Listens for commands soon, and with `isShared` for stores that are opened so too. Gives the function that ends that. */
-export function inviteCommands(open: WritingStore, directory: string, isShared: boolean): () => Promise<void> {
+export function inviteCommands(
+  open: WritingStore,
+  directory: string,
+  isShared: boolean,
+): () => Promise<void> {
   const close = listenSoon({ directory, open: weakly(new WeakRef(open)), isShared })
   collected.register(open, close)
   return close
@@ -24,7 +28,9 @@ function listenSoon(invitation: Invitation): () => Promise<void> {
   let closing: Promise<void> | undefined
   const listen = async (): Promise<Listening | undefined> => {
     const { listenLocally } = await import('./local-listener.js')
-    return closing === undefined && invitation.open()?.addon.isInPlace() ? listenLocally(invitation) : undefined
+    return closing === undefined && invitation.open()?.addon.isInPlace()
+      ? listenLocally(invitation)
+      : undefined
   }
   const timer = setTimeout(() => {
     // Without a listener the store works as well, and commands say that it is locked.

@@ -73,15 +73,19 @@ class NetworkDialer implements Dialer {
 
   #open(signal: AbortSignal): Promise<Channel | undefined> {
     const { url, token, ca } = this.#to
-    const socket = new WebSocket(`${url.origin.replace('http', 'ws')}${url.pathname.replace(/\/$/, '')}/link`, SUBPROTOCOL, {
-      headers: token === undefined ? {} : { authorization: `Bearer ${token}` },
-      ...(ca !== undefined && { ca: Buffer.from(ca) }),
-      perMessageDeflate: false,
-      maxPayload: FRAME_BYTES,
-      // Masks guard proxies against pages in browsers. Without one, no byte has to be touched.
-      generateMask: (mask) => void mask.fill(0),
-      finishRequest: (request) => void request.on('socket', (own) => own.unref()).end(),
-    })
+    const socket = new WebSocket(
+      `${url.origin.replace('http', 'ws')}${url.pathname.replace(/\/$/, '')}/link`,
+      SUBPROTOCOL,
+      {
+        headers: token === undefined ? {} : { authorization: `Bearer ${token}` },
+        ...(ca !== undefined && { ca: Buffer.from(ca) }),
+        perMessageDeflate: false,
+        maxPayload: FRAME_BYTES,
+        // Masks guard proxies against pages in browsers. Without one, no byte has to be touched.
+        generateMask: (mask) => void mask.fill(0),
+        finishRequest: (request) => void request.on('socket', (own) => own.unref()).end(),
+      },
+    )
     return new Promise((resolve, reject) => {
       signal.addEventListener('abort', () => socket.terminate())
       socket.on('open', () => resolve(new Channel(overWebSocket(socket), NETWORK_MAX_BYTES)))
@@ -98,8 +102,10 @@ class NetworkDialer implements Dialer {
 
   #refusalOf({ statusCode = 0, statusMessage }: IncomingMessage): Error {
     const { href } = this.#to.url
-    if (statusCode === 401 || statusCode === 403) return forbidden(`Connecting to ${href}`, 'read', undefined)
-    if (statusCode === 429 || statusCode === 503) return overloaded(`The server at ${href} takes no more connections: try again later.`)
+    if (statusCode === 401 || statusCode === 403)
+      return forbidden(`Connecting to ${href}`, 'read', undefined)
+    if (statusCode === 429 || statusCode === 503)
+      return overloaded(`The server at ${href} takes no more connections: try again later.`)
     const reason = `it answers ${statusCode} ${statusMessage}, and not as a server of Tetralog does. A proxy has to pass on WebSockets`
     return fromData(unreachable(href, reason))
   }
@@ -109,7 +115,12 @@ class NetworkDialer implements Dialer {
     this.#storeId ??= id
     if (id === this.#storeId) return greeted
     greeted.channel.destroy()
-    throw fromData(otherStore(this.#to.url.href, `the server has the store ${id} now, and not ${this.#storeId}: connect again`))
+    throw fromData(
+      otherStore(
+        this.#to.url.href,
+        `the server has the store ${id} now, and not ${this.#storeId}: connect again`,
+      ),
+    )
   }
 
   async close(): Promise<void> {}
@@ -119,12 +130,20 @@ export async function connectTo(to: Connecting): Promise<OpenStore> {
   const dialer = new NetworkDialer(to)
   const link = new Link(dialer, await dialer.tryOnce(to.signal))
   const session = new Session(remoteEngine(link), to.upcast, undefined, new RemoteWakeUps(link))
-  return linkedParts(session, new AppendQueue(Number.NaN, undefined, to.schemas), linkedWriter(link), {
-    link,
-    settings: { maxPayloadBytes: 0, durability: 0 },
-    maxInFlightBytes: DEFAULT_IN_FLIGHT_BYTES,
-    appendSync() {
-      throw invalidArgument('appendSync()', 'would stop the program until the network answers: use await append()')
+  return linkedParts(
+    session,
+    new AppendQueue(Number.NaN, undefined, to.schemas),
+    linkedWriter(link),
+    {
+      link,
+      settings: { maxPayloadBytes: 0, durability: 0 },
+      maxInFlightBytes: DEFAULT_IN_FLIGHT_BYTES,
+      appendSync() {
+        throw invalidArgument(
+          'appendSync()',
+          'would stop the program until the network answers: use await append()',
+        )
+      },
     },
-  })
+  )
 }

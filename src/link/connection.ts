@@ -147,7 +147,13 @@ export class Connection implements Receiver {
     const info = known.text
     const isNews = info !== this.#info
     this.#info = info
-    return { newest: native.newest(), forgettings, expiries, hasExpired, info: isNews ? info : undefined }
+    return {
+      newest: native.newest(),
+      forgettings,
+      expiries,
+      hasExpired,
+      info: isNews ? info : undefined,
+    }
   }
 
   first(): Buffer | undefined {
@@ -159,9 +165,12 @@ export class Connection implements Receiver {
   async #run(id: number, name: string, given: unknown, isRepeated: boolean): Promise<void> {
     if (name === 'resign') return this.#terms.resign?.()
     const row = Object.hasOwn(WRITER_CALLS, name) ? WRITER_CALLS[name as CallName] : undefined
-    const reading = Object.hasOwn(READING_CALLS, name) ? READING_CALLS[name as ReadingCall] : undefined
+    const reading = Object.hasOwn(READING_CALLS, name)
+      ? READING_CALLS[name as ReadingCall]
+      : undefined
     const kind = row ?? reading
-    if (kind === undefined) return this.#send(KIND.error, id, unknownCall(String(name).slice(0, 100)))
+    if (kind === undefined)
+      return this.#send(KIND.error, id, unknownCall(String(name).slice(0, 100)))
     if (this.#calls.has(id)) return this.#channel.destroy()
     const call = new ServedCall(isRepeated, 'lasts' in kind, (question) => this.#ask(id, question))
     const bytes = given instanceof Uint8Array ? given.length : 0
@@ -169,11 +178,16 @@ export class Connection implements Receiver {
     this.#callBytes += bytes
     try {
       if (this.#calls.size > MOST_CALLS) {
-        throw overloaded(`A connection may have ${MOST_CALLS} calls and subscriptions at a time: end some, or connect once more.`)
+        throw overloaded(
+          `A connection may have ${MOST_CALLS} calls and subscriptions at a time: end some, or connect once more.`,
+        )
       }
       demand(this.#terms.right, row?.right ?? 'read', `The call '${name}'`)
       this.#pauseIfFull()
-      const result = reading === undefined ? this.#write(name as CallName, given, call) : reading.run(this.#reads, given as never, call)
+      const result =
+        reading === undefined
+          ? this.#write(name as CallName, given, call)
+          : reading.run(this.#reads, given as never, call)
       this.#send(KIND.result, id, await result)
     } catch (error) {
       this.#refuse(id, fromNative(error), call)
@@ -205,7 +219,13 @@ export class Connection implements Receiver {
 
   #send(kind: number, id: number, value: unknown): void {
     // A call that a closing server has stopped has not ended for its caller.
-    if (kind === KIND.result && this.#isClosing && this.#calls.get(id)?.isWaiting && this.#calls.get(id)?.signal.aborted) return
+    if (
+      kind === KIND.result &&
+      this.#isClosing &&
+      this.#calls.get(id)?.isWaiting &&
+      this.#calls.get(id)?.signal.aborted
+    )
+      return
     this.#channel.send(encode(kind, id, value))
     this.#pauseIfFull()
   }

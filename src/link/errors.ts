@@ -13,7 +13,11 @@ export function toData(thrown: unknown): ErrorData {
     return { ...error, message: error.message, retryable: error.retryable }
   }
   const reason = isNativeError(error) ? error.message : String(error)
-  return { code: 'ERR_INVALID_ARGUMENT', message: `The call has failed: ${reason}`, argument: 'call' }
+  return {
+    code: 'ERR_INVALID_ARGUMENT',
+    message: `The call has failed: ${reason}`,
+    argument: 'call',
+  }
 }
 
 export function fromData({ code, message, written, retryable, ...details }: ErrorData): Error {

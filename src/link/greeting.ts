@@ -37,7 +37,11 @@ export interface Greeted {
 }
 
 /** Greets the other side. Gives undefined if the channel ends before it answers, and rejects if it refuses. */
-export function greet(channel: Channel, greeting: Omit<Greeting, 'version'>, signal: AbortSignal): Promise<Greeted | undefined> {
+export function greet(
+  channel: Channel,
+  greeting: Omit<Greeting, 'version'>,
+  signal: AbortSignal,
+): Promise<Greeted | undefined> {
   const stop = (): void => channel.destroy()
   return new Promise<Greeted | undefined>((resolve, reject) => {
     channel.receiver = {

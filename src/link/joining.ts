@@ -14,7 +14,10 @@ const LOOK_MS = 50
 export async function joinDirectory(
   directory: string,
   options: NativeOptions,
-  { signal, lockTimeoutMs }: { readonly signal?: AbortSignal | undefined; readonly lockTimeoutMs?: number },
+  {
+    signal,
+    lockTimeoutMs,
+  }: { readonly signal?: AbortSignal | undefined; readonly lockTimeoutMs?: number },
   joinsAny: boolean,
 ): Promise<Link> {
   signal?.throwIfAborted()

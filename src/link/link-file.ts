@@ -29,7 +29,9 @@ export async function readLinkFile(directory: string): Promise<LinkFile | undefi
 }
 
 /** The owner and group of a store's files, and a mode by which only those who may write them get in. */
-export async function writersOf(directory: string): Promise<{ readonly uid: number; readonly gid: number; readonly mode: number }> {
+export async function writersOf(
+  directory: string,
+): Promise<{ readonly uid: number; readonly gid: number; readonly mode: number }> {
   const { uid, gid, mode } = await stat(join(directory, 'MANIFEST'))
   const writing = (mode & 0o222) | 0o200
   return { uid, gid, mode: writing | (writing << 1) }

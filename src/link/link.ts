@@ -91,7 +91,18 @@ export class Link {
       const id = this.#lastId
       const message = encode(isRepeated ? KIND.repeat : KIND.call, id, [name, given])
       const stop = (): void => this.#stop(pending)
-      const pending = { id, name, message, call, isSent: false, wasSent: isRepeated, waited: 0, stop, resolve, reject }
+      const pending = {
+        id,
+        name,
+        message,
+        call,
+        isSent: false,
+        wasSent: isRepeated,
+        waited: 0,
+        stop,
+        resolve,
+        reject,
+      }
       this.#pending.set(id, pending)
       this.#unsent.add(pending)
       onAbort(signal, stop)
@@ -134,8 +145,14 @@ export class Link {
     const { key } = welcome
     const direct = key === undefined ? undefined : new Submissions(() => key)
     this.#direct = direct?.native === null ? undefined : direct
-    channel.receiver = { receive: (message) => this.#receive(message, greeted), ended: () => this.#lose(greeted) }
-    if (!channel.isOpen) return this.#lose(greeted)
+    channel.receiver = {
+      receive: (message) => this.#receive(message, greeted),
+      ended: () => this.#lose(greeted),
+    }
+    if (!channel.isOpen) {
+      this.#lose(greeted)
+      return
+    }
     for (const pending of this.#unsent) if (pending.call.lasts === 'standing') this.#send(pending)
     for (const pending of this.#unsent) {
       if (pending.call.lasts !== undefined || this.#underWay < MOST_UNDER_WAY) this.#send(pending)
@@ -192,7 +209,10 @@ export class Link {
     const { maxBytes } = greeted.channel
     if (pending.message.length > maxBytes) {
       const argument = pending.name === 'append' ? 'events' : 'value'
-      return this.#settle(pending).reject(limitExceeded(argument, 'bytes', maxBytes, pending.message.length))
+      this.#settle(pending).reject(
+        limitExceeded(argument, 'bytes', maxBytes, pending.message.length),
+      )
+      return
     }
     const { wasSent } = pending
     if (wasSent) pending.message = asRepeat(pending.message)
@@ -200,10 +220,14 @@ export class Link {
     pending.isSent = true
     pending.wasSent = true
     if (pending.call.lasts === undefined) this.#underWay++
-    if (pending.name !== 'append' || this.#direct === undefined) return greeted.channel.send(pending.message)
+    if (pending.name !== 'append' || this.#direct === undefined) {
+      greeted.channel.send(pending.message)
+      return
+    }
     const submission = givenOf(pending.message) as Uint8Array
     if (wasSent) restamp(submission, true)
-    const answer = (kind: number, value: unknown): void => this.#receive({ kind, id: pending.id, value }, greeted)
+    const answer = (kind: number, value: unknown): void =>
+      this.#receive({ kind, id: pending.id, value }, greeted)
     this.#direct.append(submission).then(
       (outcomes) => answer(KIND.result, outcomes),
       // A writer that closes ends the connection too.
@@ -213,17 +237,25 @@ export class Link {
 
   #receive({ kind, id, value }: Message, greeted: Greeted): void {
     if (this.#greeted !== greeted) return
-    if (kind === KIND.status) return this.#takeStatus(value as Status)
-    if (kind === KIND.question) return void this.#answer(id, value as [number, never], greeted)
+    if (kind === KIND.status) this.#takeStatus(value as Status)
+    else if (kind === KIND.question) void this.#answer(id, value as [number, never], greeted)
+    else this.#take(kind, id, value)
+  }
+
+  /** Takes the outcome of a call. */
+  #take(kind: number, id: number, value: unknown): void {
     const pending = this.#pending.get(id)
     if (pending === undefined || (kind !== KIND.result && kind !== KIND.error)) return
     const { canTakeOver } = this.#dialer
     if (kind === KIND.result) {
       // A writer that is poisoned writes nothing more, and the next one recovers the log.
-      if (canTakeOver && pending.name === 'append' && hasError(value as Uint8Array, 'ERR_POISONED')) this.tell('resign')
+      if (canTakeOver && pending.name === 'append' && hasError(value as Uint8Array, 'ERR_POISONED'))
+        this.tell('resign')
       this.#settle(pending).resolve(value)
-    } else if (canTakeOver && (value as ErrorData).isUnknownCall === true) return this.tell('resign')
-    else {
+    } else if (canTakeOver && (value as ErrorData).isUnknownCall === true) {
+      this.tell('resign')
+      return
+    } else {
       const { signal } = pending.call
       this.#settle(pending).reject(signal?.aborted ? signal.reason : fromData(value as ErrorData))
     }
@@ -243,7 +275,9 @@ export class Link {
     const { signal, lasts, isPatient } = pending.call
     const reason: unknown = signal?.reason
     if (pending.isSent) {
-      this.#greeted?.channel.send(encode(KIND.stop, pending.id, typeof reason === 'string' ? reason : undefined))
+      this.#greeted?.channel.send(
+        encode(KIND.stop, pending.id, typeof reason === 'string' ? reason : undefined),
+      )
     }
     if (lasts === 'standing') this.#settle(pending).resolve(undefined)
     else if (!pending.isSent || isPatient) this.#settle(pending).reject(reason)

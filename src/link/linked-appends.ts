@@ -43,10 +43,12 @@ export class LinkedAppends implements Appending {
     const settle = (outcomes: unknown): void => {
       own.outcomes = outcomes as Uint8Array
       this.#bytes -= length
-      while (this.#sent[0]?.outcomes !== undefined) onOutcomes(this.#sent.shift()?.outcomes as Uint8Array)
+      while (this.#sent[0]?.outcomes !== undefined)
+        onOutcomes(this.#sent.shift()?.outcomes as Uint8Array)
     }
     const isTooMuch = this.#bytes > 0 && this.#bytes + length > maxInFlightBytes
-    const problem = 'wait for the writer, which is more than maxInFlightBytes: try again when earlier appends have settled.'
+    const problem =
+      'wait for the writer, which is more than maxInFlightBytes: try again when earlier appends have settled.'
     const answer = isTooMuch
       ? Promise.reject(overloaded(`${this.#bytes} bytes ${problem}`, this.#bytes))
       : link.call('append', this.stamp(packed))

@@ -23,7 +23,12 @@ export function linkedWriter(link: Link): Writer {
       const { lasts }: CallKind = WRITER_CALLS[name]
       const own = (call ?? {}) as Call<never>
       const ask = own.ask && ((question: never) => own.ask?.(question))
-      const linked = { signal: own.signal, isRepeated: own.isRepeated, ...(lasts && { lasts }), ...(ask && { ask }) }
+      const linked = {
+        signal: own.signal,
+        isRepeated: own.isRepeated,
+        ...(lasts && { lasts }),
+        ...(ask && { ask }),
+      }
       return link.call(name, given, linked) as Promise<never>
     },
     beginClosing: () => link.hurry(),
@@ -40,7 +45,10 @@ export function linkedParts(
   const { link } = appends
   const { native, path } = session
   const onOutcomes = (outcomes: Uint8Array): void => queue.receive(outcomes)
-  queue.attach(new LinkedAppends({ ...appends, newest: () => native.newest(), onOutcomes }), session.wakeUps)
+  queue.attach(
+    new LinkedAppends({ ...appends, newest: () => native.newest(), onOutcomes }),
+    session.wakeUps,
+  )
   return {
     ...{ session, queue, writer, path, time: systemTime, ...newParts() },
     info: session.isRemote ? new StoreInfo(session) : new StoreInfo(session, ofWriter(link)),

@@ -54,7 +54,10 @@ export class LocalDialer implements Dialer {
 
   silence(): ErrorData {
     const isPlain = this.found?.isShared !== true && !this.#joinsAny
-    return (isPlain ? this.locked : undefined) ?? writerSilent(this.#directory, (this.locked?.pid as number | undefined) ?? this.found?.pid)
+    return (
+      (isPlain ? this.locked : undefined) ??
+      writerSilent(this.#directory, (this.locked?.pid as number | undefined) ?? this.found?.pid)
+    )
   }
 
   async dial(signal: AbortSignal): Promise<Greeted> {
@@ -75,14 +78,17 @@ export class LocalDialer implements Dialer {
 
   async #join(signal: AbortSignal): Promise<Greeted | undefined> {
     const directory = this.#directory
-    const found = await readLinkFile(directory).catch((error: unknown) => Promise.reject(fromSystem(directory, error)))
+    const found = await readLinkFile(directory).catch((error: unknown) =>
+      Promise.reject(fromSystem(directory, error)),
+    )
     this.found = found
     const identity = await identityOf(directory).catch(() => undefined)
     if (this.#identity !== undefined && identity !== this.#identity) {
       const message = `${directory}: the store's directory was renamed, removed or replaced while the store was open: put it back, or close the store and open it again.`
       throw fromData({ code: 'ERR_IO', message, path: directory, errno: 'ESTALE' })
     }
-    if (found === undefined || identity === undefined || !(found.isShared || this.#joinsAny)) return undefined
+    if (found === undefined || identity === undefined || !(found.isShared || this.#joinsAny))
+      return undefined
     const reached = await addressOf(directory, found).catch(() => undefined)
     if (reached === undefined) return undefined
     try {
@@ -100,8 +106,15 @@ export class LocalDialer implements Dialer {
   #tryForLock(): Candidate {
     const isNeedless = new Int32Array(new SharedArrayBuffer(4))
     // Only the first opening may make a store.
-    const options = { ...this.#options, create: this.#options.create && this.#identity === undefined }
-    const worker = startThread('writer', { directory: this.#directory, options, isNeedless } satisfies Candidacy)
+    const options = {
+      ...this.#options,
+      create: this.#options.create && this.#identity === undefined,
+    }
+    const worker = startThread('writer', {
+      directory: this.#directory,
+      options,
+      isNeedless,
+    } satisfies Candidacy)
     let failure: ErrorData | undefined
     worker.on('message', (news: WriterNews) => {
       if (news.is === 'locked') this.locked = news.error

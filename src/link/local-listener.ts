@@ -8,7 +8,15 @@ import { pid, platform } from '../platform.js'
 import { Channel, LOCAL_MAX_BYTES, overSocket } from './channel.js'
 import { Connections, GREETING_BYTES } from './connection.js'
 import type { Greeting } from './greeting.js'
-import { addressOf, identityOf, type LinkFile, readLinkFile, removeLinkFile, writeLinkFile, writersOf } from './link-file.js'
+import {
+  addressOf,
+  identityOf,
+  type LinkFile,
+  readLinkFile,
+  removeLinkFile,
+  writeLinkFile,
+  writersOf,
+} from './link-file.js'
 
 /** Bytes of the longest address on Linux. Versions of Node.js fill shorter ones without a file in different ways. */
 const ADDRESS_BYTES = 108
@@ -43,31 +51,58 @@ function newSocket(isInside: boolean): Pick<LinkFile, 'socket' | 'isOutside'> {
 /** Removes the sockets of writers that were killed. */
 async function removeOldSockets(directory: string): Promise<void> {
   const { socket = '' } = (await readLinkFile(directory).catch(() => undefined)) ?? {}
-  const inside = (await readdir(directory)).filter((name) => SOCKET.test(name)).map((name) => join(directory, name))
-  const outside = platform !== 'linux' && /^\/tmp\/tetralog-[\da-f-]{36}$/.test(socket) && !(await isAnswering(socket)) ? [socket] : []
+  const inside = (await readdir(directory))
+    .filter((name) => SOCKET.test(name))
+    .map((name) => join(directory, name))
+  const outside =
+    platform !== 'linux' &&
+    /^\/tmp\/tetralog-[\da-f-]{36}$/.test(socket) &&
+    !(await isAnswering(socket))
+      ? [socket]
+      : []
   await Promise.allSettled([...inside, ...outside].map((path) => rm(path)))
 }
 
 /** The `LINK` of a copy names the socket of its original. */
 function isAnswering(address: string): Promise<boolean> {
   return new Promise((resolve) => {
-    const socket = connect(address, () => socket.end(() => resolve(true))).on('error', () => resolve(false))
+    const socket = connect(address, () => socket.end(() => resolve(true))).on('error', () =>
+      resolve(false),
+    )
   })
 }
 
 /** Listens, and says so in `LINK`. The listener keeps no process alive. */
-export async function listenLocally({ directory, open, isShared, resign }: Invitation): Promise<Listening> {
-  const own = { ...newSocket(resign !== undefined), pid, isShared, secret: crypto.randomUUID(), proof: crypto.randomUUID() }
+export async function listenLocally({
+  directory,
+  open,
+  isShared,
+  resign,
+}: Invitation): Promise<Listening> {
+  const own = {
+    ...newSocket(resign !== undefined),
+    pid,
+    isShared,
+    secret: crypto.randomUUID(),
+    proof: crypto.randomUUID(),
+  }
   const connections = new Connections()
   let identity = ''
   const accept = (socket: Socket): void => {
     const store = open()
     if (store === undefined) return void socket.destroy()
     const admit = (greeting: Greeting) => {
-      if (greeting.secret !== own.secret || greeting.directory !== identity) throw new Error('not of this directory')
+      if (greeting.secret !== own.secret || greeting.directory !== identity)
+        throw new Error('not of this directory')
       return { proof: own.proof, key: store.session.addon.key() }
     }
-    const terms = { open: store, right: 'admin', maxBytes: LOCAL_MAX_BYTES, admit, ...(resign && { resign }) } as const
+    const terms = {
+      open: store,
+      right: 'admin',
+      maxBytes: LOCAL_MAX_BYTES,
+      admit,
+      ...(resign && { resign }),
+    } as const
     connections.add(new Channel(overSocket(socket), GREETING_BYTES), terms)
   }
   const server = createServer(accept).unref()

@@ -60,7 +60,9 @@ export function encode(kind: number, id: number, value: unknown): Buffer {
   }
   const text = stringifyJson([plain(value), patches])
   const textLength = Buffer.byteLength(text)
-  const bytes = Buffer.allocUnsafe(parts.reduce((sum, { length }) => sum + length, HEADER + textLength))
+  const bytes = Buffer.allocUnsafe(
+    parts.reduce((sum, { length }) => sum + length, HEADER + textLength),
+  )
   bytes.writeUInt32LE(bytes.length, AT.length)
   bytes.writeUInt32LE(kind, AT.kind)
   bytes.writeUInt32LE(id, AT.id)
@@ -90,10 +92,12 @@ export function decode(bytes: Buffer): Message {
     for (const next of path) {
       holder = holder[key] as typeof holder
       key = next
-      if (!Object.hasOwn(holder, key)) throw new RangeError('a message names a member that it lacks')
+      if (!Object.hasOwn(holder, key))
+        throw new RangeError('a message names a member that it lacks')
     }
     if (typeof what === 'number') {
-      if (!(what >= 0 && end + what <= bytes.length)) throw new RangeError('a message is shorter than it says')
+      if (!(what >= 0 && end + what <= bytes.length))
+        throw new RangeError('a message is shorter than it says')
       holder[key] = new Uint8Array(bytes.buffer, bytes.byteOffset + end, what)
       end += what
     } else holder[key] = what === null ? undefined : new Date(what)

@@ -85,7 +85,9 @@ export const NOT_OPEN = 'not open'
 function ofEngine<N extends EngineCall | 'hasExpiredBy' | 'linkStart'>(name: N) {
   return {
     run: ({ session, whenRoom }: Reads, given: Parameters<Engine[N]>) =>
-      whenRoom(() => (session.native[name] as (...given: unknown[]) => ReturnType<Engine[N]>)(...given)),
+      whenRoom<ReturnType<Engine[N]>>(() =>
+        (session.native[name] as (...given: unknown[]) => ReturnType<Engine[N]>)(...given),
+      ),
   }
 }
 
@@ -115,7 +117,11 @@ export interface Followed extends Pick<Waiting, 'position' | 'isUrgent'> {
 }
 
 /** Waits until there are events for a follower, or its place has moved as far as it wants to know. Gives the next batch. */
-async function follow(reads: Reads, { spec, position, tellAt, isUrgent }: Followed, { signal }: Call): Promise<Uint8Array | null> {
+async function follow(
+  reads: Reads,
+  { spec, position, tellAt, isUrgent }: Followed,
+  { signal }: Call,
+): Promise<Uint8Array | null> {
   const { session } = reads
   const { wakeUps } = session
   await new Promise<void>((resolve, reject) => {
@@ -171,7 +177,9 @@ export const READING_CALLS = {
   stateList: ofEngine('stateList'),
   count: whole('count'),
   explain: whole('explain'),
-  read: { run: (reads, [id, spec]: [number, Uint8Array]) => reads.whenRoom(() => reads.first(spec, id)) },
+  read: {
+    run: (reads, [id, spec]: [number, Uint8Array]) => reads.whenRoom(() => reads.first(spec, id)),
+  },
   next: {
     run: (reads, id: number) =>
       reads.whenRoom<Uint8Array | null | typeof NOT_OPEN>(() => {
@@ -183,7 +191,11 @@ export const READING_CALLS = {
     run: (reads, [id, entity]: [number, string | null]) =>
       reads.whenRoom(() => {
         const open = reads.get(id)
-        return (open !== undefined && 'step' in open ? open : reads.keep(id, reads.session.addon.verify(entity))).step()
+        return (
+          open !== undefined && 'step' in open
+            ? open
+            : reads.keep(id, reads.session.addon.verify(entity))
+        ).step()
       }),
   },
   end: { run: (reads, id: number) => reads.end(id) },

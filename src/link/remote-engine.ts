@@ -72,13 +72,22 @@ export class RemoteWakeUps implements WakeUps {
   wait(one: Waiting, packed: Uint8Array): number {
     const { id, position, isUrgent } = one
     const spec = new Uint8Array(packed)
-    const followed: Followed = { spec, position, isUrgent, tellAt: Math.min(one.tellAt, position + MOST_PASSED) }
+    const followed: Followed = {
+      spec,
+      position,
+      isUrgent,
+      tellAt: Math.min(one.tellAt, position + MOST_PASSED),
+    }
     const stop = new AbortController()
     this.#waits.set(id, stop)
     const wake = (first: unknown): void => {
       if (this.#waits.get(id) !== stop) return
       this.#waits.delete(id)
-      one.wake(position, true, first instanceof Uint8Array ? new RemoteRead(this.#link, spec, first) : undefined)
+      one.wake(
+        position,
+        true,
+        first instanceof Uint8Array ? new RemoteRead(this.#link, spec, first) : undefined,
+      )
     }
     // After an error the follower reads, and that tells what is wrong.
     this.#link.call('follow', followed, { signal: stop.signal, lasts: 'standing' }).then(wake, wake)

@@ -42,14 +42,16 @@ export class RemoteRead implements NativeRead {
   async #ask(): Promise<Uint8Array | null> {
     const rest = this.#rest
     // Followers wait for their server however long it is away.
-    const call = rest !== undefined && isFollowing(rest) ? { isPatient: true, signal: this.#signal() } : {}
+    const call =
+      rest !== undefined && isFollowing(rest) ? { isPatient: true, signal: this.#signal() } : {}
     if (this.#isOpen) {
       const bytes = await this.#link.call('next', this.#id, call)
       if (bytes !== NOT_OPEN) return bytes as Uint8Array | null
     }
     if (this.#isCancelled) throw closed()
     if (rest === undefined) {
-      const message = 'The connection was lost in the middle of a list, or of a read by clock: read it again.'
+      const message =
+        'The connection was lost in the middle of a list, or of a read by clock: read it again.'
       throw fromData({ ...this.#link.silence, message })
     }
     this.#isOpen = true

@@ -23,13 +23,23 @@ export interface ServerNews {
 
 export async function serve(open: OpenStore, settings: ServeSettings): Promise<Serving> {
   const { session, shutdown, shared, path } = open
-  if (session.isRemote) throw invalidArgument('serve()', 'needs the files of the store: call it where they are')
+  if (session.isRemote)
+    throw invalidArgument('serve()', 'needs the files of the store: call it where they are')
   if (session.closed || shutdown.isClosing) throw closed()
   const { port1, port2: port } = new MessageChannel()
-  const served: Served = shared === undefined ? { settings, key: session.addon.key(), path, port } : { settings, shared }
+  const served: Served =
+    shared === undefined ? { settings, key: session.addon.key(), path, port } : { settings, shared }
   const worker = startThread('server', served, shared === undefined ? [port] : [])
-  const terms = { open, right: 'admin', maxBytes: LOCAL_MAX_BYTES, admit: () => ({ key: session.addon.key() }) } as const
-  const connection = shared === undefined ? new Connection(new Channel(overPort(port1), LOCAL_MAX_BYTES), terms) : undefined
+  const terms = {
+    open,
+    right: 'admin',
+    maxBytes: LOCAL_MAX_BYTES,
+    admit: () => ({ key: session.addon.key() }),
+  } as const
+  const connection =
+    shared === undefined
+      ? new Connection(new Channel(overPort(port1), LOCAL_MAX_BYTES), terms)
+      : undefined
   let failure = toData(closed())
   const ended = new Promise((resolve) => worker.on('exit', resolve)).then(() => connection?.close())
   const close = async (): Promise<void> => {
@@ -44,7 +54,10 @@ export async function serve(open: OpenStore, settings: ServeSettings): Promise<S
     })
     worker.on('error', (error) => {
       failure = toData(error)
-      emitWarning(`The server has stopped: ${error.stack}`, { type: 'TetralogWarning', code: 'TETRALOG_SERVER_STOPPED' })
+      emitWarning(`The server has stopped: ${error.stack}`, {
+        type: 'TetralogWarning',
+        code: 'TETRALOG_SERVER_STOPPED',
+      })
     })
     void ended.then(() => reject(fromData(failure)))
   })

@@ -16,12 +16,22 @@ const DEFAULT_PAYLOAD_BYTES = 16 << 20
 const SYNC = 1
 
 /** Gives the options of an opening that go with each of its appends. */
-export function appendSettingsOf({ maxPayloadBytes, durability }: Pick<Settings, keyof AppendSettings>): AppendSettings {
-  return { maxPayloadBytes: maxPayloadBytes || DEFAULT_PAYLOAD_BYTES, durability: durability || SYNC }
+export function appendSettingsOf({
+  maxPayloadBytes,
+  durability,
+}: Pick<Settings, keyof AppendSettings>): AppendSettings {
+  return {
+    maxPayloadBytes: maxPayloadBytes || DEFAULT_PAYLOAD_BYTES,
+    durability: durability || SYNC,
+  }
 }
 
 /** With `joinsAny` it also joins a writer that does not share the directory, as commands do. */
-export async function openShared(path: string, given: Settings & Watching, joinsAny = false): Promise<OpenStore> {
+export async function openShared(
+  path: string,
+  given: Settings & Watching,
+  joinsAny = false,
+): Promise<OpenStore> {
   const { upcast, schemas, signal, onProgress, lockTimeoutMs, ...options } = given
   // The process may change its directory.
   const directory = resolve(path)
@@ -30,9 +40,18 @@ export async function openShared(path: string, given: Settings & Watching, joins
   try {
     const queue = new AppendQueue(options.maxPayloadBytes, path, schemas)
     const reading = { ...options, readOnly: true }
-    const reader = await openEngine({ signal, onProgress }, (opening) => openNative(directory, reading, opening, queue.onOutcomes))
-    const blocking = new BlockingAppends(link, { directory, options, patienceMs: lockTimeoutMs || PATIENCE_MS })
-    const writer = { ...linkedWriter(link), close: () => link.close().finally(() => blocking.close()) }
+    const reader = await openEngine({ signal, onProgress }, (opening) =>
+      openNative(directory, reading, opening, queue.onOutcomes),
+    )
+    const blocking = new BlockingAppends(link, {
+      directory,
+      options,
+      patienceMs: lockTimeoutMs || PATIENCE_MS,
+    })
+    const writer = {
+      ...linkedWriter(link),
+      close: () => link.close().finally(() => blocking.close()),
+    }
     const parts = linkedParts(new Session(reader, upcast, path), queue, writer, {
       link,
       settings: appendSettingsOf(options),

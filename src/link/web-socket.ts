@@ -21,7 +21,10 @@ export function overWebSocket(socket: WebSocket): Transport {
   return {
     write(bytes, done) {
       for (let at = 0; at < bytes.length; at += FRAME_BYTES) {
-        socket.send(bytes.subarray(at, at + FRAME_BYTES), at + FRAME_BYTES < bytes.length ? undefined : done)
+        socket.send(
+          bytes.subarray(at, at + FRAME_BYTES),
+          at + FRAME_BYTES < bytes.length ? undefined : done,
+        )
       }
     },
     listen(onBytes, onEnd) {
@@ -46,18 +49,18 @@ export class LinkService {
 
   constructor(store: Store) {
     const open = partsOf(store, 'serve')
-    const settings = open.shared === undefined ? { maxPayloadBytes: 0, durability: 0 } : appendSettingsOf(open.shared)
+    const settings =
+      open.shared === undefined
+        ? { maxPayloadBytes: 0, durability: 0 }
+        : appendSettingsOf(open.shared)
     this.#terms = { open, settings, maxBytes: NETWORK_MAX_BYTES }
-  }
-
-  get connections(): number {
-    return this.#connections.size
   }
 
   accept(request: IncomingMessage, socket: Duplex, head: Buffer, right: Right): void {
     this.#server.handleUpgrade(request, socket, head, (client) => {
       const channel = new Channel(overWebSocket(client), GREETING_BYTES)
-      if (client.protocol !== SUBPROTOCOL) return client.close(1002, `the subprotocol is ${SUBPROTOCOL}`)
+      if (client.protocol !== SUBPROTOCOL)
+        return client.close(1002, `the subprotocol is ${SUBPROTOCOL}`)
       endWhenSilent(client, channel)
       this.#connections.add(channel, { ...this.#terms, right })
     })

@@ -14,7 +14,13 @@ export async function writeForAll(
 ): Promise<boolean> {
   const settings = { ...options, upcast: undefined, schemas: undefined }
   const watching = { signal: undefined, onProgress: undefined }
-  const open = await openOwn(settings, directory, watching, systemTime, async (_, onOutcomes) => attach(locked.key(), onOutcomes) as NativeStore)
+  const open = await openOwn(
+    settings,
+    directory,
+    watching,
+    systemTime,
+    async (_, onOutcomes) => attach(locked.key(), onOutcomes) as NativeStore,
+  )
   locked.detach()
   let resign = (): void => {}
   const resigned = new Promise<true>((resolve) => {

@@ -39,7 +39,11 @@ export const systemTime: Time = {
 }
 
 /** Settles like a promise, or resolves with `otherwise` if that takes longer than some milliseconds of the machine's time. */
-export async function within<T, U>(ms: number, promise: T | Promise<T>, otherwise: U): Promise<T | U> {
+export async function within<T, U>(
+  ms: number,
+  promise: T | Promise<T>,
+  otherwise: U,
+): Promise<T | U> {
   let timer: NodeJS.Timeout | undefined
   const late = new Promise<U>((resolve) => {
     timer = setTimeout(resolve, ms, otherwise)

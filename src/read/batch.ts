@@ -392,7 +392,10 @@ export function readUpTo(
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const count = view.getUint32(HEADER.count, true)
   const lastRow = view.getUint32(HEADER.rowsAt, true) + (count - 1) * ROW_BYTES
-  const after = order === 'place' ? (decodeParts(bytes).parts.at(-1)?.upTo ?? -1) : view.getFloat64(lastRow + ROW[order], true)
+  const after =
+    order === 'place'
+      ? (decodeParts(bytes).parts.at(-1)?.upTo ?? -1)
+      : view.getFloat64(lastRow + ROW[order], true)
   return { after, head: view.getFloat64(HEADER.head, true), count }
 }
 

@@ -39,6 +39,8 @@ export interface StoredFields {
 }
 
 export let storedFields: (event: RecordedEvent) => StoredFields
+/** Gives only the bytes, without the cost of the other fields. */
+export let storedBytes: (event: RecordedEvent) => Pick<StoredFields, 'payload' | 'metadata'>
 /** Whether a value is an event that was read from a store. */
 export let isStoredEvent: (value: object) => value is RecordedEvent
 
@@ -281,6 +283,11 @@ class LogEvent implements EventView<string, unknown, unknown> {
       return new LogEvent(event.#intact().copying, event.#row) as unknown as RecordedEvent
     }
     isStoredEvent = (value): value is RecordedEvent => #batch in value
+    storedBytes = (given) => {
+      const event = given as unknown as LogEvent
+      const batch = event.#intact()
+      return { payload: batch.payload(event.#row), metadata: batch.metadata(event.#row) }
+    }
     storedFields = (given) => {
       const event = given as unknown as LogEvent
       const batch = event.#intact()

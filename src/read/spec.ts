@@ -52,7 +52,8 @@ export function asWhole(spec: Uint8Array): Uint8Array {
   return spec
 }
 
-export const isFollowing = (spec: Uint8Array): boolean => ((spec[AT.flags] as number) & FOLLOWS) !== 0
+export const isFollowing = (spec: Uint8Array): boolean =>
+  ((spec[AT.flags] as number) & FOLLOWS) !== 0
 
 /** Gives the number by which a read can go on after a batch, if there is one. */
 export function orderOf(spec: Uint8Array): 'position' | 'version' | 'place' | undefined {
@@ -63,7 +64,10 @@ export function orderOf(spec: Uint8Array): 'position' | 'version' | 'place' | un
 }
 
 /** Describes the rest of a read after a number of events, of the log up to the same head. */
-export function continued(spec: Uint8Array, { after, head, count }: { readonly after: number; readonly head: number; readonly count: number }): Uint8Array {
+export function continued(
+  spec: Uint8Array,
+  { after, head, count }: { readonly after: number; readonly head: number; readonly count: number },
+): Uint8Array {
   const flags = spec[AT.flags] as number
   const subject = spec.subarray(HEADER + ((flags & AFTER_CHECKPOINT) === 0 ? 0 : LINK_BYTES))
   const rest = Buffer.concat([spec.subarray(0, HEADER), subject])

@@ -7,6 +7,7 @@ import {
   type ServerHttp2Stream,
 } from 'node:http2'
 import type { Socket } from 'node:net'
+import { LinkService } from '../link/web-socket.js'
 import { now } from '../platform.js'
 import type { Store } from '../store.js'
 import type { Access, Asking, Caller } from './access.js'
@@ -35,11 +36,13 @@ interface Granted {
 export class Dispatcher implements Answerer {
   readonly #shared: Shared
   readonly #grpc: GrpcService
+  readonly #link: LinkService
   readonly #granted = new Set<Granted>()
   readonly #stop = new AbortController()
 
   constructor(store: Store, access: Access, limits: Limits, connections: () => number) {
     this.#grpc = new GrpcService(store)
+    this.#link = new LinkService(store)
     const load = { requests: 0, streams: 0, bodyBytes: 0 }
     const metrics = new Metrics(load, connections)
     const { signal: stopping } = this.#stop
@@ -75,8 +78,7 @@ export class Dispatcher implements Answerer {
       const right = judge(this.#shared.access.callerOf(asking), LINK) as Right
       const release = this.#admit(connection, 'streams', asking, right, () => connection.cut())
       connection.begin(release)
-      socket.unshift(head)
-      throw new Refusal(501, 'ERR_INTERNAL', 'This server has no link.')
+      this.#link.accept(request, socket, head, right)
     } catch (error) {
       refuseSocket(socket, refusalOf(error, method))
     }
@@ -94,7 +96,7 @@ export class Dispatcher implements Answerer {
   async close(): Promise<void> {
     this.#stop.abort()
     this.#shared.followers.endAll()
-    await this.#grpc.close()
+    await Promise.all([this.#grpc.close(), this.#link.close()])
   }
 
   async #answer(connection: Connection, exchange: Exchange): Promise<void> {

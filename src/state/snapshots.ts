@@ -84,61 +84,70 @@ export function snapshotsOf(open: OpenStore): Snapshots {
       const of = entityName(entity, 'snapshots')
       const { version, name } = which(options, 'version')
       recentStates.clear()
-      return open.writer.call('deleteSnapshots', { entity: of, version, name }).finally(() => recentStates.clear())
+      return open.writer
+        .call('deleteSnapshots', { entity: of, version, name })
+        .finally(() => recentStates.clear())
     },
   }
 }
 
-  /** The saved states of an entity, those of a name or all: by name, the newest first. Throws at one that is lost. */
-  async function* entries(
- log: StateLog,
-    entity: string,
-    name: string | undefined,
-    onLost?: (key: string) => void,
-  ): AsyncGenerator<StateEntry & { readonly head: SavedHead }> {
-    const start = name === undefined ? statesOf(entity) : keyOfEntity(entity, name)
-    for await (const page of log.find('snapshot', start)) {
-      for (const { name: key, value } of page) {
-        if (value !== undefined) {
-          const head = decodeHead(value)
-          if (head !== undefined) yield { name: key, value, head }
-        } else if (onLost !== undefined) onLost(key)
-        // Without a name there is no fold, and the newest state is a kept one too.
-        else if (key !== keyOfEntity(entity, '')) throw stateLost(entity)
-      }
+/** The saved states of an entity, those of a name or all: by name, the newest first. Throws at one that is lost. */
+async function* entries(
+  log: StateLog,
+  entity: string,
+  name: string | undefined,
+  onLost?: (key: string) => void,
+): AsyncGenerator<StateEntry & { readonly head: SavedHead }> {
+  const start = name === undefined ? statesOf(entity) : keyOfEntity(entity, name)
+  for await (const page of log.find('snapshot', start)) {
+    for (const { name: key, value } of page) {
+      if (value !== undefined) {
+        const head = decodeHead(value)
+        if (head !== undefined) yield { name: key, value, head }
+      } else if (onLost !== undefined) onLost(key)
+      // Without a name there is no fold, and the newest state is a kept one too.
+      else if (key !== keyOfEntity(entity, '')) throw stateLost(entity)
     }
   }
+}
 
 /** Deletes snapshots where the store is written, because retention rules rest on them. Gives their number. */
 export function deleteSnapshots(
   open: WritingStore,
-  { entity: of, version, name }: { readonly entity: string; readonly version: number | undefined; readonly name: string | undefined },
+  {
+    entity: of,
+    version,
+    name,
+  }: {
+    readonly entity: string
+    readonly version: number | undefined
+    readonly name: string | undefined
+  },
 ): Promise<number> {
   const { session, state: log, retention, recentStates } = open
-      return retention.whileAtRest(async () => {
-        const deleted = new Set<string>()
-        const keys: string[] = []
-        // Folds save theirs in the background.
-        await log.settled()
-        const removeLost = (key: string): void => {
-          if (version === undefined || key.endsWith(keptName('' as StateKey, version)))
-            keys.push(key)
-        }
-        for await (const { head, name: key } of entries(log, of, name, removeLost)) {
-          if (version !== undefined && head.version !== version) continue
-          const isNewest = key === keyOfEntity(of, head.name)
-          const needed = isNewest ? await newestNeeded(open, of, head) : -1
-          const isAlone = needed >= 0 && needed <= head.version
-          if (isAlone && !(await isOutdated(session, head, of))) {
-            throw snapshotNeeded(of, needed, head.name)
-          }
-          deleted.add(`${head.version} ${head.name}`)
-          keys.push(key)
-        }
-        recentStates.clear()
-        await Promise.all(keys.map((key) => log.set('snapshot', key, undefined, -1)))
-        return deleted.size
-      })
+  return retention.whileAtRest(async () => {
+    const deleted = new Set<string>()
+    const keys: string[] = []
+    // Folds save theirs in the background.
+    await log.settled()
+    const removeLost = (key: string): void => {
+      if (version === undefined || key.endsWith(keptName('' as StateKey, version))) keys.push(key)
+    }
+    for await (const { head, name: key } of entries(log, of, name, removeLost)) {
+      if (version !== undefined && head.version !== version) continue
+      const isNewest = key === keyOfEntity(of, head.name)
+      const needed = isNewest ? await newestNeeded(open, of, head) : -1
+      const isAlone = needed >= 0 && needed <= head.version
+      if (isAlone && !(await isOutdated(session, head, of))) {
+        throw snapshotNeeded(of, needed, head.name)
+      }
+      deleted.add(`${head.version} ${head.name}`)
+      keys.push(key)
+    }
+    recentStates.clear()
+    await Promise.all(keys.map((key) => log.set('snapshot', key, undefined, -1)))
+    return deleted.size
+  })
 }
 
 function toInfo(entity: string, head: SavedHead): Omit<Snapshot, 'state'> {

@@ -31,7 +31,11 @@ export function overLink(engine: Engine, writer: Writer): SetValues {
  * Sets values for another process. A value of `meta` that is sent again counts as overwritten if its name has another value
  * than before the call: it may have been stored, read by others, and replaced.
  */
-export async function setValues({ session, state }: WritingStore, values: readonly SentValue[], call: Call): Promise<void> {
+export async function setValues(
+  { session, state }: WritingStore,
+  values: readonly SentValue[],
+  call: Call,
+): Promise<void> {
   // The other kinds have calls of their own, with their rights.
   if (!values.every(({ kind }) => kind === 'meta' || kind === 'snapshot')) {
     throw invalidArgument('kind', 'is of values that only the writer sets')
@@ -47,7 +51,9 @@ export async function setValues({ session, state }: WritingStore, values: readon
     const found = await Promise.all(values.map(isDue))
     due = values.filter((_, nth) => found[nth])
   }
-  await Promise.all(due.map(({ kind, name, value, restsOn }) => state.set(kind, name, value, restsOn)))
+  await Promise.all(
+    due.map(({ kind, name, value, restsOn }) => state.set(kind, name, value, restsOn)),
+  )
 }
 
 /** Gives undefined for a value that cannot be read. Setting it is the way to mend that. */

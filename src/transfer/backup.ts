@@ -18,7 +18,10 @@ async function copy(
 ): Promise<Backup> {
   const { addon } = session
   if (session.isRemote) {
-    throw invalidArgument('backup()', "copies the store's files, which are the server's: run 'tetralog backup' on its machine")
+    throw invalidArgument(
+      'backup()',
+      "copies the store's files, which are the server's: run 'tetralog backup' on its machine",
+    )
   }
   // Without their places, the copy would do again what they have done last. One that cannot save its place tells its owner.
   await writer.call('saveConsumers', undefined)

@@ -1,5 +1,7 @@
 // The calls of a writer, each with the right that it needs. They run as a whole where the store is written, because what
 // guards one against another is there.
+
+import type { CheckedFilter } from '../arguments/filter.js'
 import { checkFilters } from '../arguments/filter.js'
 import { type CheckedRule, retentionRule } from '../arguments/retention.js'
 import * as consumers from '../consume/managing.js'
@@ -10,10 +12,9 @@ import { compactHere } from '../forget/compact.js'
 import { forgetHere, unforgetHere } from '../forget/delete.js'
 import type { WritingStore } from '../lifecycle/parts.js'
 import type { Right } from '../server/rights.js'
-import { deleteSnapshots } from '../state/snapshots.js'
 import type { StateKey } from '../state/saved-states.js'
+import { deleteSnapshots } from '../state/snapshots.js'
 import { setValues } from '../state/values.js'
-import type { CheckedFilter } from '../arguments/filter.js'
 import type { Call, Writer } from './writer.js'
 
 export interface CallKind {
@@ -35,7 +36,10 @@ interface ModelStart {
 }
 
 export const WRITER_CALLS = {
-  append: { right: 'append', run: (open, submission: Uint8Array) => open.submissions.append(submission) },
+  append: {
+    right: 'append',
+    run: (open, submission: Uint8Array) => open.submissions.append(submission),
+  },
   sync: { right: 'append', run: ({ addon }, _: undefined) => addon.sync() },
   setValues: { right: 'append', run: setValues },
   turn: {
@@ -47,7 +51,8 @@ export const WRITER_CALLS = {
   wouldForget: {
     right: 'read',
     lasts: 'long',
-    run: (open, given: Parameters<typeof forgetHere>[1], call: Call) => forgetHere(open, { ...given, append: null }, call),
+    run: (open, given: Parameters<typeof forgetHere>[1], call: Call) =>
+      forgetHere(open, { ...given, append: null }, call),
   },
   forget: { right: 'admin', lasts: 'long', run: forgetHere },
   unforget: { right: 'admin', lasts: 'long', run: unforgetHere },
@@ -57,7 +62,11 @@ export const WRITER_CALLS = {
     lasts: 'long',
     run: ({ retention }, rule: CheckedRule) => retention.set(retentionRule(rule)),
   },
-  deleteRule: { right: 'admin', lasts: 'long', run: ({ retention }, name: string) => retention.delete(name) },
+  deleteRule: {
+    right: 'admin',
+    lasts: 'long',
+    run: ({ retention }, name: string) => retention.delete(name),
+  },
 
   saveState: { right: 'append', run: saveState },
   deleteSnapshots: { right: 'append', lasts: 'long', run: deleteSnapshots },
@@ -72,7 +81,10 @@ export const WRITER_CALLS = {
   touchModel: { right: 'append', run: ({ models }, key: StateKey) => models.records.touch(key) },
   refuseLostState: {
     right: 'read',
-    async run({ models }, { key, hasState }: { readonly key: StateKey; readonly hasState: boolean }) {
+    async run(
+      { models },
+      { key, hasState }: { readonly key: StateKey; readonly hasState: boolean },
+    ) {
       const loss = await models.lossOf(key, hasState)
       if (loss !== undefined) throw loss
     },

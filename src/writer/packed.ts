@@ -21,23 +21,30 @@ function nextMark(): number {
   return lastMark
 }
 
-export const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+export const viewOf = (bytes: Uint8Array): DataView =>
+  new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 
 /** Gives the offsets at which the appends of a submission end. Throws if the lengths do not fit. */
 export function endsOf(submission: Uint8Array): number[] {
   const view = viewOf(submission)
   const ends: number[] = []
   for (let at = 0; at < submission.length; ) {
-    const length = at + APPEND_HEADER <= submission.length ? view.getUint32(at + APPEND.length, true) : 0
+    const length =
+      at + APPEND_HEADER <= submission.length ? view.getUint32(at + APPEND.length, true) : 0
     at += length
-    if (length < APPEND_HEADER || at > submission.length) throw invalidArgument('submission', 'is malformed')
+    if (length < APPEND_HEADER || at > submission.length)
+      throw invalidArgument('submission', 'is malformed')
     ends.push(at)
   }
   return ends
 }
 
 /** Copies a submission, with a stamp on each append. None of them is stored before the position `from`. */
-export function stamped(submission: Uint8Array, from: number, settings: AppendSettings): Uint8Array {
+export function stamped(
+  submission: Uint8Array,
+  from: number,
+  settings: AppendSettings,
+): Uint8Array {
   const ends = endsOf(submission)
   const out = Buffer.allocUnsafe(submission.length + ends.length * STAMP_BYTES)
   const view = viewOf(out)
@@ -62,7 +69,11 @@ function writeSettings(view: DataView, stamp: number, settings: AppendSettings):
 }
 
 /** Says in the stamps of a submission that it was sent before, or gives them the settings of a server. */
-export function restamp(submission: Uint8Array, isRepeated: boolean, settings?: AppendSettings): void {
+export function restamp(
+  submission: Uint8Array,
+  isRepeated: boolean,
+  settings?: AppendSettings,
+): void {
   const view = viewOf(submission)
   let start = 0
   for (const end of endsOf(submission)) {

@@ -28,7 +28,8 @@ export class Submissions {
 
   /** The store; null if this process does not have it. */
   get native(): NativeStore | null {
-    if (this.#native === undefined) this.#native = attach(this.#key(), Submissions.#weakly(new WeakRef(this)))
+    if (this.#native === undefined)
+      this.#native = attach(this.#key(), Submissions.#weakly(new WeakRef(this)))
     return this.#native
   }
 
@@ -60,7 +61,8 @@ export class Submissions {
       first.parts.push(bytes.subarray(start, outcomes.offset))
       if (first.left > 0) break
       this.#open.shift()
-      const own = first.parts.length === 1 ? (first.parts[0] as Uint8Array) : Buffer.concat(first.parts)
+      const own =
+        first.parts.length === 1 ? (first.parts[0] as Uint8Array) : Buffer.concat(first.parts)
       if (hasError(own, 'ERR_CLOSED')) first.reject(closed())
       else first.resolve(own)
     }

@@ -17,11 +17,12 @@ export type CallName = keyof WriterCalls
 type Run<N extends CallName> = WriterCalls[N]['run']
 export type ArgumentsOf<N extends CallName> = Parameters<Run<N>>[1]
 export type ResultOf<N extends CallName> = Awaited<ReturnType<Run<N>>>
-export type CallOf<N extends CallName> = Run<N> extends (open: never, given: never, call: infer C) => unknown
-  ? unknown extends C
-    ? Call
-    : C
-  : never
+export type CallOf<N extends CallName> =
+  Run<N> extends (open: never, given: never, call: infer C) => unknown
+    ? unknown extends C
+      ? Call
+      : C
+    : never
 
 export interface Writer {
   /** Whether other processes call it too. */

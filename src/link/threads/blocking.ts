@@ -2,8 +2,8 @@
 import { workerData } from 'node:worker_threads'
 import type { Blocking, BlockingAnswer, BlockingCall } from '../blocking.js'
 import { toData } from '../errors.js'
-import type { Link } from '../link.js'
 import { joinDirectory } from '../joining.js'
+import type { Link } from '../link.js'
 import { end, toldToEnd } from './parent.js'
 
 const { directory, options, patienceMs, port, answered } = workerData as Blocking
@@ -11,7 +11,12 @@ let link: Link | undefined
 
 async function append({ id, earlier, submission }: BlockingCall): Promise<BlockingAnswer> {
   try {
-    link ??= await joinDirectory(directory, { ...options, create: false }, { lockTimeoutMs: patienceMs }, true)
+    link ??= await joinDirectory(
+      directory,
+      { ...options, create: false },
+      { lockTimeoutMs: patienceMs },
+      true,
+    )
     // Their outcomes reach the program over its own link.
     for (const one of earlier) link.call('append', one, { isRepeated: true }).catch(() => {})
     return { id, outcome: new Uint8Array((await link.call('append', submission)) as Uint8Array) }

@@ -6,9 +6,11 @@ import type { ThreadWarning } from '../threads.js'
 export const parent = parentPort as MessagePort
 
 // Node.js prints warnings by a listener of its own.
-process.removeAllListeners('warning').on('warning', ({ message, name, code }: NodeJS.ErrnoException) => {
-  parent.postMessage({ warning: { message, name, code } } satisfies ThreadWarning)
-})
+process
+  .removeAllListeners('warning')
+  .on('warning', ({ message, name, code }: NodeJS.ErrnoException) => {
+    parent.postMessage({ warning: { message, name, code } } satisfies ThreadWarning)
+  })
 
 /** Resolves when the parent says something, which is that this thread is to end. Until then the thread stays alive. */
 export const toldToEnd: Promise<void> = new Promise((resolve) => {

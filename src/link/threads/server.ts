@@ -29,9 +29,17 @@ const PROGRAM: Dialer = {
 }
 
 /** Reads and appends through the program's engine. What else changes the store is done by the program's thread. */
-async function attachTo(key: string, path: string | undefined, port: MessagePort): Promise<OpenStore> {
+async function attachTo(
+  key: string,
+  path: string | undefined,
+  port: MessagePort,
+): Promise<OpenStore> {
   const queue = new AppendQueue(Number.NaN, path)
-  const greeted = await greet(new Channel(overPort(port), LOCAL_MAX_BYTES), {}, new AbortController().signal)
+  const greeted = await greet(
+    new Channel(overPort(port), LOCAL_MAX_BYTES),
+    {},
+    new AbortController().signal,
+  )
   const native = attach(key, queue.onOutcomes)
   if (greeted === undefined || native === null) throw closed()
   native.close = async () => {
@@ -43,7 +51,9 @@ async function attachTo(key: string, path: string | undefined, port: MessagePort
   const writer: Writer = {
     ...program,
     call: (name, given, call) =>
-      name === 'turn' ? (turns.hold(given as string, call as Call<'go', void>) as never) : program.call(name, given, call),
+      name === 'turn'
+        ? (turns.hold(given as string, call as Call<'go', void>) as never)
+        : program.call(name, given, call),
   }
   return linkedParts(new Session(native, undefined, path), queue, writer, {
     link,

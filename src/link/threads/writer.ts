@@ -1,7 +1,12 @@
 // The thread that tries for the lock of a shared directory, and writes for all its processes if it gets it. Several processes
 // start one at the same time, so it loads little until it has the lock.
 import { workerData } from 'node:worker_threads'
-import { NativeOpening, type NativeOptions, type NativeStore, openNative } from '../../engine/binding.js'
+import {
+  NativeOpening,
+  type NativeOptions,
+  type NativeStore,
+  openNative,
+} from '../../engine/binding.js'
 import { fromNative, hasCode } from '../../engine/errors.js'
 import { wait } from '../../platform.js'
 import { type ErrorData, toData } from '../errors.js'

@@ -1,14 +1,12 @@
 // Stored events as the message RecordedEvent.
-import { storedFields } from '../../read/event.js'
+import { storedBytes } from '../../read/event.js'
 import type { RecordedEvent } from '../../types.js'
-import { delimitedSize, NO_BYTES, uint64Size, type Writer } from './protobuf.js'
+import { delimitedSize, uint64Size, type Writer } from './protobuf.js'
 import { UUID_LENGTH } from './uuids.js'
 
 /** Writes an event of a stream as field 1, where all responses have it. Payload and metadata are the stored bytes. */
 export function writeEvent(writer: Writer, event: RecordedEvent): void {
-  // storedFields() would have the engine look up the previous link, which is not sent.
-  Object.defineProperty(event, 'previousLink', { value: NO_BYTES })
-  const { payload, metadata } = storedFields(event)
+  const { payload, metadata } = storedBytes(event)
   const { fact, version, position } = event
   const factLength = Buffer.byteLength(fact)
   const recordedAt = Math.floor(event.recordedAtUs / 1000)
