@@ -125,7 +125,10 @@ export class Connection implements Receiver {
 
   #welcome(id: number, name: string, greeting: Greeting): void {
     const { right, maxBytes, admit } = this.#terms
-    if (name !== 'hello' || !(greeting.version >= 0)) return this.#channel.destroy()
+    if (name !== 'hello' || !(greeting.version >= 0)) {
+      this.#channel.destroy()
+      return
+    }
     try {
       const proofs = admit?.(greeting)
       const version = Math.min(greeting.version, VERSION)
