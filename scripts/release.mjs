@@ -1,50 +1,71 @@
-// Publishes the addons in npm/ as packages of their own, and then the main package, which names them. Packages
-// that are published already are skipped, so that it can be run again.
+// @ts-check
+// Publishes what `npm run build:all` has made: each addon as a package of its own, and then the main package, which names
+// them. Packages that are published already are skipped, so that it can be run again.
 import { spawnSync } from 'node:child_process'
-import { cpSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { fail, root } from './run.mjs'
+import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { addonOf, platforms } from './platforms/list.mjs'
+import { fail, root, targetFolder } from './run.mjs'
+import { isAddonCurrent, isDistCurrent } from './sources.mjs'
 
-const ADDON = 'tetralog.*.node'
+const ADDONS = 'tetralog.*.node'
+const staged = join(targetFolder, 'release-packages')
 
-function manifestOf(folder) {
-  return JSON.parse(readFileSync(`${folder}/package.json`, 'utf8'))
-}
+/** @param {string} folder */
+const manifestOf = (folder) => JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'))
 
-function publish(folder) {
-  const { name, version } = manifestOf(folder)
-  const npm = (stdio, ...args) => spawnSync('npm', args, { cwd: folder, encoding: 'utf8', stdio })
-  if (npm('pipe', 'view', `${name}@${version}`, 'version').stdout.trim() === version) {
+/** @param {string} cwd The folder of a package. */
+function publish(cwd) {
+  const { name, version } = manifestOf(cwd)
+  const seen = spawnSync('npm', ['view', `${name}@${version}`, 'version'], {
+    cwd,
+    encoding: 'utf8',
+  })
+  if (seen.stdout.trim() === version) {
     console.log(`${name} ${version} is published already.`)
     return
   }
-  if (npm('inherit', 'publish', '--ignore-scripts', '--access', 'public').status !== 0) {
+  const args = ['publish', '--ignore-scripts', '--access', 'public']
+  if (spawnSync('npm', args, { cwd, stdio: 'inherit' }).status !== 0) {
     fail(`${name} was not published: run this again when the reason is gone.`)
   }
 }
 
-/** A copy of the main package that has no addon, but depends on the packages that have. */
-function stage(platforms) {
-  const { scripts, devDependencies, ...manifest } = manifestOf(root)
-  const folder = `${root}target/release-package`
-  rmSync(folder, { recursive: true, force: true })
-  manifest.files = manifest.files.filter((name) => name !== ADDON)
-  const folders = manifest.files.filter((name) => !/[!*]/.test(name))
-  for (const name of [...folders, 'docs', 'README.md', 'LICENSE']) {
-    cpSync(`${root}${name}`, `${folder}/${name}`, { recursive: true })
-  }
-  manifest.optionalDependencies = Object.fromEntries(
-    platforms.map((platform) => [`${manifest.name}-${platform}`, manifest.version]),
-  )
-  writeFileSync(`${folder}/package.json`, `${JSON.stringify(manifest, null, 2)}\n`)
+/**
+ * Makes the package of a platform, and gives its folder.
+ *
+ * @param {import('./platforms/list.mjs').Platform} platform
+ */
+function stageAddon(platform) {
+  const folder = join(staged, platform.name)
+  cpSync(`${root}npm/${platform.name}`, folder, { recursive: true })
+  for (const name of [addonOf(platform), 'LICENSE']) cpSync(`${root}${name}`, join(folder, name))
   return folder
 }
 
-const platforms = readdirSync(`${root}npm`)
-for (const platform of platforms) {
-  if (!existsSync(`${root}npm/${platform}/tetralog.${platform}.node`)) {
-    fail(`npm/${platform} has no addon: nothing was published.`)
+/** Makes a copy of the main package that has no addon, but depends on the packages that have. Gives its folder. */
+function stageMain() {
+  const { scripts, devDependencies, ...manifest } = manifestOf(root)
+  const folder = join(staged, 'main')
+  /** @type {string[]} */
+  const files = manifest.files.filter((/** @type {string} */ name) => name !== ADDONS)
+  const withoutPattern = files.filter((name) => !/[!*]/.test(name))
+  for (const name of [...withoutPattern, 'docs', 'README.md', 'LICENSE']) {
+    cpSync(`${root}${name}`, join(folder, name), { recursive: true })
   }
+  const optionalDependencies = Object.fromEntries(
+    platforms.map(({ name }) => [`${manifest.name}-${name}`, manifest.version]),
+  )
+  const text = JSON.stringify({ ...manifest, files, optionalDependencies }, null, 2)
+  writeFileSync(join(folder, 'package.json'), `${text}\n`)
+  return folder
 }
+
+const lacking = platforms.map(addonOf).filter((name) => !isAddonCurrent(name, ['release']))
+if (!isDistCurrent()) lacking.push('dist/')
+if (lacking.length > 0) {
+  fail(`Nothing was published: run "npm run build:all" first, to make ${lacking.join(', ')}.`)
+}
+rmSync(staged, { recursive: true, force: true })
 // The main package comes last: whoever installs it finds the others.
-for (const platform of platforms) publish(`${root}npm/${platform}`)
-publish(stage(platforms))
+for (const folder of [...platforms.map(stageAddon), stageMain()]) publish(folder)

@@ -37,6 +37,15 @@ async function testTypeScript() {
   return totals.settle('vitest', code)
 }
 
+async function runDrill() {
+  heading('The drill')
+  const totals = new Totals()
+  const code = await run(process.execPath, ['drill/main.mjs'], {
+    onLine: (line) => totals.addDrillLine(line),
+  })
+  return totals.settle('The drill', code)
+}
+
 function typeTestFiles() {
   if (!existsSync(`${root}__test__`)) return []
   const names = readdirSync(`${root}__test__`, { recursive: true }).map(String)
@@ -67,7 +76,7 @@ async function testTypes() {
 async function test() {
   const totals = new Totals()
   if (await build()) {
-    for (const runner of [testRust, testTypeScript, testTypes]) totals.add(await runner())
+    for (const runner of [testRust, testTypeScript, runDrill, testTypes]) totals.add(await runner())
   } else {
     totals.failed += 1
   }

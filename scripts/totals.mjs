@@ -17,6 +17,14 @@ export class Totals {
     this.skipped += Number(found[3])
   }
 
+  /** Takes one line of the output of the drill. */
+  addDrillLine(line) {
+    const found = /^(\d+) passed, (\d+) failed$/.exec(line)
+    if (!found) return
+    this.passed += Number(found[1])
+    this.failed += Number(found[2])
+  }
+
   /** Takes the report of vitest's JSON reporter. */
   addVitestReport(report) {
     this.passed += report.numPassedTests

@@ -1,81 +1,98 @@
-# Builds the addon for every platform, tries each where it runs, and publishes all packages: on a tag such as v1.2.3.
+# Builds the addons of all systems on Linux, tries the package file on each system itself, and publishes all packages: on a
+# tag such as v1.2.3. CONTRIBUTING.md says what has to be done before the first time.
 name: Release
 on:
   push:
     tags: ['v*']
-  # To see that everything builds; publishes nothing.
+  # Builds and tries everything, and publishes nothing.
   workflow_dispatch:
 
 permissions:
   contents: read
 
+defaults:
+  run:
+    shell: bash
+
 jobs:
   build:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/setup-node@v6
+        with: { node-version: 22 }
+      - run: rustup toolchain install stable --profile minimal
+      - run: npm ci --ignore-scripts
+      - run: node scripts/check-versions.mjs
+      - run: npm run build:all
+      - run: npm pack
+      # The README's example, as a test makes sure.
+      - run: cp examples/quickstart.ts example.mjs
+      - uses: actions/upload-artifact@v7
+        with:
+          name: package
+          path: |
+            tetralog-*.tgz
+            example.mjs
+          if-no-files-found: error
+      - uses: actions/upload-artifact@v7
+        with:
+          name: built
+          path: |
+            tetralog.*.node
+            dist
+          if-no-files-found: error
+
+  try:
+    needs: build
     strategy:
       fail-fast: false
       matrix:
         include:
-          - { platform: linux-x64-gnu, runner: ubuntu-24.04, target: x86_64-unknown-linux-gnu }
-          - { platform: linux-arm64-gnu, runner: ubuntu-24.04-arm, target: aarch64-unknown-linux-gnu }
-          - { platform: linux-x64-musl, runner: ubuntu-24.04, target: x86_64-unknown-linux-musl }
-          - { platform: linux-arm64-musl, runner: ubuntu-24.04-arm, target: aarch64-unknown-linux-musl }
-          - { platform: darwin-x64, runner: macos-15-intel, target: x86_64-apple-darwin }
-          - { platform: darwin-arm64, runner: macos-15, target: aarch64-apple-darwin }
-          - { platform: win32-x64-msvc, runner: windows-2025, target: x86_64-pc-windows-msvc }
+          - { platform: linux-x64-gnu, runner: ubuntu-24.04 }
+          - { platform: linux-arm64-gnu, runner: ubuntu-24.04-arm }
+          - { platform: linux-x64-musl, runner: ubuntu-24.04 }
+          - { platform: linux-arm64-musl, runner: ubuntu-24.04-arm }
+          - { platform: darwin-x64, runner: macos-15-intel }
+          - { platform: darwin-arm64, runner: macos-15 }
+          - { platform: win32-x64-msvc, runner: windows-2025 }
     name: ${{ matrix.platform }}
     runs-on: ${{ matrix.runner }}
+    env:
+      TRY: >-
+        npm init --yes && npm install --ignore-scripts ./tetralog-*.tgz &&
+        node example.mjs && node node_modules/tetralog/drill/main.mjs
     steps:
-      - uses: actions/checkout@v5
       - uses: actions/setup-node@v6
         with: { node-version: 22 }
-      - run: rustup toolchain install stable --profile minimal --target ${{ matrix.target }}
-      - if: endsWith(matrix.platform, 'musl')
-        uses: mlugg/setup-zig@v2
-      - if: endsWith(matrix.platform, 'musl')
-        uses: taiki-e/install-action@v2
-        with: { tool: cargo-zigbuild }
-      - run: npm ci --ignore-scripts
-      - run: npm run build -- --target ${{ matrix.target }} ${{ endsWith(matrix.platform, 'musl') && '--cross-compile' || '' }}
+      - uses: actions/download-artifact@v8
+        with: { name: package, path: project }
       - if: ${{ !endsWith(matrix.platform, 'musl') }}
-        run: node dist/examples/quickstart.js
+        run: bash -c "$TRY"
+        working-directory: project
+      # Actions do not run in Alpine on arm64, so the job itself cannot be in the container.
       - if: endsWith(matrix.platform, 'musl')
-        run: docker run --rm -v "$PWD:/work" -w /work node:22-alpine node dist/examples/quickstart.js
-      # Also checks that the addon asks for no newer glibc than Node.js does.
-      - if: endsWith(matrix.platform, 'gnu')
-        run: npx vitest run __test__/package/binding.test.ts
-      - uses: actions/upload-artifact@v4
-        with:
-          name: addon-${{ matrix.platform }}
-          path: tetralog.${{ matrix.platform }}.node
-          if-no-files-found: error
-      # The same on every platform.
-      - if: matrix.platform == 'linux-x64-gnu'
-        uses: actions/upload-artifact@v4
-        with: { name: dist, path: dist }
+        run: docker run --rm -v "$PWD/project:/project" -w /project node:22-alpine sh -c "$TRY"
 
   publish:
     if: github.event_name == 'push'
-    needs: build
+    needs: try
     runs-on: ubuntu-24.04
     permissions:
       contents: read
       # npm trusts this workflow: each package names it as its publisher, so that no secret is needed.
       id-token: write
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v6
+      # Its npm is the first that can publish without a secret.
       - uses: actions/setup-node@v6
         with: { node-version: 24 }
-      - run: npm ci --ignore-scripts
-      - run: node scripts/check-versions.mjs
-      - run: test "v$(npm pkg get version | tr -d '"')" = "$GITHUB_REF_NAME"
+      - run: test "v$(node -p 'require("./package.json").version')" = "$GITHUB_REF_NAME"
       # npm compares it with the repository that this runs in.
       - run: |
           for folder in . npm/*; do
             (cd "$folder" && npm pkg set "repository.url=git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git")
           done
-      - uses: actions/download-artifact@v5
-        with: { pattern: addon-*, path: artifacts }
-      - uses: actions/download-artifact@v5
-        with: { name: dist, path: dist }
-      - run: npx napi artifacts
+      - uses: actions/download-artifact@v8
+        with: { name: built }
       - run: node scripts/release.mjs

@@ -59,6 +59,41 @@ test('an addon of another version is refused', async () => {
   )
 })
 
+/** Loads a copy of the loader on Linux, where Node.js names a C library's loader, and gives the addon that it has chosen. */
+async function choiceOf(linker: string | undefined, addons: readonly string[]) {
+  const folder = copyOfLoader()
+  const { version } = JSON.parse(readFileSync(join(loader, '../package.json'), 'utf8'))
+  for (const libc of addons) {
+    const place = join(folder, 'node_modules', `tetralog-linux-${process.arch}-${libc}`)
+    mkdirSync(place, { recursive: true })
+    const source = `exports.version = () => '${version}'; exports.libc = '${libc}'`
+    writeFileSync(join(place, 'index.js'), source)
+  }
+  const told = join(folder, 'told')
+  if (linker !== undefined) writeFileSync(told, `7f00-7f10 r-xp 0 08:01 1 ${linker}\n`)
+  const { stdout, stderr } = await run(
+    `const fs = process.getBuiltinModule('node:fs')
+    for (const name of ['openSync', 'readFileSync']) {
+      const real = fs[name]
+      fs[name] = (path, ...rest) => real(/^\\/proc\\/self/.test(path) ? process.argv[1] : path, ...rest)
+    }
+    Object.defineProperty(process, 'platform', { value: 'linux' })
+    delete process.env.TETRALOG_ADDON
+    console.log((await import('${pathToFileURL(join(folder, 'binding.mjs'))}')).default.libc)`,
+    [told],
+  )
+  return `${stdout}${stderr}`.trim()
+}
+
+test.each([
+  ['musl', '/lib/ld-musl-x86_64.so.1', ['gnu', 'musl']],
+  ['gnu', '/lib64/ld-linux-x86-64.so.2', ['gnu', 'musl']],
+  ['gnu', '/lib/ld-musl-aarch64.so.1', ['gnu']],
+  ['musl', undefined, ['musl']],
+])('the addon for %s is chosen when Node.js is linked with %s, of %j', async (libc, ...given) => {
+  expect(await choiceOf(...given)).toBe(libc)
+})
+
 test.runIf(process.platform === 'linux')(
   'the addon runs with the glibc that Node.js asks for',
   () => {

@@ -3,7 +3,15 @@
 import { beforeAll, describe, expect, test, vi } from 'vitest'
 import addon from '#binding'
 import { run } from '../helpers/child.js'
-import { addonWithFaults, drill, EDQUOT, EIO, ENOSPC, type Fault, PANIC } from '../helpers/drill.js'
+import {
+  addonWithFaults,
+  EDQUOT,
+  EIO,
+  ENOSPC,
+  type Fault,
+  PANIC,
+  rehearsal,
+} from '../helpers/rehearsal.js'
 import { temporaryFolder } from '../helpers/stores.js'
 
 vi.setConfig({ testTimeout: 90_000 })
@@ -38,7 +46,7 @@ const unharmed = {
 }
 
 async function poisons(fault: Fault, options = {}): Promise<void> {
-  const found = await drill(fault, options)
+  const found = await rehearsal(fault, options)
   expect(found).toMatchObject({ ...poisoned, reopened: ['nothing'], unmet: 0 })
   expect(found.rejected).toBeGreaterThan(0)
   expect(found.events).toBe(found.appended)
@@ -99,7 +107,7 @@ describe('a panic', () => {
   })
 
   test('while opening rejects it, and the next try works', async () => {
-    const found = await drill({ operation: 'sync', path: LOG, errno: PANIC, times: FOREVER })
+    const found = await rehearsal({ operation: 'sync', path: LOG, errno: PANIC, times: FOREVER })
     expect(found).toMatchObject({ ...poisoned, reopened: [POISONED, 'nothing'] })
     expect(found.events).toBe(found.appended)
   })
@@ -127,7 +135,7 @@ describe('an error', () => {
   )
 
   test('that lasts fails the next opening too, with the reason, until the disk works', async () => {
-    const found = await drill({ operation: 'sync', path: LOG, errno: EIO, times: FOREVER })
+    const found = await rehearsal({ operation: 'sync', path: LOG, errno: EIO, times: FOREVER })
     expect(found).toMatchObject({ ...poisoned, reopened: ['ERR_IO false', 'nothing'] })
     expect(found.events).toBe(found.appended)
   })
@@ -137,7 +145,7 @@ describe('an error', () => {
     ['of HEAD', { operation: 'write_at', path: 'HEAD', errno: EIO, times: FOREVER }],
     ['of giving space back', { operation: 'release', path: LOG, errno: EIO, times: FOREVER }],
   ])('%s harms nothing', async (_, fault) => {
-    const found = await drill(fault)
+    const found = await rehearsal(fault)
     expect(found).toMatchObject(unharmed)
     expect(found.unmet).toBeLessThan(FOREVER)
     expect(found.events).toBe(found.appended)
@@ -150,7 +158,7 @@ test.each([
 ])(
   'where %s for a segment, appends are refused until there is, and reads go on',
   async (_, errno) => {
-    const found = await drill({ operation: 'allocate', path: SEGMENTS, errno, times: FOREVER })
+    const found = await rehearsal({ operation: 'allocate', path: SEGMENTS, errno, times: FOREVER })
     const full = 'ERR_DISK_FULL false'
     const later = [full, found.later[1]]
     expect(found).toMatchObject({ ...unharmed, rejected: found.rejected, reasons: [full], later })
@@ -166,7 +174,7 @@ test.each<[string, string, string]>([
 ])(
   'where the next segment cannot be %s, appends are refused, and nothing is lost',
   async (_, operation, path) => {
-    const found = await drill({ operation, path, errno: EIO, times: FOREVER })
+    const found = await rehearsal({ operation, path, errno: EIO, times: FOREVER })
     const refused = 'ERR_IO false'
     const later = [refused, found.later[1]]
     expect(found).toMatchObject({

@@ -54,19 +54,22 @@ async function startRegistry() {
   variables = [`npm_config_registry=${registry}`, `npm_config_userconfig=${settings}`]
 }
 
-/** Copies the files that a release needs, with the addon for this platform and placeholders for the others. */
+/** Marks dist/ and the addons of a copy as made for a release of that copy. Addons that are not there become placeholders. */
+const MARK = `
+import { appendFileSync } from 'node:fs'
+import { addonOf, platforms } from './scripts/platforms/list.mjs'
+import { addonMark, markDist } from './scripts/sources.mjs'
+for (const platform of platforms) appendFileSync(addonOf(platform), addonMark('release'))
+markDist()`
+
+/** Copies the files that a release needs, with the addons that are built. */
 function releaseFolder() {
   const folder = project()
+  const folders = ['dist', 'docs', 'drill', 'examples', 'benchmark/results', 'npm', 'scripts']
   const files = ['index.d.cts', 'binding.mjs', 'package.json', 'README.md', 'LICENSE']
-  for (const name of ['dist', 'npm', 'scripts', ...files])
-    cpSync(join(root, name), join(folder, name), { recursive: true })
   const built = readdirSync(root).filter((name) => /^tetralog\..*\.node$/.test(name))
-  for (const platform of readdirSync(join(folder, 'npm'))) {
-    const name = `tetralog.${platform}.node`
-    const target = join(folder, 'npm', platform, name)
-    if (built.includes(name)) copyFileSync(join(root, name), target)
-    else writeFileSync(target, 'for another platform')
-  }
+  for (const name of [...folders, ...files, ...built])
+    cpSync(join(root, name), join(folder, name), { recursive: true })
   return folder
 }
 
@@ -83,6 +86,8 @@ function installed(folder: string): string[] {
 test('a release is installed with the addon for this platform, and without Rust', async () => {
   const folder = releaseFolder()
   const release = () => run(folder, 'env', ...variables, process.execPath, 'scripts/release.mjs')
+  await expect(release()).rejects.toThrow('Nothing was published: run "npm run build:all"')
+  await run(folder, process.execPath, '--input-type=module', '--eval', MARK)
   await release()
   expect((await release()).match(/is published already/g)).toHaveLength(8)
 
@@ -92,6 +97,8 @@ test('a release is installed with the addon for this platform, and without Rust'
   expect(installed(withNpm)).toHaveLength(2)
   expect(readdirSync(join(withNpm, 'node_modules/tetralog'))).not.toContain('scripts')
   expect(await run(withNpm, process.execPath, 'example.mjs')).toBe(printed)
+  const drill = ['node_modules/tetralog/drill/main.mjs', 'renamed']
+  expect(await run(withNpm, process.execPath, ...drill)).toMatch(/^1 passed, 0 failed$/m)
 
   const withPnpm = project()
   copyFileSync(settings, join(withPnpm, '.npmrc'))

@@ -1,4 +1,4 @@
-// A drill, which is a program with the addon whose disk fails on request. It appends until something fails. Then it
+// A rehearsal, which is a program with the addon whose disk fails on request. It appends until something fails. Then it
 // tries what the failed store still does, and what the next opener finds.
 import { execFile } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
@@ -129,7 +129,7 @@ export function addonWithFaults(): Promise<string> {
 }
 
 /** Fails unless the process ends by itself. */
-export async function drill(fault: Fault, options: StoreOptions = {}): Promise<Found> {
+export async function rehearsal(fault: Fault, options: StoreOptions = {}): Promise<Found> {
   const given = JSON.stringify({
     options: { segmentMaxBytes: 1 << 20, ...options },
     fault,

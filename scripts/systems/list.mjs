@@ -1,0 +1,81 @@
+// @ts-check
+// The systems that run on a Linux machine with x64, and how Node.js is started on each.
+import { existsSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { cache, Missing, muslNode, muslRoot, need, officialNode } from './fetch.mjs'
+import { wineNode } from './wine.mjs'
+
+/**
+ * @typedef {object} Node
+ * @property {readonly string[]} command
+ * @property {NodeJS.ProcessEnv} [env]
+ *
+ * @typedef {object} System
+ * @property {string} name
+ * @property {string} platform Whose Node.js it runs.
+ * @property {string} how
+ * @property {() => Node} prepare Fetches what it needs, or throws `Missing`.
+ * @property {boolean} [isEmulated] Whether its processor is, which is slow.
+ */
+
+/** Where Debian's libraries for arm64 are. */
+const ARM_GLIBC = '/usr/aarch64-linux-gnu'
+
+/** @param {string} word */
+const quoted = (word) => `'${word.replaceAll("'", "'\\''")}'`
+
+/**
+ * Gives a Node.js that the kernel cannot start by itself. A script starts it, and is its `process.execPath`, so that it can
+ * start further processes.
+ *
+ * @param {string} name
+ * @param {readonly string[]} command
+ * @returns {Node}
+ */
+function throughScript(name, command) {
+  const script = join(cache, `${name}.sh`)
+  const preload = join(cache, `${name}.cjs`)
+  writeFileSync(preload, `process.execPath = ${JSON.stringify(script)}\n`)
+  const words = [...command, '--require', preload].map(quoted).join(' ')
+  writeFileSync(script, `#!/bin/sh\nexec ${words} "$@"\n`, { mode: 0o755 })
+  return { command: [script] }
+}
+
+function qemu() {
+  const command = 'qemu-aarch64-static'
+  need('arm64 runs in qemu: on Debian, install qemu-user-static', [command, '--version'])
+  // Signed pointers are slow to emulate, and this processor has none.
+  return [command, '-cpu', 'cortex-a72']
+}
+
+function armWithGlibc() {
+  const emulator = qemu()
+  if (!existsSync(`${ARM_GLIBC}/lib/libstdc++.so.6`)) {
+    throw new Missing('arm64 needs its libraries: on Debian, install libstdc++6-arm64-cross.')
+  }
+  return throughScript('arm64-gnu', [...emulator, '-L', ARM_GLIBC, officialNode('linux-arm64')])
+}
+
+const armWithMusl = () =>
+  throughScript('arm64-musl', [...qemu(), '-L', muslRoot('arm64'), muslNode('aarch64')])
+
+const x64WithMusl = () =>
+  throughScript('x64-musl', [
+    join(muslRoot('amd64'), 'lib/ld-musl-x86_64.so.1'),
+    muslNode('x86_64'),
+  ])
+
+const x64WithGlibc = () => ({ command: [officialNode('linux-x64')] })
+
+/** @type {(name: string, how: string, prepare: () => Node) => System} */
+const system = (name, how, prepare) => ({ name, platform: name, how, prepare })
+
+/** @type {readonly System[]} */
+export const systems = [
+  system('linux-x64-gnu', 'natively', x64WithGlibc),
+  system('linux-x64-musl', 'natively', x64WithMusl),
+  { ...system('portable', "macOS's code on Linux", x64WithGlibc), platform: 'linux-x64-gnu' },
+  system('win32-x64-msvc', 'in wine', wineNode),
+  { ...system('linux-arm64-gnu', 'in qemu', armWithGlibc), isEmulated: true },
+  { ...system('linux-arm64-musl', 'in qemu', armWithMusl), isEmulated: true },
+]

@@ -1,0 +1,132 @@
+// @ts-check
+// The program behind `npm run test:systems`: installs the package file in an empty project, and runs the README's example and
+// the drill on each system that can run here, or on those that are named. Ends with the line "N passed, N failed".
+//
+//   --package FILE   takes this package file, and makes none
+//   --quick          builds the addons that are outdated quickly, not as for a package
+//   --tests          runs the project's own tests too
+//   --test PART      runs those of them whose files have this in their path; may be given several times
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join, resolve } from 'node:path'
+import { parseArgs } from 'node:util'
+import { addonOf, ownPlatform } from '../platforms/list.mjs'
+import { fail } from '../run.mjs'
+import { Totals } from '../totals.mjs'
+import { Missing } from './fetch.mjs'
+import { systems } from './list.mjs'
+import { addQuickAddons, exampleOf, install, pack, portableAddon } from './project.mjs'
+import { start } from './start.mjs'
+import { runTests, TEST_FOLDERS } from './tests.mjs'
+
+/** @import { Node, System } from './list.mjs' */
+
+function readArguments() {
+  try {
+    return parseArgs({
+      allowPositionals: true,
+      options: {
+        package: { type: 'string' },
+        quick: { type: 'boolean', default: false },
+        tests: { type: 'boolean' },
+        test: { type: 'string', multiple: true },
+      },
+    })
+  } catch {
+    return fail('The options are --package FILE, --quick, --tests and --test PART.')
+  }
+}
+
+const { values, positionals: named } = readArguments()
+const names = systems.map(({ name }) => name)
+const unknown = named.find((name) => !names.includes(name))
+if (unknown !== undefined) fail(`There is no system ${unknown}, only ${names.join(', ')}.`)
+if (ownPlatform() !== 'linux-x64-gnu') {
+  fail('Other systems run on Linux with glibc on x64: "node drill/main.mjs" tries this machine.')
+}
+// npm starts scripts at the root of the project.
+const given = values.package && resolve(process.env.INIT_CWD ?? '.', values.package)
+if (given && !existsSync(given)) fail(`There is no package file ${given}.`)
+const testFiles = values.test ?? (values.tests ? TEST_FOLDERS : [])
+
+const totals = new Totals()
+/** @type {string[]} One line for each system. */
+const summary = []
+
+/**
+ * Leaves a system out if something that it needs is missing.
+ *
+ * @param {System} system
+ * @param {unknown} error
+ */
+function leaveOut(system, error) {
+  if (!(error instanceof Missing)) throw error
+  summary.push(`${system.name} is left out. ${error.message}`)
+  totals.skipped += 1
+}
+
+/** @type {(node: Node, project: string, installed: string) => Promise<Totals>} */
+async function runExample(node, project, installed) {
+  const { source, printed } = exampleOf(installed)
+  const folder = mkdtempSync(join(project, 'example-'))
+  writeFileSync(join(folder, 'example.mjs'), source)
+  const { code, output } = await start(node, ['example.mjs'], folder)
+  const result = new Totals()
+  if (code === 0 && output === printed) result.passed += 1
+  else result.failed += 1
+  return result
+}
+
+/** @type {(node: Node, project: string) => Promise<Totals>} */
+async function runDrill(node, project) {
+  const { code, output } = await start(node, ['node_modules/tetralog/drill/main.mjs'], project)
+  const result = new Totals()
+  for (const line of output.split('\n')) result.addDrillLine(line)
+  return result.settle('The drill', code)
+}
+
+/** @type {(system: System, plain: Node, project: string, installed: string) => Promise<void>} */
+async function trySystem(system, plain, project, installed) {
+  console.log(`\n== ${system.name}, ${system.how}`)
+  const portable = system.name === 'portable' ? await portableAddon() : undefined
+  /** @param {string | undefined} addon Without one, the package chooses. */
+  const nodeWith = (addon) => ({ ...plain, env: { ...plain.env, TETRALOG_ADDON: addon } })
+  /** @type {string[]} */
+  const parts = []
+  /** @type {(part: string, result: Totals) => void} */
+  const note = (part, result) => {
+    totals.add(result)
+    parts.push(`${part} ${result}`)
+  }
+  note('example', await runExample(nodeWith(portable), project, installed))
+  note('drill', await runDrill(nodeWith(portable), project))
+  try {
+    const addon = portable ?? join(installed, addonOf(system))
+    if (testFiles.length > 0) note('tests', await runTests(system, nodeWith(addon), testFiles))
+  } finally {
+    summary.push(`${system.name}, ${system.how}: ${parts.join('; ')}`)
+  }
+}
+
+/** @type {Map<System, Node>} */
+const ready = new Map()
+for (const system of systems.filter(({ name }) => named.length === 0 || named.includes(name))) {
+  try {
+    ready.set(system, system.prepare())
+  } catch (error) {
+    leaveOut(system, error)
+  }
+}
+
+if (ready.size > 0) {
+  const project = mkdtempSync(join(tmpdir(), 'tetralog-systems-'))
+  process.on('exit', () => rmSync(project, { recursive: true, force: true }))
+  const platforms = [...new Set([...ready.keys()].map(({ platform }) => platform))]
+  const installed = await install(project, given || (await pack(project, platforms, values.quick)))
+  if (values.quick && !given) await addQuickAddons(installed, platforms)
+  for (const [system, node] of ready) {
+    await trySystem(system, node, project, installed).catch((error) => leaveOut(system, error))
+  }
+}
+console.log(`\n${summary.join('\n')}\n\n${totals}`)
+process.exitCode = totals.failed === 0 ? 0 : 1

@@ -1,0 +1,94 @@
+// @ts-check
+// Makes the package file and the addons that systems need, and installs them in an empty project.
+import {
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  writeFileSync,
+} from 'node:fs'
+import { join } from 'node:path'
+import { build, installAddon } from '../build.mjs'
+import { crossBuild } from '../platforms/cross.mjs'
+import { addonOf, libraryOf, platforms } from '../platforms/list.mjs'
+import { fail, run, targetFolder } from '../run.mjs'
+import { addonMark, isAddonCurrent } from '../sources.mjs'
+import { cache } from './fetch.mjs'
+
+/**
+ * Packs the clone into a folder, and gives the file. A quick package has the addons that lie in the clone.
+ *
+ * @param {string} folder
+ * @param {readonly string[]} names Of the platforms that it is for.
+ * @param {boolean} isQuick
+ */
+export async function pack(folder, names, isQuick) {
+  const isBuilt = isQuick
+    ? await build()
+    : (await run(process.execPath, ['scripts/build-all.mjs', ...names])) === 0
+  const args = ['pack', '--loglevel=error', '--pack-destination', folder]
+  if (!isBuilt || (await run('npm', isQuick ? [...args, '--ignore-scripts'] : args)) !== 0) {
+    fail('The package file was not made.')
+  }
+  return join(folder, readdirSync(folder).find((name) => name.endsWith('.tgz')) ?? '')
+}
+
+/**
+ * Installs a package file as a user does, but without scripts and a registry. Gives the folder of the package.
+ *
+ * @param {string} project
+ * @param {string} file
+ */
+export async function install(project, file) {
+  writeFileSync(join(project, 'package.json'), '{}\n')
+  const options = ['--prefix', project, '--ignore-scripts', '--offline', '--loglevel=error']
+  if ((await run('npm', ['install', ...options, file])) !== 0) fail(`${file} was not installed.`)
+  return join(project, 'node_modules/tetralog')
+}
+
+/**
+ * Puts quickly built addons into an installed package, for the platforms of which the clone has no current one. They stay out
+ * of the clone, whose packages take only optimised addons.
+ *
+ * @param {string} installed
+ * @param {readonly string[]} names
+ */
+export async function addQuickAddons(installed, names) {
+  const lacking = platforms.filter(
+    (platform) =>
+      names.includes(platform.name) &&
+      !isAddonCurrent(addonOf(platform), ['quick', 'release', 'symbols']),
+  )
+  if (lacking.length === 0) return
+  await crossBuild(lacking, 'quick', (platform, file) => {
+    copyFileSync(file, join(installed, addonOf(platform)))
+  })
+}
+
+/** Gives the addon for this machine that has the code of macOS in the place of that of Linux. It is built if it is outdated. */
+export async function portableAddon() {
+  const addon = join(cache, 'tetralog.portable.node')
+  const mark = `${addonMark('quick')}-portable`
+  if (existsSync(addon) && readFileSync(addon).includes(mark)) return addon
+  const args = ['-p', 'tetralog-node', '--profile', 'quick', '--features', 'tetralog-core/portable']
+  if ((await run('cargo', ['build', ...args], { env: { TETRALOG_BUILT_FROM: mark } })) !== 0) {
+    fail('The portable addon was not built.')
+  }
+  mkdirSync(cache, { recursive: true })
+  installAddon(join(targetFolder, 'quick', libraryOf('linux')), addon)
+  return addon
+}
+
+/**
+ * Gives the first example of a package's README, and what it prints.
+ *
+ * @param {string} installed
+ */
+export function exampleOf(installed) {
+  const readme = readFileSync(join(installed, 'README.md'), 'utf8')
+  /** @param {string} language */
+  const block = (language) =>
+    new RegExp(`^\`\`\`${language}\\n([^]*?)^\`\`\``, 'm').exec(readme)?.[1]
+  return { source: block('js') ?? '', printed: block('text') }
+}
