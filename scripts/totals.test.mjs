@@ -9,6 +9,14 @@ function vitestReport(passed, failed, testResults = []) {
 }
 
 describe('totals', () => {
+  test('take the last line of the drill, and none of its checks', () => {
+    const totals = new Totals()
+    for (const line of ['ok    a check (1 ms)', '      5 passed, 5 failed', '18 passed, 1 failed']) {
+      totals.addDrillLine(line)
+    }
+    expect(`${totals}`).toBe('18 passed, 1 failed')
+  })
+
   test('add up what all runs of cargo test say', () => {
     const totals = new Totals()
     for (const line of [
