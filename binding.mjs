@@ -10,18 +10,14 @@ function failure(message, cause) {
   return Object.assign(new Error(message, { cause }), { code: 'ERR_ADDON' })
 }
 
-/** Whether Node.js is linked with musl. Its file names its loader near the start; `process.report` would take 20 ms. */
+/** Whether Node.js runs with musl. `process.report` would take 20 ms to tell. */
 function isMusl() {
-  const { closeSync, openSync, readSync } = process.getBuiltinModule('node:fs')
-  const start = Buffer.alloc(4096)
   try {
-    const file = openSync('/proc/self/exe')
-    readSync(file, start)
-    closeSync(file)
+    return process.getBuiltinModule('node:fs').readFileSync('/proc/self/maps').includes('/ld-musl-')
   } catch {
     // Both addons are tried in any case.
+    return false
   }
-  return start.includes('/ld-musl-')
 }
 
 /** Gives the endings of the addons' names that may fit this system, the best first. */
