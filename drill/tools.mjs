@@ -1,6 +1,6 @@
 // @ts-check
 // Stores and folders for checks, which are closed and removed when the check ends.
-import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeSync } from 'node:fs'
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Store } from 'tetralog'
@@ -62,28 +62,40 @@ export async function fill(store, count, padding = PADDING) {
 }
 
 /**
- * Gives the paths of all files below a folder.
+ * Gives what a call reads, or undefined if that is gone: an open store removes files and folders at any time.
  *
- * @param {string} folder
+ * @template T
+ * @param {() => T} read
  */
-export function filesIn(folder) {
-  const paths = readdirSync(folder, { recursive: true }).map((name) => join(folder, `${name}`))
-  return paths.filter((path) => statSync(path, { throwIfNoEntry: false })?.isFile())
+function unlessGone(read) {
+  try {
+    return read()
+  } catch (error) {
+    if (/** @type {NodeJS.ErrnoException} */ (error).code === 'ENOENT') return undefined
+    throw error
+  }
 }
 
 /**
- * Gives the paths of the files below a folder that have a text. An open store may remove files meanwhile.
+ * Gives the paths of all files below a folder.
+ *
+ * @param {string} folder
+ * @returns {string[]}
+ */
+export function filesIn(folder) {
+  const entries = unlessGone(() => readdirSync(folder, { withFileTypes: true })) ?? []
+  return entries.flatMap((entry) => {
+    const path = join(folder, entry.name)
+    return entry.isDirectory() ? filesIn(path) : [path]
+  })
+}
+
+/**
+ * Gives the paths of the files below a folder that have a text.
  *
  * @param {string} folder
  * @param {string} text
  */
 export function filesWith(folder, text) {
-  return filesIn(folder).filter((path) => {
-    try {
-      return readFileSync(path).includes(text)
-    } catch (error) {
-      if (/** @type {NodeJS.ErrnoException} */ (error).code === 'ENOENT') return false
-      throw error
-    }
-  })
+  return filesIn(folder).filter((path) => unlessGone(() => readFileSync(path))?.includes(text))
 }

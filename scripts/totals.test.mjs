@@ -11,7 +11,11 @@ function vitestReport(passed, failed, testResults = []) {
 describe('totals', () => {
   test('take the last line of the drill, and none of its checks', () => {
     const totals = new Totals()
-    for (const line of ['ok    a check (1 ms)', '      5 passed, 5 failed', '18 passed, 1 failed']) {
+    for (const line of [
+      'ok    a check (1 ms)',
+      '      5 passed, 5 failed',
+      '18 passed, 1 failed',
+    ]) {
       totals.addDrillLine(line)
     }
     expect(`${totals}`).toBe('18 passed, 1 failed')

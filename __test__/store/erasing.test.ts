@@ -19,12 +19,22 @@ const PERSON = {
 }
 const TEXTS = Object.values(PERSON)
 
+/** Gives the bytes of a file, or none if an open store has removed it since it was listed. */
+function bytesOf(path: string): Buffer {
+  try {
+    return readFileSync(path)
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return Buffer.alloc(0)
+    throw error
+  }
+}
+
 /** Gives the texts that are in a file below a directory, with the name of the file. */
 function found(directory: string, texts: readonly string[] = TEXTS): string[] {
   return readdirSync(directory, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile())
     .flatMap(({ parentPath, name }) => {
-      const bytes = readFileSync(join(parentPath, name))
+      const bytes = bytesOf(join(parentPath, name))
       return texts.filter((text) => bytes.includes(text)).map((text) => `${name}: ${text}`)
     })
 }

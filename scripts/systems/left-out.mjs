@@ -1,5 +1,43 @@
 // @ts-check
 // The project's tests that cannot run on a system, and why.
 
+const WINDOWS = ['win32-x64-msvc']
+
 /** @type {readonly { test: string, systems: readonly string[], reason: string }[]} `test` is a part of the name. */
-export const LEFT_OUT = []
+export const LEFT_OUT = [
+  {
+    test: 'names the process that holds the lock, not the last writer',
+    systems: ['portable', ...WINDOWS],
+    reason: 'It locks with the command flock, and only Linux tells the pid of such a program.',
+  },
+  {
+    test: 'if it is a pipe with a name',
+    systems: WINDOWS,
+    reason: 'Windows has no mkfifo.',
+  },
+  {
+    test: 'ends with an error when the store is repaired',
+    systems: WINDOWS,
+    reason: 'It writes a mapped file anew, which Windows refuses.',
+  },
+  {
+    test: 'neither keep the files nor lose their place',
+    systems: WINDOWS,
+    reason: 'Readers do keep files on Windows: the drill checks that compact() says so.',
+  },
+  {
+    test: 'a folder that is taken away',
+    systems: WINDOWS,
+    reason: 'The engine relies on Windows to refuse that for an open store; wine allows a move.',
+  },
+  {
+    test: 'followers say so when',
+    systems: WINDOWS,
+    reason: 'They take the folder of an open store away too, and wine makes no symbolic links.',
+  },
+  {
+    test: 'events whose files were cut after closing',
+    systems: WINDOWS,
+    reason: 'Events need no file on Windows, so they stay readable.',
+  },
+]

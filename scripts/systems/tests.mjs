@@ -31,7 +31,7 @@ export async function runTests(system, node, files) {
   const leftOut = LEFT_OUT.filter(({ systems }) => systems.includes(system.name))
   for (const { test, reason } of leftOut) console.log(`Left out: "${test}". ${reason}`)
   const names = leftOut.map(({ test }) => test.replace(/[^\w ]/g, '\\$&'))
-  const report = join(cache, 'report.json')
+  const report = join(cache, `report-${system.name}.json`)
   rmSync(report, { force: true })
   const timeout = system.isEmulated ? 600_000 : 120_000
   const args = [
