@@ -90,9 +90,12 @@ test.each([
   ['gnu', '/lib64/ld-linux-x86-64.so.2', ['gnu', 'musl']],
   ['gnu', '/lib/ld-musl-aarch64.so.1', ['gnu']],
   ['musl', undefined, ['musl']],
-])('the addon for %s is chosen when Node.js is linked with %s, of %j', async (libc, ...given) => {
-  expect(await choiceOf(...given)).toBe(libc)
-})
+])(
+  'the addon for %s is chosen when Node.js is linked with %s, of %j',
+  async (libc, linker, addons) => {
+    expect(await choiceOf(linker, addons)).toBe(libc)
+  },
+)
 
 test.runIf(process.platform === 'linux')(
   'the addon runs with the glibc that Node.js asks for',
