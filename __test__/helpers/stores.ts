@@ -4,11 +4,16 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, describe } from 'vitest'
 import { type RecordedEvent, Store, type StoreOptions } from '../../index.js'
+import { serveOptions } from '../../src/arguments/serve-options.js'
+import { partsOf } from '../../src/event-log.js'
 
 const stores = new Set<Store>()
 const folders = new Set<string>()
 
 afterEach(async () => {
+  // A client goes before its server.
+  if (WAY === 'connected')
+    for (const store of [...stores].reverse()) await store.close().catch(() => {})
   await Promise.allSettled([...stores].map((store) => store.close()))
   stores.clear()
   for (const folder of folders) rmSync(folder, { recursive: true, force: true })
@@ -21,12 +26,28 @@ export function temporaryFolder(): string {
   return folder
 }
 
+/** With `TETRALOG_WAY` the stores of all tests are reached over the link. vitest.config.ts names the files that run so. */
+export const WAY = process.env.TETRALOG_WAY as 'shared' | 'connected' | undefined
+
 export async function openStore(path: string | URL, options?: StoreOptions): Promise<Store> {
-  return keep(await Store.open(path, options))
+  if (WAY === 'shared' && !options?.readOnly)
+    return keep(await Store.open(path, { ...options, shared: true }))
+  return keep(await inWay(await Store.open(path, options), options))
 }
 
 export async function memoryStore(options?: { maxPayloadBytes?: number }): Promise<Store> {
-  return keep(await Store.memory(options))
+  if (WAY === 'shared') return openStore(temporaryFolder(), { ...options, durability: 'none' })
+  return keep(await inWay(await Store.memory(options)))
+}
+
+/** Gives a client of a store, whose `close()` closes both. The server runs in this thread, which saves starting one. */
+async function inWay(store: Store, { upcast, schemas }: StoreOptions = {}): Promise<Store> {
+  if (WAY !== 'connected') return store
+  const { listen } = await import('../../src/server/listen.js')
+  const server = await listen(keep(store), serveOptions({ host: '127.0.0.1', port: 0 }))
+  const client = await Store.connect(server.url, { token: server.token, upcast, schemas })
+  partsOf(client, 'close').shutdown.last = () => server.close().finally(() => store.close())
+  return client
 }
 
 function keep(store: Store): Store {
@@ -37,7 +58,7 @@ function keep(store: Store): Store {
 /** Runs the same tests for a store on disk and for one in memory. */
 export function onEachBackend(claims: (make: () => Promise<Store>) => void): void {
   describe('on disk', () => claims(() => openStore(temporaryFolder(), { durability: 'none' })))
-  describe('in memory', () => claims(() => memoryStore()))
+  if (WAY === undefined) describe('in memory', () => claims(() => memoryStore()))
 }
 
 export const positions = (events: readonly { position: number }[]): number[] =>

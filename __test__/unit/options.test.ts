@@ -54,6 +54,7 @@ describe('options', () => {
       segmentMaxBytes: 2 ** 20,
       networkFileSystem: true,
       lockTimeoutMs: 5,
+      shared: false,
     })
   })
 

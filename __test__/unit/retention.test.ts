@@ -30,7 +30,7 @@ test('a rule that is removed while it is applied hides nothing more', async () =
     },
   }
   const rules = new RetentionRules(
-    { native } as unknown as Session,
+    { native, addon: native } as unknown as Session,
     state as unknown as StateLog,
     { readOnly: false } as StoreInfo,
     systemTime,
@@ -67,7 +67,7 @@ test('a rule is applied each minute while files are compacted, however long that
   }
   const time = new MovedTime(0)
   const rules = new RetentionRules(
-    { native } as unknown as Session,
+    { native, addon: native } as unknown as Session,
     state as unknown as StateLog,
     { readOnly: false } as StoreInfo,
     time,

@@ -2,6 +2,7 @@
 import { consumerClosed } from '../engine/errors.js'
 import { rejectTraced } from '../engine/rejection.js'
 import { Follower } from '../follow/follower.js'
+import { nextTick } from '../platform.js'
 import { publishChange } from '../telemetry.js'
 import type { EventType, RecordedEvent } from '../types.js'
 import { type EventDelivery, presentDelivery } from './delivery.js'
@@ -214,6 +215,8 @@ export class LogConsumer implements Running {
 
   async #takeEvents(): Promise<void> {
     const { schedule, options } = this.#parts
+    // The caller of consume() has the consumer before its handler is called.
+    await new Promise<void>(nextTick)
     try {
       for (;;) {
         while (!schedule.hasRoom) await this.#room()

@@ -2,11 +2,12 @@
 import { inspect } from 'node:util'
 import { integer, readFields } from '../arguments/options.js'
 import { closed, consumerClosed, hasCode } from '../engine/errors.js'
+import { withCallerStack } from '../engine/rejection.js'
 import { type Inspecting, shown, shownFilters } from '../inspection.js'
 import { offAbort, onAbort } from '../loop/abort.js'
 import { KeepAlive } from '../loop/alive.js'
 import { inPresentContext } from '../loop/context.js'
-import { wait } from '../platform.js'
+import { pause, wait } from '../platform.js'
 import { readHead } from '../read/single-events.js'
 import type { Consumer } from '../types.js'
 import { CLOSING_MS, LogConsumer } from './consumer.js'
@@ -15,6 +16,13 @@ import { type Job, prepare } from './start.js'
 
 /** The pause before the writer is asked again for a consumer that nobody runs at the moment. */
 const PAUSE_MS = 20
+
+const isWriterAway = (error: unknown): boolean =>
+  hasCode(error, 'ERR_UNREACHABLE') || hasCode(error, 'ERR_LOCKED')
+
+/** Whether an error ends a run, and not the consumer. Events after the saved place come again, here or elsewhere. */
+const isInterruption = (error: unknown): boolean =>
+  isWriterAway(error) || hasCode(error, 'ERR_CONSUMER_RUNNING')
 
 export class HeldConsumer implements Consumer {
   readonly stopped: Promise<void>
@@ -25,6 +33,7 @@ export class HeldConsumer implements Consumer {
   /** Keeps the process alive while it stands by. */
   readonly #alive = new KeepAlive()
   #keepsAlive = true
+  #holds = false
   #running: LogConsumer | undefined
   /** The place at which it has stopped running. */
   #position = -1
@@ -41,15 +50,24 @@ export class HeldConsumer implements Consumer {
   /** Resolves when the consumer runs, or stands by. `onEnd` is called when it has ended. */
   static async begin(job: Job, onEnd: () => void): Promise<Consumer> {
     const consumer = new HeldConsumer(job, onEnd)
-    await new Promise<void>((resolve, reject) => {
+    const { open, name, holder, options } = job
+    const begun = new Promise<void>((resolve, reject) => {
       consumer.#begun = { resolve, reject }
-      const { open, name, holder } = job
-      const ask = inPresentContext((question: HolderQuestion) => consumer.#answer(question))
-      consumer.#alive.set(true)
-      open.writer
-        .call('holdConsumer', { name, holder }, { signal: consumer.#hold.signal, ask })
-        .catch((error: unknown) => consumer.#fail(error))
     })
+    const ask = inPresentContext((question: HolderQuestion) => consumer.#answer(question))
+    const abort = (): void => consumer.#fail(options.signal?.reason)
+    consumer.#alive.set(true)
+    onAbort(options.signal, abort)
+    open.writer
+      .call('holdConsumer', { name, holder }, { signal: consumer.#hold.signal, ask })
+      .catch((error: unknown) => consumer.#fail(error))
+    try {
+      await begun
+    } catch (error) {
+      throw withCallerStack(error, HeldConsumer.begin)
+    } finally {
+      offAbort(options.signal, abort)
+    }
     return consumer
   }
 
@@ -82,13 +100,33 @@ export class HeldConsumer implements Consumer {
       const running = this.#running
       return running && { value: await running[question.to](question.given as never) }
     }
-    const change = question.to === 'run' ? () => this.#run() : () => this.#standBy()
-    this.#changing = this.#changing.then(change).catch((error: unknown) => {
-      // The writer says what to do when the name has gone to another process.
-      if (!hasCode(error, 'ERR_CONSUMER_RUNNING')) this.#fail(error)
-    })
-    await this.#changing
+    this.#holds = question.to === 'run'
+    await this.#change()
     return undefined
+  }
+
+  /** Runs or stands by, as the writer has said last. */
+  #change(): Promise<void> {
+    this.#changing = this.#changing
+      .then(() => (this.#holds ? this.#run() : this.#standBy()))
+      .catch((error: unknown) => this.#takeFailure(error))
+    return this.#changing
+  }
+
+  #takeFailure(error: unknown): void {
+    // The writer says what to do when the name has gone to another process.
+    if (hasCode(error, 'ERR_CONSUMER_RUNNING')) return
+    if (this.#begun === undefined && isWriterAway(error)) this.#startAgain()
+    else this.#fail(error)
+  }
+
+  /** Goes on from the saved place when the writer is back. */
+  #startAgain(): void {
+    if (this.#ending !== undefined) return
+    this.#position = this.position
+    this.#running = undefined
+    this.#applyKeepsAlive()
+    void pause(PAUSE_MS).then(() => this.#change())
   }
 
   async #run(): Promise<void> {
@@ -100,12 +138,11 @@ export class HeldConsumer implements Consumer {
     this.#running = running
     this.#applyKeepsAlive()
     running.stopped.then(
-      async () => {
-        if (this.#running === running) await this.end()
+      () => {
+        if (this.#running === running) void this.end()
       },
-      async (error: unknown) => {
-        if (this.#running === running && !hasCode(error, 'ERR_CONSUMER_RUNNING'))
-          await this.#fail(error)
+      (error: unknown) => {
+        if (this.#running === running) this.#takeFailure(error)
       },
     )
   }
@@ -152,7 +189,7 @@ export class HeldConsumer implements Consumer {
         )
           return
       } catch (error) {
-        const isLost = running !== this.#running || hasCode(error, 'ERR_CONSUMER_RUNNING')
+        const isLost = running !== this.#running || isInterruption(error)
         if (running === undefined ? !this.#hold.signal.aborted : !isLost) throw error
       }
       await wait(PAUSE_MS)
@@ -205,7 +242,7 @@ export class HeldConsumer implements Consumer {
     offAbort(this.#job.options.signal, this.#onAbort)
     const ended = await this.#running?.stopped.then(
       () => undefined,
-      (error: unknown) => (hasCode(error, 'ERR_CONSUMER_RUNNING') ? undefined : { error }),
+      (error: unknown) => (isInterruption(error) ? undefined : { error }),
     )
     this.#hold.abort()
     this.#alive.set(false)

@@ -21,6 +21,8 @@ import { FRAME_BYTES, overWebSocket, SUBPROTOCOL } from './web-socket.js'
 const TRY_MS = 10_000
 /** The first and the longest pause between two tries. */
 const PAUSES_MS = [20, 2000] as const
+/** The codes of OpenSSL for a certificate that no known authority has signed. */
+const UNTRUSTED = /SELF_SIGNED|^UNABLE_TO_(GET_ISSUER|VERIFY)/
 
 class NetworkDialer implements Dialer {
   readonly patienceMs = 30_000
@@ -88,13 +90,22 @@ class NetworkDialer implements Dialer {
     )
     return new Promise((resolve, reject) => {
       signal.addEventListener('abort', () => socket.terminate())
-      socket.on('open', () => resolve(new Channel(overWebSocket(socket), NETWORK_MAX_BYTES)))
+      socket.on('open', () => {
+        const channel = new Channel(overWebSocket(socket), NETWORK_MAX_BYTES)
+        // The server's pings come also while the client's wait behind a long message.
+        socket.on('ping', () => {
+          channel.hasHeard = true
+        })
+        resolve(channel)
+      })
       socket.on('unexpected-response', (_, response) => {
         reject(this.#refusalOf(response))
         socket.terminate()
       })
       socket.on('error', (error: NodeJS.ErrnoException) => {
-        if (!signal.aborted) this.#reason = error.message || String(error.code)
+        const { message, code = '' } = error
+        const advice = UNTRUSTED.test(code) ? ' (options.ca takes a certificate to trust)' : ''
+        if (!signal.aborted) this.#reason = `${message || code}${advice}`
         resolve(undefined)
       })
     })

@@ -44,13 +44,13 @@ class ServedCall implements Call<unknown> {
   readonly isRepeated: boolean
   readonly ask: (question: unknown) => Promise<unknown>
   /** Whether it may last for ever. */
-  readonly isWaiting: boolean
+  readonly mayLast: boolean
   /** Made when it is asked for, because most calls do not. */
   #controller: AbortController | undefined
 
-  constructor(isRepeated: boolean, isWaiting: boolean, ask: ServedCall['ask']) {
+  constructor(isRepeated: boolean, mayLast: boolean, ask: ServedCall['ask']) {
     this.isRepeated = isRepeated
-    this.isWaiting = isWaiting
+    this.mayLast = mayLast
     this.ask = ask
   }
 
@@ -85,7 +85,8 @@ export class Connection implements Receiver {
   #info = ''
   #reading = 0
   readonly #waitingForRoom: (() => void)[] = []
-  #callBytes = 0
+  /** Bytes of the calls under way. A pause frees only those that pass. */
+  readonly #callBytes = { passing: 0, standing: 0 }
   #isPaused = false
   #onDone!: () => void
 
@@ -107,12 +108,12 @@ export class Connection implements Receiver {
     }, GREETING_MS).unref()
   }
 
-  receive({ kind, id, value }: Message): void {
+  receive({ kind, id, value, bytes }: Message): void {
     if (kind === KIND.call || kind === KIND.repeat) {
       const [name, given] = value as [string, unknown]
       if (!this.#isGreeted) this.#welcome(id, name, given as Greeting)
       // What a closing server does not answer is sent to the next one, in order.
-      else if (!this.#isClosing) void this.#run(id, name, given, kind === KIND.repeat)
+      else if (!this.#isClosing) void this.#run(id, name, given, kind === KIND.repeat, bytes)
     } else if (kind === KIND.stop) this.#stop(id, typeof value === 'string' ? value : undefined)
     else if (kind === KIND.ping) this.#send(KIND.pong, 0, null)
     else if (kind === KIND.answer || kind === KIND.refusal) {
@@ -124,7 +125,7 @@ export class Connection implements Receiver {
   }
 
   #welcome(id: number, name: string, greeting: Greeting): void {
-    const { right, maxBytes, admit } = this.#terms
+    const { right, maxBytes, admit, resign } = this.#terms
     if (name !== 'hello' || !(greeting.version >= 0)) {
       this.#channel.destroy()
       return
@@ -132,7 +133,13 @@ export class Connection implements Receiver {
     try {
       const proofs = admit?.(greeting)
       const version = Math.min(greeting.version, VERSION)
-      const welcome = { version, right, status: this.#status(), ...proofs }
+      const welcome = {
+        version,
+        right,
+        status: this.#status(),
+        canResign: resign !== undefined,
+        ...proofs,
+      }
       this.#send(KIND.result, id, welcome)
       this.#isGreeted = true
       this.#channel.maxBytes = maxBytes
@@ -165,7 +172,13 @@ export class Connection implements Receiver {
     return isNeeded ? encode(KIND.status, 0, this.#status()) : undefined
   }
 
-  async #run(id: number, name: string, given: unknown, isRepeated: boolean): Promise<void> {
+  async #run(
+    id: number,
+    name: string,
+    given: unknown,
+    isRepeated: boolean,
+    bytes: number,
+  ): Promise<void> {
     if (name === 'resign') return this.#terms.resign?.()
     const row = Object.hasOwn(WRITER_CALLS, name) ? WRITER_CALLS[name as CallName] : undefined
     const reading = Object.hasOwn(READING_CALLS, name)
@@ -176,13 +189,13 @@ export class Connection implements Receiver {
       return this.#send(KIND.error, id, unknownCall(String(name).slice(0, 100)))
     if (this.#calls.has(id)) return this.#channel.destroy()
     const call = new ServedCall(isRepeated, 'lasts' in kind, (question) => this.#ask(id, question))
-    const bytes = given instanceof Uint8Array ? given.length : 0
+    const span = 'lasts' in kind && kind.lasts === 'standing' ? 'standing' : 'passing'
     this.#calls.set(id, call)
-    this.#callBytes += bytes
+    this.#callBytes[span] += bytes
     try {
-      if (this.#calls.size > MOST_CALLS) {
+      if (this.#calls.size > MOST_CALLS || this.#callBytes.standing > PAUSE_BYTES) {
         throw overloaded(
-          `A connection may have ${MOST_CALLS} calls and subscriptions at a time: end some, or connect once more.`,
+          `A connection may have ${MOST_CALLS} calls and subscriptions at a time, with ${PAUSE_BYTES >> 20} MiB of filters: end some, or connect once more.`,
         )
       }
       demand(this.#terms.right, row?.right ?? 'read', `The call '${name}'`)
@@ -196,7 +209,7 @@ export class Connection implements Receiver {
       this.#refuse(id, fromNative(error), call)
     } finally {
       this.#calls.delete(id)
-      this.#callBytes -= bytes
+      this.#callBytes[span] -= bytes
       this.#dropQuestions(id)
       this.#pauseIfFull()
       this.#endIfDone()
@@ -225,7 +238,7 @@ export class Connection implements Receiver {
     if (
       kind === KIND.result &&
       this.#isClosing &&
-      this.#calls.get(id)?.isWaiting &&
+      this.#calls.get(id)?.mayLast &&
       this.#calls.get(id)?.signal.aborted
     )
       return
@@ -285,7 +298,7 @@ export class Connection implements Receiver {
   }
 
   #pauseIfFull(): void {
-    const isFull = this.#channel.unsentBytes > PAUSE_BYTES || this.#callBytes > PAUSE_BYTES
+    const isFull = this.#channel.unsentBytes > PAUSE_BYTES || this.#callBytes.passing > PAUSE_BYTES
     if (isFull !== this.#isPaused) this.#channel.pause(isFull)
     this.#isPaused = isFull
   }
@@ -302,7 +315,7 @@ export class Connection implements Receiver {
     this.#isClosing = true
     const timer = setTimeout(() => this.#channel.destroy(), LAST_MS)
     void this.done.then(() => clearTimeout(timer))
-    for (const [id, call] of this.#calls) if (call.isWaiting) this.#stop(id)
+    for (const [id, call] of this.#calls) if (call.mayLast) this.#stop(id)
     this.#endIfDone()
     return this.done
   }
@@ -319,10 +332,6 @@ export class Connection implements Receiver {
 /** The connections of a listener. */
 export class Connections {
   readonly #all = new Set<Connection>()
-
-  get size(): number {
-    return this.#all.size
-  }
 
   add(channel: Channel, terms: Terms): void {
     const connection = new Connection(channel, terms)

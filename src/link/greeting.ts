@@ -28,6 +28,8 @@ export interface Welcome {
   /** Between processes of a directory: the proof from `LINK`, and the key for threads of the writer's own process. */
   readonly proof?: string | undefined
   readonly key?: string | undefined
+  /** Whether it gives up the lock when it is asked for it. */
+  readonly canResign?: boolean
 }
 
 /** A channel whose other side has answered. */

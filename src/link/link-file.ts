@@ -1,7 +1,7 @@
 // The file LINK, in which the writer of a directory says where it listens.
 import { open, readFile, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { parseJson, stringifyJson } from '../platform.js'
+import { parseJson, pid, stringifyJson } from '../platform.js'
 
 const NAME = 'LINK'
 
@@ -15,6 +15,8 @@ export interface LinkFile {
   /** A connection begins with the secret, and the writer answers with the proof. */
   readonly secret: string
   readonly proof: string
+  /** Set while a shared writer opens the store, and does not listen yet. */
+  readonly isOpening?: boolean
 }
 
 /** Gives undefined if there is none, or none that is whole. Rejects if this process may not read it. */
@@ -51,6 +53,14 @@ export async function writeLinkFile(directory: string, content: LinkFile): Promi
   } finally {
     await file.close()
   }
+}
+
+/** Tells the others that the holder of the lock shares the directory, so that they wait for it. */
+export async function announceOpening(directory: string): Promise<void> {
+  // The listener removes the old socket.
+  const { socket = '' } = (await readLinkFile(directory).catch(() => undefined)) ?? {}
+  const nobody = { socket, isOutside: true, secret: '', proof: '' }
+  await writeLinkFile(directory, { ...nobody, pid, isShared: true, isOpening: true })
 }
 
 export function removeLinkFile(directory: string): Promise<void> {

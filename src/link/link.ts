@@ -49,6 +49,8 @@ interface Pending {
   wasSent: boolean
   /** Milliseconds for which it has waited while nobody answered. */
   waited: number
+  /** Whether it waits for the other side however long that is away. */
+  isPatient: boolean
   readonly stop: () => void
   resolve(value: unknown): void
   reject(error: unknown): void
@@ -99,6 +101,8 @@ export class Link {
         isSent: false,
         wasSent: isRepeated,
         waited: 0,
+        // consume() waits for the first question.
+        isPatient: call.isPatient ?? (call.lasts === 'standing' && name !== 'holdConsumer'),
         stop,
         resolve,
         reject,
@@ -125,9 +129,10 @@ export class Link {
     return this.#dialer.silence()
   }
 
-  /** The appends that have no outcomes yet, as they were given. */
-  get unsettled(): Uint8Array[] {
+  /** Gives the appends that have no outcomes yet, for another link to send. So they count as sent. */
+  lendAppends(): Uint8Array[] {
     const appends = [...this.#pending.values()].filter(({ name }) => name === 'append')
+    for (const pending of appends) pending.wasSent = true
     return appends.map(({ message }) => givenOf(message) as Uint8Array)
   }
 
@@ -235,7 +240,7 @@ export class Link {
     )
   }
 
-  #receive({ kind, id, value }: Message, greeted: Greeted): void {
+  #receive({ kind, id, value }: Omit<Message, 'bytes'>, greeted: Greeted): void {
     if (this.#greeted !== greeted) return
     if (kind === KIND.status) this.#takeStatus(value as Status)
     else if (kind === KIND.question) void this.#answer(id, value as [number, never], greeted)
@@ -246,13 +251,13 @@ export class Link {
   #take(kind: number, id: number, value: unknown): void {
     const pending = this.#pending.get(id)
     if (pending === undefined || (kind !== KIND.result && kind !== KIND.error)) return
-    const { canTakeOver } = this.#dialer
+    const canResign = this.welcome.canResign === true
     if (kind === KIND.result) {
       // A writer that is poisoned writes nothing more, and the next one recovers the log.
-      if (canTakeOver && pending.name === 'append' && hasError(value as Uint8Array, 'ERR_POISONED'))
+      if (canResign && pending.name === 'append' && hasError(value as Uint8Array, 'ERR_POISONED'))
         this.tell('resign')
       this.#settle(pending).resolve(value)
-    } else if (canTakeOver && (value as ErrorData).isUnknownCall === true) {
+    } else if (canResign && (value as ErrorData).isUnknownCall === true) {
       this.tell('resign')
       return
     } else {
@@ -263,8 +268,10 @@ export class Link {
   }
 
   async #answer(id: number, [of, question]: [number, never], { channel }: Greeted): Promise<void> {
+    const pending = this.#pending.get(of)
+    if (pending?.call.lasts === 'standing') pending.isPatient = true
     try {
-      channel.send(encode(KIND.answer, id, await this.#pending.get(of)?.call.ask?.(question)))
+      channel.send(encode(KIND.answer, id, await pending?.call.ask?.(question)))
     } catch (error) {
       channel.send(encode(KIND.refusal, id, toData(error)))
     }
@@ -314,11 +321,11 @@ export class Link {
     const hasHeard = channel?.hasHeard === true
     if (channel !== undefined) channel.hasHeard = false
     this.#silentMs = hasHeard ? 0 : this.#silentMs + tickMs
-    if (this.#alive > 0 || this.#silentMs >= PING_MS) channel?.send(encode(KIND.ping, 0, null))
+    if (this.#alive > 0 || this.#silentMs >= Math.min(PING_MS, this.#patienceMs / 2))
+      channel?.send(encode(KIND.ping, 0, null))
     for (const pending of this.#pending.values()) {
       pending.waited = hasHeard ? 0 : pending.waited + tickMs
-      const { lasts, isPatient } = pending.call
-      if (pending.waited < this.#patienceMs || lasts === 'standing' || isPatient) continue
+      if (pending.waited < this.#patienceMs || pending.isPatient) continue
       if (pending.isSent) channel?.send(encode(KIND.stop, pending.id, undefined))
       this.#fail(pending, this.#dialer.silence())
     }

@@ -4,6 +4,7 @@ import type { Worker } from 'node:worker_threads'
 import type { NativeOptions } from '../engine/binding.js'
 import { fromSystem } from '../engine/errors.js'
 import { now, pause } from '../platform.js'
+import type { OpenProgress } from '../types.js'
 import { Channel, LOCAL_MAX_BYTES, overSocket } from './channel.js'
 import { type ErrorData, fromData, toData, writerSilent } from './errors.js'
 import { type Greeted, greet } from './greeting.js'
@@ -14,6 +15,8 @@ import { startThread } from './threads.js'
 
 export const PATIENCE_MS = 30_000
 const TRY_MS = 10
+/** Tries in a row after which a `LINK` that this process may not read counts. */
+const MOST_DENIALS = 100
 /** A process that was asked for the lock leaves it to the others this long. */
 const HOLD_BACK_MS = 500
 
@@ -35,12 +38,15 @@ export class LocalDialer implements Dialer {
   found: LinkFile | undefined
   /** Whether the thread of this process has the lock. */
   hasLock = false
+  /** Hears how far the thread of this process is with opening the store. */
+  onProgress: ((progress: OpenProgress) => void) | undefined
   readonly #directory: string
   readonly #options: NativeOptions
   readonly #joinsAny: boolean
   #candidate: Candidate | undefined
   #failure: ErrorData | undefined
   #holdsBackUntil = 0
+  #denials = 0
   /** That of the directory at the first connection. */
   #identity: string | undefined
 
@@ -78,9 +84,7 @@ export class LocalDialer implements Dialer {
 
   async #join(signal: AbortSignal): Promise<Greeted | undefined> {
     const directory = this.#directory
-    const found = await readLinkFile(directory).catch((error: unknown) =>
-      Promise.reject(fromSystem(directory, error)),
-    )
+    const found = await this.#readLink()
     this.found = found
     const identity = await identityOf(directory).catch(() => undefined)
     if (this.#identity !== undefined && identity !== this.#identity) {
@@ -89,6 +93,7 @@ export class LocalDialer implements Dialer {
     }
     if (found === undefined || identity === undefined || !(found.isShared || this.#joinsAny))
       return undefined
+    if (found.isOpening) return undefined
     const reached = await addressOf(directory, found).catch(() => undefined)
     if (reached === undefined) return undefined
     try {
@@ -100,6 +105,19 @@ export class LocalDialer implements Dialer {
       return greeted
     } finally {
       await reached.close()
+    }
+  }
+
+  /** A new `LINK` is closed to other users for a moment. */
+  async #readLink(): Promise<LinkFile | undefined> {
+    try {
+      const found = await readLinkFile(this.#directory)
+      this.#denials = 0
+      return found
+    } catch (error) {
+      if (++this.#denials < MOST_DENIALS) return undefined
+      this.#denials = 0
+      throw fromSystem(this.#directory, error)
     }
   }
 
@@ -118,6 +136,7 @@ export class LocalDialer implements Dialer {
     let failure: ErrorData | undefined
     worker.on('message', (news: WriterNews) => {
       if (news.is === 'locked') this.locked = news.error
+      else if (news.is === 'progress') this.onProgress?.(news.progress)
       else if (news.is === 'opening') this.hasLock = true
       else if (news.is === 'resigned') this.#holdsBackUntil = now() + HOLD_BACK_MS
       else if (news.is === 'ended') failure = news.error

@@ -25,6 +25,8 @@ export interface Message {
   /** The number of the call or question that it belongs to. */
   readonly id: number
   readonly value: unknown
+  /** Its length. */
+  readonly bytes: number
 }
 
 const AT = { length: 0, kind: 4, id: 8, textLength: 12 } as const
@@ -102,7 +104,12 @@ export function decode(bytes: Buffer): Message {
       end += what
     } else holder[key] = what === null ? undefined : new Date(what)
   }
-  return { kind: bytes.readUInt32LE(AT.kind), id: bytes.readUInt32LE(AT.id), value: root[0] }
+  return {
+    kind: bytes.readUInt32LE(AT.kind),
+    id: bytes.readUInt32LE(AT.id),
+    value: root[0],
+    bytes: bytes.length,
+  }
 }
 
 /** Cuts a stream of bytes into messages. */

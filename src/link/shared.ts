@@ -36,7 +36,7 @@ export async function openShared(
   // The process may change its directory.
   const directory = resolve(path)
   const waiting = lockTimeoutMs === undefined ? {} : { lockTimeoutMs }
-  const link = await joinDirectory(directory, options, { signal, ...waiting }, joinsAny)
+  const link = await joinDirectory(directory, options, { signal, onProgress, ...waiting }, joinsAny)
   try {
     const queue = new AppendQueue(options.maxPayloadBytes, path, schemas)
     const reading = { ...options, readOnly: true }

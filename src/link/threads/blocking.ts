@@ -15,7 +15,7 @@ async function append({ id, earlier, submission }: BlockingCall): Promise<Blocki
       directory,
       { ...options, create: false },
       { lockTimeoutMs: patienceMs },
-      true,
+      false,
     )
     // Their outcomes reach the program over its own link.
     for (const one of earlier) link.call('append', one, { isRepeated: true }).catch(() => {})

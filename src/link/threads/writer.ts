@@ -1,15 +1,13 @@
 // The thread that tries for the lock of a shared directory, and writes for all its processes if it gets it. Several processes
 // start one at the same time, so it loads little until it has the lock.
 import { workerData } from 'node:worker_threads'
-import {
-  NativeOpening,
-  type NativeOptions,
-  type NativeStore,
-  openNative,
-} from '../../engine/binding.js'
-import { fromNative, hasCode } from '../../engine/errors.js'
+import { type NativeOptions, type NativeStore, openNative } from '../../engine/binding.js'
+import { hasCode } from '../../engine/errors.js'
+import { watched } from '../../lifecycle/watch.js'
 import { wait } from '../../platform.js'
+import type { OpenProgress } from '../../types.js'
 import { type ErrorData, toData } from '../errors.js'
+import { announceOpening } from '../link-file.js'
 import { end, parent, toldToEnd } from './parent.js'
 
 export interface Candidacy {
@@ -21,6 +19,7 @@ export interface Candidacy {
 
 export type WriterNews =
   | { readonly is: 'locked'; readonly error: ErrorData }
+  | { readonly is: 'progress'; readonly progress: OpenProgress }
   | { readonly is: 'opening' | 'resigned' }
   | { readonly is: 'ended'; readonly error?: ErrorData }
 
@@ -31,12 +30,36 @@ const FORMAT_TRIES = 20
 const { directory, options, isNeedless } = workerData as Candidacy
 const tell = (news: WriterNews): void => parent.postMessage(news)
 
+const needless = new AbortController()
+void toldToEnd.then(() => needless.abort())
+let announced: Promise<void> | undefined
+
+/** Says that this thread has the lock. */
+function announce(): Promise<void> {
+  if (announced === undefined) tell({ is: 'opening' })
+  // The listener meets the same error.
+  announced ??= announceOpening(directory).catch(() => {})
+  return announced
+}
+
+function open(): Promise<NativeStore> {
+  const onProgress = (progress: OpenProgress): void => {
+    void announce()
+    tell({ is: 'progress', progress })
+  }
+  return watched(
+    { signal: needless.signal, onProgress },
+    (opening) => openNative(directory, options, opening, () => {}),
+    async (native) => void (await native.close()),
+  )
+}
+
 async function lock(): Promise<NativeStore | undefined> {
   for (let tries = 1; Atomics.load(isNeedless, 0) === 0; tries++) {
     try {
-      return await openNative(directory, options, new NativeOpening(), () => {})
-    } catch (thrown) {
-      const error = fromNative(thrown)
+      return await open()
+    } catch (error) {
+      if (needless.signal.aborted) break
       if (hasCode(error, 'ERR_LOCKED')) tell({ is: 'locked', error: toData(error) })
       else if (!hasCode(error, 'ERR_FORMAT') || tries >= FORMAT_TRIES) throw error
     }
@@ -48,8 +71,8 @@ async function lock(): Promise<NativeStore | undefined> {
 async function write(): Promise<WriterNews> {
   const native = await lock()
   if (native === undefined) return { is: 'ended' }
-  tell({ is: 'opening' })
   try {
+    await announce()
     const { writeForAll } = await import('../writing.js')
     const hasResigned = await writeForAll(native, directory, options, toldToEnd)
     return { is: hasResigned ? 'resigned' : 'ended' }
