@@ -5,7 +5,6 @@ import { join } from 'node:path'
 import { afterEach, describe } from 'vitest'
 import { type RecordedEvent, Store, type StoreOptions } from '../../index.js'
 import { serveOptions } from '../../src/arguments/serve-options.js'
-import { partsOf } from '../../src/event-log.js'
 
 const stores = new Set<Store>()
 const folders = new Set<string>()
@@ -46,7 +45,12 @@ async function inWay(store: Store, { upcast, schemas }: StoreOptions = {}): Prom
   const { listen } = await import('../../src/server/listen.js')
   const server = await listen(keep(store), serveOptions({ host: '127.0.0.1', port: 0 }))
   const client = await Store.connect(server.url, { token: server.token, upcast, schemas })
-  partsOf(client, 'close').shutdown.last = () => server.close().finally(() => store.close())
+  const closeClient = client.close.bind(client)
+  let closing: Promise<void> | undefined
+  client.close = () => {
+    closing ??= closeClient().finally(() => server.close().finally(() => store.close()))
+    return closing
+  }
   return client
 }
 
