@@ -37,6 +37,8 @@ export interface Command<O extends Options = Options> {
   readonly summary: string
   /** The words after the command's name. Those in brackets may be left out; three dots stand for any number. */
   readonly words: string
+  /** Set if DIR cannot be the URL of a server. */
+  readonly needsFiles?: true
   readonly options: O
   readonly examples: readonly string[]
   /** More for the help, in lines. */
@@ -131,7 +133,8 @@ function givenValue(
 function unknownOption(word: string, name: string, options: Options): UsageError {
   const meant = suggest(name, Object.keys(options))
   const hint = meant === undefined ? '' : `; did you mean '--${meant}'?`
-  const shown = word.startsWith('--') ? `--${name}` : word
+  // What follows '=' may be a token.
+  const shown = word.startsWith('--') ? `--${name}` : word.split('=')[0]
   return new UsageError(
     `there is no option '${shown}'${hint || "; a word that begins with '-' must stand after '--'"}`,
   )

@@ -10,6 +10,7 @@ export function overview(commands: Readonly<Record<string, Command>>): string {
 ${lines.join('\n')}
 
 'tetralog help COMMAND' shows its options and examples, 'tetralog --version' the version.
+DIR is the directory of a store, also of one that a service has open, or the URL of a server.
 Output is a table on a terminal, and JSON in a pipe, one object on each line.`
 }
 

@@ -1,5 +1,6 @@
 // Finds the command that was typed, runs it, and tells what went wrong.
 import { constants } from 'node:os'
+import { isServerUrl } from '../arguments/connect-options.js'
 import { suggest } from '../arguments/suggestion.js'
 import { version } from '../engine/binding.js'
 import { type Command, readWords, UsageError } from './command.js'
@@ -15,6 +16,7 @@ import { importCommand } from './commands/import.js'
 import { info } from './commands/info.js'
 import { entities, facts, scopes, tags } from './commands/names.js'
 import { read } from './commands/read.js'
+import { redact } from './commands/redact.js'
 import { repair } from './commands/repair.js'
 import { serve } from './commands/serve.js'
 import { verify } from './commands/verify.js'
@@ -39,6 +41,7 @@ const COMMANDS: Readonly<Record<string, Command>> = {
   backup,
   consumers,
   delete: deleteCommand,
+  redact,
   compact,
   verify,
   repair,
@@ -102,6 +105,11 @@ async function runCommand(
   if (options.includes('--help') || options.includes('-h')) {
     await print(helpOf(name, command), streams, stop)
     return 0
+  }
+  if (command.needsFiles && given.some(isServerUrl)) {
+    throw new UsageError(
+      `'tetralog ${name}' works on files, and takes no URL: run it on the machine that has the store, with its directory`,
+    )
   }
   const { words, values } = readWords(command, given)
   const { signal } = stop

@@ -1,46 +1,49 @@
 // Opening stores for commands. None is made where a path was mistyped.
 import { existsSync } from 'node:fs'
-import { readdir, rm, rmdir } from 'node:fs/promises'
 import { join } from 'node:path'
+import { isServerUrl } from '../arguments/connect-options.js'
+import { directoryOf } from '../arguments/directory.js'
+import { storeOptions } from '../arguments/store-options.js'
 import { TetralogError } from '../engine/errors.js'
-import { Store } from '../store.js'
-import type { StoreOptions } from '../types.js'
-import type { Call, Options } from './command.js'
+import { partsOf } from '../event-log.js'
+import { openForCommand } from '../lifecycle/path.js'
+import { readLinkFile } from '../link/link-file.js'
+import { offAbort, onAbort } from '../loop/abort.js'
+import { Store, storeOf } from '../store.js'
+import type { Call } from './command.js'
+import { makeStore } from './new-store.js'
+import { connect, problemOfServer, refuseServerOptions, type SERVER } from './servers.js'
 
-type Opening = Pick<Call<Options>, 'words' | 'terminal' | 'signal'>
+type Opening = Call<typeof SERVER>
+type Work<T> = (store: Store) => Promise<T>
+
+const MAX_PAYLOAD_BYTES = 48 * 1024 * 1024
 
 /** Opens the store that the first word names beside its writer, if it has one. */
-export function withReader<T>(call: Opening, work: (store: Store) => Promise<T>): Promise<T> {
-  return withStore(call, { readOnly: true }, work)
+export function withReader<T>(call: Opening, work: Work<T>): Promise<T> {
+  const { signal, terminal } = call
+  const options = { readOnly: true, signal, onProgress: terminal.progress }
+  return withStore(call, (directory) => Store.open(directory, options), work)
 }
 
-/** Opens a store for appending. It must be there, unless `create` is set. */
-export async function withWriter<T>(
-  call: Opening,
-  create: boolean,
-  work: (store: Store) => Promise<T>,
-): Promise<T> {
-  const options = { create, maxPayloadBytes: 48 * 1024 * 1024 }
-  const directory = call.words[0] as string
-  if (!create || isStore(directory)) return withStore(call, options, work)
-  const before = await readdir(directory).catch(() => undefined)
-  return withStore(call, options, async (store) => {
-    try {
-      return await work(store)
-    } catch (error) {
-      // The lock is still held, so nobody else can have appended.
-      if ((await store.head()) < 0) await removeNew(directory, before)
-      throw error
-    }
-  })
-}
-
-/** Removes what was not in a directory before, and the directory itself if it was missing. */
-async function removeNew(directory: string, before: readonly string[] | undefined): Promise<void> {
-  for (const name of await readdir(directory)) {
-    if (!before?.includes(name)) await rm(join(directory, name), { recursive: true })
+/** Opens a store for changing it, through its writer if it has one. It must be there, unless `create` is set. */
+export function withWriter<T>(call: Opening, create: boolean, work: Work<T>): Promise<T> {
+  const { signal, terminal } = call
+  const onProgress = terminal.progress
+  const options = storeOptions({ create, maxPayloadBytes: MAX_PAYLOAD_BYTES, signal, onProgress })
+  let removeIfUnused: (() => Promise<void>) | undefined
+  const open = async (directory: string): Promise<Store> => {
+    const path = directoryOf(directory)
+    const made = create && !isStore(path) ? await makeStore(path, options) : undefined
+    removeIfUnused = made?.removeIfUnused
+    return made?.store ?? storeOf(await openForCommand(path, options))
   }
-  if (before === undefined) await rmdir(directory)
+  return withStore(call, open, (store) =>
+    work(store).catch(async (error: unknown) => {
+      await removeIfUnused?.()
+      throw error
+    }),
+  )
 }
 
 export function isStore(directory: string): boolean {
@@ -48,37 +51,59 @@ export function isStore(directory: string): boolean {
 }
 
 async function withStore<T>(
-  { words, terminal, signal }: Opening,
-  options: StoreOptions,
-  work: (store: Store) => Promise<T>,
+  call: Opening,
+  open: (directory: string) => Promise<Store>,
+  work: Work<T>,
 ): Promise<T> {
-  const directory = words[0] as string
-  const opening = Store.open(directory, { ...options, signal, onProgress: terminal.progress })
-  const store = await opening.catch((error: unknown) => {
-    throw new Error(problemOf(directory, error), { cause: error })
-  })
-  terminal.clearProgress()
+  const place = call.words[0] as string
+  const isServer = isServerUrl(place)
+  if (!isServer) refuseServerOptions(call)
+  const store = isServer
+    ? await connect(call)
+    : await open(place).catch(async (error: unknown) => {
+        throw new Error(await problemOf(place, error), { cause: error })
+      })
+  call.terminal.clearProgress()
+  // Not every call takes a signal, and closing ends the wait for a writer that does not answer.
+  const close = (): Promise<void> => store.close().catch(() => {})
+  const signal = partsOf(store, 'close').writer.isLinked ? call.signal : undefined
+  onAbort(signal, close)
   try {
     const result = await work(store)
     await store.close()
     return result
   } catch (error) {
     // An error of closing only follows from this one.
-    await store.close().catch(() => {})
-    throw error
+    await close()
+    if (!(error instanceof TetralogError)) throw error
+    const problem = isServer ? problemOfServer(call, error) : error.message
+    const isLost = ['ERR_LOCKED', 'ERR_UNREACHABLE'].includes(error.code)
+    const doubt = isLost && error.written === 'unknown' ? ` ${DOUBT}` : ''
+    throw new Error(problem + doubt, { cause: error })
+  } finally {
+    offAbort(signal, close)
   }
 }
 
+const DOUBT = 'The change may be stored all the same: look first.'
+
 /** Says why a store cannot be opened, in the words of this command. */
-function problemOf(directory: string, error: unknown): string {
+async function problemOf(directory: string, error: unknown): Promise<string> {
   if (error instanceof TetralogError) {
     const mayBeMissing = error.code === 'ERR_IO' || error.code === 'ERR_FORMAT'
     if (mayBeMissing && !isStore(directory)) {
-      return `there is no store in ${directory}`
+      const looksRemote = /^[\w.-]+:\d+\/?$/.test(directory)
+      const hint = looksRemote ? '; the URL of a server begins with http:// or https://' : ''
+      return `there is no store in ${directory}${hint}`
     }
     if (error.code === 'ERR_LOCKED') {
       const holder = error.pid === undefined ? 'another process' : `process ${error.pid}`
-      return `${directory} is open for writing in ${holder}: only that one can change it`
+      const found = await readLinkFile(directory).catch(() => undefined)
+      const reason =
+        found === undefined
+          ? 'takes no commands: it has an older release of Tetralog, or is still opening or repairing the store. Try again later, or end it first'
+          : 'does not answer: it is stopped, busy, or in another container. Try again later, or where it runs'
+      return `${directory} is open for writing in ${holder}, which ${reason}`
     }
   }
   return error instanceof Error ? error.message : String(error)

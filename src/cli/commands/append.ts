@@ -2,6 +2,7 @@ import { parseJson } from '../../platform.js'
 import type { NewEvent } from '../../types.js'
 import { command, OUTPUT, UsageError } from '../command.js'
 import { jsonOf, timeOf } from '../filters.js'
+import { SERVER } from '../servers.js'
 import { withWriter } from '../stores.js'
 
 export const append = command({
@@ -20,12 +21,13 @@ export const append = command({
     },
     id: { type: 'string', value: 'UUID', help: 'makes it safe to run the command again' },
     ...OUTPUT,
+    ...SERVER,
   },
   examples: [
     'tetralog append data order:1 cancelled',
     `tetralog append data order:1 refunded '{"cents":500}' --expect 4 --metadata '{"by":"ada"}'`,
   ],
-  notes: 'A service that has the store open must append itself: there is one writer at a time.',
+  notes: 'The schemas of a service that has the store open do not check this event.',
   async run(call) {
     const { words, values, terminal } = call
     const [, entity = '', fact = '', payload] = words

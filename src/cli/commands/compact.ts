@@ -1,4 +1,5 @@
 import { command, OUTPUT } from '../command.js'
+import { SERVER } from '../servers.js'
 import { withReader, withWriter } from '../stores.js'
 import { grouped, size } from '../terminal.js'
 
@@ -8,11 +9,12 @@ export const compact = command({
   options: {
     'dry-run': { type: 'boolean', short: 'n', help: 'only tell what would be removed' },
     ...OUTPUT,
+    ...SERVER,
   },
   examples: ['tetralog compact data --dry-run', 'tetralog compact data'],
   notes: `Outdated snapshots and values go too. So do torn/ and damaged/ with what recovery and repair have kept, if anything
 was ever deleted, redacted or hidden by a rule.
-What is removed cannot be restored. A service that has the store open must call 'store.compact()' itself.`,
+What is removed cannot be restored. A service that has the store open goes on meanwhile.`,
   async run(call) {
     const { terminal, signal, values } = call
     const dryRun = values['dry-run'] === true

@@ -1,5 +1,6 @@
 import type { Store } from '../../store.js'
 import { type Call, command, type Options, OUTPUT, UsageError, type Values } from '../command.js'
+import { SERVER } from '../servers.js'
 import { withReader, withWriter } from '../stores.js'
 import { type Cell, writeList } from '../table.js'
 import type { Terminal } from '../terminal.js'
@@ -22,14 +23,14 @@ const CHANGES = {
 export const consumers = command({
   summary: 'show consumers, and what one has parked',
   words: 'DIR [NAME]',
-  options: { ...CHANGES, ...OUTPUT },
+  options: { ...CHANGES, ...OUTPUT, ...SERVER },
   examples: [
     'tetralog consumers data',
     'tetralog consumers data mails',
     'tetralog consumers data mails --retry order:1',
   ],
-  notes: `With NAME it shows the entities or scopes that this consumer has parked. A service that has the store open must
-make changes itself, with store.consumers.`,
+  notes: `With NAME it shows the entities or scopes that this consumer has parked. --retry and --skip reach a consumer that runs;
+--reset and --delete are for one that does not.`,
   async run(call) {
     const { words, values, terminal } = call
     const [, name] = words

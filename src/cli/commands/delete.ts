@@ -1,10 +1,7 @@
-import type { Store } from '../../store.js'
-import type { Deleted } from '../../types.js'
-import { command, OUTPUT, UsageError } from '../command.js'
-import { FILTERS, filterOf } from '../filters.js'
-import { withReader, withWriter } from '../stores.js'
-import { writeList } from '../table.js'
-import { grouped, type Terminal } from '../terminal.js'
+import { command, OUTPUT } from '../command.js'
+import { FILTERS } from '../filters.js'
+import { runHiding } from '../hiding.js'
+import { SERVER } from '../servers.js'
 
 export const deleteCommand = command({
   summary: 'show what a deletion would hide, or hide it',
@@ -16,6 +13,7 @@ export const deleteCommand = command({
     list: { type: 'boolean', help: 'list the deletions that are in force' },
     undo: { type: 'string', value: 'ID', help: 'take a deletion back' },
     ...OUTPUT,
+    ...SERVER,
   },
   examples: [
     'tetralog delete data --entity customer:7',
@@ -23,52 +21,14 @@ export const deleteCommand = command({
     'tetralog delete data --list',
   ],
   notes:
-    'Events that match are hidden from every reader. A service that has the store open must delete them itself.',
-  async run(call) {
-    const { values, terminal, signal } = call
-    const { archive, list, undo, yes } = values
-    const isLook = undo === undefined && !yes
-    if (list || isLook) terminal.endWithReader()
-    if (list) {
-      await withReader(call, (store) => listDeletions(store, terminal))
-      return undefined
-    }
-    const match = filterOf(values)
-    if (undo === undefined && Object.keys(match).length === 0) {
-      throw new UsageError('a filter is missing: --entity, --fact and others say which events')
-    }
-    if (isLook) {
-      const { id: _, ...found } = await withReader(call, (store) =>
-        store.delete(match, { dryRun: true, signal }),
-      )
-      const text = `${grouped(found.events)} events match. Run this with '--yes' to hide them`
-      await terminal.tell(text + lostStates(found), found)
-      return undefined
-    }
-    await withWriter(call, false, async (store) => {
-      if (undo !== undefined) {
-        const restored = await store.undelete(undo)
-        const text = `${grouped(restored.events)} events can be seen again`
-        return terminal.tell(text + lostStates(restored), restored)
-      }
-      const deleted = await store.delete(match, { archive, signal })
-      const count = `${grouped(deleted.events)} events of ${grouped(deleted.entities)} entities`
-      const text = `${count} are hidden. '--undo ${deleted.id}' takes it back`
-      return terminal.tell(text + lostStates(deleted), deleted)
-    })
-    return undefined
-  },
+    "Events that match are hidden from every reader. The files have them until 'tetralog compact'.",
+  run: (call) =>
+    runHiding(call, {
+      hide: (store, match, options) => store.delete(match, options),
+      noun: 'deletion',
+      isListed: () => true,
+      found: "match. Run this with '--yes' to hide them",
+      done: 'are hidden',
+      undone: 'can be seen again',
+    }),
 })
-
-function lostStates({ lostStates = [], lostReadModels = [] }: Omit<Deleted, 'id'>): string {
-  const lost = [...lostStates, ...lostReadModels.map((name) => `the read model '${name}'`)]
-  if (lost.length === 0) return ''
-  return `. This loses states, because a retention rule has hidden what they were made from: ${lost.join(', ')}`
-}
-
-function listDeletions(store: Store, terminal: Terminal): Promise<void> {
-  const headings = ['deletion', 'time', 'events', 'entities']
-  return writeList(terminal, headings, store.deletions(), ({ id, at, events, entities }) => {
-    return [id, at, events, entities]
-  })
-}

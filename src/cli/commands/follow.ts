@@ -1,6 +1,7 @@
 import { command, OUTPUT } from '../command.js'
 import { EventWriter } from '../events.js'
 import { FILTERS, filterOf, PLACE, placeOf } from '../filters.js'
+import { SERVER } from '../servers.js'
 import { withReader } from '../stores.js'
 
 export const follow = command({
@@ -10,6 +11,7 @@ export const follow = command({
     ...FILTERS,
     after: PLACE,
     ...OUTPUT,
+    ...SERVER,
   },
   examples: [
     'tetralog follow data',

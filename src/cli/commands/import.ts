@@ -1,5 +1,7 @@
+import { isServerUrl } from '../../arguments/connect-options.js'
 import { command } from '../command.js'
 import { FORMAT, formatOf } from '../filters.js'
+import { SERVER } from '../servers.js'
 import { isStore, withWriter } from '../stores.js'
 import { counted, grouped } from '../terminal.js'
 
@@ -9,6 +11,7 @@ export const importCommand = command({
   options: {
     create: { type: 'boolean', short: 'c', help: 'make the store, if there is none' },
     format: FORMAT,
+    ...SERVER,
   },
   examples: [
     'tetralog import data events.ndjson',
@@ -25,7 +28,7 @@ same event at the same place, the second one is skipped. So give events an 'id' 
   async run(call) {
     const { words, values, terminal, signal } = call
     const directory = words[0] as string
-    if (values.create !== true && !isStore(directory)) {
+    if (values.create !== true && !isServerUrl(directory) && !isStore(directory)) {
       throw new Error(`there is no store in ${directory}; --create makes one`)
     }
     const files = words.length > 1 ? words.slice(1) : ['-']

@@ -1,7 +1,9 @@
 import { resolve } from 'node:path'
+import { isServerUrl } from '../../arguments/connect-options.js'
 import { stringifyJson } from '../../platform.js'
 import { command, OUTPUT } from '../command.js'
 import { timeOf } from '../events.js'
+import { SERVER } from '../servers.js'
 import { withReader } from '../stores.js'
 import { textOf } from '../table.js'
 import { grouped, size } from '../terminal.js'
@@ -9,8 +11,12 @@ import { grouped, size } from '../terminal.js'
 export const info = command({
   summary: 'show what a store holds, and how it is',
   words: 'DIR',
-  options: OUTPUT,
-  examples: ['tetralog info data', 'tetralog info data | jq .events'],
+  options: { ...OUTPUT, ...SERVER },
+  examples: [
+    'tetralog info data',
+    'tetralog info data | jq .events',
+    'tetralog info http://localhost:2113',
+  ],
   async run(call) {
     const { words, terminal } = call
     terminal.endWithReader()
@@ -18,7 +24,8 @@ export const info = command({
       const { events, entities, head, bytes, segments } = await store.stats()
       // The event at the head may be deleted.
       const [newest] = await store.all({ backwards: true, limit: 1 }).toArray()
-      const path = resolve(words[0] as string)
+      const place = words[0] as string
+      const path = isServerUrl(place) ? place : resolve(place)
       const { id, damage } = store
       if (!terminal.isTable) {
         const checkpoint = newest?.checkpoint ?? ''

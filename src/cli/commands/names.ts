@@ -3,6 +3,7 @@ import type { Store } from '../../store.js'
 import type { NameOptions } from '../../types.js'
 import { type Command, command, OUTPUT } from '../command.js'
 import { countOf } from '../filters.js'
+import { SERVER } from '../servers.js'
 import { withReader } from '../stores.js'
 import { type Cell, writeList } from '../table.js'
 
@@ -26,6 +27,7 @@ function nameCommand<T>(list: List<T>): Command {
       after: { type: 'string', value: 'NAME', help: `${names} after this one` },
       limit: { type: 'string', short: 'n', value: 'COUNT', help: 'the first COUNT of them' },
       ...OUTPUT,
+      ...SERVER,
     },
     examples,
     ...(notes !== undefined && { notes }),

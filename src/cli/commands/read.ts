@@ -2,6 +2,7 @@ import type { Query } from '../../types.js'
 import { command, OUTPUT } from '../command.js'
 import { EventWriter } from '../events.js'
 import { countOf, FILTERS, filterOf, PLACE, placeOf } from '../filters.js'
+import { SERVER } from '../servers.js'
 import { withReader } from '../stores.js'
 
 export const read = command({
@@ -13,6 +14,7 @@ export const read = command({
     limit: { type: 'string', short: 'n', value: 'COUNT', help: 'the first COUNT of these events' },
     last: { type: 'string', short: 'l', value: 'COUNT', help: 'the newest COUNT of these events' },
     ...OUTPUT,
+    ...SERVER,
   },
   examples: [
     'tetralog read data --last 20',

@@ -8,6 +8,7 @@ import { writeDamage } from './verify.js'
 export const repair = command({
   summary: 'show what a repair would do, or do it',
   words: 'DIR',
+  needsFiles: true,
   options: {
     yes: { type: 'boolean', short: 'y', help: 'repair the store, instead of showing how' },
     ...OUTPUT,

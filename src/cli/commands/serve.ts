@@ -24,6 +24,7 @@ const OPTIONS = {
 export const serve = command({
   summary: 'serve a store over the network, until ^C',
   words: 'DIR',
+  needsFiles: true,
   options: OPTIONS,
   examples: [
     'tetralog serve data --create',

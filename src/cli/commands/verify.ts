@@ -1,6 +1,7 @@
 import { stringifyJson } from '../../platform.js'
 import type { Damage } from '../../types.js'
 import { command, DAMAGED, OUTPUT } from '../command.js'
+import { SERVER } from '../servers.js'
 import { withReader } from '../stores.js'
 import { grouped, type Terminal } from '../terminal.js'
 
@@ -15,6 +16,7 @@ export const verify = command({
       help: 'verify the events of this entity only',
     },
     ...OUTPUT,
+    ...SERVER,
   },
   examples: ['tetralog verify data', 'tetralog verify backup && echo whole'],
   notes: `The exit code is ${DAMAGED} if something is damaged.`,

@@ -1,0 +1,43 @@
+import { command, OUTPUT } from '../command.js'
+import { FILTERS } from '../filters.js'
+import { runHiding } from '../hiding.js'
+import { SERVER } from '../servers.js'
+
+export const redact = command({
+  summary: 'show what a redaction would take out of events, or take it out',
+  words: 'DIR',
+  options: {
+    ...FILTERS,
+    member: {
+      type: 'string',
+      multiple: true,
+      value: 'NAME',
+      help: 'hide this member at the top of payload and metadata; default: both as a whole',
+    },
+    archive: { type: 'string', value: 'FILE', help: 'export the events before they are redacted' },
+    yes: { type: 'boolean', short: 'y', help: 'redact the events, instead of counting them' },
+    list: { type: 'boolean', help: 'list the redactions that are in force' },
+    undo: { type: 'string', value: 'ID', help: 'take a redaction back' },
+    ...OUTPUT,
+    ...SERVER,
+  },
+  examples: [
+    'tetralog redact data --entity customer:7 --member name --member email',
+    'tetralog redact data --entity customer:7 --member name --member email --yes',
+    'tetralog redact data --list',
+  ],
+  notes: `The events stay, and no reader sees what is taken out. Only events that lose something count. The files have it until
+'tetralog compact'. --payload and --metadata choose events; --member says what they lose.`,
+  run(call) {
+    const members = call.values.member
+    const what = members?.map((name) => `'${name}'`).join(', ') ?? 'payload and metadata'
+    return runHiding(call, {
+      hide: (store, match, options) => store.redact(match, { ...options, members }),
+      noun: 'redaction',
+      isListed: ({ kind }) => kind === 'redact',
+      found: `have something to redact. Run this with '--yes' to hide ${what} in them`,
+      done: 'are redacted',
+      undone: 'have back what was hidden',
+    })
+  },
+})

@@ -1,0 +1,104 @@
+// A server in the place of a directory. No message here shows a token, or a URL that may have one.
+import { readFile } from 'node:fs/promises'
+import { env } from 'node:process'
+import { TetralogError } from '../engine/errors.js'
+import { Store } from '../store.js'
+import { type Call, type Options, UsageError } from './command.js'
+
+/** Options of all commands that take a URL for DIR. */
+export const SERVER = {
+  token: {
+    type: 'string',
+    value: 'TOKEN',
+    help: 'if DIR is the URL of a server: its token; default: TETRALOG_TOKEN',
+  },
+  ca: {
+    type: 'string',
+    value: 'FILE',
+    help: "if DIR is a URL: the certificate that the server's is signed with, in PEM",
+  },
+} as const satisfies Options
+
+type Connecting = Call<typeof SERVER>
+
+export function refuseServerOptions({ values }: Connecting): void {
+  const given = Object.keys(SERVER).find((name) => name in values)
+  if (given === undefined) return
+  throw new UsageError(
+    `--${given} is for a server: give its URL for DIR, like http://localhost:2113, or leave --${given} out`,
+  )
+}
+
+export async function connect(call: Connecting): Promise<Store> {
+  const { words, values, signal } = call
+  const url = urlOf(words[0] as string)
+  const { token, source } = tokenOf(call)
+  if (token !== undefined && !/^[!-~]+$/.test(token)) {
+    throw new UsageError(`${source} must be the token alone: text without spaces, and not empty`)
+  }
+  if (values.ca !== undefined && url.protocol !== 'https:') {
+    throw new UsageError('--ca is for a URL that begins with https://')
+  }
+  const ca = values.ca === undefined ? undefined : await certificateIn(values.ca)
+  return Store.connect(url, { token, ca, signal }).catch((error: unknown) => {
+    if (!(error instanceof TetralogError)) throw error
+    throw new Error(problemOfServer(call, error), { cause: error })
+  })
+}
+
+function urlOf(word: string): URL {
+  if (!URL.canParse(word)) throw new UsageError('DIR is no URL like http://localhost:2113')
+  const url = new URL(word)
+  if (url.username + url.password + url.search + url.hash === '') return url
+  throw new UsageError(
+    'the URL has more than a host and a path: a token belongs in --token or TETRALOG_TOKEN',
+  )
+}
+
+function tokenOf({ values }: Connecting): { token: string | undefined; source: string } {
+  return values.token === undefined
+    ? { token: env.TETRALOG_TOKEN || undefined, source: 'TETRALOG_TOKEN' }
+    : { token: values.token, source: '--token' }
+}
+
+async function certificateIn(file: string): Promise<string> {
+  const text = await readFile(file, 'utf8').catch((error: Error) => {
+    throw new Error(`the file of --ca cannot be read: ${error.message}`, { cause: error })
+  })
+  if (text.includes('CERTIFICATE-----')) return text
+  throw new Error(`the file of --ca has no certificate in PEM: ${file}`)
+}
+
+/** Says an error of a connection in the words of this command. */
+export function problemOfServer(call: Connecting, error: TetralogError): string {
+  const url = call.words[0] as string
+  if (error.code === 'ERR_FORBIDDEN') {
+    const { token, source } = tokenOf(call)
+    const needs = `this needs the right '${error.needed}' at ${url}`
+    if (token === undefined)
+      return `${needs}: give a token that has it with --token or TETRALOG_TOKEN`
+    // Every token that a server knows may read.
+    const lack = error.needed === 'read' ? 'is not known there' : 'does not have it'
+    return `${needs}, and the token in ${source} ${lack}: give another one with --token`
+  }
+  // The reason is only there as text, that of Node.js.
+  const [, reason] = /cannot be reached: ([\s\S]*)\. Check that/.exec(error.message) ?? []
+  if (error.code !== 'ERR_UNREACHABLE' || reason === undefined) return error.message
+  if (/wrong version number|packet length too long/.test(reason)) {
+    return `the server at ${url} has no TLS: begin its URL with http://`
+  }
+  if (/altnames/.test(reason)) {
+    return `the certificate of ${url} is for another name, so use that in the URL: ${reason}`
+  }
+  if (/certificate/.test(reason)) {
+    const [short] = reason.split(';')
+    const cure = /expired|not yet valid/.test(reason)
+      ? 'the server needs another one'
+      : 'give the certificate that it is signed with by --ca FILE'
+    return `the certificate of ${url} is not trusted (${short}): ${cure}`
+  }
+  const mayHaveTls = /^http:/i.test(url) && /socket hang up|ECONNRESET/.test(reason)
+  return mayHaveTls
+    ? `${error.message} If it has TLS, its URL begins with https://.`
+    : error.message
+}
