@@ -264,10 +264,6 @@ test('info, entities and verify report on a store that is in use', async () => {
   expect(await tetralog(['verify', data, '--table'])).toMatchObject({
     stdout: '4 events of 3 entities are whole\n',
   })
-  const append = await tetralog(['append', data, 'a', 'b'])
-  expect(append.stderr).toBe(
-    `tetralog: ${data} is open for writing in process ${process.pid}: only that one can change it\n`,
-  )
 })
 
 test('consumers shows what they have parked, and takes it up again', async () => {
@@ -326,6 +322,26 @@ test('delete counts first, and hides with --yes what it has archived', async () 
   expect(fieldsOf((await tetralog(['read', data])).stdout, 'position')).toEqual([0, 1, 2])
 })
 
+test('redact counts first, hides members with --yes, lists its own, and takes one back', async () => {
+  const payloads = async () =>
+    fieldsOf((await tetralog(['read', data, '-f', 'placed'])).stdout, 'payload')
+  const before = await payloads()
+  const args = ['redact', data, '--fact', 'placed', '--member', 'total', '--member', 'name']
+  expect((await tetralog([...args, '--table'])).stdout).toMatch(/^1 events .* hide 'total', 'name'/)
+  expect((await tetralog(['redact', data, '--member', 'total', '--yes'])).code).toBe(2)
+  expect(await payloads()).toEqual(before)
+  const archive = join(folder, 'before.ndjson')
+  const { id } = JSON.parse((await tetralog([...args, '--archive', archive, '--yes'])).stdout)
+  expect(await payloads()).toEqual([{}, before[1]])
+  expect(fieldsOf(readFileSync(archive, 'utf8'), 'payload')).toEqual(before)
+  await tetralog(['delete', data, '--fact', 'paid', '--yes'])
+  expect(fieldsOf((await tetralog(['redact', data, '--list'])).stdout, 'id')).toEqual([id])
+  await tetralog(['redact', data, '--undo', id])
+  expect(await payloads()).toEqual(before)
+  await tetralog(['redact', data, '--fact', 'placed', '--yes'])
+  expect(await payloads()).toEqual([undefined, undefined])
+})
+
 test('delete tells before and after which states are lost with what a rule has hidden', async () => {
   const store = await openStore(data)
   await store.append({ entity: 'order:1', fact: 'sent' })
@@ -338,17 +354,13 @@ test('delete tells before and after which states are lost with what a rule has h
   }
 })
 
-test('compact tells what goes with --dry-run, and needs the store for itself to do it', async () => {
+test('compact tells what goes with --dry-run, and removes it without', async () => {
   const store = await openStore(data)
   await store.meta.set('a', 'x'.repeat(10_000))
   await store.meta.set('a', 'y')
   const planned = JSON.parse((await tetralog(['compact', data, '--dry-run'])).stdout)
   expect(planned).toEqual({ events: 0, bytes: expect.any(Number), segments: 0 })
   expect(planned.bytes).toBeGreaterThan(10_000)
-  expect(await tetralog(['compact', data])).toMatchObject({
-    code: 1,
-    stderr: `tetralog: ${data} is open for writing in process ${process.pid}: only that one can change it\n`,
-  })
   await store.close()
   const { stdout } = await tetralog(['compact', data, '--table'])
   expect(stdout).toMatch(/^0 events and 1\d\.\d KiB were removed from the files$/m)

@@ -120,7 +120,10 @@ function givenValue(
     if (value === undefined) return true
     throw new UsageError(`--${name} has no value, so '${value}' is too much`)
   }
-  if (value === undefined) throw new UsageError(`the value of --${name} is missing`)
+  // Taken for a value, a token would be shown in the message about that value.
+  if (value === undefined || (!inlineValue && value.startsWith('--token='))) {
+    throw new UsageError(`the value of --${name} is missing`)
+  }
   const isOption = Object.entries(options).some(([other, { short }]) =>
     [`--${other}`, `-${short}`].includes(value),
   )

@@ -131,5 +131,6 @@ function commandOf(name: string): Command {
   if (command !== undefined) return command
   const meant = suggest(name, Object.keys(COMMANDS))
   const hint = meant === undefined ? '' : `; did you mean '${meant}'?`
-  throw new UsageError(`there is no command '${name}'${hint}`)
+  // What follows '=' may be a token.
+  throw new UsageError(`there is no command '${name.split('=')[0]}'${hint}`)
 }

@@ -88,7 +88,7 @@ export function problemOfServer(call: Connecting, error: TetralogError): string 
     return `the server at ${url} has no TLS: begin its URL with http://`
   }
   if (/altnames/.test(reason)) {
-    return `the certificate of ${url} is for another name, so use that in the URL: ${reason}`
+    return `the certificate of ${url} is for another name, so use that in the URL: ${reason.trim()}`
   }
   if (/certificate/.test(reason)) {
     const [short] = reason.split(';')
@@ -97,7 +97,7 @@ export function problemOfServer(call: Connecting, error: TetralogError): string 
       : 'give the certificate that it is signed with by --ca FILE'
     return `the certificate of ${url} is not trusted (${short}): ${cure}`
   }
-  const mayHaveTls = /^http:/i.test(url) && /socket hang up|ECONNRESET/.test(reason)
+  const mayHaveTls = /^http:/i.test(url) && /answers 400|socket hang up|ECONNRESET/.test(reason)
   return mayHaveTls
     ? `${error.message} If it has TLS, its URL begins with https://.`
     : error.message

@@ -1,3 +1,4 @@
+import { TetralogError } from '../../engine/errors.js'
 import type { Store } from '../../store.js'
 import { type Call, command, type Options, OUTPUT, UsageError, type Values } from '../command.js'
 import { SERVER } from '../servers.js'
@@ -36,7 +37,7 @@ export const consumers = command({
     const [, name] = words
     if (Object.keys(CHANGES).some((option) => option in values)) {
       if (name === undefined) throw new UsageError('NAME is missing: a change is of one consumer')
-      await withWriter(call, false, (store) => change(store, name, values))
+      await withWriter(call, false, (store) => change(store, name, values).catch(explainRunning))
       if (values.delete) return undefined
     }
     await withReader(call, (store) =>
@@ -66,6 +67,12 @@ async function change(
   if (values.delete && !(await consumers.delete(name))) {
     throw new Error(`there is no consumer '${name}'`)
   }
+}
+
+function explainRunning(error: unknown): never {
+  if (!(error instanceof TetralogError) || error.code !== 'ERR_CONSUMER_RUNNING') throw error
+  const where = error.pid === undefined ? 'another process' : `process ${error.pid}`
+  throw new Error(`the consumer '${error.consumer}' runs in ${where}: end it there first`)
 }
 
 function startOf(text: string): 'start' | 'now' | number {

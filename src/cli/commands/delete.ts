@@ -20,8 +20,8 @@ export const deleteCommand = command({
     'tetralog delete data --entity customer:7 --archive customer-7.ndjson --yes',
     'tetralog delete data --list',
   ],
-  notes:
-    "Events that match are hidden from every reader. The files have them until 'tetralog compact'.",
+  notes: `Events that match are hidden from every reader. The files have them until 'tetralog compact', and a read model that
+runs keeps what it has made of them until its next start.`,
   run: (call) =>
     runHiding(call, {
       hide: (store, match, options) => store.delete(match, options),
