@@ -101,7 +101,7 @@ async function problemOf(directory: string, error: unknown): Promise<string> {
       const found = await readLinkFile(directory).catch(() => undefined)
       const reason =
         found === undefined
-          ? 'takes no commands: it has an older release of Tetralog, or is still opening or repairing the store. Try again later, or end it first'
+          ? 'takes no commands: it has an older release of Tetralog, repairs the store, or is still busy with its start. Try again later, or end it first'
           : 'does not answer: it is stopped, busy, or in another container. Try again later, or where it runs'
       return `${directory} is open for writing in ${holder}, which ${reason}`
     }
