@@ -40,7 +40,9 @@ The files are read again when they change.`,
       throw new Error(`there is no store in ${directory}: --create makes one`)
     }
     const onProgress = terminal.progress
-    const store = await Store.open(directory, { shared: true, create, signal, onProgress })
+    const store = await Store.open(directory, { shared: true, create, signal, onProgress }).catch(
+      explainLocked,
+    )
     try {
       const serving = await store.serve(options).catch((error: unknown) => {
         throw new Error(problemOf(error), { cause: error })
@@ -60,6 +62,14 @@ The files are read again when they change.`,
     return undefined
   },
 })
+
+function explainLocked(error: unknown): never {
+  if (!(error instanceof TetralogError) || error.code !== 'ERR_LOCKED') throw error
+  const holder = error.pid === undefined ? 'another process' : `process ${error.pid}`
+  throw new Error(
+    `${error.path} is open for writing in ${holder}, which does not share it or does not answer: open it there with 'shared: true', or serve it from there with store.serve()`,
+  )
+}
 
 /** Checks the options before a store is made. */
 function optionsOf(values: Values<typeof OPTIONS>): ServeOptions {
