@@ -37,6 +37,8 @@ export interface Command<O extends Options = Options> {
   readonly summary: string
   /** The words after the command's name. Those in brackets may be left out; three dots stand for any number. */
   readonly words: string
+  /** Set if DIR cannot be the URL of a server. */
+  readonly needsFiles?: true
   readonly options: O
   readonly examples: readonly string[]
   /** More for the help, in lines. */
@@ -118,7 +120,10 @@ function givenValue(
     if (value === undefined) return true
     throw new UsageError(`--${name} has no value, so '${value}' is too much`)
   }
-  if (value === undefined) throw new UsageError(`the value of --${name} is missing`)
+  // Taken for a value, a token would be shown in the message about that value.
+  if (value === undefined || (!inlineValue && value.startsWith('--token='))) {
+    throw new UsageError(`the value of --${name} is missing`)
+  }
   const isOption = Object.entries(options).some(([other, { short }]) =>
     [`--${other}`, `-${short}`].includes(value),
   )
@@ -131,7 +136,8 @@ function givenValue(
 function unknownOption(word: string, name: string, options: Options): UsageError {
   const meant = suggest(name, Object.keys(options))
   const hint = meant === undefined ? '' : `; did you mean '--${meant}'?`
-  const shown = word.startsWith('--') ? `--${name}` : word
+  // What follows '=' may be a token.
+  const shown = word.startsWith('--') ? `--${name}` : word.split('=')[0]
   return new UsageError(
     `there is no option '${shown}'${hint || "; a word that begins with '-' must stand after '--'"}`,
   )
