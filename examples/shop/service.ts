@@ -1,7 +1,6 @@
 // The shop as a service: a store, a read model, a consumer, and a server that people and programs talk to.
 import { once } from 'node:events'
 import { createServer } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import { Store } from 'tetralog'
 import type { ShopEvent } from './events.js'
 import { overview } from './overview.js'
@@ -9,15 +8,14 @@ import { answer } from './requests.js'
 import { answerOrders } from './stock.js'
 
 export interface Shop {
-  readonly url: string
   /** Answers the requests that have come, finishes the orders that are being handled, and closes the store. */
   close(): Promise<void>
 }
 
 export async function openShop(path: string, port: number): Promise<Shop> {
-  // A service that is restarted may begin before the old process has ended.
-  const store = await Store.open<ShopEvent>(path, { lockTimeoutMs: 10_000 })
+  const store = await Store.open<ShopEvent>(path, { shared: true, lockTimeoutMs: 30_000 })
   const view = store.project(overview)
+  // It runs in one process, and stands by in the others.
   await answerOrders(store)
 
   const stopping = new AbortController()
@@ -27,7 +25,6 @@ export async function openShop(path: string, port: number): Promise<Shop> {
   await once(server, 'listening')
 
   return {
-    url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
     async close() {
       const closed = once(server, 'close')
       server.close()

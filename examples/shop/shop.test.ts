@@ -5,19 +5,38 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
+import { setTimeout } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { Store } from 'tetralog'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 
 const program = fileURLToPath(new URL('../../dist/examples/shop/main.js', import.meta.url))
 
+const LONG_MS = 120_000
+vi.setConfig({ testTimeout: LONG_MS, hookTimeout: LONG_MS })
+
 let folder: string
-let shop: { process: ChildProcess; url: string }
+/** `workers` has the ids of all processes that have taken requests, also of those that have ended. */
+let shop: { process: ChildProcess; url: string; workers: number[] }
 
 async function open(): Promise<typeof shop> {
   const env = { ...process.env, PORT: '0', SHOP_STORE: join(folder, 'store') }
   const child = spawn(process.execPath, [program], { env, stdio: ['ignore', 'pipe', 'inherit'] })
-  const [line] = (await once(createInterface(child.stdout), 'line')) as [string]
-  return { process: child, url: /http:\S+\d/.exec(line)?.[0] as string }
+  const own = { process: child, url: '', workers: [] as number[] }
+  createInterface(child.stdout).on('line', (line) => {
+    own.url ||= /http:\S+\d/.exec(line)?.[0] ?? ''
+    if (line.startsWith('Worker ')) own.workers.push(Number(line.split(' ')[1]))
+  })
+  await vi.waitUntil(() => own.workers.length > 0, { timeout: LONG_MS })
+  return own
+}
+
+const started = (count: number) =>
+  vi.waitUntil(() => shop.workers.length >= count, { timeout: LONG_MS })
+
+/** Kills the first process. The workers end with it, without closing their stores, and then the output closes. */
+async function kill(): Promise<void> {
+  if (shop.process.kill('SIGKILL')) await once(shop.process, 'close')
 }
 
 beforeEach(async () => {
@@ -25,14 +44,19 @@ beforeEach(async () => {
   shop = await open()
 })
 
-afterEach(() => {
-  shop.process.kill('SIGKILL')
+afterEach(async () => {
+  await kill()
   rmSync(folder, { recursive: true, force: true, maxRetries: 5 })
 })
 
-async function post(path: string, body: object = {}, key: string = randomUUID()) {
+async function post(
+  path: string,
+  body: object = {},
+  key: string = randomUUID(),
+  signal?: AbortSignal,
+) {
   const headers = { 'idempotency-key': key }
-  const init = { method: 'POST', headers, body: JSON.stringify(body) }
+  const init = { method: 'POST', headers, body: JSON.stringify(body), signal: signal ?? null }
   const response = await fetch(`${shop.url}${path}`, init)
   return { status: response.status, body: (await response.json()) as { id: string } }
 }
@@ -45,7 +69,7 @@ async function answered(count: number): Promise<Overview> {
     const overview = (await (await fetch(`${shop.url}/overview`)).json()) as Overview
     const open = Object.values(overview.orders).filter(({ status }) => status === 'placed')
     if (open.length === 0 && Object.keys(overview.orders).length >= count) return overview
-    await new Promise((resolve) => setTimeout(resolve, 20))
+    await setTimeout(20)
   }
 }
 
@@ -105,10 +129,9 @@ test('a browser that connects again gets each event once', async () => {
 test('every order has one answer, however often the shop is killed', async () => {
   await post('/items/apple/deliveries', { quantity: 20 })
   let placed = 0
-  for (let round = 0; round < 5; round++) {
-    for (let i = 0; i < 8; i++) placed += (await post('/orders', apples(1))).status === 202 ? 1 : 0
-    shop.process.kill('SIGKILL')
-    await once(shop.process, 'close')
+  for (let round = 0; round < 4; round++) {
+    for (let i = 0; i < 10; i++) placed += (await post('/orders', apples(1))).status === 202 ? 1 : 0
+    await kill()
     shop = await open()
   }
   const { orders, items } = await answered(placed)
@@ -116,6 +139,48 @@ test('every order has one answer, however often the shop is killed', async () =>
   expect([placed, Object.keys(orders).length, confirmed.length, items.apple]).toEqual([
     40, 40, 20, 0,
   ])
+})
+
+test('no order is lost or answered twice while one worker after the other is killed', async () => {
+  await started(3)
+  await post('/items/apple/deliveries', { quantity: 20 })
+  const taken: string[] = []
+  let isKilling = true
+  // As a careful client does: it repeats a request without an answer, with the same key.
+  const customer = async () => {
+    while (isKilling) {
+      const key = randomUUID()
+      const order = async () => {
+        const { status, body } = await post('/orders', apples(1), key, AbortSignal.timeout(3000))
+        expect(status).toBe(202)
+        return body.id
+      }
+      taken.push(await vi.waitFor(order, { timeout: LONG_MS }))
+      await setTimeout(20)
+    }
+  }
+  const customers = [customer(), customer(), customer()]
+  try {
+    // One of these three writes the store, and one answers the orders.
+    for (const [nth, pid] of shop.workers.slice(0, 3).entries()) {
+      const enough = taken.length + 10
+      await vi.waitUntil(() => taken.length >= enough, { timeout: LONG_MS })
+      process.kill(pid, 'SIGKILL')
+      await started(4 + nth)
+    }
+  } finally {
+    isKilling = false
+    await Promise.all(customers)
+  }
+  expect(Object.keys((await answered(taken.length)).orders).sort()).toEqual(taken.sort())
+
+  await using store = await Store.open(join(folder, 'store'), { readOnly: true })
+  for (const id of taken) {
+    const facts = (await store.stream(`order:${id}`).toArray()).map(({ fact }) => fact)
+    expect(facts.join()).toMatch(/^placed,(confirmed|rejected)$/)
+  }
+  expect(await store.query({ fact: 'confirmed' }).count()).toBe(20)
+  expect(await store.query({ fact: 'reserved' }).count()).toBe(20)
 })
 
 test('the shop stops at once and in order, with a browser connected', async () => {
