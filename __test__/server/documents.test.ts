@@ -1,4 +1,4 @@
-// What docs/http.md and docs/server.md show, with the real programs. A test is skipped where its program is not installed.
+// What docs/http.md, docs/server.md and docs/guide.md show, with the real programs. A test is skipped where its program is not installed.
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -72,7 +72,7 @@ test.skipIf(!isInstalled('curl')).each(['', '--http2', '--http2-prior-knowledge'
 test.skipIf(!isInstalled('python3'))(
   'the Python program appends, and follows over a break',
   async () => {
-    const program = blocks('http.md', 'python')
+    const program = blocks('guide.md', 'python')
     expect(program.trimEnd().split('\n').length).toBeLessThanOrEqual(20)
     const tokens = tokensFile()
     const { url, store, close, port } = await served({ tokens })
