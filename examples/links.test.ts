@@ -50,7 +50,9 @@ test('no link on a page of the package leads out of it', () => {
   const [{ files }] = JSON.parse(told) as [{ files: { path: string }[] }]
   const names = files.map(({ path }) => path)
   const broken: string[] = []
-  for (const page of names.filter((name) => name.endsWith('.md'))) {
+  // The pages of bundled packages are not ours.
+  const own = names.filter((name) => name.endsWith('.md') && !name.startsWith('node_modules/'))
+  for (const page of own) {
     for (const [, link = ''] of withoutCode(read(page)).matchAll(/\]\(([^)\s#]+)/g)) {
       const target = normalize(join(dirname(page), link)).replace(/\/$/, '')
       const leads = names.some((name) => name === target || name.startsWith(`${target}/`))
