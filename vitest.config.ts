@@ -1,13 +1,28 @@
 import { defineConfig } from 'vitest/config'
 
+const ALL = [
+  '__test__/**/*.test.ts',
+  'benchmark/**/*.test.ts',
+  'examples/**/*.test.ts',
+  'scripts/**/*.test.mjs',
+]
+
+/** The tests of the store that run again over the link. The others are about files, opening, or parts of one process. */
+const OF_WRITING = `checkpoints compacting consumer-effects consumer-restarts consumer-signs consuming executing forgetting
+  loading meta missed own-consumer projecting read-models retention snapshots subscribing turns waking`
+const OVER_LINK = {
+  shared: `${OF_WRITING} erasing`,
+  connected: `${OF_WRITING} after-compaction appending cloud-events date-bounds event-values facts import-objects query
+    reading schemas transfer upcasting values`,
+}
+
+const way = process.env.TETRALOG_WAY as keyof typeof OVER_LINK | undefined
+const filesOf = (names: string): string[] =>
+  names.split(/\s+/).map((name) => `__test__/store/${name}.test.ts`)
+
 export default defineConfig({
   test: {
-    include: [
-      '__test__/**/*.test.ts',
-      'benchmark/**/*.test.ts',
-      'examples/**/*.test.ts',
-      'scripts/**/*.test.mjs',
-    ],
+    include: way === undefined ? ALL : filesOf(OVER_LINK[way]),
     // `npm run test:package` runs these: they install bundlers, compilers and a registry.
     exclude: process.env.TETRALOG_PACKAGE === 'full' ? [] : ['__test__/package/full/**'],
     // A crash in the addon must not take the whole run with it.

@@ -19,14 +19,17 @@ async function testRust() {
   return totals.settle('cargo test', code)
 }
 
-async function testTypeScript() {
-  heading('TypeScript tests')
+/** With a way, the tests reach their stores over the link. */
+async function testTypeScript(way) {
+  heading(way === undefined ? 'TypeScript tests' : `TypeScript tests, with ${way} stores`)
   const folder = mkdtempSync(join(tmpdir(), 'tetralog-report-'))
   const report = join(folder, 'report.json')
   const totals = new Totals()
-  const code = await run(localCommand('vitest'), [
-    ...['run', '--reporter=default', '--reporter=json', `--outputFile.json=${report}`],
-  ])
+  const code = await run(
+    localCommand('vitest'),
+    [...['run', '--reporter=default', '--reporter=json', `--outputFile.json=${report}`]],
+    { env: { ...process.env, TETRALOG_WAY: way } },
+  )
   try {
     totals.addVitestReport(JSON.parse(readFileSync(report, 'utf8')))
   } catch {

@@ -2,9 +2,11 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterEach, describe } from 'vitest'
+import { afterEach, describe, test } from 'vitest'
 import { type RecordedEvent, Store, type StoreOptions } from '../../index.js'
 import { serveOptions } from '../../src/arguments/serve-options.js'
+import { partsOf } from '../../src/event-log.js'
+import type { WritingStore } from '../../src/lifecycle/parts.js'
 
 const stores = new Set<Store>()
 const folders = new Set<string>()
@@ -26,7 +28,13 @@ export function temporaryFolder(): string {
 }
 
 /** With `TETRALOG_WAY` the stores of all tests are reached over the link. vitest.config.ts names the files that run so. */
-export const WAY = process.env.TETRALOG_WAY as 'shared' | 'connected' | undefined
+const WAY = process.env.TETRALOG_WAY as 'shared' | 'connected' | undefined
+
+const leftOut = (): void => {}
+/** A test of what only a store with its files can do, such as `backup()` and `appendSync()`. */
+export const testWithFiles = (WAY === 'connected' ? leftOut : test) as typeof test
+/** A test that reaches into the writer. */
+export const testOfWriter = (WAY === undefined ? test : leftOut) as typeof test
 
 export async function openStore(path: string | URL, options?: StoreOptions): Promise<Store> {
   if (WAY === 'shared' && !options?.readOnly)
@@ -53,6 +61,9 @@ async function inWay(store: Store, { upcast, schemas }: StoreOptions = {}): Prom
   }
   return client
 }
+
+/** Gives the parts of a store that writes in this thread. */
+export const writingPartsOf = (store: Store) => partsOf(store, 'test') as WritingStore
 
 function keep(store: Store): Store {
   stores.add(store)

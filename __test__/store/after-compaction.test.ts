@@ -6,7 +6,7 @@ import { type Fold, Store, uuidFrom } from '../../index.js'
 import { partsOf } from '../../src/event-log.js'
 import { ExpiredSpace } from '../../src/forget/expired-space.js'
 import { watched } from '../../src/lifecycle/watch.js'
-import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
 
 const all: Fold<number> = { initial: () => 0, apply: (count) => count + 1 }
 const ofK: Fold<number> = { ...all, facts: ['k'] }
@@ -91,7 +91,7 @@ describe('the only snapshot of a fold with facts', () => {
     expect(await store.execute(saved, 'a', () => ({ fact: 'k' }))).toMatchObject({ state: 6 })
   })
 
-  test('outlives it when rules give space back', async () => {
+  testOfWriter('outlives it when rules give space back', async () => {
     await store.retention.set({ name: 'n', match: { fact: 'n' }, maxCount: 1 })
     await store.delete({ fact: 'n' })
     const { session, state } = partsOf(store, 'test')
@@ -99,7 +99,7 @@ describe('the only snapshot of a fold with facts', () => {
     // Rules leave the newest file alone, so the engine is told to write it again.
     await watched(
       { signal: undefined, onProgress: undefined },
-      (opening) => session.native.compact(false, false, opening),
+      (opening) => session.addon.compact(false, false, opening),
       async () => {},
     )
     expect(await store.load(saved, 'a')).toMatchObject({ state: 5 })

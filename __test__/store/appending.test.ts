@@ -11,6 +11,7 @@ import {
   openStore,
   positions,
   temporaryFolder,
+  testWithFiles,
 } from '../helpers/stores.js'
 
 const MIB = 1024 * 1024
@@ -73,7 +74,7 @@ onEachBackend((make) => {
       expect(await store.head()).toBe(0)
     })
 
-    test('of no events writes nothing, and still checks its condition', async () => {
+    testWithFiles('of no events writes nothing, and still checks its condition', async () => {
       const store = await make()
       const empty = {
         position: -1,
@@ -132,7 +133,7 @@ onEachBackend((make) => {
       expect(stored?.fact).toBe('f')
     })
 
-    test('made synchronously goes after the earlier appends of the tick', async () => {
+    testWithFiles('made synchronously goes after the earlier appends of the tick', async () => {
       const store = await make()
       const first = store.append({ entity: 'a', fact: 'one' })
       const second = store.appendSync({ entity: 'a', fact: 'two' }, { expect: 0 })
@@ -141,7 +142,7 @@ onEachBackend((make) => {
       expect(facts(await store.all().toArray())).toEqual(['one', 'two'])
     })
 
-    test('made synchronously throws the error that refuses it', async () => {
+    testWithFiles('made synchronously throws the error that refuses it', async () => {
       const store = await make()
       expect(() => store.appendSync({ entity: 'a', fact: 'f' }, { expect: 3 })).toThrow(
         expect.objectContaining({ code: 'ERR_WRONG_EXPECTED_VERSION', actual: -1, expected: 3 }),
@@ -285,7 +286,7 @@ onEachBackend((make) => {
       expect((await store.latest('a'))?.id).toBe(id)
     })
 
-    test('appended again give the original receipt, and nothing is written', async () => {
+    testWithFiles('appended again give the original receipt, and nothing is written', async () => {
       const store = await make()
       const events = [
         ...withIds('a', [randomUUID(), randomUUID()]),

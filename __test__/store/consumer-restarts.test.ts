@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import type { RecordedEvent, Store } from '../../index.js'
-import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
+import { eventsOf, openStore, temporaryFolder, testWithFiles } from '../helpers/stores.js'
 
 const at = ({ entity, version }: RecordedEvent): string => `${entity}${version}`
 
@@ -56,7 +56,7 @@ describe('what is done is not done again because an earlier event is open', () =
     expect(await handledNext(await openStore(folder))).toEqual(['a0', 'a1'])
   })
 
-  test('after the end of a process, once the place was saved', async () => {
+  testWithFiles('after the end of a process, once the place was saved', async () => {
     const store = await openStore(temporaryFolder())
     let finish = (): void => {}
     const running = new Promise<void>((resolve) => {
@@ -73,7 +73,7 @@ describe('what is done is not done again because an earlier event is open', () =
   })
 })
 
-test('a backup has the places that consumers have reached when it is called', async () => {
+testWithFiles('a backup has the places that consumers have reached when it is called', async () => {
   const store = await openStore(temporaryFolder())
   await store.append(Array.from({ length: 50 }, (_, nth) => ({ entity: `e${nth}`, fact: 'f' })))
   const consumer = await store.consume('c', {}, () => {})

@@ -3,7 +3,7 @@ import { setImmediate } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { manualTime, type RecordedEvent, Store } from '../../index.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
-import { eventsOf, memoryStore } from '../helpers/stores.js'
+import { eventsOf, memoryStore, testWithFiles } from '../helpers/stores.js'
 import { warningsOf } from '../helpers/warnings.js'
 
 /** Lets ten seconds go by, with turns in which the consumers work. */
@@ -104,14 +104,17 @@ test('a misspelt option of an append in a handler is told from the step', async 
   await consumer.upTo()
 })
 
-test('a consumer that waits has no lag because of events that do not concern it', async () => {
-  const store = await memoryStore()
-  const consumer = await store.consume('mails', { entity: 'a' }, () => {})
-  await store.append(eventsOf('a', 1))
-  await consumer.upTo()
-  for (let position = 1; position <= 20; position++) {
-    await setImmediate()
-    await store.append(eventsOf('b', 1))
-    expect(await store.consumers.get('mails')).toMatchObject({ position, lag: 0 })
-  }
-})
+testWithFiles(
+  'a consumer that waits has no lag because of events that do not concern it',
+  async () => {
+    const store = await memoryStore()
+    const consumer = await store.consume('mails', { entity: 'a' }, () => {})
+    await store.append(eventsOf('a', 1))
+    await consumer.upTo()
+    for (let position = 1; position <= 20; position++) {
+      await setImmediate()
+      await store.append(eventsOf('b', 1))
+      expect(await store.consumers.get('mails')).toMatchObject({ position, lag: 0 })
+    }
+  },
+)

@@ -223,10 +223,11 @@ describe('an abort', () => {
   test('stops those who wait for their turn, and nobody after them', async () => {
     const controller = new AbortController()
     let go = (): void => {}
+    const gone = new Promise<void>((resolve) => {
+      go = resolve
+    })
     const first = store.execute(count, 'a', async () => {
-      await new Promise<void>((resolve) => {
-        go = resolve
-      })
+      await gone
       return event
     })
     const { signal } = controller

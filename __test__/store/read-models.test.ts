@@ -2,7 +2,14 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import { type Fold, manualTime, type RecordedEvent, Store } from '../../index.js'
 import { partsOf } from '../../src/event-log.js'
-import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
+import {
+  eventsOf,
+  openStore,
+  temporaryFolder,
+  testOfWriter,
+  testWithFiles,
+  writingPartsOf,
+} from '../helpers/stores.js'
 import { warningsOf } from '../helpers/warnings.js'
 
 const DAY_MS = 24 * 3_600_000
@@ -49,7 +56,7 @@ test('queries are answered from what can be seen, whatever rules have hidden', a
 })
 
 describe('before a rule hides events', () => {
-  test('a read model that runs has them, and is saved', async () => {
+  testWithFiles('a read model that runs has them, and is saved', async () => {
     const running = store.project(count)
     const unnamed = store.project({ ...count, name: undefined })
     await store.retention.set(last)
@@ -62,14 +69,14 @@ describe('before a rule hides events', () => {
     expect(await other.project(count).upTo()).toEqual({ events: 6 })
   })
 
-  test('one that does not run at the moment goes on from its saved state', async () => {
+  testOfWriter('one that does not run at the moment goes on from its saved state', async () => {
     await store.project(count).upTo()
     await reopen()
     await store.append(eventsOf('a', 3))
     await store.retention.set(last)
     expect(await seen()).toBe(3)
     expect(await store.project(count).upTo()).toEqual({ events: 9 })
-    partsOf(store, 'test').retention.begin(0)
+    writingPartsOf(store).retention.begin(0)
     await expect.poll(() => seen()).toBe(1)
     await reopen()
     expect(await store.project(count).upTo()).toEqual({ events: 9 })

@@ -1,9 +1,16 @@
 // Retention rules: what they hide, when, and what becomes of states.
 import { beforeEach, describe, expect, test } from 'vitest'
 import { type Deleted, type DeleteOptions, type Fold, manualTime, Store } from '../../index.js'
-import { partsOf } from '../../src/event-log.js'
 import { rejectedArgument } from '../helpers/refusals.js'
-import { eventsOf, openStore, positions, temporaryFolder } from '../helpers/stores.js'
+import {
+  eventsOf,
+  openStore,
+  positions,
+  temporaryFolder,
+  testOfWriter,
+  testWithFiles,
+  writingPartsOf,
+} from '../helpers/stores.js'
 
 const DAY_MS = 24 * 3_600_000
 const PATIENTLY = { timeout: 10_000 }
@@ -61,12 +68,12 @@ describe('store.retention', () => {
     expect(await left()).toEqual([0, 1, 2, 3, 4, 5, 7, 8])
   })
 
-  test('applies the rules again after an opening', async () => {
+  testOfWriter('applies the rules again after an opening', async () => {
     await store.retention.set({ name: 'last', match: { entity: 'a' }, maxCount: 2 })
     await store.append(eventsOf('a', 1))
     await store.close()
     store = await openStore(path)
-    partsOf(store, 'test').retention.begin(0)
+    writingPartsOf(store).retention.begin(0)
     await expect.poll(() => left(), PATIENTLY).toEqual([3, 4, 5, 6])
   })
 
@@ -261,7 +268,7 @@ describe('a rule behind a snapshot', () => {
     expect(await load()).toEqual({ state: { events: 124 }, version: 123 })
   })
 
-  test('leaves a state that a backup has too', async () => {
+  testWithFiles('leaves a state that a backup has too', async () => {
     const target = temporaryFolder()
     await store.backup(target)
     const backup = await openStore(target)

@@ -8,6 +8,7 @@ import {
   openStore,
   positions,
   temporaryFolder,
+  testWithFiles,
 } from '../helpers/stores.js'
 
 /** Takes a number of events, and leaves the subscription open. */
@@ -23,17 +24,20 @@ async function take(subscription: Subscription, count: number): Promise<Recorded
 }
 
 onEachBackend((make) => {
-  test('a subscription gives what is stored, then what is appended, once and in order', async () => {
-    const store = await make()
-    await store.append(eventsOf('a', 3))
-    const subscription = store.subscribe()
-    expect(positions(await take(subscription, 3))).toEqual([0, 1, 2])
-    const next = take(subscription, 5)
-    await store.append(eventsOf('a', 2))
-    await store.append(eventsOf('b', 2))
-    store.appendSync(eventsOf('c', 1))
-    expect(positions(await next)).toEqual([3, 4, 5, 6, 7])
-  })
+  testWithFiles(
+    'a subscription gives what is stored, then what is appended, once and in order',
+    async () => {
+      const store = await make()
+      await store.append(eventsOf('a', 3))
+      const subscription = store.subscribe()
+      expect(positions(await take(subscription, 3))).toEqual([0, 1, 2])
+      const next = take(subscription, 5)
+      await store.append(eventsOf('a', 2))
+      await store.append(eventsOf('b', 2))
+      store.appendSync(eventsOf('c', 1))
+      expect(positions(await next)).toEqual([3, 4, 5, 6, 7])
+    },
+  )
 
   test('it gives only what matches, and its place moves past the rest', async () => {
     const store = await make()
@@ -82,7 +86,7 @@ test('it says when it has caught up, and when it falls behind', async () => {
   expect(told.slice(0, 2)).toEqual(['caught up at 2', 'fell behind at 2'])
 })
 
-test('it is woken by an append that blocks the thread', async () => {
+testWithFiles('it is woken by an append that blocks the thread', async () => {
   const store = await memoryStore()
   const subscription = store.subscribe()
   const next = take(subscription, 1)

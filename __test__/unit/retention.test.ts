@@ -9,7 +9,7 @@ import type { Session } from '../../src/read/session.js'
 import { encodeRecord } from '../../src/state/records.js'
 import type { StateLog } from '../../src/state/state-log.js'
 
-const readers: Readers = { begun: async () => {}, hide: async () => 1 }
+const readers: Readers = { hide: async () => 1 }
 
 test('a rule that is removed while it is applied hides nothing more', async () => {
   const steps: ((hidden: number | null) => void)[] = []

@@ -30,7 +30,7 @@ export async function consume(
   if (shutdown.isClosing) throw closed()
   if (info.readOnly) throw readOnly()
   options.signal?.throwIfAborted()
-  if (ownConsumers.has(name)) throw consumerRunning(name, pid)
+  if (ownConsumers.has(name)) throw consumerRunning(name, pid, 'here')
   // What is appended from here on comes, although the consumer begins later.
   const present = presentStart(session, options.start)
   // The name is taken before anything is awaited.

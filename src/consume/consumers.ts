@@ -19,7 +19,7 @@ export function consumersOf(open: OpenStore): Consumers {
     return open.writer
   }
   const stopped = (name: string): string => {
-    if (ownConsumers.has(name)) throw consumerRunning(name, pid)
+    if (ownConsumers.has(name)) throw consumerRunning(name, pid, 'here')
     return name
   }
   return {

@@ -189,7 +189,9 @@ export class HeldConsumer implements Consumer {
         )
           return
       } catch (error) {
-        const isLost = running !== this.#running || isInterruption(error)
+        // A run that is ending says that it is closed. Whether the consumer is, the next round tells.
+        const isLost =
+          running !== this.#running || isInterruption(error) || hasCode(error, 'ERR_CLOSED')
         if (running === undefined ? !this.#hold.signal.aborted : !isLost) throw error
       }
       await wait(PAUSE_MS)

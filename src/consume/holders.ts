@@ -179,6 +179,6 @@ export class Holders {
 
   #running(name: string): Error {
     const holder = this.#taken.get(name)?.holder
-    return consumerRunning(name, holder?.host === hostname() ? holder.pid : undefined)
+    return consumerRunning(name, holder?.host === hostname() ? holder.pid : undefined, 'elsewhere')
   }
 }

@@ -329,9 +329,13 @@ export function snapshotNeeded(entity: string, version: number, name: string): T
 }
 
 /** `pid` is that of its process, if that is on this machine. */
-export function consumerRunning(name: string, pid: number | undefined): TetralogError {
+export function consumerRunning(
+  name: string,
+  pid: number | undefined,
+  place: 'here' | 'elsewhere',
+): TetralogError {
   const where =
-    pid === process.pid ? 'this process' : pid === undefined ? 'another process' : `process ${pid}`
+    place === 'here' ? 'this process' : pid === undefined ? 'another process' : `process ${pid}`
   return coded(
     'ERR_CONSUMER_RUNNING',
     `The consumer '${name}' is running in ${where}: close it first, or use another name.`,

@@ -26,12 +26,17 @@ export async function saveState(
   { key, fold, bytes, restsOn }: EncodedState,
   { isLinked }: Call,
 ): Promise<void> {
-  if (isLinked && (await isBehind(open, key, decodeHead(bytes)))) return
-  if (!key.startsWith(STATES_OF_QUERIES)) return saveEncoded(open, key, bytes, restsOn)
+  const unless = isLinked
+    ? (saved: Uint8Array) => isAhead(open, key, saved, decodeHead(bytes))
+    : undefined
+  if (!key.startsWith(STATES_OF_QUERIES)) return saveEncoded(open, key, bytes, restsOn, unless)
   const { records } = open.models
   // A read model takes care of its own state, and rules rely on how new that is.
   if ((await records.all()).get(key)?.model !== undefined) return
-  await Promise.all([saveEncoded(open, key, bytes, restsOn), records.notePassing(key, fold)])
+  await Promise.all([
+    saveEncoded(open, key, bytes, restsOn, unless),
+    records.notePassing(key, fold),
+  ])
 }
 
 /** Saves the state of a read model. */
@@ -46,7 +51,11 @@ export function saveModel(
     // Another projection of the same fold and events may be further.
     const model = (await models.records.all()).get(key)?.model
     if (model !== undefined && model.position > position) return
-    if (isLinked && (await isBehind(open, key, copy.head))) return
+    if (isLinked) {
+      await open.state.settled()
+      const saved = await open.state.get('snapshot', key).catch(() => undefined)
+      if (saved !== undefined && (await isAhead(open, key, saved, copy.head))) return
+    }
     const parts = await saveLarge(open, key, copy, position, model?.parts)
     open.recentStates.delete(key)
     await models.records.noteSaved(key, position, parts)
@@ -54,14 +63,13 @@ export function saveModel(
 }
 
 /** Whether the saved state is of a higher revision than a new one, or goes further. */
-async function isBehind(
-  { session, state }: WritingStore,
+async function isAhead(
+  { session }: WritingStore,
   key: StateKey,
+  bytes: Uint8Array,
   head: SavedHead | undefined,
 ): Promise<boolean> {
-  await state.settled()
-  const bytes = await state.get('snapshot', key).catch(() => undefined)
-  const saved = bytes && decodeHead(bytes)
+  const saved = decodeHead(bytes)
   if (saved === undefined || head === undefined) return false
   if (saved.revision !== head.revision) return saved.revision > head.revision
   return saved.version > head.version && !(await isOutdated(session, saved, entityOfState(key)))

@@ -67,11 +67,18 @@ export class StoreInfo {
   }
 }
 
-export async function readStats({ session, queue }: OpenStore): Promise<StoreStats> {
+export async function readStats({
+  session,
+  queue,
+  writer,
+  shared,
+}: OpenStore): Promise<StoreStats> {
   try {
     const { native } = session
     const stats = parseJson(native.statsNow?.() ?? (await native.stats())) as StoreStats
-    return { ...stats, pendingAppends: queue.size }
+    // A reader of the files cannot tell what is synced.
+    const unsettled = shared && (await writer.call('unsettled', undefined))
+    return { ...stats, ...unsettled, pendingAppends: queue.size }
   } catch (error) {
     throw fromNative(error)
   }

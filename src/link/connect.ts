@@ -29,6 +29,7 @@ class NetworkDialer implements Dialer {
   readonly isNetwork = true
   readonly canTakeOver = false
   readonly #to: Connecting
+  readonly #client = crypto.randomUUID()
   #storeId: string | undefined
   #reason = 'it does not answer'
 
@@ -63,7 +64,7 @@ class NetworkDialer implements Dialer {
     this.#reason = 'it does not answer'
     try {
       const channel = await this.#open(stop.signal)
-      const greeted = channel && (await greet(channel, {}, stop.signal))
+      const greeted = channel && (await greet(channel, { client: this.#client }, stop.signal))
       if (greeted !== undefined) return this.#ofSameStore(greeted)
       signal?.throwIfAborted()
       throw fromData(this.silence())

@@ -1,6 +1,7 @@
 // The server's side of one connection of the link: runs its calls, as far as its right allows.
 import { closed, fromNative, hasCode, overloaded } from '../engine/errors.js'
 import type { OpenStore } from '../lifecycle/parts.js'
+import { within } from '../loop/time.js'
 import { clearTimeout, setTimeout } from '../platform.js'
 import { demand, type Right } from '../server/rights.js'
 import { WRITER_CALLS } from '../writer/calls.js'
@@ -37,6 +38,8 @@ export interface Terms {
   admit?(greeting: Greeting): Pick<Welcome, 'proof' | 'key'>
   /** Gives up the lock of a shared directory. */
   resign?(): void
+  /** Ends the connection that a client has had before. Resolves when its calls have ended. */
+  replace?(client: string): Promise<void>
 }
 
 class ServedCall implements Call<unknown> {
@@ -111,7 +114,7 @@ export class Connection implements Receiver {
   receive({ kind, id, value, bytes }: Message): void {
     if (kind === KIND.call || kind === KIND.repeat) {
       const [name, given] = value as [string, unknown]
-      if (!this.#isGreeted) this.#welcome(id, name, given as Greeting)
+      if (!this.#isGreeted) void this.#welcome(id, name, given as Greeting)
       // What a closing server does not answer is sent to the next one, in order.
       else if (!this.#isClosing) void this.#run(id, name, given, kind === KIND.repeat, bytes)
     } else if (kind === KIND.stop) this.#stop(id, typeof value === 'string' ? value : undefined)
@@ -124,14 +127,15 @@ export class Connection implements Receiver {
     }
   }
 
-  #welcome(id: number, name: string, greeting: Greeting): void {
-    const { right, maxBytes, admit, resign } = this.#terms
-    if (name !== 'hello' || !(greeting.version >= 0)) {
+  async #welcome(id: number, name: string, greeting: Greeting | null): Promise<void> {
+    const { right, maxBytes, admit, resign, replace } = this.#terms
+    if (name !== 'hello' || typeof greeting?.version !== 'number' || !(greeting.version >= 0)) {
       this.#channel.destroy()
       return
     }
     try {
       const proofs = admit?.(greeting)
+      if (typeof greeting.client === 'string') await replace?.(greeting.client)
       const version = Math.min(greeting.version, VERSION)
       const welcome = {
         version,
@@ -309,6 +313,12 @@ export class Connection implements Receiver {
     this.#endIfDone()
   }
 
+  /** Ends it at once, and stops its calls. */
+  destroy(): Promise<void> {
+    this.#channel.destroy()
+    return this.done
+  }
+
   /** Takes no more calls, lets short ones finish, and stops the others, which the client makes again elsewhere. */
   close(): Promise<void> {
     if (this.#isClosing) return this.done
@@ -332,11 +342,25 @@ export class Connection implements Receiver {
 /** The connections of a listener. */
 export class Connections {
   readonly #all = new Set<Connection>()
+  /** The newest one of each client. */
+  readonly #ofClients = new Map<string, Connection>()
 
   add(channel: Channel, terms: Terms): void {
-    const connection = new Connection(channel, terms)
+    let own: string | undefined
+    // Bytes of a connection that its client has given up may still come. They must not be run after those of the next one.
+    const replace = async (client: string): Promise<void> => {
+      if (own !== undefined) throw new Error('greeted twice')
+      own = client
+      const before = this.#ofClients.get(client)
+      this.#ofClients.set(client, connection)
+      if (before !== undefined) await within(LAST_MS, before.destroy(), undefined)
+    }
+    const connection = new Connection(channel, { ...terms, replace })
     this.#all.add(connection)
-    void connection.done.then(() => this.#all.delete(connection))
+    void connection.done.then(() => {
+      this.#all.delete(connection)
+      if (own !== undefined && this.#ofClients.get(own) === connection) this.#ofClients.delete(own)
+    })
   }
 
   async close(): Promise<void> {

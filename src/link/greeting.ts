@@ -9,6 +9,8 @@ export interface Greeting {
   /** Between processes of a directory: the secret from `LINK`, and what tells the directory from its copies. */
   readonly secret?: string
   readonly directory?: string
+  /** Over the network: a random word that is the same for all connections of a client. */
+  readonly client?: string
 }
 
 /** What a client has to know at once of a server's engine. It comes before all answers that are as new. */

@@ -1,7 +1,7 @@
 // The way of appends over the link, for the queue that packs them. Their outcomes come back in order, whatever happens.
 import type { Appending } from '../append/append-queue.js'
 import { APPEND } from '../append/layout.js'
-import { failedOutcomes } from '../append/receipt.js'
+import { failedOutcomes, Outcomes } from '../append/receipt.js'
 import type { OnOutcomes } from '../engine/binding.js'
 import { overloaded } from '../engine/errors.js'
 import { type AppendSettings, sequencesOf, stamped, viewOf } from '../writer/packed.js'
@@ -24,6 +24,8 @@ export class LinkedAppends implements Appending {
   /** The submissions whose outcomes were not handed on, in order. */
   readonly #sent: { outcomes: Uint8Array | undefined }[] = []
   #bytes = 0
+  /** A position of a recent receipt. A process that only appends knows no other, and the search for a repetition ends there. */
+  #stored = -1
   #staged: Uint8Array[] = []
 
   constructor(parts: LinkedAppendsParts) {
@@ -31,7 +33,11 @@ export class LinkedAppends implements Appending {
   }
 
   stamp(submission: Uint8Array): Uint8Array {
-    return stamped(submission, this.#parts.newest() + 1, this.#parts.settings)
+    return stamped(
+      submission,
+      Math.max(this.#parts.newest(), this.#stored) + 1,
+      this.#parts.settings,
+    )
   }
 
   submit(packed: Uint8Array): void {
@@ -43,6 +49,8 @@ export class LinkedAppends implements Appending {
     const settle = (outcomes: unknown): void => {
       own.outcomes = outcomes as Uint8Array
       this.#bytes -= length
+      const first = new Outcomes(own.outcomes)
+      if (first.count > 0) this.#stored = Math.max(this.#stored, first.receipt('').lastPosition)
       while (this.#sent[0]?.outcomes !== undefined)
         onOutcomes(this.#sent.shift()?.outcomes as Uint8Array)
     }

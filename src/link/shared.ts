@@ -7,6 +7,7 @@ import { openEngine } from '../lifecycle/open.js'
 import type { OpenStore } from '../lifecycle/parts.js'
 import { Session } from '../read/session.js'
 import type { AppendSettings } from '../writer/packed.js'
+import type { CallName, Writer } from '../writer/writer.js'
 import { BlockingAppends } from './blocking.js'
 import { joinDirectory } from './joining.js'
 import { DEFAULT_IN_FLIGHT_BYTES, linkedParts, linkedWriter } from './linked-store.js'
@@ -14,6 +15,7 @@ import { PATIENCE_MS } from './local-dialer.js'
 
 const DEFAULT_PAYLOAD_BYTES = 16 << 20
 const SYNC = 1
+const HIDING: ReadonlySet<CallName> = new Set(['forget', 'unforget', 'setRule'])
 
 /** Gives the options of an opening that go with each of its appends. */
 export function appendSettingsOf({
@@ -48,8 +50,15 @@ export async function openShared(
       options,
       patienceMs: lockTimeoutMs || PATIENCE_MS,
     })
-    const writer = {
-      ...linkedWriter(link),
+    const linked = linkedWriter(link)
+    const writer: Writer = {
+      ...linked,
+      async call(name, given, call) {
+        const result = await linked.call(name, given, call)
+        // The numbers of deletions and expiries are read without a look at the files.
+        if (HIDING.has(name)) await reader.head().catch(() => {})
+        return result as never
+      },
       close: () => link.close().finally(() => blocking.close()),
     }
     const parts = linkedParts(new Session(reader, upcast, path), queue, writer, {

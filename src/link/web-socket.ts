@@ -8,6 +8,7 @@ import type { Right } from '../server/rights.js'
 import type { Store } from '../store.js'
 import { Channel, NETWORK_MAX_BYTES, type Transport } from './channel.js'
 import { Connections, GREETING_BYTES, type Terms } from './connection.js'
+import { encode, KIND } from './messages.js'
 import { appendSettingsOf } from './shared.js'
 
 export const SUBPROTOCOL = 'tetralog.1'
@@ -78,8 +79,10 @@ function endWhenSilent(client: WebSocket, channel: Channel): void {
   const timer = setInterval(() => {
     silent = channel.hasHeard ? 0 : silent + 1
     channel.hasHeard = false
-    if (silent > MOST_SILENT) channel.destroy()
-    else client.ping()
+    if (silent > MOST_SILENT) return channel.destroy()
+    client.ping()
+    // The status goes with it, so that the appends of an idle client name a recent position.
+    if (channel.maxBytes > GREETING_BYTES) channel.send(encode(KIND.pong, 0, null))
   }, PING_MS).unref()
   client.on('pong', () => {
     channel.hasHeard = true

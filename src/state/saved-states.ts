@@ -4,7 +4,7 @@ import { deserialize, serialize } from 'node:v8'
 import type { CheckedFilter } from '../arguments/filter.js'
 import type { OpenStore } from '../lifecycle/parts.js'
 import { channels, traced } from '../telemetry.js'
-import type { StateLog } from './state-log.js'
+import type { StateLog, Unless } from './state-log.js'
 
 export interface SavedHead {
   /** The name of the fold. */
@@ -113,8 +113,9 @@ export function saveEncoded(
   key: string,
   bytes: Uint8Array,
   restsOn: number,
+  unless?: Unless,
 ): Promise<void> {
-  const save = () => state.set('snapshot', key, bytes, restsOn)
+  const save = () => state.set('snapshot', key, bytes, restsOn, unless)
   if (!channels.snapshot.hasSubscribers) return save()
   const { name = '', version = -1 } = decodeHead(bytes) ?? {}
   return traced(channels.snapshot, { path, name, version, bytes: bytes.length }, save)

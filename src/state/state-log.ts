@@ -29,8 +29,12 @@ export interface NewValue {
 /** Sets values, all or none. */
 export type SetValues = (values: readonly NewValue[]) => Promise<void>
 
+/** Says, when it is the turn of a set, whether the value that is there stays. */
+export type Unless = (present: Uint8Array) => Promise<boolean>
+
 /** A set that waits for the ones before it. */
 interface Write extends NewValue {
+  readonly unless: Unless | undefined
   resolve(value?: PromiseLike<never>): void
 }
 
@@ -78,11 +82,12 @@ export class StateLog {
     name: string,
     value: Uint8Array | undefined,
     restsOn: number,
+    unless?: Unless,
   ): Promise<void> {
     return new Promise((resolve) => {
       this.#session.refuseIfClosed()
       for (const one of this.#replacing) if (one.name === name) this.#replacing.delete(one)
-      this.#waiting.push({ kind, name, value, restsOn, resolve })
+      this.#waiting.push({ kind, name, value, restsOn, unless, resolve })
       this.#writing ??= this.#writeAll()
     })
   }
@@ -149,7 +154,11 @@ export class StateLog {
   async #writeAll(): Promise<void> {
     // Calls of the same turn are written together.
     await undefined
-    while (this.#waiting.length > 0) await this.#write(this.#take())
+    while (this.#waiting.length > 0) {
+      const taken = this.#take()
+      const due = taken.some(({ unless }) => unless) ? await this.#withoutNeedless(taken) : taken
+      if (due.length > 0) await this.#write(due)
+    }
     this.#writing = undefined
   }
 
@@ -163,9 +172,32 @@ export class StateLog {
     return this.#waiting.splice(0, end < 0 ? this.#waiting.length : end)
   }
 
+  /** Settles the writes whose values are not wanted, and gives the others. */
+  async #withoutNeedless(writes: readonly Write[]): Promise<Write[]> {
+    const due: Write[] = []
+    const newest = new Map<string, Write>()
+    const stays = async ({ kind, name, unless }: Write): Promise<boolean> => {
+      if (unless === undefined) return false
+      const before = newest.get(`${kind} ${name}`)
+      const present = before ? before.value : await this.#native.stateGet(kind, name)
+      return present != null && unless(present)
+    }
+    for (const write of writes) {
+      // A value that cannot be read is replaced.
+      if (await stays(write).catch(() => false)) write.resolve()
+      else {
+        due.push(write)
+        newest.set(`${write.kind} ${write.name}`, write)
+      }
+    }
+    return due
+  }
+
   async #write(writes: readonly Write[]): Promise<void> {
     try {
-      await this.#setValues(writes.map(({ resolve: _, ...value }) => value))
+      await this.#setValues(
+        writes.map(({ kind, name, value, restsOn }) => ({ kind, name, value, restsOn })),
+      )
       for (const { resolve } of writes) resolve()
     } catch (error) {
       // Each gets its own outcome. Writing a value twice does no harm.

@@ -11,10 +11,12 @@ import { saveModel, saveState } from '../folds/saving.js'
 import { compactHere } from '../forget/compact.js'
 import { forgetHere, unforgetHere } from '../forget/delete.js'
 import type { WritingStore } from '../lifecycle/parts.js'
+import { parseJson } from '../platform.js'
 import type { Right } from '../server/rights.js'
 import type { StateKey } from '../state/saved-states.js'
 import { deleteSnapshots } from '../state/snapshots.js'
 import { setValues } from '../state/values.js'
+import type { StoreStats } from '../types.js'
 import type { Call, Writer } from './writer.js'
 
 export interface CallKind {
@@ -41,6 +43,13 @@ export const WRITER_CALLS = {
     run: (open, submission: Uint8Array) => open.submissions.append(submission),
   },
   sync: { right: 'append', run: ({ addon }, _: undefined) => addon.sync() },
+  unsettled: {
+    right: 'read',
+    async run({ addon }, _: undefined) {
+      const { syncedPosition, pendingBytes } = parseJson(await addon.stats()) as StoreStats
+      return { syncedPosition, pendingBytes }
+    },
+  },
   setValues: { right: 'append', run: setValues },
   turn: {
     right: 'append',
