@@ -45,7 +45,8 @@ function stageAddon(platform) {
 
 /** Makes a copy of the main package that has no addon, but depends on the packages that have. Gives its folder. */
 function stageMain() {
-  const { scripts, devDependencies, ...manifest } = manifestOf(root)
+  // Only the package file, which has to install without a registry, brings its dependencies along.
+  const { scripts, devDependencies, bundleDependencies, ...manifest } = manifestOf(root)
   const folder = join(staged, 'main')
   /** @type {string[]} */
   const files = manifest.files.filter((/** @type {string} */ name) => name !== ADDONS)

@@ -28,7 +28,7 @@ async function testTypeScript(way) {
   const code = await run(
     localCommand('vitest'),
     [...['run', '--reporter=default', '--reporter=json', `--outputFile.json=${report}`]],
-    { env: { ...process.env, TETRALOG_WAY: way } },
+    { env: { TETRALOG_WAY: way } },
   )
   try {
     totals.addVitestReport(JSON.parse(readFileSync(report, 'utf8')))
@@ -79,7 +79,9 @@ async function testTypes() {
 async function test() {
   const totals = new Totals()
   if (await build()) {
-    for (const runner of [testRust, testTypeScript, runDrill, testTypes]) totals.add(await runner())
+    totals.add(await testRust())
+    for (const way of [undefined, 'shared', 'connected']) totals.add(await testTypeScript(way))
+    for (const runner of [runDrill, testTypes]) totals.add(await runner())
   } else {
     totals.failed += 1
   }

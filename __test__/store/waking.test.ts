@@ -2,7 +2,7 @@
 import { Readable } from 'node:stream'
 import { expect, test } from 'vitest'
 import type { Consumer, Fold, Store } from '../../index.js'
-import { openStore, temporaryFolder, testWithFiles } from '../helpers/stores.js'
+import { openStore, temporaryFolder } from '../helpers/stores.js'
 
 const event = { entity: 'a', fact: 'awaited' }
 const count: Fold<number> = { initial: () => 0, apply: (count) => count + 1 }
