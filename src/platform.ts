@@ -13,17 +13,17 @@ export const { pid, platform } = process
 export const getBuiltinModule: typeof process.getBuiltinModule = process.getBuiltinModule
 export const emitWarning: typeof process.emitWarning = process.emitWarning.bind(process)
 
+// Fake timers that were installed before the package was loaded rarely replace this.
+const waitFor = scheduler.wait.bind(scheduler) as (
+  ms: number,
+  options?: { ref: boolean },
+) => Promise<void>
+
 /** Resolves after a number of milliseconds. */
-export const wait = (ms: number): Promise<void> =>
-  new Promise((resolve) => {
-    setTimeout(resolve, ms)
-  })
+export const wait = (ms: number): Promise<void> => waitFor(ms)
 
 /** The same without keeping the process alive. */
-export const pause = (ms: number): Promise<void> =>
-  new Promise((resolve) => {
-    setTimeout(resolve, ms).unref()
-  })
+export const pause = (ms: number): Promise<void> => waitFor(ms, { ref: false })
 
 type Schedule = (callback: () => void) => void
 

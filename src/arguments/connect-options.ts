@@ -40,7 +40,10 @@ export function connectOptions(address: unknown, options: unknown): Connecting {
   ])
   // The message must not show it.
   if (token !== undefined && (typeof token !== 'string' || !/^[!-~]+$/.test(token))) {
-    throw invalidArgument('options.token', 'must be text without spaces, and not empty')
+    throw invalidArgument(
+      'options.token',
+      'must be a string without spaces or line breaks, and not empty',
+    )
   }
   if (ca !== undefined && !isUint8(ca) && !(typeof ca === 'string' && ca.includes('-----BEGIN'))) {
     throw invalidArgument(

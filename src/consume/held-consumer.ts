@@ -34,6 +34,8 @@ export class HeldConsumer implements Consumer {
   readonly #alive = new KeepAlive()
   #keepsAlive = true
   #holds = false
+  /** What has ended the hold. Its place may be one of a log that is gone, and is not saved any more. */
+  #loss: { readonly error: unknown } | undefined
   #running: LogConsumer | undefined
   /** The place at which it has stopped running. */
   #position = -1
@@ -60,7 +62,10 @@ export class HeldConsumer implements Consumer {
     onAbort(options.signal, abort)
     open.writer
       .call('holdConsumer', { name, holder }, { signal: consumer.#hold.signal, ask })
-      .catch((error: unknown) => consumer.#fail(error))
+      .catch((error: unknown) => {
+        consumer.#loss = { error }
+        consumer.#fail(error)
+      })
     try {
       await begun
     } catch (error) {
@@ -134,7 +139,10 @@ export class HeldConsumer implements Consumer {
     const parts = await prepare(this.#job)
     if (this.#ending !== undefined) return
     this.#noteBegun()
-    const running = new LogConsumer(parts)
+    const running = new LogConsumer({
+      ...parts,
+      save: (saved) => (this.#loss ? Promise.reject(this.#loss.error) : parts.save(saved)),
+    })
     this.#running = running
     this.#applyKeepsAlive()
     running.stopped.then(

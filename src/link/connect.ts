@@ -1,6 +1,6 @@
 // Store.connect(): a store that a server has open.
 import type { IncomingMessage } from 'node:http'
-import { WebSocket } from 'ws'
+import type { WebSocket } from 'ws'
 import { AppendQueue } from '../append/append-queue.js'
 import type { Connecting } from '../arguments/connect-options.js'
 import { forbidden, hasCode, invalidArgument, overloaded } from '../engine/errors.js'
@@ -11,11 +11,11 @@ import { clearTimeout, parseJson, pause, setTimeout } from '../platform.js'
 import { Session } from '../read/session.js'
 import { Channel, NETWORK_MAX_BYTES } from './channel.js'
 import { type ErrorData, fromData, otherStore, unreachable } from './errors.js'
-import { type Greeted, greet } from './greeting.js'
+import { type Greeted, type Greeting, greet, type Status } from './greeting.js'
 import { type Dialer, Link } from './link.js'
 import { DEFAULT_IN_FLIGHT_BYTES, linkedParts, linkedWriter } from './linked-store.js'
 import { RemoteWakeUps, remoteEngine } from './remote-engine.js'
-import { FRAME_BYTES, overWebSocket, SUBPROTOCOL } from './web-socket.js'
+import { FRAME_BYTES, loadWebSocket, overWebSocket, SUBPROTOCOL } from './web-socket.js'
 
 /** The time for one try to connect. */
 const TRY_MS = 10_000
@@ -23,17 +23,20 @@ const TRY_MS = 10_000
 const PAUSES_MS = [20, 2000] as const
 /** The codes of OpenSSL for a certificate that no known authority has signed. */
 const UNTRUSTED = /SELF_SIGNED|^UNABLE_TO_(GET_ISSUER|VERIFY)/
+const NO_TLS = 'it does not speak TLS, so its address may begin with http://'
 
 class NetworkDialer implements Dialer {
   readonly patienceMs = 30_000
   readonly isNetwork = true
   readonly canTakeOver = false
   readonly #to: Connecting
+  readonly #Socket: typeof WebSocket
   readonly #client = crypto.randomUUID()
   #storeId: string | undefined
   #reason = 'it does not answer'
 
-  constructor(to: Connecting) {
+  constructor(to: Connecting, Socket: typeof WebSocket) {
+    this.#Socket = Socket
     this.#to = to
   }
 
@@ -41,10 +44,10 @@ class NetworkDialer implements Dialer {
     return unreachable(this.#to.url.href, this.#reason)
   }
 
-  async dial(signal: AbortSignal): Promise<Greeted> {
+  async dial(signal: AbortSignal, { newest, hash }: Status): Promise<Greeted> {
     for (let pauseMs: number = PAUSES_MS[0]; ; pauseMs = Math.min(2 * pauseMs, PAUSES_MS[1])) {
       try {
-        return await this.tryOnce(signal)
+        return await this.tryOnce(signal, { newest, hash })
       } catch (error) {
         if (!hasCode(error, 'ERR_UNREACHABLE') && !hasCode(error, 'ERR_OVERLOADED')) throw error
       }
@@ -53,7 +56,7 @@ class NetworkDialer implements Dialer {
     }
   }
 
-  async tryOnce(signal: AbortSignal | undefined): Promise<Greeted> {
+  async tryOnce(signal: AbortSignal | undefined, seen?: Greeting['seen']): Promise<Greeted> {
     signal?.throwIfAborted()
     const stop = new AbortController()
     const abort = (): void => stop.abort()
@@ -64,7 +67,7 @@ class NetworkDialer implements Dialer {
     this.#reason = 'it does not answer'
     try {
       const channel = await this.#open(stop.signal)
-      const greeted = channel && (await greet(channel, { client: this.#client }, stop.signal))
+      const greeted = channel && (await greet(channel, { client: this.#client, seen }, stop.signal))
       if (greeted !== undefined) return this.#ofSameStore(greeted)
       signal?.throwIfAborted()
       throw fromData(this.silence())
@@ -76,7 +79,7 @@ class NetworkDialer implements Dialer {
 
   #open(signal: AbortSignal): Promise<Channel | undefined> {
     const { url, token, ca } = this.#to
-    const socket = new WebSocket(
+    const socket = new this.#Socket(
       `${url.origin.replace('http', 'ws')}${url.pathname.replace(/\/$/, '')}/link`,
       SUBPROTOCOL,
       {
@@ -106,7 +109,8 @@ class NetworkDialer implements Dialer {
       socket.on('error', (error: NodeJS.ErrnoException) => {
         const { message, code = '' } = error
         const advice = UNTRUSTED.test(code) ? ' (options.ca takes a certificate to trust)' : ''
-        if (!signal.aborted) this.#reason = `${message || code}${advice}`
+        if (!signal.aborted)
+          this.#reason = code === 'EPROTO' ? NO_TLS : `${message || code}${advice}`
         resolve(undefined)
       })
     })
@@ -139,7 +143,7 @@ class NetworkDialer implements Dialer {
 }
 
 export async function connectTo(to: Connecting): Promise<OpenStore> {
-  const dialer = new NetworkDialer(to)
+  const dialer = new NetworkDialer(to, await loadWebSocket())
   const link = new Link(dialer, await dialer.tryOnce(to.signal))
   const session = new Session(remoteEngine(link), to.upcast, undefined, new RemoteWakeUps(link))
   return linkedParts(

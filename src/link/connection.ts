@@ -3,6 +3,7 @@ import { closed, fromNative, hasCode, overloaded } from '../engine/errors.js'
 import type { OpenStore } from '../lifecycle/parts.js'
 import { within } from '../loop/time.js'
 import { clearTimeout, setTimeout } from '../platform.js'
+import type { Session } from '../read/session.js'
 import { demand, type Right } from '../server/rights.js'
 import { WRITER_CALLS } from '../writer/calls.js'
 import { type AppendSettings, restamp } from '../writer/packed.js'
@@ -74,6 +75,15 @@ interface Question {
   reject(error: unknown): void
 }
 
+/** Gives undefined for an event that is damaged, or whose link a compaction has not kept. */
+function hashAt({ addon }: Session, position: number): string | undefined {
+  try {
+    return position < 0 ? undefined : Buffer.from(addon.linkStart(position)).toString('hex')
+  } catch {
+    return undefined
+  }
+}
+
 export class Connection implements Receiver {
   /** Resolves when the connection has ended, and its calls too. */
   readonly done: Promise<void>
@@ -86,6 +96,7 @@ export class Connection implements Receiver {
   #isGreeted = false
   #isClosing = false
   #info = ''
+  #newest: Pick<Status, 'newest' | 'hash'> = { newest: -1 }
   #reading = 0
   readonly #waitingForRoom: (() => void)[] = []
   /** Bytes of the calls under way. A pause frees only those that pass. */
@@ -136,12 +147,14 @@ export class Connection implements Receiver {
     try {
       const proofs = admit?.(greeting)
       if (typeof greeting.client === 'string') await replace?.(greeting.client)
+      const hasDiverged = await this.#lacks(greeting.seen)
       const version = Math.min(greeting.version, VERSION)
       const welcome = {
         version,
         right,
         status: this.#status(),
         canResign: resign !== undefined,
+        hasDiverged,
         ...proofs,
       }
       this.#send(KIND.result, id, welcome)
@@ -153,6 +166,16 @@ export class Connection implements Receiver {
     }
   }
 
+  async #lacks(seen: Greeting['seen']): Promise<boolean> {
+    if (seen === undefined) return false
+    const { session } = this.#terms.open
+    // A reader of a shared directory catches up with this.
+    await session.native.head()
+    if (seen.newest > session.native.newest()) return true
+    const hash = hashAt(session, seen.newest)
+    return hash !== undefined && seen.hash !== undefined && hash !== seen.hash
+  }
+
   #status(): Status {
     const { session, info: known } = this.#terms.open
     const { native } = session
@@ -161,8 +184,10 @@ export class Connection implements Receiver {
     const info = known.text
     const isNews = info !== this.#info
     this.#info = info
+    const newest = native.newest()
+    if (newest !== this.#newest.newest) this.#newest = { newest, hash: hashAt(session, newest) }
     return {
-      newest: native.newest(),
+      ...this.#newest,
       forgettings,
       expiries,
       hasExpired,

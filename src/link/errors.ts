@@ -47,3 +47,9 @@ export function unknownCall(name: string): ErrorData {
   const message = `The process that writes the store is of an older version, without the call '${name}': upgrade it.`
   return { code: 'ERR_FORMAT', message, path: '', isUnknownCall: true }
 }
+
+/** Says that the server's log lacks the event that its client has seen last. */
+export function diverged(position: number): ErrorData {
+  const message = `The server's log no longer has the event that this client has seen at position ${position}: it was restored from a backup, or has lost what was not synced. Further calls use the log as it is now.`
+  return { code: 'ERR_CHECKPOINT_DIVERGED', message, position }
+}

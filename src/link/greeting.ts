@@ -11,11 +11,15 @@ export interface Greeting {
   readonly directory?: string
   /** Over the network: a random word that is the same for all connections of a client. */
   readonly client?: string
+  /** From the last status that a client has had over the network. */
+  readonly seen?: Pick<Status, 'newest' | 'hash'> | undefined
 }
 
 /** What a client has to know at once of a server's engine. It comes before all answers that are as new. */
 export interface Status {
   readonly newest: number
+  /** The first bytes of that event's link, if they are known. */
+  readonly hash?: string | undefined
   readonly forgettings: number
   readonly expiries: number
   readonly hasExpired: boolean
@@ -32,6 +36,8 @@ export interface Welcome {
   readonly key?: string | undefined
   /** Whether it gives up the lock when it is asked for it. */
   readonly canResign?: boolean
+  /** Whether the log lacks the event that the client has seen last, as after a restore. */
+  readonly hasDiverged?: boolean
 }
 
 /** A channel whose other side has answered. */

@@ -1,14 +1,18 @@
 // The first connection to the writer of a shared directory.
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
 import type { Watching } from '../arguments/store-options.js'
 import type { NativeOptions } from '../engine/binding.js'
 import { offAbort, onAbort } from '../loop/abort.js'
-import { clearInterval, now, setInterval } from '../platform.js'
+import { now, wait } from '../platform.js'
 import { fromData } from './errors.js'
 import { Link } from './link.js'
 import { LocalDialer, PATIENCE_MS } from './local-dialer.js'
 
-/** A lock whose holder does not share the directory counts after this long. A writer that does needs a moment to say so. */
+/** The least time for which a writer that does not share the directory is waited for. */
 const PLAIN_MS = 2000
+/** The same for one that has not said whether it does, which takes a moment. */
+const UNKNOWN_MS = 5000
 /** Another process that recovers the store is waited for this long, unless lockTimeoutMs is set. */
 const OPENING_MS = 600_000
 const LOOK_MS = 50
@@ -32,23 +36,13 @@ export async function joinDirectory(
       stop.abort(error)
     }
   }
-  const beganAt = now()
-  let lockedAt: number | undefined
+  let isOver = false
   // This keeps the process alive too.
-  const timer = setInterval(() => {
-    const { found, locked, hasLock } = dialer
-    // The recovery of a store takes as long as it takes.
-    if (hasLock || (locked === undefined && found === undefined)) return
-    if (locked !== undefined) lockedAt ??= now()
-    const isShared = found?.isShared === true
-    const isOpening = found?.isOpening && found.pid === locked?.pid
-    if (isOpening && lockTimeoutMs === undefined && now() - beganAt < OPENING_MS) return
-    const isOver =
-      isShared || lockedAt === undefined
-        ? now() - beganAt >= Math.max(patienceMs, PLAIN_MS)
-        : now() - lockedAt >= Math.max(lockTimeoutMs ?? 0, PLAIN_MS)
-    if (isOver) stop.abort(fromData(dialer.silence()))
-  }, LOOK_MS)
+  void (async () => {
+    const hasWaitedEnough = patienceOf(dialer, directory, lockTimeoutMs, joinsAny)
+    while (!isOver && !hasWaitedEnough()) await wait(LOOK_MS)
+    if (!isOver) stop.abort(fromData(dialer.silence()))
+  })()
   onAbort(signal, abort)
   try {
     return new Link(dialer, await dialer.dial(stop.signal))
@@ -57,7 +51,33 @@ export async function joinDirectory(
     throw error
   } finally {
     dialer.onProgress = undefined
-    clearInterval(timer)
+    isOver = true
     offAbort(signal, abort)
+  }
+}
+
+/** Gives the function that says whether an opening gives up. */
+function patienceOf(
+  dialer: LocalDialer,
+  directory: string,
+  lockTimeoutMs: number | undefined,
+  joinsAny: boolean,
+): () => boolean {
+  const beganAt = now()
+  let lockedAt: number | undefined
+  return () => {
+    const { found, locked, hasLock, patienceMs } = dialer
+    // The recovery of a store takes as long as it takes.
+    if (hasLock || (locked === undefined && found === undefined)) return false
+    // The `LINK` of an earlier writer says nothing of this one.
+    const link = locked?.pid === undefined || locked.pid === found?.pid ? found : undefined
+    if (locked === undefined || link?.isShared || !existsSync(join(directory, 'MANIFEST'))) {
+      lockedAt = undefined
+      const isOpening = link?.isOpening && locked !== undefined && lockTimeoutMs === undefined
+      return now() - beganAt >= (isOpening ? OPENING_MS : Math.max(patienceMs, PLAIN_MS))
+    }
+    lockedAt ??= now()
+    const leastMs = link === undefined && !joinsAny ? UNKNOWN_MS : PLAIN_MS
+    return now() - lockedAt >= Math.max(lockTimeoutMs ?? 0, leastMs)
   }
 }

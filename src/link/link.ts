@@ -1,13 +1,13 @@
 // The client's side of the link. It keeps each call until it is answered, and sends it again over the next connection.
 import { hasError } from '../append/receipt.js'
-import { closed, limitExceeded } from '../engine/errors.js'
+import { closed, hasCode, limitExceeded } from '../engine/errors.js'
 import { offAbort, onAbort } from '../loop/abort.js'
-import { clearInterval, setInterval } from '../platform.js'
+import { clearInterval, pause, setInterval } from '../platform.js'
 import type { CallKind } from '../writer/calls.js'
 import { restamp } from '../writer/packed.js'
 import { Submissions } from '../writer/submissions.js'
 import type { Call } from '../writer/writer.js'
-import { type ErrorData, fromData, toData } from './errors.js'
+import { diverged, type ErrorData, fromData, toData } from './errors.js'
 import type { Greeted, Status, Welcome } from './greeting.js'
 import { asRepeat, decode, encode, KIND, type Message } from './messages.js'
 
@@ -22,7 +22,7 @@ const CLOSING_MS = 5000
 /** Finds the other side. */
 export interface Dialer {
   /** Makes a connection, and tries until it has one or the signal is aborted. Rejects if trying again is of no use. */
-  dial(signal: AbortSignal): Promise<Greeted>
+  dial(signal: AbortSignal, last: Status): Promise<Greeted>
   /** How long calls wait while nobody answers. */
   readonly patienceMs: number
   /** The error of calls that have waited so long. */
@@ -61,6 +61,8 @@ export class Link {
   welcome!: Welcome
   status!: Status
   info!: string
+  /** Called when the log behind the link is no longer the one that this side has seen. */
+  onDiverged: (() => void) | undefined
   readonly #dialer: Dialer
   readonly #closing = new AbortController()
   #patienceMs: number
@@ -143,6 +145,12 @@ export class Link {
 
   #use(greeted: Greeted): void {
     const { channel, welcome } = greeted
+    if (welcome.hasDiverged === true) {
+      // All that waits rests on events that are gone.
+      this.onDiverged?.()
+      for (const pending of this.#pending.values())
+        this.#fail(pending, diverged(this.status.newest))
+    }
     this.#greeted = greeted
     this.welcome = welcome
     this.#takeStatus(welcome.status)
@@ -187,7 +195,7 @@ export class Link {
   #redial(): void {
     const { signal } = this.#closing
     if (signal.aborted) return
-    this.#dialing ??= this.#dialer.dial(signal).then(
+    this.#dialing ??= this.#dialer.dial(signal, this.status).then(
       (greeted) => {
         this.#dialing = undefined
         if (signal.aborted) greeted.channel.destroy()
@@ -196,7 +204,11 @@ export class Link {
       (error: unknown) => {
         // The next call tries again.
         this.#dialing = undefined
-        for (const pending of this.#pending.values()) this.#fail(pending, toData(error))
+        const mayPass = hasCode(error, 'ERR_DISK_FULL')
+        for (const pending of this.#pending.values()) {
+          if (!mayPass || !pending.isPatient) this.#fail(pending, toData(error))
+        }
+        if (this.#pending.size > 0) void pause(TICK_MS).then(() => this.#greeted ?? this.#redial())
       },
     )
   }

@@ -32,6 +32,10 @@ export class LinkedAppends implements Appending {
     this.#parts = parts
   }
 
+  forgetReceipts(): void {
+    this.#stored = -1
+  }
+
   stamp(submission: Uint8Array): Uint8Array {
     return stamped(
       submission,

@@ -45,12 +45,15 @@ export function linkedParts(
   const { link } = appends
   const { native, path } = session
   const onOutcomes = (outcomes: Uint8Array): void => queue.receive(outcomes)
-  queue.attach(
-    new LinkedAppends({ ...appends, newest: () => native.newest(), onOutcomes }),
-    session.wakeUps,
-  )
+  const linked = new LinkedAppends({ ...appends, newest: () => native.newest(), onOutcomes })
+  queue.attach(linked, session.wakeUps)
+  const parts = newParts()
+  link.onDiverged = () => {
+    parts.recentStates.clear()
+    linked.forgetReceipts()
+  }
   return {
-    ...{ session, queue, writer, path, time: systemTime, ...newParts() },
+    ...{ session, queue, writer, path, time: systemTime, ...parts },
     info: session.isRemote ? new StoreInfo(session) : new StoreInfo(session, ofWriter(link)),
     state: new StateLog(session, overLink(native, writer)),
     mayAppend: link.welcome.right !== 'read',

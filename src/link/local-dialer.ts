@@ -59,7 +59,9 @@ export class LocalDialer implements Dialer {
   }
 
   silence(): ErrorData {
-    const isPlain = this.found?.isShared !== true && !this.#joinsAny
+    const { found, locked } = this
+    const isShared = found?.isShared === true && (locked?.pid ?? found.pid) === found.pid
+    const isPlain = !isShared && !this.#joinsAny
     return (
       (isPlain ? this.locked : undefined) ??
       writerSilent(this.#directory, (this.locked?.pid as number | undefined) ?? this.found?.pid)
@@ -115,7 +117,7 @@ export class LocalDialer implements Dialer {
       this.#denials = 0
       return found
     } catch (error) {
-      if (++this.#denials < MOST_DENIALS) return undefined
+      if (this.locked === undefined || ++this.#denials < MOST_DENIALS) return undefined
       this.#denials = 0
       throw fromSystem(this.#directory, error)
     }

@@ -114,10 +114,11 @@ export async function listenLocally({
   const close = async (): Promise<void> => {
     server.close()
     await reached?.close()
-    // Another store may have taken the path, and its `LINK` stays.
-    if ((await readLinkFile(directory).catch(() => undefined))?.secret === own.secret) {
-      await removeLinkFile(directory).catch(() => {})
-    }
+    // That of a shared directory stays, so that the next writer has room for its own on a full disk. So does that of another
+    // store that has taken the path.
+    const found =
+      resign === undefined ? await readLinkFile(directory).catch(() => undefined) : undefined
+    if (found?.secret === own.secret) await removeLinkFile(directory).catch(() => {})
     await connections.close()
   }
   try {

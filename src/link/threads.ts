@@ -1,8 +1,9 @@
 // Starts the threads of the link.
-import { isAbsolute, join } from 'node:path'
+import { join } from 'node:path'
+import process from 'node:process'
 import { type TransferListItem, Worker } from 'node:worker_threads'
-import { invalidArgument } from '../engine/errors.js'
-import { emitWarning, getBuiltinModule } from '../platform.js'
+import { emitWarning } from '../platform.js'
+import { requireInstalled } from './installed.js'
 
 /** A warning of a thread, which the program would not hear of there. */
 export interface ThreadWarning {
@@ -13,22 +14,12 @@ export interface ThreadWarning {
   }
 }
 
-/** Finds the program of a thread in the installed package, because a bundle has only what was imported. */
 function programOf(name: string): string {
-  const own =
-    typeof __filename === 'string' && isAbsolute(__filename) ? __filename : import.meta.url
-  try {
-    const manifest = getBuiltinModule('node:module')
-      .createRequire(own)
-      .resolve('tetralog/package.json')
-    return join(manifest, `../dist/src/link/threads/${name}.js`)
-  } catch (cause) {
-    const problem =
-      'needs threads, whose programs are not in a bundle: install tetralog where the bundle runs'
-    throw invalidArgument(name === 'server' ? 'serve()' : 'options.shared', problem, undefined, {
-      cause,
-    })
-  }
+  const { resolve } = requireInstalled(
+    name === 'server' ? 'serve()' : 'options.shared',
+    'needs threads, whose programs are not in a bundle',
+  )
+  return join(resolve('tetralog/package.json'), `../dist/src/link/threads/${name}.js`)
 }
 
 export function startThread(
@@ -36,11 +27,13 @@ export function startThread(
   workerData: unknown,
   transferList: TransferListItem[] = [],
 ): Worker {
-  // The program's own options, such as loaders and `--input-type`, are not for these.
+  // The program's own options, such as loaders and `--input-type`, are not for these. Yarn needs its loader to find packages.
+  const { NODE_OPTIONS: _, ...env } = process.env
   const worker = new Worker(programOf(name), {
     workerData,
     transferList,
     execArgv: [],
+    env: process.versions.pnp === undefined ? env : process.env,
     name: `tetralog ${name}`,
   })
   return worker.on('message', ({ warning }: Partial<ThreadWarning>) => {

@@ -7,7 +7,7 @@ import {
   type ServerHttp2Stream,
 } from 'node:http2'
 import type { Socket } from 'node:net'
-import { LinkService } from '../link/web-socket.js'
+import { LinkService } from '../link/link-service.js'
 import { now } from '../platform.js'
 import type { Store } from '../store.js'
 import type { Access, Asking, Caller } from './access.js'
