@@ -166,3 +166,14 @@ fn each_listener_is_told_of_a_commit_and_gets_its_own_followers() {
         [vec![], vec![1]]
     );
 }
+
+#[test]
+fn one_event_wakes_the_followers_of_every_listener() {
+    let store = Store::memory(StoreOptions::default()).unwrap();
+    let listeners = [store.followers(), store.followers()];
+    for followers in &listeners {
+        followers.wait_for_events(1, &later(&store, Subject::All)).unwrap();
+    }
+    append(&store, &[event("a", "placed", &[])]);
+    assert_eq!(listeners.map(|followers| followers.woken().unwrap().unwrap().ids), [[1], [1]]);
+}

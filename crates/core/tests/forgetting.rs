@@ -381,3 +381,28 @@ fn figures_are_at_hand_whatever_was_deleted_before() {
     delete(&store, entity("person:7")).unwrap();
     assert_eq!(store.stats().unwrap().entities, 2);
 }
+
+#[test]
+fn a_deletion_is_found_by_its_id_so_that_nobody_has_to_repeat_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = Store::open(directory.path(), small()).unwrap();
+    filled(&store, 4);
+    let id = [7; 16];
+    assert_eq!(store.decision(id, false).unwrap(), None);
+    let note = NewEvent { id: Some([9; 16]), ..event("notes", "deleted", b"") };
+    let forget = |store: &Store| {
+        let read = store.read(ReadSpec::new(entity("a"))).unwrap();
+        let append = packed(std::slice::from_ref(&note), &AppendOptions::default());
+        store.forget_as(id, &read, &Removal::Delete, append).unwrap()
+    };
+    let deleted = forget(&store);
+    assert_eq!((deleted.id, deleted.events), (id, 2));
+    store.close().unwrap();
+    let store = Store::open(directory.path(), small()).unwrap();
+    assert_eq!(store.decision(id, false).unwrap().as_ref(), Some(&deleted));
+    assert_eq!(store.decision(id, true).unwrap(), None);
+    assert_eq!(forget(&store), deleted, "a repetition with the same events");
+    assert_eq!((store.forgettings(), store.head().unwrap()), (1, Some(4)));
+    let undone = store.unforget(id).unwrap();
+    assert_eq!(store.decision(id, true).unwrap(), Some(undone));
+}

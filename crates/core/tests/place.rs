@@ -11,7 +11,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use tempfile::TempDir;
-use tetralog_core::{Error, Result, Store, StoreOptions};
+use tetralog_core::{Error, Result, StateKind, StateValue, Store, StoreOptions};
 
 use common::{append, copy_dir, event, relaxed, verify};
 
@@ -233,4 +233,16 @@ fn the_manifest_is_replaced_by_the_store_itself() {
     open.append().unwrap();
     open.store.close().unwrap();
     assert_whole(&open.directory, 8);
+}
+
+#[test]
+fn the_lock_names_its_writer_only_while_that_holds_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let noted = || fs::read_to_string(directory.path().join("LOCK")).unwrap().trim().to_owned();
+    let store = Store::open(directory.path(), StoreOptions::default()).unwrap();
+    let value = StateValue { kind: StateKind::Meta, name: "a", value: Some(b"1"), rests_on: None };
+    store.state().set(&[value]).unwrap();
+    assert_eq!(noted(), std::process::id().to_string());
+    store.close().unwrap();
+    assert_eq!(noted(), "");
 }

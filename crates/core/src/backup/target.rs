@@ -10,12 +10,11 @@ use crate::format::frame::FrameKind;
 use crate::format::manifest::{self, Manifest};
 use crate::format::published::{self, Published, PublishedPage};
 use crate::format::record::{LINK_REMAINS, Record};
-use crate::fs::{File, Fs, OpenMode};
+use crate::fs::{Fs, OpenMode};
 use crate::log::Shared;
 use crate::progress::WorkCounter;
-use crate::recovery::{self, UNFINISHED, find_foreign};
+use crate::recovery::{self, Lock, UNFINISHED, find_foreign};
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, file_name, parse_file_name};
-use crate::store::take_lock;
 
 /// The directory that a backup goes to, locked while it lasts.
 #[derive(Debug)]
@@ -24,7 +23,7 @@ pub(super) struct Target {
     pub(super) directory: PathBuf,
     /// The manifest of the backup before.
     before: Option<Manifest>,
-    _lock: Option<Arc<dyn File>>,
+    _lock: Option<Lock>,
 }
 
 impl Target {
@@ -36,7 +35,7 @@ impl Target {
         }
         survey(&**fs, directory, shared.store_id)?;
         let fs = make_directory(shared, fs, directory)?;
-        let lock = match take_lock(&*fs, directory) {
+        let lock = match Lock::take(&*fs, directory) {
             // The file system has no locks, as some that are good enough for a copy.
             Err(Error::Io { errno, .. }) if errno == "EOPNOTSUPP" => None,
             lock => Some(lock?),

@@ -3,9 +3,7 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 
-use super::LOCK;
 use crate::error::{AtPath, Result};
 use crate::fs::{File, Fs, OpenMode, read_exact_at};
 
@@ -43,16 +41,4 @@ fn copy(fs: &dyn Fs, from: &Path, to: &Path) -> io::Result<()> {
         at += piece.len() as u64;
     }
     copy.sync()
-}
-
-/// Takes the lock of a store. `None` if somebody else holds it.
-pub(crate) fn lock(fs: &dyn Fs, directory: &Path) -> Result<Option<Arc<dyn File>>> {
-    let path = directory.join(LOCK);
-    let lock = fs.lock(&path).at(&path)?;
-    if lock.as_deref().is_some_and(is_linked) {
-        // Who opens the copy must not be kept out. This lock is held until the new one is.
-        separate(fs, &path)?;
-        return fs.lock(&path).at(&path);
-    }
-    Ok(lock)
 }

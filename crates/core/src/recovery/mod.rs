@@ -14,6 +14,7 @@ mod creation;
 mod leftover;
 mod linked;
 mod listed;
+mod lock;
 mod names;
 mod sealed;
 mod torn;
@@ -35,15 +36,14 @@ use crate::upkeep::{load_key_index, rebuild, remove_unused_files};
 pub(crate) use aside::{DAMAGED, new_directory};
 pub(crate) use creation::{create, make_directory, refuse_network, survey};
 pub(crate) use leftover::goes_on_after;
-pub(crate) use linked::{is_linked, lock, separate};
+pub(crate) use linked::{is_linked, separate};
+pub(crate) use lock::{LOCK, Lock};
 pub(crate) use names::{UNFINISHED, find_foreign};
 
 use active::recover_active;
 use listed::open_segments;
 use sealed::load_sealed;
 
-/// Name of the lock file.
-pub(crate) const LOCK: &str = "LOCK";
 /// Name of the directory for torn bytes.
 pub(crate) const TORN: &str = "torn";
 

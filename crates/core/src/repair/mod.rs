@@ -24,7 +24,7 @@ use crate::error::{AtPath, Error, Result};
 use crate::fs::{DiskFs, Fs};
 use crate::host::{Host, SystemHost};
 use crate::progress::Progress;
-use crate::recovery::{self, LOCK};
+use crate::recovery::Lock;
 use crate::state::StateReport;
 
 use apply::apply;
@@ -60,10 +60,7 @@ pub fn repair_with(
     // New files get the rights of those that are there.
     let held = fs.hold(directory, &[]).at(directory)?;
     let fs = &held.unwrap_or_else(|| Arc::clone(fs));
-    let Some(lock) = recovery::lock(&**fs, directory)? else {
-        let pid = fs.lock_holder(&directory.join(LOCK));
-        return Err(Error::Locked { path: directory.to_owned(), pid, repairing: true });
-    };
+    let lock = Lock::take_for_repair(&**fs, directory)?;
     let mut plan = Plan::new(fs, host, directory);
     plan.make(progress)?;
     let state = state::verify(&plan, host)?;

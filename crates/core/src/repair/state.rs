@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use super::plan::Plan;
 use crate::error::Result;
-use crate::fs::{File, Fs};
+use crate::fs::Fs;
 use crate::host::Host;
 use crate::options::StoreOptions;
 use crate::progress::Unobserved;
+use crate::recovery::Lock;
 use crate::state::StateReport;
 use crate::store::Store;
 
@@ -25,10 +26,10 @@ pub(super) fn renew(
     fs: &Arc<dyn Fs>,
     host: &Arc<dyn Host>,
     directory: &Path,
-    lock: Arc<dyn File>,
+    lock: Lock,
 ) -> Result<()> {
     let (fs, host, options) = (Arc::clone(fs), Arc::clone(host), StoreOptions::default());
-    let store = Store::open_locked(fs, host, directory.to_owned(), options, lock)?;
+    let store = Store::open_locked(fs, host, directory.to_owned(), options, Arc::new(lock))?;
     store.state().renew()?;
     store.close()
 }

@@ -18,12 +18,12 @@ use parking_lot::{Condvar, Mutex};
 use crate::error::{AtPath, Damage, Error, Result};
 use crate::event::NewEvent;
 use crate::forget::{Emptied, Touched};
-use crate::fs::{File, KEEPS_USED_FILES, wait_policy};
+use crate::fs::{KEEPS_USED_FILES, wait_policy};
 use crate::index::{Part, is_stand_in};
 use crate::log::{Appended, DeletionCopy, Identity, Known, Shared};
 use crate::progress::OpenProgress;
 use crate::query::{Put, Read, ReadSpec, Source, Verification};
-use crate::recovery::Recovery;
+use crate::recovery::{Lock, Recovery};
 use crate::state::StateSlot;
 use crate::submission::{Append, AppendOptions, SubmissionBuilder};
 use crate::tracker::Tracker;
@@ -32,7 +32,6 @@ use crate::writer::{Outcome, OutcomeSink, Receipt, Writer};
 
 use compacting::Compacting;
 pub use forgetting::Deleted;
-pub(crate) use opening::take_lock;
 
 /// Figures of a store.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -76,7 +75,7 @@ pub struct Store {
     tracker: Option<Arc<Tracker>>,
     /// Lock of the store, held while it is open for writing. The writer thread holds it too, until
     /// it has stopped.
-    lock: Mutex<Option<Arc<dyn File>>>,
+    lock: Mutex<Option<Arc<Lock>>>,
     /// Held by a deletion, which counts what only it may hide.
     forgetting: Mutex<()>,
     deletion_copy: Mutex<DeletionCopy>,

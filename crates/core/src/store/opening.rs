@@ -10,12 +10,12 @@ use super::compacting::Compacting;
 use crate::error::{AtPath, Error, NEWER_WRITER, NO_STORE, Result};
 use crate::format::manifest::{self, Manifest};
 use crate::format::published::{self, PublishedPage};
-use crate::fs::{DiskFs, File, Fs, MemoryFs};
+use crate::fs::{DiskFs, Fs, MemoryFs};
 use crate::host::{Host, SystemHost, random_uuid};
 use crate::log::{DeletionCopy, Durable, Shared};
 use crate::options::StoreOptions;
 use crate::progress::{Progress, Unobserved, WorkCounter};
-use crate::recovery::{self, LOCK, Recovered};
+use crate::recovery::{self, LOCK, Lock, Recovered};
 use crate::state::{self, StateSlot};
 use crate::tracker::Tracker;
 use crate::upkeep;
@@ -87,7 +87,7 @@ impl Store {
         }
         recovery::make_directory(&*fs, &directory)?;
         let fs = hold(fs, &directory, &[LOCK, manifest::NAME])?;
-        let lock = take_lock(&*fs, &directory)?;
+        let lock = Arc::new(Lock::take(&*fs, &directory)?);
         Self::open_watched(fs, host, directory, options, lock, &watch)
     }
 
@@ -97,7 +97,7 @@ impl Store {
         host: Arc<dyn Host>,
         directory: PathBuf,
         options: StoreOptions,
-        lock: Arc<dyn File>,
+        lock: Arc<Lock>,
     ) -> Result<Self> {
         Self::open_watched(fs, host, directory, options, lock, &WorkCounter::new(&Unobserved))
     }
@@ -107,7 +107,7 @@ impl Store {
         host: Arc<dyn Host>,
         directory: PathBuf,
         options: StoreOptions,
-        lock: Arc<dyn File>,
+        lock: Arc<Lock>,
         watch: &WorkCounter<'_>,
     ) -> Result<Self> {
         let manifest = recovery::survey(&*fs, &directory)?;
@@ -256,15 +256,4 @@ impl Store {
 fn hold(fs: Arc<dyn Fs>, directory: &Path, kept: &'static [&'static str]) -> Result<Arc<dyn Fs>> {
     let held = fs.hold(directory, kept).at(directory)?;
     Ok(held.unwrap_or(fs))
-}
-
-/// Takes the lock, and writes this process's id into it.
-pub(crate) fn take_lock(fs: &dyn Fs, directory: &Path) -> Result<Arc<dyn File>> {
-    let path = directory.join(LOCK);
-    if let Some(lock) = recovery::lock(fs, directory)? {
-        let text = format!("{:<20}\n", std::process::id());
-        lock.write_at(text.as_bytes(), 0).at(&path)?;
-        return Ok(lock);
-    }
-    Err(Error::Locked { path: directory.to_owned(), pid: fs.lock_holder(&path), repairing: false })
 }

@@ -1,0 +1,61 @@
+//! The lock of a store, and the note in it that names its holder.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::linked::{is_linked, separate};
+use crate::error::{AtPath, Error, Result};
+use crate::fs::{File, Fs};
+
+/// Name of the lock file.
+pub(crate) const LOCK: &str = "LOCK";
+
+/// A lock that is held until this is dropped.
+#[derive(Debug)]
+pub(crate) struct Lock {
+    file: Arc<dyn File>,
+    is_noted: bool,
+}
+
+impl Lock {
+    /// Takes the lock, and writes this process's id into it.
+    pub(crate) fn take(fs: &dyn Fs, directory: &Path) -> Result<Self> {
+        let mut lock = Self::take_unnoted(fs, directory, false)?;
+        lock.note(&std::process::id().to_string()).at(&directory.join(LOCK))?;
+        lock.is_noted = true;
+        Ok(lock)
+    }
+
+    /// Takes the lock for a repair, which may have to leave all files as they are.
+    pub(crate) fn take_for_repair(fs: &dyn Fs, directory: &Path) -> Result<Self> {
+        Self::take_unnoted(fs, directory, true)
+    }
+
+    fn take_unnoted(fs: &dyn Fs, directory: &Path, repairing: bool) -> Result<Self> {
+        let path = directory.join(LOCK);
+        let mut file = fs.lock(&path).at(&path)?;
+        if file.as_deref().is_some_and(is_linked) {
+            // Who opens the copy must not be kept out. This lock is held until the new one is.
+            separate(fs, &path)?;
+            file = fs.lock(&path).at(&path)?;
+        }
+        file.map(|file| Self { file, is_noted: false }).ok_or_else(|| Error::Locked {
+            path: directory.to_owned(),
+            pid: fs.lock_holder(&path),
+            repairing,
+        })
+    }
+
+    fn note(&self, holder: &str) -> std::io::Result<()> {
+        self.file.write_at(format!("{holder:<20}\n").as_bytes(), 0)
+    }
+}
+
+impl Drop for Lock {
+    /// Clears the note, because the next holder may be a program that writes none.
+    fn drop(&mut self) {
+        if self.is_noted {
+            let _ = self.note("");
+        }
+    }
+}
