@@ -9,9 +9,9 @@ use common::{all, append, event, expecting, small};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use tetralog_core::{
-    Age, AppendOptions, BatchEvent, Compaction, Deleted, Error, Expected, Expiry, Filter,
-    ManualHost, NewEvent, Pattern, ReadSpec, Removal, Retention, StateKind, StateNeeds, StateValue,
-    Store, StoreOptions, Subject, SubmissionBuilder, Unobserved,
+    Age, AppendOptions, BatchEvent, Compaction, Deleted, Error, Expected, Filter, ManualHost,
+    NewEvent, Pattern, ReadSpec, Removal, Retention, StateKind, StateNeeds, StateValue, Store,
+    StoreOptions, Subject, SubmissionBuilder, Unobserved,
 };
 
 fn positions(events: &[BatchEvent]) -> Vec<u64> {
@@ -115,7 +115,7 @@ fn events_that_wait_to_be_hidden_can_be_spared() {
     let store = timed(&rows);
     let everything = Filter::default();
     let aged = Retention { max_age: Some(Age::Recorded(0)), ..rule() };
-    let mut expiry = Expiry::new(&store, vec![everything.clone()], aged).unwrap();
+    let mut expiry = store.expiry(vec![everything.clone()], aged).unwrap();
     assert_eq!(expiry.search().unwrap(), Some(2));
     let query = |entity| {
         let entity = Some(vec![Pattern::entity(entity)]);
@@ -141,7 +141,7 @@ fn kept(store: &Arc<Store>, fact: Option<&str>, rule: &Retention) -> Vec<u64> {
     let fact = fact.map(|fact| vec![fact.to_owned()]);
     let filters = vec![Filter { fact, ..Filter::default() }];
     let before = all(store).unwrap().len() as u64;
-    let mut expiry = Expiry::new(store, filters, rule.clone()).unwrap();
+    let mut expiry = store.expiry(filters, rule.clone()).unwrap();
     let mut hidden = 0;
     while std::iter::repeat_with(|| expiry.search().unwrap()).flatten().next() != Some(0) {
         hidden += expiry.hide().unwrap();

@@ -12,9 +12,8 @@ use common::{
     all, append, copy_dir, delete_derived, event, expecting, files, relaxed, small, stream, verify,
 };
 use tetralog_core::{
-    AppendOptions, Batch, Compacted, Compaction, Expected, Expiry, Filter, Hash, NewEvent,
-    ReadSpec, Removal, Retention, Store, StoreOptions, Subject, SubmissionBuilder, Unobserved,
-    derive_ids,
+    AppendOptions, Batch, Compacted, Compaction, Expected, Filter, Hash, NewEvent, ReadSpec,
+    Removal, Retention, Store, StoreOptions, Subject, SubmissionBuilder, Unobserved, derive_ids,
 };
 
 const SENSORS: usize = 100;
@@ -60,7 +59,7 @@ fn expire(store: &Arc<Store>, count: u64) -> u64 {
         behind_snapshot: None,
     };
     let measured = Filter { fact: Some(vec!["measured".to_owned()]), ..Filter::default() };
-    let mut expiry = Expiry::new(store, vec![measured], rule).unwrap();
+    let mut expiry = store.expiry(vec![measured], rule).unwrap();
     let mut hidden = 0;
     while std::iter::repeat_with(|| expiry.search().unwrap()).flatten().next() != Some(0) {
         hidden += expiry.hide().unwrap();

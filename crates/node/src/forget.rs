@@ -150,7 +150,7 @@ impl NativeStore {
                 let reason = "is no query".to_owned();
                 return Err(Error::InvalidArgument { argument: "match".to_owned(), reason });
             };
-            Ok(lender.lend(Mutex::new(Expiry::new(&store?, filters, rule.into())?)))
+            Ok(lender.lend(Mutex::new(store?.expiry(filters, rule.into())?)))
         };
         Work::start(begin, |expiry| NativeExpiry { expiry })
     }

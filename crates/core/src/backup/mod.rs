@@ -20,7 +20,8 @@ use crate::fs::Fs;
 use crate::log::{Reached, Shared, back_up_deletions};
 use crate::progress::WorkCounter;
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader};
-use crate::store::Store;
+use crate::state::StateLog;
+use crate::store::core::Core;
 
 use state::StateCopy;
 use target::Target;
@@ -70,7 +71,8 @@ impl Part {
 /// The state log is read first, so that its values rest on events that the backup has. It is taken
 /// into use last: a state log that is older than the log is a valid one.
 pub(crate) fn run(
-    store: &Store,
+    store: &Core,
+    values: StateLog<'_>,
     fs: &Arc<dyn Fs>,
     directory: &Path,
     watch: &WorkCounter<'_>,
@@ -81,7 +83,7 @@ pub(crate) fn run(
     let is_first = target.listed().is_empty();
     let (state, end) = loop {
         let expiries = store.expiries();
-        let state = StateCopy::prepare(store, &target, watch)?;
+        let state = StateCopy::prepare(store, values, &target, watch)?;
         let end = store.synced_end()?;
         // Events that a rule has hidden meanwhile may be in a newer snapshot only.
         if store.expiries() == expiries {
@@ -120,7 +122,7 @@ struct Copy {
 impl Copy {
     /// Copies the log up to an end.
     fn prepare(
-        store: &Store,
+        store: &Core,
         end: &Reached,
         target: Target,
         watch: &WorkCounter<'_>,

@@ -11,7 +11,7 @@ use crate::format::manifest::Manifest;
 use crate::fs::{Fs, remove_all};
 use crate::progress::WorkCounter;
 use crate::state::{self, Current, StateLog};
-use crate::store::Store;
+use crate::store::core::Core;
 
 /// The files of a state log, copied but not yet in use.
 #[derive(Debug)]
@@ -28,12 +28,13 @@ pub(super) struct StateCopy {
 impl StateCopy {
     /// Copies the state log of a store; `None` if it has none.
     pub(super) fn prepare(
-        store: &Store,
+        store: &Core,
+        values: StateLog<'_>,
         target: &Target,
         watch: &WorkCounter<'_>,
     ) -> Result<Option<Self>> {
         let (fs, directory) = (Arc::clone(&target.fs), target.directory.join(state::DIRECTORY));
-        let Some((from, current)) = StateLog::new(store).whole()? else {
+        let Some((from, current)) = values.whole()? else {
             if store.had_state_log()? && fs.kind(&directory).at(&directory)?.is_some() {
                 // The values of the backup before would be taken for those of today.
                 let reason =

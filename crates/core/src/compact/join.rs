@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::Compacted;
+use super::exchange;
 use super::rewrite::rewrite;
 use super::segments::{After, excess_before, index_of, positions_of};
 use crate::error::Result;
@@ -12,7 +13,7 @@ use crate::options::StoreOptions;
 use crate::positions::Positions;
 use crate::progress::WorkCounter;
 use crate::segment::Segment;
-use crate::store::Store;
+use crate::store::core::Core;
 use crate::upkeep;
 
 /// Finds the newest sealed neighbours that together have less than half of the largest size. At least one of
@@ -41,7 +42,7 @@ pub(super) fn next(layout: &Layout, options: &StoreOptions) -> Option<Range<usiz
 
 /// Joins all of them. Adds the events whose segments were written again to `renewed`.
 pub(super) fn join_all(
-    store: &Store,
+    store: &Core,
     renewed: &mut Positions,
     watch: &WorkCounter<'_>,
 ) -> Result<Compacted> {
@@ -63,7 +64,7 @@ pub(super) fn join_all(
         let before: u64 = sources.iter().map(|source| source.index.segment().end()).sum();
         watch.add_total(2 * before);
         let new = rewrite(shared, &view, &sources, after.unlinked(), watch)?;
-        if store.use_rewritten(&sources, &view, &new, watch)? {
+        if exchange::use_rewritten(store, &sources, &view, &new, watch)? {
             sum.segments += sources.len() as u64;
             sum.bytes += before.saturating_sub(new.end());
             for source in sources {

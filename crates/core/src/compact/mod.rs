@@ -1,6 +1,7 @@
 //! Compaction: removes from the files what readers do not see any more.
 
 mod aside;
+mod exchange;
 mod join;
 mod names;
 mod output;
@@ -9,12 +10,11 @@ mod rewrite;
 mod segments;
 
 pub(crate) use aside::{bytes_in, remove_aside};
-pub(crate) use rewrite::RemovalPlan;
-pub(crate) use segments::remove_files;
 
 use crate::error::Result;
 use crate::progress::WorkCounter;
-use crate::store::Store;
+use crate::state::StateLog;
+use crate::store::core::Core;
 use crate::upkeep::remove_replaced;
 
 /// The extent of a compaction.
@@ -42,14 +42,15 @@ pub struct Compacted {
 
 /// Compacts a store, or only tells what that would remove.
 pub(crate) fn run(
-    store: &Store,
+    store: &Core,
+    state: StateLog<'_>,
     what: Compaction,
     dry_run: bool,
     watch: &WorkCounter<'_>,
 ) -> Result<Compacted> {
     let mut compacted = match what {
         Compaction::Expired => segments::compact(store, what, dry_run, watch)?,
-        Compaction::All => compact_all(store, dry_run, watch)?,
+        Compaction::All => compact_all(store, state, dry_run, watch)?,
     };
     if !dry_run {
         compacted.files_left = remove_replaced(store.shared())? + store.fs().finish_removals();
@@ -57,10 +58,15 @@ pub(crate) fn run(
     Ok(compacted)
 }
 
-fn compact_all(store: &Store, dry_run: bool, watch: &WorkCounter<'_>) -> Result<Compacted> {
-    watch.add_total(store.state().bytes()?);
+fn compact_all(
+    store: &Core,
+    state: StateLog<'_>,
+    dry_run: bool,
+    watch: &WorkCounter<'_>,
+) -> Result<Compacted> {
+    watch.add_total(state.bytes()?);
     let mut compacted = segments::compact(store, Compaction::All, dry_run, watch)?;
-    compacted.bytes += store.state().compact(dry_run, watch)?;
+    compacted.bytes += state.compact(dry_run, watch)?;
     // A log from which nothing was ever hidden leaves it to people. It may be all that is left of events.
     if store.shared().layout().features() != 0 {
         compacted.bytes += remove_aside(store.fs(), store.directory(), dry_run)?;

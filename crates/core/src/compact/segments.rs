@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use roaring::{RoaringBitmap, RoaringTreemap};
 
+use super::exchange;
 use super::join;
 use super::places::{Later, places};
 use super::rewrite::{RemovalPlan, rewrite};
@@ -19,8 +20,7 @@ use crate::log::{View, record_of};
 use crate::positions::Positions;
 use crate::progress::WorkCounter;
 use crate::query::redaction_saves;
-use crate::segment::Segment;
-use crate::store::Store;
+use crate::store::core::Core;
 use crate::upkeep;
 
 /// A segment with removed events of an older version is written again if at least one in so many of its events
@@ -29,7 +29,7 @@ const OLD_PLACES: u64 = 8;
 
 /// Removes the events that readers do not see, and redacted content, from the log's files.
 pub(super) fn compact(
-    store: &Store,
+    store: &Core,
     what: Compaction,
     dry_run: bool,
     watch: &WorkCounter<'_>,
@@ -37,15 +37,15 @@ pub(super) fn compact(
     let find_all = |view: &View| estimate(view, what);
     let estimated = upkeep::with_view(store.shared(), find_all)?;
     let is_done = estimated.segments == 0
-        && !store.has_old_key_index()?
+        && !exchange::has_old_key_index(store)?
         && join::next(&store.shared().layout(), store.options()).is_none();
     if dry_run || is_done {
         return Ok(estimated);
     }
     // An earlier compaction may have ended before it made the key index again.
-    let all_again = store.note_old_key_index()?;
+    let all_again = exchange::note_old_key_index(store)?;
     if what == Compaction::All {
-        store.seal_if(|view, part| Ok(find(view, part, what)?.is_due()))?;
+        exchange::seal_if(store, |view, part| Ok(find(view, part, what)?.is_due()))?;
     }
     let (shared, mut sum) = (store.shared(), Compacted::default());
     // The segments are not kept, because the space of their files is needed for the next ones. Each is
@@ -64,7 +64,7 @@ pub(super) fn compact(
             let unlinked = after.with(&excess.index, &excess.removed)?;
             let sources = slice::from_ref(&excess);
             let new = rewrite(shared, &view, sources, &unlinked, watch)?;
-            if store.use_rewritten(sources, &view, &new, watch)? {
+            if exchange::use_rewritten(store, sources, &view, &new, watch)? {
                 sum.segments += 1;
                 sum.events += excess.count;
                 sum.bytes += excess.index.segment().end().saturating_sub(new.end());
@@ -84,7 +84,7 @@ pub(super) fn compact(
     let joined = join::join_all(store, &mut renewed, watch)?;
     sum.segments += joined.segments;
     sum.bytes += joined.bytes;
-    store.renew_key_index(renewed)?;
+    exchange::renew_key_index(store, renewed)?;
     Ok(sum)
 }
 
@@ -322,19 +322,12 @@ fn add_unlinked(
     })
 }
 
-/// Removes a segment's file and its index. What stays is removed by the next opening.
-pub(crate) fn remove_files(store: &Store, segment: &Segment) {
-    let fs = store.fs();
-    let _ = fs.remove(&segment.path);
-    let _ = fs.remove(&segment.index_path());
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::progress::Unobserved;
     use crate::query::{ReadSpec, Subject};
-    use crate::{AppendOptions, NewEvent, Removal, StoreOptions, SubmissionBuilder};
+    use crate::{AppendOptions, NewEvent, Removal, Store, StoreOptions, SubmissionBuilder};
 
     #[test]
     fn a_removed_event_keeps_its_fact_while_nothing_but_a_retention_rule_hides_it() {
@@ -351,7 +344,7 @@ mod tests {
         };
         let compact = || store.compact(Compaction::All, false, &Unobserved).unwrap().events;
         let facts = || {
-            let fact = |position| store.with_view(|view| view.fact_at(position)).unwrap();
+            let fact = |position| store.core.with_view(|view| view.fact_at(position)).unwrap();
             [0, 1, 2].map(fact)
         };
         let known = |fact: &str| Some(fact.to_owned());

@@ -10,12 +10,14 @@ use super::hider::{Hider, Takes};
 use super::matching::matching;
 use crate::error::Result;
 use crate::filter::{Filter, Pattern};
+use crate::format::forgetting::Removal;
+use crate::host::random_uuid;
 use crate::index::name_hash;
 use crate::log::View;
 use crate::positions::Positions;
 use crate::query::{ReadSpec, Subject};
-use crate::state::{StateKind, snapshot_name};
-use crate::store::Store;
+use crate::state::{StateKind, StateLog, StateSlot, snapshot_name};
+use crate::store::core::{Core, nothing};
 
 /// Most events that are hidden in one commit.
 const COMMIT_EVENTS: usize = 1 << 20;
@@ -64,7 +66,8 @@ pub struct Found {
 /// have to be remembered.
 #[derive(Debug)]
 pub struct Expiry {
-    store: Arc<Store>,
+    store: Arc<Core>,
+    state: Arc<StateSlot>,
     rule: Retention,
     /// Events that the rule is about.
     filters: Vec<Filter>,
@@ -89,8 +92,12 @@ pub struct Expiry {
 }
 
 impl Expiry {
-    /// Begins to hide for good what a rule does not keep of the events that match any of the filters.
-    pub fn new(store: &Arc<Store>, filters: Vec<Filter>, rule: Retention) -> Result<Self> {
+    pub(crate) fn new(
+        store: &Arc<Core>,
+        state: &Arc<StateSlot>,
+        filters: Vec<Filter>,
+        rule: Retention,
+    ) -> Result<Self> {
         store.check_writable()?;
         let now_us = store.shared().host.unix_ns() / 1000;
         let (mut recorded_end, mut clock_end) = (0, 0);
@@ -106,6 +113,7 @@ impl Expiry {
         let ends_early = is_by_recorded_age && rule.max_count.is_none();
         let mut expiry = Self {
             store: Arc::clone(store),
+            state: Arc::clone(state),
             filters,
             next: 0,
             end: if ends_early { recorded_end } else { store.watermark() },
@@ -120,6 +128,23 @@ impl Expiry {
         };
         expiry.renew_decisions()?;
         Ok(expiry)
+    }
+
+    /// Hides events for good, because a rule does not keep them. Returns the number of those that readers
+    /// saw.
+    fn expire(&self, of: &Subject, rule: &str, positions: &Positions) -> Result<u64> {
+        let store = &self.store;
+        let _one_at_a_time = store.turn_to_forget();
+        let id = random_uuid(&*store.shared().host);
+        let forgetting = store.with_view(|view| {
+            let removal = Removal::Expire(rule.to_owned());
+            super::remove(view, of, id, removal, positions.clone(), &|| store.check_open())
+        })?;
+        let events = forgetting.events;
+        if events > 0 {
+            store.commit(nothing(), forgetting)?;
+        }
+        Ok(events)
     }
 
     /// Learns what somebody has hidden or shown again. Returns whether that is more than before.
@@ -195,7 +220,7 @@ impl Expiry {
                 let Retention { name, behind_snapshot, .. } = &self.rule;
                 let (takes, snapshot) = (Some(Takes::by(&filters)), behind_snapshot.as_deref());
                 let hider = Hider { name, takes, snapshot };
-                hidden += self.store.expire(&subject, &hider.text(), &events)?;
+                hidden += self.expire(&subject, &hider.text(), &events)?;
             }
         }
         Ok(hidden)
@@ -284,7 +309,8 @@ impl Expiry {
             return Ok(*end);
         }
         let name = snapshot_name(entity, name);
-        let newest = self.store.state().newest_event_of(StateKind::Snapshot, &name)?;
+        let newest =
+            StateLog::new(&self.store, &self.state).newest_event_of(StateKind::Snapshot, &name)?;
         let end = match newest {
             Some(newest) if !self.is_outdated(entity, newest)? => newest,
             _ => 0,

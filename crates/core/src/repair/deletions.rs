@@ -21,7 +21,7 @@ use crate::limits::SEGMENT_MIN_BYTES;
 use crate::log::{CopiedBlock, End, Forgotten, FrameAddress};
 use crate::positions::Positions;
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader, file_name};
-use crate::store::Store;
+use crate::store::core::Core;
 
 /// Bytes of the shortest frame.
 const SHORTEST: u64 = (HEADER_LEN + TRAILER_LEN) as u64;
@@ -38,7 +38,7 @@ pub(super) struct Blocks {
 }
 
 impl Blocks {
-    pub(super) fn of(store: &Store) -> Result<Option<Self>> {
+    pub(super) fn of(store: &Core) -> Result<Option<Self>> {
         let Some(end) = store.end_of_log() else { return Ok(None) };
         let all = store.copied_blocks()?;
         let lost = store.shared().layout().forgotten.lost().cloned().collect();

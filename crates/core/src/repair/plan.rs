@@ -24,7 +24,7 @@ use crate::progress::Progress;
 use crate::query::VerifyReport;
 use crate::recovery::goes_on_after;
 use crate::segment::{HEADER_PAGE, Segment, SegmentHeader, file_name, parse_file_name};
-use crate::store::Store;
+use crate::store::core::Core;
 
 /// Most rounds of verifying and changing. Each corrects all that it can, or cuts the log.
 const ROUNDS_MAX: usize = 64;
@@ -222,7 +222,7 @@ impl Plan {
     fn verify_changed(&mut self, progress: &dyn Progress) -> Result<Option<Vec<Damage>>> {
         let options = StoreOptions { read_only: true, ..StoreOptions::default() };
         let fs = self.changed() as Arc<dyn Fs>;
-        let report = match Store::open_as_is(&fs, &self.host, &self.directory, &options, progress) {
+        let report = match Core::open_as_is(&fs, &self.host, &self.directory, &options, progress) {
             Err(Error::Corrupt { damage }) => {
                 VerifyReport { ok: false, events: 0, entities: 0, damage }
             }

@@ -11,14 +11,15 @@ use crate::host::Host;
 use crate::options::StoreOptions;
 use crate::progress::Unobserved;
 use crate::recovery::Lock;
-use crate::state::StateReport;
-use crate::store::Store;
+use crate::state::{StateLog, StateReport, StateSlot, note_if_there};
+use crate::store::core::Core;
 
 /// Verifies the state log of the store as a repair will leave it, because values rest on events.
 pub(super) fn verify(plan: &Plan, host: &Arc<dyn Host>) -> Result<StateReport> {
     let options = StoreOptions { read_only: true, ..StoreOptions::default() };
     let fs = plan.changed() as Arc<dyn Fs>;
-    Store::open_as_is(&fs, host, plan.directory(), &options, &Unobserved)?.state().verify()
+    let store = Core::open_as_is(&fs, host, plan.directory(), &options, &Unobserved)?;
+    StateLog::new(&store, &StateSlot::default()).verify()
 }
 
 /// Writes the state log of a repaired store anew.
@@ -29,7 +30,10 @@ pub(super) fn renew(
     lock: Lock,
 ) -> Result<()> {
     let (fs, host, options) = (Arc::clone(fs), Arc::clone(host), StoreOptions::default());
-    let store = Store::open_locked(fs, host, directory.to_owned(), options, Arc::new(lock))?;
-    store.state().renew()?;
+    let store =
+        Core::open_locked(fs, host, directory.to_owned(), options, Arc::new(lock), note_if_there)?;
+    let slot = StateSlot::default();
+    StateLog::new(&store, &slot).renew()?;
+    slot.close();
     store.close()
 }

@@ -58,7 +58,7 @@ impl StateLog<'_> {
             };
             let report = self.report_of(&open);
             if open.has_new_damage() {
-                let _alone = self.slot().writing.lock();
+                let _alone = self.slot.writing.lock();
                 self.correct(&open)?;
                 continue;
             }
@@ -74,7 +74,7 @@ impl StateLog<'_> {
     pub(crate) fn renew(self) -> Result<()> {
         // Opening does not read every byte.
         self.verify()?;
-        let _alone = self.slot().writing.lock();
+        let _alone = self.slot.writing.lock();
         self.writable()?;
         loss::forget(self.store)
     }

@@ -7,7 +7,7 @@ use crate::compact::{bytes_in, remove_aside};
 use crate::error::{Error, Result};
 use crate::progress::WorkCounter;
 use crate::segment::HEADER_PAGE;
-use crate::store::Store;
+use crate::store::core::Core;
 
 impl StateLog<'_> {
     /// Bytes of values that a compaction has to read.
@@ -20,13 +20,13 @@ impl StateLog<'_> {
 
     /// Whether values are being written, or copied by a compaction. Other writers then wait.
     pub(crate) fn is_held(self) -> bool {
-        self.slot().writing.is_locked()
+        self.slot.writing.is_locked()
     }
 
     /// Removes outdated values from the files, and state logs that were lost or damaged. Returns the
     /// bytes given back.
     pub(crate) fn compact(self, dry_run: bool, watch: &WorkCounter<'_>) -> Result<u64> {
-        let _alone = (!dry_run).then(|| self.slot().writing.lock());
+        let _alone = (!dry_run).then(|| self.slot.writing.lock());
         let (open, number) = match self.find()? {
             Found::Open(open) => (Some(open.clone()), open.current.number),
             Found::Lost => (None, 0),
@@ -61,11 +61,7 @@ impl StateLog<'_> {
 }
 
 /// Bytes of a state log that are not needed, about. `None` if it has only what is needed.
-fn outdated_bytes(
-    outer: &Store,
-    open: &StateStore,
-    watch: &WorkCounter<'_>,
-) -> Result<Option<u64>> {
+fn outdated_bytes(outer: &Core, open: &StateStore, watch: &WorkCounter<'_>) -> Result<Option<u64>> {
     let (mut values, mut bytes) = (0, HEADER_PAGE);
     each_newest(open, outer, &replacement::next_of(open)?, &mut |events| {
         let read = events.iter().map(length_of).sum();

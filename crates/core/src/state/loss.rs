@@ -5,22 +5,22 @@
 use super::DIRECTORY;
 use crate::error::{AtPath, Result};
 use crate::fs;
-use crate::store::Store;
+use crate::store::core::Core;
 
 /// The file's name in the directory of state logs.
 pub(super) const NAME: &str = "LOSS";
 
-pub(super) fn note(outer: &Store) -> Result<()> {
+pub(super) fn note(outer: &Core) -> Result<()> {
     let path = outer.directory().join(DIRECTORY).join(NAME);
     fs::replace(outer.fs(), &path, &[]).at(&path)
 }
 
-pub(super) fn is_noted(outer: &Store) -> Result<bool> {
+pub(super) fn is_noted(outer: &Core) -> Result<bool> {
     let path = outer.directory().join(DIRECTORY).join(NAME);
     Ok(outer.fs().kind(&path).at(&path)?.is_some())
 }
 
-pub(super) fn forget(outer: &Store) -> Result<()> {
+pub(super) fn forget(outer: &Core) -> Result<()> {
     if !is_noted(outer)? {
         return Ok(());
     }

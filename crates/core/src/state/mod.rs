@@ -22,7 +22,7 @@ use crate::error::{Error, Result};
 use crate::limits::PAYLOAD_HARD_MAX_BYTES;
 use crate::progress::WorkCounter;
 use crate::query::BatchEvent;
-use crate::store::Store;
+use crate::store::core::Core;
 
 pub use check::{LostValue, StateDamage, StateReport};
 pub(crate) use current::Current;
@@ -179,12 +179,13 @@ enum Newest {
 /// Reads and sets the values in the state log of a store.
 #[derive(Debug, Clone, Copy)]
 pub struct StateLog<'a> {
-    store: &'a Store,
+    store: &'a Core,
+    slot: &'a StateSlot,
 }
 
 impl<'a> StateLog<'a> {
-    pub(crate) fn new(store: &'a Store) -> Self {
-        Self { store }
+    pub(crate) fn new(store: &'a Core, slot: &'a StateSlot) -> Self {
+        Self { store, slot }
     }
 
     /// Returns a value; `None` if there is none.
@@ -225,12 +226,12 @@ impl<'a> StateLog<'a> {
         let event =
             |one: &StateValue<'_>| one.rests_on.map(|at| self.store.place_of(at)).transpose();
         let rests_on = values.iter().map(event).collect::<Result<Vec<_>>>()?;
-        let _alone = self.slot().writing.lock();
+        let _alone = self.slot.writing.lock();
         let open = self.writable()?;
         let appended = open.append(values, &rests_on);
         if let Err(Error::Poisoned { reason }) = appended {
             // Opening it again finds out what is durable.
-            self.slot().change(Found::Unknown);
+            self.slot.change(Found::Unknown);
             let path = open.store.directory().to_owned();
             let message = format!("{reason}; whether the value is stored is unknown: set it again");
             return Err(Error::Io { path, errno: "EIO".to_owned(), message });
@@ -321,10 +322,6 @@ impl<'a> StateLog<'a> {
         }
     }
 
-    fn slot(self) -> &'a StateSlot {
-        self.store.state_slot()
-    }
-
     /// Whether the log has the event that a value rests on.
     fn is_within_log(self, stored: &Stored) -> Result<bool> {
         stored.rests_on.map_or(Ok(true), |event| self.store.has_event(event))
@@ -358,7 +355,7 @@ impl<'a> StateLog<'a> {
         if is_whole || open.is_tended.swap(true, Ordering::Relaxed) {
             return Ok(false);
         }
-        let _alone = self.slot().writing.lock();
+        let _alone = self.slot.writing.lock();
         self.correct(open)?;
         if self.store.check_writable().is_ok() {
             // What cannot be written now stays corrected in memory until the next value is set.
@@ -369,7 +366,7 @@ impl<'a> StateLog<'a> {
 
     /// Corrects damage that was met since the state log was opened. The caller holds `writing`.
     fn correct(self, open: &Arc<StateStore>) -> Result<()> {
-        let mut found = self.slot().found.lock();
+        let mut found = self.slot.found.lock();
         let is_current = matches!(&*found, Found::Open(current) if Arc::ptr_eq(current, open));
         if is_current && open.has_new_damage() {
             let _ = open.store.close();
@@ -388,7 +385,7 @@ impl<'a> StateLog<'a> {
     /// Finds the state log in use, and opens it if that has not been done.
     fn find(self) -> Result<Found> {
         self.store.check_open()?;
-        let mut found = self.slot().found.lock();
+        let mut found = self.slot.found.lock();
         let is_settled = if self.store.follows() {
             // Another process may have made or replaced it.
             matches!(&*found, Found::Open(open) if self.current()?.is_some_and(|(current, _)| current == open.current))
@@ -452,11 +449,11 @@ impl<'a> StateLog<'a> {
             Err(Error::Cancelled) => return Err(Error::Cancelled),
             Err(error) => {
                 // `CURRENT` may name either of them.
-                self.slot().change(Found::Unknown);
+                self.slot.change(Found::Unknown);
                 return Err(error);
             }
         };
-        self.slot().change(Found::Open(Arc::clone(&open)));
+        self.slot.change(Found::Open(Arc::clone(&open)));
         // What cannot be removed is left to the next replacement.
         let _ = replacement::remove_outdated(self.store, open.current.number);
         Ok(open)
@@ -492,7 +489,9 @@ impl<'a> StateLog<'a> {
     }
 }
 
-/// Whether a store has a state log, in any state.
-pub(crate) fn exists(store: &Store) -> Result<bool> {
-    Current::exists(store.fs(), &store.directory().join(DIRECTORY))
+/// Notes in the manifest that a store has a state log, if it has one in any state. An older version may have
+/// cleared the note.
+pub(crate) fn note_if_there(store: &Core) -> Result<()> {
+    let is_there = Current::exists(store.fs(), &store.directory().join(DIRECTORY))?;
+    if is_there { store.note_state_log() } else { Ok(()) }
 }

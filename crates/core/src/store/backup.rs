@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use super::Store;
 use crate::backup::{Backup, run};
-use crate::error::{AtPath, Error, Result};
+use crate::error::{AtPath, Result};
 use crate::fs::{DiskFs, Fs};
-use crate::log::Reached;
 use crate::progress::{Progress, WorkCounter};
 use crate::upkeep;
 
@@ -27,28 +26,14 @@ impl Store {
         directory: &Path,
         progress: &dyn Progress,
     ) -> Result<Backup> {
-        self.check_open()?;
+        self.core.check_open()?;
         loop {
-            let view = self.shared.view();
-            match run(self, fs, directory, &WorkCounter::new(progress)) {
+            let view = self.core.shared.view();
+            match run(&self.core, self.state(), fs, directory, &WorkCounter::new(progress)) {
                 // The writer has written a segment again meanwhile. What was copied is not copied again.
-                Err(error) if upkeep::was_replaced(&self.shared, &view, &error)? => {}
+                Err(error) if upkeep::was_replaced(&self.core.shared, &view, &error)? => {}
                 result => return result,
             }
-        }
-    }
-
-    /// The end of the log, after a sync.
-    pub(crate) fn synced_end(&self) -> Result<Reached> {
-        self.sync()?;
-        match (&self.writer, &self.tracker) {
-            (Some(writer), _) => Ok(writer.synced()),
-            (None, Some(tracker)) => {
-                tracker.refresh(&self.shared)?;
-                Ok(tracker.reached())
-            }
-            // Nobody writes to a damaged store.
-            (None, None) => Err(Error::Corrupt { damage: self.damage() }),
         }
     }
 }

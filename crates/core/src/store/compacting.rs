@@ -63,10 +63,10 @@ impl Progress for Considerate<'_> {
         // A rest would only keep those waiting who write to the state log.
         if !self.store.state().is_held() {
             let rest = began.elapsed() / 2;
-            let grows = self.store.shared.watermark() != end;
+            let grows = self.store.core.shared.watermark() != end;
             thread::sleep(if grows { 3 * rest } else { rest });
         }
-        self.step.set((Instant::now(), self.store.shared.watermark()));
+        self.step.set((Instant::now(), self.store.core.shared.watermark()));
         ControlFlow::Continue(())
     }
 }
@@ -83,17 +83,17 @@ impl Store {
         dry_run: bool,
         progress: &dyn Progress,
     ) -> Result<Compacted> {
-        self.check_open()?;
+        self.core.check_open()?;
         if !dry_run {
-            self.check_writable()?;
-        } else if self.shared.is_damaged() {
+            self.core.check_writable()?;
+        } else if self.core.shared.is_damaged() {
             return Err(Error::Corrupt { damage: self.damage() });
         }
-        let step = Cell::new((Instant::now(), self.shared.watermark()));
+        let step = Cell::new((Instant::now(), self.core.shared.watermark()));
         let observer = Considerate { store: self, observer: progress, step };
         let watch = WorkCounter::new(&observer);
         let turn = self.compacting.turn(&watch);
-        match turn.and_then(|_one_at_a_time| run(self, what, dry_run, &watch)) {
+        match turn.and_then(|_one_at_a_time| run(&self.core, self.state(), what, dry_run, &watch)) {
             Err(Error::Cancelled) if self.compacting.is_ending.load(Ordering::Acquire) => {
                 Err(Error::Closed)
             }

@@ -12,21 +12,22 @@ use crate::query::{ReadSpec, Subject};
 impl Store {
     /// Makes the followers of one more listener.
     pub fn followers(&self) -> Followers {
-        Followers::new(Arc::clone(&self.shared))
+        Followers::new(Arc::clone(&self.core.shared))
     }
 
     /// The position after the newest event, without reading the log.
     pub fn next_position(&self) -> u64 {
-        self.tracker
-            .as_ref()
-            .map_or_else(|| self.shared.watermark(), |tracker| tracker.newest(&self.shared))
+        self.core.tracker.as_ref().map_or_else(
+            || self.core.shared.watermark(),
+            |tracker| tracker.newest(&self.core.shared),
+        )
     }
 
     /// Reads what the writer of another process has published, if that needs no waiting. Returns whether
     /// the store is up to date.
     pub fn catch_up_now(&self) -> bool {
-        let Some(tracker) = &self.tracker else { return true };
-        wait_policy::without_waiting(|| tracker.refresh(&self.shared)).is_ok()
+        let Some(tracker) = &self.core.tracker else { return true };
+        wait_policy::without_waiting(|| tracker.refresh(&self.core.shared)).is_ok()
     }
 
     /// Number of events that a follower will miss, because retention rules hide them already. `spec` says what
@@ -36,6 +37,6 @@ impl Store {
             Subject::Query(filters) => filters.as_slice(),
             _ => &[],
         };
-        self.with_view(|view| Ok(forget::missed(view, filters, &spec.positions())?.len()))
+        self.core.with_view(|view| Ok(forget::missed(view, filters, &spec.positions())?.len()))
     }
 }

@@ -1,18 +1,14 @@
 //! Deletions of a store: they hide events from every reader, in this and other processes.
 
-use std::sync::Arc;
-
-use super::{Store, Waiter};
+use super::Store;
+use super::core::nothing;
 use crate::error::{Error, Result};
 use crate::filter::Filter;
-use crate::forget::{self, AtRisk, Pace, StateNeeds};
+use crate::forget::{self, AtRisk, Expiry, Pace, Retention, StateNeeds};
 use crate::format::forgetting::{Forgetting, Removal};
 use crate::host::random_uuid;
-use crate::positions::Positions;
 use crate::query::{Read, ReadSpec, Subject};
 use crate::state::{StateKind, snapshots_of};
-use crate::submission::{AppendOptions, SubmissionBuilder};
-use crate::writer::OutcomeSink;
 
 /// The result of a deletion, or of taking one back.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,13 +23,6 @@ pub struct Deleted {
     pub at_risk: Vec<AtRisk>,
 }
 
-/// A packed append without events.
-fn nothing() -> Vec<u8> {
-    let mut nothing = SubmissionBuilder::new();
-    nothing.push(0, &[], &AppendOptions::default());
-    nothing.finish()
-}
-
 impl Store {
     /// Removes the events of a read that has not begun, or a part of them, for every reader, in the same
     /// commit as one packed append, which may have no events. It is synced when this returns.
@@ -41,7 +30,7 @@ impl Store {
     /// Events that are hidden already belong to the removal too, so that they stay hidden when the
     /// earlier one is taken back.
     pub fn forget(&self, read: &Read, removal: &Removal, append: Vec<u8>) -> Result<Deleted> {
-        self.forget_as(random_uuid(&*self.shared.host), read, removal, append)
+        self.forget_as(random_uuid(&*self.core.shared.host), read, removal, append)
     }
 
     /// Like [`Store::forget`], with an id that the caller has made, so that it can ask with
@@ -53,7 +42,7 @@ impl Store {
         removal: &Removal,
         append: Vec<u8>,
     ) -> Result<Deleted> {
-        let _one_at_a_time = self.forgetting.lock();
+        let _one_at_a_time = self.core.turn_to_forget();
         let forgetting = Forgetting { id, ..self.removal_of(read, removal)? };
         let subject = Some(read.subject());
         let pace = || read.check_cancelled();
@@ -61,10 +50,10 @@ impl Store {
         if forgetting.positions.is_empty() {
             return self.append_packed(append).map(|_| deleted);
         }
-        let receipt = self.commit(append, forgetting)?;
+        let receipt = self.core.commit(append, forgetting)?;
         let repeated = receipt.positions.filter(|_| receipt.duplicate);
         let Some((first, _)) = repeated else { return Ok(deleted) };
-        let earlier = self.with_view(|view| forget::deletion_with(view, first))?;
+        let earlier = self.core.with_view(|view| forget::deletion_with(view, first))?;
         let Some(earlier) = earlier else {
             return Err(Error::invalid(
                 "options.append",
@@ -77,8 +66,8 @@ impl Store {
     /// The result of the removal with an id, or of taking it back, if that is stored. It waits for one that is
     /// being decided.
     pub fn decision(&self, id: [u8; 16], is_undone: bool) -> Result<Option<Deleted>> {
-        let _one_at_a_time = self.forgetting.lock();
-        let found = self.with_view(|view| {
+        let _one_at_a_time = self.core.turn_to_forget();
+        let found = self.core.with_view(|view| {
             let places: Vec<_> = view.forgotten().decisions().collect();
             for place in places.into_iter().rev() {
                 let (_, block) = view.forgetting_at(place)?;
@@ -105,7 +94,7 @@ impl Store {
         queries: &[ReadSpec],
     ) -> Result<Vec<bool>> {
         let decision = self.removal_of(read, removal)?;
-        self.with_view(|view| {
+        self.core.with_view(|view| {
             let changed = forget::changed_by(view, &view.forgotten().with(&decision), &decision);
             let is_changed = |query: &ReadSpec| {
                 let Subject::Query(filters) = &query.subject else { return Ok(true) };
@@ -117,17 +106,17 @@ impl Store {
 
     /// Takes a removal back. What another one covers stays removed.
     pub fn unforget(&self, id: [u8; 16]) -> Result<Deleted> {
-        let _one_at_a_time = self.forgetting.lock();
-        let forgetting = self.with_view(|view| forget::undo(view, id, &|| Ok(())))?;
+        let _one_at_a_time = self.core.turn_to_forget();
+        let forgetting = self.core.with_view(|view| forget::undo(view, id, &|| Ok(())))?;
         let undone = self.deleted(&forgetting, false, None, &|| Ok(()))?;
-        self.commit(nothing(), forgetting).map(|_| undone)
+        self.core.commit(nothing(), forgetting).map(|_| undone)
     }
 
     /// Number of commits so far that hid events or showed them again, without those of retention rules.
     /// Something that was made of events is as new as this number when they were read. Beside a writer
     /// in another process it is that of the last read.
     pub fn forgettings(&self) -> u64 {
-        self.shared.layout().forgotten.decision_count() as u64
+        self.core.forgettings()
     }
 
     /// Whether readers see other parts of what a read finds than after that number of commits. The read
@@ -144,14 +133,14 @@ impl Store {
         facts: Option<Vec<String>>,
         since: u64,
     ) -> Result<bool> {
-        if self.with_view(|view| Ok(view.forgotten().decision_count() as u64))? == since {
+        if self.core.with_view(|view| Ok(view.forgotten().decision_count() as u64))? == since {
             return Ok(false);
         }
         let own = match read.subject() {
             Subject::Stream(_) => Some(read.positions()?),
             _ => None,
         };
-        self.with_view(|view| {
+        self.core.with_view(|view| {
             let mut touched = self.touched.lock();
             let Some(touched) = touched.since(view, since as usize)? else { return Ok(true) };
             let events = match (&own, read.subject()) {
@@ -169,17 +158,9 @@ impl Store {
         })
     }
 
-    /// Hides events for good, because a retention rule does not keep them. Returns the number of those
-    /// that readers saw.
-    pub(crate) fn expire(&self, of: &Subject, rule: &str, positions: &Positions) -> Result<u64> {
-        let _one_at_a_time = self.forgetting.lock();
-        let removal = Removal::Expire(rule.to_owned());
-        let forgetting = self.decide(of, &removal, positions, &|| self.check_open())?;
-        let events = forgetting.events;
-        if events > 0 {
-            self.commit(nothing(), forgetting)?;
-        }
-        Ok(events)
+    /// Begins to hide for good what a rule does not keep of the events that match any of the filters.
+    pub fn expiry(&self, filters: Vec<Filter>, rule: Retention) -> Result<Expiry> {
+        Expiry::new(&self.core, &self.state, filters, rule)
     }
 
     /// The newest version of an entity, later than the version `after` and before the position `end`, that
@@ -190,7 +171,7 @@ impl Store {
         after: Option<u64>,
         end: u64,
     ) -> Result<Option<u64>> {
-        self.with_view(|view| {
+        self.core.with_view(|view| {
             let view = view.cut(end);
             let forgotten = view.forgotten();
             let Some(head) = view.head_of(entity)? else { return Ok(None) };
@@ -209,14 +190,14 @@ impl Store {
         needs: &StateNeeds,
     ) -> Result<Option<u64>> {
         let first = after.map_or(0, |after| after + 1);
-        self.with_view(|view| forget::newest_needed(view, entity, (first, end), needs))
+        self.core.with_view(|view| forget::newest_needed(view, entity, (first, end), needs))
     }
 
     /// Whether retention rules may have hidden events that a query matches, within its positions. Of what a
     /// compaction has removed, only the entity can tell that it does not match.
     pub fn may_have_expired(&self, query: &ReadSpec) -> Result<bool> {
         let Subject::Query(filters) = &query.subject else { return Ok(false) };
-        self.with_view(|view| {
+        self.core.with_view(|view| {
             let expired = &view.forgotten().expired;
             Ok(!forget::may_match(view, filters, expired, &query.positions())?.is_empty())
         })
@@ -224,17 +205,17 @@ impl Store {
 
     /// Whether an older version has hidden events by rules of a name. It did not say what the rules took.
     pub fn has_expired_by(&self, rule: &str) -> bool {
-        self.shared.layout().forgotten.expired_by().any(|(known, _)| known == rule)
+        self.core.shared.layout().forgotten.expired_by().any(|(known, _)| known == rule)
     }
 
     /// Number of commits in which retention rules have hidden events.
     pub fn expiries(&self) -> usize {
-        self.shared.layout().forgotten.expiry_count()
+        self.core.expiries()
     }
 
     /// Whether retention rules have hidden any event.
     pub fn has_expired(&self) -> bool {
-        !self.shared.layout().forgotten.expired.is_empty()
+        !self.core.shared.layout().forgotten.expired.is_empty()
     }
 
     /// The result of a decision, which may be in force already.
@@ -251,7 +232,7 @@ impl Store {
         if !self.has_expired() || !may_have("")? {
             return Ok(deleted);
         }
-        let found = self.with_view(|view| {
+        let found = self.core.with_view(|view| {
             if is_stored {
                 let changed = &decision.positions;
                 return forget::at_risk(view, view.forgotten(), changed, subject, pace);
@@ -270,33 +251,10 @@ impl Store {
 
     fn removal_of(&self, read: &Read, removal: &Removal) -> Result<Forgetting> {
         forget::refuse_everything(read.subject())?;
-        self.decide(read.subject(), removal, &read.positions()?, &|| read.check_cancelled())
-    }
-
-    /// Decides about removing events that were found.
-    fn decide(
-        &self,
-        subject: &Subject,
-        removal: &Removal,
-        positions: &Positions,
-        pace: Pace<'_>,
-    ) -> Result<Forgetting> {
-        let id = random_uuid(&*self.shared.host);
-        self.with_view(|view| {
-            forget::remove(view, subject, id, removal.clone(), positions.clone(), pace)
+        let (positions, pace) = (read.positions()?, || read.check_cancelled());
+        let id = random_uuid(&*self.core.shared.host);
+        self.core.with_view(|view| {
+            forget::remove(view, read.subject(), id, removal.clone(), positions.clone(), &pace)
         })
-    }
-
-    fn commit(&self, append: Vec<u8>, forgetting: Forgetting) -> Result<crate::writer::Receipt> {
-        let waiter = Arc::new(Waiter::default());
-        let sink = Arc::clone(&waiter) as Arc<dyn OutcomeSink>;
-        self.shared.check_open()?;
-        match self.working_writer()? {
-            Some(writer) => writer.forget(append, sink, forgetting)?,
-            None => self.refuse(&append, &*sink)?,
-        }
-        let receipt = waiter.wait()?;
-        self.deletion_copy.lock().update(&self.shared);
-        Ok(receipt)
     }
 }

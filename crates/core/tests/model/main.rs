@@ -17,8 +17,8 @@ use plan::{Ask, Content, Known, Op, Planned, SCOPES, Window, entity, fact, membe
 use proptest::prelude::*;
 use tetralog_core::{
     AppendOptions, Batch, BatchEvent, Compaction, Condition, Coordinate, Deleted, Error, Expected,
-    Expiry, MetadataKind, NewEvent, ReadSpec, Removal, Result, Retention, Store, StoreOptions,
-    Subject, SubmissionBuilder, Unobserved,
+    MetadataKind, NewEvent, ReadSpec, Removal, Result, Retention, Store, StoreOptions, Subject,
+    SubmissionBuilder, Unobserved,
 };
 
 fn options() -> StoreOptions {
@@ -459,7 +459,7 @@ fn do_expire(store: &Arc<Store>, model: &mut Model, ask: &Ask, count: u64) {
         max_count: Some(count),
         behind_snapshot: None,
     };
-    let mut expiry = Expiry::new(store, vec![ask.filter()], rule).unwrap();
+    let mut expiry = store.expiry(vec![ask.filter()], rule).unwrap();
     let mut hidden = 0;
     while std::iter::repeat_with(|| expiry.search().unwrap()).flatten().next() != Some(0) {
         hidden += expiry.hide().unwrap();

@@ -1,30 +1,21 @@
-//! Access for the state log, which is a store inside this one.
+//! Access to the files and the end of the log, above all for the state log, which is a log inside this one.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::Store;
+use super::Core;
 use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
 use crate::fs::Fs;
 use crate::log::{CopiedBlock, End, Shared};
 use crate::options::StoreOptions;
+use crate::progress::Unobserved;
 use crate::query::Checkpoint;
 use crate::recovery;
-use crate::state::{StateLog, StateSlot};
 
-impl Store {
-    /// The state log: small values by name.
-    pub fn state(&self) -> StateLog<'_> {
-        StateLog::new(self)
-    }
-
+impl Core {
     pub(crate) fn shared(&self) -> &Shared {
         &self.shared
-    }
-
-    pub(crate) fn state_slot(&self) -> &StateSlot {
-        &self.state
     }
 
     pub(crate) fn directory(&self) -> &Path {
@@ -54,11 +45,11 @@ impl Store {
     pub(crate) fn open_inner(&self, directory: PathBuf, options: StoreOptions) -> Result<Self> {
         let (fs, host) = (Arc::clone(&self.shared.fs), Arc::clone(&self.shared.host));
         if options.read_only {
-            return Self::open_with(fs, host, directory, options);
+            return Self::open(fs, host, directory, options, &Unobserved, |_| Ok(()));
         }
         let lock = self.lock.lock().clone().ok_or(Error::Closed)?;
         recovery::make_directory(&*fs, &directory)?;
-        Self::open_locked(fs, host, directory, options, lock)
+        Self::open_locked(fs, host, directory, options, lock, |_| Ok(()))
     }
 
     /// Whether the manifest says that the store has a state log.
@@ -95,7 +86,7 @@ impl Store {
     }
 
     /// The place of the event at a position.
-    pub fn place_of(&self, position: u64) -> Result<Checkpoint> {
+    pub(crate) fn place_of(&self, position: u64) -> Result<Checkpoint> {
         self.with_view(|view| Checkpoint::at(view, position))
     }
 

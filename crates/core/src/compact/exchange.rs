@@ -1,0 +1,135 @@
+//! Segments that compaction has written again, and the work that the writer and the keeper do for it.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::rewrite::RemovalPlan;
+use crate::error::{AtPath, Error, Result};
+use crate::fs::OpenMode;
+use crate::index::Part;
+use crate::log::View;
+use crate::positions::Positions;
+use crate::progress::WorkCounter;
+use crate::segment::Segment;
+use crate::store::core::Core;
+use crate::upkeep;
+use crate::writer::Writer;
+
+fn compacting_writer(store: &Core) -> Result<&Arc<Writer>> {
+    store.shared().check_open()?;
+    store.working_writer()?.ok_or(Error::Closed)
+}
+
+/// Seals the active segment if it has a part that `is_due`, and waits until all sealed segments have
+/// their indexes.
+pub(super) fn seal_if(store: &Core, is_due: impl Fn(&View, &Part) -> Result<bool>) -> Result<()> {
+    let writer = compacting_writer(store)?;
+    writer.begin()?;
+    let is_due = upkeep::with_view(store.shared(), |view| {
+        for part in view.parts().iter().filter(|part| !part.segment().is_sealed()) {
+            if is_due(view, part)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    })?;
+    if is_due {
+        writer.seal()?;
+    }
+    writer.wait_for_indexes()
+}
+
+/// Takes a segment that was written again into use, and removes the old files. Returns false if
+/// readers see something again that it lacks, or see less of it than `view`; then the new file is
+/// removed.
+pub(super) fn use_rewritten(
+    store: &Core,
+    sources: &[RemovalPlan],
+    view: &View,
+    new: &Arc<Segment>,
+    watch: &WorkCounter<'_>,
+) -> Result<bool> {
+    let index = upkeep::index_rewritten(store.shared(), new, watch);
+    let index = index.inspect_err(|_| remove_files(store, new))?;
+    let _no_deletion_meanwhile = store.turn_to_forget();
+    let fresh = store.shared().view();
+    for source in sources {
+        if !is_up_to_date(source, view, &fresh).inspect_err(|_| remove_files(store, new))? {
+            remove_files(store, new);
+            return Ok(false);
+        }
+    }
+    // Reads that have begun, and events that they have returned, keep the old files.
+    for source in sources {
+        source.index.segment().keep_open()?;
+        source.index.keep_open()?;
+    }
+    let forgetting = index.forgetting()?;
+    let listed = compacting_writer(store)?.list_rewritten(new);
+    listed.inspect_err(|_| remove_files(store, new))?;
+    store.shared().exchange(&Arc::new(index), &forgetting);
+    for source in sources {
+        remove_files(store, source.index.segment());
+    }
+    Ok(true)
+}
+
+/// Whether the key index may have links of events that were removed.
+pub(super) fn has_old_key_index(store: &Core) -> Result<bool> {
+    let note = old_key_index(store);
+    Ok(store.shared().fs.kind(&note).at(&note)?.is_some())
+}
+
+/// Notes for the next compaction that the key index may have links of events that were removed, in case
+/// this one ends early. Returns whether that was noted already.
+pub(super) fn note_old_key_index(store: &Core) -> Result<bool> {
+    if has_old_key_index(store)? {
+        return Ok(true);
+    }
+    let (fs, runs, note) =
+        (&store.shared().fs, store.shared().runs_directory(), old_key_index(store));
+    fs.create_dir_all(&runs).at(&runs)?;
+    fs.open(&note, OpenMode::Create).at(&note)?;
+    fs.sync_dir(&runs).at(&runs)?;
+    Ok(false)
+}
+
+/// Renews the files of the key index that cover some of these events, and takes the note back.
+pub(super) fn renew_key_index(store: &Core, positions: Positions) -> Result<()> {
+    compacting_writer(store)?.renew_key_index(positions)?;
+    let note = old_key_index(store);
+    store.shared().fs.remove(&note).at(&note)
+}
+
+/// Path of an empty file that is there while the key index may have links of events that were removed.
+fn old_key_index(store: &Core) -> PathBuf {
+    store.shared().runs_directory().join("old-keys")
+}
+
+/// Removes a segment's file and its index. What stays is removed by the next opening.
+pub(super) fn remove_files(store: &Core, segment: &Segment) {
+    let fs = store.fs();
+    let _ = fs.remove(&segment.path);
+    let _ = fs.remove(&segment.index_path());
+}
+
+/// Whether readers still see as much of a segment as in the view from which it was written again.
+fn is_up_to_date(source: &RemovalPlan, view: &View, fresh: &View) -> Result<bool> {
+    let part = Part::File(Arc::clone(&source.index));
+    let (before, after) = (view.forgotten(), fresh.forgotten());
+    let mut redacted = source.redacted.iter().map(|local| part.base() + u64::from(local));
+    if !source.removed.is_subset(&fresh.hidden_in(&part, &(0..part.count())))
+        || !redacted.all(|position| before.leaves_the_same(after, position))
+    {
+        return Ok(false);
+    }
+    // The records that stay tell only of the decisions that were known.
+    let range = part.base()..part.base() + u64::from(part.count());
+    for place in after.decisions().skip(before.decision_count()) {
+        let own = fresh.forgetting_at(place)?.1.positions.locals(&range);
+        if !own.is_disjoint(&source.removed) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}

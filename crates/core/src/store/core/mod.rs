@@ -1,0 +1,340 @@
+//! The lower part of a store: one log, with its writer or what follows a writer elsewhere.
+//!
+//! Compaction, backups, retention, repair and the state log work with it, and it knows none of them.
+
+mod inner;
+mod opening;
+
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
+
+use crate::error::{AtPath, Damage, Error, Result};
+use crate::event::NewEvent;
+use crate::format::forgetting::Forgetting;
+use crate::index::Part;
+use crate::log::{DeletionCopy, Reached, Shared, View};
+use crate::progress::OpenProgress;
+use crate::query::{Read, ReadSpec, Source, Verification};
+use crate::recovery::{Lock, Recovery};
+use crate::submission::{Append, AppendOptions, SubmissionBuilder};
+use crate::tracker::Tracker;
+use crate::upkeep;
+use crate::writer::{Outcome, OutcomeSink, Receipt, Writer};
+
+/// Figures of a store.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct StoreStats {
+    /// Visible events.
+    pub events: u64,
+    /// Entities with visible events.
+    pub entities: u64,
+    /// The newest visible position.
+    pub head: Option<u64>,
+    /// The newest position that is synced.
+    pub synced_position: Option<u64>,
+    /// Bytes of log in use.
+    pub bytes: u64,
+    /// Segments, the active one included.
+    pub segments: u64,
+    /// Appends waiting for their outcome.
+    pub pending_appends: u64,
+    /// Bytes of the waiting appends.
+    pub pending_bytes: u64,
+    /// Progress of building a damaged index again, while that is going on.
+    pub rebuilding: Option<OpenProgress>,
+}
+
+/// The threads of the writer and the keeper. They start when there is work for them, so that
+/// opening a store starts none.
+#[derive(Debug, Default)]
+enum Threads {
+    #[default]
+    Waiting,
+    Running(JoinHandle<()>),
+    Ended,
+}
+
+/// An open log. Methods without a comment do what those of the same name in `Store` say.
+#[derive(Debug)]
+pub(crate) struct Core {
+    pub(super) shared: Arc<Shared>,
+    writer: Option<Arc<Writer>>,
+    threads: Mutex<Threads>,
+    pub(super) tracker: Option<Arc<Tracker>>,
+    /// Lock of the store, held while it is open for writing. The writer thread holds it too, until
+    /// it has stopped.
+    lock: Mutex<Option<Arc<Lock>>>,
+    forgetting: Mutex<()>,
+    deletion_copy: Mutex<DeletionCopy>,
+    pub(super) recovery: Recovery,
+}
+
+impl Core {
+    /// Returns the writer, and starts its threads if they are not running.
+    pub(crate) fn working_writer(&self) -> Result<Option<&Arc<Writer>>> {
+        let Some(writer) = &self.writer else { return Ok(None) };
+        let mut threads = self.threads.lock();
+        if matches!(*threads, Threads::Waiting) {
+            writer.start_keeper()?;
+            let (own, lock) = (Arc::clone(writer), self.lock.lock().clone());
+            let thread =
+                std::thread::Builder::new().name("tetralog-writer".into()).spawn(move || {
+                    own.run();
+                    drop(lock);
+                });
+            *threads = Threads::Running(thread.at(&self.shared.directory)?);
+        }
+        Ok(Some(writer))
+    }
+
+    pub(crate) fn id(&self) -> [u8; 16] {
+        self.shared.store_id
+    }
+
+    pub(crate) fn follows(&self) -> bool {
+        self.tracker.is_some()
+    }
+
+    pub(crate) fn damage(&self) -> Vec<Damage> {
+        self.shared.damage()
+    }
+
+    pub(crate) fn submit(
+        &self,
+        submission: Vec<u8>,
+        sink: Arc<dyn OutcomeSink>,
+        more: bool,
+    ) -> Result<()> {
+        self.shared.check_open()?;
+        match self.working_writer()? {
+            Some(writer) => writer.submit(submission, sink, more),
+            None if submission.is_empty() => Ok(()),
+            None => self.refuse(&submission, &*sink),
+        }
+    }
+
+    /// Refuses appends to a store without a writer.
+    fn refuse(&self, submission: &[u8], sink: &dyn OutcomeSink) -> Result<()> {
+        let parts = crate::submission::split(submission)
+            .ok_or_else(|| Error::invalid("submission", "is malformed"))?;
+        let refusal = self.shared.refuses_writes().unwrap_or(Error::Closed);
+        let outcomes = parts.into_iter().map(|(sequence, range)| {
+            let bytes = submission.get(range).unwrap_or_default();
+            let append = Append::decode(bytes, self.shared.options.max_payload_bytes);
+            (sequence, Err(append.err().unwrap_or_else(|| refusal.clone())))
+        });
+        sink.deliver(outcomes.collect());
+        Ok(())
+    }
+
+    pub(crate) fn append(
+        &self,
+        events: &[NewEvent<'_>],
+        options: &AppendOptions,
+    ) -> Result<Receipt> {
+        let mut submission = SubmissionBuilder::new();
+        submission.push(0, events, options);
+        self.append_packed(submission.finish())
+    }
+
+    pub(crate) fn append_packed(&self, submission: Vec<u8>) -> Result<Receipt> {
+        let waiter = Arc::new(Waiter::default());
+        let sink = Arc::clone(&waiter) as Arc<dyn OutcomeSink>;
+        self.shared.check_open()?;
+        match self.working_writer()? {
+            Some(writer) => writer.submit_and_help(submission, sink)?,
+            None => self.refuse(&submission, &*sink)?,
+        }
+        waiter.wait()
+    }
+
+    pub(crate) fn latest(&self, entity: &str) -> Result<Option<Vec<u8>>> {
+        check_entity(entity)?;
+        self.with_view(|view| match view.newest_of(entity)? {
+            Some(head) => crate::query::single(view, head.position).map(Some),
+            None => Ok(None),
+        })
+    }
+
+    pub(crate) fn event(&self, position: u64) -> Result<Option<Vec<u8>>> {
+        self.with_view(|view| {
+            let exists = position < view.end() && !view.hides(position);
+            exists.then(|| crate::query::single(view, position)).transpose()
+        })
+    }
+
+    pub(crate) fn head(&self) -> Result<Option<u64>> {
+        self.with_view(|view| Ok(view.end().checked_sub(1)))
+    }
+
+    pub(crate) fn with_view<T: 'static>(&self, step: impl FnMut(&View) -> Result<T>) -> Result<T> {
+        upkeep::with_present_view(&self.shared, step)
+    }
+
+    pub(crate) fn read(&self, spec: ReadSpec) -> Result<Read> {
+        self.shared.check_open()?;
+        if let crate::query::Subject::Stream(entity) = &spec.subject {
+            check_entity(entity)?;
+        }
+        Ok(Read::new(Arc::clone(&self.shared), self.tracker.clone(), spec))
+    }
+
+    pub(crate) fn source(&self) -> Source {
+        Source::new(Arc::clone(&self.shared))
+    }
+
+    pub(crate) fn verify(&self, entity: Option<&str>) -> Result<Verification> {
+        self.shared.check_open()?;
+        if let Some(entity) = entity {
+            check_entity(entity)?;
+        }
+        if let Some(tracker) = &self.tracker {
+            tracker.refresh(&self.shared)?;
+        }
+        Verification::new(Arc::clone(&self.shared), entity)
+    }
+
+    pub(crate) fn sync(&self) -> Result<()> {
+        self.shared.check_open()?;
+        match self.working_writer()? {
+            Some(writer) => writer.sync()?.wait(),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) fn forgettings(&self) -> u64 {
+        self.shared.layout().forgotten.decision_count() as u64
+    }
+
+    pub(crate) fn expiries(&self) -> usize {
+        self.shared.layout().forgotten.expiry_count()
+    }
+
+    /// Commits a decision about what readers see, together with a packed append.
+    pub(crate) fn commit(&self, append: Vec<u8>, forgetting: Forgetting) -> Result<Receipt> {
+        let waiter = Arc::new(Waiter::default());
+        let sink = Arc::clone(&waiter) as Arc<dyn OutcomeSink>;
+        self.shared.check_open()?;
+        match self.working_writer()? {
+            Some(writer) => writer.forget(append, sink, forgetting)?,
+            None => self.refuse(&append, &*sink)?,
+        }
+        let receipt = waiter.wait()?;
+        self.deletion_copy.lock().update(&self.shared);
+        Ok(receipt)
+    }
+
+    /// The end of the log, after a sync.
+    pub(crate) fn synced_end(&self) -> Result<Reached> {
+        self.sync()?;
+        match (&self.writer, &self.tracker) {
+            (Some(writer), _) => Ok(writer.synced()),
+            (None, Some(tracker)) => {
+                tracker.refresh(&self.shared)?;
+                Ok(tracker.reached())
+            }
+            // Nobody writes to a damaged store.
+            (None, None) => Err(Error::Corrupt { damage: self.damage() }),
+        }
+    }
+
+    /// Figures of a view. Entities count even if all their events are hidden.
+    pub(super) fn stats_of(&self, view: &View) -> StoreStats {
+        let (pending_appends, pending_bytes) =
+            self.writer.as_ref().map_or((0, 0), |writer| writer.pending());
+        StoreStats {
+            events: view.end() - view.forgotten().hidden.len(),
+            entities: view.parts().iter().map(Part::new_entities).sum(),
+            head: view.end().checked_sub(1),
+            synced_position: self.shared.synced().min(view.end()).checked_sub(1),
+            bytes: view.segments().iter().map(|segment| segment.end()).sum(),
+            segments: view.segments().len() as u64,
+            pending_appends,
+            pending_bytes,
+            rebuilding: self.shared.rebuild.current(),
+        }
+    }
+
+    /// Figures of a log that hides no events.
+    pub(crate) fn stats(&self) -> Result<StoreStats> {
+        self.with_view(|view| Ok(self.stats_of(view)))
+    }
+
+    /// Keeps other deletions waiting. A deletion counts what only it may hide.
+    pub(crate) fn turn_to_forget(&self) -> MutexGuard<'_, ()> {
+        self.forgetting.lock()
+    }
+
+    /// Lets pending appends finish, syncs, and gives up the lock.
+    pub(crate) fn close(&self) -> Result<()> {
+        if let Some(writer) = &self.writer {
+            writer.close();
+        }
+        let threads = std::mem::replace(&mut *self.threads.lock(), Threads::Ended);
+        match (threads, &self.writer) {
+            (Threads::Running(thread), _) => drop(thread.join()),
+            (Threads::Waiting, Some(writer)) => writer.finish(),
+            _ => {}
+        }
+        self.shared.close();
+        let lock = self.lock.lock().take();
+        if let Some(error) = self.shared.poisoned() {
+            return Err(error);
+        }
+        match &self.writer {
+            Some(writer) if lock.is_some() => writer.check_place(),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Drop for Core {
+    /// Lets the threads end on their own, because no acknowledged append depends on it.
+    fn drop(&mut self) {
+        if let Some(writer) = &self.writer {
+            writer.close();
+        }
+        self.shared.close();
+    }
+}
+
+pub(super) fn check_entity(entity: &str) -> Result<()> {
+    crate::event::check_name(entity, crate::limits::ENTITY_MAX_BYTES, || "entity".to_owned())
+}
+
+/// Waits for the outcome of one append.
+#[derive(Debug, Default)]
+struct Waiter {
+    outcome: Mutex<Option<Outcome>>,
+    changed: Condvar,
+}
+
+impl Waiter {
+    fn wait(&self) -> Outcome {
+        let mut outcome = self.outcome.lock();
+        loop {
+            match outcome.take() {
+                Some(outcome) => return outcome,
+                None => self.changed.wait(&mut outcome),
+            }
+        }
+    }
+}
+
+impl OutcomeSink for Waiter {
+    fn deliver(&self, outcomes: Vec<(u32, Outcome)>) {
+        if let Some((_, outcome)) = outcomes.into_iter().next() {
+            *self.outcome.lock() = Some(outcome);
+            self.changed.notify_all();
+        }
+    }
+}
+
+/// A packed append without events.
+pub(crate) fn nothing() -> Vec<u8> {
+    let mut nothing = SubmissionBuilder::new();
+    nothing.push(0, &[], &AppendOptions::default());
+    nothing.finish()
+}

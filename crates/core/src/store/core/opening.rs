@@ -1,0 +1,225 @@
+//! Opening a log: for writing, or beside a writer.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::Core;
+use crate::error::{AtPath, Error, NEWER_WRITER, NO_STORE, Result};
+use crate::format::manifest::{self, Manifest};
+use crate::format::published::{self, PublishedPage};
+use crate::fs::Fs;
+use crate::host::{Host, random_uuid};
+use crate::log::{DeletionCopy, Durable, Shared};
+use crate::options::StoreOptions;
+use crate::progress::{Progress, Unobserved, WorkCounter};
+use crate::recovery::{self, LOCK, Lock, Recovered};
+use crate::tracker::Tracker;
+use crate::upkeep;
+use crate::upkeep::keeper::Keeper;
+use crate::writer::Writer;
+
+/// Most tries of a read-only opening that meets a writer in the middle of a rotation.
+const OPEN_TRIES: usize = 20;
+
+/// Work on a log that is whole and open for writing, before any of its threads runs.
+type Prepare = fn(&Core) -> Result<()>;
+
+impl Core {
+    pub(crate) fn open(
+        fs: Arc<dyn Fs>,
+        host: Arc<dyn Host>,
+        directory: PathBuf,
+        options: StoreOptions,
+        progress: &dyn Progress,
+        prepare: Prepare,
+    ) -> Result<Self> {
+        options.check()?;
+        if !options.network_file_system {
+            recovery::refuse_network(&*fs, &directory)?;
+        }
+        let watch = WorkCounter::new(progress);
+        if options.read_only {
+            return Self::open_reader(&fs, &host, &directory, &options, &watch);
+        }
+        if recovery::survey(&*fs, &directory)?.is_none() && !options.create {
+            fs.kind(&directory).at(&directory)?.ok_or_else(|| Error::no_directory(&directory))?;
+            return Err(Error::format(&directory, NO_STORE));
+        }
+        recovery::make_directory(&*fs, &directory)?;
+        let fs = hold(fs, &directory, &[LOCK, manifest::NAME])?;
+        let lock = Arc::new(Lock::take(&*fs, &directory)?);
+        Self::open_watched(fs, host, directory, options, lock, prepare, &watch)
+    }
+
+    /// Opens a store for writing whose lock is taken.
+    pub(crate) fn open_locked(
+        fs: Arc<dyn Fs>,
+        host: Arc<dyn Host>,
+        directory: PathBuf,
+        options: StoreOptions,
+        lock: Arc<Lock>,
+        prepare: Prepare,
+    ) -> Result<Self> {
+        Self::open_watched(
+            fs,
+            host,
+            directory,
+            options,
+            lock,
+            prepare,
+            &WorkCounter::new(&Unobserved),
+        )
+    }
+
+    fn open_watched(
+        fs: Arc<dyn Fs>,
+        host: Arc<dyn Host>,
+        directory: PathBuf,
+        options: StoreOptions,
+        lock: Arc<Lock>,
+        prepare: Prepare,
+        watch: &WorkCounter<'_>,
+    ) -> Result<Self> {
+        let manifest = recovery::survey(&*fs, &directory)?;
+        let own_id = manifest.as_ref().map(|manifest| manifest.store_id);
+        let store_id = own_id.unwrap_or_else(|| random_uuid(&*host));
+        let shared = Arc::new(Shared::new(fs, host, directory, options, store_id));
+        let manifest = manifest.map_or_else(|| recovery::create(&shared), Ok)?;
+        if manifest.read_only {
+            return Err(Error::format(&shared.directory, NEWER_WRITER));
+        }
+        let published = recovery::read_published(&shared);
+        let recovered = recovery::recover(&shared, &manifest, published, watch)?;
+        let store = Self {
+            shared,
+            writer: None,
+            threads: Mutex::default(),
+            tracker: None,
+            recovery: recovered.recovery,
+            lock: Mutex::new(Some(lock)),
+            forgetting: Mutex::default(),
+            deletion_copy: Mutex::default(),
+        };
+        if store.shared.is_damaged() {
+            return Ok(store);
+        }
+        store.with_writer(manifest, recovered, prepare)
+    }
+
+    fn with_writer(
+        mut self,
+        manifest: Manifest,
+        mut recovered: Recovered,
+        prepare: Prepare,
+    ) -> Result<Self> {
+        let shared = &self.shared;
+        let (fs, directory) = (&*shared.fs, &shared.directory);
+        let mut page = PublishedPage::create(fs, directory)?;
+        if recovery::is_linked(page.file()) {
+            recovery::separate(fs, &directory.join(published::NAME))?;
+            page = PublishedPage::create(fs, directory)?;
+        }
+        let end = &recovered.end;
+        let durable = Arc::new(Durable::new(Arc::clone(shared), &end.reached()));
+        let has_keeper_work =
+            !recovered.recovery.clean || end.tail().count() >= shared.options.closing_run_events();
+        let spare = recovered.spare.take();
+        let keeper = Keeper::new(Arc::clone(shared), Arc::clone(&durable), manifest, spare);
+        let writer = Writer::new(shared, Arc::new(keeper), durable, page, recovered)?;
+        // A repair may have made the manifest anew.
+        writer.note_features(self.shared.layout().features())?;
+        self.writer = Some(Arc::new(writer));
+        *self.deletion_copy.lock() = DeletionCopy::open(&self.shared);
+        prepare(&self)?;
+        if has_keeper_work || upkeep::is_due(&self.shared) {
+            self.working_writer()?;
+        }
+        Ok(self)
+    }
+
+    fn open_reader(
+        fs: &Arc<dyn Fs>,
+        host: &Arc<dyn Host>,
+        directory: &Path,
+        options: &StoreOptions,
+        watch: &WorkCounter<'_>,
+    ) -> Result<Self> {
+        let (mut tries, mut generation) = (0, None);
+        loop {
+            tries += 1;
+            let manifest = recovery::survey(&**fs, directory).ok().flatten();
+            let listed = manifest.map(|manifest| manifest.generation);
+            if generation.replace(listed) != Some(listed) {
+                // A compaction goes on beside it.
+                tries = 1;
+            }
+            match Self::try_open_reader(fs, host, directory, options, watch) {
+                Ok(store) if store.shared.is_damaged() && tries < OPEN_TRIES => {}
+                Err(Error::Corrupt { .. }) if tries < OPEN_TRIES => {}
+                Err(Error::Io { errno, .. }) if errno == "ENOENT" && tries < OPEN_TRIES => {}
+                result => return result,
+            }
+            // A writer may have rotated while its files were read. Real damage stays.
+            std::thread::sleep(std::time::Duration::from_millis(5));
+        }
+    }
+
+    /// Opens a store for reading as it is now, damaged or not.
+    pub(crate) fn open_as_is(
+        fs: &Arc<dyn Fs>,
+        host: &Arc<dyn Host>,
+        directory: &Path,
+        options: &StoreOptions,
+        progress: &dyn Progress,
+    ) -> Result<Self> {
+        Self::try_open_reader(fs, host, directory, options, &WorkCounter::new(progress))
+    }
+
+    fn try_open_reader(
+        fs: &Arc<dyn Fs>,
+        host: &Arc<dyn Host>,
+        directory: &Path,
+        options: &StoreOptions,
+        watch: &WorkCounter<'_>,
+    ) -> Result<Self> {
+        if fs.kind(directory).at(directory)?.is_none() {
+            return Err(Error::no_directory(directory));
+        }
+        // No files are held, because the writer replaces them at any time.
+        let fs = hold(Arc::clone(fs), directory, &[])?;
+        let Some(manifest) = recovery::survey(&*fs, directory)? else {
+            return Err(Error::format(directory, NO_STORE));
+        };
+        let shared = Arc::new(Shared::new(
+            fs,
+            Arc::clone(host),
+            directory.to_owned(),
+            options.clone(),
+            manifest.store_id,
+        ));
+        let page = PublishedPage::open(&*shared.fs, &shared.directory);
+        let published = page.as_ref().and_then(PublishedPage::read);
+        let recovered = recovery::recover(&shared, &manifest, published, watch)?;
+        let tracker = Tracker::new(host.boot_id(), page, manifest.generation, recovered.end);
+        let tracker = Some(Arc::clone(shared.tracker.get_or_init(|| Arc::new(tracker))));
+        Ok(Self {
+            shared,
+            writer: None,
+            threads: Mutex::default(),
+            tracker,
+            lock: Mutex::default(),
+            forgetting: Mutex::default(),
+            deletion_copy: Mutex::default(),
+            recovery: recovered.recovery,
+        })
+    }
+}
+
+/// Returns a file system that holds a store's directory where it can, and the files in `kept`,
+/// which only this opener replaces.
+fn hold(fs: Arc<dyn Fs>, directory: &Path, kept: &'static [&'static str]) -> Result<Arc<dyn Fs>> {
+    let held = fs.hold(directory, kept).at(directory)?;
+    Ok(held.unwrap_or(fs))
+}
