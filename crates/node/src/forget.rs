@@ -275,7 +275,7 @@ impl NativeStore {
         let (store, spec) = (self.engine(), ReadSpec::decode(spec));
         let ask = move || {
             let store = store?;
-            store.is_changed_among(&store.read(spec?)?, facts, to_u64(since))
+            store.is_changed_among(&store.read(spec?)?, facts.as_deref(), to_u64(since))
         };
         Work::start(ask, |changed| changed)
     }

@@ -15,6 +15,9 @@ use crate::log::{Forgotten, View};
 use crate::positions::Positions;
 use crate::query::Subject;
 
+/// The name of an entity, if it is known, and the oldest changed version of each of its facts.
+type Changed = (Option<String>, BTreeMap<String, u64>);
+
 /// An entity of which only snapshots have some events, and of which a deletion changes events.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AtRisk {
@@ -41,7 +44,7 @@ pub(crate) fn at_risk(
     subject: Option<&Subject>,
     pace: Pace<'_>,
 ) -> Result<Vec<AtRisk>> {
-    let mut found: HashMap<[u64; 2], (Option<String>, BTreeMap<String, u64>)> = HashMap::new();
+    let mut found: HashMap<[u64; 2], Changed> = HashMap::new();
     for (nth, position) in (0_u64..).zip(changed.iter()) {
         if nth.is_multiple_of(PACE_EVENTS) {
             pace()?;

@@ -130,7 +130,7 @@ impl Store {
     pub fn is_changed_among(
         &self,
         read: &Read,
-        facts: Option<Vec<String>>,
+        facts: Option<&[String]>,
         since: u64,
     ) -> Result<bool> {
         if self.core.with_view(|view| Ok(view.forgotten().decision_count() as u64))? == since {
@@ -145,7 +145,8 @@ impl Store {
             let Some(touched) = touched.since(view, since as usize)? else { return Ok(true) };
             let events = match (&own, read.subject()) {
                 (Some(own), _) if facts.is_some() => {
-                    let about = [Filter { fact: facts.clone(), ..Filter::default() }];
+                    let about =
+                        [Filter { fact: facts.map(<[String]>::to_vec), ..Filter::default() }];
                     forget::may_match(view, &about, &touched.common(own), &(0..u64::MAX))?
                 }
                 (Some(own), _) => touched.common(own),
