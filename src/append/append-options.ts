@@ -2,8 +2,6 @@
 import { describe, isRecord } from '../arguments/describe.js'
 import { entityName } from '../arguments/entity-name.js'
 import {
-  EXPECT_NOT_GIVEN,
-  EXPECT_VERSION,
   expectationKind,
   kindOfExpectation,
   NO_EXPECTATION,
@@ -12,10 +10,10 @@ import {
 import { type Fields, hasMoreKeys, refuseUnknownKeys } from '../arguments/options.js'
 import { durabilityNumber } from '../arguments/store-options.js'
 import { invalidArgument } from '../engine/errors.js'
+import { APPEND, EXPECT } from '../engine/layouts.js'
 import { stringifyJson } from '../platform.js'
 import type { Packer } from '../values/packer.js'
 import { writeConditions } from './conditions.js'
-import { APPEND } from './layout.js'
 
 export const APPEND_OPTIONS = ['expect', 'unless', 'durability'] as const
 
@@ -39,7 +37,7 @@ export function writeOptions(packer: Packer, header: number, options: unknown): 
   } else {
     const kind = expectationKind(expect, 'options.expect')
     packer.bytes[header + APPEND.expectKind] = kind
-    if (kind === EXPECT_VERSION) {
+    if (kind === EXPECT.version) {
       packer.view.setFloat64(header + APPEND.expectVersion, expect as number, true)
     }
   }
@@ -56,10 +54,10 @@ function writeExpectMap(packer: Packer, map: object): number {
     const expected = (map as Fields<string>)[entity]
     const argument = `options.expect[${stringifyJson(entity)}]`
     const kind = expectationKind(expected, argument)
-    if (kind === EXPECT_NOT_GIVEN) continue
+    if (kind === EXPECT.notGiven) continue
     packer.lengthAndText(entityName(entity, 'expect', argument), argument)
     packer.u8(kind)
-    packer.f64(kind === EXPECT_VERSION ? (expected as number) : 0)
+    packer.f64(kind === EXPECT.version ? (expected as number) : 0)
     count++
   }
   return count

@@ -2,29 +2,15 @@
 import { isUint8, refuseDetached } from '../arguments/bytes.js'
 import { isDateValue, refusedClock, writeDate } from '../arguments/clock.js'
 import { describe, isRecord } from '../arguments/describe.js'
-import {
-  EXPECT_VERSION,
-  kindOfExpectation,
-  NO_EXPECTATION,
-  refusedExpectation,
-} from '../arguments/expectation.js'
+import { kindOfExpectation, NO_EXPECTATION, refusedExpectation } from '../arguments/expectation.js'
 import { type Fields, hasMoreKeys, refuseUnknownKeys } from '../arguments/options.js'
 import { notUnicode } from '../arguments/text.js'
 import { invalidArgument, limitExceeded, PAYLOAD_MAX_BYTES } from '../engine/errors.js'
+import { EVENT, EVENT_FLAG, EXPECT, METADATA_KIND, PAYLOAD_KIND } from '../engine/layouts.js'
 import { JsonWriter } from '../values/json.js'
 import type { Packer } from '../values/packer.js'
-import {
-  checkPayloadKind,
-  KIND_BYTES,
-  KIND_JSON,
-  KIND_NONE,
-  KIND_TEXT,
-  kindOf,
-  METADATA_BYTES,
-  METADATA_JSON,
-} from '../values/payload.js'
+import { checkPayloadKind, kindOf } from '../values/payload.js'
 import { writeUuid } from '../values/uuid.js'
-import { CLOCK_GIVEN, EVENT, EVENT_HEADER, ID_GIVEN } from './layout.js'
 import type { PayloadSchemas } from './payload-schemas.js'
 
 // A payload of more bytes is not copied at the call, if the append may go on later.
@@ -121,16 +107,16 @@ export class EventPacker {
     }
 
     const packer = this.#packer
-    packer.reserve(EVENT_HEADER)
+    packer.reserve(EVENT.bytes)
     const header = packer.at
-    packer.zeros(header, EVENT_HEADER)
-    packer.at += EVENT_HEADER
+    packer.zeros(header, EVENT.bytes)
+    packer.at += EVENT.bytes
     let flags = 0
     this.#text(entity, header + EVENT.entityLength, 'entity')
     this.#text(fact, header + EVENT.factLength, 'fact')
     if (scope !== undefined) this.#text(scope, header + EVENT.scopeLength, 'scope')
     if (clock !== undefined) {
-      flags |= CLOCK_GIVEN
+      flags |= EVENT_FLAG.clockGiven
       this.#clock(clock, header + EVENT.clockLength)
     }
     const payload =
@@ -146,7 +132,7 @@ export class EventPacker {
     }
     if (payload !== undefined) this.#payload(payload, kind, header + EVENT.payloadLength)
     if (expect !== undefined) this.#expect(expect, header)
-    if (this.#id(id, header + EVENT.id)) flags |= ID_GIVEN
+    if (this.#id(id, header + EVENT.id)) flags |= EVENT_FLAG.idGiven
     packer.bytes[header + EVENT.flags] = flags
     return entity as string
   }
@@ -210,21 +196,21 @@ export class EventPacker {
       this.#text(given, header + EVENT.contentTypeLength, 'contentType')
       kind = kindOf(given as string)
       checkPayloadKind(payload, bytes, given as string, kind, this.argument)
-      return bytes ? KIND_BYTES : kind
+      return bytes ? PAYLOAD_KIND.bytes : kind
     }
-    if (payload === undefined) return KIND_NONE
-    if (bytes) kind = KIND_BYTES
-    else kind = typeof payload === 'string' ? KIND_TEXT : KIND_JSON
+    if (payload === undefined) return PAYLOAD_KIND.none
+    if (bytes) kind = PAYLOAD_KIND.bytes
+    else kind = typeof payload === 'string' ? PAYLOAD_KIND.text : PAYLOAD_KIND.json
     this.#packer.bytes[header + EVENT.usualType] = kind
     return kind
   }
 
   #payload(payload: unknown, kind: number, lengthAt: number): void {
-    if (kind === KIND_BYTES) {
+    if (kind === PAYLOAD_KIND.bytes) {
       const bytes = payload as Uint8Array
       if (bytes.length > UNCOPIED_BYTES && this.#canLeave(bytes)) this.#leave(bytes, lengthAt)
       else this.#bytes(bytes, lengthAt, 'payload')
-    } else if (kind === KIND_TEXT) {
+    } else if (kind === PAYLOAD_KIND.text) {
       const text = payload as string
       if (text.length > PAYLOAD_MAX_BYTES) {
         throw this.#tooLarge('payload', Buffer.byteLength(text, 'utf8'))
@@ -257,10 +243,10 @@ export class EventPacker {
   #metadata(metadata: unknown, lengthAt: number): number {
     if (isUint8(metadata)) {
       this.#bytes(metadata, lengthAt, 'metadata')
-      return METADATA_BYTES
+      return METADATA_KIND.bytes
     }
     this.#jsonValue(metadata, lengthAt, 'metadata')
-    return METADATA_JSON
+    return METADATA_KIND.json
   }
 
   #tags(tags: unknown, countAt: number): void {
@@ -296,7 +282,7 @@ export class EventPacker {
     const kind = kindOfExpectation(expect)
     if (kind === NO_EXPECTATION) throw refusedExpectation(expect, this.#path('expect'))
     packer.bytes[header + EVENT.expectKind] = kind
-    if (kind === EXPECT_VERSION) {
+    if (kind === EXPECT.version) {
       packer.view.setFloat64(header + EVENT.expectVersion, expect as number, true)
     }
   }

@@ -6,11 +6,12 @@ import { isBytes } from '../arguments/bytes.js'
 import { describe, isRecord } from '../arguments/describe.js'
 import { suggest } from '../arguments/suggestion.js'
 import { invalidArgument, payloadRefused, wrapThrown } from '../engine/errors.js'
+import { PAYLOAD_KIND } from '../engine/layouts.js'
 import { packing } from '../loop/turn-budget.js'
 import { parseJson } from '../platform.js'
 import type { Receipt, Schemas, StandardSchemaResult, StandardSchemaV1 } from '../types.js'
 import { isRawJson, memberPath } from '../values/json.js'
-import { KIND_JSON, KIND_TEXT, kindOf } from '../values/payload.js'
+import { kindOf } from '../values/payload.js'
 
 /** The fact that the store appends by itself, when the effects of a consumer are to be made again. It has no payload. */
 export const AGAIN = '$again'
@@ -161,10 +162,11 @@ function outcome(
 function readable(payload: unknown, contentType: unknown, argument: string): unknown {
   if (isRawJson(payload)) return parseJson(payload.rawJSON)
   const kind = typeof contentType === 'string' ? kindOf(contentType) : undefined
-  if ((kind !== KIND_JSON && kind !== KIND_TEXT) || !isBytes(payload, argument)) return payload
+  if ((kind !== PAYLOAD_KIND.json && kind !== PAYLOAD_KIND.text) || !isBytes(payload, argument))
+    return payload
   const text = Buffer.from(payload.buffer, payload.byteOffset, payload.length).toString('utf8')
   try {
-    if (isUtf8(payload)) return kind === KIND_JSON ? parseJson(text) : text
+    if (isUtf8(payload)) return kind === PAYLOAD_KIND.json ? parseJson(text) : text
   } catch {
     // It is no JSON.
   }

@@ -1,31 +1,8 @@
 // Outcomes of appends, as the engine packs them, and the receipts made of them.
 import { type ErrorCode, fromNativeText, hasCode } from '../engine/errors.js'
+import { OUTCOME, OUTCOME_STATUS } from '../engine/layouts.js'
 import { stringifyJson } from '../platform.js'
 import type { Receipt } from '../types.js'
-
-/** Offsets in an outcome, little-endian. The fields from 16 on are a receipt's, or an error's if the append failed. */
-const OUTCOME = {
-  /** Bytes of the whole outcome. */
-  length: 0,
-  sequence: 4,
-  status: 8,
-  eventCount: 12,
-  position: 16,
-  lastPosition: 24,
-  version: 32,
-  lastVersion: 40,
-  /** Seconds by which the recorded time is ahead of the machine's clock. */
-  secondsAhead: 52,
-  /** The version of each event, if they are of several entities. */
-  eachVersion: 56,
-  errorLength: 16,
-  error: 20,
-} as const
-
-const STATUS_NEW = 0
-const STATUS_ERROR = 2
-/** An earlier append had the same ids, and its events were deleted. */
-const STATUS_DELETED = 3
 
 /** What a receipt says of events that were deleted; nothing of others. */
 const DELETED = { deleted: true } as const
@@ -68,7 +45,7 @@ export class Outcomes {
   }
 
   get failed(): boolean {
-    return this.#status() === STATUS_ERROR
+    return this.#status() === OUTCOME_STATUS.error
   }
 
   /** Seconds by which the recorded time is ahead of the machine's clock; 0 if the append failed. */
@@ -86,7 +63,7 @@ export class Outcomes {
   receipt(entities: string | readonly string[]): Receipt {
     const receipt =
       typeof entities === 'string' ? this.#receiptOfOne(entities) : this.#receiptOfMany(entities)
-    return this.#status() === STATUS_DELETED ? Object.assign(receipt, DELETED) : receipt
+    return this.#status() === OUTCOME_STATUS.deleted ? Object.assign(receipt, DELETED) : receipt
   }
 
   #receiptOfMany(entities: readonly string[]): Receipt {
@@ -98,7 +75,7 @@ export class Outcomes {
       version: view.getFloat64(at + OUTCOME.version, true),
       lastVersion: view.getFloat64(at + OUTCOME.lastVersion, true),
       count: this.count,
-      duplicate: this.#status() !== STATUS_NEW,
+      duplicate: this.#status() !== OUTCOME_STATUS.new,
     }
     Object.defineProperty(receipt, LAZY_VERSIONS, { value: new LazyVersions(view, at, entities) })
     return Object.defineProperty(receipt, 'versions', versionsGetter) as Receipt
@@ -117,7 +94,7 @@ export class Outcomes {
       version: view.getFloat64(at + OUTCOME.version, true),
       lastVersion,
       count,
-      duplicate: this.#status() !== STATUS_NEW,
+      duplicate: this.#status() !== OUTCOME_STATUS.new,
       versions,
     }
   }
@@ -140,7 +117,7 @@ export function failedOutcomes(sequences: readonly number[], error: object): Uin
     const at = nth * length
     bytes.writeUInt32LE(length, at + OUTCOME.length)
     bytes.writeUInt32LE(sequence, at + OUTCOME.sequence)
-    bytes.writeUInt8(STATUS_ERROR, at + OUTCOME.status)
+    bytes.writeUInt8(OUTCOME_STATUS.error, at + OUTCOME.status)
     bytes.writeUInt32LE(text.length, at + OUTCOME.errorLength)
     bytes.set(text, at + OUTCOME.error)
   }

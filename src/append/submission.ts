@@ -3,11 +3,11 @@
 import { describe } from '../arguments/describe.js'
 import { deriveIds } from '../engine/binding.js'
 import { invalidArgument, limitExceeded, wrapThrown } from '../engine/errors.js'
+import { APPEND, APPEND_FLAG } from '../engine/layouts.js'
 import type { TurnBudget } from '../loop/turn-budget.js'
 import { Packer } from '../values/packer.js'
 import { writeOptions } from './append-options.js'
 import { EventPacker, type UncopiedPayload } from './event-packer.js'
-import { APPEND, APPEND_HEADER, ONCE } from './layout.js'
 import type { PayloadSchemas } from './payload-schemas.js'
 
 const MAX_EVENTS = 65_536
@@ -124,9 +124,9 @@ export class Submission {
   #writeHeader(sequence: number, options: unknown): boolean {
     const { packer } = this
     const start = this.#start
-    packer.reserve(APPEND_HEADER)
-    packer.zeros(start, APPEND_HEADER)
-    packer.at += APPEND_HEADER
+    packer.reserve(APPEND.bytes)
+    packer.zeros(start, APPEND.bytes)
+    packer.at += APPEND.bytes
     packer.view.setUint32(start + APPEND.sequence, sequence, true)
     return options !== undefined && writeOptions(packer, start, options)
   }
@@ -149,7 +149,7 @@ export class Submission {
     this.#count = count
     this.packer.view.setUint32(this.#start + APPEND.eventCount, count, true)
     const isOnce = purpose !== undefined && count > 0
-    if (isOnce) this.packer.bytes[this.#start + APPEND.flags] = ONCE
+    if (isOnce) this.packer.bytes[this.#start + APPEND.flags] = APPEND_FLAG.once
     this.#eventPacker.begin(hasCommonExpect, isOnce ? deriveIds(purpose, count) : undefined)
     const budget = budgetOf?.(count)
     this.#eventPacker.canLeavePayloads = budget !== undefined

@@ -1,16 +1,10 @@
 // Expected versions, as the engine takes them: a kind, and a version for one of the kinds.
 import { invalidArgument } from '../engine/errors.js'
+import { EXPECT } from '../engine/layouts.js'
 import { describe, isRecord } from './describe.js'
 import { numberAdvice } from './options.js'
 import { suggest } from './suggestion.js'
 
-/** Kinds of expected versions. */
-export const EXPECT_NOT_GIVEN = 0
-const EXPECT_ANY = 1
-const EXPECT_NONE = 2
-const EXPECT_EXISTS = 3
-/** The only kind with a version, which is the value that the caller gave. */
-export const EXPECT_VERSION = 4
 /** The answer for a value that is no expected version. */
 export const NO_EXPECTATION = -1
 
@@ -20,18 +14,18 @@ const WORDS = ['any', 'none', 'exists'] as const
 export function kindOfExpectation(value: unknown): number {
   switch (value) {
     case undefined:
-      return EXPECT_NOT_GIVEN
+      return EXPECT.notGiven
     case 'any':
-      return EXPECT_ANY
+      return EXPECT.any
     // -1 is the version of an entity without events, so that `expect: await store.version(id)` works.
     case 'none':
     case -1:
-      return EXPECT_NONE
+      return EXPECT.none
     case 'exists':
-      return EXPECT_EXISTS
+      return EXPECT.exists
   }
   const isVersion = typeof value === 'number' && Number.isSafeInteger(value) && value >= 0
-  return isVersion ? EXPECT_VERSION : NO_EXPECTATION
+  return isVersion ? EXPECT.version : NO_EXPECTATION
 }
 
 /** Makes the error for a value that is no expected version. */

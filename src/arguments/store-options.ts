@@ -2,6 +2,7 @@
 import { PayloadSchemas } from '../append/payload-schemas.js'
 import type { NativeOptions } from '../engine/binding.js'
 import { invalidArgument } from '../engine/errors.js'
+import { DURABILITY } from '../engine/layouts.js'
 import { type MovedTime, movedTime } from '../loop/manual-time.js'
 import type {
   Durability,
@@ -34,8 +35,8 @@ const DURABILITIES: readonly Durability[] = ['sync', 'interval', 'none']
 
 /** The engine's number of a durability; 0 if none is given, which means the store's own or the default. */
 export function durabilityNumber(value: unknown, argument: string): number {
-  if (value === undefined) return 0
-  return DURABILITIES.indexOf(oneOf(value, argument, DURABILITIES)) + 1
+  if (value === undefined) return DURABILITY.notGiven
+  return DURABILITY[oneOf(value, argument, DURABILITIES)]
 }
 
 /** The settings of a store, of which the engine knows all but `upcast` and `schemas`. */

@@ -1,9 +1,10 @@
 // Events as rows of a table, and as lines for programs.
 
+import { PAYLOAD_KIND } from '../engine/layouts.js'
 import { writeLine } from '../transfer/ndjson.js'
 import type { RecordedEvent } from '../types.js'
 import { clock } from '../values/clock.js'
-import { KIND_BYTES, kindOf } from '../values/payload.js'
+import { kindOf } from '../values/payload.js'
 import { type Cell, Table } from './table.js'
 import type { Terminal } from './terminal.js'
 
@@ -44,6 +45,6 @@ export function timeOf(bytes: Uint8Array): Date | string {
 
 function payloadOf(event: RecordedEvent): string {
   const bytes = event.bytes()
-  if (kindOf(event.contentType) === KIND_BYTES) return `${bytes.length} bytes`
+  if (kindOf(event.contentType) === PAYLOAD_KIND.bytes) return `${bytes.length} bytes`
   return Buffer.from(bytes.subarray(0, SHOWN)).toString('utf8')
 }

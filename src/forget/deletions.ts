@@ -1,4 +1,5 @@
 // The list of deletions.
+import { DELETION_KIND, DELETION_ROW, LIST } from '../engine/layouts.js'
 import { type Decoded, listHeader } from '../read/batch.js'
 import { PlainReading } from '../read/reading.js'
 import type { Session } from '../read/session.js'
@@ -6,12 +7,7 @@ import { deletionsSpec } from '../read/spec.js'
 import type { Deletion, Reading } from '../types.js'
 import { readUuid } from '../values/uuid.js'
 
-const HEADER_BYTES = 8
-const ROW_BYTES = 56
-/** Offsets of the fields in a row. */
-const ROW = { recordedUs: 0, events: 8, entities: 16, id: 24, kind: 40, compacted: 48 } as const
-
-const KINDS = ['delete', 'redact', 'retention'] as const
+const KINDS = Object.keys(DELETION_KIND) as (keyof typeof DELETION_KIND)[]
 
 export function deletionReading(session: Session): Reading<Deletion> {
   session.refuseIfClosed()
@@ -28,14 +24,15 @@ export function deletionReading(session: Session): Reading<Deletion> {
 function decodeDeletions(bytes: Uint8Array): Decoded<Deletion> {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const deletion = (index: number): Deletion => {
-    const at = HEADER_BYTES + index * ROW_BYTES
+    const at = LIST.bytes + index * DELETION_ROW.bytes
+    const kind = view.getFloat64(at + DELETION_ROW.kind, true)
     return {
-      id: readUuid(bytes, at + ROW.id),
-      kind: KINDS[view.getFloat64(at + ROW.kind, true)] ?? 'delete',
-      events: view.getFloat64(at + ROW.events, true),
-      entities: view.getFloat64(at + ROW.entities, true),
-      at: new Date(Math.floor(view.getFloat64(at + ROW.recordedUs, true) / 1000)),
-      compacted: view.getFloat64(at + ROW.compacted, true) !== 0,
+      id: readUuid(bytes, at + DELETION_ROW.id),
+      kind: KINDS.find((name) => DELETION_KIND[name] === kind) ?? 'delete',
+      events: view.getFloat64(at + DELETION_ROW.events, true),
+      entities: view.getFloat64(at + DELETION_ROW.entities, true),
+      at: new Date(Math.floor(view.getFloat64(at + DELETION_ROW.recordedUs, true) / 1000)),
+      compacted: view.getFloat64(at + DELETION_ROW.compacted, true) !== 0,
     }
   }
   return {

@@ -1,9 +1,9 @@
 // The way of appends over the link, for the queue that packs them. Their outcomes come back in order, whatever happens.
 import type { Appending } from '../append/append-queue.js'
-import { APPEND } from '../append/layout.js'
 import { failedOutcomes } from '../append/receipt.js'
 import type { OnOutcomes } from '../engine/binding.js'
 import { overloaded } from '../engine/errors.js'
+import { APPEND } from '../engine/layouts.js'
 import { type AppendSettings, sequencesOf, stamped, viewOf } from '../writer/packed.js'
 import { toData } from './errors.js'
 import type { Link } from './link.js'

@@ -2,62 +2,35 @@
 // record that says where its fields are, and the previous links, if they were asked for. A whole batch has these,
 // and a supplement with its strings.
 
+import {
+  BATCH,
+  BATCH_FLAG,
+  LIST,
+  NAME_ROW,
+  PART,
+  PAYLOAD_KIND,
+  RECORD,
+  ROW,
+  ROW_FLAG,
+} from '../engine/layouts.js'
 import type { Gap } from '../follow/missed.js'
 import type { Bytes, Checkpoint, Upcast } from '../types.js'
 import { checkpointOf } from '../values/checkpoint.js'
-import { KIND_NONE, kindOf } from '../values/payload.js'
+import { kindOf } from '../values/payload.js'
 import { readUuid } from '../values/uuid.js'
 import { partLink, SupplementTexts, supplementAt } from './supplement.js'
 import type { Texts } from './texts.js'
 
-export const BATCH_HEADER = 24
-export const ROW_BYTES = 64
 const LINK_BYTES = 32
 const UUID_BYTES = 16
-const FLAG_PREVIOUS_LINKS = 1
-const FLAG_LAST = 2
-const FLAG_WHOLE = 4
-
-/** Offsets in the header of a batch. */
-const HEADER = { count: 0, flags: 4, rowsAt: 8, partsAt: 12, head: 16 } as const
-
-/** Flag beside the kind of the metadata: payload or metadata were redacted. */
-const REDACTED = 0x80
-
-/** Offsets in the row of an event. */
-export const ROW = {
-  position: 0,
-  version: 8,
-  recordedAtUs: 16,
-  /** The engine's serial number of the segment. The next four fields refer to strings in it. */
-  serial: 24,
-  entity: 28,
-  fact: 32,
-  scope: 36,
-  contentType: 40,
-  /** Offset of the record in the batch. */
-  record: 44,
-  /** Offset of the payload in the batch. It follows the metadata and ends the record. */
-  payloadOffset: 48,
-  payloadLength: 52,
-  metadataLength: 56,
-  /** Offset of the id in the record. The clock stands before it, the tags after it. */
-  idAt: 60,
-  clockLength: 61,
-  metadataKind: 62,
-  tagCount: 63,
-} as const
-
-/** Offset of the link in a record. */
-const LINK_AT = 8
 
 /** Whether a packed batch is the last one of its read. */
 export function isLast(bytes: Uint8Array): boolean {
-  return ((bytes[HEADER.flags] as number) & FLAG_LAST) !== 0
+  return ((bytes[BATCH.flags] as number) & BATCH_FLAG.last) !== 0
 }
 
 function isWhole(bytes: Uint8Array): boolean {
-  return ((bytes[HEADER.flags] as number) & FLAG_WHOLE) !== 0
+  return ((bytes[BATCH.flags] as number) & BATCH_FLAG.whole) !== 0
 }
 
 /** Gives the events of packed bytes. Those of a whole batch cannot be read again, so nobody gets their memory. */
@@ -97,29 +70,29 @@ export class EventBatch {
   // The content type that was met last, and the kind of its payloads. Neighbours often share it.
   #typeSerial = -1
   #type = -1
-  #kind = KIND_NONE
+  #kind: number = PAYLOAD_KIND.none
   /** Previous links of some rows, and the offset of the first of these rows. */
   #links: Bytes | undefined
   #linksFrom = 0
 
   constructor(bytes: Uint8Array, source: BatchSource) {
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-    const flags = view.getUint32(HEADER.flags, true)
+    const flags = view.getUint32(BATCH.flags, true)
     this.view = view
-    this.count = view.getUint32(HEADER.count, true)
-    this.last = (flags & FLAG_LAST) !== 0
+    this.count = view.getUint32(BATCH.count, true)
+    this.last = (flags & BATCH_FLAG.last) !== 0
     this.#bytes = bytes
     this.#buffer = bytes.buffer as ArrayBuffer
     this.#byteOffset = bytes.byteOffset
     this.#source = source
-    this.#texts = (flags & FLAG_WHOLE) === 0 ? source.texts : new SupplementTexts(view)
-    this.#hasPreviousLinks = (flags & FLAG_PREVIOUS_LINKS) !== 0
-    this.#rowsAt = view.getUint32(HEADER.rowsAt, true)
+    this.#texts = (flags & BATCH_FLAG.whole) === 0 ? source.texts : new SupplementTexts(view)
+    this.#hasPreviousLinks = (flags & BATCH_FLAG.previousLinks) !== 0
+    this.#rowsAt = view.getUint32(BATCH.rowsAt, true)
   }
 
   /** The head that bounds the read; -1 if the log is empty. */
   get head(): number {
-    return this.view.getFloat64(HEADER.head, true)
+    return this.view.getFloat64(BATCH.head, true)
   }
 
   /** The bytes, for decoding text. */
@@ -154,7 +127,7 @@ export class EventBatch {
 
   /** Gives the offset of an event's row. */
   row(index: number): number {
-    return this.#rowsAt + index * ROW_BYTES
+    return this.#rowsAt + index * ROW.bytes
   }
 
   #u32(at: number): number {
@@ -175,10 +148,10 @@ export class EventBatch {
     )
   }
 
-  /** Gives the kind of the payload, one of `KIND_*`. */
+  /** Gives the kind of the payload, one of `PAYLOAD_KIND`. */
   kind(row: number): number {
     const type = this.#u32(row + ROW.contentType)
-    if (type === 0) return KIND_NONE
+    if (type === 0) return PAYLOAD_KIND.none
     const serial = this.#u32(row + ROW.serial)
     if (type !== this.#type || serial !== this.#typeSerial) {
       this.#kind = kindOf(this.#string(row, type))
@@ -192,13 +165,13 @@ export class EventBatch {
     return new Uint8Array(this.#buffer, this.#byteOffset + offset, length)
   }
 
-  /** Gives the kind of the metadata, one of `METADATA_*`. */
+  /** Gives the kind of the metadata, one of `METADATA_KIND`. */
   metadataKind(row: number): number {
-    return this.view.getUint8(row + ROW.metadataKind) & ~REDACTED
+    return this.view.getUint8(row + ROW.metadataKind) & ~ROW_FLAG.redacted
   }
 
   isRedacted(row: number): boolean {
-    return (this.view.getUint8(row + ROW.metadataKind) & REDACTED) !== 0
+    return (this.view.getUint8(row + ROW.metadataKind) & ROW_FLAG.redacted) !== 0
   }
 
   payload(row: number): Bytes {
@@ -211,18 +184,18 @@ export class EventBatch {
   }
 
   link(row: number): Bytes {
-    return this.slice(this.#u32(row + ROW.record) + LINK_AT, LINK_BYTES)
+    return this.slice(this.#u32(row + ROW.record) + RECORD.link, LINK_BYTES)
   }
 
   previousLink(row: number): Bytes {
-    const index = (row - this.#rowsAt) / ROW_BYTES
+    const index = (row - this.#rowsAt) / ROW.bytes
     if (this.#hasPreviousLinks) {
       const at = this.row(this.count) + index * LINK_BYTES
       // A link that begins with zeros may be damaged. Asking the engine for it tells.
       if (this.#u32(at) !== 0) return this.slice(at, LINK_BYTES)
     }
     if (this.view.getFloat64(row + ROW.version, true) === 0) return new Uint8Array(LINK_BYTES)
-    const asked = (row - this.#linksFrom) / ROW_BYTES
+    const asked = (row - this.#linksFrom) / ROW.bytes
     let links = this.#links
     let at = asked * LINK_BYTES
     if (links === undefined || at < 0 || at >= links.length || !Number.isInteger(asked)) {
@@ -237,7 +210,7 @@ export class EventBatch {
   #askForLinks(row: number, count: number): Bytes {
     const positions = new Float64Array(count)
     for (let i = 0; i < count; i++) {
-      positions[i] = this.view.getFloat64(row + i * ROW_BYTES + ROW.position, true)
+      positions[i] = this.view.getFloat64(row + i * ROW.bytes + ROW.position, true)
     }
     const links = this.#source.previousLinks(positions)
     this.#links = links
@@ -285,17 +258,17 @@ export class EventBatch {
     const record = this.#u32(row + ROW.record)
     const payload = this.#u32(row + ROW.payloadOffset)
     const length = payload + this.#u32(row + ROW.payloadLength) - record
-    const rowsAt = BATCH_HEADER + length
-    const bytes = new Uint8Array(rowsAt + ROW_BYTES + LINK_BYTES)
-    bytes.set(this.slice(record, length), BATCH_HEADER)
-    bytes.set(this.slice(row, ROW_BYTES), rowsAt)
-    bytes.set(this.previousLink(row), rowsAt + ROW_BYTES)
+    const rowsAt = BATCH.bytes + length
+    const bytes = new Uint8Array(rowsAt + ROW.bytes + LINK_BYTES)
+    bytes.set(this.slice(record, length), BATCH.bytes)
+    bytes.set(this.slice(row, ROW.bytes), rowsAt)
+    bytes.set(this.previousLink(row), rowsAt + ROW.bytes)
     const view = new DataView(bytes.buffer)
-    view.setUint32(HEADER.count, 1, true)
-    view.setUint32(HEADER.flags, FLAG_PREVIOUS_LINKS, true)
-    view.setUint32(HEADER.rowsAt, rowsAt, true)
-    view.setUint32(rowsAt + ROW.record, BATCH_HEADER, true)
-    view.setUint32(rowsAt + ROW.payloadOffset, BATCH_HEADER + payload - record, true)
+    view.setUint32(BATCH.count, 1, true)
+    view.setUint32(BATCH.flags, BATCH_FLAG.previousLinks, true)
+    view.setUint32(BATCH.rowsAt, rowsAt, true)
+    view.setUint32(rowsAt + ROW.record, BATCH.bytes, true)
+    view.setUint32(rowsAt + ROW.payloadOffset, BATCH.bytes + payload - record, true)
     const texts = this.#textsOf(row)
     const source = { texts, previousLinks: neverAsked, event: neverAsked, upcast: this.upcast }
     return new CopyingBatch(bytes, source)
@@ -355,8 +328,6 @@ export interface BatchPart {
   readonly checkpoint: Checkpoint | undefined
 }
 
-const PART_BYTES = 16
-
 /** Decodes the parts of a follower's batch, and the gaps between its events. */
 export function decodeParts(bytes: Uint8Array): {
   readonly parts: BatchPart[]
@@ -370,14 +341,14 @@ export function decodeParts(bytes: Uint8Array): {
     if (!isWhole(bytes)) return undefined
     return position < 0 ? '' : checkpointOf(position, partLink(view, parts.length))
   }
-  for (let at = view.getUint32(HEADER.partsAt, true); at < end; at += PART_BYTES) {
-    const position = view.getFloat64(at, true)
-    const events = view.getUint32(at + 12, true)
+  for (let at = view.getUint32(BATCH.partsAt, true); at < end; at += PART.bytes) {
+    const position = view.getFloat64(at + PART.position, true)
+    const events = view.getUint32(at + PART.missed, true)
     if (events > 0) gaps.push({ last: position, events })
     else
       parts.push({
         upTo: position,
-        end: view.getUint32(at + 8, true),
+        end: view.getUint32(at + PART.end, true),
         checkpoint: checkpointAt(position),
       })
   }
@@ -390,29 +361,23 @@ export function readUpTo(
   order: 'position' | 'version' | 'place',
 ): { readonly after: number; readonly head: number; readonly count: number } {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-  const count = view.getUint32(HEADER.count, true)
-  const lastRow = view.getUint32(HEADER.rowsAt, true) + (count - 1) * ROW_BYTES
+  const count = view.getUint32(BATCH.count, true)
+  const lastRow = view.getUint32(BATCH.rowsAt, true) + (count - 1) * ROW.bytes
   const after =
     order === 'place'
       ? (decodeParts(bytes).parts.at(-1)?.upTo ?? -1)
       : view.getFloat64(lastRow + ROW[order], true)
-  return { after, head: view.getFloat64(HEADER.head, true), count }
+  return { after, head: view.getFloat64(BATCH.head, true), count }
 }
 
 /** Reads the number of rows of a packed list that has no events, and whether it is the last one. */
 export function listHeader(view: DataView): Pick<Decoded<never>, 'count' | 'last' | 'head'> {
   return {
-    count: view.getUint32(HEADER.count, true),
-    last: (view.getUint32(HEADER.flags, true) & FLAG_LAST) !== 0,
+    count: view.getUint32(LIST.count, true),
+    last: (view.getUint32(LIST.flags, true) & BATCH_FLAG.last) !== 0,
     head: Number.NaN,
   }
 }
-
-const NAMES_HEADER = 8
-const NAME_ROW_BYTES = 32
-
-/** Offsets in the row of a name, which stands after the rows. Only entities have a version and a position. */
-const NAME_ROW = { events: 0, version: 8, position: 16, nameOffset: 24, nameLength: 28 } as const
 
 /** A name, with the number of events that have it. */
 export interface NameInfo {
@@ -427,7 +392,7 @@ export function decodeNames<T>(bytes: Uint8Array, infoOf: (row: NameInfo) => T):
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const item = (index: number): T => {
-    const at = NAMES_HEADER + index * NAME_ROW_BYTES
+    const at = LIST.bytes + index * NAME_ROW.bytes
     const offset = view.getUint32(at + NAME_ROW.nameOffset, true)
     const length = view.getUint32(at + NAME_ROW.nameLength, true)
     return infoOf({

@@ -4,25 +4,11 @@ import { nsOfClock } from '../arguments/clock.js'
 import { syncResult } from '../arguments/options.js'
 import { isoTime, NS_PER_MS } from '../arguments/time.js'
 import { upcastFailed } from '../engine/errors.js'
+import { BATCH, METADATA_KIND, PAYLOAD_KIND, ROW } from '../engine/layouts.js'
 import type { Bytes, Checkpoint, EventJson, EventView, RecordedEvent, Upcast } from '../types.js'
 import { checkpointOf } from '../values/checkpoint.js'
-import {
-  decodeJson,
-  decodeText,
-  KIND_JSON,
-  KIND_NONE,
-  KIND_TEXT,
-  METADATA_BYTES,
-  METADATA_NONE,
-} from '../values/payload.js'
-import {
-  BATCH_HEADER,
-  type BatchSource,
-  batchOf,
-  type Decoded,
-  type EventBatch,
-  ROW,
-} from './batch.js'
+import { decodeJson, decodeText } from '../values/payload.js'
+import { type BatchSource, batchOf, type Decoded, type EventBatch } from './batch.js'
 
 const UNREAD = Symbol('unread')
 
@@ -30,10 +16,10 @@ const UNREAD = Symbol('unread')
 export interface StoredFields {
   /** The fields of its toJSON(), without payload and metadata. */
   readonly fields: EventJson
-  /** One of `KIND_*`. */
+  /** One of `PAYLOAD_KIND`. */
   readonly kind: number
   readonly payload: Bytes
-  /** One of `METADATA_*`. */
+  /** One of `METADATA_KIND`. */
   readonly metadataKind: number
   readonly metadata: Bytes
 }
@@ -162,11 +148,11 @@ class LogEvent implements EventView<string, unknown, unknown> {
 
   #decodePayload(): unknown {
     switch (this.#intact().kind(this.#row)) {
-      case KIND_NONE:
+      case PAYLOAD_KIND.none:
         return undefined
-      case KIND_JSON:
+      case PAYLOAD_KIND.json:
         return this.json()
-      case KIND_TEXT:
+      case PAYLOAD_KIND.text:
         return this.text()
       default:
         return this.#intact().payload(this.#row)
@@ -180,8 +166,8 @@ class LogEvent implements EventView<string, unknown, unknown> {
 
   #decodeMetadata(): unknown {
     const kind = this.#intact().metadataKind(this.#row)
-    if (kind === METADATA_NONE) return undefined
-    if (kind === METADATA_BYTES) return this.#intact().metadata(this.#row)
+    if (kind === METADATA_KIND.none) return undefined
+    if (kind === METADATA_KIND.bytes) return this.#intact().metadata(this.#row)
     const end = this.#u32(ROW.payloadOffset)
     return decodeJson(this.#intact().buffer, end - this.#u32(ROW.metadataLength), end, this)
   }
@@ -371,7 +357,7 @@ function isoMicroseconds(us: number): string {
  * optimised for their shape, in programs that read events too, and has to compile it again. Nothing uses this event. It
  * is exported because V8 could collect it otherwise.
  */
-export const lastingEvent = decodeEvent(new Uint8Array(BATCH_HEADER), {
+export const lastingEvent = decodeEvent(new Uint8Array(BATCH.bytes), {
   texts: { get: () => undefined, find: () => '' },
   previousLinks: () => new Uint8Array(),
   event: () => new Uint8Array(),

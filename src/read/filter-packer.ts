@@ -1,28 +1,9 @@
 // Filters, packed for the engine.
 import type { CheckedFilter } from '../arguments/filter.js'
+import { FILTER_HAS, PATTERN_KIND, RANGE_HAS } from '../engine/layouts.js'
 import { stringifyJson } from '../platform.js'
 import type { Pattern } from '../types.js'
 import type { Packer } from '../values/packer.js'
-
-/** Flags that say which fields of a filter follow. */
-const HAS_ENTITY = 1
-const HAS_FACT = 2
-const HAS_SCOPE = 4
-const HAS_CLOCK = 8
-const HAS_ANY_TAG = 16
-const HAS_ALL_TAGS = 32
-const HAS_PAYLOAD = 64
-const HAS_METADATA = 128
-
-/** Flags that say which bounds of a range of clocks follow. */
-const HAS_FROM = 1
-const HAS_TO = 2
-const HAS_BEFORE = 4
-
-/** Kinds of patterns. */
-const PATTERN = 0
-const EXACT = 1
-const PREFIX = 2
 
 /** A filter that matches nothing. */
 const NOTHING: CheckedFilter = Object.freeze({ fact: Object.freeze([]) })
@@ -46,14 +27,14 @@ export function writeFilters(packer: Packer, filters: readonly CheckedFilter[]):
 function writeFilter(packer: Packer, filter: CheckedFilter): void {
   const { entity, fact, scope, clock, tags, payload, metadata } = filter
   packer.u8(
-    (entity === undefined ? 0 : HAS_ENTITY) |
-      (fact === undefined ? 0 : HAS_FACT) |
-      (scope === undefined ? 0 : HAS_SCOPE) |
-      (clock === undefined ? 0 : HAS_CLOCK) |
-      (tags?.any === undefined ? 0 : HAS_ANY_TAG) |
-      (tags?.all === undefined ? 0 : HAS_ALL_TAGS) |
-      (payload === undefined ? 0 : HAS_PAYLOAD) |
-      (metadata === undefined ? 0 : HAS_METADATA),
+    (entity === undefined ? 0 : FILTER_HAS.entity) |
+      (fact === undefined ? 0 : FILTER_HAS.fact) |
+      (scope === undefined ? 0 : FILTER_HAS.scope) |
+      (clock === undefined ? 0 : FILTER_HAS.clock) |
+      (tags?.any === undefined ? 0 : FILTER_HAS.anyTag) |
+      (tags?.all === undefined ? 0 : FILTER_HAS.allTags) |
+      (payload === undefined ? 0 : FILTER_HAS.payload) |
+      (metadata === undefined ? 0 : FILTER_HAS.metadata),
   )
   if (entity !== undefined) writePatterns(packer, entity)
   if (fact !== undefined) writeStrings(packer, fact)
@@ -61,9 +42,9 @@ function writeFilter(packer: Packer, filter: CheckedFilter): void {
   if (clock !== undefined) {
     const { from, to, before } = clock
     packer.u8(
-      (from === undefined ? 0 : HAS_FROM) |
-        (to === undefined ? 0 : HAS_TO) |
-        (before === undefined ? 0 : HAS_BEFORE),
+      (from === undefined ? 0 : RANGE_HAS.from) |
+        (to === undefined ? 0 : RANGE_HAS.to) |
+        (before === undefined ? 0 : RANGE_HAS.before),
     )
     for (const bound of [from, to, before]) if (bound !== undefined) packer.lengthAndBytes(bound)
   }
@@ -78,13 +59,13 @@ function writePatterns(packer: Packer, patterns: readonly Pattern[]): void {
   packer.u32(patterns.length)
   for (const pattern of patterns) {
     if (typeof pattern === 'string') {
-      packer.u8(PATTERN)
+      packer.u8(PATTERN_KIND.written)
       packer.lengthAndText(pattern, 'pattern')
     } else if ('exact' in pattern) {
-      packer.u8(EXACT)
+      packer.u8(PATTERN_KIND.exact)
       packer.lengthAndText(pattern.exact, 'pattern')
     } else {
-      packer.u8(PREFIX)
+      packer.u8(PATTERN_KIND.prefix)
       packer.lengthAndText(pattern.prefix, 'pattern')
     }
   }

@@ -4,16 +4,11 @@ import { describe } from '../arguments/describe.js'
 import { type Exported, exportedEvent, exportedEvents } from '../arguments/exported-event.js'
 import { linkOf } from '../engine/binding.js'
 import { invalidArgument, wrapThrown } from '../engine/errors.js'
+import { METADATA_KIND, PAYLOAD_KIND } from '../engine/layouts.js'
 import { answering } from '../loop/turn-budget.js'
 import { stringifyJson } from '../platform.js'
 import type { BrokenLink, LinkReport } from '../types.js'
-import {
-  KIND_JSON,
-  kindOf,
-  METADATA_BYTES,
-  METADATA_JSON,
-  METADATA_NONE,
-} from '../values/payload.js'
+import { kindOf } from '../values/payload.js'
 import { writeUuid } from '../values/uuid.js'
 
 const NO_BYTES = new Uint8Array(0)
@@ -129,11 +124,11 @@ function candidates(event: Exported, argument: string): string[] {
 }
 
 function metadataOf(metadata: unknown, argument: string): [kind: number, bytes: Uint8Array][] {
-  if (metadata === undefined) return [[METADATA_NONE, NO_BYTES]]
-  if (isUint8(metadata)) return [[METADATA_BYTES, metadata]]
+  if (metadata === undefined) return [[METADATA_KIND.none, NO_BYTES]]
+  if (isUint8(metadata)) return [[METADATA_KIND.bytes, metadata]]
   const raw = fromBase64(metadata)
-  const json: [number, Uint8Array] = [METADATA_JSON, jsonOf(metadata, argument)]
-  return raw === undefined ? [json] : [[METADATA_BYTES, raw], json]
+  const json: [number, Uint8Array] = [METADATA_KIND.json, jsonOf(metadata, argument)]
+  return raw === undefined ? [json] : [[METADATA_KIND.bytes, raw], json]
 }
 
 function payloadsOf(event: Exported, argument: string): Uint8Array[] {
@@ -141,7 +136,7 @@ function payloadsOf(event: Exported, argument: string): Uint8Array[] {
   const { payload, contentType } = event
   if (payload === undefined) return [NO_BYTES]
   const raw = fromBase64(payload)
-  const json = kindOf(contentType) === KIND_JSON || typeof payload !== 'string'
+  const json = kindOf(contentType) === PAYLOAD_KIND.json || typeof payload !== 'string'
   const text = json ? jsonOf(payload, argument) : Buffer.from(payload as string)
   return raw === undefined ? [text] : [raw, text]
 }

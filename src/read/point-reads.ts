@@ -1,9 +1,10 @@
 // Reads of single events that the engine answers at once. It puts the events into slabs, one after another.
 import { markAsUntransferable } from 'node:worker_threads'
 import { pointReads } from '../engine/binding.js'
+import { BATCH, ROW } from '../engine/layouts.js'
 import type { RecordedEvent } from '../types.js'
 import { putText } from '../values/packer.js'
-import { BATCH_HEADER, type BatchSource, EventBatch, ROW_BYTES } from './batch.js'
+import { type BatchSource, EventBatch } from './batch.js'
 import { eventAt } from './event.js'
 
 const { latestNow, eventNow, versionNow } = pointReads()
@@ -57,14 +58,14 @@ export class PointReads {
 
   /** Begins a new slab, with room for a number of bytes and for any name. */
   #renew(needed: number): void {
-    const length = Math.max(SLAB_BYTES, BATCH_HEADER + needed)
+    const length = Math.max(SLAB_BYTES, BATCH.bytes + needed)
     // Cleared, because a view that is sent to another thread takes the whole slab along.
     this.#slab = Buffer.alloc(length)
     // A transfer of one event's bytes would take the slab away from all its events. The mark is for memory of
     // JavaScript only: Node.js marks memory of the addon itself, and ends the process if it is marked twice.
     markAsUntransferable(this.#slab.buffer)
     this.#events = new EventBatch(this.#slab, this.#source)
-    this.#at = BATCH_HEADER
+    this.#at = BATCH.bytes
   }
 
   #slabFor(entity: string): Uint8Array {
@@ -80,7 +81,7 @@ export class PointReads {
 
   #take(row: number): Answer {
     if (row <= 0) return row === 0 ? undefined : null
-    this.#at = row + ROW_BYTES
+    this.#at = row + ROW.bytes
     return eventAt(this.#events, row)
   }
 }

@@ -1,25 +1,11 @@
 // Descriptions of reads, packed for the engine, little-endian: a header, then the entity or the filters.
 import type { CheckedFilter } from '../arguments/filter.js'
 import type { Window } from '../arguments/window.js'
+import { COORDINATE, SPEC, SPEC_FLAG, SPEC_KIND } from '../engine/layouts.js'
 import { linkStartOf, positionOf } from '../values/checkpoint.js'
 import { Packer } from '../values/packer.js'
 import { writeFilters } from './filter-packer.js'
 
-const KIND_ALL = 0
-const KIND_STREAM = 1
-const KIND_QUERY = 2
-const KIND_NAMES = 3
-const KIND_DELETIONS = 4
-
-const BACKWARDS = 1
-const BY_CLOCK = 2
-const AFTER_CHECKPOINT = 4
-const FOLLOWS = 8
-const WHOLE = 16
-
-/** Offsets in the header. A checkpoint's link follows it. */
-const AT = { kind: 0, flags: 1, from: 8, after: 16, asOf: 24, limit: 32 } as const
-const HEADER = 40
 const LINK_BYTES = 8
 
 // One buffer serves all specs, because the native call that takes a spec copies it.
@@ -29,38 +15,38 @@ function writeHeader(kind: number, window: Window, limit: number | undefined): v
   const { from, after, asOf, backwards, orderBy, follows } = window
   const checkpoint = typeof after === 'string' ? after : undefined
   packer.reset()
-  packer.u8(kind)
-  packer.u8(
-    (backwards === true ? BACKWARDS : 0) |
-      (orderBy === 'clock' ? BY_CLOCK : 0) |
-      (checkpoint === undefined ? 0 : AFTER_CHECKPOINT) |
-      (follows === true ? FOLLOWS : 0),
-  )
-  packer.u8(0)
-  packer.u8(0)
-  packer.u32(0)
-  packer.f64(from ?? Number.NaN)
-  packer.f64(after === undefined ? Number.NaN : positionOf(after))
-  packer.f64(asOf ?? Number.NaN)
-  packer.f64(limit ?? Number.NaN)
+  packer.reserve(SPEC.bytes)
+  packer.zeros(0, SPEC.bytes)
+  packer.at = SPEC.bytes
+  const { bytes, view } = packer
+  bytes[SPEC.kind] = kind
+  bytes[SPEC.flags] =
+    (backwards === true ? SPEC_FLAG.backwards : 0) |
+    (orderBy === 'clock' ? SPEC_FLAG.byClock : 0) |
+    (checkpoint === undefined ? 0 : SPEC_FLAG.afterCheckpoint) |
+    (follows === true ? SPEC_FLAG.follows : 0)
+  view.setFloat64(SPEC.from, from ?? Number.NaN, true)
+  view.setFloat64(SPEC.after, after === undefined ? Number.NaN : positionOf(after), true)
+  view.setFloat64(SPEC.asOf, asOf ?? Number.NaN, true)
+  view.setFloat64(SPEC.limit, limit ?? Number.NaN, true)
   if (checkpoint !== undefined) packer.raw(linkStartOf(checkpoint))
 }
 
 /** Lets a read ask for whole batches. */
 export function asWhole(spec: Uint8Array): Uint8Array {
-  spec[AT.flags] = (spec[AT.flags] as number) | WHOLE
+  spec[SPEC.flags] = (spec[SPEC.flags] as number) | SPEC_FLAG.whole
   return spec
 }
 
 export const isFollowing = (spec: Uint8Array): boolean =>
-  ((spec[AT.flags] as number) & FOLLOWS) !== 0
+  ((spec[SPEC.flags] as number) & SPEC_FLAG.follows) !== 0
 
 /** Gives the number by which a read can go on after a batch, if there is one. */
 export function orderOf(spec: Uint8Array): 'position' | 'version' | 'place' | undefined {
   if (isFollowing(spec)) return 'place'
-  if (spec[AT.kind] === KIND_STREAM) return 'version'
-  const isByClock = ((spec[AT.flags] as number) & BY_CLOCK) !== 0
-  return (spec[AT.kind] as number) <= KIND_QUERY && !isByClock ? 'position' : undefined
+  if (spec[SPEC.kind] === SPEC_KIND.stream) return 'version'
+  const isByClock = ((spec[SPEC.flags] as number) & SPEC_FLAG.byClock) !== 0
+  return (spec[SPEC.kind] as number) <= SPEC_KIND.query && !isByClock ? 'position' : undefined
 }
 
 /** Describes the rest of a read after a number of events, of the log up to the same head. */
@@ -68,24 +54,26 @@ export function continued(
   spec: Uint8Array,
   { after, head, count }: { readonly after: number; readonly head: number; readonly count: number },
 ): Uint8Array {
-  const flags = spec[AT.flags] as number
-  const subject = spec.subarray(HEADER + ((flags & AFTER_CHECKPOINT) === 0 ? 0 : LINK_BYTES))
-  const rest = Buffer.concat([spec.subarray(0, HEADER), subject])
-  rest[AT.flags] = flags & ~AFTER_CHECKPOINT
-  rest.writeDoubleLE(Number.NaN, AT.from)
-  rest.writeDoubleLE(after, AT.after)
-  if (!isFollowing(spec)) rest.writeDoubleLE(head, AT.asOf)
-  rest.writeDoubleLE(rest.readDoubleLE(AT.limit) - count, AT.limit)
+  const flags = spec[SPEC.flags] as number
+  const subject = spec.subarray(
+    SPEC.bytes + ((flags & SPEC_FLAG.afterCheckpoint) === 0 ? 0 : LINK_BYTES),
+  )
+  const rest = Buffer.concat([spec.subarray(0, SPEC.bytes), subject])
+  rest[SPEC.flags] = flags & ~SPEC_FLAG.afterCheckpoint
+  rest.writeDoubleLE(Number.NaN, SPEC.from)
+  rest.writeDoubleLE(after, SPEC.after)
+  if (!isFollowing(spec)) rest.writeDoubleLE(head, SPEC.asOf)
+  rest.writeDoubleLE(rest.readDoubleLE(SPEC.limit) - count, SPEC.limit)
   return rest
 }
 
 export function allSpec(window: Window, limit: number | undefined): Uint8Array {
-  writeHeader(KIND_ALL, window, limit)
+  writeHeader(SPEC_KIND.all, window, limit)
   return packer.written()
 }
 
 export function streamSpec(entity: string, window: Window, limit: number | undefined): Uint8Array {
-  writeHeader(KIND_STREAM, window, limit)
+  writeHeader(SPEC_KIND.stream, window, limit)
   packer.lengthAndText(entity, 'entity')
   return packer.written()
 }
@@ -95,14 +83,12 @@ export function querySpec(
   window: Window,
   limit: number | undefined,
 ): Uint8Array {
-  writeHeader(KIND_QUERY, window, limit)
+  writeHeader(SPEC_KIND.query, window, limit)
   writeFilters(packer, filters)
   return packer.written()
 }
 
-/** The coordinates whose names can be listed, in the order of their numbers. */
-const COORDINATES = ['entity', 'fact', 'scope', 'tag'] as const
-export type Coordinate = (typeof COORDINATES)[number]
+export type Coordinate = keyof typeof COORDINATE
 
 export function namesSpec(
   coordinate: Coordinate,
@@ -110,8 +96,8 @@ export function namesSpec(
   after: string | undefined,
   limit: number | undefined,
 ): Uint8Array {
-  writeHeader(KIND_NAMES, {}, limit)
-  packer.u8(COORDINATES.indexOf(coordinate))
+  writeHeader(SPEC_KIND.names, {}, limit)
+  packer.u8(COORDINATE[coordinate])
   packer.lengthAndText(prefix, 'options.prefix')
   packer.u8(after === undefined ? 0 : 1)
   packer.lengthAndText(after ?? '', 'options.after')
@@ -119,6 +105,6 @@ export function namesSpec(
 }
 
 export function deletionsSpec(limit: number | undefined): Uint8Array {
-  writeHeader(KIND_DELETIONS, {}, limit)
+  writeHeader(SPEC_KIND.deletions, {}, limit)
   return packer.written()
 }

@@ -1,14 +1,12 @@
-// The supplement at the end of a whole batch, by which its events need nothing of their store:
-// crates/core/src/query/supplement.rs has the layout.
+// The supplement at the end of a whole batch, by which its events need nothing of their store.
+import { STRING_ROW, SUPPLEMENT } from '../engine/layouts.js'
 import type { Texts } from './texts.js'
 
-const END_BYTES = 8
-const ROW_BYTES = 16
 const PART_LINK_BYTES = 8
 
 /** Gives the offset at which the supplement of a whole batch begins. */
 export function supplementAt(view: DataView): number {
-  return view.getUint32(view.byteLength - 4, true)
+  return view.getUint32(view.byteLength - SUPPLEMENT.bytes + SUPPLEMENT.start, true)
 }
 
 /** Gives the first bytes of the link of the event up to which a part goes. */
@@ -27,8 +25,8 @@ export class SupplementTexts implements Texts {
 
   constructor(view: DataView) {
     this.#view = view
-    this.#count = view.getUint32(view.byteLength - END_BYTES, true)
-    this.#rowsAt = view.byteLength - END_BYTES - this.#count * ROW_BYTES
+    this.#count = view.getUint32(view.byteLength - SUPPLEMENT.bytes + SUPPLEMENT.stringCount, true)
+    this.#rowsAt = view.byteLength - SUPPLEMENT.bytes - this.#count * STRING_ROW.bytes
     this.#decoded = new Array(this.#count)
   }
 
@@ -36,8 +34,10 @@ export class SupplementTexts implements Texts {
     const view = this.#view
     for (let low = 0, high = this.#count; low < high; ) {
       const middle = (low + high) >>> 1
-      const row = this.#rowsAt + middle * ROW_BYTES
-      const order = view.getUint32(row, true) - serial || view.getUint32(row + 4, true) - reference
+      const row = this.#rowsAt + middle * STRING_ROW.bytes
+      const order =
+        view.getUint32(row + STRING_ROW.serial, true) - serial ||
+        view.getUint32(row + STRING_ROW.reference, true) - reference
       if (order === 0) return this.#decoded[middle] ?? this.#decode(middle, row)
       if (order < 0) low = middle + 1
       else high = middle
@@ -52,8 +52,12 @@ export class SupplementTexts implements Texts {
   #decode(index: number, row: number): string {
     const view = this.#view
     this.#buffer ??= Buffer.from(view.buffer, view.byteOffset, view.byteLength)
-    const start = view.getUint32(row + 8, true)
-    const text = this.#buffer.toString('utf8', start, start + view.getUint32(row + 12, true))
+    const start = view.getUint32(row + STRING_ROW.offset, true)
+    const text = this.#buffer.toString(
+      'utf8',
+      start,
+      start + view.getUint32(row + STRING_ROW.length, true),
+    )
     this.#decoded[index] = text
     return text
   }

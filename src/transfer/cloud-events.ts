@@ -4,18 +4,12 @@ import { isUtf8 } from 'node:buffer'
 import { nsOfClock } from '../arguments/clock.js'
 import { describe, isRecord } from '../arguments/describe.js'
 import { isoTime } from '../arguments/time.js'
+import { METADATA_KIND, PAYLOAD_KIND } from '../engine/layouts.js'
 import { parseJson, stringifyJson } from '../platform.js'
 import { storedFields } from '../read/event.js'
 import type { Bytes, NewEvent, RecordedEvent } from '../types.js'
 import { JsonText } from '../values/json.js'
-import {
-  KIND_JSON,
-  KIND_NONE,
-  KIND_TEXT,
-  kindOf,
-  METADATA_JSON,
-  METADATA_NONE,
-} from '../values/payload.js'
+import { kindOf } from '../values/payload.js'
 import { uuidFrom } from '../values/uuid.js'
 import {
   base64Of,
@@ -92,24 +86,28 @@ export function writeCloudEvent(event: RecordedEvent): string {
     ...(isSource ? undefined : { scope }),
     ...(clock.length === 16 ? undefined : { clock }),
     ...(tags.length === 0 ? undefined : { tags: stringifyJson(tags) }),
-    ...(metadataKind === METADATA_NONE ? undefined : metadataAttribute(metadata, metadataKind)),
+    ...(metadataKind === METADATA_KIND.none
+      ? undefined
+      : metadataAttribute(metadata, metadataKind)),
     sequence: event.checkpoint,
     recordedtime: recordedAt,
   }
   const line = stringifyJson(attributes).slice(0, -1)
-  return kind === KIND_NONE ? `${line}}` : `${line},${dataMember(payload, kind, contentType)}}`
+  return kind === PAYLOAD_KIND.none
+    ? `${line}}`
+    : `${line},${dataMember(payload, kind, contentType)}}`
 }
 
 function metadataAttribute(metadata: Bytes, kind: number): Record<string, string> {
-  return kind === METADATA_JSON
+  return kind === METADATA_KIND.json
     ? { metadata: inOneLine(textOf(metadata)) }
     : { metadatabase64: base64Of(metadata) }
 }
 
 function dataMember(payload: Bytes, kind: number, contentType: string): string {
   let text: string | undefined
-  if (kind === KIND_JSON) text = jsonLine(payload)
-  else if (kind === KIND_TEXT && isUtf8(payload)) {
+  if (kind === PAYLOAD_KIND.json) text = jsonLine(payload)
+  else if (kind === PAYLOAD_KIND.text && isUtf8(payload)) {
     text = stringifyJson(textOf(payload))
     // Other programs expect JSON of every type that ends so. A string would be taken for text by an import.
     if (isJsonType(contentType)) {
@@ -225,13 +223,13 @@ function payloadOf(
   }
   const contentType = type || 'application/json'
   const kind = kindOf(contentType)
-  if (kind === KIND_JSON) return { payload: new JsonText(json), contentType }
+  if (kind === PAYLOAD_KIND.json) return { payload: new JsonText(json), contentType }
   const isJson = isJsonType(contentType) && !(isExport && typeof data === 'string')
   const text = isJson ? json : data
   if (typeof text !== 'string') {
     throw new Mistake(`data must be a string for the content type '${contentType}'`, 'data')
   }
-  return { payload: kind === KIND_TEXT ? text : Buffer.from(text), contentType }
+  return { payload: kind === PAYLOAD_KIND.text ? text : Buffer.from(text), contentType }
 }
 
 /** Gives the metadata of an export, with the attributes that have no other place here. */

@@ -5,19 +5,12 @@ import { clockBytes, nsOfClock } from '../arguments/clock.js'
 import { isRecord } from '../arguments/describe.js'
 import { suggest } from '../arguments/suggestion.js'
 import { NS_PER_MS } from '../arguments/time.js'
+import { METADATA_KIND, PAYLOAD_KIND } from '../engine/layouts.js'
 import { stringifyJson } from '../platform.js'
 import { storedFields } from '../read/event.js'
 import type { Bytes, NewEvent, RecordedEvent } from '../types.js'
 import { JsonText } from '../values/json.js'
-import {
-  KIND_BYTES,
-  KIND_JSON,
-  KIND_NONE,
-  KIND_TEXT,
-  kindOf,
-  METADATA_BYTES,
-  METADATA_NONE,
-} from '../values/payload.js'
+import { kindOf } from '../values/payload.js'
 import { isCloudEvent } from './cloud-events.js'
 import { contentIds } from './content-id.js'
 import {
@@ -67,21 +60,21 @@ export function writeLine(event: RecordedEvent): string {
   const { fields, kind, payload, metadataKind, metadata } = storedFields(event)
   const { link, previousLink, ...first } = fields
   let line = stringifyJson(first).slice(0, -1)
-  if (kind !== KIND_NONE) line += payloadMember(payload, kind)
-  if (metadataKind !== METADATA_NONE) line += metadataMember(metadata, metadataKind)
+  if (kind !== PAYLOAD_KIND.none) line += payloadMember(payload, kind)
+  if (metadataKind !== METADATA_KIND.none) line += metadataMember(metadata, metadataKind)
   return `${line},"link":"${link}","previousLink":"${previousLink}"}`
 }
 
 function payloadMember(payload: Bytes, kind: number): string {
-  if (kind === KIND_BYTES) return `,"payload":${bytesValue(payload)}`
-  const text = kind === KIND_JSON ? jsonLine(payload) : textValue(payload)
+  if (kind === PAYLOAD_KIND.bytes) return `,"payload":${bytesValue(payload)}`
+  const text = kind === PAYLOAD_KIND.json ? jsonLine(payload) : textValue(payload)
   // Bytes that are not what the content type says.
   if (text === undefined) return `,"payload":${bytesValue(payload)},"payloadIs":"bytes"`
   return `,"payload":${text}`
 }
 
 function metadataMember(metadata: Bytes, kind: number): string {
-  if (kind === METADATA_BYTES) return `,"metadata":${bytesValue(metadata)}`
+  if (kind === METADATA_KIND.bytes) return `,"metadata":${bytesValue(metadata)}`
   const text = textOf(metadata)
   const mark = LOOKS_LIKE_BYTES.test(text) ? ',"metadataIs":"json"' : ''
   return `,"metadata":${inOneLine(text)}${mark}`
@@ -182,16 +175,16 @@ function payloadOf(line: Line, json: string): unknown {
   const { payload, contentType, payloadIs } = line
   const type = typeof contentType === 'string' && contentType !== '' ? contentType : undefined
   const kind = type === undefined ? undefined : kindOf(type)
-  if (payloadIs === 'bytes' || (kind !== KIND_JSON && isBytesValue(payload))) {
+  if (payloadIs === 'bytes' || (kind !== PAYLOAD_KIND.json && isBytesValue(payload))) {
     return bytesOf(payload, 'payload')
   }
-  if (kind === KIND_JSON || type === undefined) {
-    return typeof payload === 'string' && kind !== KIND_JSON ? payload : new JsonText(json)
+  if (kind === PAYLOAD_KIND.json || type === undefined) {
+    return typeof payload === 'string' && kind !== PAYLOAD_KIND.json ? payload : new JsonText(json)
   }
   const text = typeof payload === 'string' ? payload : isJsonType(type) ? json : undefined
-  if (text !== undefined && kind === KIND_TEXT) return text
+  if (text !== undefined && kind === PAYLOAD_KIND.text) return text
   if (text !== undefined && (isJsonType(type) || TEXT_TYPE.test(type))) return Buffer.from(text)
-  const wanted = kind === KIND_TEXT ? 'a string' : 'bytes, as in {"base64":"AQID"},'
+  const wanted = kind === PAYLOAD_KIND.text ? 'a string' : 'bytes, as in {"base64":"AQID"},'
   throw new Mistake(`payload must be ${wanted} for the content type '${type}'`, 'payload')
 }
 

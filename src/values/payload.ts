@@ -2,31 +2,21 @@
 import { isUtf8 } from 'node:buffer'
 import { describe } from '../arguments/describe.js'
 import { invalidArgument, payloadDecode } from '../engine/errors.js'
+import { PAYLOAD_KIND } from '../engine/layouts.js'
 import { parseJson } from '../platform.js'
 
 const JSON_TYPE = 'application/json'
 const BYTES_TYPE = 'application/octet-stream'
 
-/** Kinds of payloads. */
-export const KIND_NONE = 0
-export const KIND_JSON = 1
-export const KIND_TEXT = 2
-export const KIND_BYTES = 3
-
-/** Kinds of metadata. */
-export const METADATA_NONE = 0
-export const METADATA_BYTES = 1
-export const METADATA_JSON = 2
-
 /** Gives the kind of payload that a content type stands for. Its parameters do not matter. */
 export function kindOf(contentType: string): number {
-  if (contentType === '') return KIND_NONE
-  if (contentType === JSON_TYPE) return KIND_JSON
-  if (contentType === BYTES_TYPE) return KIND_BYTES
+  if (contentType === '') return PAYLOAD_KIND.none
+  if (contentType === JSON_TYPE) return PAYLOAD_KIND.json
+  if (contentType === BYTES_TYPE) return PAYLOAD_KIND.bytes
   const semicolon = contentType.indexOf(';')
   const type = (semicolon < 0 ? contentType : contentType.slice(0, semicolon)).trim().toLowerCase()
-  if (type === JSON_TYPE || type.endsWith('+json')) return KIND_JSON
-  return type.startsWith('text/') ? KIND_TEXT : KIND_BYTES
+  if (type === JSON_TYPE || type.endsWith('+json')) return PAYLOAD_KIND.json
+  return type.startsWith('text/') ? PAYLOAD_KIND.text : PAYLOAD_KIND.bytes
 }
 
 /** Refuses a payload that does not go with the content type given for it. */
@@ -38,17 +28,18 @@ export function checkPayloadKind(
   event: string,
 ): void {
   if (payload === undefined) {
-    if (kind === KIND_NONE) return
+    if (kind === PAYLOAD_KIND.none) return
     throw invalidArgument(
       `${event}.contentType`,
       `is '${contentType}', but there is no payload: leave it out`,
     )
   }
-  if (kind === KIND_NONE) {
+  if (kind === PAYLOAD_KIND.none) {
     throw invalidArgument(`${event}.contentType`, "is '', which only goes without a payload")
   }
-  if (bytes || kind === KIND_JSON || (kind === KIND_TEXT && typeof payload === 'string')) return
-  const wanted = kind === KIND_TEXT ? 'a string or a Uint8Array' : 'a Uint8Array'
+  if (bytes || kind === PAYLOAD_KIND.json) return
+  if (kind === PAYLOAD_KIND.text && typeof payload === 'string') return
+  const wanted = kind === PAYLOAD_KIND.text ? 'a string or a Uint8Array' : 'a Uint8Array'
   throw invalidArgument(
     `${event}.payload`,
     `must be ${wanted} for the content type '${contentType}', not ${describe(payload)}`,

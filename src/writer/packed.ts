@@ -1,8 +1,8 @@
 // Submissions and outcomes on their way over the link. Nobody unpacks them there: only their lengths are read, and the stamps.
 //
 // A stamp ends each append that crosses the link. crates/core/src/submission.rs reads it.
-import { APPEND, APPEND_HEADER, REPEATED, STAMP, STAMP_BYTES, STAMPED } from '../append/layout.js'
 import { invalidArgument } from '../engine/errors.js'
+import { APPEND, APPEND_FLAG, STAMP } from '../engine/layouts.js'
 
 /** The options of an opening that count for its appends. 0 leaves one to the writer. */
 export interface AppendSettings {
@@ -30,9 +30,9 @@ export function endsOf(submission: Uint8Array): number[] {
   const ends: number[] = []
   for (let at = 0; at < submission.length; ) {
     const length =
-      at + APPEND_HEADER <= submission.length ? view.getUint32(at + APPEND.length, true) : 0
+      at + APPEND.bytes <= submission.length ? view.getUint32(at + APPEND.length, true) : 0
     at += length
-    if (length < APPEND_HEADER || at > submission.length)
+    if (length < APPEND.bytes || at > submission.length)
       throw invalidArgument('submission', 'is malformed')
     ends.push(at)
   }
@@ -46,19 +46,19 @@ export function stamped(
   settings: AppendSettings,
 ): Uint8Array {
   const ends = endsOf(submission)
-  const out = Buffer.allocUnsafe(submission.length + ends.length * STAMP_BYTES)
+  const out = Buffer.allocUnsafe(submission.length + ends.length * STAMP.bytes)
   const view = viewOf(out)
   let [start, at] = [0, 0]
   for (const end of ends) {
     const stamp = at + end - start
     out.set(submission.subarray(start, end), at)
-    view.setUint32(at + APPEND.length, end - start + STAMP_BYTES, true)
-    out[at + APPEND.flags] = (out[at + APPEND.flags] as number) | STAMPED
+    view.setUint32(at + APPEND.length, end - start + STAMP.bytes, true)
+    out[at + APPEND.flags] = (out[at + APPEND.flags] as number) | APPEND_FLAG.stamped
     view.setFloat64(stamp + STAMP.mark, nextMark(), true)
     view.setFloat64(stamp + STAMP.from, from, true)
     writeSettings(view, stamp, settings)
     start = end
-    at = stamp + STAMP_BYTES
+    at = stamp + STAMP.bytes
   }
   return out
 }
@@ -78,11 +78,11 @@ export function restamp(
   let start = 0
   for (const end of endsOf(submission)) {
     const flags = view.getUint8(start + APPEND.flags)
-    if ((flags & STAMPED) === 0 || end - start < APPEND_HEADER + STAMP_BYTES) {
+    if ((flags & APPEND_FLAG.stamped) === 0 || end - start < APPEND.bytes + STAMP.bytes) {
       throw invalidArgument('submission', 'has an append without a stamp')
     }
-    if (isRepeated) view.setUint8(start + APPEND.flags, flags | REPEATED)
-    if (settings !== undefined) writeSettings(view, end - STAMP_BYTES, settings)
+    if (isRepeated) view.setUint8(start + APPEND.flags, flags | APPEND_FLAG.repeated)
+    if (settings !== undefined) writeSettings(view, end - STAMP.bytes, settings)
     start = end
   }
 }

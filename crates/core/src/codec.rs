@@ -163,6 +163,18 @@ pub(crate) fn patch(out: &mut [u8], at: usize, bytes: &[u8]) {
     }
 }
 
+/// Like [`u32_at`], for a byte.
+#[inline]
+pub(crate) fn u8_at(bytes: &[u8], at: usize) -> u8 {
+    bytes.get(at).copied().unwrap_or(0)
+}
+
+/// Like [`u32_at`], for a double.
+#[inline]
+pub(crate) fn f64_at(bytes: &[u8], at: usize) -> f64 {
+    f64::from_bits(u64_at(bytes, at))
+}
+
 /// Like [`u32_at`], for 16 bits.
 #[inline]
 pub(crate) fn u16_at(bytes: &[u8], at: usize) -> u16 {

@@ -3,6 +3,7 @@
 use crate::codec::{Reader, put_bytes32, put_u32};
 use crate::error::{Error, Result};
 use crate::json::JsonMatch;
+use crate::layouts::{filter_has, pattern_kind, range_has};
 use crate::limits::FILTER_MAX_ITEMS;
 
 /// A condition on a string coordinate.
@@ -167,43 +168,42 @@ impl Filter {
             return Ok(None);
         };
         let mut filter = Self::default();
-        if present & 1 != 0 {
+        if present & filter_has::ENTITY != 0 {
             filter.entity =
                 list(reader, "entity", |r| pattern(r, |text| Ok(Pattern::entity(text))))?;
         }
-        if present & 2 != 0 {
+        if present & filter_has::FACT != 0 {
             filter.fact = list(reader, "fact", |r| Ok(string(r)))?;
         }
-        if present & 4 != 0 {
+        if present & filter_has::SCOPE != 0 {
             filter.scope = list(reader, "scope", |r| pattern(r, scope_pattern))?;
         }
-        if present & 8 != 0 {
+        if present & filter_has::CLOCK != 0 {
             filter.clock = clock_range(reader);
         }
-        if present & 16 != 0 {
+        if present & filter_has::ANY_TAG != 0 {
             filter.tags_any = list(reader, "tags.any", |r| Ok(string(r)))?;
         }
-        if present & 32 != 0 {
+        if present & filter_has::ALL_TAGS != 0 {
             filter.tags_all = list(reader, "tags.all", |r| Ok(string(r)))?;
         }
-        if present & 64 != 0 {
+        if present & filter_has::PAYLOAD != 0 {
             filter.payload = json_match(reader, "filter.payload")?;
         }
-        if present & 128 != 0 {
+        if present & filter_has::METADATA != 0 {
             filter.metadata = json_match(reader, "filter.metadata")?;
         }
-        let asked = [
-            filter.entity.is_some(),
-            filter.fact.is_some(),
-            filter.scope.is_some(),
-            filter.clock.is_some(),
-            filter.tags_any.is_some(),
-            filter.tags_all.is_some(),
-            filter.payload.is_some(),
-            filter.metadata.is_some(),
+        let found = [
+            (filter_has::ENTITY, filter.entity.is_some()),
+            (filter_has::FACT, filter.fact.is_some()),
+            (filter_has::SCOPE, filter.scope.is_some()),
+            (filter_has::CLOCK, filter.clock.is_some()),
+            (filter_has::ANY_TAG, filter.tags_any.is_some()),
+            (filter_has::ALL_TAGS, filter.tags_all.is_some()),
+            (filter_has::PAYLOAD, filter.payload.is_some()),
+            (filter_has::METADATA, filter.metadata.is_some()),
         ];
-        let complete =
-            asked.iter().enumerate().all(|(bit, have)| (present & 1 << bit != 0) == *have);
+        let complete = found.iter().all(|(bit, has)| (present & bit != 0) == *has);
         Ok(complete.then_some(filter))
     }
 
@@ -213,35 +213,39 @@ impl Filter {
         out.push(0);
         let mut present = 0;
         if let Some(patterns) = &self.entity {
-            present |= 1;
+            present |= filter_has::ENTITY;
             put_patterns(out, patterns);
         }
         if let Some(facts) = &self.fact {
-            present |= 2;
+            present |= filter_has::FACT;
             put_strings(out, facts);
         }
         if let Some(patterns) = &self.scope {
-            present |= 4;
+            present |= filter_has::SCOPE;
             put_patterns(out, patterns);
         }
         if let Some(range) = &self.clock {
-            present |= 8;
+            present |= filter_has::CLOCK;
             let ends = [&range.from, &range.to, &range.before];
-            let bits = ends.iter().enumerate().map(|(i, end)| u8::from(end.is_some()) << i);
-            out.push(bits.sum());
+            let bits = [range_has::FROM, range_has::TO, range_has::BEFORE];
+            out.push(
+                ends.iter().zip(bits).filter(|(end, _)| end.is_some()).map(|(_, bit)| bit).sum(),
+            );
             for end in ends.into_iter().flatten() {
                 put_bytes32(out, end);
             }
         }
         if let Some(tags) = &self.tags_any {
-            present |= 16;
+            present |= filter_has::ANY_TAG;
             put_strings(out, tags);
         }
         if let Some(tags) = &self.tags_all {
-            present |= 32;
+            present |= filter_has::ALL_TAGS;
             put_strings(out, tags);
         }
-        for (bit, wanted) in [(64, &self.payload), (128, &self.metadata)] {
+        for (bit, wanted) in
+            [(filter_has::PAYLOAD, &self.payload), (filter_has::METADATA, &self.metadata)]
+        {
             if let Some(wanted) = wanted {
                 present |= bit;
                 put_bytes32(out, wanted.json().as_bytes());
@@ -282,10 +286,10 @@ fn pattern(
 ) -> Result<Option<Pattern>> {
     let (Some(kind), Some(text)) = (reader.u8(), string(reader)) else { return Ok(None) };
     Ok(match kind {
-        0 => Some(parse(&text)?),
-        1 => Some(Pattern::Exact(text)),
-        2 => Some(Pattern::Prefix(text)),
-        3 => Some(Pattern::Below(text)),
+        pattern_kind::WRITTEN => Some(parse(&text)?),
+        pattern_kind::EXACT => Some(Pattern::Exact(text)),
+        pattern_kind::PREFIX => Some(Pattern::Prefix(text)),
+        pattern_kind::BELOW => Some(Pattern::Below(text)),
         _ => None,
     })
 }
@@ -312,7 +316,11 @@ fn clock_range(reader: &mut Reader<'_>) -> Option<ClockRange> {
     let mut end = |bit: u8| -> Option<Option<Vec<u8>>> {
         if present & bit == 0 { Some(None) } else { Some(Some(reader.bytes32()?.to_vec())) }
     };
-    Some(ClockRange { from: end(1)?, to: end(2)?, before: end(4)? })
+    Some(ClockRange {
+        from: end(range_has::FROM)?,
+        to: end(range_has::TO)?,
+        before: end(range_has::BEFORE)?,
+    })
 }
 
 fn put_strings(out: &mut Vec<u8>, strings: &[String]) {
@@ -326,9 +334,9 @@ fn put_patterns(out: &mut Vec<u8>, patterns: &[Pattern]) {
     put_u32(out, patterns.len() as u32);
     for pattern in patterns {
         out.push(match pattern {
-            Pattern::Exact(_) => 1,
-            Pattern::Prefix(_) => 2,
-            Pattern::Below(_) => 3,
+            Pattern::Exact(_) => pattern_kind::EXACT,
+            Pattern::Prefix(_) => pattern_kind::PREFIX,
+            Pattern::Below(_) => pattern_kind::BELOW,
         });
         put_bytes32(out, pattern.prefix().as_bytes());
     }

@@ -38,6 +38,7 @@ pub mod fs;
 mod host;
 mod index;
 mod json;
+pub mod layouts;
 pub mod limits;
 mod log;
 mod name_map;

@@ -1,12 +1,19 @@
 //! Submissions: appends packed into bytes. One call carries all appends that a caller has, and
 //! nothing is allocated for an event before the writer looks at it.
 
+mod builder;
+
+pub use builder::SubmissionBuilder;
+
 use crate::chain::MetadataKind;
-use crate::codec::{Reader, patch, put_bytes32, put_f64, put_u32};
+use crate::codec::{Reader, f64_at, u8_at, u16_at, u32_at};
 use crate::derived_id::is_derived;
 use crate::error::{Error, Expected, Result};
 use crate::event::NewEvent;
 use crate::filter::{Filter, too_many};
+use crate::layouts::{
+    append, append_flag, durability, event, event_flag, expect, payload_kind, stamp,
+};
 use crate::limits::{APPEND_MAX_EVENTS, FILTER_MAX_ITEMS, PAYLOAD_HARD_MAX_BYTES, POSITION_MAX};
 
 /// The moment at which an append counts as done.
@@ -75,9 +82,12 @@ pub(crate) struct Stamp {
 
 impl Stamp {
     fn read(reader: &mut Reader<'_>, is_repeated: bool) -> Option<Self> {
-        let (mark, from) = (position(reader.f64()?)?, position(reader.f64()?)?);
-        let payload_max = u64::from(reader.u32()?).min(PAYLOAD_HARD_MAX_BYTES);
-        let durability = durability_from(reader.array::<4>()?[0]);
+        let bytes = reader.take(stamp::BYTES)?;
+        let mark = position(f64_at(bytes, stamp::MARK))?;
+        let from = position(f64_at(bytes, stamp::FROM))?;
+        let payload_max =
+            u64::from(u32_at(bytes, stamp::MAX_PAYLOAD_BYTES)).min(PAYLOAD_HARD_MAX_BYTES);
+        let durability = durability_from(u8_at(bytes, stamp::DURABILITY));
         let payload_max = Some(payload_max).filter(|max| *max > 0);
         (mark <= MARK_MASK).then_some(Self { mark, from, is_repeated, payload_max, durability })
     }
@@ -85,15 +95,6 @@ impl Stamp {
 
 /// The bits of an id that a mark takes.
 pub(crate) const MARK_MASK: u64 = (1 << 48) - 1;
-/// Flags of an append.
-const ONCE: u16 = 1;
-const STAMPED: u16 = 2;
-const REPEATED: u16 = 4;
-
-/// Bytes of an append before its variable parts.
-const FIXED_LEN: usize = 32;
-/// Bytes of an event before its strings.
-const EVENT_FIXED_LEN: usize = 60;
 
 /// Splits a submission into its appends, and returns the sequence number and the bytes of each.
 /// Checks every length.
@@ -101,11 +102,11 @@ pub(crate) fn split(submission: &[u8]) -> Option<Vec<(u32, std::ops::Range<usize
     let mut parts = Vec::new();
     let mut at = 0;
     while at < submission.len() {
-        let mut reader = Reader::new(submission.get(at..)?);
-        let length = reader.u32()? as usize;
-        let sequence = reader.u32()?;
+        let rest = submission.get(at..)?;
+        let length = u32_at(rest, append::LENGTH) as usize;
+        let sequence = u32_at(rest, append::SEQUENCE);
         let end = at.checked_add(length)?;
-        if length < FIXED_LEN || end > submission.len() {
+        if length < append::BYTES || end > submission.len() {
             return None;
         }
         parts.push((sequence, at..end));
@@ -117,7 +118,7 @@ pub(crate) fn split(submission: &[u8]) -> Option<Vec<(u32, std::ops::Range<usize
 /// Writes the length of an append, put together from parts, into its header.
 pub fn set_length(append: &mut [u8]) {
     let bytes = u32::try_from(append.len()).unwrap_or(u32::MAX);
-    if let Some(length) = append.first_chunk_mut() {
+    if let Some(length) = append.get_mut(append::LENGTH..).and_then(<[u8]>::first_chunk_mut) {
         *length = bytes.to_le_bytes();
     }
 }
@@ -138,21 +139,20 @@ impl<'a> Append<'a> {
 
     fn fields(bytes: &'a [u8]) -> Result<Option<Self>> {
         let mut reader = Reader::new(bytes);
-        let Some(fixed) = reader.take(FIXED_LEN) else {
+        let Some(fixed) = reader.take(append::BYTES) else {
             return Ok(None);
         };
-        let mut fixed = Reader::new(fixed.get(8..).unwrap_or_default());
-        let number = fixed.u8().unwrap_or(0);
+        let number = u8_at(fixed, append::DURABILITY);
         let durability = durability_from(number);
-        if number != 0 && durability.is_none() {
+        if number != durability::NOT_GIVEN && durability.is_none() {
             return Ok(None);
         }
-        let kind = fixed.u8().unwrap_or(0);
-        let flags = fixed.u16().unwrap_or(0);
-        let version = fixed.f64().unwrap_or(0.0);
-        let events = fixed.u32().unwrap_or(0) as usize;
-        let by_entity = fixed.u32().unwrap_or(0) as usize;
-        let conditions = fixed.u32().unwrap_or(0) as usize;
+        let kind = u8_at(fixed, append::EXPECT_KIND);
+        let flags = u16_at(fixed, append::FLAGS);
+        let version = f64_at(fixed, append::EXPECT_VERSION);
+        let events = u32_at(fixed, append::EVENT_COUNT) as usize;
+        let by_entity = u32_at(fixed, append::EXPECT_COUNT) as usize;
+        let conditions = u32_at(fixed, append::CONDITION_COUNT) as usize;
         if events > APPEND_MAX_EVENTS {
             let (limit, actual) = (APPEND_MAX_EVENTS as u64, events as u64);
             return Err(Error::LimitExceeded {
@@ -182,15 +182,17 @@ impl<'a> Append<'a> {
             };
             unless.push(condition);
         }
-        let mut list = Vec::with_capacity(events.min(reader.remaining() / EVENT_FIXED_LEN));
+        let mut list = Vec::with_capacity(events.min(reader.remaining() / event::BYTES));
         for index in 0..events {
             let Some(event) = read_event(&mut reader, index)? else {
                 return Ok(None);
             };
             list.push(event);
         }
-        let is_stamped = flags & STAMPED != 0;
-        let stamp = is_stamped.then(|| Stamp::read(&mut reader, flags & REPEATED != 0)).flatten();
+        let is_stamped = flags & append_flag::STAMPED != 0;
+        let stamp = is_stamped
+            .then(|| Stamp::read(&mut reader, flags & append_flag::REPEATED != 0))
+            .flatten();
         let complete = reader.remaining() == 0 && stamp.is_some() == is_stamped;
         Ok(complete.then_some(Self {
             events: list,
@@ -198,7 +200,7 @@ impl<'a> Append<'a> {
             expected_by_entity,
             unless,
             durability,
-            once: flags & ONCE != 0,
+            once: flags & append_flag::ONCE != 0,
             stamp,
         }))
     }
@@ -268,9 +270,9 @@ impl<'a> Append<'a> {
 
 fn durability_from(number: u8) -> Option<Durability> {
     match number {
-        1 => Some(Durability::Sync),
-        2 => Some(Durability::Interval),
-        3 => Some(Durability::None),
+        durability::SYNC => Some(Durability::Sync),
+        durability::INTERVAL => Some(Durability::Interval),
+        durability::NONE => Some(Durability::None),
         _ => None,
     }
 }
@@ -281,11 +283,11 @@ fn expected_from(
     argument: impl Fn() -> String,
 ) -> Result<Option<Expected>> {
     Ok(Some(match kind {
-        0 => return Ok(None),
-        1 => Expected::Any,
-        2 => Expected::None,
-        3 => Expected::Exists,
-        4 => Expected::Version(position(version).ok_or_else(|| {
+        expect::NOT_GIVEN => return Ok(None),
+        expect::ANY => Expected::Any,
+        expect::NONE => Expected::None,
+        expect::EXISTS => Expected::Exists,
+        expect::VERSION => Expected::Version(position(version).ok_or_else(|| {
             Error::invalid(argument(), "is not a version: an integer from 0 to 2^53 - 1")
         })?),
         _ => return Err(Error::invalid(argument(), "is of no known kind")),
@@ -344,48 +346,46 @@ fn read_condition(reader: &mut Reader<'_>) -> Result<Option<Condition>> {
 }
 
 fn read_event<'a>(reader: &mut Reader<'a>, index: usize) -> Result<Option<NewEvent<'a>>> {
-    let Some(fixed) = reader.take(EVENT_FIXED_LEN) else {
+    let Some(fixed) = reader.take(event::BYTES) else {
         return Ok(None);
     };
-    let mut fixed = Reader::new(fixed);
-    let flags = fixed.u8().unwrap_or(0);
-    let kind = fixed.u8().and_then(MetadataKind::from_number);
-    let expect_kind = fixed.u8().unwrap_or(0);
-    let numbered_type = numbered_type(fixed.u8().unwrap_or(0));
-    let mut length = || fixed.u32().unwrap_or(0) as usize;
-    let [entity, fact, scope, clock, content_type, tags, metadata, payload] =
-        std::array::from_fn(|_| length());
-    let version = fixed.f64().unwrap_or(0.0);
-    let id = fixed.array::<16>().unwrap_or_default();
+    let flags = u8_at(fixed, event::FLAGS);
+    let kind = MetadataKind::from_number(u8_at(fixed, event::METADATA_KIND));
+    let expect_kind = u8_at(fixed, event::EXPECT_KIND);
+    let numbered_type = numbered_type(u8_at(fixed, event::USUAL_TYPE));
+    let length = |at| u32_at(fixed, at) as usize;
+    let version = f64_at(fixed, event::EXPECT_VERSION);
+    let id = fixed.get(event::ID..).and_then(<[u8]>::first_chunk).copied();
     let argument = || format!("events[{index}].expect");
     let expected = expected_from(expect_kind, version, argument)?;
     Ok((|| {
         Some(NewEvent {
-            entity: read_text(reader, entity)?,
-            fact: read_text(reader, fact)?,
-            scope: read_text(reader, scope)?,
-            clock: Some(reader.take(clock)?).filter(|_| flags & 1 != 0),
-            id: Some(id).filter(|_| flags & 2 != 0),
-            content_type: match read_text(reader, content_type)? {
+            entity: read_text(reader, length(event::ENTITY_LENGTH))?,
+            fact: read_text(reader, length(event::FACT_LENGTH))?,
+            scope: read_text(reader, length(event::SCOPE_LENGTH))?,
+            clock: Some(reader.take(length(event::CLOCK_LENGTH))?)
+                .filter(|_| flags & event_flag::CLOCK_GIVEN != 0),
+            id: id.filter(|_| flags & event_flag::ID_GIVEN != 0),
+            content_type: match read_text(reader, length(event::CONTENT_TYPE_LENGTH))? {
                 "" => numbered_type?,
                 given => given,
             },
-            tags: read_tags(reader, tags)?,
+            tags: read_tags(reader, length(event::TAG_COUNT))?,
             metadata_kind: kind?,
-            metadata: reader.take(metadata)?,
-            payload: reader.take(payload)?,
+            metadata: reader.take(length(event::METADATA_LENGTH))?,
+            payload: reader.take(length(event::PAYLOAD_LENGTH))?,
             expected,
         })
     })())
 }
 
-/// Content types with a number, which need not be spelled out; 0 is none.
+/// Content types with a number, which need not be spelled out.
 fn numbered_type(number: u8) -> Option<&'static str> {
     match number {
-        0 => Some(""),
-        1 => Some("application/json"),
-        2 => Some("text/plain"),
-        3 => Some("application/octet-stream"),
+        payload_kind::NONE => Some(""),
+        payload_kind::JSON => Some("application/json"),
+        payload_kind::TEXT => Some("text/plain"),
+        payload_kind::BYTES => Some("application/octet-stream"),
         _ => None,
     }
 }
@@ -395,102 +395,4 @@ fn read_tags<'a>(reader: &mut Reader<'a>, count: usize) -> Option<Vec<&'a str>> 
         return None;
     }
     (0..count).map(|_| std::str::from_utf8(reader.bytes32()?).ok()).collect()
-}
-
-/// Packs appends as [`Append::decode`] reads them.
-#[derive(Debug, Default)]
-pub struct SubmissionBuilder {
-    bytes: Vec<u8>,
-}
-
-impl SubmissionBuilder {
-    /// An empty submission.
-    pub fn new() -> Self {
-        Self::default()
-    }
-
-    /// Adds an append. `sequence` comes back with its outcome.
-    pub fn push(&mut self, sequence: u32, events: &[NewEvent<'_>], options: &AppendOptions) {
-        let out = &mut self.bytes;
-        let start = out.len();
-        put_u32(out, 0);
-        put_u32(out, sequence);
-        out.push(match options.durability {
-            None => 0,
-            Some(Durability::Sync) => 1,
-            Some(Durability::Interval) => 2,
-            Some(Durability::None) => 3,
-        });
-        let (kind, version) = expected_to(options.expected);
-        out.extend_from_slice(&[kind, u8::from(options.once), 0]);
-        put_f64(out, version);
-        put_u32(out, events.len() as u32);
-        put_u32(out, options.expected_by_entity.len() as u32);
-        put_u32(out, options.unless.len() as u32);
-        for (entity, expected) in &options.expected_by_entity {
-            put_bytes32(out, entity.as_bytes());
-            let (kind, version) = expected_to(Some(*expected));
-            out.push(kind);
-            put_f64(out, version);
-        }
-        for condition in &options.unless {
-            put_f64(out, condition.after.map_or(-1.0, |after| after as f64));
-            put_u32(out, condition.filters.len() as u32);
-            for filter in &condition.filters {
-                filter.encode(out);
-            }
-        }
-        for event in events {
-            push_event(out, event);
-        }
-        let length = (out.len() - start) as u32;
-        patch(out, start, &length.to_le_bytes());
-    }
-
-    /// The packed bytes.
-    pub fn finish(self) -> Vec<u8> {
-        self.bytes
-    }
-}
-
-fn expected_to(expected: Option<Expected>) -> (u8, f64) {
-    match expected {
-        None => (0, 0.0),
-        Some(Expected::Any) => (1, 0.0),
-        Some(Expected::None) => (2, 0.0),
-        Some(Expected::Exists) => (3, 0.0),
-        Some(Expected::Version(version)) => (4, version as f64),
-    }
-}
-
-fn push_event(out: &mut Vec<u8>, event: &NewEvent<'_>) {
-    let (kind, version) = expected_to(event.expected);
-    let flags = u8::from(event.clock.is_some()) | u8::from(event.id.is_some()) << 1;
-    out.extend_from_slice(&[flags, event.metadata_kind.number(), kind, 0]);
-    let clock = event.clock.unwrap_or_default();
-    let lengths = [
-        event.entity.len(),
-        event.fact.len(),
-        event.scope.len(),
-        clock.len(),
-        event.content_type.len(),
-        event.tags.len(),
-        event.metadata.len(),
-        event.payload.len(),
-    ];
-    for length in lengths {
-        put_u32(out, length as u32);
-    }
-    put_f64(out, version);
-    out.extend_from_slice(&event.id.unwrap_or_default());
-    for text in [event.entity, event.fact, event.scope] {
-        out.extend_from_slice(text.as_bytes());
-    }
-    out.extend_from_slice(clock);
-    out.extend_from_slice(event.content_type.as_bytes());
-    for tag in &event.tags {
-        put_bytes32(out, tag.as_bytes());
-    }
-    out.extend_from_slice(event.metadata);
-    out.extend_from_slice(event.payload);
 }

@@ -7,15 +7,17 @@ use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 
 use common::{append, event, packed, small};
+use tetralog_core::layouts::{self, append_flag, stamp};
 use tetralog_core::{AppendOptions, Expected, Outcome, OutcomeSink, Receipt, Store, set_length};
 
 /// An append of two events to a new entity, as a sender stamps it.
 fn stamped(entity: &str, mark: u32, is_repeated: bool) -> Vec<u8> {
     let options = AppendOptions { expected: Some(Expected::None), ..AppendOptions::default() };
     let mut bytes = packed(&[event(entity, "made", b""), event(entity, "paid", b"")], &options);
-    bytes[10] |= if is_repeated { 6 } else { 2 };
-    bytes.extend(f64::from(mark).to_le_bytes());
-    bytes.extend([0; 16]);
+    let flags = append_flag::STAMPED | if is_repeated { append_flag::REPEATED } else { 0 };
+    bytes[layouts::append::FLAGS] |= flags as u8;
+    let mark = f64::from(mark).to_le_bytes();
+    bytes.extend(layouts::packed::<{ stamp::BYTES }>(&[(stamp::MARK, &mark)]));
     set_length(&mut bytes);
     bytes
 }

@@ -1,8 +1,9 @@
 //! Converts errors, reports and outcomes for JavaScript.
 
 use serde_json::{Value, json};
+use tetralog_core::layouts::{outcome, outcome_status, packed};
 use tetralog_core::{
-    Backup, Damage, Error, Expected, OpenProgress, Outcome, StateReport, StoreStats,
+    Backup, Damage, Error, Expected, OpenProgress, Outcome, Receipt, StateReport, StoreStats,
     VerifyProgress, VerifyReport, Written, format_uuid,
 };
 
@@ -147,57 +148,55 @@ pub fn report_json(
 
 /// Packs outcomes one after another, for `src/append/append-queue.ts`.
 pub fn pack_outcomes(outcomes: &[(u32, Outcome)]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(outcomes.len() * 56);
+    let mut out = Vec::with_capacity(outcomes.len() * outcome::EACH_VERSION);
     for (sequence, outcome) in outcomes {
         pack_outcome(&mut out, *sequence, outcome);
     }
     out
 }
 
-/// Packs an outcome:
-///
-/// - length of the packed outcome (u32), sequence number of the append (u32), status (u8), three zeros, number of
-///   events (u32);
-/// - for a receipt, status 0 (new), 1 (duplicate) or 3 (duplicate of events that were deleted): first and last position, first and last version (f64 each, -1
-///   for none), number of single versions (u32), seconds by which the recorded time is ahead, the single versions (f64
-///   each);
-/// - for an error, status 2: length (u32) and text of its JSON.
-fn pack_outcome(out: &mut Vec<u8>, sequence: u32, outcome: &Outcome) {
-    let start = out.len();
-    let (status, count) = match outcome {
-        Ok(receipt) if receipt.deleted => (3, receipt.count),
-        Ok(receipt) => (u8::from(receipt.duplicate), receipt.count),
-        Err(_) => (2, 0),
-    };
-    out.extend_from_slice(&[0; 4]);
-    out.extend_from_slice(&sequence.to_le_bytes());
-    out.extend_from_slice(&[status, 0, 0, 0]);
-    out.extend_from_slice(&count.to_le_bytes());
-    match outcome {
-        Ok(receipt) => {
-            let number = |n: Option<u64>| n.map_or(-1.0, |n| n as f64);
-            for n in [
-                receipt.positions.map(|p| p.0),
-                receipt.positions.map(|p| p.1),
-                receipt.versions.map(|v| v.0),
-                receipt.versions.map(|v| v.1),
-            ] {
-                out.extend_from_slice(&number(n).to_le_bytes());
-            }
-            out.extend_from_slice(&(receipt.each_version.len() as u32).to_le_bytes());
-            out.extend_from_slice(&receipt.recorded_ahead_s.to_le_bytes());
-            for version in &receipt.each_version {
-                out.extend_from_slice(&(*version as f64).to_le_bytes());
-            }
-        }
+fn pack_outcome(out: &mut Vec<u8>, sequence: u32, result: &Outcome) {
+    match result {
+        Ok(receipt) => pack_receipt(out, sequence, receipt),
         Err(error) => {
             let text = error_json(error).to_string();
-            out.extend_from_slice(&(text.len() as u32).to_le_bytes());
+            out.extend_from_slice(&packed::<{ outcome::ERROR }>(&[
+                (outcome::LENGTH, &((outcome::ERROR + text.len()) as u32).to_le_bytes()),
+                (outcome::SEQUENCE, &sequence.to_le_bytes()),
+                (outcome::STATUS, &[outcome_status::ERROR]),
+                (outcome::ERROR_LENGTH, &(text.len() as u32).to_le_bytes()),
+            ]));
             out.extend_from_slice(text.as_bytes());
         }
     }
-    let length = (out.len() - start) as u32;
-    if let Some(target) = out.get_mut(start..start + 4) {
-        target.copy_from_slice(&length.to_le_bytes());
+}
+
+fn pack_receipt(out: &mut Vec<u8>, sequence: u32, receipt: &Receipt) {
+    let status = match (receipt.deleted, receipt.duplicate) {
+        (true, _) => outcome_status::DELETED,
+        (false, true) => outcome_status::DUPLICATE,
+        (false, false) => outcome_status::NEW,
+    };
+    let numbers = |both: Option<(u64, u64)>| {
+        both.map_or([-1.0; 2], |(first, last)| [first as f64, last as f64]).map(f64::to_le_bytes)
+    };
+    let [position, last_position] = numbers(receipt.positions);
+    let [version, last_version] = numbers(receipt.versions);
+    let versions = receipt.each_version.len();
+    let length = outcome::EACH_VERSION + versions * size_of::<f64>();
+    out.extend_from_slice(&packed::<{ outcome::EACH_VERSION }>(&[
+        (outcome::LENGTH, &(length as u32).to_le_bytes()),
+        (outcome::SEQUENCE, &sequence.to_le_bytes()),
+        (outcome::STATUS, &[status]),
+        (outcome::EVENT_COUNT, &receipt.count.to_le_bytes()),
+        (outcome::POSITION, &position),
+        (outcome::LAST_POSITION, &last_position),
+        (outcome::VERSION, &version),
+        (outcome::LAST_VERSION, &last_version),
+        (outcome::VERSION_COUNT, &(versions as u32).to_le_bytes()),
+        (outcome::SECONDS_AHEAD, &receipt.recorded_ahead_s.to_le_bytes()),
+    ]));
+    for version in &receipt.each_version {
+        out.extend_from_slice(&(*version as f64).to_le_bytes());
     }
 }

@@ -2,6 +2,7 @@
 // repetition is known at any age and in any process, and is compared with the stored events.
 import { appendOnce } from '../../append/once.js'
 import { invalidArgument } from '../../engine/errors.js'
+import { PAYLOAD_KIND } from '../../engine/layouts.js'
 import { partsOf } from '../../event-log.js'
 import { stringifyJson } from '../../platform.js'
 import { storedFields } from '../../read/event.js'
@@ -10,7 +11,6 @@ import { jsonLine } from '../../transfer/format.js'
 import { inOneLine } from '../../transfer/json-text.js'
 import type { AppendOptions, Bytes, NewEvent, Receipt, RecordedEvent } from '../../types.js'
 import { JsonText } from '../../values/json.js'
-import { KIND_BYTES, KIND_JSON, KIND_NONE, KIND_TEXT } from '../../values/payload.js'
 import { readPosted } from './bodies.js'
 import { numberOrText } from './parameters.js'
 import { Refusal } from './problem.js'
@@ -98,9 +98,9 @@ function isSame(given: NewEvent, stored: RecordedEvent): boolean {
 }
 
 function kindOfValue(value: unknown): number {
-  if (value === undefined) return KIND_NONE
-  if (value instanceof JsonText) return KIND_JSON
-  return typeof value === 'string' ? KIND_TEXT : KIND_BYTES
+  if (value === undefined) return PAYLOAD_KIND.none
+  if (value instanceof JsonText) return PAYLOAD_KIND.json
+  return typeof value === 'string' ? PAYLOAD_KIND.text : PAYLOAD_KIND.bytes
 }
 
 function isSameValue(given: unknown, stored: Bytes): boolean {

@@ -4,6 +4,7 @@
 mod lanes;
 
 use crate::codec::{put_u32, put_u64};
+use crate::layouts::metadata_kind;
 
 pub(crate) use lanes::{BLOCK, LANES, Lanes};
 
@@ -35,17 +36,17 @@ impl MetadataKind {
     /// Number of the kind, on disk and in packed batches.
     pub(crate) fn number(self) -> u8 {
         match self {
-            Self::None => 0,
-            Self::Bytes => 1,
-            Self::Json => 2,
+            Self::None => metadata_kind::NONE,
+            Self::Bytes => metadata_kind::BYTES,
+            Self::Json => metadata_kind::JSON,
         }
     }
 
     pub(crate) fn from_number(number: u8) -> Option<Self> {
         match number {
-            0 => Some(Self::None),
-            1 => Some(Self::Bytes),
-            2 => Some(Self::Json),
+            metadata_kind::NONE => Some(Self::None),
+            metadata_kind::BYTES => Some(Self::Bytes),
+            metadata_kind::JSON => Some(Self::Json),
             _ => None,
         }
     }

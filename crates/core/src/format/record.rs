@@ -19,7 +19,7 @@ use crate::limits::CLOCK_MAX_BYTES;
 // Then come references to strings, the entity's name first, and the other fields, in the order in
 // which `Record::parse` reads them.
 const LENGTH_AT: usize = 4;
-pub(crate) const LINK_AT: usize = 8;
+pub(crate) const LINK_AT: usize = crate::layouts::record::LINK;
 const DISTANCE_AT: usize = LINK_AT + 32;
 const FLAGS_AT: usize = DISTANCE_AT + 4;
 const FIXED_LEN: usize = FLAGS_AT + 1;

@@ -3,21 +3,8 @@
 //! A batch has copies of the records as they stand in the log, and a row for each event that says
 //! where its fields are. Nothing in a batch points into mapped memory.
 //!
-//! A batch consists of:
-//! - the header, which is the number of events (u32), flags (u32), the offsets of the rows and of
-//!   the parts (u32 each; 0 if there are no parts), and the position of the newest event that the
-//!   read sees (f64; -1 in an empty log);
-//! - the records, padded to a multiple of 8;
-//! - a row for each event, in the order of [`row`];
-//! - the links that the events follow, 32 bytes each, if [`FLAG_PREVIOUS_LINKS`] is set;
-//! - for a follower, parts: the position up to which each goes (f64; -1 before the first event), the
-//!   number of events up to its end (u32), and a zero (u32);
-//! - for a follower, gaps between events: the position of the last event that it never gets (f64), a
-//!   zero (u32), and the number of these events (u32);
-//! - the [`super::supplement`], if [`FLAG_WHOLE`] is set.
-//!
 //! Parts of a fixed size come last, so that the records are copied once, from the log to the buffer
-//! that is handed over. `src/read/batch.ts` reads the same layout.
+//! that is handed over. [`batch`] has the layout.
 
 use parking_lot::Mutex;
 
@@ -27,30 +14,12 @@ use super::parts::{self, Gap, Part};
 use super::source::Source;
 use super::supplement::Supplement;
 use crate::chain::{Hash, MetadataKind};
-use crate::codec::{Reader, patch, u32_at};
+use crate::codec::{f64_at, patch, u32_at};
 use crate::error::Result;
 use crate::format::record::{self, Kept, Record};
+use crate::layouts::{batch, batch_flag, packed, part, row, row_flag};
 use crate::segment::Segment;
 use crate::submission;
-
-const HEADER_LEN: usize = 24;
-const COUNT_AT: usize = 0;
-const FLAGS_AT: usize = 4;
-const ROWS_AT: usize = 8;
-const PARTS_AT: usize = 12;
-const NEWEST_AT: usize = 16;
-const ROW_LEN: usize = 64;
-/// Offset of the record's offset in a row.
-const RECORD_AT: usize = 44;
-/// Flag: the links that the events follow stand after the rows.
-const FLAG_PREVIOUS_LINKS: u32 = 1;
-/// Flag: the read ends with this batch.
-pub(super) const FLAG_LAST: u32 = 2;
-/// Flag: the batch ends with a supplement.
-const FLAG_WHOLE: u32 = 4;
-
-/// Flag beside the kind of the metadata: payload or metadata were redacted.
-const REDACTED: u8 = 0x80;
 
 /// Most memory that a builder keeps from one short batch to the next.
 const KEPT_MAX: usize = 128 << 10;
@@ -108,7 +77,7 @@ impl BatchBuilder {
         self.out = buffer;
         self.out.clear();
         self.out.reserve(capacity);
-        self.out.resize(HEADER_LEN, 0);
+        self.out.resize(batch::BYTES, 0);
     }
 
     /// Begins a short batch in memory that the builder keeps.
@@ -141,8 +110,8 @@ impl BatchBuilder {
 
     /// Position of the last event in the batch.
     pub(super) fn last_position(&self) -> Option<u64> {
-        let row = self.rows.len().checked_sub(ROW_LEN)?;
-        submission::position(Reader::new(self.rows.get(row..)?).f64()?)
+        let row = self.rows.len().checked_sub(row::BYTES)?;
+        submission::position(f64_at(&self.rows, row + row::POSITION))
     }
 
     /// Adds the event whose record has these bytes. Definitions within `checked` are not checked
@@ -184,8 +153,8 @@ impl BatchBuilder {
         }
         self.check_definitions(segment, record, &CheckedFrames::default())?;
         let length = bytes.len().next_multiple_of(8);
-        let Some(target) = memory.get_mut(..length + ROW_LEN) else {
-            return Ok(Put::NoRoom(length + ROW_LEN));
+        let Some(target) = memory.get_mut(..length + row::BYTES) else {
+            return Ok(Put::NoRoom(length + row::BYTES));
         };
         patch(target, 0, bytes);
         patch(target, length, &row(segment, record, stamp, at, bytes.len()));
@@ -217,14 +186,14 @@ impl BatchBuilder {
 
     /// Number of events so far.
     pub(super) fn count(&self) -> usize {
-        self.rows.len() / ROW_LEN
+        self.rows.len() / row::BYTES
     }
 
     /// The n-th event so far.
     pub(super) fn event(&self, nth: usize) -> Option<parts::Row> {
-        let row = self.rows.get(nth * ROW_LEN..)?;
-        let position = submission::position(Reader::new(row).f64()?)?;
-        let record = self.out.get(u32_at(row, RECORD_AT) as usize..)?;
+        let row = self.rows.get(nth * row::BYTES..)?.get(..row::BYTES)?;
+        let position = submission::position(f64_at(row, row::POSITION))?;
+        let record = self.out.get(u32_at(row, row::RECORD) as usize..)?;
         Some(parts::Row { position, ends_append: record::preview_end(record) })
     }
 
@@ -238,9 +207,11 @@ impl BatchBuilder {
         let parts = parts.iter().map(|part| (part.next as f64 - 1.0, part.events as u32, 0));
         let gaps = gaps.iter().map(|gap| (gap.last as f64, 0, gap.events));
         for (position, events, missed) in parts.chain(gaps) {
-            self.parts.extend_from_slice(&position.to_le_bytes());
-            self.parts.extend_from_slice(&events.to_le_bytes());
-            self.parts.extend_from_slice(&missed.to_le_bytes());
+            self.parts.extend_from_slice(&packed::<{ part::BYTES }>(&[
+                (part::POSITION, &position.to_le_bytes()),
+                (part::END, &events.to_le_bytes()),
+                (part::MISSED, &missed.to_le_bytes()),
+            ]));
         }
     }
 
@@ -265,18 +236,19 @@ impl BatchBuilder {
         out.extend_from_slice(&self.previous_links);
         let parts_at = if self.parts.is_empty() { 0 } else { out.len() };
         out.extend_from_slice(&self.parts);
-        let links = if self.previous_links.is_empty() { 0 } else { FLAG_PREVIOUS_LINKS };
-        let mut flags = links | if last { FLAG_LAST } else { 0 };
+        let links = if self.previous_links.is_empty() { 0 } else { batch_flag::PREVIOUS_LINKS };
+        let mut flags = links | if last { batch_flag::LAST } else { 0 };
         if let Some(supplement) = self.supplement.take() {
             supplement.append_to(out);
-            flags |= FLAG_WHOLE;
+            flags |= batch_flag::WHOLE;
         }
-        let count = (self.rows.len() / ROW_LEN) as u32;
-        let offsets = [(ROWS_AT, rows_at as u32), (PARTS_AT, parts_at as u32)];
-        for (at, field) in [(COUNT_AT, count), (FLAGS_AT, flags)].into_iter().chain(offsets) {
+        let count = (self.rows.len() / row::BYTES) as u32;
+        let offsets = [(batch::ROWS_AT, rows_at as u32), (batch::PARTS_AT, parts_at as u32)];
+        for (at, field) in [(batch::COUNT, count), (batch::FLAGS, flags)].into_iter().chain(offsets)
+        {
             patch(out, at, &field.to_le_bytes());
         }
-        patch(out, NEWEST_AT, &(end as f64 - 1.0).to_le_bytes());
+        patch(out, batch::HEAD, &(end as f64 - 1.0).to_le_bytes());
     }
 }
 
@@ -293,43 +265,27 @@ fn row(
     stamp: Stamp,
     start: usize,
     length: usize,
-) -> [u8; ROW_LEN] {
-    let mut row = Row::default();
-    for number in [stamp.position, record.version, stamp.recorded_us] {
-        row.put((number as f64).to_le_bytes());
-    }
-    row.put(segment.serial.to_le_bytes());
-    for reference in strings(record) {
-        row.put(reference.to_le_bytes());
-    }
-    let payload = start + length - record.payload.len();
-    for number in [start, payload, record.payload.len(), record.metadata.len()] {
-        row.put((number as u32).to_le_bytes());
-    }
-    let redacted = if stamp.is_redacted { REDACTED } else { 0 };
-    let kind = record.metadata_kind.number() | redacted;
-    row.put([record.id_at, record.clock.len() as u8, kind, record.tag_count]);
-    row.bytes
-}
-
-/// A row under construction. Its fixed length avoids growing a vector for every field.
-struct Row {
-    bytes: [u8; ROW_LEN],
-    at: usize,
-}
-
-impl Default for Row {
-    fn default() -> Self {
-        Self { bytes: [0; ROW_LEN], at: 0 }
-    }
-}
-
-impl Row {
-    #[inline]
-    fn put<const N: usize>(&mut self, field: [u8; N]) {
-        patch(&mut self.bytes, self.at, &field);
-        self.at += N;
-    }
+) -> [u8; row::BYTES] {
+    let mut row = [0; row::BYTES];
+    patch(&mut row, row::POSITION, &(stamp.position as f64).to_le_bytes());
+    patch(&mut row, row::VERSION, &(record.version as f64).to_le_bytes());
+    patch(&mut row, row::RECORDED_AT_US, &(stamp.recorded_us as f64).to_le_bytes());
+    let mut put = |at: usize, number: u32| patch(&mut row, at, &number.to_le_bytes());
+    put(row::SERIAL, segment.serial);
+    put(row::ENTITY, record.entity);
+    put(row::FACT, record.fact);
+    put(row::SCOPE, record.scope);
+    put(row::CONTENT_TYPE, record.content_type);
+    put(row::RECORD, start as u32);
+    put(row::PAYLOAD_OFFSET, (start + length - record.payload.len()) as u32);
+    put(row::PAYLOAD_LENGTH, record.payload.len() as u32);
+    put(row::METADATA_LENGTH, record.metadata.len() as u32);
+    let redacted = if stamp.is_redacted { row_flag::REDACTED } else { 0 };
+    row[row::ID_AT] = record.id_at;
+    row[row::CLOCK_LENGTH] = record.clock.len() as u8;
+    row[row::METADATA_KIND] = record.metadata_kind.number() | redacted;
+    row[row::TAG_COUNT] = record.tag_count;
+    row
 }
 
 /// The result of writing a single event into memory of the caller.
@@ -405,7 +361,7 @@ impl Batch {
 
     /// Number of events in the batch.
     pub fn len(&self) -> usize {
-        u32_at(&self.bytes, COUNT_AT) as usize
+        u32_at(&self.bytes, batch::COUNT) as usize
     }
 
     /// Whether the batch has no events.
@@ -415,7 +371,7 @@ impl Batch {
 
     /// Whether the read ends with this batch.
     pub fn is_last(&self) -> bool {
-        self.flags() & FLAG_LAST != 0
+        self.flags() & batch_flag::LAST != 0
     }
 
     /// Decodes every event, or fewer than [`Batch::len`] if the bytes are no batch. `source` has to
@@ -431,7 +387,7 @@ impl Batch {
 
     /// The link that the n-th event follows, if the batch has such links. Zeros if it is damaged.
     pub fn previous_link(&self, nth: usize) -> Option<Hash> {
-        if self.flags() & FLAG_PREVIOUS_LINKS == 0 {
+        if self.flags() & batch_flag::PREVIOUS_LINKS == 0 {
             return None;
         }
         let at = self.row(self.len()) + nth * size_of::<Hash>();
@@ -439,12 +395,12 @@ impl Batch {
     }
 
     fn flags(&self) -> u32 {
-        u32_at(&self.bytes, FLAGS_AT)
+        u32_at(&self.bytes, batch::FLAGS)
     }
 
     /// Offset of the n-th row.
     fn row(&self, nth: usize) -> usize {
-        u32_at(&self.bytes, ROWS_AT) as usize + nth * ROW_LEN
+        u32_at(&self.bytes, batch::ROWS_AT) as usize + nth * row::BYTES
     }
 
     fn event(&self, nth: usize, source: &Source) -> Result<Option<BatchEvent>> {
@@ -472,13 +428,11 @@ impl Batch {
 
     /// Position, recorded time, segment's serial number and record of the n-th event.
     fn parsed(&self, nth: usize) -> Option<(u64, u64, u32, Record<'_>)> {
-        let mut row = Reader::new(self.bytes.get(self.row(nth)..)?);
-        let position = submission::position(row.f64()?)?;
-        let _version = row.f64()?;
-        let recorded_us = submission::position(row.f64()?)?;
-        let serial = row.u32()?;
-        let _references = row.take(4 * 4)?;
-        let record = record::bounded(self.bytes.get(row.u32()? as usize..)?)?;
+        let row = self.bytes.get(self.row(nth)..)?.get(..row::BYTES)?;
+        let position = submission::position(f64_at(row, row::POSITION))?;
+        let recorded_us = submission::position(f64_at(row, row::RECORDED_AT_US))?;
+        let serial = u32_at(row, row::SERIAL);
+        let record = record::bounded(self.bytes.get(u32_at(row, row::RECORD) as usize..)?)?;
         Some((position, recorded_us, serial, Record::parse(record)?))
     }
 }

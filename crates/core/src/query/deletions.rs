@@ -2,10 +2,10 @@
 
 use hashbrown::HashSet;
 
-use super::batch::FLAG_LAST;
-use crate::codec::{put_f64, put_u32};
+use super::names::list_header;
 use crate::error::Result;
 use crate::format::forgetting::{Forgetting, Removal};
+use crate::layouts::{deletion_kind, deletion_row, packed};
 use crate::log::View;
 
 /// The deletions that are still to be listed.
@@ -37,27 +37,23 @@ impl DeletionList {
     }
 }
 
-/// Packs deletions, each with whether a compaction has removed its events from the files: their number
-/// (u32), flags (u32), and for each its time, events and entities (f64 each), its id (16 bytes), its kind
-/// (f64): 0 a deletion, 1 a redaction, 2 a retention rule, and whether it is compacted (f64).
+/// Packs deletions, each with whether a compaction has removed its events from the files.
 pub(super) fn pack(rows: &[(Listed, bool)], last: bool) -> Vec<u8> {
-    let mut out = Vec::new();
-    put_u32(&mut out, rows.len() as u32);
-    put_u32(&mut out, if last { FLAG_LAST } else { 0 });
+    let mut out = list_header(rows.len(), last).to_vec();
     for ((recorded_us, block), is_compacted) in rows {
-        for number in [*recorded_us, block.events, block.entities] {
-            put_f64(&mut out, number as f64);
-        }
-        out.extend_from_slice(&block.id);
-        put_f64(
-            &mut out,
-            match block.removal {
-                Removal::Delete => 0.0,
-                Removal::Redact(_) => 1.0,
-                Removal::Expire(_) => 2.0,
-            },
-        );
-        put_f64(&mut out, f64::from(*is_compacted));
+        let kind = match block.removal {
+            Removal::Delete => deletion_kind::DELETE,
+            Removal::Redact(_) => deletion_kind::REDACT,
+            Removal::Expire(_) => deletion_kind::RETENTION,
+        };
+        out.extend_from_slice(&packed::<{ deletion_row::BYTES }>(&[
+            (deletion_row::RECORDED_US, &(*recorded_us as f64).to_le_bytes()),
+            (deletion_row::EVENTS, &(block.events as f64).to_le_bytes()),
+            (deletion_row::ENTITIES, &(block.entities as f64).to_le_bytes()),
+            (deletion_row::ID, &block.id),
+            (deletion_row::KIND, &f64::from(kind).to_le_bytes()),
+            (deletion_row::COMPACTED, &f64::from(*is_compacted).to_le_bytes()),
+        ]));
     }
     out
 }

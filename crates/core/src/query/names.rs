@@ -4,12 +4,12 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::vec::IntoIter;
 
-use super::batch::FLAG_LAST;
 use super::hit::local_range;
 use super::interrupt::Interrupt;
-use crate::codec::{Reader, patch, put_f64, put_u32, u32_at};
+use crate::codec::{f64_at, u32_at};
 use crate::error::Result;
 use crate::index::{Coordinate, Counted, CountedName, NamePage};
+use crate::layouts::{batch_flag, list, name_row, packed};
 use crate::log::View;
 use crate::submission;
 
@@ -17,13 +17,6 @@ use crate::submission;
 const NAMES_AT_ONCE: usize = 4096;
 /// Fewest names requested from one part.
 const NAMES_OF_A_PART: usize = 16;
-
-// The layout of a packed list: number of rows (u32), flags (u32), the rows, the names. A row has
-// the number of events (f64), an entity's newest version and its position (f64 each, or -1), and
-// offset and length of the name (u32 each).
-const HEADER_LEN: usize = 8;
-const ROW_LEN: usize = 32;
-const NAME_AT: usize = 24;
 
 /// A name of a list, with what readers see of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -161,21 +154,30 @@ fn newest(view: &View, entity: &str, mut holders: Vec<usize>) -> Result<Option<(
     Ok(None)
 }
 
+/// Packs the header of a list.
+pub(super) fn list_header(count: usize, last: bool) -> [u8; list::BYTES] {
+    let flags = if last { batch_flag::LAST } else { 0 };
+    packed(&[(list::COUNT, &(count as u32).to_le_bytes()), (list::FLAGS, &flags.to_le_bytes())])
+}
+
 /// Packs a list of names.
 pub(super) fn pack(rows: &[ListedName], last: bool) -> Vec<u8> {
-    let mut out = Vec::with_capacity(HEADER_LEN + rows.len() * 2 * ROW_LEN);
-    put_u32(&mut out, rows.len() as u32);
-    put_u32(&mut out, if last { FLAG_LAST } else { 0 });
+    let mut out = Vec::with_capacity(list::BYTES + rows.len() * 2 * name_row::BYTES);
+    out.extend_from_slice(&list_header(rows.len(), last));
+    let mut start = list::BYTES + rows.len() * name_row::BYTES;
     for ListedName { name, events, newest } in rows {
-        put_f64(&mut out, *events as f64);
-        put_f64(&mut out, newest.map_or(-1.0, |(version, _)| version as f64));
-        put_f64(&mut out, newest.map_or(-1.0, |(_, position)| position as f64));
-        put_u32(&mut out, 0);
-        put_u32(&mut out, name.len() as u32);
+        let (version, position) =
+            newest.map_or((-1.0, -1.0), |(version, position)| (version as f64, position as f64));
+        out.extend_from_slice(&packed::<{ name_row::BYTES }>(&[
+            (name_row::EVENTS, &(*events as f64).to_le_bytes()),
+            (name_row::VERSION, &version.to_le_bytes()),
+            (name_row::POSITION, &position.to_le_bytes()),
+            (name_row::NAME_OFFSET, &(start as u32).to_le_bytes()),
+            (name_row::NAME_LENGTH, &(name.len() as u32).to_le_bytes()),
+        ]));
+        start += name.len();
     }
-    for (nth, ListedName { name, .. }) in rows.iter().enumerate() {
-        let start = out.len() as u32;
-        patch(&mut out, HEADER_LEN + nth * ROW_LEN + NAME_AT, &start.to_le_bytes());
+    for ListedName { name, .. } in rows {
         out.extend_from_slice(name.as_bytes());
     }
     out
@@ -184,12 +186,13 @@ pub(super) fn pack(rows: &[ListedName], last: bool) -> Vec<u8> {
 /// Reads a packed list of names.
 pub fn unpack_names(list: &[u8]) -> Vec<ListedName> {
     let row = |nth: usize| {
-        let mut row = Reader::new(list.get(HEADER_LEN + nth * ROW_LEN..)?);
-        let (events, version) = (submission::position(row.f64()?)?, row.f64()?);
-        let newest = submission::position(version).zip(submission::position(row.f64()?));
-        let (start, length) = (row.u32()? as usize, row.u32()? as usize);
-        let name = list.get(start..start.checked_add(length)?)?;
+        let row = list.get(list::BYTES + nth * name_row::BYTES..)?.get(..name_row::BYTES)?;
+        let number = |at| submission::position(f64_at(row, at));
+        let events = number(name_row::EVENTS)?;
+        let newest = number(name_row::VERSION).zip(number(name_row::POSITION));
+        let start = u32_at(row, name_row::NAME_OFFSET) as usize;
+        let name = list.get(start..)?.get(..u32_at(row, name_row::NAME_LENGTH) as usize)?;
         Some(ListedName { name: String::from_utf8_lossy(name).into_owned(), events, newest })
     };
-    (0..u32_at(list, 0) as usize).map_while(row).collect()
+    (0..u32_at(list, list::COUNT) as usize).map_while(row).collect()
 }

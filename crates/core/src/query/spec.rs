@@ -2,10 +2,11 @@
 
 use std::ops::Range;
 
-use crate::codec::Reader;
+use crate::codec::{Reader, f64_at, u8_at};
 use crate::error::{Error, Result};
 use crate::filter::{Filter, too_many};
 use crate::index::Coordinate;
+use crate::layouts::{coordinate, spec, spec_flag, spec_kind};
 use crate::limits::FILTER_MAX_ITEMS;
 use crate::log::View;
 use crate::submission::position;
@@ -122,9 +123,10 @@ impl ReadSpec {
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         let malformed = || Error::invalid("read", "is malformed");
         let mut reader = Reader::new(bytes);
+        let header = reader.take(spec::BYTES).ok_or_else(malformed)?;
         // NaN stands for a missing number, and -1 for the place before position 0.
-        let number = |name: &str, reader: &mut Reader<'_>| -> Result<Option<i64>> {
-            let value = reader.f64().ok_or_else(malformed)?;
+        let number = |name: &str, at: usize| -> Result<Option<i64>> {
+            let value = f64_at(header, at);
             match position(value) {
                 _ if value.is_nan() => Ok(None),
                 Some(value) => Ok(Some(value.cast_signed())),
@@ -138,14 +140,12 @@ impl ReadSpec {
             }
         };
         let given = |value: Option<i64>| value.and_then(|value| u64::try_from(value).ok());
-        let kind = reader.u8().ok_or_else(malformed)?;
-        let flags = reader.u8().ok_or_else(malformed)?;
-        reader.take(6).ok_or_else(malformed)?;
-        let from = given(number("from", &mut reader)?);
-        let mut after = given(number("after", &mut reader)?);
-        let as_of = number("asOf", &mut reader)?.map(|position| (position + 1).cast_unsigned());
-        let limit = given(number("limit", &mut reader)?);
-        let checkpoint = if flags & 4 != 0 {
+        let (kind, flags) = (u8_at(header, spec::KIND), u8_at(header, spec::FLAGS));
+        let from = given(number("from", spec::FROM)?);
+        let mut after = given(number("after", spec::AFTER)?);
+        let as_of = number("asOf", spec::AS_OF)?.map(|position| (position + 1).cast_unsigned());
+        let limit = given(number("limit", spec::LIMIT)?);
+        let checkpoint = if flags & spec_flag::AFTER_CHECKPOINT != 0 {
             let position = after.take().ok_or_else(malformed)?;
             let link = reader.take(8).and_then(|link| link.first_chunk()).ok_or_else(malformed)?;
             Some(Checkpoint { position, link: *link })
@@ -159,8 +159,12 @@ impl ReadSpec {
         if from.is_some() && (after.is_some() || checkpoint.is_some()) {
             return Err(Error::invalid("options.after", "is given together with from; choose one"));
         }
-        let order = if flags & 2 != 0 { Order::Clock } else { Order::Position };
-        let (backwards, follows, whole) = (flags & 1 != 0, flags & 8 != 0, flags & 16 != 0);
+        let order = if flags & spec_flag::BY_CLOCK != 0 { Order::Clock } else { Order::Position };
+        let (backwards, follows, whole) = (
+            flags & spec_flag::BACKWARDS != 0,
+            flags & spec_flag::FOLLOWS != 0,
+            flags & spec_flag::WHOLE != 0,
+        );
         Ok(Self {
             subject,
             backwards,
@@ -195,9 +199,9 @@ impl ReadSpec {
             std::str::from_utf8(reader.bytes32()?).ok().map(str::to_owned)
         }
         Ok(match kind {
-            0 => Some(Subject::All),
-            1 => text(reader).map(Subject::Stream),
-            2 => match reader.u32() {
+            spec_kind::ALL => Some(Subject::All),
+            spec_kind::STREAM => text(reader).map(Subject::Stream),
+            spec_kind::QUERY => match reader.u32() {
                 Some(count) if count as usize > FILTER_MAX_ITEMS => {
                     return Err(too_many("filters", count));
                 }
@@ -207,12 +211,12 @@ impl ReadSpec {
                 }
                 _ => None,
             },
-            3 => (|| {
+            spec_kind::NAMES => (|| {
                 let of = match reader.u8()? {
-                    0 => Coordinate::Entity,
-                    1 => Coordinate::Fact,
-                    2 => Coordinate::Scope,
-                    3 => Coordinate::Tag,
+                    coordinate::ENTITY => Coordinate::Entity,
+                    coordinate::FACT => Coordinate::Fact,
+                    coordinate::SCOPE => Coordinate::Scope,
+                    coordinate::TAG => Coordinate::Tag,
                     _ => return None,
                 };
                 let prefix = text(reader)?;
@@ -220,7 +224,7 @@ impl ReadSpec {
                 let after = text(reader)?;
                 Some(Subject::Names { of, prefix, after: given.then_some(after) })
             })(),
-            4 => Some(Subject::Deletions),
+            spec_kind::DELETIONS => Some(Subject::Deletions),
             _ => None,
         })
     }

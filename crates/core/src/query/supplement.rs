@@ -1,16 +1,9 @@
 //! The supplement, which makes a batch whole: its events then need nothing of the store.
-//!
-//! It stands at the end of the batch:
-//! - for a follower, the first 8 bytes of the link of the event up to which each part goes;
-//! - the bytes of the strings;
-//! - a row for each string, in the order of its first two fields: the serial number of its segment, its
-//!   reference, and offset and length of its bytes in the batch (u32 each);
-//! - the number of these rows, and the offset of the supplement (u32 each).
 
 use hashbrown::HashSet;
 
-use crate::codec::put_u32;
 use crate::error::Result;
+use crate::layouts::{packed, string_row, supplement};
 use crate::segment::Segment;
 
 /// Collects what the events of a batch refer to.
@@ -51,11 +44,16 @@ impl Supplement {
         out.extend_from_slice(&self.texts);
         self.rows.sort_unstable();
         for [serial, reference, offset, length] in &self.rows {
-            for field in [*serial, *reference, texts_at + offset, *length] {
-                put_u32(out, field);
-            }
+            out.extend_from_slice(&packed::<{ string_row::BYTES }>(&[
+                (string_row::SERIAL, &serial.to_le_bytes()),
+                (string_row::REFERENCE, &reference.to_le_bytes()),
+                (string_row::OFFSET, &(texts_at + offset).to_le_bytes()),
+                (string_row::LENGTH, &length.to_le_bytes()),
+            ]));
         }
-        put_u32(out, self.rows.len() as u32);
-        put_u32(out, start);
+        out.extend_from_slice(&packed::<{ supplement::BYTES }>(&[
+            (supplement::STRING_COUNT, &(self.rows.len() as u32).to_le_bytes()),
+            (supplement::START, &start.to_le_bytes()),
+        ]));
     }
 }
