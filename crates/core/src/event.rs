@@ -1,7 +1,7 @@
 //! An event before it is recorded, and its limits.
 
 use crate::chain::MetadataKind;
-use crate::error::{Error, Expected, Result};
+use crate::error::{Argument, Error, EventField, Expected, Result};
 use crate::limits;
 
 /// An event to append. It borrows its data, so nothing is copied before it goes into a frame.
@@ -52,24 +52,26 @@ impl Default for NewEvent<'_> {
 impl NewEvent<'_> {
     /// Checks every limit and sorts the tags. `index` is the event's number in its append.
     pub(crate) fn check(&mut self, index: usize, payload_max: u64) -> Result<()> {
-        let named = |field: &str| format!("events[{index}].{field}");
-        check_name(self.entity, limits::ENTITY_MAX_BYTES, || named("entity"))?;
-        check_no_star(self.entity, || named("entity"))?;
-        check_name(self.fact, limits::FACT_MAX_BYTES, || named("fact"))?;
-        check_text(self.scope, limits::SCOPE_MAX_BYTES, || named("scope"))?;
-        check_no_star(self.scope, || named("scope"))?;
+        let named = |field| Argument::Event { index, field };
+        check_name(self.entity, limits::ENTITY_MAX_BYTES, || named(EventField::Entity))?;
+        check_no_star(self.entity, || named(EventField::Entity))?;
+        check_name(self.fact, limits::FACT_MAX_BYTES, || named(EventField::Fact))?;
+        check_text(self.scope, limits::SCOPE_MAX_BYTES, || named(EventField::Scope))?;
+        check_no_star(self.scope, || named(EventField::Scope))?;
         check_length(self.clock.map_or(0, <[u8]>::len), limits::CLOCK_MAX_BYTES, || {
-            named("clock")
+            named(EventField::Clock)
         })?;
-        check_text(self.content_type, limits::CONTENT_TYPE_MAX_BYTES, || named("contentType"))?;
+        check_text(self.content_type, limits::CONTENT_TYPE_MAX_BYTES, || {
+            named(EventField::ContentType)
+        })?;
         for (nth, tag) in self.tags.iter().enumerate() {
-            check_name(tag, limits::TAG_MAX_BYTES, || named(&format!("tags[{nth}]")))?;
+            check_name(tag, limits::TAG_MAX_BYTES, || named(EventField::Tag(nth)))?;
         }
         self.tags.sort_unstable();
         self.tags.dedup();
         if self.tags.len() > limits::TAGS_MAX_COUNT {
             return Err(Error::LimitExceeded {
-                argument: named("tags"),
+                argument: named(EventField::Tags),
                 unit: "tags",
                 limit: limits::TAGS_MAX_COUNT as u64,
                 actual: self.tags.len() as u64,
@@ -77,15 +79,15 @@ impl NewEvent<'_> {
         }
         if self.content_type.is_empty() && !self.payload.is_empty() {
             let reason = "is missing: an event with a payload has one";
-            return Err(Error::invalid(named("contentType"), reason));
+            return Err(Error::invalid(named(EventField::ContentType), reason));
         }
         if self.metadata_kind == MetadataKind::None && !self.metadata.is_empty() {
             let reason = "is given, but its kind says that there is none";
-            return Err(Error::invalid(named("metadata"), reason));
+            return Err(Error::invalid(named(EventField::Metadata), reason));
         }
         let bytes = self.payload.len() as u64;
         if bytes > payload_max {
-            let argument = named("payload");
+            let argument = named(EventField::Payload);
             return Err(Error::LimitExceeded {
                 argument,
                 unit: "bytes",
@@ -97,7 +99,7 @@ impl NewEvent<'_> {
         if both > limits::PAYLOAD_HARD_MAX_BYTES {
             let limit = limits::PAYLOAD_HARD_MAX_BYTES;
             return Err(Error::LimitExceeded {
-                argument: named("metadata"),
+                argument: named(EventField::Metadata),
                 unit: "bytes",
                 limit,
                 actual: both,
@@ -108,7 +110,7 @@ impl NewEvent<'_> {
 }
 
 /// Checks a string that must not be empty.
-pub(crate) fn check_name(value: &str, max: usize, argument: impl Fn() -> String) -> Result<()> {
+pub(crate) fn check_name(value: &str, max: usize, argument: impl Fn() -> Argument) -> Result<()> {
     if value.is_empty() {
         return Err(Error::invalid(argument(), "is empty; it needs at least 1 byte"));
     }
@@ -116,7 +118,7 @@ pub(crate) fn check_name(value: &str, max: usize, argument: impl Fn() -> String)
 }
 
 /// Checks a string of at most `max` bytes without NUL.
-pub(crate) fn check_text(value: &str, max: usize, argument: impl Fn() -> String) -> Result<()> {
+pub(crate) fn check_text(value: &str, max: usize, argument: impl Fn() -> Argument) -> Result<()> {
     check_length(value.len(), max, &argument)?;
     if value.as_bytes().contains(&0) {
         return Err(Error::invalid(argument(), "contains a NUL character; names cannot"));
@@ -124,7 +126,7 @@ pub(crate) fn check_text(value: &str, max: usize, argument: impl Fn() -> String)
     Ok(())
 }
 
-fn check_length(length: usize, max: usize, argument: impl Fn() -> String) -> Result<()> {
+fn check_length(length: usize, max: usize, argument: impl Fn() -> Argument) -> Result<()> {
     if length <= max {
         return Ok(());
     }
@@ -136,7 +138,7 @@ fn check_length(length: usize, max: usize, argument: impl Fn() -> String) -> Res
     })
 }
 
-fn check_no_star(value: &str, argument: impl Fn() -> String) -> Result<()> {
+fn check_no_star(value: &str, argument: impl Fn() -> Argument) -> Result<()> {
     if value.ends_with('*') {
         return Err(Error::invalid(
             argument(),
@@ -172,7 +174,10 @@ mod tests {
         for mut event in too_far {
             let error = event.check(3, 10).unwrap_err();
             assert_eq!(error.code(), "ERR_LIMIT_EXCEEDED", "{error}");
-            assert!(error.to_string().starts_with("events[3]."));
+            assert!(matches!(
+                error,
+                Error::LimitExceeded { argument: Argument::Event { index: 3, .. }, .. }
+            ));
         }
         for bad in ["", "a\0b", "a*"] {
             let error = NewEvent { entity: bad, ..ok.clone() }.check(0, 10).unwrap_err();

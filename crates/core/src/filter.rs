@@ -1,7 +1,7 @@
 //! Filters: conditions on the four coordinates, the tags and the JSON of an event.
 
 use crate::codec::{Reader, put_bytes32, put_u32};
-use crate::error::{Error, Result};
+use crate::error::{Argument, Error, FilterField, Result};
 use crate::json::JsonMatch;
 use crate::layouts::{filter_has, pattern_kind, range_has};
 use crate::limits::FILTER_MAX_ITEMS;
@@ -160,7 +160,8 @@ impl Filter {
 
     /// Reads a filter from a packed request.
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self> {
-        Self::fields(reader)?.ok_or_else(|| Error::invalid("filter", "is cut off or malformed"))
+        Self::fields(reader)?
+            .ok_or_else(|| Error::invalid(Argument::Filter, "is cut off or malformed"))
     }
 
     fn fields(reader: &mut Reader<'_>) -> Result<Option<Self>> {
@@ -169,29 +170,30 @@ impl Filter {
         };
         let mut filter = Self::default();
         if present & filter_has::ENTITY != 0 {
-            filter.entity =
-                list(reader, "entity", |r| pattern(r, |text| Ok(Pattern::entity(text))))?;
+            filter.entity = list(reader, FilterField::Entity, |r| {
+                pattern(r, |text| Ok(Pattern::entity(text)))
+            })?;
         }
         if present & filter_has::FACT != 0 {
-            filter.fact = list(reader, "fact", |r| Ok(string(r)))?;
+            filter.fact = list(reader, FilterField::Fact, |r| Ok(string(r)))?;
         }
         if present & filter_has::SCOPE != 0 {
-            filter.scope = list(reader, "scope", |r| pattern(r, scope_pattern))?;
+            filter.scope = list(reader, FilterField::Scope, |r| pattern(r, scope_pattern))?;
         }
         if present & filter_has::CLOCK != 0 {
             filter.clock = clock_range(reader);
         }
         if present & filter_has::ANY_TAG != 0 {
-            filter.tags_any = list(reader, "tags.any", |r| Ok(string(r)))?;
+            filter.tags_any = list(reader, FilterField::TagsAny, |r| Ok(string(r)))?;
         }
         if present & filter_has::ALL_TAGS != 0 {
-            filter.tags_all = list(reader, "tags.all", |r| Ok(string(r)))?;
+            filter.tags_all = list(reader, FilterField::TagsAll, |r| Ok(string(r)))?;
         }
         if present & filter_has::PAYLOAD != 0 {
-            filter.payload = json_match(reader, "filter.payload")?;
+            filter.payload = json_match(reader, FilterField::Payload)?;
         }
         if present & filter_has::METADATA != 0 {
-            filter.metadata = json_match(reader, "filter.metadata")?;
+            filter.metadata = json_match(reader, FilterField::Metadata)?;
         }
         let found = [
             (filter_has::ENTITY, filter.entity.is_some()),
@@ -257,12 +259,12 @@ impl Filter {
 
 fn list<T>(
     reader: &mut Reader<'_>,
-    argument: &str,
+    field: FilterField,
     item: impl Fn(&mut Reader<'_>) -> Result<Option<T>>,
 ) -> Result<Option<Vec<T>>> {
     let Some(count) = reader.u32() else { return Ok(None) };
     if count as usize > FILTER_MAX_ITEMS {
-        return Err(too_many(&format!("filter.{argument}"), count));
+        return Err(too_many(Argument::FilterField(field), count));
     }
     // Every item takes at least four bytes, so the remaining bytes bound the count.
     if count as usize > reader.remaining() / 4 {
@@ -297,7 +299,7 @@ fn pattern(
 fn scope_pattern(text: &str) -> Result<Pattern> {
     Pattern::scope(text).ok_or_else(|| {
         Error::invalid(
-            "filter.scope",
+            Argument::FilterField(FilterField::Scope),
             format!(
                 "'{text}' ends in '*' but not in '/*': write '{}/*' for the scope and what is below it, or \
                  {{ prefix }} for a prefix of characters",
@@ -307,8 +309,8 @@ fn scope_pattern(text: &str) -> Result<Pattern> {
     })
 }
 
-fn json_match(reader: &mut Reader<'_>, argument: &str) -> Result<Option<JsonMatch>> {
-    string(reader).map(|json| JsonMatch::parse(&json, argument)).transpose()
+fn json_match(reader: &mut Reader<'_>, field: FilterField) -> Result<Option<JsonMatch>> {
+    string(reader).map(|json| JsonMatch::parse(&json, field)).transpose()
 }
 
 fn clock_range(reader: &mut Reader<'_>) -> Option<ClockRange> {
@@ -343,9 +345,9 @@ fn put_patterns(out: &mut Vec<u8>, patterns: &[Pattern]) {
 }
 
 /// The error for a list with more than `FILTER_MAX_ITEMS` entries.
-pub(crate) fn too_many(argument: &str, actual: u32) -> Error {
+pub(crate) fn too_many(argument: Argument, actual: u32) -> Error {
     Error::LimitExceeded {
-        argument: argument.to_owned(),
+        argument,
         unit: "entries",
         limit: FILTER_MAX_ITEMS as u64,
         actual: u64::from(actual),
@@ -386,8 +388,8 @@ mod tests {
             clock: Some(ClockRange { from: Some(vec![1]), to: None, before: Some(vec![2]) }),
             tags_any: Some(vec!["t".into()]),
             tags_all: None,
-            payload: Some(JsonMatch::parse(r#"{"a":1}"#, "payload").unwrap()),
-            metadata: Some(JsonMatch::parse(r#"{"b":["c",null]}"#, "metadata").unwrap()),
+            payload: Some(JsonMatch::parse(r#"{"a":1}"#, FilterField::Payload).unwrap()),
+            metadata: Some(JsonMatch::parse(r#"{"b":["c",null]}"#, FilterField::Metadata).unwrap()),
         };
         let mut out = Vec::new();
         filter.encode(&mut out);

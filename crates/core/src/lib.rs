@@ -60,7 +60,10 @@ pub use backup::Backup;
 pub use chain::{Digester, Digestible, GENESIS, Hash, MetadataKind, content_hash, link};
 pub use compact::{Compacted, Compaction};
 pub use derived_id::derive_ids;
-pub use error::{Damage, Error, Expected, Remedy, Result, Written, format_uuid};
+pub use error::{
+    Argument, Damage, Error, EventField, Expected, FilterField, Remedy, Result, Setting, Written,
+    format_uuid,
+};
 pub use event::NewEvent;
 pub use filter::{ClockRange, Filter, Pattern};
 pub use follow::{Followers, Woken};

@@ -1,6 +1,6 @@
 //! Options of opening a store.
 
-use crate::error::{Error, Result};
+use crate::error::{Argument, Error, Result, Setting};
 use crate::limits;
 use crate::submission::Durability;
 
@@ -69,21 +69,21 @@ impl StoreOptions {
 
     pub(crate) fn check(&self) -> Result<()> {
         let ranges = [
-            ("fsyncIntervalMs", self.fsync_interval_ms, 1, 3_600_000),
-            ("fsyncEventCount", self.fsync_event_count, 1, limits::POSITION_MAX),
-            ("maxInFlightBytes", self.max_in_flight_bytes, 1, limits::POSITION_MAX),
-            ("maxPayloadBytes", self.max_payload_bytes, 1, limits::PAYLOAD_HARD_MAX_BYTES),
+            (Setting::FsyncIntervalMs, self.fsync_interval_ms, 1, 3_600_000),
+            (Setting::FsyncEventCount, self.fsync_event_count, 1, limits::POSITION_MAX),
+            (Setting::MaxInFlightBytes, self.max_in_flight_bytes, 1, limits::POSITION_MAX),
+            (Setting::MaxPayloadBytes, self.max_payload_bytes, 1, limits::PAYLOAD_HARD_MAX_BYTES),
             (
-                "segmentMaxBytes",
+                Setting::SegmentMaxBytes,
                 self.segment_max_bytes,
                 limits::SEGMENT_MIN_BYTES,
                 limits::SEGMENT_MAX_BYTES,
             ),
         ];
-        for (name, value, low, high) in ranges {
+        for (setting, value, low, high) in ranges {
             if !(low..=high).contains(&value) {
                 return Err(Error::invalid(
-                    format!("options.{name}"),
+                    Argument::Setting(setting),
                     format!("is {value}; it must be from {low} to {high}"),
                 ));
             }

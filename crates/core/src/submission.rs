@@ -8,7 +8,7 @@ pub use builder::SubmissionBuilder;
 use crate::chain::MetadataKind;
 use crate::codec::{Reader, f64_at, u8_at, u16_at, u32_at};
 use crate::derived_id::is_derived;
-use crate::error::{Error, Expected, Result};
+use crate::error::{Argument, Error, EventField, Expected, Result};
 use crate::event::NewEvent;
 use crate::filter::{Filter, too_many};
 use crate::layouts::{
@@ -126,8 +126,8 @@ pub fn set_length(append: &mut [u8]) {
 impl<'a> Append<'a> {
     /// Reads one append and checks all its arguments and limits.
     pub(crate) fn decode(bytes: &'a [u8], payload_max: u64) -> Result<Self> {
-        let mut append =
-            Self::fields(bytes)?.ok_or_else(|| Error::invalid("submission", "is malformed"))?;
+        let mut append = Self::fields(bytes)?
+            .ok_or_else(|| Error::invalid(Argument::Submission, "is malformed"))?;
         let payload_max = append.stamp.and_then(|stamp| stamp.payload_max).unwrap_or(payload_max);
         for (index, event) in append.events.iter_mut().enumerate() {
             event.check(index, payload_max)?;
@@ -156,7 +156,7 @@ impl<'a> Append<'a> {
         if events > APPEND_MAX_EVENTS {
             let (limit, actual) = (APPEND_MAX_EVENTS as u64, events as u64);
             return Err(Error::LimitExceeded {
-                argument: "events".into(),
+                argument: Argument::Events,
                 unit: "events",
                 limit,
                 actual,
@@ -165,13 +165,13 @@ impl<'a> Append<'a> {
         if by_entity > FILTER_MAX_ITEMS || conditions > FILTER_MAX_ITEMS {
             let (limit, actual) = (FILTER_MAX_ITEMS as u64, by_entity.max(conditions) as u64);
             return Err(Error::LimitExceeded {
-                argument: "options".into(),
+                argument: Argument::AppendOptions,
                 unit: "entries",
                 limit,
                 actual,
             });
         }
-        let expected = expected_from(kind, version, || "options.expect".into())?;
+        let expected = expected_from(kind, version, || Argument::Expect { entity: None })?;
         let Some(expected_by_entity) = read_map(&mut reader, by_entity)? else {
             return Ok(None);
         };
@@ -210,7 +210,7 @@ impl<'a> Append<'a> {
         let first = self.events.first();
         if self.once && !first.is_some_and(|event| event.id.is_some_and(|id| is_derived(&id))) {
             return Err(Error::invalid(
-                "events[0].id",
+                Argument::Event { index: 0, field: EventField::Id },
                 "is not derived, but the append is made once",
             ));
         }
@@ -221,7 +221,7 @@ impl<'a> Append<'a> {
         if given < self.events.len() {
             let index = self.events.iter().position(|event| event.id.is_none()).unwrap_or(0);
             return Err(Error::invalid(
-                format!("events[{index}].id"),
+                Argument::Event { index, field: EventField::Id },
                 "is missing: give an id to all events of an append or to none",
             ));
         }
@@ -229,7 +229,7 @@ impl<'a> Append<'a> {
         for (index, event) in self.events.iter().enumerate() {
             if !seen.insert((event.entity, event.id)) {
                 return Err(Error::invalid(
-                    format!("events[{index}].id"),
+                    Argument::Event { index, field: EventField::Id },
                     "stands twice in this append for the same entity",
                 ));
             }
@@ -241,31 +241,35 @@ impl<'a> Append<'a> {
         let whole = self.expected.is_some() || !self.expected_by_entity.is_empty();
         if whole && self.events.iter().any(|event| event.expected.is_some()) {
             return Err(Error::invalid(
-                "options.expect",
+                Argument::Expect { entity: None },
                 "is given together with an event's own expect; choose one of them",
             ));
         }
         let first = self.events.first().map(|event| event.entity);
         if self.expected.is_some() && self.events.iter().any(|event| Some(event.entity) != first) {
             return Err(Error::invalid(
-                "options.expect",
+                Argument::Expect { entity: None },
                 "is one version, but the append writes to several entities: give it by entity, or on the events",
             ));
         }
         let is_demanding = self.expected.is_some_and(|expected| expected != Expected::Any);
         if is_demanding && self.events.is_empty() {
             return Err(Error::invalid(
-                "options.expect",
+                Argument::Expect { entity: None },
                 "is one version, but no event says of which entity: give it by entity",
             ));
         }
         for (entity, _) in &self.expected_by_entity {
             crate::event::check_name(entity, crate::limits::ENTITY_MAX_BYTES, || {
-                format!("options.expect['{entity}']")
+                expect_of(entity)
             })?;
         }
         Ok(())
     }
+}
+
+fn expect_of(entity: &str) -> Argument {
+    Argument::Expect { entity: Some(entity.to_owned()) }
 }
 
 fn durability_from(number: u8) -> Option<Durability> {
@@ -280,7 +284,7 @@ fn durability_from(number: u8) -> Option<Durability> {
 fn expected_from(
     kind: u8,
     version: f64,
-    argument: impl Fn() -> String,
+    argument: impl Fn() -> Argument,
 ) -> Result<Option<Expected>> {
     Ok(Some(match kind {
         expect::NOT_GIVEN => return Ok(None),
@@ -315,7 +319,7 @@ fn read_map<'a>(reader: &mut Reader<'a>, count: usize) -> Result<Option<Vec<(&'a
         let Some((entity, kind, version)) = entry else {
             return Ok(None);
         };
-        let expected = expected_from(kind, version, || format!("options.expect['{entity}']"))?;
+        let expected = expected_from(kind, version, || expect_of(entity))?;
         map.push((entity, expected.unwrap_or(Expected::Any)));
     }
     Ok(Some(map))
@@ -326,7 +330,7 @@ fn read_condition(reader: &mut Reader<'_>) -> Result<Option<Condition>> {
         return Ok(None);
     };
     if count as usize > FILTER_MAX_ITEMS {
-        return Err(too_many("options.unless.match", count));
+        return Err(too_many(Argument::ConditionFilters, count));
     }
     if count as usize > reader.remaining() {
         return Ok(None);
@@ -337,7 +341,7 @@ fn read_condition(reader: &mut Reader<'_>) -> Result<Option<Condition>> {
     } else {
         Some(position(after).ok_or_else(|| {
             Error::invalid(
-                "options.unless.after",
+                Argument::ConditionAfter,
                 "is not a position: an integer from -1 to 2^53 - 1",
             )
         })?)
@@ -356,7 +360,7 @@ fn read_event<'a>(reader: &mut Reader<'a>, index: usize) -> Result<Option<NewEve
     let length = |at| u32_at(fixed, at) as usize;
     let version = f64_at(fixed, event::EXPECT_VERSION);
     let id = fixed.get(event::ID..).and_then(<[u8]>::first_chunk).copied();
-    let argument = || format!("events[{index}].expect");
+    let argument = || Argument::Event { index, field: EventField::Expected };
     let expected = expected_from(expect_kind, version, argument)?;
     Ok((|| {
         Some(NewEvent {

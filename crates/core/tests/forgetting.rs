@@ -10,8 +10,8 @@ use common::{
 };
 use tetralog_core::{
     AppendOptions, Batch, BatchEvent, Compaction, Condition, Coordinate, Deleted, Error, Expected,
-    Filter, JsonMatch, MetadataKind, NewEvent, Pattern, ReadSpec, Removal, Result, Store,
-    StoreOptions, Subject, Unobserved,
+    Filter, FilterField, JsonMatch, MetadataKind, NewEvent, Pattern, ReadSpec, Removal, Result,
+    Store, StoreOptions, Subject, Unobserved,
 };
 
 fn delete_with(store: &Store, spec: ReadSpec, append: Vec<u8>) -> Result<Deleted> {
@@ -201,7 +201,7 @@ fn redacted_events_stay_without_payload_and_metadata_or_some_members_of_them() {
         store.forget(&read.unwrap(), &Removal::Redact(members), nothing).unwrap()
     };
     let matching = |member| {
-        let payload = Some(JsonMatch::parse(member, "payload").unwrap());
+        let payload = Some(JsonMatch::parse(member, FilterField::Payload).unwrap());
         positions(&query(&store, vec![Filter { payload, ..Filter::default() }]).unwrap())
     };
     let before = all(&store).unwrap();

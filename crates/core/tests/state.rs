@@ -13,7 +13,7 @@ use common::{append, event, small};
 use parking_lot::Mutex;
 use tetralog_core::fs::{Fs, MemoryFs};
 use tetralog_core::{
-    Durability, Error, Result, StateKind, StateValue, Store, StoreOptions, SystemHost,
+    Argument, Durability, Error, Result, StateKind, StateValue, Store, StoreOptions, SystemHost,
 };
 
 const META: StateKind = StateKind::Meta;
@@ -318,7 +318,7 @@ fn a_value_that_is_too_large_is_refused() {
     let (store, _) = open(&Files::new()).unwrap();
     let error = set(&store, META, "a", &"x".repeat(48 << 20)).unwrap_err();
     assert_eq!(error.code(), "ERR_LIMIT_EXCEEDED");
-    assert!(error.to_string().starts_with("value has "), "{error}");
+    assert!(matches!(error, Error::LimitExceeded { argument: Argument::Value, .. }), "{error}");
 }
 
 /// Makes operations below `state/` fail.

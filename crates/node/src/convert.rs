@@ -7,6 +7,8 @@ use tetralog_core::{
     VerifyProgress, VerifyReport, Written, format_uuid,
 };
 
+use crate::argument::name_of;
+
 /// Converts an engine error to a JavaScript error whose message is JSON. `src/engine/errors.ts`
 /// turns it into the public one.
 pub fn to_js(error: &Error) -> napi::Error {
@@ -32,6 +34,16 @@ fn expected(expected: Expected) -> Value {
     }
 }
 
+fn message(error: &Error) -> String {
+    match error {
+        Error::InvalidArgument { argument, reason } => format!("{} {reason}", name_of(argument)),
+        Error::LimitExceeded { argument, unit, limit, actual } => {
+            format!("{} has {actual} {unit}, over the limit of {limit} {unit}", name_of(argument))
+        }
+        _ => error.to_string(),
+    }
+}
+
 fn error_json(error: &Error) -> Value {
     let mut value = match error {
         Error::WrongExpectedVersion { entity, expected: wanted, actual, index } => json!({
@@ -44,9 +56,9 @@ fn error_json(error: &Error) -> Value {
             "entity": entity, "id": format_uuid(id), "index": index, "stored": stored,
             "deleted": deleted,
         }),
-        Error::InvalidArgument { argument, .. } => json!({ "argument": argument }),
+        Error::InvalidArgument { argument, .. } => json!({ "argument": name_of(argument) }),
         Error::LimitExceeded { argument, limit, actual, .. } => {
-            json!({ "argument": argument, "limit": limit, "actual": actual })
+            json!({ "argument": name_of(argument), "limit": limit, "actual": actual })
         }
         Error::PositionAhead { position: requested, head, condition } => {
             json!({ "position": requested, "head": position(*head), "index": condition })
@@ -64,7 +76,7 @@ fn error_json(error: &Error) -> Value {
     };
     if let Some(fields) = value.as_object_mut() {
         fields.insert("code".into(), json!(error.code()));
-        fields.insert("message".into(), json!(error.to_string()));
+        fields.insert("message".into(), json!(message(error)));
         let written = match error.written() {
             Written::No => json!(false),
             Written::Unknown => json!("unknown"),

@@ -7,8 +7,8 @@ use napi_derive::napi;
 use parking_lot::Mutex;
 use serde_json::json;
 use tetralog_core::{
-    Age, AtRisk, Deleted, Error, Expiry, Found, ReadSpec, Removal, Retention, StateNeeds, Store,
-    Subject, format_uuid,
+    Age, Argument, AtRisk, Deleted, Error, Expiry, Found, ReadSpec, Removal, Retention, StateNeeds,
+    Store, Subject, format_uuid,
 };
 
 use crate::convert::to_js;
@@ -148,7 +148,7 @@ impl NativeStore {
         let begin = move || {
             let Subject::Query(filters) = query?.subject else {
                 let reason = "is no query".to_owned();
-                return Err(Error::InvalidArgument { argument: "match".to_owned(), reason });
+                return Err(Error::InvalidArgument { argument: Argument::Hidden, reason });
             };
             Ok(lender.lend(Mutex::new(store?.expiry(filters, rule.into())?)))
         };

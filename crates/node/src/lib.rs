@@ -4,6 +4,7 @@
 
 #[cfg(target_os = "linux")]
 mod allocator;
+mod argument;
 pub mod attach;
 pub mod buffers;
 mod compact;

@@ -4,7 +4,7 @@
 use napi::Result;
 use napi::bindgen_prelude::{AsyncTask, Uint8Array};
 use napi_derive::napi;
-use tetralog_core::{Error, StateKind, StatePage, StateValue};
+use tetralog_core::{Argument, Error, StateKind, StatePage, StateValue};
 
 use crate::convert::to_js;
 use crate::store::{NativeStore, to_u64};
@@ -22,7 +22,7 @@ pub struct NativeStatePage {
 
 fn kind_of(name: &str) -> tetralog_core::Result<StateKind> {
     StateKind::from_name(name).ok_or_else(|| Error::InvalidArgument {
-        argument: "kind".to_owned(),
+        argument: Argument::ValueKind,
         reason: "is no kind of values".to_owned(),
     })
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::Part;
 use super::files::{copy_index, copy_segment, is_copy};
-use crate::error::{AtPath, Error, Result};
+use crate::error::{Argument, AtPath, Error, Result};
 use crate::format::frame::FrameKind;
 use crate::format::manifest::{self, Manifest};
 use crate::format::published::{self, Published, PublishedPage};
@@ -31,7 +31,7 @@ impl Target {
     pub(super) fn open(shared: &Shared, fs: &Arc<dyn Fs>, directory: &Path) -> Result<Self> {
         if directory.starts_with(&shared.directory) || is_same(shared, &**fs, directory) {
             let reason = "is in the store's own directory, with which it would be lost";
-            return Err(Error::invalid("target", reason));
+            return Err(Error::invalid(Argument::Target, reason));
         }
         survey(&**fs, directory, shared.store_id)?;
         let fs = make_directory(shared, fs, directory)?;

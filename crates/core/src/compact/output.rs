@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::chain::Hash;
 use crate::codec::u32_at;
-use crate::error::{AtPath, Error, Result};
+use crate::error::{Argument, AtPath, Error, Result};
 use crate::format::checksum::Checksum;
 use crate::format::events::FrameParts;
 use crate::format::frame::{
@@ -204,7 +204,7 @@ impl Output {
         if actual <= limit {
             return Ok(());
         }
-        let argument = format!("segment {}", self.number);
+        let argument = Argument::Segment(self.number);
         Err(Error::LimitExceeded { argument, unit: "bytes", limit, actual })
     }
 

@@ -2,6 +2,7 @@
 //! [`Error::code`] is the stable contract: the text of a message may change, a code never does. A
 //! retired code is never used again.
 
+mod argument;
 mod damage;
 mod remedy;
 mod system;
@@ -10,6 +11,7 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
+pub use argument::{Argument, EventField, FilterField, Setting};
 pub use damage::Damage;
 pub(crate) use damage::MANIFEST;
 use damage::describe_damage;
@@ -108,16 +110,16 @@ pub enum Error {
     /// An argument that is invalid in any state of the store.
     #[error("{argument} {reason}")]
     InvalidArgument {
-        /// Its name, like `events[3].entity`.
-        argument: String,
+        /// The argument.
+        argument: Argument,
         /// The fault, and a valid value.
         reason: String,
     },
     /// An argument is larger than its limit.
     #[error("{argument} has {actual} {unit}, over the limit of {limit} {unit}")]
     LimitExceeded {
-        /// Its name, like `events[3].payload`.
-        argument: String,
+        /// The argument.
+        argument: Argument,
         /// The unit: bytes, events, tags or entries.
         unit: &'static str,
         /// The limit.
@@ -325,8 +327,8 @@ impl Error {
         matches!(self, Self::Io { errno, .. } if shortages.contains(&errno.as_str()))
     }
 
-    pub(crate) fn invalid(argument: impl Into<String>, reason: impl Into<String>) -> Self {
-        Self::InvalidArgument { argument: argument.into(), reason: reason.into() }
+    pub(crate) fn invalid(argument: Argument, reason: impl Into<String>) -> Self {
+        Self::InvalidArgument { argument, reason: reason.into() }
     }
 
     /// The error of a reader or a repair whose directory does not exist.

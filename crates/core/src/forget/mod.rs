@@ -16,7 +16,7 @@ use hashbrown::HashSet;
 use roaring::RoaringBitmap;
 
 use crate::chain::MetadataKind;
-use crate::error::{Error, Result};
+use crate::error::{Argument, Error, Result};
 use crate::filter::{Filter, Pattern};
 use crate::format::forgetting::{Forgetting, Removal};
 use crate::format::record::{Kept, Record};
@@ -55,7 +55,7 @@ pub(crate) fn refuse_everything(subject: &Subject) -> Result<()> {
     };
     if is_everything {
         let reason = "matches every event: say which ones, or remove the store's directory";
-        return Err(Error::invalid("match", reason));
+        return Err(Error::invalid(Argument::Hidden, reason));
     }
     Ok(())
 }
@@ -195,7 +195,7 @@ pub(crate) fn undo(view: &View, id: [u8; 16], pace: Pace<'_>) -> Result<Forgetti
             let rule = Hider::parse(rule).name;
             let reason =
                 format!("is what the retention rule '{rule}' has hidden, and that is for good");
-            return Err(Error::invalid("id", reason));
+            return Err(Error::invalid(Argument::DeletionId, reason));
         } else if block.id == id && !undone.contains(&id) {
             own = Some(block);
         } else if !undone.contains(&block.id) {
@@ -204,7 +204,7 @@ pub(crate) fn undo(view: &View, id: [u8; 16], pace: Pace<'_>) -> Result<Forgetti
     }
     let Some(Forgetting { removal, mut positions, .. }) = own else {
         let reason = "names no deletion that is in force; deletions() lists them";
-        return Err(Error::invalid("id", reason));
+        return Err(Error::invalid(Argument::DeletionId, reason));
     };
     for place in others {
         pace()?;
@@ -220,7 +220,7 @@ pub(crate) fn undo(view: &View, id: [u8; 16], pace: Pace<'_>) -> Result<Forgetti
     gone.remove(&forgotten.expired);
     if !gone.is_empty() && is_all {
         let reason = "names a deletion whose events were removed from the files by compact()";
-        return Err(Error::invalid("id", reason));
+        return Err(Error::invalid(Argument::DeletionId, reason));
     }
     positions.remove(&gone);
     let mut seen = positions.clone();

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use smallvec::SmallVec;
 
 use super::scanner::{Begun, Scanner};
-use crate::error::{Error, Result};
+use crate::error::{Argument, Error, FilterField, Result};
 use crate::filter::too_many;
 use crate::limits::{FILTER_MAX_DEPTH, FILTER_MAX_ITEMS};
 
@@ -24,15 +24,18 @@ pub struct JsonMatch {
 }
 
 impl JsonMatch {
-    /// Reads a condition. `argument` is its name in errors.
-    pub fn parse(json: &str, argument: &str) -> Result<Self> {
+    /// Reads a condition. Errors name `field`.
+    pub fn parse(json: &str, field: FilterField) -> Result<Self> {
         let mut scanner = Scanner::new(json.as_bytes());
         let parsed = match scanner.begin() {
-            Some(Begun::Object) => Members::parse(&mut scanner, argument, 1)?,
+            Some(Begun::Object) => Members::parse(&mut scanner, field, 1)?,
             _ => None,
         };
         let members = parsed.filter(|_| scanner.is_at_end()).ok_or_else(|| {
-            Error::invalid(argument, "is not an object of members with values to match")
+            Error::invalid(
+                Argument::FilterField(field),
+                "is not an object of members with values to match",
+            )
         })?;
         let needle = members.only_text().map(|text| format!("\"{text}\""));
         Ok(Self { json: json.into(), members, needle })
@@ -69,10 +72,10 @@ enum Wanted {
 
 impl Members {
     /// Reads the members of an object that has begun.
-    fn parse(scanner: &mut Scanner<'_>, argument: &str, depth: usize) -> Result<Option<Self>> {
+    fn parse(scanner: &mut Scanner<'_>, field: FilterField, depth: usize) -> Result<Option<Self>> {
         if depth > FILTER_MAX_DEPTH {
             let reason = format!("is nested more than {FILTER_MAX_DEPTH} levels deep");
-            return Err(Error::invalid(argument, reason));
+            return Err(Error::invalid(Argument::FilterField(field), reason));
         }
         let mut members: Vec<(Box<[u8]>, Wanted)> = Vec::new();
         loop {
@@ -83,9 +86,7 @@ impl Members {
             }
             let Some(key) = scanner.key() else { return Ok(None) };
             let wanted = match scanner.begin() {
-                Some(Begun::Object) => {
-                    Self::parse(scanner, argument, depth + 1)?.map(Wanted::Members)
-                }
+                Some(Begun::Object) => Self::parse(scanner, field, depth + 1)?.map(Wanted::Members),
                 Some(Begun::Array) => Scalars::parse_list(scanner).map(Wanted::OneOf),
                 Some(scalar) => Scalars::new([scalar]).map(Wanted::OneOf),
                 None => None,
@@ -95,7 +96,7 @@ impl Members {
         }
         let counts = members.iter().map(|(_, wanted)| wanted.len()).chain([members.len()]);
         if let Some(count) = counts.max().filter(|count| *count > FILTER_MAX_ITEMS) {
-            return Err(too_many(argument, count as u32));
+            return Err(too_many(Argument::FilterField(field), count as u32));
         }
         members.sort_by(|(a, _), (b, _)| a.cmp(b));
         let has_each_once = members.is_sorted_by(|(a, _), (b, _)| a < b);
@@ -265,7 +266,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn matches(wanted: &str, stored: &str) -> bool {
-        JsonMatch::parse(wanted, "payload").unwrap().matches(stored.as_bytes())
+        JsonMatch::parse(wanted, FilterField::Payload).unwrap().matches(stored.as_bytes())
     }
 
     #[test]
@@ -299,7 +300,7 @@ mod tests {
         for stored in ["", r#"{"a":1"#, r#"{"a":1}}"#, r#"{"a":1,}"#, r#"{"a":1} //"#] {
             assert!(!matches(r#"{"a":1}"#, stored), "{stored}");
         }
-        let wanted = JsonMatch::parse(r#"{"a":1}"#, "payload").unwrap();
+        let wanted = JsonMatch::parse(r#"{"a":1}"#, FilterField::Payload).unwrap();
         assert!(wanted.matches(b"{\"a\":1,\"b\":\"\xc3\xbc\"}"));
         assert!(!wanted.matches(b"{\"a\":1,\"b\":\"\xc3\"}"));
     }
@@ -307,18 +308,18 @@ mod tests {
     #[test]
     fn a_condition_without_members_or_nested_too_deep_is_refused() {
         let deep = |levels: usize| format!("{}1{}", r#"{"a":"#.repeat(levels), "}".repeat(levels));
-        assert!(JsonMatch::parse(&deep(FILTER_MAX_DEPTH), "payload").is_ok());
+        assert!(JsonMatch::parse(&deep(FILTER_MAX_DEPTH), FilterField::Payload).is_ok());
         for wanted in ["{}", "[]", "3", "", r#"{"a":{}}"#, r#"{"a":1,"a":1}"#, r#"{"a":[[]]}"#] {
-            assert!(JsonMatch::parse(wanted, "payload").is_err(), "{wanted}");
+            assert!(JsonMatch::parse(wanted, FilterField::Payload).is_err(), "{wanted}");
         }
-        assert!(JsonMatch::parse(&deep(FILTER_MAX_DEPTH + 1), "payload").is_err());
+        assert!(JsonMatch::parse(&deep(FILTER_MAX_DEPTH + 1), FilterField::Payload).is_err());
     }
 
     proptest! {
         #[test]
         fn no_bytes_make_it_panic(stored in "[{}\\[\\]\",:a1\\\\u -]{0,40}") {
             matches(r#"{"a":{"a":1}}"#, &stored);
-            let _ = JsonMatch::parse(&stored, "payload");
+            let _ = JsonMatch::parse(&stored, FilterField::Payload);
         }
     }
 }

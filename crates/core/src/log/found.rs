@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::error::{Error, Result};
+use crate::error::{Argument, Error, Result};
 use crate::format::record::{self, Record, RecordPreview};
 use crate::index::Part;
 use crate::segment::Segment;
@@ -59,7 +59,7 @@ impl<'a> RecordPrefix<'a> {
             if part.block_of(local)?.is_some() {
                 // This is no damage, after which nothing could be appended.
                 let reason = format!("{position} is that of an event that compact() has removed");
-                return Err(Error::invalid("position", reason));
+                return Err(Error::invalid(Argument::Position, reason));
             }
             return Err(with_lost_position(
                 segment.damaged(0, 0, "the event's record is damaged"),

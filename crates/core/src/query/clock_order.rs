@@ -14,7 +14,7 @@ use super::clock_pass::Pass;
 use super::hit::{Hit, count_by_indexes};
 use super::interrupt::Interrupt;
 use super::spec::ReadSpec;
-use crate::error::{Error, Result};
+use crate::error::{Argument, Error, Result};
 use crate::filter::Filter;
 use crate::format::record::Kept;
 use crate::log::View;
@@ -121,7 +121,7 @@ impl ClockOrder {
             let clock = clock.flatten().ok_or_else(|| {
                 let reason = "is an event that compact() has removed, so it has no place in the order of \
                               clocks: begin with another event";
-                let argument = if spec.from.is_some() { "options.from" } else { "options.after" };
+                let argument = if spec.from.is_some() { Argument::From } else { Argument::After };
                 Error::invalid(argument, reason)
             })?;
             order.touched += 1;

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::codec::{Reader, f64_at, u8_at};
-use crate::error::{Error, Result};
+use crate::error::{Argument, Error, Result};
 use crate::filter::{Filter, too_many};
 use crate::index::Coordinate;
 use crate::layouts::{coordinate, spec, spec_flag, spec_kind};
@@ -121,30 +121,30 @@ impl ReadSpec {
 
     /// Decodes a packed description.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
-        let malformed = || Error::invalid("read", "is malformed");
+        let malformed = || Error::invalid(Argument::Read, "is malformed");
         let mut reader = Reader::new(bytes);
         let header = reader.take(spec::BYTES).ok_or_else(malformed)?;
         // NaN stands for a missing number, and -1 for the place before position 0.
-        let number = |name: &str, at: usize| -> Result<Option<i64>> {
+        let number = |argument: Argument, at: usize| -> Result<Option<i64>> {
             let value = f64_at(header, at);
             match position(value) {
                 _ if value.is_nan() => Ok(None),
                 Some(value) => Ok(Some(value.cast_signed())),
-                None if matches!(name, "after" | "asOf") && position(-value) == Some(1) => {
+                None if matches!(argument, Argument::After | Argument::AsOf)
+                    && position(-value) == Some(1) =>
+                {
                     Ok(Some(-1))
                 }
-                None => Err(Error::invalid(
-                    format!("options.{name}"),
-                    "is not an integer from 0 to 2^53 - 1",
-                )),
+                None => Err(Error::invalid(argument, "is not an integer from 0 to 2^53 - 1")),
             }
         };
         let given = |value: Option<i64>| value.and_then(|value| u64::try_from(value).ok());
         let (kind, flags) = (u8_at(header, spec::KIND), u8_at(header, spec::FLAGS));
-        let from = given(number("from", spec::FROM)?);
-        let mut after = given(number("after", spec::AFTER)?);
-        let as_of = number("asOf", spec::AS_OF)?.map(|position| (position + 1).cast_unsigned());
-        let limit = given(number("limit", spec::LIMIT)?);
+        let from = given(number(Argument::From, spec::FROM)?);
+        let mut after = given(number(Argument::After, spec::AFTER)?);
+        let as_of =
+            number(Argument::AsOf, spec::AS_OF)?.map(|position| (position + 1).cast_unsigned());
+        let limit = given(number(Argument::Limit, spec::LIMIT)?);
         let checkpoint = if flags & spec_flag::AFTER_CHECKPOINT != 0 {
             let position = after.take().ok_or_else(malformed)?;
             let link = reader.take(8).and_then(|link| link.first_chunk()).ok_or_else(malformed)?;
@@ -157,7 +157,7 @@ impl ReadSpec {
             return Err(malformed());
         }
         if from.is_some() && (after.is_some() || checkpoint.is_some()) {
-            return Err(Error::invalid("options.after", "is given together with from; choose one"));
+            return Err(Error::invalid(Argument::After, "is given together with from; choose one"));
         }
         let order = if flags & spec_flag::BY_CLOCK != 0 { Order::Clock } else { Order::Position };
         let (backwards, follows, whole) = (
@@ -203,7 +203,7 @@ impl ReadSpec {
             spec_kind::STREAM => text(reader).map(Subject::Stream),
             spec_kind::QUERY => match reader.u32() {
                 Some(count) if count as usize > FILTER_MAX_ITEMS => {
-                    return Err(too_many("filters", count));
+                    return Err(too_many(Argument::Filters, count));
                 }
                 Some(count) if count as usize <= reader.remaining() => {
                     let filters = (0..count).map(|_| Filter::decode(reader));

@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 
-use crate::error::{Error, Result};
+use crate::error::{Argument, Error, Result};
 use crate::limits::PAYLOAD_HARD_MAX_BYTES;
 use crate::progress::WorkCounter;
 use crate::query::BatchEvent;
@@ -115,7 +115,7 @@ impl StateValue<'_> {
             return Ok(());
         }
         Err(Error::LimitExceeded {
-            argument: "value".to_owned(),
+            argument: Argument::Value,
             unit: "bytes",
             limit: PAYLOAD_HARD_MAX_BYTES,
             actual: bytes as u64,

@@ -2,7 +2,7 @@
 
 use super::Store;
 use super::core::nothing;
-use crate::error::{Error, Result};
+use crate::error::{Argument, Error, Result};
 use crate::filter::Filter;
 use crate::forget::{self, AtRisk, Expiry, Pace, Retention, StateNeeds};
 use crate::format::forgetting::{Forgetting, Removal};
@@ -56,7 +56,7 @@ impl Store {
         let earlier = self.core.with_view(|view| forget::deletion_with(view, first))?;
         let Some(earlier) = earlier else {
             return Err(Error::invalid(
-                "options.append",
+                Argument::DeletionAppend,
                 "has the ids of events that are stored already, and that deleted nothing: give them new ids",
             ));
         };

@@ -8,7 +8,7 @@ use super::marks::find_marked;
 use super::queue::Receipt;
 use super::sequencer::{Sequencer, Verdict};
 use crate::chain::{Digestible, GENESIS, MetadataKind, content_hash};
-use crate::error::{Error, Expected, Result};
+use crate::error::{Argument, Error, Expected, Result};
 use crate::event::NewEvent;
 use crate::filter::{Coordinates, Filter};
 use crate::format::forgetting::Forgetting;
@@ -65,7 +65,7 @@ impl Sequencer {
         let next = view.end() + append.events.len() as u64;
         if next > POSITION_MAX {
             return Err(Error::LimitExceeded {
-                argument: "position".into(),
+                argument: Argument::Position,
                 unit: "events",
                 limit: POSITION_MAX,
                 actual: next,

@@ -10,7 +10,7 @@ use parking_lot::{Condvar, Mutex};
 
 use super::announced::Announced;
 use super::spin::yield_once;
-use crate::error::{Error, Result};
+use crate::error::{Argument, Error, Result};
 use crate::format::forgetting::Forgetting;
 
 /// Whether the machine has several cores. Waiting without sleeping pays only where other threads
@@ -168,7 +168,7 @@ impl Queue {
     /// Admits packed appends: counts them, and refuses those that exceed the bytes in flight.
     pub(crate) fn admit(&self, bytes: Vec<u8>, sink: Arc<dyn OutcomeSink>) -> Result<Submission> {
         let parts = crate::submission::split(&bytes)
-            .ok_or_else(|| Error::invalid("submission", "is malformed"))?;
+            .ok_or_else(|| Error::invalid(Argument::Submission, "is malformed"))?;
         let mut state = self.state.lock();
         if state.closing {
             return Err(Error::Closed);

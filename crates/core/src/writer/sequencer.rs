@@ -13,7 +13,7 @@ use super::queue::{Outcome, Receipt, Submission, Work};
 use super::release::{LazyReleaseLock, Release};
 use super::times::Times;
 use crate::chain::Lanes;
-use crate::error::{Error, Result};
+use crate::error::{Argument, Error, Result};
 use crate::format::forgetting::Forgetting;
 use crate::limits::FRAME_MAX_BYTES;
 use crate::log::{Forgotten, Reached, Shared, View};
@@ -141,7 +141,7 @@ impl Sequencer {
         let senders = append.stamp.and_then(|stamp| stamp.durability);
         if append.durability.is_some_and(|asked| asked < senders.unwrap_or(options.durability)) {
             return Err(Error::invalid(
-                "options.durability",
+                Argument::Durability,
                 "is weaker than the store's; an append can only ask for more",
             ));
         }
@@ -185,7 +185,7 @@ impl Sequencer {
                 Verdict::CommitFirst => self.commit(delivery, release),
                 Verdict::TooLong(length) => {
                     return Err(Error::LimitExceeded {
-                        argument: "events".into(),
+                        argument: Argument::Events,
                         unit: "bytes",
                         limit: FRAME_MAX_BYTES,
                         actual: length,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 use tetralog_core::{
-    ClockRange, Compaction, Expected, Filter, JsonMatch, Order, Pattern, ReadSpec,
+    ClockRange, Compaction, Expected, Filter, FilterField, JsonMatch, Order, Pattern, ReadSpec,
 };
 
 #[derive(Debug, Clone)]
@@ -308,7 +308,8 @@ impl Ask {
             tags_any: self.any.as_ref().map(|list| names(list, tag)),
             tags_all: self.all.as_ref().map(|list| names(list, tag)),
             payload: self.member.map(|(name, value)| {
-                JsonMatch::parse(&format!("{{\"{}\":{value}}}", member(name)), "payload").unwrap()
+                JsonMatch::parse(&format!("{{\"{}\":{value}}}", member(name)), FilterField::Payload)
+                    .unwrap()
             }),
             ..Filter::default()
         }

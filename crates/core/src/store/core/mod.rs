@@ -10,7 +10,7 @@ use std::thread::JoinHandle;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-use crate::error::{AtPath, Damage, Error, Result};
+use crate::error::{Argument, AtPath, Damage, Error, Result};
 use crate::event::NewEvent;
 use crate::format::forgetting::Forgetting;
 use crate::index::Part;
@@ -118,7 +118,7 @@ impl Core {
     /// Refuses appends to a store without a writer.
     fn refuse(&self, submission: &[u8], sink: &dyn OutcomeSink) -> Result<()> {
         let parts = crate::submission::split(submission)
-            .ok_or_else(|| Error::invalid("submission", "is malformed"))?;
+            .ok_or_else(|| Error::invalid(Argument::Submission, "is malformed"))?;
         let refusal = self.shared.refuses_writes().unwrap_or(Error::Closed);
         let outcomes = parts.into_iter().map(|(sequence, range)| {
             let bytes = submission.get(range).unwrap_or_default();
@@ -301,7 +301,7 @@ impl Drop for Core {
 }
 
 pub(super) fn check_entity(entity: &str) -> Result<()> {
-    crate::event::check_name(entity, crate::limits::ENTITY_MAX_BYTES, || "entity".to_owned())
+    crate::event::check_name(entity, crate::limits::ENTITY_MAX_BYTES, || Argument::Entity)
 }
 
 /// Waits for the outcome of one append.
