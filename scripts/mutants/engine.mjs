@@ -187,13 +187,7 @@ export const engineMutants = [
   {
     name: 'a spare whose sync failed is used',
     ...core('writer', 'a_spare_that_could_not_be_synced_is_never_used'),
-    edits: [
-      [
-        'upkeep/keeper.rs',
-        'file.allocate(size).and_then(|()| file.sync())',
-        'file.allocate(size).map(|()| file.sync().unwrap_or_default())',
-      ],
-    ],
+    edits: [['upkeep/keeper.rs', '                file.sync()\n', 'file.sync().or(Ok(()))\n']],
   },
   {
     name: 'a repair leaves its readers in the dark',
@@ -359,8 +353,8 @@ export const engineMutants = [
     ...core('compacting', 'nothing_of_a_deleted_entity_is_left_in_any_file'),
     edits: [
       [
-        'store/rewriting.rs',
-        '            remove_files(self, source.index.segment());\n',
+        'compact/exchange.rs',
+        '        remove_files(store, source.index.segment());\n',
         'let _ = source;',
       ],
     ],

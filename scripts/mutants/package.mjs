@@ -60,7 +60,7 @@ export const packageMutants = [
     name: 'a subscription says that it has passed events which it has yet to hand out',
     ...typescript('store/subscribing', 'its place is after the last event that was handed out'),
     edits: [
-      ['src/follow/subscription.ts', '(this.#last?.position ?? position)', 'this.#batch.upTo'],
+      ['src/follow/subscription.ts', '(this.#last()?.position ?? position)', 'this.#batch.upTo'],
     ],
   },
   {
