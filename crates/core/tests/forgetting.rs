@@ -10,8 +10,8 @@ use common::{
 };
 use tetralog_core::{
     AppendOptions, Batch, BatchEvent, Compaction, Condition, Coordinate, Deleted, Error, Expected,
-    Filter, JsonMatch, MetadataKind, NewEvent, Pattern, ReadSpec, Removal, Result, Store,
-    StoreOptions, Subject, Unobserved,
+    Filter, FilterField, JsonMatch, MetadataKind, NewEvent, Pattern, ReadSpec, Removal, Result,
+    Store, StoreOptions, Subject, Unobserved,
 };
 
 fn delete_with(store: &Store, spec: ReadSpec, append: Vec<u8>) -> Result<Deleted> {
@@ -201,7 +201,7 @@ fn redacted_events_stay_without_payload_and_metadata_or_some_members_of_them() {
         store.forget(&read.unwrap(), &Removal::Redact(members), nothing).unwrap()
     };
     let matching = |member| {
-        let payload = Some(JsonMatch::parse(member, "payload").unwrap());
+        let payload = Some(JsonMatch::parse(member, FilterField::Payload).unwrap());
         positions(&query(&store, vec![Filter { payload, ..Filter::default() }]).unwrap())
     };
     let before = all(&store).unwrap();
@@ -380,4 +380,29 @@ fn figures_are_at_hand_whatever_was_deleted_before() {
     assert_eq!(entities(), Some(3), "after appends only the new events are looked at");
     delete(&store, entity("person:7")).unwrap();
     assert_eq!(store.stats().unwrap().entities, 2);
+}
+
+#[test]
+fn a_deletion_is_found_by_its_id_so_that_nobody_has_to_repeat_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = Store::open(directory.path(), small()).unwrap();
+    filled(&store, 4);
+    let id = [7; 16];
+    assert_eq!(store.decision(id, false).unwrap(), None);
+    let note = NewEvent { id: Some([9; 16]), ..event("notes", "deleted", b"") };
+    let forget = |store: &Store| {
+        let read = store.read(ReadSpec::new(entity("a"))).unwrap();
+        let append = packed(std::slice::from_ref(&note), &AppendOptions::default());
+        store.forget_as(id, &read, &Removal::Delete, append).unwrap()
+    };
+    let deleted = forget(&store);
+    assert_eq!((deleted.id, deleted.events), (id, 2));
+    store.close().unwrap();
+    let store = Store::open(directory.path(), small()).unwrap();
+    assert_eq!(store.decision(id, false).unwrap().as_ref(), Some(&deleted));
+    assert_eq!(store.decision(id, true).unwrap(), None);
+    assert_eq!(forget(&store), deleted, "a repetition with the same events");
+    assert_eq!((store.forgettings(), store.head().unwrap()), (1, Some(4)));
+    let undone = store.unforget(id).unwrap();
+    assert_eq!(store.decision(id, true).unwrap(), Some(undone));
 }

@@ -7,8 +7,8 @@ use napi_derive::napi;
 use parking_lot::Mutex;
 use serde_json::json;
 use tetralog_core::{
-    Age, AtRisk, Deleted, Error, Expiry, Found, ReadSpec, Removal, Retention, StateNeeds, Store,
-    Subject, format_uuid,
+    Age, Argument, AtRisk, Deleted, Error, Expiry, Found, ReadSpec, Removal, Retention, StateNeeds,
+    Store, Subject, format_uuid,
 };
 
 use crate::convert::to_js;
@@ -148,9 +148,9 @@ impl NativeStore {
         let begin = move || {
             let Subject::Query(filters) = query?.subject else {
                 let reason = "is no query".to_owned();
-                return Err(Error::InvalidArgument { argument: "match".to_owned(), reason });
+                return Err(Error::InvalidArgument { argument: Argument::Hidden, reason });
             };
-            Ok(lender.lend(Mutex::new(Expiry::new(&store?, filters, rule.into())?)))
+            Ok(lender.lend(Mutex::new(store?.expiry(filters, rule.into())?)))
         };
         Work::start(begin, |expiry| NativeExpiry { expiry })
     }
@@ -275,7 +275,7 @@ impl NativeStore {
         let (store, spec) = (self.engine(), ReadSpec::decode(spec));
         let ask = move || {
             let store = store?;
-            store.is_changed_among(&store.read(spec?)?, facts, to_u64(since))
+            store.is_changed_among(&store.read(spec?)?, facts.as_deref(), to_u64(since))
         };
         Work::start(ask, |changed| changed)
     }

@@ -5,17 +5,16 @@ use std::sync::Arc;
 
 use super::Part;
 use super::files::{copy_index, copy_segment, is_copy};
-use crate::error::{AtPath, Error, Result};
+use crate::error::{Argument, AtPath, Error, Result};
 use crate::format::frame::FrameKind;
 use crate::format::manifest::{self, Manifest};
 use crate::format::published::{self, Published, PublishedPage};
 use crate::format::record::{LINK_REMAINS, Record};
-use crate::fs::{File, Fs, OpenMode};
+use crate::fs::{Fs, OpenMode};
 use crate::log::Shared;
 use crate::progress::WorkCounter;
-use crate::recovery::{self, UNFINISHED, find_foreign};
+use crate::recovery::{self, Lock, UNFINISHED, find_foreign};
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, file_name, parse_file_name};
-use crate::store::take_lock;
 
 /// The directory that a backup goes to, locked while it lasts.
 #[derive(Debug)]
@@ -24,7 +23,7 @@ pub(super) struct Target {
     pub(super) directory: PathBuf,
     /// The manifest of the backup before.
     before: Option<Manifest>,
-    _lock: Option<Arc<dyn File>>,
+    _lock: Option<Lock>,
 }
 
 impl Target {
@@ -32,11 +31,11 @@ impl Target {
     pub(super) fn open(shared: &Shared, fs: &Arc<dyn Fs>, directory: &Path) -> Result<Self> {
         if directory.starts_with(&shared.directory) || is_same(shared, &**fs, directory) {
             let reason = "is in the store's own directory, with which it would be lost";
-            return Err(Error::invalid("target", reason));
+            return Err(Error::invalid(Argument::Target, reason));
         }
         survey(&**fs, directory, shared.store_id)?;
         let fs = make_directory(shared, fs, directory)?;
-        let lock = match take_lock(&*fs, directory) {
+        let lock = match Lock::take(&*fs, directory) {
             // The file system has no locks, as some that are good enough for a copy.
             Err(Error::Io { errno, .. }) if errno == "EOPNOTSUPP" => None,
             lock => Some(lock?),

@@ -6,18 +6,20 @@ use std::sync::Arc;
 
 use super::plan::Plan;
 use crate::error::Result;
-use crate::fs::{File, Fs};
+use crate::fs::Fs;
 use crate::host::Host;
 use crate::options::StoreOptions;
 use crate::progress::Unobserved;
-use crate::state::StateReport;
-use crate::store::Store;
+use crate::recovery::Lock;
+use crate::state::{StateLog, StateReport, StateSlot, note_if_there};
+use crate::store::core::Core;
 
 /// Verifies the state log of the store as a repair will leave it, because values rest on events.
 pub(super) fn verify(plan: &Plan, host: &Arc<dyn Host>) -> Result<StateReport> {
     let options = StoreOptions { read_only: true, ..StoreOptions::default() };
     let fs = plan.changed() as Arc<dyn Fs>;
-    Store::open_as_is(&fs, host, plan.directory(), &options, &Unobserved)?.state().verify()
+    let store = Core::open_as_is(&fs, host, plan.directory(), &options, &Unobserved)?;
+    StateLog::new(&store, &StateSlot::default()).verify()
 }
 
 /// Writes the state log of a repaired store anew.
@@ -25,10 +27,13 @@ pub(super) fn renew(
     fs: &Arc<dyn Fs>,
     host: &Arc<dyn Host>,
     directory: &Path,
-    lock: Arc<dyn File>,
+    lock: Lock,
 ) -> Result<()> {
     let (fs, host, options) = (Arc::clone(fs), Arc::clone(host), StoreOptions::default());
-    let store = Store::open_locked(fs, host, directory.to_owned(), options, lock)?;
-    store.state().renew()?;
+    let store =
+        Core::open_locked(fs, host, directory.to_owned(), options, Arc::new(lock), note_if_there)?;
+    let slot = StateSlot::default();
+    StateLog::new(&store, &slot).renew()?;
+    slot.close();
     store.close()
 }
