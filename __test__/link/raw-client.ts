@@ -1,0 +1,42 @@
+// A client of the link without manners: it sends what a test says.
+import { once } from 'node:events'
+import { onTestFinished } from 'vitest'
+import { WebSocket } from 'ws'
+import type { Welcome } from '../../src/link/greeting.js'
+import { decode, encode, KIND, type Message, Splitter, VERSION } from '../../src/link/messages.js'
+
+export interface RawClient {
+  readonly socket: WebSocket
+  readonly closed: Promise<unknown>
+  /** Gives the first message about a call, which may be a question; undefined if the connection ends before. */
+  call(name: string, given: unknown): Promise<Message | undefined>
+  greet(version?: number): Promise<Welcome>
+}
+
+export async function rawClient(url: string, token: string): Promise<RawClient> {
+  const socket = new WebSocket(`${url.replace('http', 'ws')}/link`, 'tetralog.1', {
+    headers: { authorization: `Bearer ${token}` },
+  })
+  onTestFinished(() => socket.terminate())
+  const closed = new Promise<undefined>((resolve) => socket.on('close', () => resolve(undefined)))
+  await once(socket, 'open')
+  const waiting = new Map<number, (message: Message) => void>()
+  const splitter = new Splitter(Number.POSITIVE_INFINITY)
+  socket.on('error', () => {})
+  socket.on('message', (bytes: Buffer) =>
+    splitter.add(bytes, (one) => {
+      const message = decode(one)
+      const id = message.kind === KIND.question ? (message.value as [number])[0] : message.id
+      waiting.get(id)?.(message)
+    }),
+  )
+  const call: RawClient['call'] = (name, given) => {
+    const id = waiting.size + 1
+    const answer = new Promise<Message>((resolve) => waiting.set(id, resolve))
+    socket.send(encode(KIND.call, id, [name, given]))
+    return Promise.race([answer, closed])
+  }
+  const greet: RawClient['greet'] = async (version = VERSION) =>
+    (await call('hello', { version }))?.value as Welcome
+  return { socket, closed, call, greet }
+}

@@ -1,0 +1,122 @@
+// The table of the link's calls and the rights that they need. A new call needs a row here too.
+import { describe, expect, test, vi } from 'vitest'
+import type { Store } from '../../index.js'
+import type { ErrorData } from '../../src/link/errors.js'
+import { KIND } from '../../src/link/messages.js'
+import { READING_CALLS } from '../../src/link/reading-calls.js'
+import { streamSpec } from '../../src/read/spec.js'
+import { RIGHTS, type Right } from '../../src/server/rights.js'
+import { WRITER_CALLS } from '../../src/writer/calls.js'
+import { rejected } from '../helpers/refusals.js'
+import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
+import { PLACED, served, TOKENS, tokensFile } from '../server/servers.js'
+import { connected } from './processes.js'
+import { rawClient } from './raw-client.js'
+
+vi.setConfig({ testTimeout: 90_000 })
+
+const TABLE: Record<Right, string> = {
+  read: `head newest versionAsync appended entitiesFor identify missed isChangedSince newestExpired mayHaveExpired
+    hasExpiredBy linkStart stats stateGet stateList count explain read next verify end follow
+    wouldForget refuseLostState awaitConsumer getConsumer listParked`,
+  append: `append sync setValues turn saveState deleteSnapshots runModel beginModel saveModel touchModel
+    holdConsumer saveConsumer saveConsumers`,
+  admin: `forget unforget compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer`,
+}
+const ROWS = RIGHTS.flatMap((needed) =>
+  TABLE[needed].split(/\s+/).map((name) => ({ name, needed })),
+)
+
+const lacks = (has: Right, needed: Right): boolean => RIGHTS.indexOf(has) < RIGHTS.indexOf(needed)
+
+test('the table has every call', () => {
+  const names = Object.keys({ ...WRITER_CALLS, ...READING_CALLS })
+  expect(ROWS.map(({ name }) => name).sort()).toEqual(names.sort())
+})
+
+const count = { name: 'count', snapshotEvery: 1, initial: () => 0, apply: (n: number) => n + 1 }
+
+/** What programs call, with the right that it needs. */
+const METHODS: [Right, (store: Store) => Promise<unknown>][] = [
+  ['read', (store) => store.query({ fact: 'f0' }).toArray()],
+  ['read', (store) => store.latest('a')],
+  ['read', (store) => store.entities().toArray()],
+  ['read', (store) => store.verify()],
+  ['read', (store) => store.stats()],
+  ['read', (store) => store.load(count, 'a')],
+  ['read', (store) => store.project(count).upTo()],
+  ['read', (store) => store.meta.list().toArray()],
+  ['read', (store) => store.consumers.list().toArray()],
+  ['read', (store) => store.deletions().toArray()],
+  ['read', (store) => store.retention.list().toArray()],
+  ['read', (store) => store.delete('a', { dryRun: true })],
+  ['append', (store) => store.append(PLACED)],
+  ['append', (store) => store.execute(count, 'a', () => ({ fact: 'decided' }))],
+  ['append', (store) => store.meta.set('name', 1)],
+  ['append', (store) => store.snapshots.save('a', { version: 0, state: 1 })],
+  ['append', (store) => store.snapshots.delete('a')],
+  ['append', async (store) => (await store.consume('work', {}, () => {})).close()],
+  ['admin', (store) => store.consumers.reset('work', { from: 'start' })],
+  ['admin', (store) => store.consumers.delete('work')],
+  ['admin', (store) => store.redact('b')],
+  ['admin', async (store) => store.undelete((await store.delete('b')).id)],
+  ['admin', (store) => store.retention.set({ name: 'rule', match: { entity: 'b' }, maxCount: 9 })],
+  ['admin', (store) => store.retention.delete('rule')],
+  ['admin', (store) => store.compact()],
+]
+
+describe.each(RIGHTS)('a token for %s', (has) => {
+  test('gets through with the calls of its right and of those before it, and with no other', async () => {
+    const { url } = await served({ tokens: tokensFile() })
+    const client = await rawClient(url, TOKENS[has])
+    expect(await client.greet()).toMatchObject({ right: has })
+    for (const { name, needed } of ROWS) {
+      const answer = await client.call(name, null)
+      const error = answer?.kind === KIND.error ? (answer.value as ErrorData) : undefined
+      const refusal = error?.code === 'ERR_FORBIDDEN' ? error.needed : error?.isUnknownCall
+      const due = lacks(has, needed) ? needed : undefined
+      expect([name, answer !== undefined, refusal]).toEqual([name, true, due])
+    }
+  })
+
+  test('gives a program the same rights', async () => {
+    const own = await openStore(temporaryFolder(), { durability: 'none' })
+    await own.append([...eventsOf('a', 3), ...eventsOf('b', 3)])
+    const { url } = await served({ store: own, tokens: tokensFile() })
+    const store = await connected(url, { token: TOKENS[has] })
+    for (const [needed, method] of METHODS) {
+      const outcome = await method(store).then(
+        () => 'done',
+        (error) => `${error.code} ${error.needed} ${error.written}`,
+      )
+      const due = lacks(has, needed) ? `ERR_FORBIDDEN ${needed} false` : 'done'
+      expect([`${method}`, outcome]).toEqual([`${method}`, due])
+    }
+    if (has === 'read') expect(await own.head()).toBe(5)
+  })
+})
+
+test('a client without a known token is refused at once', async () => {
+  const { url } = await served({ tokens: tokensFile() })
+  await rejected(() => connected(url), 'ERR_FORBIDDEN')
+  await rejected(() => connected(url, { token: 'unknown-0123456789abcdef' }), 'ERR_FORBIDDEN')
+})
+
+test('on loopback a client without a token may append, and needs the token of the server to delete', async () => {
+  const { url, token } = await served()
+  const store = await connected(url)
+  await store.append(PLACED)
+  await rejected(() => store.delete(PLACED.entity), 'ERR_FORBIDDEN', { needed: 'admin' })
+  expect(await (await connected(url, { token })).delete(PLACED.entity)).toMatchObject({ events: 1 })
+})
+
+test('a dry run deletes nothing, whatever its caller sends along', async () => {
+  const { url, store } = await served({ tokens: tokensFile() })
+  await store.append(PLACED)
+  const client = await rawClient(url, TOKENS.read)
+  await client.greet()
+  const spec = new Uint8Array(streamSpec(PLACED.entity, {}, undefined))
+  const removal = { spec, members: null, append: new Uint8Array(0), id: new Uint8Array(16) }
+  expect(await client.call('wouldForget', removal)).toMatchObject({ value: { events: 1 } })
+  expect(await store.all().count()).toBe(1)
+})
