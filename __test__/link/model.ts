@@ -5,10 +5,10 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { onTestFailed, onTestFinished, vi } from 'vitest'
+import { onTestFailed, vi } from 'vitest'
 import { temporaryFolder } from '../helpers/stores.js'
 import type { Journals, Note } from './model-check.js'
-import { MAIN } from './processes.js'
+import { atEnd, MAIN } from './processes.js'
 import { randomOf } from './random.mjs'
 
 export const IS_FULL = process.env.TETRALOG_PROOF === 'full'
@@ -73,7 +73,7 @@ export class Model {
       clearTimeout(timer)
     }
     const member: Member = { by, main, pid: child.pid, isReady: false, end }
-    onTestFinished(() => end('kill'))
+    atEnd(() => end('kill'))
     this.members.push(member)
     return member
   }

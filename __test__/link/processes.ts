@@ -2,7 +2,7 @@
 import { cpSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
-import { expect, onTestFinished } from 'vitest'
+import { afterEach, expect } from 'vitest'
 import { type ConnectOptions, Store } from '../../index.js'
 import { type Program, start } from '../helpers/child.js'
 import { temporaryFolder } from '../helpers/stores.js'
@@ -11,6 +11,15 @@ import { eventually } from '../server/servers.js'
 const root = fileURLToPath(new URL('../..', import.meta.url))
 const DEADLINE_MS = 3_600_000
 
+const endings: (() => Promise<unknown>)[] = []
+
+// This runs before the folders are removed and the stores of servers are closed.
+afterEach(async () => {
+  for (const end of endings.splice(0).reverse()) await end()
+}, 60_000)
+
+export const atEnd = (end: () => Promise<unknown>): void => void endings.push(end)
+
 /** The built package. */
 export const MAIN = pathToFileURL(join(root, 'dist/index.js')).href
 
@@ -18,7 +27,7 @@ export const MAIN = pathToFileURL(join(root, 'dist/index.js')).href
 export function program(source: string, given: object = {}): Program {
   const started = start(`const given = ${JSON.stringify(given)}\n${source}`, [], [], DEADLINE_MS)
   started.process.stdin?.on('error', () => {})
-  onTestFinished(() => kill(started))
+  atEnd(() => kill(started))
   return started
 }
 
@@ -69,7 +78,7 @@ export async function server(
 
 export async function connected(url: string, options?: ConnectOptions): Promise<Store> {
   const store = await Store.connect(url, options)
-  onTestFinished(() => store.close().catch(() => {}))
+  atEnd(() => store.close().catch(() => {}))
   return store
 }
 

@@ -103,6 +103,25 @@ describe('a connection that is lost', () => {
     expect(facts(await own.all().toArray())).toEqual(['placed', 'last'])
   })
 
+  test.each<[string, (store: Store) => Promise<unknown>]>([
+    ['deletes nothing later', (store) => store.delete('e')],
+    [
+      'stores nothing that was refused',
+      (store) => store.append(eventsOf('e', 1), { expect: 'exists' }),
+    ],
+  ])('%s with such bytes', async (_, call) => {
+    const { own, store, passage } = await proxied()
+    const late = passage.hold('up')
+    const settled = Promise.allSettled([call(store)])
+    await eventually(() => expect(late).not.toEqual([]))
+    passage.abandon()
+    await settled
+    await store.append({ entity: 'e', fact: 'later' })
+    await passage.deliver()
+    await store.delete('another')
+    expect(facts(await own.all().toArray())).toEqual(['later'])
+  })
+
   test('leaves a consumer with its process, although the server still has the old connection', async () => {
     const { own, store, passage } = await proxied()
     const handled: number[] = []

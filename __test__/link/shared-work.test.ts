@@ -47,6 +47,7 @@ describe.each([
   test('a consumer stands by, and takes over from one that closes or is killed', async () => {
     const place = await placeOf()
     const store = await place.open()
+    const third = await place.open()
     const effect = (by: string) => ({ entity: 'effects', fact: by })
     const due: object[] = []
     for (const end of [finish, kill]) {
@@ -63,7 +64,7 @@ describe.each([
       await own.upTo((await store.append(PLACED)).position)
       expect(own.active).toBe(false)
       expect(await store.consumers.get('work')).toMatchObject({ running: true })
-      await rejected(() => store.consumers.delete('work'), 'ERR_CONSUMER_RUNNING', {
+      await rejected(() => third.consumers.delete('work'), 'ERR_CONSUMER_RUNNING', {
         pid: holder.process.pid,
       })
       await end(holder)
