@@ -31,6 +31,7 @@ async function open() {
 }
 
 const store = await open()
+let isEnding = false
 let isClosing = false
 let appends = 0
 let ownVersion = -1
@@ -147,12 +148,14 @@ async function follow() {
   }
 }
 
+/** A store that closes waits only some seconds for a writer. */
 function unlessClosed(error) {
-  if (!isClosing || error.code !== 'ERR_CLOSED') throw error
+  if (!isClosing || !['ERR_CLOSED', 'ERR_LOCKED', 'ERR_UNREACHABLE'].includes(error.code))
+    throw error
 }
 
 async function repeat(step, pauseMs) {
-  for (let turn = 0; !isClosing; turn++) {
+  for (let turn = 0; !isEnding; turn++) {
     await step(turn).catch(unlessClosed)
     await sleep(random(pauseMs))
   }
@@ -160,10 +163,11 @@ async function repeat(step, pauseMs) {
 
 const options = { concurrency: 3, retryDelayMs: [1, 1], attempts: 1000, onRetry() {} }
 const consumer = await store.consume('work', { fact: 'asked' }, handle, options)
+const appending = repeat(append, 60)
 const work = Promise.all([
   consumer.stopped,
   follow().catch(unlessClosed),
-  repeat(append, 60),
+  appending,
   repeat(decide, 150),
   repeat(setValues, 150),
   repeat(forget, 600),
@@ -171,8 +175,12 @@ const work = Promise.all([
 ])
 console.log('ready')
 await Promise.race([work, new Promise((resolve) => process.stdin.on('end', resolve).resume())])
-// Appends that were called before close() are stored.
-const last = burst()
+isEnding = true
+await appending
+// These are under way at close(), as are calls of the other kinds. If one fails, all after it do.
+const last = burst().catch((error) =>
+  error.code === 'ERR_CLOSED' ? assert.fail(error) : unlessClosed(error),
+)
 isClosing = true
 await Promise.all([last, store.close(), work])
 note('closed', { appends })

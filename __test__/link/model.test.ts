@@ -76,7 +76,6 @@ test('8 clients, one of an older version, lose connections within messages, and 
     await sleep(model.random(100))
     serving = await serve()
   })
-  // A store that closes waits only some seconds for its server.
   isCutting = false
   for (const { left } of proxy.passages) Object.assign(left, { up: Infinity, down: Infinity })
   const journals = await model.finish()

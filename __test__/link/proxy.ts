@@ -9,6 +9,8 @@ export type Direction = 'up' | 'down'
 export class Passage {
   /** Bytes that pass in each direction before it is cut. */
   readonly left = { up: Number.POSITIVE_INFINITY, down: Number.POSITIVE_INFINITY }
+  /** Hears of bytes before they pass. */
+  onBytes: ((direction: Direction, bytes: Buffer) => void) | undefined
   readonly #to: Record<Direction, Socket>
   readonly #held: Partial<Record<Direction, Buffer[]>> = {}
   #isAbandoned = false
@@ -22,6 +24,7 @@ export class Passage {
       from.setNoDelay().on('error', () => {})
       from.on('close', () => this.#isAbandoned || to.destroySoon())
       from.on('data', (bytes: Buffer) => {
+        this.onBytes?.(direction, bytes)
         const held = this.#held[direction]
         const left = this.left[direction]
         if (held !== undefined) return void held.push(bytes)

@@ -91,6 +91,32 @@ describe('a connection that is lost', () => {
     expect([await own.head(), facts(await own.stream('gone').toArray())]).toEqual([6, ['again']])
   })
 
+  test('repeats no deletion that was taken back meanwhile', async () => {
+    const { own, store, passage } = await proxied()
+    await store.append(eventsOf('e', 2))
+    passage.hold('down')
+    const deleting = store.delete('e')
+    await own.undelete(
+      await eventually(async () => (await own.deletions().toArray())[0]?.id ?? expect.fail()),
+    )
+    passage.cut()
+    expect([await deleting, await own.all().count()]).toMatchObject([{ events: 2 }, 2])
+  })
+
+  test('repeats no value that was replaced meanwhile', async () => {
+    const { own, store, passage } = await proxied()
+    const first = 'x'.repeat(5000)
+    // The answer that tells the value before passes, and that to the long message does not.
+    passage.onBytes = (direction, bytes) =>
+      direction === 'up' && bytes.length > 1000 && passage.hold('down')
+    const setting = store.meta.set('name', first)
+    await eventually(async () => expect(await own.meta.get('name')).toBe(first))
+    await own.meta.set('name', 'second')
+    passage.cut()
+    await setting
+    expect(await own.meta.get('name')).toBe('second')
+  })
+
   test('stores nothing twice if its last bytes reach the server after those of the next one', async () => {
     const { own, store, passage } = await proxied()
     const late = passage.hold('up')

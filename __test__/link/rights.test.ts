@@ -9,7 +9,7 @@ import { RIGHTS, type Right } from '../../src/server/rights.js'
 import { WRITER_CALLS } from '../../src/writer/calls.js'
 import { rejected } from '../helpers/refusals.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
-import { PLACED, served, TOKENS, tokensFile } from '../server/servers.js'
+import { eventually, PLACED, replaceFile, served, TOKENS, tokensFile } from '../server/servers.js'
 import { connected } from './processes.js'
 import { rawClient } from './raw-client.js'
 
@@ -100,6 +100,14 @@ test('a client without a known token is refused at once', async () => {
   const { url } = await served({ tokens: tokensFile() })
   await rejected(() => connected(url), 'ERR_FORBIDDEN')
   await rejected(() => connected(url, { token: 'unknown-0123456789abcdef' }), 'ERR_FORBIDDEN')
+})
+
+test('a client loses its rights with its token', async () => {
+  const tokens = tokensFile()
+  const store = await connected((await served({ tokens })).url, { token: TOKENS.admin })
+  await store.append(PLACED)
+  replaceFile(tokens, `read ${TOKENS.read} name\n`)
+  await eventually(() => expect(store.head()).rejects.toMatchObject({ code: 'ERR_FORBIDDEN' }))
 })
 
 test('on loopback a client without a token may append, and needs the token of the server to delete', async () => {

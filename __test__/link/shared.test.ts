@@ -5,7 +5,7 @@ import { chmodSync, cpSync, readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { Worker } from 'node:worker_threads'
 import { describe, expect, test, vi } from 'vitest'
-import { Store } from '../../index.js'
+import { type Delivery, type Failure, Store, uuidFrom } from '../../index.js'
 import { run } from '../helpers/child.js'
 import { rejected } from '../helpers/refusals.js'
 import { eventsOf, facts, openStore, temporaryFolder } from '../helpers/stores.js'
@@ -225,7 +225,7 @@ describe.skipIf(process.platform === 'win32')('a writer that is stopped', () => 
     const { folder, store, writer } = await stopped()
     const { pid } = writer.process
     const locked = { code: 'ERR_LOCKED', pid, retryable: true }
-    const first = { entity: 'e', fact: 'first', id: crypto.randomUUID() }
+    const first = { entity: 'e', fact: 'first', id: uuidFrom('first') }
     const calls = [
       store.append(first),
       store.meta.set('name', 1),
@@ -237,9 +237,7 @@ describe.skipIf(process.platform === 'win32')('a writer that is stopped', () => 
     expect(await store.all().count()).toBe(0)
     writer.process.kill('SIGCONT')
     await eventually(() => store.append(first))
-    await eventually(() =>
-      store.append({ entity: 'e', fact: 'second', id: first.id.replace(/^.{8}/, '00000000') }),
-    )
+    await eventually(() => store.append({ entity: 'e', fact: 'second', id: uuidFrom('second') }))
     expect(facts(await store.all().toArray())).toEqual(['first', 'second'])
     expect(writerOf(folder)).toBe(pid)
   })
@@ -250,6 +248,31 @@ describe.skipIf(process.platform === 'win32')('a writer that is stopped', () => 
       expect.objectContaining({ code: 'ERR_LOCKED', pid: writer.process.pid }),
     )
     await store.close()
+  })
+
+  test('for longer than calls wait ends no subscription, read model or consumer', async () => {
+    const { store, writer } = await beside({ lockTimeoutMs: 2000 })
+    const following = store.subscribe({ fact: 'placed' })[Symbol.asyncIterator]()
+    const count = { name: 'count', initial: () => 0, apply: (n: number) => n + 1 }
+    const projection = store.project(count, [{ fact: 'placed' }])
+    const failures: unknown[] = []
+    let stopping: Promise<void> | undefined
+    const handle = async (_: unknown, { append }: Delivery): Promise<void> => {
+      stopping ??= stop(writer)
+      await stopping
+      await append({ entity: 'effects', fact: 'done' })
+    }
+    const onRetry = ({ error }: Failure): void => void failures.push(error)
+    const place = () => store.append({ ...PLACED, id: uuidFrom('placed') })
+    await eventually(place)
+    const consumer = await eventually(() =>
+      store.consume('work', { fact: 'placed' }, handle, { onRetry }),
+    )
+    await eventually(() => expect(failures[0]).toMatchObject({ code: 'ERR_LOCKED' }))
+    writer.process.kill('SIGCONT')
+    await consumer.upTo(0)
+    expect(await store.stream('effects').count()).toBe(1)
+    expect([(await following.next()).value?.position, await projection.upTo(0)]).toEqual([0, 1])
   })
 
   test('and then killed leaves what has waited for it to the next one', async () => {
