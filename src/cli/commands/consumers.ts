@@ -1,5 +1,7 @@
+import { TetralogError } from '../../engine/errors.js'
 import type { Store } from '../../store.js'
 import { type Call, command, type Options, OUTPUT, UsageError, type Values } from '../command.js'
+import { SERVER } from '../servers.js'
 import { withReader, withWriter } from '../stores.js'
 import { type Cell, writeList } from '../table.js'
 import type { Terminal } from '../terminal.js'
@@ -22,20 +24,20 @@ const CHANGES = {
 export const consumers = command({
   summary: 'show consumers, and what one has parked',
   words: 'DIR [NAME]',
-  options: { ...CHANGES, ...OUTPUT },
+  options: { ...CHANGES, ...OUTPUT, ...SERVER },
   examples: [
     'tetralog consumers data',
     'tetralog consumers data mails',
     'tetralog consumers data mails --retry order:1',
   ],
-  notes: `With NAME it shows the entities or scopes that this consumer has parked. A service that has the store open must
-make changes itself, with store.consumers.`,
+  notes: `With NAME it shows the entities or scopes that this consumer has parked. --retry and --skip reach a consumer that runs;
+--reset and --delete are for one that does not.`,
   async run(call) {
     const { words, values, terminal } = call
     const [, name] = words
     if (Object.keys(CHANGES).some((option) => option in values)) {
       if (name === undefined) throw new UsageError('NAME is missing: a change is of one consumer')
-      await withWriter(call, false, (store) => change(store, name, values))
+      await withWriter(call, false, (store) => change(store, name, values).catch(explainRunning))
       if (values.delete) return undefined
     }
     await withReader(call, (store) =>
@@ -65,6 +67,12 @@ async function change(
   if (values.delete && !(await consumers.delete(name))) {
     throw new Error(`there is no consumer '${name}'`)
   }
+}
+
+function explainRunning(error: unknown): never {
+  if (!(error instanceof TetralogError) || error.code !== 'ERR_CONSUMER_RUNNING') throw error
+  const where = error.pid === undefined ? 'another process' : `process ${error.pid}`
+  throw new Error(`the consumer '${error.consumer}' runs in ${where}: end it there first`)
 }
 
 function startOf(text: string): 'start' | 'now' | number {
