@@ -69,6 +69,13 @@ test('8 clients, one of an older version, lose connections within messages, and 
     for (const { left } of proxy.passages) {
       if (model.random(3) === 0) left[model.random(2) === 0 ? 'up' : 'down'] = model.random(2000)
     }
+    for (const direction of round === 0 ? (['up', 'down'] as const) : []) {
+      const cutSoon = (): number => {
+        for (const { left } of proxy.passages.slice(-2)) left[direction] = model.random(100)
+        return proxy.cuts[direction]
+      }
+      await vi.waitUntil(cutSoon, { timeout: TIMEOUT_MS, interval: 500 })
+    }
     if (round % 4 === 1) await model.replace(model.consuming() ?? model.any())
     if (round % 4 === 2) await model.replace(model.any())
     if (round % 4 !== 3) return
@@ -80,6 +87,5 @@ test('8 clients, one of an older version, lose connections within messages, and 
   for (const { left } of proxy.passages) Object.assign(left, { up: Infinity, down: Infinity })
   const journals = await model.finish()
   await stop(false)
-  expect(Math.min(proxy.cuts.up, proxy.cuts.down)).toBeGreaterThan(0)
   await check(folder, journals)
 })

@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { Worker } from 'node:worker_threads'
 import { describe, expect, test, vi } from 'vitest'
 import { type Delivery, type Failure, Store, uuidFrom } from '../../index.js'
+import { partsOf } from '../../src/event-log.js'
 import { run } from '../helpers/child.js'
 import { rejected } from '../helpers/refusals.js'
 import { eventsOf, facts, openStore, temporaryFolder } from '../helpers/stores.js'
@@ -21,7 +22,7 @@ const onLinux = test.runIf(process.platform === 'linux')
 async function beside(own: object = {}, theirs: object = {}, source = '') {
   const folder = temporaryFolder()
   const writer = await opener({ folder, options: { ...SHARED, ...theirs } }, source)
-  return { folder, writer, store: await openStore(folder, { ...SHARED, ...own }) }
+  return { folder, writer, store: await eventually(() => openStore(folder, { ...SHARED, ...own })) }
 }
 
 describe('opening', () => {
@@ -147,11 +148,22 @@ describe('a process that does not write itself', () => {
   })
 
   test('has its appends synced by a writer that does not sync its own', async () => {
-    const lax = { durability: 'interval', fsyncIntervalMs: 3_600_000, fsyncEventCount: 1_000_000 }
-    const { store } = await beside({}, lax)
+    const lax = {
+      durability: 'interval',
+      fsyncIntervalMs: 3_600_000,
+      fsyncEventCount: 1_000_000,
+    } as const
+    const { folder, store } = await beside({}, lax)
+    const { writer } = partsOf(store, 'test')
+    // The figure of the writer's engine, and not that of this process's reader.
+    const synced = async () =>
+      JSON.parse(await writer.call('stats' as never, [] as never)).syncedPosition
+    const other = await openStore(folder, { ...SHARED, ...lax })
     for (let n = 0; n < 3; n++) {
-      const { position } = await store.append(PLACED)
-      expect(await store.stats()).toMatchObject({ syncedPosition: position })
+      const { position } = await other.append(PLACED)
+      expect(await synced()).toBeLessThan(position)
+      await store.append(PLACED)
+      expect(await synced()).toBe(position + 1)
     }
   })
 
