@@ -19,14 +19,17 @@ async function testRust() {
   return totals.settle('cargo test', code)
 }
 
-async function testTypeScript() {
-  heading('TypeScript tests')
+/** With a way, the tests reach their stores over the link. */
+async function testTypeScript(way) {
+  heading(way === undefined ? 'TypeScript tests' : `TypeScript tests, with ${way} stores`)
   const folder = mkdtempSync(join(tmpdir(), 'tetralog-report-'))
   const report = join(folder, 'report.json')
   const totals = new Totals()
-  const code = await run(localCommand('vitest'), [
-    ...['run', '--reporter=default', '--reporter=json', `--outputFile.json=${report}`],
-  ])
+  const code = await run(
+    localCommand('vitest'),
+    [...['run', '--reporter=default', '--reporter=json', `--outputFile.json=${report}`]],
+    { env: { TETRALOG_WAY: way } },
+  )
   try {
     totals.addVitestReport(JSON.parse(readFileSync(report, 'utf8')))
   } catch {
@@ -76,7 +79,9 @@ async function testTypes() {
 async function test() {
   const totals = new Totals()
   if (await build()) {
-    for (const runner of [testRust, testTypeScript, runDrill, testTypes]) totals.add(await runner())
+    totals.add(await testRust())
+    for (const way of [undefined, 'shared', 'connected']) totals.add(await testTypeScript(way))
+    for (const runner of [runDrill, testTypes]) totals.add(await runner())
   } else {
     totals.failed += 1
   }
