@@ -18,7 +18,7 @@ vi.setConfig({ testTimeout: 90_000 })
 const TABLE: Record<Right, string> = {
   read: `head newest versionAsync appended entitiesFor identify missed isChangedSince newestExpired mayHaveExpired
     hasExpiredBy linkStart stats stateGet stateList count explain read next verify end follow
-    wouldForget refuseLostState awaitConsumer getConsumer listParked`,
+    unsettled wouldForget refuseLostState awaitConsumer getConsumer listParked`,
   append: `append sync setValues turn saveState deleteSnapshots runModel beginModel saveModel touchModel
     holdConsumer saveConsumer saveConsumers`,
   admin: `forget unforget compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer`,

@@ -6,7 +6,6 @@ import { join } from 'node:path'
 import { Worker } from 'node:worker_threads'
 import { describe, expect, test, vi } from 'vitest'
 import { type Delivery, type Failure, Store, uuidFrom } from '../../index.js'
-import { partsOf } from '../../src/event-log.js'
 import { run } from '../helpers/child.js'
 import { rejected } from '../helpers/refusals.js'
 import { eventsOf, facts, openStore, temporaryFolder } from '../helpers/stores.js'
@@ -154,10 +153,7 @@ describe('a process that does not write itself', () => {
       fsyncEventCount: 1_000_000,
     } as const
     const { folder, store } = await beside({}, lax)
-    const { writer } = partsOf(store, 'test')
-    // The figure of the writer's engine, and not that of this process's reader.
-    const synced = async () =>
-      JSON.parse(await writer.call('stats' as never, [] as never)).syncedPosition
+    const synced = async () => (await store.stats()).syncedPosition
     const other = await openStore(folder, { ...SHARED, ...lax })
     for (let n = 0; n < 3; n++) {
       const { position } = await other.append(PLACED)
