@@ -1,8 +1,9 @@
 // Rules of a directory that several processes and threads write.
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
-import { chmodSync, cpSync, readdirSync, statSync } from 'node:fs'
+import { chmodSync, cpSync, readdirSync, renameSync, statSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { Worker } from 'node:worker_threads'
 import { describe, expect, test, vi } from 'vitest'
 import { type Delivery, type Failure, Store, uuidFrom } from '../../index.js'
@@ -72,6 +73,21 @@ describe('opening', () => {
     ])
     await rejected(() => Store.open(plain, SHARED), 'ERR_LOCKED', { pid: first.process.pid })
     await rejected(() => Store.open(shared), 'ERR_LOCKED', { pid: second.process.pid })
+  })
+
+  test('an opening waits for a writer that has the lock and no LINK yet', async () => {
+    const folder = temporaryFolder()
+    const writer = await opener({ folder })
+    const [link, aside] = [join(folder, 'LINK'), join(temporaryFolder(), 'LINK')]
+    renameSync(link, aside)
+    const opening = Promise.allSettled([openStore(folder, SHARED)])
+    // Longer than a plain writer is waited for.
+    await sleep(3000)
+    renameSync(aside, link)
+    expect([await opening, writerOf(folder)]).toMatchObject([
+      [{ status: 'fulfilled' }],
+      writer.process.pid,
+    ])
   })
 
   onLinux(
