@@ -3,9 +3,17 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { printResults } from './compare/results.js'
-import { describeRun } from './machine.js'
+import { describeRun, type Header } from './machine.js'
 import { type Measurement, type Result, type Settings, take } from './measurement.js'
 import { inNewFolder, resultsFolder, run, storesFolder, wholeNumber } from './options.js'
+
+/** The file of results that a program writes. */
+export interface Measured extends Header {
+  readonly results: readonly Result[]
+}
+
+/** Takes a measurement, prints its results, and keeps them. */
+export type Measure = (one: Measurement) => Promise<Result[]>
 
 export interface Program {
   /** Names the data. */
@@ -15,7 +23,7 @@ export interface Program {
   /** The usual numbers, and the number of events that shows whether everything runs. */
   readonly usual: { readonly events: number; readonly rounds: number; readonly smoke: number }
   /** Takes the measurements, one after the other. */
-  readonly work: (settings: Settings, measure: (one: Measurement) => Promise<void>) => Promise<void>
+  readonly work: (settings: Settings, measure: Measure) => Promise<void>
 }
 
 export function runProgram({ name, events: meaning, usual, work }: Program): Promise<void> {
@@ -47,6 +55,7 @@ export function runProgram({ name, events: meaning, usual, work }: Program): Pro
         const taken = await take(one, rounds)
         printResults(taken)
         all.push(...taken)
+        return taken
       })
       mkdirSync(results, { recursive: true })
       writeFileSync(

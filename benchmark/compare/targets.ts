@@ -55,7 +55,7 @@ export function judge(results: readonly Result[]): Verdict[] {
   ]
 }
 
-class Results {
+export class Results {
   readonly #results: readonly Result[]
 
   constructor(results: readonly Result[]) {

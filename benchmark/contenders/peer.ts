@@ -12,6 +12,8 @@ export interface Peer {
 export interface PeerOptions {
   /** Whether a call of append returns only when the events would survive a power cut. */
   readonly isDurable: boolean
+  /** Whether other processes write the same files. */
+  readonly isShared?: boolean
 }
 
 /** A store. Each read gives a number made of all values that it touched. */

@@ -32,12 +32,15 @@ const schema = `
 
 const fields = 'position, version, entity, fact, scope, clock, recorded_at, payload'
 
+const exclusive = 'locking_mode = EXCLUSIVE'
+
 export function sqlitePeers(database: DatabaseClass, version: string): Peer[] {
   const peer = (name: string, setup: string, pragmas: readonly string[]): Peer => ({
     ...{ name, version, setup },
-    open: (path, { isDurable }) => {
+    open: (path, { isDurable, isShared }) => {
       const opened = new database(join(path, 'events.db'))
-      for (const pragma of pragmas) opened.pragma(pragma)
+      for (const pragma of pragmas) if (!isShared || pragma !== exclusive) opened.pragma(pragma)
+      if (isShared) opened.pragma('busy_timeout = 600000')
       opened.pragma('journal_mode = WAL')
       opened.pragma(`synchronous = ${isDurable ? 'FULL' : 'OFF'}`)
       return new SqliteStore(opened)
@@ -47,7 +50,7 @@ export function sqlitePeers(database: DatabaseClass, version: string): Peer[] {
     peer('better-sqlite3', 'WAL, synchronous FULL (OFF where not durable)', []),
     peer('better-sqlite3, tuned', 'also exclusive, 8 KiB pages, 256 MiB cache, 8 GiB mapped', [
       'page_size = 8192',
-      'locking_mode = EXCLUSIVE',
+      exclusive,
       'cache_size = -262144',
       'mmap_size = 8589934592',
       'wal_autocheckpoint = 8000',

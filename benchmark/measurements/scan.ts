@@ -48,7 +48,7 @@ function touchAll(event: RecordedEvent<WorkloadEvent>): number {
   return event.position + event.version + event.recordedAt.getTime() + lengths + bytes + more
 }
 
-function inBatches(
+export function inBatches(
   store: Store,
   count: number,
   read: (event: RecordedEvent<WorkloadEvent>) => number,

@@ -5,8 +5,10 @@ import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import type { Comparison } from '../compare/results.js'
 import type { EntitiesResult, Growth, OverTime } from '../growth/results.js'
+import { judgeLink } from '../link/targets.js'
 import { inProject, resultsFolder, run } from '../options.js'
 import type { Profiles } from '../profile/main.js'
+import type { Measured } from '../program.js'
 import { overTimeTable, stallsTable } from './over-time.js'
 import { type Drawings, growthPlots, overTimePlots } from './plots.js'
 import { fillSection } from './sections.js'
@@ -16,6 +18,7 @@ import {
   entitiesTable,
   growthTable,
   holdsTable,
+  linkTable,
   profilesTable,
   targetsTable,
 } from './tables.js'
@@ -32,9 +35,11 @@ function makeReport(): Map<string, string> {
   const entities = read<EntitiesResult>('entities')
   const overTime = read<OverTime>('over-time')
   const profiles = read<Profiles>('profile')
-  const overview = { comparison: comparison && comparisonTable(comparison) }
+  const link = read<Measured>('link')
+  const overview = { comparison: comparison && comparisonTable(comparison), link: link && linkTable(link) }
   const details = {
     targets: comparison && targetsTable(comparison),
+    'link-targets': link && targetsTable({ verdicts: judgeLink(link.results) }),
     alone: comparison && aloneTable(comparison),
     holds: comparison && holdsTable(comparison),
     growth: growth && growthTable(growth),

@@ -6,10 +6,11 @@ import type { Header } from '../machine.js'
 import { best, type Result } from '../measurement.js'
 import { mostMs, name as nameOfHold } from '../measurements/hold.js'
 import type { Profiles } from '../profile/main.js'
+import type { Measured } from '../program.js'
 
 export type Row = readonly string[]
 
-export function targetsTable({ verdicts }: Comparison): string {
+export function targetsTable({ verdicts }: Pick<Comparison, 'verdicts'>): string {
   const rows = verdicts.map(({ target, asked, measured, met }): Row => {
     return [target, asked, measured, met === 'missed' ? '**missed**' : met]
   })
@@ -45,7 +46,20 @@ export function aloneTable(comparison: Comparison): string {
   return table(['', '', 'Tetralog', 'beside'], rows)
 }
 
-function byMeasurement({ results }: Comparison): [string, Result[]][] {
+/** The table of several processes and of the network, beside SQLite or the embedded store. */
+export function linkTable(link: Measured): string {
+  const rows = byMeasurement(link).flatMap(([measurement, results]): Row[] => {
+    const other = best(results, 'peer') ?? best(results, 'control')
+    return rowsOfTetralog(measurement, results, ({ median }) => {
+      if (other === undefined) return ['', '']
+      const beside = `${formatValue(other.median, other.unit)} (${other.contender})`
+      return [beside, `${formatShort(median / other.median)} ×`]
+    })
+  })
+  return [describeRun(link), table(['', '', 'Tetralog', 'beside', 'ratio'], rows)].join('\n\n')
+}
+
+function byMeasurement({ results }: Measured): [string, Result[]][] {
   const names = [...new Set(results.map(({ measurement }) => measurement))]
   return names.map((name) => [name, results.filter(({ measurement }) => measurement === name)])
 }

@@ -1,0 +1,33 @@
+// The program behind `npm run bench:link`. It measures processes that share a directory, and clients of a server.
+import { printVerdicts } from '../compare/results.js'
+import { installedPeers } from '../contenders/install.js'
+import type { Result } from '../measurement.js'
+import { type Measure, runProgram } from '../program.js'
+import { grpcAppends, remoteAppends, remoteScans } from './serving.js'
+import { sharing, takeover } from './sharing.js'
+import { judgeLink } from './targets.js'
+
+const usual = { events: 50_000, rounds: 5, smoke: 2000 }
+
+await runProgram({
+  name: 'link',
+  events: 'events of a round of appends; other sizes follow it',
+  usual,
+  work: async (settings, take) => {
+    const results: Result[] = []
+    const measure: Measure = async (one) => {
+      const taken = await take(one)
+      results.push(...taken)
+      return taken
+    }
+    // To see that everything runs, nothing is installed.
+    const peers = settings.events > usual.smoke ? installedPeers().peers : []
+    const sqlite = peers.filter(({ name }) => name.startsWith('better-sqlite3'))
+    await sharing(settings, sqlite, measure)
+    await takeover(settings, measure)
+    await remoteAppends(settings, measure)
+    await remoteScans(settings, measure)
+    await grpcAppends(settings, measure)
+    printVerdicts(judgeLink(results))
+  },
+})
