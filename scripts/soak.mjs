@@ -81,7 +81,16 @@ const printRow = (...cells) => console.log(cells.map((cell) => `${cell}`.padStar
 
 /** Prints the server's figures until the time is over, and gives all samples. */
 async function watch(url, ms) {
-  printRow('seconds', 'least MiB', 'median MiB', 'most MiB', 'connections', 'calls', 'stored', 'delivered')
+  printRow(
+    'seconds',
+    'least MiB',
+    'median MiB',
+    'most MiB',
+    'connections',
+    'calls',
+    'stored',
+    'delivered',
+  )
   const samples = []
   for (const start = Date.now(); Date.now() - start < ms; ) {
     await pause(SAMPLE_MS)
@@ -100,7 +109,8 @@ function checkMemory(samples) {
   const settled = samples.filter(({ ms }) => ms > SETTLING_MS).map(({ mib }) => mib)
   const middle = settled.length >> 1
   const [before, after] = [median(settled.slice(0, middle)), median(settled.slice(middle))]
-  if (!(after <= before * MOST_GROWTH)) fault(`The server's memory has grown from ${before} to ${after} MiB.`)
+  if (!(after <= before * MOST_GROWTH))
+    fault(`The server's memory has grown from ${before} to ${after} MiB.`)
   return `${before} MiB, then ${after} MiB`
 }
 
@@ -108,7 +118,8 @@ function checkMemory(samples) {
 async function readLog(path) {
   const store = await Store.open(path, { readOnly: true })
   const log = []
-  for await (const { position, entity, fact, payload } of store.all()) log.push({ position, entity, fact, mark: payload.mark })
+  for await (const { position, entity, fact, payload } of store.all())
+    log.push({ position, entity, fact, mark: payload.mark })
   if (!(await store.verify()).ok) fault('The store is damaged.')
   await store.close()
   return log
@@ -144,9 +155,15 @@ const isEmpty = await until(30_000, async () => {
   left = await figuresOf(url)
   return left.connections === 1 && left.calls === 0
 })
-if (!isEmpty) fault(`All have left, and the server has ${left.connections - 1} connections and ${left.calls} calls.`)
+if (!isEmpty)
+  fault(
+    `All have left, and the server has ${left.connections - 1} connections and ${left.calls} calls.`,
+  )
 await stop()
 
-for (const what of [...counts.keys()].sort()) console.log(`${`${counts.get(what)}`.padStart(12)} ${what}`)
-console.log(`${acknowledged} events acknowledged, ${delivered()} delivered. Memory: ${checkMemory(samples)}.`)
+for (const what of [...counts.keys()].sort())
+  console.log(`${`${counts.get(what)}`.padStart(12)} ${what}`)
+console.log(
+  `${acknowledged} events acknowledged, ${delivered()} delivered. Memory: ${checkMemory(samples)}.`,
+)
 conclude()

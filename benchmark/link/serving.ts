@@ -36,7 +36,9 @@ async function inThreeWays(
   await using server = new Server(await prepared('command'))
   await using ofCommand = await Store.connect(await server.url)
   await using program = new Member()
-  await using ofProgram = await Store.connect(await program.order('serve', await prepared('program')))
+  await using ofProgram = await Store.connect(
+    await program.order('serve', await prepared('program')),
+  )
   const ways: [string, Kind, Store][] = [
     ['embedded', 'control', embedded],
     [wayOfCommand, 'tetralog', ofCommand],

@@ -49,7 +49,12 @@ export async function sharing(settings: Settings, peers: readonly Peer[], measur
     }
     for (const callers of callersOfEach) {
       const contenders = teams.map(({ run, ...who }) => ({ ...who, round: () => run(callers) }))
-      await measure({ name: nameOfSharing(callers), unit: 'events/s', size: `${ms} ms`, contenders })
+      await measure({
+        name: nameOfSharing(callers),
+        unit: 'events/s',
+        size: `${ms} ms`,
+        contenders,
+      })
     }
   } finally {
     await Promise.all(everyone.map((member) => member.kill()))

@@ -36,7 +36,10 @@ function makeReport(): Map<string, string> {
   const overTime = read<OverTime>('over-time')
   const profiles = read<Profiles>('profile')
   const link = read<Measured>('link')
-  const overview = { comparison: comparison && comparisonTable(comparison), link: link && linkTable(link) }
+  const overview = {
+    comparison: comparison && comparisonTable(comparison),
+    link: link && linkTable(link),
+  }
   const details = {
     targets: comparison && targetsTable(comparison),
     'link-targets': link && targetsTable({ verdicts: judgeLink(link.results) }),

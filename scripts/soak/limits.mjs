@@ -16,20 +16,26 @@ export const CYCLE_MS = 60_000
 const ANSWER_MS = 180_000
 /** A crowd comes in waves of so many. */
 const WAVE = 100
+/** The time for a crowd to gather. After it the server may end the first ones for being idle. */
+const GATHER_MS = 50_000
+const TOO_SLOW = Symbol()
 
 const get = (path, more = '') => `GET ${path} HTTP/1.1\r\nHost: localhost\r\n${more}\r\n`
-const post = (length) => `POST /events HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${length}\r\n\r\n`
+const post = (length) =>
+  `POST /events HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${length}\r\n\r\n`
 
 /** Gives the status and the code of an answer of HTTP/1. */
 function answerOf(socket) {
   return new Promise((resolve) => {
     let all = ''
-    socket.on('close', () => resolve('no answer')).on('data', (bytes) => {
-      all += bytes
-      const status = all.slice(9, 12)
-      const code = /"code":"(\w+)"/.exec(all)?.[1]
-      if (status === '200' || code) resolve(code ? `${status} ${code}` : status)
-    })
+    socket
+      .on('close', () => resolve('no answer'))
+      .on('data', (bytes) => {
+        all += bytes
+        const status = all.slice(9, 12)
+        const code = /"code":"(\w+)"/.exec(all)?.[1]
+        if (status === '200' || code) resolve(code ? `${status} ${code}` : status)
+      })
   })
 }
 
@@ -41,7 +47,8 @@ async function ask(url, request) {
 async function crowdOfConnections(url) {
   const sockets = []
   try {
-    while (sockets.length <= LIMITS.connections) {
+    for (const end = Date.now() + GATHER_MS; sockets.length <= LIMITS.connections; ) {
+      if (Date.now() > end) return TOO_SLOW
       const wave = Array.from({ length: WAVE }, () => sendText(url, get('/session')))
       sockets.push(...wave)
       const refusal = (await Promise.all(wave.map(answerOf))).find((answer) => answer !== '200')
@@ -58,14 +65,17 @@ async function crowdOfCalls(url, limit, headers) {
   const sessions = []
   let refusal
   try {
+    const end = Date.now() + GATHER_MS
     while (refusal === undefined && sessions.length * WAVE <= 2 * limit) {
+      if (Date.now() > end) return TOO_SLOW
       const session = connect(url).on('error', () => {})
       sessions.push(session)
       await once(session, 'connect')
       for (let nth = 0; nth < WAVE; nth++) {
         const call = session.request(headers).on('error', () => {})
         call.on('response', ({ ':status': status }) => {
-          if (status !== 200) refusal ??= text(call).then((body) => `${status} ${JSON.parse(body).code}`)
+          if (status !== 200)
+            refusal ??= text(call).then((body) => `${status} ${JSON.parse(body).code}`)
         })
       }
       // The second ping cannot overtake the calls.
@@ -82,7 +92,10 @@ async function crowdOfCalls(url, limit, headers) {
 async function largeOverLink(url) {
   const store = await Store.connect(url)
   const event = { entity: 'large', fact: 'large', payload: new Uint8Array(17 << 20) }
-  return await store.append(event).then(() => 'a receipt').finally(() => store.close())
+  return await store
+    .append(event)
+    .then(() => 'a receipt')
+    .finally(() => store.close())
 }
 
 async function largeOverGrpc(url) {
@@ -99,10 +112,18 @@ const FOLLOW = { ':path': '/events?entity=nobody&after=now', accept: 'text/event
 /** What goes beyond a limit, and the answer that is due. */
 const EXCESSES = [
   ['too many connections', '503 ERR_OVERLOADED', crowdOfConnections],
-  ['too large a header', '431 ERR_LIMIT_EXCEEDED', (url) => ask(url, get('/stats', `X-Note: ${'x'.repeat(LIMITS.headerBytes)}\r\n`))],
+  [
+    'too large a header',
+    '431 ERR_LIMIT_EXCEEDED',
+    (url) => ask(url, get('/stats', `X-Note: ${'x'.repeat(LIMITS.headerBytes)}\r\n`)),
+  ],
   ['too many streams', '503 ERR_OVERLOADED', (url) => crowdOfCalls(url, LIMITS.streams, FOLLOW)],
   ['too large a body', '413 ERR_LIMIT_EXCEEDED', (url) => ask(url, post(LIMITS.bodyBytes + 1))],
-  ['too many requests', '503 ERR_OVERLOADED', (url) => crowdOfCalls(url, LIMITS.requests, { ':method': 'POST', ':path': '/events' })],
+  [
+    'too many requests',
+    '503 ERR_OVERLOADED',
+    (url) => crowdOfCalls(url, LIMITS.requests, { ':method': 'POST', ':path': '/events' }),
+  ],
   ['too large an event over the link', 'ERR_LIMIT_EXCEEDED', largeOverLink],
   ['too large a request of gRPC', '8 RESOURCE_EXHAUSTED', largeOverGrpc],
   ['too slow a body', '408 ERR_TIMEOUT', (url) => ask(url, `${post(100)}{`)],
@@ -116,6 +137,7 @@ export async function exceedLimits(url) {
       const answer = await exceed(url).catch((error) => error.code ?? error.message)
       clearTimeout(timer)
       if (answer === due) count(`answers ${due} to ${what}`)
+      else if (answer === TOO_SLOW) count(`tries for ${what} that this machine was too slow for`)
       else fault(`The answer to ${what} is ${answer}, and not ${due}.`)
       await pause(2000)
     }

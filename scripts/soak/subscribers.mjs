@@ -57,7 +57,8 @@ async function overLink(url, group) {
   const store = await Store.connect(url)
   over.addEventListener('abort', () => store.close())
   const follow = async (one) => {
-    for await (const event of store.subscribe(one.filter)) one.add(event.position, event.payload.mark)
+    for await (const event of store.subscribe(one.filter))
+      one.add(event.position, event.payload.mark)
   }
   for (const one of group) {
     follow(one).then(
@@ -111,7 +112,8 @@ function overGrpc(url, group) {
         ? client.SubscribeStream({ streamId: one.filter.entity, fromVersion: one.events })
         : client.SubscribeAll({ fromPosition: one.last + 1 })
       const cancel = () => call.cancel()
-      const take = ({ event }) => event && one.add(event.globalPosition, JSON.parse(event.payload).mark)
+      const take = ({ event }) =>
+        event && one.add(event.globalPosition, JSON.parse(event.payload).mark)
       over.addEventListener('abort', cancel)
       call.on('data', take).on('error', () => {
         call.off('data', take)
@@ -152,7 +154,8 @@ export async function checkSubscribers(log) {
   const due = all.map(({ filter: { entity, fact } }) => {
     const seen = new Seen()
     for (const event of log) {
-      const isMatch = (entity ?? event.entity) === event.entity && (fact ?? event.fact) === event.fact
+      const isMatch =
+        (entity ?? event.entity) === event.entity && (fact ?? event.fact) === event.fact
       if (isMatch) seen.add(event.position, event.mark)
     }
     return seen

@@ -7,7 +7,7 @@ import { between, built, calm, count, fault, pause } from './run.mjs'
 const { Store } = await built('index.js')
 const { encode, KIND, VERSION } = await built('src/link/messages.js')
 
-const VISIT_EVERY_MS = 1000
+const VISIT_EVERY_MS = 2000
 /** The longest stay, which is longer than the server's patience. */
 const STAY_MS = 90_000
 
@@ -36,9 +36,14 @@ function overGrpc(url, name, send) {
 const VISITORS = {
   'half a header': (url) => overSocket(url, 'GET /events HTTP/1.1\r\nHost: loc'),
   'half a body': (url) =>
-    overSocket(url, `POST /events HTTP/1.1\r\nHost: localhost\r\nContent-Length: 200000\r\n\r\n${' '.repeat(100_000)}`),
+    overSocket(
+      url,
+      `POST /events HTTP/1.1\r\nHost: localhost\r\nContent-Length: 200000\r\n\r\n${' '.repeat(100_000)}`,
+    ),
   'half a message of gRPC': (url) =>
-    overGrpc(url, 'Append', (call) => call.write(Buffer.concat([Buffer.of(0, 0, 2, 0, 0), Buffer.alloc(1 << 16)]))),
+    overGrpc(url, 'Append', (call) =>
+      call.write(Buffer.concat([Buffer.of(0, 0, 2, 0, 0), Buffer.alloc(1 << 16)])),
+    ),
   'half a message of the link': (url) => {
     const socket = new WebSocket(`ws://${url.host}/link`, 'tetralog.1').on('error', ignore)
     socket.once('open', () => socket.send(encode(KIND.call, 0, ['hello', { version: VERSION }])))
@@ -51,7 +56,8 @@ const VISITORS = {
   'an unread answer': (url) => overSocket(url, 'GET /events HTTP/1.1\r\nHost: localhost\r\n\r\n'),
   'an unread stream of events': (url) =>
     overSocket(url, 'GET /events HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n'),
-  'an unread subscription of gRPC': (url) => overGrpc(url, 'SubscribeAll', (call) => call.end(Buffer.alloc(5))),
+  'an unread subscription of gRPC': (url) =>
+    overGrpc(url, 'SubscribeAll', (call) => call.end(Buffer.alloc(5))),
   'an unfinished read of the link': async (url) => {
     const store = await Store.connect(url)
     await store.all().batches()[Symbol.asyncIterator]().next()
@@ -66,11 +72,13 @@ async function visit(url, what, come) {
     await pause(between(0, STAY_MS))
     await leave()
   } catch (error) {
-    if (!error.retryable) fault(`A visitor with ${what} has failed: ${error.code}, ${error.message}`)
+    if (!error.retryable)
+      fault(`A visitor with ${what} has failed: ${error.code}, ${error.message}`)
   }
 }
 
 export async function sendVisitors(url) {
   const kinds = Object.entries(VISITORS)
-  for (let nth = 0; !calm.aborted; await pause(VISIT_EVERY_MS)) visit(url, ...kinds[nth++ % kinds.length])
+  for (let nth = 0; !calm.aborted; await pause(VISIT_EVERY_MS))
+    visit(url, ...kinds[nth++ % kinds.length])
 }

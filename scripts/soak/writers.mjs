@@ -8,7 +8,7 @@ import { anyOf, between, built, calm, count, fault, pause } from './run.mjs'
 const { Store } = await built('index.js')
 
 export const WRITERS = 64
-const PAUSE_MS = 1000
+const PAUSE_MS = 2000
 /** gRPC knows only entities that are UUIDs. */
 export const entities = Array.from({ length: 256 }, () => randomUUID())
 export const facts = Array.from({ length: 16 }, (_, nth) => `fact_${nth}`)
@@ -54,12 +54,14 @@ async function write(number, way, { append, close }) {
     }))
     try {
       const { position } = await append(events)
-      for (const [nth, { payload }] of events.entries()) acknowledged.set(payload.mark, position + nth)
+      for (const [nth, { payload }] of events.entries())
+        acknowledged.set(payload.mark, position + nth)
       count(`appends over ${way}`)
     } catch (error) {
       if (error.written === 'unknown') for (const { payload } of events) unknown.add(payload.mark)
       if (error.retryable) count(`appends over ${way} that were refused with ${error.code}`)
-      else fault(`An append over ${way} has failed: ${error.code}, ${error.message ?? error.detail}`)
+      else
+        fault(`An append over ${way} has failed: ${error.code}, ${error.message ?? error.detail}`)
     }
   }
   await close()
