@@ -22,9 +22,7 @@ const { Store } = await built('index.js')
 
 const SAMPLE_MS = 2000
 const SAMPLES_IN_A_LINE = 15
-/** The time in which the server's heap finds its size, and visitors begin to leave as fast as they come. */
-const SETTLING_MS = 2 * CYCLE_MS
-/** What the memory of the second half of the rest may be, in times that of the first. */
+/** What the memory of the last third of a run may be, in times that of the second. In the first the heap finds its size. */
 const MOST_GROWTH = 1.15
 /** Events that are there from the start: more bytes than the system buffers for a client that does not read. */
 const BULK = { events: 2000, bytes: 8000 }
@@ -104,14 +102,15 @@ async function watch(url, ms) {
   return samples
 }
 
+/** Judges by the lower quartile. The garbage of each crowd lifts the samples for a while, and a leak lifts the low ones too. */
 function checkMemory(samples) {
-  if (samples.at(-1).ms < SETTLING_MS + 2 * CYCLE_MS) return 'not judged in so short a run'
-  const settled = samples.filter(({ ms }) => ms > SETTLING_MS).map(({ mib }) => mib)
-  const middle = settled.length >> 1
-  const [before, after] = [median(settled.slice(0, middle)), median(settled.slice(middle))]
+  if (minutes * 60_000 < 9 * CYCLE_MS) return 'not judged in so short a run'
+  const third = Math.floor(samples.length / 3)
+  const low = (some) => some.map(({ mib }) => mib).sort((a, b) => a - b)[some.length >> 2]
+  const [before, after] = [low(samples.slice(third, 2 * third)), low(samples.slice(2 * third))]
   if (!(after <= before * MOST_GROWTH))
     fault(`The server's memory has grown from ${before} to ${after} MiB.`)
-  return `${before} MiB, then ${after} MiB`
+  return `${before} MiB in the second third, ${after} MiB in the last`
 }
 
 /** Reads the log from its files, past the server. */

@@ -83,7 +83,7 @@ async function crowdOfCalls(url, limit, headers) {
     }
     return (await refusal) ?? 'no refusal'
   } finally {
-    // Node.js damages its heap if a session is destroyed within one of its own callbacks.
+    // A session is not destroyed within one of its own callbacks, where the native side still works with it.
     await setImmediate()
     for (const session of sessions) session.destroy()
   }
