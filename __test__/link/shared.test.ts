@@ -91,7 +91,7 @@ describe('opening', () => {
   })
 
   onLinux(
-    'LINK and the socket are for those who may write the files, and go with the writer',
+    'LINK and the socket are for those who may write the files, and the socket goes with the writer',
     async () => {
       const folder = temporaryFolder()
       await (await openStore(folder)).close()
@@ -107,7 +107,7 @@ describe('opening', () => {
           expect([ofFiles, ...modes]).toEqual([files, link, link])
           return { ended: await finish(writer) }
         })
-        expect([ended.code, ofLink()]).toEqual([0, []])
+        expect([ended.code, ofLink()]).toEqual([0, ['LINK']])
       }
     },
   )

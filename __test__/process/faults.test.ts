@@ -227,3 +227,24 @@ test('a panic in a native call is an error of that call, with the code that src/
 test('the published addon has no way to cause failures', () => {
   expect(Object.keys(addon)).not.toContain('injectFault')
 })
+
+test('a shared store goes on after its writer was poisoned, with a writer that has recovered the log', async () => {
+  const source = `
+    const { createRequire } = await import('node:module')
+    const faults = createRequire(import.meta.url)(process.env.TETRALOG_ADDON)
+    const store = await Store.open(process.argv[1], { shared: true })
+    const event = (nth) => ({ entity: 'a', fact: 'f', id: '00000000-0000-4000-8000-00000000000' + nth })
+    await store.append(event(0))
+    faults.injectFault('sync', '${FIRST}', ${EIO}, 0, 1)
+    const { code, written } = await store.append(event(1)).catch((error) => error)
+    await store.append(event(1))
+    await store.append(event(2))
+    const { ok, events } = await store.verify()
+    await store.close()
+    console.log(code, written, ok, events)`
+  const env = { TETRALOG_ADDON: await addonWithFaults() }
+  expect(await run(source, [temporaryFolder()], [], 60_000, env)).toMatchObject({
+    stdout: `${POISONED} true 3\n`,
+    stderr: '',
+  })
+})

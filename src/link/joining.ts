@@ -64,6 +64,7 @@ function patienceOf(
   joinsAny: boolean,
 ): () => boolean {
   const beganAt = now()
+  let waitsSince = beganAt
   let lockedAt: number | undefined
   return () => {
     const { found, locked, hasLock, patienceMs } = dialer
@@ -74,7 +75,8 @@ function patienceOf(
     if (locked === undefined || link?.isShared || !existsSync(join(directory, 'MANIFEST'))) {
       lockedAt = undefined
       const isOpening = link?.isOpening && locked !== undefined && lockTimeoutMs === undefined
-      return now() - beganAt >= (isOpening ? OPENING_MS : Math.max(patienceMs, PLAIN_MS))
+      if (isOpening && now() - beganAt < OPENING_MS) waitsSince = now()
+      return now() - waitsSince >= Math.max(patienceMs, PLAIN_MS)
     }
     lockedAt ??= now()
     const leastMs = link === undefined && !joinsAny ? UNKNOWN_MS : PLAIN_MS

@@ -1,0 +1,105 @@
+// What is left when a writer comes back, and when another log comes in its place.
+import { cpSync, statSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test, vi } from 'vitest'
+import type { Fold } from '../../index.js'
+import { run } from '../helpers/child.js'
+import { rejected } from '../helpers/refusals.js'
+import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { eventually, PLACED, TOKENS, tokensFile } from '../server/servers.js'
+import { connected, finish, opener, server, stop } from './processes.js'
+import { proxyTo } from './proxy.js'
+
+vi.setConfig({ testTimeout: 90_000 })
+
+const facts: Fold<string[]> = {
+  name: 'facts',
+  snapshotEvery: 1,
+  initial: () => [],
+  apply: (state, { fact }) => [...state, fact],
+}
+const eventsOf = (...names: string[]) => names.map((fact) => ({ entity: 'a', fact }))
+
+test.each([
+  ['is shorter', []],
+  ['has grown again', ['new', 'new', 'new']],
+])('a client keeps nothing of a lost log, if the restored one %s', async (_, added) => {
+  const [folder, backup, tokens] = [temporaryFolder(), temporaryFolder(), tokensFile()]
+  let serving = await server({ folder }, tokens)
+  const proxy = await proxyTo(serving.port)
+  const store = await connected(proxy.url, { token: TOKENS.append })
+  const serve = async (folder: string): Promise<void> => {
+    serving = await server({ folder }, tokens)
+    proxy.port = serving.port
+  }
+  await store.append(eventsOf('old'))
+  const first = await store.consume('work', {}, () => {})
+  await first.upTo()
+  await first.close()
+  proxy.port = undefined
+  await finish(serving)
+  cpSync(folder, backup, { recursive: true, filter: (path) => !statSync(path).isSocket() })
+  const restored = await openStore(backup)
+  await restored.append(eventsOf(...added))
+  await restored.close()
+
+  await serve(folder)
+  const consumer = await store.consume('work', {}, () => {})
+  const stopped = rejected(() => consumer.stopped, 'ERR_CHECKPOINT_DIVERGED', { position: 2 })
+  await store.append(eventsOf('lost', 'lost'))
+  await consumer.upTo()
+  expect((await store.load(facts, 'a')).state).toEqual(['old', 'lost', 'lost'])
+  proxy.port = undefined
+  await finish(serving)
+
+  await serve(backup)
+  await stopped
+  await store.append(eventsOf('last', 'last'))
+  expect((await store.load(facts, 'a')).state).toEqual(['old', ...added, 'last', 'last'])
+  const handled: string[] = []
+  await (await store.consume('work', {}, ({ fact }) => void handled.push(fact))).upTo()
+  expect(handled).toEqual([...added, 'last', 'last'])
+  await store.close()
+})
+
+test.runIf(process.platform === 'linux')(
+  'a consumer outlasts a writer that is away for longer than calls wait',
+  async () => {
+    const folder = temporaryFolder()
+    const writer = await opener({ folder })
+    const store = await openStore(folder, { shared: true, lockTimeoutMs: 3000 })
+    await store.append(PLACED)
+    const handled = new Set<number>()
+    const consumer = await store.consume('work', {}, async ({ position }) => {
+      // Its place cannot be saved then.
+      if (handled.size === 0) await stop(writer)
+      handled.add(position)
+    })
+    await eventually(() => expect(consumer.active).toBe(false))
+    writer.process.kill('SIGCONT')
+    await eventually(() => expect(consumer.active).toBe(true))
+    await store.append(PLACED)
+    await consumer.upTo()
+    expect([...handled]).toEqual([0, 1])
+    await store.close()
+  },
+)
+
+test('a shared store says what its writer has synced', async () => {
+  const store = await openStore(temporaryFolder(), { shared: true, durability: 'none' })
+  await store.append([PLACED, PLACED])
+  expect(await store.stats()).toMatchObject({ head: 1, syncedPosition: -1 })
+  await store.sync()
+  expect(await store.stats()).toMatchObject({ head: 1, syncedPosition: 1 })
+})
+
+test('the threads do not run what NODE_OPTIONS preloads', async () => {
+  const preload = join(temporaryFolder(), 'preload.cjs')
+  writeFileSync(preload, 'process.chdir(process.cwd())')
+  const source = `
+    const store = await Store.open(process.argv[1], { shared: true })
+    await store.serve({ port: 0 })
+    await store.close()`
+  const env = { NODE_OPTIONS: `--require ${JSON.stringify(preload)}` }
+  expect(await run(source, [temporaryFolder()], [], 60_000, env)).toMatchObject({ code: 0 })
+})
