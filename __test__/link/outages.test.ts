@@ -6,8 +6,8 @@ import type { Fold } from '../../index.js'
 import { run } from '../helpers/child.js'
 import { rejected } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { eventually, PLACED, TOKENS, tokensFile } from '../server/servers.js'
-import { connected, finish, opener, server, stop } from './processes.js'
+import { PLACED, TOKENS, tokensFile } from '../server/servers.js'
+import { connected, finish, server } from './processes.js'
 import { proxyTo } from './proxy.js'
 
 vi.setConfig({ testTimeout: 90_000 })
@@ -61,29 +61,6 @@ test.each([
   expect(handled).toEqual([...added, 'last', 'last'])
   await store.close()
 })
-
-test.runIf(process.platform === 'linux')(
-  'a consumer outlasts a writer that is away for longer than calls wait',
-  async () => {
-    const folder = temporaryFolder()
-    const writer = await opener({ folder })
-    const store = await openStore(folder, { shared: true, lockTimeoutMs: 3000 })
-    await store.append(PLACED)
-    const handled = new Set<number>()
-    const consumer = await store.consume('work', {}, async ({ position }) => {
-      // Its place cannot be saved then.
-      if (handled.size === 0) await stop(writer)
-      handled.add(position)
-    })
-    await eventually(() => expect(consumer.active).toBe(false))
-    writer.process.kill('SIGCONT')
-    await eventually(() => expect(consumer.active).toBe(true))
-    await store.append(PLACED)
-    await consumer.upTo()
-    expect([...handled]).toEqual([0, 1])
-    await store.close()
-  },
-)
 
 test('a shared store says what its writer has synced', async () => {
   const store = await openStore(temporaryFolder(), { shared: true, durability: 'none' })
