@@ -3,6 +3,7 @@ import type { Socket } from 'node:net'
 import type { MessagePort } from 'node:worker_threads'
 import { nextTick } from '../platform.js'
 import { decode, type Message, Splitter } from './messages.js'
+import { giveBack } from './spare-buffers.js'
 
 /** The most bytes of a message between processes of a directory, which is that of the largest saved state. */
 export const LOCAL_MAX_BYTES = 520 << 20
@@ -108,6 +109,7 @@ export class Channel {
     if (bytes === undefined || !this.#isOpen) return
     const { length } = bytes
     this.#transport.write(bytes, () => {
+      giveBack(bytes)
       this.#unsent -= length
       this.receiver?.sent?.()
     })

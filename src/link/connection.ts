@@ -13,6 +13,7 @@ import { type ErrorData, fromData, toData, unknownCall } from './errors.js'
 import type { Greeting, Status, Welcome } from './greeting.js'
 import { encode, KIND, type Message, VERSION } from './messages.js'
 import { READING_CALLS, type ReadingCall, Reads } from './reading-calls.js'
+import { borrow } from './spare-buffers.js'
 
 /** The most bytes of a greeting, and the time for it. */
 export const GREETING_BYTES = 4096
@@ -271,7 +272,7 @@ export class Connection implements Receiver {
       this.#calls.get(id)?.signal.aborted
     )
       return
-    this.#channel.send(encode(kind, id, value))
+    this.#channel.send(encode(kind, id, value, borrow))
     this.#pauseIfFull()
   }
 

@@ -19,6 +19,9 @@ export interface LinkedAppendsParts {
   appendSync(submission: Uint8Array): Uint8Array
 }
 
+/** The most bytes of appends that wait for further ones of their tick. */
+const GATHERED_BYTES = 256 << 10
+
 export class LinkedAppends implements Appending {
   readonly #parts: LinkedAppendsParts
   /** The submissions whose outcomes were not handed on, in order. */
@@ -27,6 +30,9 @@ export class LinkedAppends implements Appending {
   /** A position of a recent receipt. A process that only appends knows no other, and the search for a repetition ends there. */
   #stored = -1
   #staged: Uint8Array[] = []
+  /** Stamped parts of this tick. They would leave together anyway, and one call costs less than several, and shares a sync. */
+  #gathered: Uint8Array[] = []
+  #gatheredBytes = 0
 
   constructor(parts: LinkedAppendsParts) {
     this.#parts = parts
@@ -44,10 +50,23 @@ export class LinkedAppends implements Appending {
     )
   }
 
-  submit(packed: Uint8Array): void {
-    if (packed.length === 0) return
+  submit(packed: Uint8Array, more: boolean): void {
+    if (this.#gatheredBytes + packed.length > GATHERED_BYTES) this.#sendGathered()
+    if (packed.length > 0) {
+      this.#gathered.push(this.stamp(packed))
+      this.#gatheredBytes += packed.length
+    }
+    if (!more || this.#gatheredBytes > GATHERED_BYTES) this.#sendGathered()
+  }
+
+  #sendGathered(): void {
+    const parts = this.#gathered
+    const packed = parts.length > 1 ? Buffer.concat(parts) : parts[0]
+    if (packed === undefined) return
+    const length = this.#gatheredBytes
+    this.#gathered = []
+    this.#gatheredBytes = 0
     const { link, maxInFlightBytes, onOutcomes } = this.#parts
-    const { length } = packed
     const sequences = sequencesOf(packed)
     const own: { outcomes: Uint8Array | undefined } = { outcomes: undefined }
     const settle = (outcomes: unknown): void => {
@@ -63,7 +82,7 @@ export class LinkedAppends implements Appending {
       'wait for the writer, which is more than maxInFlightBytes: try again when earlier appends have settled.'
     const answer = isTooMuch
       ? Promise.reject(overloaded(`${this.#bytes} bytes ${problem}`, this.#bytes))
-      : link.call('append', this.stamp(packed))
+      : link.call('append', packed)
     this.#bytes += length
     this.#sent.push(own)
     answer.then(settle, (error: unknown) => settle(failedOutcomes(sequences, toData(error))))
@@ -77,7 +96,7 @@ export class LinkedAppends implements Appending {
     const append = Buffer.concat(this.#staged)
     this.#staged = []
     viewOf(append).setUint32(APPEND.length, append.length, true)
-    this.submit(append)
+    this.submit(append, false)
   }
 
   unstage(): void {
@@ -85,6 +104,7 @@ export class LinkedAppends implements Appending {
   }
 
   appendSync(submission: Uint8Array): Uint8Array {
+    this.#sendGathered()
     return this.#parts.appendSync(this.stamp(submission))
   }
 

@@ -35,7 +35,12 @@ const HEADER = 16
 /** Where a value stands that JSON has no form for, and which: a number of bytes, a date, or undefined. */
 type Patch = readonly [path: readonly (string | number)[], what: number | string | null]
 
-export function encode(kind: number, id: number, value: unknown): Buffer {
+export function encode(
+  kind: number,
+  id: number,
+  value: unknown,
+  allocate: (length: number) => Buffer = Buffer.allocUnsafe,
+): Buffer {
   const patches: Patch[] = []
   const parts: Uint8Array[] = []
   const path: (string | number)[] = []
@@ -62,9 +67,7 @@ export function encode(kind: number, id: number, value: unknown): Buffer {
   }
   const text = stringifyJson([plain(value), patches])
   const textLength = Buffer.byteLength(text)
-  const bytes = Buffer.allocUnsafe(
-    parts.reduce((sum, { length }) => sum + length, HEADER + textLength),
-  )
+  const bytes = allocate(parts.reduce((sum, { length }) => sum + length, HEADER + textLength))
   bytes.writeUInt32LE(bytes.length, AT.length)
   bytes.writeUInt32LE(kind, AT.kind)
   bytes.writeUInt32LE(id, AT.id)
