@@ -175,13 +175,14 @@ describe('a store that nobody closes', () => {
   test('is collected although it has a retention rule, unless something still reads from it', async () => {
     const ended = await run(
       `import { manualTime } from 'tetralog'
+      import { partsOf } from './dist/src/event-log.js'
       const time = manualTime()
       const used = []
       async function forget(use) {
         const store = await Store.memory({ time })
         await store.retention.set({ name: 'old', match: {}, maxAgeMs: 60_000 })
         used.push(use(store))
-        return new WeakRef(store.retention)
+        return new WeakRef(partsOf(store, 'test').retention)
       }
       const rules = [await forget(() => {}), await forget((store) => store.subscribe())]
       for (let i = 0; i < 5; i++) {

@@ -265,10 +265,10 @@ export class Link {
     if (pending === undefined || (kind !== KIND.result && kind !== KIND.error)) return
     const canResign = this.welcome.canResign === true
     if (kind === KIND.result) {
-      // A writer that is poisoned writes nothing more, and the next one recovers the log.
-      if (canResign && pending.name === 'append' && hasError(value as Uint8Array, 'ERR_POISONED'))
-        this.tell('resign')
       this.#settle(pending).resolve(value)
+      if (canResign && pending.name === 'append' && hasError(value as Uint8Array, 'ERR_POISONED')) {
+        this.#leavePoisoned()
+      }
     } else if (canResign && (value as ErrorData).isUnknownCall === true) {
       this.tell('resign')
       return
@@ -277,6 +277,14 @@ export class Link {
       this.#settle(pending).reject(signal?.aborted ? signal.reason : fromData(value as ErrorData))
     }
     this.#sendSome()
+  }
+
+  /** A writer that is poisoned writes nothing more. The next one recovers the log, and gets all further calls. */
+  #leavePoisoned(): void {
+    const greeted = this.#greeted as Greeted
+    this.tell('resign')
+    greeted.channel.end()
+    this.#lose(greeted)
   }
 
   async #answer(id: number, [of, question]: [number, never], { channel }: Greeted): Promise<void> {
