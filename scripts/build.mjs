@@ -53,13 +53,36 @@ async function buildAddonIfOutdated(profile) {
   return true
 }
 
+/**
+ * Puts all that dist/index.js imports into it, because Node.js loads one file three times as fast as some two hundred. The
+ * command and the threads use the single files.
+ */
+async function joinEntry() {
+  const options = [
+    '--platform',
+    'node',
+    '--external',
+    '#binding',
+    '--keep-names',
+    '--log-level',
+    'warn',
+  ]
+  const entry = 'dist/index.js'
+  return (
+    (await run(localCommand('rolldown'), [entry, '--file', entry, ...options], {
+      isQuiet: true,
+      onLine() {},
+    })) === 0
+  )
+}
+
 /** Resolves with whether dist/ is compiled. */
 export async function compileIfOutdated() {
   if (isDistCurrent()) return true
   const compiler = localCommand('tsc')
   // The compiler would leave what sources have become that are gone.
   rmSync(`${root}dist`, { recursive: true, force: true })
-  if ((await run(compiler, ['-p', 'tsconfig.json'])) === 0) {
+  if ((await run(compiler, ['-p', 'tsconfig.json'])) === 0 && (await joinEntry())) {
     markDist()
     return true
   }

@@ -43,6 +43,7 @@ beforeEach(() => {
     touch ran/$5; mkdir -p target/$5; echo "$TETRALOG_BUILT_FROM" > target/$5/${libraryOf(process.platform)}`,
   )
   tool('tsc', 'touch ran/tsc; mkdir -p dist && touch dist/index.js')
+  tool('rolldown', '')
 })
 
 afterEach(() => rmSync(clone, { recursive: true }))

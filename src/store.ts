@@ -6,6 +6,7 @@
 // - back up, export and import; delete, redact and undelete; retention and compaction: `KeptLog` in kept-log.ts
 //
 // Store extends KeptLog, which extends EventLog.
+
 import { inspect } from 'node:util'
 import { connectOptions } from './arguments/connect-options.js'
 import { directoryOf } from './arguments/directory.js'
@@ -26,6 +27,8 @@ import { openMemory } from './lifecycle/open.js'
 import type { OpenStore } from './lifecycle/parts.js'
 import { openPath } from './lifecycle/path.js'
 import { repair } from './lifecycle/repair.js'
+import { connectTo } from './link/connect.js'
+import { serve } from './link/serve.js'
 import { metaOf } from './state/meta.js'
 import { snapshotsOf } from './state/snapshots.js'
 import type {
@@ -183,9 +186,7 @@ export class Store<Events extends EventType = AnyEvents>
     url: string | URL,
     options?: ConnectOptions,
   ): Promise<Store<Events>> {
-    const to = connectOptions(url, options)
-    const { connectTo } = await import('./link/connect.js')
-    return new Store<Events>(INTERNAL, await connectTo(to))
+    return new Store<Events>(INTERNAL, await connectTo(connectOptions(url, options)))
   }
 
   /**
@@ -522,9 +523,7 @@ export class Store<Events extends EventType = AnyEvents>
    * @throws {TetralogError} ERR_IO if the port is taken or a file cannot be read; ERR_INVALID_ARGUMENT.
    */
   async serve(options?: ServeOptions): Promise<Serving> {
-    const [open, settings] = [partsOf(this, 'serve'), serveOptions(options)]
-    const { serve } = await import('./link/serve.js')
-    return serve(open, settings)
+    return serve(partsOf(this, 'serve'), serveOptions(options))
   }
 
   /**

@@ -94,7 +94,7 @@ export function writerOf(folder: string): number | undefined {
 /** Copies the built package, as one of version 0 of the link whose writer lacks a call. Gives the URL to import. */
 export function olderPackage(lacks: string): string {
   const folder = temporaryFolder()
-  for (const name of ['package.json', 'binding.mjs', 'dist/index.js', 'dist/src']) {
+  for (const name of ['package.json', 'binding.mjs', 'dist/src']) {
     const filter = (path: string): boolean => !/\.(d\.ts|map)$/.test(path)
     cpSync(join(root, name), join(folder, name), { recursive: true, filter })
   }
@@ -110,7 +110,7 @@ export function olderPackage(lacks: string): string {
   }
   change('messages.js', /const VERSION = \d+/, 'const VERSION = 0')
   change('connection.js', /Object\.hasOwn\(WRITER_CALLS, name\)/, `name !== '${lacks}' && $&`)
-  return pathToFileURL(join(folder, 'dist/index.js')).href
+  return pathToFileURL(join(folder, 'dist/src/store.js')).href
 }
 
 /** Stops a program, as a breakpoint does. Resolves when all its threads stand still, where that can be seen. */

@@ -174,12 +174,13 @@ describe('a store that nobody closes', () => {
 
   test('is collected although it has a retention rule, unless something still reads from it', async () => {
     const ended = await run(
-      `import { manualTime } from 'tetralog'
-      import { partsOf } from './dist/src/event-log.js'
+      `import { partsOf } from './dist/src/event-log.js'
+      import { manualTime } from './dist/src/loop/manual-time.js'
+      import { Store as Unjoined } from './dist/src/store.js'
       const time = manualTime()
       const used = []
       async function forget(use) {
-        const store = await Store.memory({ time })
+        const store = await Unjoined.memory({ time })
         await store.retention.set({ name: 'old', match: {}, maxAgeMs: 60_000 })
         used.push(use(store))
         return new WeakRef(partsOf(store, 'test').retention)

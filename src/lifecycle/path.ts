@@ -3,12 +3,13 @@ import { resolve } from 'node:path'
 import type { Opening } from '../arguments/store-options.js'
 import { hasCode } from '../engine/errors.js'
 import { inviteCommands } from '../link/commands.js'
+import { openShared } from '../link/shared.js'
 import { openDirectory, tracedOpening } from './open.js'
 import type { OpenStore } from './parts.js'
 
 export function openPath(path: string, { shared, ...options }: Opening): Promise<OpenStore> {
   return tracedOpening(path, options.readOnly, () =>
-    shared ? join(path, options, false) : openAlone(path, options, false),
+    shared ? openShared(path, options, false) : openAlone(path, options, false),
   )
 }
 
@@ -19,7 +20,7 @@ export function openForCommand(
 ): Promise<OpenStore> {
   return openAlone(path, options, true).catch((error: unknown) => {
     if (!hasCode(error, 'ERR_LOCKED')) throw error
-    return join(path, options, true)
+    return openShared(path, options, true)
   })
 }
 
@@ -32,14 +33,4 @@ async function openAlone(
   const open = await openDirectory(path, options)
   if (!options.readOnly) open.shutdown.last = inviteCommands(open, directory, mayBeJoined)
   return open
-}
-
-/** The link is loaded only by those who need it. */
-async function join(
-  path: string,
-  options: Omit<Opening, 'shared'>,
-  joinsAny: boolean,
-): Promise<OpenStore> {
-  const { openShared } = await import('../link/shared.js')
-  return openShared(path, options, joinsAny)
 }

@@ -1,7 +1,7 @@
 // Lets the commands that change a store work beside a program that has opened it for itself.
 import type { WritingStore } from '../lifecycle/parts.js'
 import { clearTimeout, setTimeout } from '../platform.js'
-import type { Invitation, Listening } from './local-listener.js'
+import { type Invitation, type Listening, listenLocally } from './local-listener.js'
 
 /** Time from the opening to the listening, so that neither the opening nor a short program waits for it. */
 const DELAY_MS = 200
@@ -27,7 +27,6 @@ function listenSoon(invitation: Invitation): () => Promise<void> {
   let listening: Promise<Listening | undefined> | undefined
   let closing: Promise<void> | undefined
   const listen = async (): Promise<Listening | undefined> => {
-    const { listenLocally } = await import('./local-listener.js')
     return closing === undefined && invitation.open()?.addon.isInPlace()
       ? listenLocally(invitation)
       : undefined

@@ -143,7 +143,7 @@ class NetworkDialer implements Dialer {
 }
 
 export async function connectTo(to: Connecting): Promise<OpenStore> {
-  const dialer = new NetworkDialer(to, await loadWebSocket())
+  const dialer = new NetworkDialer(to, loadWebSocket())
   const link = new Link(dialer, await dialer.tryOnce(to.signal))
   const session = new Session(remoteEngine(link), to.upcast, undefined, new RemoteWakeUps(link))
   return linkedParts(

@@ -7,16 +7,9 @@ export const SUBPROTOCOL = 'tetralog.1'
 /** The most bytes of a frame. Longer messages go in several, so that a stranger cannot make a server wait for a large one. */
 export const FRAME_BYTES = 2 << 20
 
-/** `ws` is CommonJS, which does not run in every bundle of modules. The installed one does. */
-export async function loadWebSocket(): Promise<typeof WebSocket> {
-  try {
-    return (await import('ws')).WebSocket
-  } catch {
-    return requireInstalled(
-      'connect()',
-      "needs the package 'ws', which does not run in this bundle",
-    )('ws')
-  }
+/** Loads `ws` when it is needed. It is CommonJS, which does not run in every bundle, so it is taken from where it is installed. */
+export function loadWebSocket(): typeof WebSocket {
+  return requireInstalled('connect()', "needs the package 'ws', which is not in a bundle")('ws')
 }
 
 export function overWebSocket(socket: WebSocket): Transport {

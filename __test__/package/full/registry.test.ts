@@ -65,7 +65,16 @@ markDist()`
 /** Copies the files that a release needs, with the addons that are built. */
 function releaseFolder() {
   const folder = project()
-  const folders = ['dist', 'docs', 'drill', 'examples', 'benchmark/results', 'npm', 'scripts']
+  const folders = [
+    'console',
+    'dist',
+    'docs',
+    'drill',
+    'examples',
+    'benchmark/results',
+    'npm',
+    'scripts',
+  ]
   const files = ['index.d.cts', 'binding.mjs', 'package.json', 'README.md', 'LICENSE']
   const built = readdirSync(root).filter((name) => /^tetralog\..*\.node$/.test(name))
   for (const name of [...folders, ...files, ...built])
@@ -89,6 +98,15 @@ test('a release is installed with the addon for this platform, and without Rust'
   await expect(release()).rejects.toThrow('Nothing was published: run "npm run build:all"')
   await run(folder, process.execPath, '--input-type=module', '--eval', MARK)
   await release()
+  await run(
+    folder,
+    'env',
+    ...variables,
+    'npm',
+    'publish',
+    '--ignore-scripts',
+    `${root}node_modules/ws`,
+  )
   expect((await release()).match(/is published already/g)).toHaveLength(8)
 
   const withNpm = project()
