@@ -1,5 +1,6 @@
 // The public types of arguments and results.
 export type * from './types/appends.js'
+export type * from './types/cluster.js'
 export type * from './types/compaction.js'
 export type * from './types/consumers.js'
 export type * from './types/events.js'

@@ -1,0 +1,94 @@
+// Types of a store on several machines.
+
+/** An item of a journal, with its number. */
+export interface JournalItem {
+  readonly n: number
+  readonly item: Uint8Array
+}
+
+/**
+ * An ordered list that somebody else keeps safe, and through which the nodes of a store agree. `tetralog/postgres` and
+ * `tetralog/nats` have one each. Calls may overlap, and one that throws is made again.
+ */
+export interface Journal {
+  /** Names it in messages and figures. It has no password. */
+  readonly label?: string | undefined
+  /**
+   * Puts item `n` after item `n - 1`, which must be there and have this SHA-256. Items begin at 1, and `hashBefore` of the first
+   * is empty. An item has at most 1,000,000 bytes.
+   *
+   * Gives true if it is stored for good, and false if `n` is taken, or `n - 1` is missing or another one. Throws if that is unknown.
+   */
+  put(n: number, item: Uint8Array, hashBefore: Uint8Array): Promise<boolean>
+  /** Gives the first items that are there after item `after`, in order, 16 MiB at most; none if there are none yet. */
+  read(after: number): Promise<readonly JournalItem[]>
+  /** Gives the number of the last item, 0 for none. It is at least that of every put which has given true before the call. */
+  last(): Promise<number>
+  /** Removes the items below a number. The last item is never among them. */
+  prune(below: number): Promise<void>
+  /** Calls back when an item may have come, until the function that this gives is called. Without it, nodes read every 100 ms. */
+  watch?(wake: () => void): () => void
+  /** Ends its connections. A later call of another method makes them again. */
+  close(): Promise<void>
+}
+
+/** How the other nodes reach this one. */
+export interface NodeLink {
+  /** The address at which this node serves the store. */
+  readonly url: string | URL
+  /** A token with the right `'admin'` on all nodes. */
+  readonly token?: string | undefined
+  /** The certificate that those of the other nodes are signed with, in PEM. Default: those that Node.js trusts. */
+  readonly ca?: string | Uint8Array | undefined
+}
+
+/**
+ * Why a node cannot write.
+ *
+ * - `away`: the journal does not answer. It passes by itself.
+ * - `shortened`, `changed`: the journal has lost items that this node has applied, or has other ones.
+ * - `behind`: the journal does not have the items that this node lacks. It has to be cloned.
+ * - `newer`: an item is of a format that this version cannot read.
+ * - `missing`: the directory of a node was opened without its journal.
+ */
+export type JournalReason = 'away' | 'shortened' | 'changed' | 'behind' | 'newer' | 'missing'
+
+/** What keeps a node from following its journal. */
+export interface NodeProblem {
+  /** `'local'` is a fault of the node's own disk. */
+  readonly reason: Exclude<JournalReason, 'missing'> | 'local'
+  readonly message: string
+}
+
+/** A node, as it has last reported. */
+export interface NodeInfo {
+  readonly id: string
+  readonly host: string
+  /** Its `link.url`, if it has one. */
+  readonly url: string | undefined
+  /** The last item that it had on its disk for good. */
+  readonly item: number
+  /** When it has reported, by its own clock, in milliseconds since 1970. A node that runs does so every 10 seconds. */
+  readonly reportedAt: number
+  /** Whether it was closed, or has been silent for 30 seconds. */
+  readonly away: boolean
+}
+
+/** A node's place in its cluster. */
+export interface ClusterStats {
+  /** The id of this node. */
+  readonly node: string
+  /** The label of the journal. */
+  readonly journal: string
+  /** The last item that this node has applied. */
+  readonly item: number
+  /** The number of items that the journal is known to have after that one. */
+  readonly lag: number
+  /** Milliseconds since this node was last seen to have all items. */
+  readonly lagMs: number
+  /** The id of the node that has put the newest events, if one has since this node was opened. */
+  readonly writer: string | undefined
+  /** All nodes that have reported in the last 30 days, with this one. */
+  readonly nodes: readonly NodeInfo[]
+  readonly problem: NodeProblem | undefined
+}
