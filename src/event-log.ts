@@ -132,6 +132,12 @@ export class EventLog<Events extends EventType> {
   ): Receipt {
     const { session, queue } = EventLog.#of(this, 'appendSync')
     session.refuseIfClosed()
+    if (session.catchUp !== undefined) {
+      throw invalidArgument(
+        'appendSync()',
+        'would stop the program until the journal answers: use await append()',
+      )
+    }
     return queue.appendSync(events, options)
   }
 

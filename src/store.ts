@@ -113,7 +113,7 @@ export class Store<Events extends EventType = AnyEvents>
    * Opens the store in a directory, or makes one there.
    *
    * A store has one writer at a time. With `readOnly: true` any number of openers follow it, in any process. With
-   * `shared: true` any number of processes and threads write it.
+   * `shared: true` any number of processes and threads write it. With a `journal` it is one of several nodes.
    *
    * @param path The directory, as a path or a `file:` URL.
    * @param options How durable appends are, whether to open for reading only, schemas for payloads, and others.
@@ -126,7 +126,7 @@ export class Store<Events extends EventType = AnyEvents>
    * console.log(await store.head()) // -1 in a new store
    * ```
    * @throws {TetralogError} ERR_LOCKED if another writer has it open; ERR_FORMAT if the directory
-   * holds something else; ERR_IO, ERR_DISK_FULL; ERR_INVALID_ARGUMENT.
+   * holds something else; ERR_JOURNAL, ERR_IO, ERR_DISK_FULL; ERR_INVALID_ARGUMENT.
    */
   // `_` is never given. It keeps calls with one type argument out of this overload.
   static open<S extends Schemas, _>(
@@ -153,7 +153,7 @@ export class Store<Events extends EventType = AnyEvents>
   /**
    * Connects to a server, and gives its store. It is used as any other one, and goes on by itself after a lost connection.
    *
-   * @param url The server's address, as `http://localhost:2113`.
+   * @param url The server's address, as `http://localhost:2113`, or those of some nodes of a cluster.
    * @param options A token, the certificate that the server's is signed with, and schemas for payloads.
    *
    * @example
@@ -169,21 +169,21 @@ export class Store<Events extends EventType = AnyEvents>
    * @throws {TetralogError} ERR_UNREACHABLE if nobody answers; ERR_FORBIDDEN, ERR_OVERLOADED, ERR_INVALID_ARGUMENT.
    */
   static connect<S extends Schemas, _>(
-    url: string | URL,
+    url: OneOrMore<string | URL>,
     options: ConnectOptions & { readonly schemas: S },
   ): Promise<Store<EventsOf<S>>>
   /**
    * Connects to a server, and gives its store. `Events` are the types of its events.
    *
-   * @param url The server's address, as `http://localhost:2113`.
+   * @param url The server's address, as `http://localhost:2113`, or those of some nodes of a cluster.
    * @param options A token, and the certificate that the server's is signed with.
    */
   static connect<Events extends EventType = AnyEvents>(
-    url: string | URL,
+    url: OneOrMore<string | URL>,
     options?: ConnectOptions,
   ): Promise<Store<Events>>
   static async connect<Events extends EventType>(
-    url: string | URL,
+    url: OneOrMore<string | URL>,
     options?: ConnectOptions,
   ): Promise<Store<Events>> {
     return new Store<Events>(INTERNAL, await connectTo(connectOptions(url, options)))

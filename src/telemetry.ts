@@ -13,6 +13,8 @@ import type {
   ConsumerChange,
   ConsumerTrace,
   DeletionTrace,
+  JournalTrace,
+  NodeChange,
   OpeningTrace,
   ReadTrace,
   RetentionTrace,
@@ -38,6 +40,7 @@ export const channels = {
   deletion: channel<DeletionTrace>('deletion'),
   retention: channel<RetentionTrace>('retention'),
   backup: channel<BackupTrace>('backup'),
+  journal: channel<JournalTrace>('journal'),
 }
 
 const consumerChanges = plainChannel('tetralog:consumer-change')
@@ -45,6 +48,12 @@ const consumerChanges = plainChannel('tetralog:consumer-change')
 /** Tells what has happened to a consumer. */
 export function publishChange(change: ConsumerChange): void {
   if (consumerChanges.hasSubscribers) consumerChanges.publish(change)
+}
+
+const nodeChanges = plainChannel('tetralog:node-change')
+
+export function publishNodeChange(change: NodeChange): void {
+  if (nodeChanges.hasSubscribers) nodeChanges.publish(change)
 }
 
 /** Does work that somebody listens to. The work may complete its trace. */

@@ -18,10 +18,10 @@ vi.setConfig({ testTimeout: 90_000 })
 const TABLE: Record<Right, string> = {
   read: `head newest versionAsync appended entitiesFor identify missed isChangedSince newestExpired mayHaveExpired
     hasExpiredBy linkStart stats stateGet stateList count explain read next verify end follow
-    unsettled wouldForget refuseLostState awaitConsumer getConsumer listParked`,
+    catchUp cluster savedPlace unsettled wouldForget refuseLostState awaitConsumer getConsumer listParked`,
   append: `append sync setValues turn saveState deleteSnapshots runModel beginModel saveModel touchModel
     holdConsumer saveConsumer saveConsumers`,
-  admin: `forget unforget compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer`,
+  admin: `forward noteBackup forget unforget compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer`,
 }
 const ROWS = RIGHTS.flatMap((needed) =>
   TABLE[needed].split(/\s+/).map((name) => ({ name, needed })),

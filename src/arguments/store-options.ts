@@ -16,6 +16,7 @@ import type {
 } from '../types.js'
 import { entityName } from './entity-name.js'
 import { warnOfStar } from './no-pattern.js'
+import { NODE_KEYS, type NodeSettings, nodeSettings } from './node-options.js'
 import {
   boolean,
   type Fields,
@@ -69,10 +70,17 @@ const WATCHING_KEYS = ['signal', 'onProgress', 'lockTimeoutMs'] as const
 /** The options of `Store.open()`, checked. */
 export interface Opening extends Settings, Watching {
   readonly shared: boolean
+  /** Set if the store is a node. */
+  readonly node?: NodeSettings | undefined
 }
 
 export function storeOptions(options: StoreOptions | undefined): Opening {
-  const fields = readFields(options ?? {}, 'options', [...STORE_KEYS, ...WATCHING_KEYS, 'shared'])
+  const fields = readFields(options ?? {}, 'options', [
+    ...STORE_KEYS,
+    ...WATCHING_KEYS,
+    ...NODE_KEYS,
+    'shared',
+  ])
   const { lockTimeoutMs, shared = false } = fields
   const given = settings(fields)
   if (boolean(shared, 'options.shared') && given.readOnly) {
@@ -81,8 +89,17 @@ export function storeOptions(options: StoreOptions | undefined): Opening {
       'is for those who write: leave it out with readOnly, which works beside any writer',
     )
   }
+  const node = nodeSettings(fields)
+  if (node !== undefined && given.readOnly) {
+    throw invalidArgument(
+      'options.journal',
+      'is for a node, which writes its copy: leave it out with readOnly, which works beside the node',
+    )
+  }
   return {
     ...given,
+    // The journal keeps appends safe, and what the node's own disk loses is read from there again.
+    ...(node && { node, durability: given.durability || DURABILITY.interval }),
     shared: shared === true,
     signal: optionalSignal(fields.signal),
     onProgress: progressListener(fields.onProgress),

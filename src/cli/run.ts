@@ -1,6 +1,6 @@
 // Finds the command that was typed, runs it, and tells what went wrong.
 import { constants } from 'node:os'
-import { isServerUrl } from '../arguments/connect-options.js'
+import { isServerUrl } from '../arguments/address.js'
 import { suggest } from '../arguments/suggestion.js'
 import { version } from '../engine/binding.js'
 import { type Command, readWords, UsageError } from './command.js'

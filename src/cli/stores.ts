@@ -1,7 +1,7 @@
 // Opening stores for commands. None is made where a path was mistyped.
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { isServerUrl } from '../arguments/connect-options.js'
+import { isServerUrl } from '../arguments/address.js'
 import { directoryOf } from '../arguments/directory.js'
 import { storeOptions } from '../arguments/store-options.js'
 import { TetralogError } from '../engine/errors.js'

@@ -1,7 +1,7 @@
 // A consumer as programs have it: it runs while this process holds its name, and stands by while another one does.
 import { inspect } from 'node:util'
 import { integer, readFields } from '../arguments/options.js'
-import { closed, consumerClosed, hasCode } from '../engine/errors.js'
+import { closed, consumerClosed, hasCode, isWriterAway } from '../engine/errors.js'
 import { withCallerStack } from '../engine/rejection.js'
 import { type Inspecting, shown, shownFilters } from '../inspection.js'
 import { offAbort, onAbort } from '../loop/abort.js'
@@ -17,12 +17,9 @@ import { type Job, prepare } from './start.js'
 /** The pause before the writer is asked again for a consumer that nobody runs at the moment. */
 const PAUSE_MS = 20
 
-const isWriterAway = (error: unknown): boolean =>
-  hasCode(error, 'ERR_UNREACHABLE') || hasCode(error, 'ERR_LOCKED')
-
 /** Whether an error ends a run, and not the consumer. Events after the saved place come again, here or elsewhere. */
 const isInterruption = (error: unknown): boolean =>
-  isWriterAway(error) || hasCode(error, 'ERR_CONSUMER_RUNNING')
+  isWriterAway(error) || hasCode(error, 'ERR_JOURNAL') || hasCode(error, 'ERR_CONSUMER_RUNNING')
 
 export class HeldConsumer implements Consumer {
   readonly stopped: Promise<void>
@@ -121,7 +118,9 @@ export class HeldConsumer implements Consumer {
   #takeFailure(error: unknown): void {
     // The writer says what to do when the name has gone to another process.
     if (hasCode(error, 'ERR_CONSUMER_RUNNING')) return
-    if (this.#begun === undefined && isWriterAway(error)) this.#startAgain()
+    // A node may be mended while its program runs.
+    const mayPass = isWriterAway(error) || hasCode(error, 'ERR_JOURNAL')
+    if (this.#begun === undefined && mayPass) this.#startAgain()
     else this.#fail(error)
   }
 

@@ -1,11 +1,13 @@
 // Who runs which consumer, as the writer knows it. A name has one holder at a time, in whatever process; the others stand by.
 import { hostname } from 'node:os'
-import { consumerRunning } from '../engine/errors.js'
+import type { Cluster } from '../cluster/cluster.js'
+import { consumerRunning, isOutdatedDecision } from '../engine/errors.js'
 import { aborted, offAbort, onAbort } from '../loop/abort.js'
 import { within } from '../loop/time.js'
 import { isAlive, now, setTimeout } from '../platform.js'
-import type { StateLog } from '../state/state-log.js'
+import type { Setting, StateLog } from '../state/state-log.js'
 import type { Call } from '../writer/writer.js'
+import { AmongNodes } from './among-nodes.js'
 import { type Holder, readRecord } from './records.js'
 
 /** A holder that has lost its connection, or its writer, has this long to come back, unless its process is seen to be gone. */
@@ -62,13 +64,24 @@ export class Holders {
   readonly #freeSince = new Map<string, number>()
   readonly #beganAt = now()
   readonly #onFree = new Set<() => void>()
+  #nodes: AmongNodes | undefined
 
   constructor(state: StateLog) {
     this.#state = state
   }
 
+  /** Lets a holder run only while this node has the name among all nodes. */
+  among(cluster: Cluster): void {
+    this.#nodes = new AmongNodes(cluster, (name, { to, given }) => this.#askHere(name, to, given))
+  }
+
+  /** Whether a consumer runs on another node. */
+  async runsElsewhere(name: string): Promise<boolean> {
+    return (await this.#nodes?.runsElsewhere(name)) === true
+  }
+
   get names(): string[] {
-    return [...this.#taken.keys()]
+    return [...this.#taken.keys()].filter((name) => this.#isHere(name))
   }
 
   /** Lets a caller run a consumer as soon as its name is free, until the call is stopped. */
@@ -104,6 +117,7 @@ export class Holders {
     try {
       // The new holder must read all that the one before has saved.
       await this.#state.settled()
+      if (this.#nodes !== undefined) return await this.#nodes.run(name, call)
       if (!call.signal?.aborted) await call.ask?.({ to: 'run' })
       await aborted(call.signal)
     } finally {
@@ -139,10 +153,17 @@ export class Holders {
   }
 
   /** Saves what a holder sends, unless another one has had the name since. */
-  async whileHeld(name: string, holding: string, save: () => Promise<unknown>): Promise<void> {
+  async whileHeld(
+    name: string,
+    holding: string,
+    save: (state: Setting) => Promise<unknown>,
+  ): Promise<void> {
     const recorded = this.#last.has(name) ? undefined : await readRecord(this.#state, name)
     if ((this.#last.get(name) ?? recorded?.holder?.holding) !== holding) throw this.#running(name)
-    await save()
+    if (!this.#isHere(name)) throw consumerRunning(name, undefined, 'node')
+    await save(this.#state.guarded(this.#nodes?.guardOf(name))).catch((error: unknown) => {
+      throw isOutdatedDecision(error) ? consumerRunning(name, undefined, 'node') : error
+    })
   }
 
   /** Changes a consumer that does not run, and keeps it from starting meanwhile. */
@@ -152,7 +173,7 @@ export class Holders {
     this.#taken.set(name, own)
     this.#last.set(name, '')
     try {
-      return await change()
+      return await (this.#nodes?.whileStopped(name, change) ?? change())
     } finally {
       this.#release(name, own)
     }
@@ -167,17 +188,32 @@ export class Holders {
     to: N,
     given?: Parameters<Running[N]>[0],
   ): Promise<{ readonly value: Awaited<ReturnType<Running[N]>> } | undefined> {
+    if (this.#isHere(name)) return (await this.#askHere(name, to, given)) as never
+    // Figures are asked for often, and the saved ones are at most a second old.
+    if (to === 'progress') return undefined
+    return (await this.#nodes?.ask(
+      name,
+      { to, given },
+      to === 'upTo' ? undefined : ANSWER_MS,
+    )) as never
+  }
+
+  #isHere(name: string): boolean {
+    return this.#nodes === undefined || this.#nodes.guardOf(name) !== undefined
+  }
+
+  async #askHere(name: string, to: keyof Running, given: unknown): Promise<HolderAnswer> {
     const call = this.#taken.get(name)?.call
     if (call === undefined) return undefined
     const answer = Promise.resolve(call.ask?.({ to, given })).catch((error: unknown) => {
       if (!call.signal?.aborted) throw error
+      return undefined
     })
-    return (await (to === 'upTo' || !call.isLinked
-      ? answer
-      : within(ANSWER_MS, answer, undefined))) as never
+    return to === 'upTo' || !call.isLinked ? answer : within(ANSWER_MS, answer, undefined)
   }
 
   #running(name: string): Error {
+    if (!this.#isHere(name)) return consumerRunning(name, undefined, 'node')
     const holder = this.#taken.get(name)?.holder
     return consumerRunning(name, holder?.host === hostname() ? holder.pid : undefined, 'elsewhere')
   }

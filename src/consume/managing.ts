@@ -46,7 +46,7 @@ export interface Saved {
 }
 
 export function save(
-  { holders, state }: WritingStore,
+  { holders }: WritingStore,
   {
     name,
     holding,
@@ -55,7 +55,7 @@ export function save(
     restsOn,
   }: Saved & { readonly name: string; readonly holding: string },
 ): Promise<void> {
-  return holders.whileHeld(name, holding, () =>
+  return holders.whileHeld(name, holding, (state) =>
     Promise.all([
       ...keys.map(([key, value]) => state.set('waiting', keyRecordName(name, key), value, restsOn)),
       record && state.set('consumer', name, record, restsOn),
@@ -96,7 +96,7 @@ export async function get(open: WritingStore, name: string): Promise<ConsumerInf
     unfinished,
     parked,
     error,
-    running: running !== undefined,
+    running: running !== undefined || (await open.holders.runsElsewhere(name)),
     paused,
     filters: record.filters,
   }

@@ -13,6 +13,8 @@ import { type ConsumerRecord, encodeKey } from './records.js'
 import type { Schedule } from './schedule.js'
 
 const PAUSE_MS = 100
+/** The same on a node, where each saved place costs an item, and a sync on every node. */
+const NODE_PAUSE_MS = 1000
 /** Positions that the place moves on without being saved, while no event is handled. */
 const PASSED_EVENTS = 1000
 
@@ -84,7 +86,11 @@ export class Place<E extends Positioned> {
   /** Notes that something has changed, which is saved soon. */
   changed(): void {
     if (this.#timer !== undefined || this.#isClosed) return
-    this.#timer = this.#open.time.after(PAUSE_MS, () => this.#saveNow(), 'upkeep')
+    this.#timer = this.#open.time.after(
+      this.#open.info.isNode ? NODE_PAUSE_MS : PAUSE_MS,
+      () => this.#saveNow(),
+      'upkeep',
+    )
     this.#timer.unref()
   }
 

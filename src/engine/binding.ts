@@ -158,13 +158,19 @@ export interface NativeStore {
     names: string[],
     values: (Uint8Array | undefined)[],
     restsOn: number[],
+    guards: readonly NativeGuard[],
   ): Promise<void>
   stateList(kind: string, prefix: string, after: string | undefined): Promise<NativeStatePage>
   /**
-   * Removes from the files what readers do not see any more; with `expired` only what rules of retention have hidden.
-   * Gives the result as JSON.
+   * Removes from the files what readers do not see any more; with `expired` only what rules of retention have hidden,
+   * and with `follows` what another node has made final. Gives the result as JSON.
    */
-  compact(expired: boolean, dryRun: boolean, opening: NativeOpening): Promise<string>
+  compact(
+    expired: boolean,
+    dryRun: boolean,
+    opening: NativeOpening,
+    follows?: boolean,
+  ): Promise<string>
   /** Gives the result as JSON. */
   backup(target: string, opening: NativeOpening): Promise<string>
   /** Gives a file that the store has made, and that the owner of its directory cannot write to. */
@@ -175,6 +181,59 @@ export interface NativeStore {
   key(): string
   /** Lets go of the store, and leaves it open for the others. */
   detach(): void
+  /** Gives the store as a node. `onWork` is called when something begins to wait for the journal. */
+  node(onWork: () => void): NativeNode
+}
+
+/** A value that has to be as it was read. It counts only on a node. */
+export interface NativeGuard {
+  readonly kind: string
+  readonly name: string
+  readonly value: Uint8Array | undefined
+}
+
+/** A change that a node wants to put, with the numbers of appends and decisions that have their outcomes with it. */
+export interface NativeProposal {
+  readonly change: Uint8Array
+  readonly appends: number
+  readonly decisions: number
+  readonly isEmpty: boolean
+  readonly hasAppends: boolean
+  readonly expires: boolean
+  readonly hasReceipts: boolean
+}
+
+/** The calls of a node, which crates/core/src/node describes. Places are text that the engine only keeps. */
+export interface NativeNode {
+  /** Gives the extent of the log, its last recorded time, and whether it is marked as a node, as JSON. */
+  describe(): Promise<string>
+  resume(): Promise<Uint8Array | null>
+  mark(isNode: boolean): Promise<void>
+  begin(events: number, forgettings: number, place: string): Promise<void>
+  leave(): Promise<void>
+  propose(appends: number, decisions: number): Promise<NativeProposal>
+  /** Gives the kinds and names of changed values as JSON. With `isConfirmed` it is the node's proposal, which is kept. */
+  apply(
+    changes: Uint8Array[],
+    place: string,
+    isDue: boolean,
+    isConfirmed: boolean | undefined,
+  ): Promise<string>
+  /** Gives the appends and the decisions that wait to be judged, and all that have no outcome yet. */
+  waiting(): number[]
+  keep(isConfirmed: boolean): void
+  lose(): void
+  lend(): Uint8Array
+  takeBack(outcomes: Uint8Array): void
+  /** Fails what has waited so long, with errors in JSON. */
+  giveUp(afterMs: number, notWritten: string, unknown: string): void
+  stop(): void
+}
+
+/** The store of which a new one is a copy. */
+export interface NativeOrigin {
+  readonly id: Uint8Array
+  readonly recordedUs: number
 }
 
 /** A state of an entity, as far as that decides which hidden events it needs. */
@@ -252,6 +311,8 @@ interface NativeStoreClass {
     networkFileSystem: boolean,
     opening: NativeOpening,
     onOutcomes: OnOutcomes,
+    isNode: boolean,
+    origin: NativeOrigin | undefined,
   ): Promise<NativeStore>
   memory(
     maxPayloadBytes: number,
@@ -333,6 +394,8 @@ export function openNative(
   options: NativeOptions,
   opening: NativeOpening,
   onOutcomes: OnOutcomes,
+  isNode = false,
+  origin?: NativeOrigin,
 ): Promise<NativeStore> {
   return nativeStore.open(
     path,
@@ -347,5 +410,7 @@ export function openNative(
     options.networkFileSystem,
     opening,
     onOutcomes,
+    isNode,
+    origin,
   )
 }

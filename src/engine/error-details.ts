@@ -1,5 +1,5 @@
 // The codes of errors, each with its fields.
-import type { Damage, ExpectedVersion, PayloadIssue } from '../types.js'
+import type { Damage, ExpectedVersion, JournalReason, PayloadIssue } from '../types.js'
 
 /** The fields that an error has beside `code`, `written` and `retryable`, by its code. */
 export interface ErrorDetails {
@@ -79,6 +79,8 @@ export interface ErrorDetails {
   ERR_FORBIDDEN: { needed: 'read' | 'append' | 'admin' }
   /** The server does not answer. */
   ERR_UNREACHABLE: { url: string }
+  /** A node cannot write, because of its journal. `item` is the first one that is missing or wrong, if there is one. */
+  ERR_JOURNAL: { reason: JournalReason; item: number | undefined }
   /** The store is closed. */
   ERR_CLOSED: Record<never, never>
 }

@@ -316,6 +316,17 @@ export function hasCode(error: unknown, code: ErrorCode): boolean {
   return (error as { code?: unknown } | undefined)?.code === code
 }
 
+/** Whether a call has failed because its writer, its server or its journal does not answer. */
+export function isWriterAway(error: unknown): boolean {
+  const isJournal = hasCode(error, 'ERR_JOURNAL') && (error as CodedError).retryable
+  return isJournal || hasCode(error, 'ERR_UNREACHABLE') || hasCode(error, 'ERR_LOCKED')
+}
+
+/** Whether the engine has refused a decision, because another node has changed what it rests on. Programs never get this. */
+export function isOutdatedDecision(error: unknown): boolean {
+  return (error as { code?: unknown } | undefined)?.code === 'ERR_OUTDATED'
+}
+
 export function isStateLost(error: unknown): boolean {
   return hasCode(error, 'ERR_STATE_LOST')
 }
@@ -332,10 +343,14 @@ export function snapshotNeeded(entity: string, version: number, name: string): T
 export function consumerRunning(
   name: string,
   pid: number | undefined,
-  place: 'here' | 'elsewhere',
+  place: 'here' | 'elsewhere' | 'node',
 ): TetralogError {
   const where =
-    place === 'here' ? 'this process' : pid === undefined ? 'another process' : `process ${pid}`
+    place === 'elsewhere' && pid !== undefined
+      ? `process ${pid}`
+      : { here: 'this process', elsewhere: 'another process', node: 'a process of another node' }[
+          place
+        ]
   return coded(
     'ERR_CONSUMER_RUNNING',
     `The consumer '${name}' is running in ${where}: close it first, or use another name.`,
@@ -384,6 +399,7 @@ const OPTIONAL_FIELDS: Readonly<Record<string, string>> = {
   ERR_INVALID_ARGUMENT: 'suggestion',
   ERR_POSITION_AHEAD: 'index',
   ERR_LOCKED: 'pid',
+  ERR_JOURNAL: 'item',
   ERR_CONSUMER_RUNNING: 'pid',
 }
 
@@ -396,6 +412,8 @@ const REMEDIES: Readonly<Record<string, string>> = {
     'close it there, wait with lockTimeoutMs, or open it with readOnly, or everywhere with shared',
   ReadOrUpgrade: 'open the store with readOnly, or with that version',
   AllowNetwork: 'use a local disk, or allow it with networkFileSystem',
+  JoinOrLeave:
+    "open it with its journal or with readOnly, or make it an ordinary store with 'tetralog journal leave'",
   Repair: 'Store.repair() writes it again from the segments',
 }
 

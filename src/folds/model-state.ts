@@ -4,7 +4,7 @@ import { isOutdated } from '../forget/outdated.js'
 import type { OpenStore, OwnModel } from '../lifecycle/parts.js'
 import { inPresentContext } from '../loop/context.js'
 import type { Timer } from '../loop/time.js'
-import { now } from '../platform.js'
+import { emitWarning, now } from '../platform.js'
 import { refuseInvalid } from '../read/query.js'
 import type { CopiedState, StateKey } from '../state/saved-states.js'
 import type { EventType, Fold } from '../types.js'
@@ -37,8 +37,10 @@ export class ModelState<S, E extends EventType> implements OwnModel {
   readonly functions: string
   readonly begun: Promise<Placed<S> | undefined>
   #hasBegun = false
+  /** Whether another node's rule has hidden events while it began, so that there may be a newer saved state. */
+  #isOvertaken = false
   /** Whether states may be saved: not by a store that only reads, nor with a token that may only read. */
-  readonly #maySave: boolean
+  #maySave: boolean
   readonly #open: OpenStore
   readonly #fold: Fold<S, E>
   readonly #input: MatchInput<E>
@@ -124,6 +126,8 @@ export class ModelState<S, E extends EventType> implements OwnModel {
   async #do(question: ModelQuestion): Promise<string | undefined> {
     if (question.to === 'tell') return undefined
     if (question.to === 'renew') return this.#renew().then(() => undefined)
+    if (question.to === 'lack') return void this.#stopSaving()
+    if (question.to === 'pass') return void (await this.#pass(question.position))
     if (!this.#hasBegun) return ''
     await this.#projection.reach(question.position)
     if (this.key === undefined || question.to === 'reach') return undefined
@@ -132,16 +136,32 @@ export class ModelState<S, E extends EventType> implements OwnModel {
     return undefined
   }
 
+  /** Its beginning may wait for the node that asks this, so it is repeated in the place of being waited for. */
+  async #pass(position: number): Promise<void> {
+    if (this.#hasBegun) await this.#projection.reach(position)
+    else this.#isOvertaken = true
+  }
+
+  /** The saved state is then that of a node which has had all events. */
+  #stopSaving(): void {
+    this.#maySave = false
+    emitWarning(
+      `The read model '${this.fold}' may lack events, because the retention rule of another node has hidden some before it came to them: close it, and project again.`,
+      { type: 'TetralogWarning', code: 'TETRALOG_READ_MODEL_PARTIAL' },
+    )
+  }
+
   /** Takes the saved state, if there is one. */
   async #begin(partial: boolean): Promise<Placed<S> | undefined> {
     const { key } = this
     refuseInvalid(this.#open.session, this.filters)
-    const snapshot = await newestSnapshot(this.#open, this.#fold, this.#input, {})
-    if (key !== undefined) {
-      const place = snapshot?.place ?? -1
-      await this.#tellWriter(key, place, partial)
-      this.#stayAlive()
-    }
+    let snapshot: Placed<S> | undefined
+    do {
+      this.#isOvertaken = false
+      snapshot = await newestSnapshot(this.#open, this.#fold, this.#input, {})
+      if (key !== undefined) await this.#tellWriter(key, snapshot?.place ?? -1, partial)
+    } while (this.#isOvertaken)
+    if (key !== undefined) this.#stayAlive()
     this.#hasBegun = true
     return snapshot
   }

@@ -5,7 +5,7 @@ import type { NativeExpiry, NativeFound } from '../engine/binding.js'
 import { modelHistoryHidden, type TetralogError } from '../engine/errors.js'
 import type { StoreInfo } from '../lifecycle/info.js'
 import type { Time } from '../loop/time.js'
-import { emitWarning } from '../platform.js'
+import { emitWarning, now, wait } from '../platform.js'
 import type { Session } from '../read/session.js'
 import { readEvent } from '../read/single-events.js'
 import { querySpec } from '../read/spec.js'
@@ -22,6 +22,9 @@ import {
 
 /** A read model that has stood still for less is probably about to start. */
 const RESTART_MS = 3_600_000
+/** The longest time for which a node leaves its journal, so that its read models get events before a rule hides them. */
+const REACHING_MS = 30_000
+const PAUSE_MS = 10
 
 export class ReadModels {
   readonly records: StateRecords
@@ -59,6 +62,18 @@ export class ReadModels {
   /** Lets all that run pass the deletions so far. */
   async renew(): Promise<void> {
     await Promise.all([...this.#running].map((model) => model.ask({ to: 'renew' })))
+  }
+
+  /** Lets all that run have the events so far, because another node's rule is about to hide some. */
+  async reachEnd(): Promise<void> {
+    const [position, until] = [this.#session.native.newest(), now() + REACHING_MS]
+    const reach = async (model: RunningModel): Promise<void> => {
+      while (this.#running.has(model) && (await model.ask({ to: 'pass', position })) === '') {
+        if (now() >= until) return void (await model.ask({ to: 'lack' }))
+        await wait(PAUSE_MS)
+      }
+    }
+    await Promise.all([...this.#running].map(reach))
   }
 
   /** Saves one state after the other, because a large one has several parts. */
@@ -142,9 +157,9 @@ export class ReadModels {
       const lacking = model && (await newest(expiry, model.filters, { after: model.position }))
       if (lacking === undefined) continue
       const why = (await this.#bringUp(key, lacking.position)) ?? ''
-      const now = records.get(key)
-      if (now?.model === undefined || this.#isAbandoned(key, now)) continue
-      const { filters, position } = now.model
+      const present = records.get(key)
+      if (present?.model === undefined || this.#isAbandoned(key, present)) continue
+      const { filters, position } = present.model
       if ((await newest(expiry, filters, { after: position })) === undefined) continue
       await spare(expiry, filters, position)
       if (why !== '') this.#warn(rule, name, why)
@@ -163,7 +178,9 @@ export class ReadModels {
     }
     if (why !== undefined) return why
     const { usedAt = 0 } = (await this.records.all()).get(key) ?? {}
-    const isStarting = this.#time.now() - Math.max(usedAt, this.#openedAt) < RESTART_MS
+    // One that runs on another node says so once a day.
+    const quietMs = this.#info.isNode ? 2 * DAY_MS : RESTART_MS
+    const isStarting = this.#time.now() - Math.max(usedAt, this.#openedAt) < quietMs
     return isStarting ? '' : `it does not run. After ${WAITING_MS / DAY_MS} days the rule goes on`
   }
 
@@ -185,9 +202,9 @@ export class ReadModels {
     const usedAt = this.#runs(key) ? this.#time.now() : record.usedAt
     const isSame = hidden === model.hidden && missing === model.missing
     if (isSame && usedAt - record.usedAt < DAY_MS) return
-    await this.records.update(key, (now) => {
+    await this.records.update(key, (present) => {
       const noted = { ...(hidden && { hidden }), ...(missing && { missing }) }
-      return now?.model && { ...now, usedAt, model: { ...now.model, ...noted } }
+      return present?.model && { ...present, usedAt, model: { ...present.model, ...noted } }
     })
   }
 

@@ -15,6 +15,10 @@ export type ModelQuestion =
   | { readonly to: 'renew' }
   /** Applies everything up to a position, and with `keep` saves the state too. */
   | { readonly to: 'reach' | 'keep'; readonly position: number }
+  /** The same as `reach`, before a node applies another one's rule. One that has not begun begins after that. */
+  | { readonly to: 'pass'; readonly position: number }
+  /** Says that it was too slow for that, so that its state may lack events. */
+  | { readonly to: 'lack' }
 
 export interface ModelAnswer {
   /** Everything that matches up to here is in the state. */

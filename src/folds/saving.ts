@@ -11,6 +11,7 @@ import {
   saveEncoded,
   saveLarge,
 } from '../state/saved-states.js'
+import type { Setting } from '../state/state-log.js'
 import type { Call } from '../writer/writer.js'
 
 interface EncodedState {
@@ -20,15 +21,21 @@ interface EncodedState {
   readonly restsOn: number
 }
 
+interface ModelCopy {
+  readonly key: StateKey
+  readonly copy: CopiedState
+}
+
 /** Saves a state that `load()` or `execute()` has made. */
 export async function saveState(
   open: WritingStore,
   { key, fold, bytes, restsOn }: EncodedState,
   { isLinked }: Call,
 ): Promise<void> {
-  const unless = isLinked
-    ? (saved: Uint8Array) => isAhead(open, key, saved, decodeHead(bytes))
-    : undefined
+  const unless =
+    isLinked || open.state.hasRivals
+      ? (saved: Uint8Array) => isAhead(open, key, saved, decodeHead(bytes))
+      : undefined
   if (!key.startsWith(STATES_OF_QUERIES)) return saveEncoded(open, key, bytes, restsOn, unless)
   const { records } = open.models
   // A read model takes care of its own state, and rules rely on how new that is.
@@ -40,26 +47,36 @@ export async function saveState(
 }
 
 /** Saves the state of a read model. */
-export function saveModel(
-  open: WritingStore,
-  { key, copy }: { readonly key: StateKey; readonly copy: CopiedState },
-  { isLinked }: Call,
-): Promise<void> {
-  const { models } = open
-  const { version: position } = copy.head
+export function saveModel(open: WritingStore, given: ModelCopy, { isLinked }: Call): Promise<void> {
+  const { models, cluster, state } = open
   return models.whileSaving(async () => {
-    // Another projection of the same fold and events may be further.
-    const model = (await models.records.all()).get(key)?.model
-    if (model !== undefined && model.position > position) return
-    if (isLinked) {
-      await open.state.settled()
-      const saved = await open.state.get('snapshot', key).catch(() => undefined)
-      if (saved !== undefined && (await isAhead(open, key, saved, copy.head))) return
-    }
-    const parts = await saveLarge(open, key, copy, position, model?.parts)
-    open.recentStates.delete(key)
-    await models.records.noteSaved(key, position, parts)
+    if (cluster === undefined) return saveUnlessAhead(open, state, given, isLinked === true)
+    // The parts of a state, and its record, are several values.
+    await cluster.claims.during(`model/${given.key}`, (guard) =>
+      saveUnlessAhead(open, state.guarded(guard), given, true),
+    )
   })
+}
+
+async function saveUnlessAhead(
+  open: WritingStore,
+  state: Setting,
+  { key, copy }: ModelCopy,
+  hasOthers: boolean,
+): Promise<void> {
+  const { models, path } = open
+  const { version: position } = copy.head
+  // Another projection of the same fold and events may be further.
+  const model = (await models.records.all()).get(key)?.model
+  if (model !== undefined && model.position > position) return
+  if (hasOthers) {
+    await open.state.settled()
+    const saved = await open.state.get('snapshot', key).catch(() => undefined)
+    if (saved !== undefined && (await isAhead(open, key, saved, copy.head))) return
+  }
+  const parts = await saveLarge({ state, path }, key, copy, position, model?.parts)
+  open.recentStates.delete(key)
+  await models.records.noteSaved(key, position, parts)
 }
 
 /** Whether the saved state is of a higher revision than a new one, or goes further. */

@@ -85,6 +85,7 @@ export class StateRecords {
     change: (record: StateRecord | undefined) => StateRecord | undefined,
   ): Promise<void> {
     const records = await this.#load()
+    if (this.#state.hasRivals) return this.#updateStored(records, key, change)
     const record = records.get(key)
     const next = change(record)
     if (next === undefined || next === record) return
@@ -100,6 +101,22 @@ export class StateRecords {
       }
       throw error
     }
+  }
+
+  /** Changes a record that other nodes change too. */
+  async #updateStored(
+    records: Map<StateKey, StateRecord>,
+    key: StateKey,
+    change: (record: StateRecord | undefined) => StateRecord | undefined,
+  ): Promise<void> {
+    const bytes = await this.#state.change('model', key, (present) => {
+      const record = present && (decodeRecord(present) as StateRecord)
+      const next = change(record)
+      return next === undefined || next === record ? present : encodeRecord(next)
+    })
+    if (bytes === undefined) return
+    records.set(key, decodeRecord(bytes) as StateRecord)
+    await this.#note()
   }
 
   /** Notes with the first record that all states have one, so that a store without any stays as it is. */
@@ -173,6 +190,17 @@ export class StateRecords {
   }
 
   #load(): Promise<Map<StateKey, StateRecord>> {
+    const known = this.#records
+    // Other nodes may have changed them. The map stays the same, because callers keep it while they wait for changes.
+    const renew = async (
+      records: Map<StateKey, StateRecord>,
+    ): Promise<Map<StateKey, StateRecord>> => {
+      const stored = await this.#loadAll()
+      records.clear()
+      for (const [key, record] of stored) records.set(key, record)
+      return records
+    }
+    if (known !== undefined && this.#state.hasRivals) return known.then(renew)
     this.#records ??= this.#loadAll()
     this.#records.catch(() => {
       this.#records = undefined

@@ -12,7 +12,6 @@ import {
   entityOfState,
   removeParts,
   renewedState,
-  type SavedHead,
   STATES_OF_ENTITIES,
   type StateKey,
 } from '../state/saved-states.js'
@@ -74,7 +73,7 @@ export async function compactHere(
     void Promise.resolve(call.ask?.(progress)).catch(() => {})
   if (dryRun) {
     const bytes = await removeOutdatedStates(open, dryRun, signal)
-    const compacted = await compactFiles(session, false, dryRun, { signal, onProgress })
+    const compacted = await compactFiles(session, 'all', dryRun, { signal, onProgress })
     return { ...compacted, bytes: compacted.bytes + bytes }
   }
   if (!info.readOnly) {
@@ -83,7 +82,7 @@ export async function compactHere(
     await models.removeExcess()
   }
   await removeOutdatedStates(open, dryRun, signal)
-  return compactFiles(session, false, dryRun, { signal, onProgress })
+  return compactFiles(session, 'all', dryRun, { signal, onProgress })
 }
 
 function warnOfFilesLeft(files: number): void {
@@ -96,12 +95,21 @@ function warnOfFilesLeft(files: number): void {
 /** Removes what retention rules have hidden, in files of which that is a large part. */
 export function compactExpired(session: Session): Promise<Compacted> {
   const { path } = session
-  return traced(channels.compaction, { path }, () => compactFiles(session, true, false, {}))
+  return traced(channels.compaction, { path }, () => compactFiles(session, 'expired', false, {}))
+}
+
+/** Removes from the files of a node what the compaction of any node has made final. */
+export async function compactFinal({ session, models, recentStates }: WritingStore): Promise<void> {
+  await models.renew()
+  await traced(channels.compaction, { path: session.path }, () =>
+    compactFiles(session, 'final', false, {}),
+  )
+  recentStates.clear()
 }
 
 async function compactFiles(
   session: Session,
-  expired: boolean,
+  what: 'all' | 'expired' | 'final',
   dryRun: boolean,
   { signal, onProgress }: Watching,
 ): Promise<Compacted> {
@@ -112,7 +120,7 @@ async function compactFiles(
   }
   const text = await watched(
     { signal, onProgress: report },
-    (opening) => session.addon.compact(expired, dryRun, opening),
+    (opening) => session.addon.compact(what === 'expired', dryRun, opening, what === 'final'),
     async () => {},
   )
   session.renewSource()
@@ -134,12 +142,6 @@ async function removeOutdatedStates(
   let bytes = 0
   const { forgettings } = session.native
   if (forgettings === 0) return bytes
-  const renew = async (name: string, value: Uint8Array, head: SavedHead): Promise<void> => {
-    const present = await state.get('snapshot', name)
-    // A newer one may have been saved meanwhile.
-    if (present === undefined || Buffer.compare(present, value) !== 0) return
-    await state.set('snapshot', name, renewedState(value, head, forgettings), head.version)
-  }
   for await (const page of state.list('snapshot', '')) {
     signal?.throwIfAborted()
     await Promise.all(
@@ -155,10 +157,11 @@ async function removeOutdatedStates(
         if (await isOutdated(session, head, entity)) {
           bytes += value.length
           if (dryRun) return
-          await state.set('snapshot', name, undefined, -1)
-          await removeParts(state, name as StateKey, head.parts)
+          // A newer one may have been saved meanwhile.
+          const isRemoved = await state.replace('snapshot', name, value, undefined)
+          if (isRemoved) await removeParts(state, name as StateKey, head.parts)
         } else if (!dryRun && entity === undefined && head.forgettings !== forgettings) {
-          await renew(name, value, head)
+          await state.replace('snapshot', name, value, renewedState(value, head, forgettings))
         }
       }),
     )

@@ -1,7 +1,7 @@
 // store.retention: the rules, and when they are applied. The engine finds what a rule hides.
 import { type CheckedRule, retentionRule, ruleName } from '../arguments/retention.js'
 import type { NativeExpiry } from '../engine/binding.js'
-import { fromNative, isStateLost } from '../engine/errors.js'
+import { fromNative, isOutdatedDecision, isStateLost } from '../engine/errors.js'
 import type { StoreInfo } from '../lifecycle/info.js'
 import type { OpenStore } from '../lifecycle/parts.js'
 import type { Time, Timer } from '../loop/time.js'
@@ -50,6 +50,8 @@ export function retentionOf({ session, state, writer, ownModels }: OpenStore): R
 
 /** The rules where the store is written. */
 export class RetentionRules {
+  /** Set on a node. Gives whether it may apply rules now. */
+  isFit: (() => Promise<boolean>) | undefined
   readonly #session: Session
   readonly #info: StoreInfo
   readonly #time: Time
@@ -81,7 +83,7 @@ export class RetentionRules {
     return this.whileAtRest(async () => {
       if (!(await this.#records.set(checked))) return
       this.begin()
-      await this.#apply(checked)
+      if (this.isFit === undefined || (await this.isFit())) await this.#apply(checked)
     })
   }
 
@@ -117,6 +119,17 @@ export class RetentionRules {
     return this.#inTurn(change)
   }
 
+  /** Notes that another node has changed a rule, or what rules rest on. */
+  noteChange(): void {
+    this.#changes++
+    this.begin()
+  }
+
+  /** Notes that a rule of any node has hidden events. */
+  noteExpiry(): void {
+    this.#space.grow()
+  }
+
   close(): void {
     this.#isClosed = true
     this.#next?.timer.cancel()
@@ -131,6 +144,7 @@ export class RetentionRules {
   async #applyAll(): Promise<void> {
     this.#next = undefined
     if (this.#info.readOnly) return
+    if (this.isFit !== undefined && !(await this.isFit())) return this.begin(MINUTE_MS)
     const startedAt = now()
     const changes = this.#changes
     const isOutdated = () => this.#changes !== changes
@@ -180,14 +194,16 @@ export class RetentionRules {
       for (;;) {
         if (isOutdated?.()) return
         const found = await expiry.search()
-        if (found === 0) return
+        if (found === 0 || (this.isFit !== undefined && isOutdated?.())) return
         const hidden = found === null ? 0 : await this.#readers.hide(limits.name, expiry)
         trace.events += hidden
         if (hidden > 0) this.#space.grow()
         if (isOutdated?.() === false) await this.#rest()
       }
     } catch (error) {
-      throw fromNative(error)
+      // Another node was faster with something. The rules are read again.
+      if (!isOutdatedDecision(fromNative(error))) throw fromNative(error)
+      this.noteChange()
     }
   }
 

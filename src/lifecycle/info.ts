@@ -8,18 +8,23 @@ import type { OpenStore } from './parts.js'
 export interface Info {
   readonly id: string
   readonly readOnly: boolean
+  /** Whether it is written through a journal. */
+  readonly isNode: boolean
   readonly damage: readonly Damage[]
   readonly recovery: Recovery
 }
 
+/** What only the writer knows. */
+export type OfWriter = Pick<Info, 'readOnly' | 'isNode' | 'recovery'>
+
 export class StoreInfo {
   readonly #session: Session
-  readonly #ofWriter: (() => Pick<Info, 'readOnly' | 'recovery'>) | undefined
+  readonly #ofWriter: (() => OfWriter) | undefined
   #text = ''
   #info!: Info
 
   /** `ofWriter` gives what only the writer knows, if the engine is a reader beside it. */
-  constructor(session: Session, ofWriter?: () => Pick<Info, 'readOnly' | 'recovery'>) {
+  constructor(session: Session, ofWriter?: () => OfWriter) {
     this.#session = session
     this.#ofWriter = ofWriter
     this.refresh()
@@ -31,6 +36,10 @@ export class StoreInfo {
 
   get recovery(): Recovery {
     return this.#ofWriter?.().recovery ?? this.#info.recovery
+  }
+
+  get isNode(): boolean {
+    return this.#ofWriter?.().isNode ?? this.#info.isNode
   }
 
   get readOnly(): boolean {
@@ -54,10 +63,11 @@ export class StoreInfo {
     if (this.#session.closed) return this.#info
     const text = this.#session.native.info()
     if (text !== this.#text) {
-      const { id, readOnly, damage, recovery } = parseJson(text) as Info
+      const { id, readOnly, isNode, damage, recovery } = parseJson(text) as Info
       this.#info = {
         id,
         readOnly,
+        isNode,
         damage: Object.freeze(damage.map(toDamage)),
         recovery: Object.freeze(recovery),
       }
@@ -72,13 +82,15 @@ export async function readStats({
   queue,
   writer,
   shared,
+  info,
 }: OpenStore): Promise<StoreStats> {
   try {
     const { native } = session
     const stats = parseJson(native.statsNow?.() ?? (await native.stats())) as StoreStats
     // A reader of the files cannot tell what is synced.
     const unsettled = shared && (await writer.call('unsettled', undefined))
-    return { ...stats, ...unsettled, pendingAppends: queue.size }
+    const cluster = info.isNode ? await writer.call('cluster', undefined) : undefined
+    return { ...stats, ...unsettled, ...(cluster && { cluster }), pendingAppends: queue.size }
   } catch (error) {
     throw fromNative(error)
   }

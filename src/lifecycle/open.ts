@@ -1,6 +1,8 @@
 // Opening of stores that are their own writers, on disk and in memory.
 import { AppendQueue } from '../append/append-queue.js'
-import type { Settings, Watching } from '../arguments/store-options.js'
+import type { NodeSettings } from '../arguments/node-options.js'
+import type { Opening, Settings, Watching } from '../arguments/store-options.js'
+import { joinCluster, openNodeEngine } from '../cluster/open.js'
 import { Holders } from '../consume/holders.js'
 import {
   type NativeOpening,
@@ -22,6 +24,7 @@ import { intoEngine } from '../state/values.js'
 import { channels, traced } from '../telemetry.js'
 import { ownWriter } from '../writer/calls.js'
 import { Submissions } from '../writer/submissions.js'
+import { closeStore } from './close.js'
 import { explainClosing } from './closing.js'
 import { StoreInfo } from './info.js'
 import type { OpenStore, WritingStore } from './parts.js'
@@ -44,10 +47,32 @@ export function tracedOpening<T extends OpenStore>(
   return opening.then(() => opened as T)
 }
 
-export function openDirectory(path: string, options: Settings & Watching): Promise<WritingStore> {
-  return openOwn(options, path, options, systemTime, (opening, onOutcomes) =>
-    openNative(path, options, opening, onOutcomes),
+export async function openDirectory(
+  path: string,
+  options: Omit<Opening, 'shared'>,
+): Promise<WritingStore> {
+  const { node, signal } = options
+  const open = await openOwn(options, path, options, systemTime, (opening, onOutcomes) =>
+    node === undefined
+      ? openNative(path, options, opening, onOutcomes)
+      : openNodeEngine(path, options, node, signal, opening, onOutcomes),
   )
+  if (node !== undefined) await becomeNode(open, node, options)
+  return open
+}
+
+/** Lets a store that was opened as a node follow its journal, or closes it. One that is damaged can only be read. */
+export async function becomeNode(
+  open: WritingStore,
+  node: NodeSettings,
+  watching: Watching,
+): Promise<void> {
+  try {
+    if (open.info.isNode) await joinCluster(open, node, watching)
+  } catch (error) {
+    await closeStore(open).catch(() => {})
+    throw error
+  }
 }
 
 export function openMemory(
@@ -95,7 +120,8 @@ export async function openOwn(
   const native = await openEngine(watching, (opening) => open(opening, queue.onOutcomes))
   const session = new Session(native, upcast, path)
   queue.attach(native, session.wakeUps)
-  const [info, state] = [new StoreInfo(session), new StateLog(session, intoEngine(native))]
+  const info = new StoreInfo(session)
+  const state = new StateLog(session, intoEngine(native), info.isNode)
   const models = new ReadModels(session, state, info, time)
   const retention = new RetentionRules(session, state, info, time, models)
   // A store in memory begins without rules.
@@ -106,5 +132,6 @@ export async function openOwn(
     submissions: new Submissions(() => native.key()),
     writer: ownWriter(() => parts),
   }
+  if (info.isNode) session.catchUp = () => parts.writer.call('catchUp', undefined)
   return parts
 }

@@ -1,5 +1,7 @@
 // The parts of an open store.
 import type { AppendQueue } from '../append/append-queue.js'
+import type { NodeSettings } from '../arguments/node-options.js'
+import type { Cluster } from '../cluster/cluster.js'
 import type { Holders } from '../consume/holders.js'
 import type { NativeOptions, NativeStore } from '../engine/binding.js'
 import type { ReadModels } from '../folds/read-models.js'
@@ -46,7 +48,11 @@ export interface OpenStore {
   /** The directory; undefined for a store in memory or on a server. */
   readonly path: string | undefined
   /** Its options, if it shares its directory with other processes. */
-  readonly shared?: NativeOptions & { readonly directory: string; readonly lockTimeoutMs?: number }
+  readonly shared?: NativeOptions & {
+    readonly directory: string
+    readonly lockTimeoutMs?: number
+    readonly node?: NodeSettings | undefined
+  }
 }
 
 /** An opening that is its own writer, with what guards the calls of all processes against each other. */
@@ -57,4 +63,6 @@ export interface WritingStore extends OpenStore {
   readonly models: ReadModels
   readonly holders: Holders
   readonly submissions: Submissions
+  /** Set if the store is a node. */
+  cluster?: Cluster
 }

@@ -4,9 +4,9 @@ import { closed } from '../engine/errors.js'
 
 /**
  * Servers let the calls of their clients finish. Consumers and imports append until they have ended, and commands that are being stored get their answers. Projections see
- * all that, and save their states.
+ * all that, and save their states. Then a node tells the others that it has gone.
  */
-const STAGES = ['servers', 'consumers', 'commands', 'projections'] as const
+const STAGES = ['servers', 'consumers', 'commands', 'projections', 'node'] as const
 export type Stage = (typeof STAGES)[number]
 
 export class ShutdownSteps {

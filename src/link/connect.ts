@@ -2,6 +2,7 @@
 import type { IncomingMessage } from 'node:http'
 import type { WebSocket } from 'ws'
 import { AppendQueue } from '../append/append-queue.js'
+import type { Address } from '../arguments/address.js'
 import type { Connecting } from '../arguments/connect-options.js'
 import { forbidden, hasCode, invalidArgument, overloaded } from '../engine/errors.js'
 import type { Info } from '../lifecycle/info.js'
@@ -19,48 +20,73 @@ import { FRAME_BYTES, loadWebSocket, overWebSocket, SUBPROTOCOL } from './web-so
 
 /** The time for one try to connect. */
 const TRY_MS = 10_000
+/** The same, and the longest silence, if there are other nodes to go to. */
+const LEAVE_MS = 4000
 /** The first and the longest pause between two tries. */
 const PAUSES_MS = [20, 2000] as const
 /** The codes of OpenSSL for a certificate that no known authority has signed. */
 const UNTRUSTED = /SELF_SIGNED|^UNABLE_TO_(GET_ISSUER|VERIFY)/
 const NO_TLS = 'it does not speak TLS, so its address may begin with http://'
 
+type Servers = Pick<Connecting, 'urls' | 'token' | 'ca'>
+
+const mayPass = (error: unknown): boolean =>
+  hasCode(error, 'ERR_UNREACHABLE') || hasCode(error, 'ERR_OVERLOADED')
+
 class NetworkDialer implements Dialer {
   readonly patienceMs = 30_000
   readonly isNetwork = true
   readonly canTakeOver = false
-  readonly #to: Connecting
+  readonly leaveAfterMs: number | undefined
+  readonly #to: Servers
+  /** The server that was tried last. */
+  #url: URL
   readonly #Socket: typeof WebSocket
   readonly #client = crypto.randomUUID()
   #storeId: string | undefined
   #reason = 'it does not answer'
 
-  constructor(to: Connecting, Socket: typeof WebSocket) {
+  constructor(to: Servers, Socket: typeof WebSocket) {
     this.#Socket = Socket
     this.#to = to
+    this.#url = to.urls.at(-1) as URL
+    this.leaveAfterMs = to.urls.length > 1 ? LEAVE_MS : undefined
   }
 
   silence(): ErrorData {
-    return unreachable(this.#to.url.href, this.#reason)
+    return unreachable(this.#url.href, this.#reason)
   }
 
   async dial(signal: AbortSignal, { newest, hash }: Status): Promise<Greeted> {
     for (let pauseMs: number = PAUSES_MS[0]; ; pauseMs = Math.min(2 * pauseMs, PAUSES_MS[1])) {
       try {
-        return await this.tryOnce(signal, { newest, hash })
+        return await this.tryEach(signal, { newest, hash })
       } catch (error) {
-        if (!hasCode(error, 'ERR_UNREACHABLE') && !hasCode(error, 'ERR_OVERLOADED')) throw error
+        if (!mayPass(error)) throw error
       }
       // By chance, so that the clients of a server that is back do not all come at once.
       await pause(pauseMs * (0.5 + Math.random() / 2))
     }
   }
 
-  async tryOnce(signal: AbortSignal | undefined, seen?: Greeting['seen']): Promise<Greeted> {
+  /** Tries each server once. The one that was used last comes last. */
+  async tryEach(signal: AbortSignal | undefined, seen?: Greeting['seen']): Promise<Greeted> {
+    const { urls } = this.#to
+    for (let left = urls.length - 1; ; left--) {
+      this.#url = urls[(urls.indexOf(this.#url) + 1) % urls.length] as URL
+      try {
+        return await this.#tryOnce(signal, seen)
+      } catch (error) {
+        if (left === 0 || !mayPass(error)) throw error
+      }
+    }
+  }
+
+  async #tryOnce(signal: AbortSignal | undefined, seen?: Greeting['seen']): Promise<Greeted> {
     signal?.throwIfAborted()
     const stop = new AbortController()
     const abort = (): void => stop.abort()
-    const timer = setTimeout(abort, TRY_MS)
+    const timer = setTimeout(abort, this.leaveAfterMs ?? TRY_MS)
     // The first try is what the program waits for. Later ones are made for calls, which keep it alive themselves.
     if (this.#storeId !== undefined) timer.unref()
     onAbort(signal, abort)
@@ -78,7 +104,7 @@ class NetworkDialer implements Dialer {
   }
 
   #open(signal: AbortSignal): Promise<Channel | undefined> {
-    const { url, token, ca } = this.#to
+    const [url, { token, ca }] = [this.#url, this.#to]
     const socket = new this.#Socket(
       `${url.origin.replace('http', 'ws')}${url.pathname.replace(/\/$/, '')}/link`,
       SUBPROTOCOL,
@@ -117,7 +143,7 @@ class NetworkDialer implements Dialer {
   }
 
   #refusalOf({ statusCode = 0, statusMessage }: IncomingMessage): Error {
-    const { href } = this.#to.url
+    const { href } = this.#url
     if (statusCode === 401 || statusCode === 403)
       return forbidden(`Connecting to ${href}`, 'read', undefined)
     if (statusCode === 429 || statusCode === 503)
@@ -133,7 +159,7 @@ class NetworkDialer implements Dialer {
     greeted.channel.destroy()
     throw fromData(
       otherStore(
-        this.#to.url.href,
+        this.#url.href,
         `the server has the store ${id} now, and not ${this.#storeId}: connect again`,
       ),
     )
@@ -142,9 +168,17 @@ class NetworkDialer implements Dialer {
   async close(): Promise<void> {}
 }
 
+/** Connects to another node. Its calls fail when the connection is lost, because their caller has another way. */
+export async function linkTo({ url, ...credentials }: Address, signal: AbortSignal): Promise<Link> {
+  const dialer = new NetworkDialer({ urls: [url], ...credentials }, loadWebSocket())
+  const greeted = await dialer.tryEach(signal)
+  dialer.dial = () => Promise.reject(fromData(dialer.silence()))
+  return new Link(dialer, greeted)
+}
+
 export async function connectTo(to: Connecting): Promise<OpenStore> {
   const dialer = new NetworkDialer(to, loadWebSocket())
-  const link = new Link(dialer, await dialer.tryOnce(to.signal))
+  const link = new Link(dialer, await dialer.tryEach(to.signal))
   const session = new Session(remoteEngine(link), to.upcast, undefined, new RemoteWakeUps(link))
   return linkedParts(
     session,

@@ -170,6 +170,8 @@ export class Connection implements Receiver {
   async #lacks(seen: Greeting['seen']): Promise<boolean> {
     if (seen === undefined) return false
     const { session } = this.#terms.open
+    // The client may come from another node. If this one cannot catch up, it tries the next.
+    if (seen.newest > session.native.newest()) await session.catchUp?.()
     // A reader of a shared directory catches up with this.
     await session.native.head()
     if (seen.newest > session.native.newest()) return true

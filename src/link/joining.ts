@@ -2,12 +2,11 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Watching } from '../arguments/store-options.js'
-import type { NativeOptions } from '../engine/binding.js'
 import { offAbort, onAbort } from '../loop/abort.js'
 import { now, wait } from '../platform.js'
 import { fromData } from './errors.js'
 import { Link } from './link.js'
-import { LocalDialer, PATIENCE_MS } from './local-dialer.js'
+import { LocalDialer, PATIENCE_MS, type WritingOptions } from './local-dialer.js'
 
 /** The least time for which a writer that does not share the directory is waited for. */
 const PLAIN_MS = 2000
@@ -20,7 +19,7 @@ const LOOK_MS = 50
 /** Joins the writer of a directory, which may be a new thread of this process. With `joinsAny` also one that does not share it. */
 export async function joinDirectory(
   directory: string,
-  options: NativeOptions,
+  options: WritingOptions,
   { signal, onProgress, lockTimeoutMs }: Partial<Watching>,
   joinsAny: boolean,
 ): Promise<Link> {

@@ -29,6 +29,8 @@ export interface Dialer {
   silence(): ErrorData
   /** Whether a silent connection may be dead. Between processes of one machine the system says when it is. */
   readonly isNetwork: boolean
+  /** Set if there are other servers to go to: the silence after which a connection is given up for them. */
+  readonly leaveAfterMs?: number | undefined
   /** Whether another process can take the writer's place. */
   readonly canTakeOver: boolean
   close(): Promise<void>
@@ -268,6 +270,10 @@ export class Link {
       this.#settle(pending).resolve(value)
       if (canResign && pending.name === 'append' && hasError(value as Uint8Array, 'ERR_POISONED')) {
         this.#leavePoisoned()
+      } else if (this.#dialer.leaveAfterMs !== undefined && pending.name === 'append') {
+        // Another node may be able to write.
+        if (OF_A_NODE.some((code) => hasError(value as Uint8Array, code)))
+          this.#greeted?.channel.destroy()
       }
     } else if (canResign && (value as ErrorData).isUnknownCall === true) {
       this.tell('resign')
@@ -341,7 +347,12 @@ export class Link {
     const hasHeard = channel?.hasHeard === true
     if (channel !== undefined) channel.hasHeard = false
     this.#silentMs = hasHeard ? 0 : this.#silentMs + tickMs
-    if (this.#alive > 0 || this.#silentMs >= Math.min(PING_MS, this.#patienceMs / 2))
+    const { leaveAfterMs, patienceMs, isNetwork } = this.#dialer
+    if (
+      this.#alive > 0 ||
+      leaveAfterMs !== undefined ||
+      this.#silentMs >= Math.min(PING_MS, this.#patienceMs / 2)
+    )
       channel?.send(encode(KIND.ping, 0, null))
     for (const pending of this.#pending.values()) {
       pending.waited = hasHeard ? 0 : pending.waited + tickMs
@@ -349,7 +360,7 @@ export class Link {
       if (pending.isSent) channel?.send(encode(KIND.stop, pending.id, undefined))
       this.#fail(pending, this.#dialer.silence())
     }
-    if (this.#dialer.isNetwork && this.#silentMs >= this.#dialer.patienceMs) channel?.destroy()
+    if (isNetwork && this.#silentMs >= (leaveAfterMs ?? patienceMs)) channel?.destroy()
   }
 
   /** Lets calls wait less long from now on. */
@@ -368,6 +379,8 @@ export class Link {
     await this.#dialer.close()
   }
 }
+
+const OF_A_NODE = ['ERR_JOURNAL', 'ERR_DISK_FULL', 'ERR_POISONED', 'ERR_READ_ONLY'] as const
 
 /** Calls after which a caller has to be told if nobody knows whether they were stored. */
 const WRITING = new Set(['append', 'forget', 'unforget', 'setValues'])

@@ -1,6 +1,6 @@
 // The parts of a store whose writer is behind the link.
 import type { AppendQueue } from '../append/append-queue.js'
-import type { Info } from '../lifecycle/info.js'
+import type { Info, OfWriter } from '../lifecycle/info.js'
 import { StoreInfo } from '../lifecycle/info.js'
 import { newParts } from '../lifecycle/open.js'
 import type { OpenStore } from '../lifecycle/parts.js'
@@ -52,21 +52,22 @@ export function linkedParts(
     parts.recentStates.clear()
     linked.forgetReceipts()
   }
+  const info = session.isRemote ? new StoreInfo(session) : new StoreInfo(session, ofWriter(link))
+  if (info.isNode) session.catchUp = () => writer.call('catchUp', undefined)
   return {
-    ...{ session, queue, writer, path, time: systemTime, ...parts },
-    info: session.isRemote ? new StoreInfo(session) : new StoreInfo(session, ofWriter(link)),
+    ...{ session, queue, writer, path, info, time: systemTime, ...parts },
     state: new StateLog(session, overLink(native, writer)),
     mayAppend: link.welcome.right !== 'read',
   }
 }
 
-function ofWriter(link: Link): () => Pick<Info, 'readOnly' | 'recovery'> {
+function ofWriter(link: Link): () => OfWriter {
   let text: string | undefined
-  let known: Pick<Info, 'readOnly' | 'recovery'>
+  let known: OfWriter
   return () => {
     if (text !== link.info) {
-      const { readOnly, recovery } = parseJson(link.info) as Info
-      known = { readOnly, recovery: Object.freeze(recovery) }
+      const { readOnly, isNode, recovery } = parseJson(link.info) as Info
+      known = { readOnly, isNode, recovery: Object.freeze(recovery) }
       text = link.info
     }
     return known

@@ -1,6 +1,8 @@
 // Finds the writer of a shared directory, or lets this process become it.
 import { connect } from 'node:net'
 import type { Worker } from 'node:worker_threads'
+import type { NodeSettings } from '../arguments/node-options.js'
+import { lend } from '../cluster/lent-journal.js'
 import type { NativeOptions } from '../engine/binding.js'
 import { fromSystem } from '../engine/errors.js'
 import { now, pause } from '../platform.js'
@@ -19,6 +21,11 @@ const TRY_MS = 10
 const MOST_DENIALS = 100
 /** A process that was asked for the lock leaves it to the others this long. */
 const HOLD_BACK_MS = 500
+
+/** The options with which a process writes the directory, if it gets the lock. */
+export interface WritingOptions extends NativeOptions {
+  readonly node?: NodeSettings | undefined
+}
 
 /** The thread by which this process tries for the lock, and writes if it gets it. */
 interface Candidate {
@@ -41,7 +48,7 @@ export class LocalDialer implements Dialer {
   /** Hears how far the thread of this process is with opening the store. */
   onProgress: ((progress: OpenProgress) => void) | undefined
   readonly #directory: string
-  readonly #options: NativeOptions
+  readonly #options: WritingOptions
   readonly #joinsAny: boolean
   #candidate: Candidate | undefined
   #failure: ErrorData | undefined
@@ -51,7 +58,7 @@ export class LocalDialer implements Dialer {
   #identity: string | undefined
 
   /** With `joinsAny` it also joins a writer that has not opened the store as shared. */
-  constructor(directory: string, options: NativeOptions, patienceMs: number, joinsAny: boolean) {
+  constructor(directory: string, options: WritingOptions, patienceMs: number, joinsAny: boolean) {
     this.#directory = directory
     this.#options = options
     this.patienceMs = patienceMs
@@ -125,16 +132,12 @@ export class LocalDialer implements Dialer {
 
   #tryForLock(): Candidate {
     const isNeedless = new Int32Array(new SharedArrayBuffer(4))
+    const { node: settings, ...given } = this.#options
     // Only the first opening may make a store.
-    const options = {
-      ...this.#options,
-      create: this.#options.create && this.#identity === undefined,
-    }
-    const worker = startThread('writer', {
-      directory: this.#directory,
-      options,
-      isNeedless,
-    } satisfies Candidacy)
+    const options = { ...given, create: given.create && this.#identity === undefined }
+    const node = settings && lend(settings)
+    const candidacy: Candidacy = { directory: this.#directory, options, isNeedless, node }
+    const worker = startThread('writer', candidacy, node ? [node.port] : [])
     let failure: ErrorData | undefined
     worker.on('message', (news: WriterNews) => {
       if (news.is === 'locked') this.locked = news.error

@@ -1,6 +1,7 @@
 // store.serve(): starts a server in a thread of its own, so that neither a busy program stops the clients, nor they the program.
 import { MessageChannel, type MessagePort } from 'node:worker_threads'
 import type { ServeSettings } from '../arguments/serve-options.js'
+import { type LentSettings, lend } from '../cluster/lent-journal.js'
 import { closed, invalidArgument } from '../engine/errors.js'
 import type { OpenStore } from '../lifecycle/parts.js'
 import { emitWarning } from '../platform.js'
@@ -12,7 +13,10 @@ import { startThread } from './threads.js'
 
 /** How the thread gets at the store: as one more opening of a shared directory, or attached to this one. */
 export type Served = { readonly settings: ServeSettings } & (
-  | { readonly shared: NonNullable<OpenStore['shared']> }
+  | {
+      readonly shared: Omit<NonNullable<OpenStore['shared']>, 'node'>
+      readonly node: LentSettings | undefined
+    }
   | { readonly key: string; readonly path: string | undefined; readonly port: MessagePort }
 )
 
@@ -27,9 +31,17 @@ export async function serve(open: OpenStore, settings: ServeSettings): Promise<S
     throw invalidArgument('serve()', 'needs the files of the store: call it where they are')
   if (session.closed || shutdown.isClosing) throw closed()
   const { port1, port2: port } = new MessageChannel()
+  const { node: own, ...options } = shared ?? {}
+  const node = own && lend(own)
   const served: Served =
-    shared === undefined ? { settings, key: session.addon.key(), path, port } : { settings, shared }
-  const worker = startThread('server', served, shared === undefined ? [port] : [])
+    shared === undefined
+      ? { settings, key: session.addon.key(), path, port }
+      : { settings, shared: options as typeof shared, node }
+  const worker = startThread(
+    'server',
+    served,
+    shared === undefined ? [port] : node ? [node.port] : [],
+  )
   const terms = {
     open,
     right: 'admin',

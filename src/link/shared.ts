@@ -1,10 +1,13 @@
 // Opens a directory that several processes write. Each reads the files itself, and sends the writer what it wants to change.
 import { resolve } from 'node:path'
 import { AppendQueue } from '../append/append-queue.js'
-import type { Settings, Watching } from '../arguments/store-options.js'
+import type { Opening, Settings } from '../arguments/store-options.js'
+import { withoutJournal } from '../cluster/errors.js'
 import { openNative } from '../engine/binding.js'
+import type { Info } from '../lifecycle/info.js'
 import { openEngine } from '../lifecycle/open.js'
 import type { OpenStore } from '../lifecycle/parts.js'
+import { parseJson } from '../platform.js'
 import { Session } from '../read/session.js'
 import type { AppendSettings } from '../writer/packed.js'
 import type { CallName, Writer } from '../writer/writer.js'
@@ -31,15 +34,22 @@ export function appendSettingsOf({
 /** With `joinsAny` it also joins a writer that does not share the directory, as commands do. */
 export async function openShared(
   path: string,
-  given: Settings & Watching,
+  given: Omit<Opening, 'shared'>,
   joinsAny = false,
 ): Promise<OpenStore> {
-  const { upcast, schemas, signal, onProgress, lockTimeoutMs, ...options } = given
+  const { upcast, schemas, signal, onProgress, lockTimeoutMs, node, ...options } = given
   // The process may change its directory.
   const directory = resolve(path)
   const waiting = lockTimeoutMs === undefined ? {} : { lockTimeoutMs }
-  const link = await joinDirectory(directory, options, { signal, onProgress, ...waiting }, joinsAny)
+  const link = await joinDirectory(
+    directory,
+    { ...options, node },
+    { signal, onProgress, ...waiting },
+    joinsAny,
+  )
   try {
+    const { isNode, readOnly } = parseJson(link.info) as Info
+    if (node !== undefined && !isNode && !readOnly) throw withoutJournal(directory)
     const queue = new AppendQueue(options.maxPayloadBytes, path, schemas)
     const reading = { ...options, readOnly: true }
     const reader = await openEngine({ signal, onProgress }, (opening) =>
@@ -67,7 +77,7 @@ export async function openShared(
       maxInFlightBytes: options.maxInFlightBytes || DEFAULT_IN_FLIGHT_BYTES,
       appendSync: (submission) => blocking.append(submission),
     })
-    return { ...parts, shared: { ...options, ...waiting, directory } }
+    return { ...parts, shared: { ...options, ...waiting, directory, node } }
   } catch (error) {
     await link.close().catch(() => {})
     throw error

@@ -1,15 +1,16 @@
 // The work of the thread that has the lock of a shared directory.
-import { attach, type NativeOptions, type NativeStore } from '../engine/binding.js'
+import { attach, type NativeStore } from '../engine/binding.js'
 import { closeStore } from '../lifecycle/close.js'
-import { openOwn } from '../lifecycle/open.js'
+import { becomeNode, openOwn } from '../lifecycle/open.js'
 import { systemTime } from '../loop/time.js'
+import type { WritingOptions } from './local-dialer.js'
 import { listenLocally } from './local-listener.js'
 
 /** Takes the calls of all processes, until `toEnd` resolves or one of them asks for the lock. Gives whether one has. */
 export async function writeForAll(
   locked: NativeStore,
   directory: string,
-  options: NativeOptions,
+  options: WritingOptions,
   toEnd: Promise<void>,
 ): Promise<boolean> {
   const settings = { ...options, upcast: undefined, schemas: undefined }
@@ -22,6 +23,7 @@ export async function writeForAll(
     async (_, onOutcomes) => attach(locked.key(), onOutcomes) as NativeStore,
   )
   locked.detach()
+  if (options.node !== undefined) await becomeNode(open, options.node, watching)
   let resign = (): void => {}
   const resigned = new Promise<true>((resolve) => {
     resign = () => resolve(true)

@@ -12,7 +12,7 @@ import type { Apply, Reading } from '../types.js'
 import { NotAwaited } from '../values/not-awaited.js'
 import { type BatchSource, type Decoded, isLast } from './batch.js'
 import { reduceBatches } from './reduce.js'
-import type { Session, WaitingRead } from './session.js'
+import { mayComeYet, type Session, type WaitingRead } from './session.js'
 import { asWhole } from './spec.js'
 
 /** Number of items that are given out at once. Reading every field of them takes half a millisecond. */
@@ -144,6 +144,7 @@ export class Cursor<T> implements WaitingRead {
       if (bytes === undefined || !isLast(bytes)) this.#native = native.begun?.()
       return bytes
     } catch (error) {
+      if (mayComeYet(session, error)) return undefined
       throw fromNative(error)
     }
   }
@@ -208,6 +209,7 @@ export class Cursor<T> implements WaitingRead {
     try {
       return this.#request.session.native.countNow?.(this.#spec()) ?? Number.NaN
     } catch (error) {
+      if (mayComeYet(this.#request.session, error)) return Number.NaN
       throw fromNative(error)
     }
   }
@@ -295,7 +297,10 @@ export class Cursor<T> implements WaitingRead {
     map: (value: V) => R | Promise<R>,
   ): Promise<R> {
     return new Promise<R>((resolve) => {
-      const answer = call(this.#begin())
+      const { session } = this.#request
+      const isFirstOnNode = session.catchUp !== undefined && this.#source === undefined
+      const first = call(this.#begin())
+      const answer = isFirstOnNode ? first.catch((error) => this.#askAgain(call, error)) : first
       const waiter = resolve as Resolve
       this.#waiter = waiter
       this.#request.session.wait(this)
@@ -319,6 +324,16 @@ export class Cursor<T> implements WaitingRead {
       this.#end(error)
       throw error
     })
+  }
+
+  /** Begins the read again when the node has caught up, if it has failed because of a place that another node has given. */
+  async #askAgain<V>(call: (native: NativeRead) => Promise<V>, error: unknown): Promise<V> {
+    const { session } = this.#request
+    if (!mayComeYet(session, error)) throw error
+    await session.catchUp?.()
+    if (this.#ended) throw error
+    this.#endNative()
+    return call(this.#begin())
   }
 
   #stopWaiting(): Resolve | undefined {

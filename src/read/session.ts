@@ -1,7 +1,7 @@
 // The part of an open store that its reads share: the native handle, memory for answers, and whether it is closed.
 import { lendSlab, type NativeStore } from '../engine/binding.js'
 import type { Engine } from '../engine/engine.js'
-import { closed, fromNative } from '../engine/errors.js'
+import { closed, fromNative, hasCode } from '../engine/errors.js'
 import { AddonWakeUps, type WakeUps } from '../follow/wake-ups.js'
 import { platform } from '../platform.js'
 import type { Checkpoint, Upcast } from '../types.js'
@@ -28,6 +28,8 @@ export class Session {
   readonly wakeUps: WakeUps
   /** Whether batches bring all that their events need. Otherwise events keep the store's files open, to look it up. */
   readonly hasWholeBatches: boolean
+  /** Set on a node. Resolves when its copy has all that the journal has at the call. */
+  catchUp: (() => Promise<void>) | undefined
   readonly #native: Engine
   readonly #addon: NativeStore | undefined
   readonly #wholeSource: BatchSource | undefined
@@ -188,4 +190,11 @@ export class Session {
     for (const read of waiting) read.fail(closed())
     return this.#native
   }
+}
+
+/** Whether a read has failed because of a place that the copy of a node may not have reached yet. */
+export function mayComeYet({ catchUp }: Session, thrown: unknown): boolean {
+  if (catchUp === undefined) return false
+  const error = fromNative(thrown)
+  return hasCode(error, 'ERR_POSITION_AHEAD') || hasCode(error, 'ERR_CHECKPOINT_DIVERGED')
 }

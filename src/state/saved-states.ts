@@ -4,7 +4,7 @@ import { deserialize, serialize } from 'node:v8'
 import type { CheckedFilter } from '../arguments/filter.js'
 import type { OpenStore } from '../lifecycle/parts.js'
 import { channels, traced } from '../telemetry.js'
-import type { StateLog, Unless } from './state-log.js'
+import type { Setting, StateLog, Unless } from './state-log.js'
 
 export interface SavedHead {
   /** The name of the fold. */
@@ -107,9 +107,14 @@ export async function newestState(log: StateLog, key: StateKey): Promise<SavedSt
   return state && { ...head, state: state.value }
 }
 
+/** Where states are saved. */
+interface Saving extends Pick<OpenStore, 'path'> {
+  readonly state: Setting
+}
+
 /** Saves an encoded state that rests on the events up to a position. */
 export function saveEncoded(
-  { state, path }: Pick<OpenStore, 'state' | 'path'>,
+  { state, path }: Saving,
   key: string,
   bytes: Uint8Array,
   restsOn: number,
@@ -128,7 +133,7 @@ const PART_MARK = new Uint8Array(4)
 
 /** Saves a copied state of any size in the place of one that had the parts `before`. Gives its own parts. */
 export async function saveLarge(
-  open: Pick<OpenStore, 'state' | 'path'>,
+  open: Saving,
   key: StateKey,
   { head, state }: CopiedState,
   restsOn: number,
@@ -151,7 +156,7 @@ export async function saveLarge(
 
 /** Removes the parts of a state that was replaced. */
 export async function removeParts(
-  log: StateLog,
+  log: Setting,
   key: StateKey,
   parts: Parts | undefined,
 ): Promise<void> {

@@ -1,11 +1,25 @@
 // Small durable values by name, for everything above the log. The engine has their rules (crates/core/src/state).
 import type { Engine } from '../engine/engine.js'
-import { fromNative, hasCode, stateLost } from '../engine/errors.js'
+import {
+  fromNative,
+  hasCode,
+  isOutdatedDecision,
+  isStateLost,
+  isWriterAway,
+  stateLost,
+} from '../engine/errors.js'
 import { rejectTraced } from '../engine/rejection.js'
 import type { Session } from '../read/session.js'
 
 /** The part of the store that a value belongs to. */
-export type StateKind = 'meta' | 'snapshot' | 'consumer' | 'waiting' | 'retention' | 'model'
+export type StateKind =
+  | 'meta'
+  | 'snapshot'
+  | 'consumer'
+  | 'waiting'
+  | 'retention'
+  | 'model'
+  | 'node'
 
 export interface StateEntry {
   readonly name: string
@@ -24,7 +38,18 @@ export interface NewValue {
   readonly name: string
   readonly value: Uint8Array | undefined
   readonly restsOn: number
+  readonly guard?: Guard | undefined
 }
+
+/** A value that has to be as it was read, when it is the turn of a set on a node. Elsewhere nobody else sets values. */
+export interface Guard {
+  readonly kind: StateKind
+  readonly name: string
+  readonly value: Uint8Array | undefined
+}
+
+/** Sets values, perhaps under a guard. */
+export type Setting = Pick<StateLog, 'set'>
 
 /** Sets values, all or none. */
 export type SetValues = (values: readonly NewValue[]) => Promise<void>
@@ -44,6 +69,8 @@ const TOGETHER_BYTES = 8 << 20
 const isWhole = (entry: FoundEntry): entry is StateEntry => entry.value !== undefined
 
 export class StateLog {
+  /** Whether other nodes set values too, which this opening's memory does not keep from it. */
+  readonly hasRivals: boolean
   readonly #session: Session
   readonly #native: Engine
   readonly #setValues: SetValues
@@ -52,7 +79,8 @@ export class StateLog {
   /** The values that are being replaced, until somebody sets them. */
   readonly #replacing = new Set<{ readonly name: string }>()
 
-  constructor(session: Session, setValues: SetValues) {
+  constructor(session: Session, setValues: SetValues, hasRivals = false) {
+    this.hasRivals = hasRivals
     this.#session = session
     this.#native = session.native
     this.#setValues = setValues
@@ -84,29 +112,78 @@ export class StateLog {
     restsOn: number,
     unless?: Unless,
   ): Promise<void> {
+    return this.#queue({ kind, name, value, restsOn, unless })
+  }
+
+  /** Gives a `set` that rejects with an outdated decision if another node has changed a value. */
+  guarded(guard: Guard | undefined): Setting {
+    if (guard === undefined || !this.hasRivals) return this
+    return {
+      set: (kind, name, value, restsOn) =>
+        this.#queue({ kind, name, value, restsOn, guard, unless: undefined }),
+    }
+  }
+
+  /** Sets a value that is made of the present one, and rests on no event. `next` may be called again. Gives its last result. */
+  async change(
+    kind: StateKind,
+    name: string,
+    next: (present: Uint8Array | undefined) => Uint8Array | undefined,
+  ): Promise<Uint8Array | undefined> {
+    for (;;) {
+      const present = await this.get(kind, name).catch((error) =>
+        isStateLost(error) ? undefined : Promise.reject(error),
+      )
+      const value = next(present)
+      if (
+        value === present ||
+        (await this.#setInPlaceOf(present, { kind, name, value, restsOn: -1 }))
+      )
+        return value
+    }
+  }
+
+  /** Gives false if another node has changed the value. */
+  async #setInPlaceOf(
+    present: Uint8Array | undefined,
+    { kind, name, value, restsOn }: NewValue,
+  ): Promise<boolean> {
+    try {
+      await this.guarded({ kind, name, value: present }).set(kind, name, value, restsOn)
+      return true
+    } catch (error) {
+      if (isOutdatedDecision(error)) return false
+      throw error
+    }
+  }
+
+  #queue(write: Omit<Write, 'resolve'>): Promise<void> {
     return new Promise((resolve) => {
       this.#session.refuseIfClosed()
-      for (const one of this.#replacing) if (one.name === name) this.#replacing.delete(one)
-      this.#waiting.push({ kind, name, value, restsOn, unless, resolve })
+      for (const one of this.#replacing) if (one.name === write.name) this.#replacing.delete(one)
+      this.#waiting.push({ ...write, resolve })
       this.#writing ??= this.#writeAll()
     })
   }
 
-  /** Sets a value that rests on the same event as the one `before`, unless another one has taken the place of that. */
+  /** Sets a value that rests on the same event as the one `before`, or removes it, unless another one has taken its place. */
   async replace(
     kind: StateKind,
     name: string,
     before: Uint8Array,
-    value: Uint8Array,
-  ): Promise<void> {
+    value: Uint8Array | undefined,
+  ): Promise<boolean> {
     const own = { name }
     this.#replacing.add(own)
     try {
       await this.settled()
       const present = await this.get(kind, name)
-      if (present === undefined || Buffer.compare(present, before) !== 0) return
+      if (present === undefined || Buffer.compare(present, before) !== 0) return false
       const restsOn = await this.#session.addon.stateRestsOn(kind, name)
-      if (this.#replacing.has(own)) await this.set(kind, name, value, restsOn)
+      return (
+        this.#replacing.has(own) &&
+        (await this.#setInPlaceOf(before, { kind, name, value, restsOn }))
+      )
     } catch (error) {
       throw fromNative(error)
     } finally {
@@ -176,17 +253,23 @@ export class StateLog {
   async #withoutNeedless(writes: readonly Write[]): Promise<Write[]> {
     const due: Write[] = []
     const newest = new Map<string, Write>()
-    const stays = async ({ kind, name, unless }: Write): Promise<boolean> => {
-      if (unless === undefined) return false
+    // Gives undefined if the present value stays.
+    const decide = async (write: Write): Promise<Write | undefined> => {
+      const { kind, name, unless } = write
+      if (unless === undefined) return write
       const before = newest.get(`${kind} ${name}`)
-      const present = before ? before.value : await this.#native.stateGet(kind, name)
-      return present != null && unless(present)
+      const value = before ? before.value : ((await this.#native.stateGet(kind, name)) ?? undefined)
+      if (value !== undefined && (await unless(value))) return undefined
+      return this.hasRivals && before === undefined
+        ? { ...write, guard: { kind, name, value } }
+        : write
     }
     for (const write of writes) {
       // A value that cannot be read is replaced.
-      if (await stays(write).catch(() => false)) write.resolve()
+      const decided = await decide(write).catch(() => write)
+      if (decided === undefined) write.resolve()
       else {
-        due.push(write)
+        due.push(decided)
         newest.set(`${write.kind} ${write.name}`, write)
       }
     }
@@ -196,14 +279,24 @@ export class StateLog {
   async #write(writes: readonly Write[]): Promise<void> {
     try {
       await this.#setValues(
-        writes.map(({ kind, name, value, restsOn }) => ({ kind, name, value, restsOn })),
+        writes.map(({ kind, name, value, restsOn, guard }) => ({
+          kind,
+          name,
+          value,
+          restsOn,
+          ...(guard && { guard }),
+        })),
       )
       for (const { resolve } of writes) resolve()
-    } catch (error) {
+    } catch (thrown) {
+      const error = fromNative(thrown)
       // Each gets its own outcome. Writing a value twice does no harm.
-      const isOwn = !hasCode(error, 'ERR_UNREACHABLE') && !hasCode(error, 'ERR_LOCKED')
+      const isOwn = !isWriterAway(error) && !hasCode(error, 'ERR_JOURNAL')
+      const [only] = writes
       if (writes.length > 1 && isOwn) for (const write of writes) await this.#write([write])
-      else for (const { resolve } of writes) rejectTraced(resolve, fromNative(error))
+      else if (only?.unless !== undefined && isOutdatedDecision(error)) {
+        for (const again of await this.#withoutNeedless(writes)) await this.#write([again])
+      } else for (const { resolve } of writes) rejectTraced(resolve, fromNative(thrown))
     }
   }
 }

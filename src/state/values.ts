@@ -18,6 +18,7 @@ export function intoEngine(native: NativeStore): SetValues {
       values.map(({ name }) => name),
       values.map(({ value }) => value),
       values.map(({ restsOn }) => restsOn),
+      values.flatMap(({ guard }) => guard ?? []),
     )
 }
 

@@ -12,7 +12,7 @@ export function backUp(open: OpenStore, target: string, options: CheckedBackup):
 }
 
 async function copy(
-  { session, queue, writer }: OpenStore,
+  { session, queue, writer, info }: OpenStore,
   target: string,
   { signal, onProgress }: CheckedBackup,
 ): Promise<Backup> {
@@ -26,11 +26,14 @@ async function copy(
   // Without their places, the copy would do again what they have done last. One that cannot save its place tells its owner.
   await writer.call('saveConsumers', undefined)
   await queue.handedOver()
+  const place = info.isNode ? await writer.call('savedPlace', undefined) : undefined
   // Nothing is undone after an abort. The next backup uses what was copied.
   const text = await watched(
     { signal, onProgress: onProgress && (({ bytes, share }) => onProgress({ bytes, share })) },
     (opening) => addon.backup(target, opening),
     async () => {},
   )
+  // A backup needs no journal. Without this note, more of that is kept.
+  if (place !== undefined) writer.call('noteBackup', place).catch(() => {})
   return parseJson(text) as Backup
 }

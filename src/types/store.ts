@@ -1,5 +1,7 @@
 // Opening, checking and repairing a store.
+
 import type { Durability } from './appends.js'
+import type { ClusterStats, Journal, NodeLink } from './cluster.js'
 import type { RecordedEvent } from './events.js'
 import type { Schemas } from './schemas.js'
 
@@ -37,7 +39,7 @@ export interface ManualTime {
 }
 
 export interface StoreOptions extends Omit<MemoryOptions, 'time'> {
-  /** Default: `'sync'`. */
+  /** Default: `'sync'`. With a journal it concerns only the node's own copy, and is `'interval'`. */
   readonly durability?: Durability | undefined
   /** Opens the store for reading only. Any number of such openers may follow a store that another process writes. */
   readonly readOnly?: boolean | undefined
@@ -46,6 +48,15 @@ export interface StoreOptions extends Omit<MemoryOptions, 'time'> {
    * takes over when it ends. Default: `false`.
    */
   readonly shared?: boolean | undefined
+  /**
+   * Makes the store one of several nodes, each with a whole copy, that agree through this journal. The store closes it. A node
+   * keeps its process alive until then.
+   */
+  readonly journal?: Journal | undefined
+  /** The time that writes wait for the journal, before ERR_JOURNAL. Default: 10,000. */
+  readonly journalTimeoutMs?: number | undefined
+  /** Lets nodes send their appends to the one that writes, in the place of taking turns. Each has to serve the store at its address. */
+  readonly link?: NodeLink | undefined
   /** Whether a store is made if there is none. With `false` a mistyped path is an error. Default: `true`. */
   readonly create?: boolean | undefined
   /** The longest time between syncs with durability `'interval'`. Default: 100. */
@@ -68,7 +79,7 @@ export interface StoreOptions extends Omit<MemoryOptions, 'time'> {
   readonly signal?: AbortSignal | undefined
   /**
    * Called every 100 ms while opening reads the part of the log that no index covers, after a crash or when index files
-   * are missing. Not called when there is no such part.
+   * are missing, and while a node catches up with its journal. Not called when there is no such part.
    */
   readonly onProgress?: ((progress: OpenProgress) => void) | undefined
 }
@@ -236,6 +247,8 @@ export interface StoreStats {
   readonly pendingBytes: number
   /** Progress of building a damaged index again. Only there while that lasts. */
   readonly rebuilding?: OpenProgress
+  /** Only there if the store is a node. */
+  readonly cluster?: ClusterStats
 }
 
 /** A report of the work that opening a store had to do. */

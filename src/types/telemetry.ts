@@ -1,5 +1,7 @@
 // The messages of the channels of node:diagnostics_channel.
+
 import type { Receipt } from './appends.js'
+import type { NodeProblem } from './cluster.js'
 import type { Compacted } from './compaction.js'
 import type { Deleted } from './forgetting.js'
 import type { Recovery } from './store.js'
@@ -118,4 +120,22 @@ export interface ConsumerChange {
   readonly key?: string
   /** The error of the handler, or what has stopped the consumer. */
   readonly error?: unknown
+}
+
+/** A put of an item into the journal: the channel `tetralog:journal`. */
+export interface JournalTrace extends Trace {
+  /** The number of the item. */
+  readonly item: number
+  readonly bytes: number
+  /** False if another node was faster. */
+  readonly result?: boolean
+}
+
+/** A node that has got a problem, another one, or none any more: the plain channel `tetralog:node-change`. */
+export interface NodeChange {
+  /** The node's directory. */
+  readonly path: string
+  /** The last item that it has applied. */
+  readonly item: number
+  readonly problem: NodeProblem | undefined
 }

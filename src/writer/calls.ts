@@ -1,11 +1,14 @@
 // The calls of a writer, each with the right that it needs. They run as a whole where the store is written, because what
 // guards one against another is there.
 
+import { Outcomes } from '../append/receipt.js'
 import type { CheckedFilter } from '../arguments/filter.js'
 import { checkFilters } from '../arguments/filter.js'
 import { type CheckedRule, retentionRule } from '../arguments/retention.js'
+import type { Cluster } from '../cluster/cluster.js'
+import type { Forwarded } from '../cluster/forwarding.js'
 import * as consumers from '../consume/managing.js'
-import { fromNative } from '../engine/errors.js'
+import { fromNative, invalidArgument } from '../engine/errors.js'
 import { runModel } from '../folds/running-model.js'
 import { saveModel, saveState } from '../folds/saving.js'
 import { compactHere } from '../forget/compact.js'
@@ -26,6 +29,8 @@ export interface CallKind {
 }
 
 interface Row extends CallKind {
+  /** Whether it decides on what it reads, so that a node has to have all that other nodes have stored before the call. */
+  readonly decides?: true
   run(open: WritingStore, given: never, call: never): Promise<unknown>
 }
 
@@ -37,12 +42,41 @@ interface ModelStart {
   readonly partial: boolean
 }
 
+function clusterOf({ cluster }: WritingStore): Cluster {
+  if (cluster === undefined) throw invalidArgument('store', 'is no node of a cluster')
+  return cluster
+}
+
+async function sync(
+  { addon, cluster, queue, submissions }: WritingStore,
+  _: undefined,
+): Promise<void> {
+  if (cluster !== undefined) {
+    // An append of nothing has its outcome after all before it, when the copy has what the journal has.
+    const outcomes = new Outcomes(await submissions.append(queue.pack([], {})))
+    if (outcomes.failed) throw Object.assign(outcomes.error(), { written: false })
+  }
+  await addon.sync()
+}
+
 export const WRITER_CALLS = {
   append: {
     right: 'append',
     run: (open, submission: Uint8Array) => open.submissions.append(submission),
   },
-  sync: { right: 'append', run: ({ addon }, _: undefined) => addon.sync() },
+  sync: { right: 'append', run: sync },
+  catchUp: {
+    right: 'read',
+    lasts: 'long',
+    run: async ({ cluster }, _: undefined) => cluster?.node.catchUp(),
+  },
+  cluster: { right: 'read', run: async ({ cluster }, _: undefined) => cluster?.stats() },
+  forward: { right: 'admin', run: (open, given: Forwarded) => clusterOf(open).judge(given) },
+  savedPlace: { right: 'read', run: async (open, _: undefined) => clusterOf(open).savedPlace },
+  noteBackup: {
+    right: 'admin',
+    run: (open, place: Cluster['savedPlace']) => clusterOf(open).noteBackup(place),
+  },
   unsettled: {
     right: 'read',
     async run({ addon }, _: undefined) {
@@ -63,22 +97,24 @@ export const WRITER_CALLS = {
     run: (open, given: Parameters<typeof forgetHere>[1], call: Call) =>
       forgetHere(open, { ...given, append: null }, call),
   },
-  forget: { right: 'admin', lasts: 'long', run: forgetHere },
-  unforget: { right: 'admin', lasts: 'long', run: unforgetHere },
-  compact: { right: 'admin', lasts: 'long', run: compactHere },
+  forget: { right: 'admin', lasts: 'long', decides: true, run: forgetHere },
+  unforget: { right: 'admin', lasts: 'long', decides: true, run: unforgetHere },
+  compact: { right: 'admin', lasts: 'long', decides: true, run: compactHere },
   setRule: {
+    decides: true,
     right: 'admin',
     lasts: 'long',
     run: ({ retention }, rule: CheckedRule) => retention.set(retentionRule(rule)),
   },
   deleteRule: {
+    decides: true,
     right: 'admin',
     lasts: 'long',
     run: ({ retention }, name: string) => retention.delete(name),
   },
 
   saveState: { right: 'append', run: saveState },
-  deleteSnapshots: { right: 'append', lasts: 'long', run: deleteSnapshots },
+  deleteSnapshots: { right: 'append', lasts: 'long', decides: true, run: deleteSnapshots },
   runModel: { right: 'append', lasts: 'standing', run: runModel },
   beginModel: {
     right: 'append',
@@ -105,10 +141,10 @@ export const WRITER_CALLS = {
   awaitConsumer: { right: 'read', lasts: 'long', run: consumers.awaitPosition },
   getConsumer: { right: 'read', lasts: 'long', run: consumers.get },
   listParked: { right: 'read', lasts: 'long', run: consumers.parked },
-  retryParked: { right: 'admin', lasts: 'long', run: consumers.retry },
-  skipParked: { right: 'admin', lasts: 'long', run: consumers.skip },
-  resetConsumer: { right: 'admin', lasts: 'long', run: consumers.reset },
-  deleteConsumer: { right: 'admin', lasts: 'long', run: consumers.remove },
+  retryParked: { right: 'admin', lasts: 'long', decides: true, run: consumers.retry },
+  skipParked: { right: 'admin', lasts: 'long', decides: true, run: consumers.skip },
+  resetConsumer: { right: 'admin', lasts: 'long', decides: true, run: consumers.reset },
+  deleteConsumer: { right: 'admin', lasts: 'long', decides: true, run: consumers.remove },
 } as const satisfies Readonly<Record<string, Row>>
 
 export type WriterCalls = typeof WRITER_CALLS
@@ -118,14 +154,23 @@ export function ownWriter(openOf: () => WritingStore): Writer {
   return {
     isLinked: false,
     async call(name, given, call) {
-      const { run }: Row = WRITER_CALLS[name]
+      const { run, decides }: Row = WRITER_CALLS[name]
+      const open = openOf()
       try {
-        return (await run(openOf(), given as never, (call ?? {}) as never)) as never
+        if (decides && open.cluster !== undefined) await open.cluster.node.catchUp()
+        return (await run(open, given as never, (call ?? {}) as never)) as never
       } catch (error) {
         throw fromNative(error)
       }
     },
-    beginClosing: () => openOf().retention.close(),
-    close: async () => openOf().submissions.close(),
+    beginClosing() {
+      openOf().retention.close()
+      openOf().cluster?.node.beginClosing()
+    },
+    async close() {
+      const { cluster, submissions } = openOf()
+      if (cluster !== undefined) await cluster.node.close()
+      submissions.close()
+    },
   }
 }

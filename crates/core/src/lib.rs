@@ -42,6 +42,7 @@ pub mod layouts;
 pub mod limits;
 mod log;
 mod name_map;
+mod node;
 mod options;
 mod positions;
 mod progress;
@@ -61,8 +62,8 @@ pub use chain::{Digester, Digestible, GENESIS, Hash, MetadataKind, content_hash,
 pub use compact::{Compacted, Compaction};
 pub use derived_id::derive_ids;
 pub use error::{
-    Argument, Damage, Error, EventField, Expected, FilterField, Remedy, Result, Setting, Written,
-    format_uuid,
+    Argument, Damage, Error, EventField, Expected, FilterField, JournalFault, Remedy, Result,
+    Setting, Written, format_uuid,
 };
 pub use event::NewEvent;
 pub use filter::{ClockRange, Filter, Pattern};
@@ -73,6 +74,7 @@ pub use host::{Host, ManualHost, SystemHost};
 pub use index::Coordinate;
 pub use json::JsonMatch;
 pub use log::{Appended, Identity, Known};
+pub use node::{ChangedValue, Extent, Guard, Node, Proposal};
 pub use options::StoreOptions;
 pub use progress::{OpenProgress, Progress, Unobserved};
 pub use query::{
@@ -84,4 +86,4 @@ pub use repair::{Action, RepairReport, RepairStep, repair, repair_with};
 pub use state::{LostValue, StateDamage, StateKind, StateLog, StatePage, StateReport, StateValue};
 pub use store::{Deleted, Store, StoreStats};
 pub use submission::{AppendOptions, Condition, Durability, SubmissionBuilder, set_length};
-pub use writer::{Outcome, OutcomeSink, Receipt};
+pub use writer::{Lanes, Outcome, OutcomeSink, Receipt};

@@ -35,6 +35,10 @@ pub struct StoreOptions {
     pub isolates_damage: bool,
     /// Allows a directory on a network file system. Default: false.
     pub network_file_system: bool,
+    /// Commits through a journal; see [`Node`](crate::Node). Default: false.
+    pub is_node: bool,
+    /// The id and the time of creation for a store that is made as a copy of another one. Default: `None`.
+    pub origin: Option<([u8; 16], u64)>,
 }
 
 impl Default for StoreOptions {
@@ -51,6 +55,8 @@ impl Default for StoreOptions {
             segment_max_bytes: limits::SEGMENT_DEFAULT_BYTES,
             isolates_damage: false,
             network_file_system: false,
+            is_node: false,
+            origin: None,
         }
     }
 }

@@ -2,8 +2,10 @@
 //! nothing is allocated for an event before the writer looks at it.
 
 mod builder;
+mod lending;
 
 pub use builder::SubmissionBuilder;
+pub(crate) use lending::{Stamping, is_repeated, lend};
 
 use crate::chain::MetadataKind;
 use crate::codec::{Reader, f64_at, u8_at, u16_at, u32_at};

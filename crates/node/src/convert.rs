@@ -1,10 +1,9 @@
-//! Converts errors, reports and outcomes for JavaScript.
+//! Converts errors and reports for JavaScript.
 
 use serde_json::{Value, json};
-use tetralog_core::layouts::{outcome, outcome_status, packed};
 use tetralog_core::{
-    Backup, Damage, Error, Expected, OpenProgress, Outcome, Receipt, StateReport, StoreStats,
-    VerifyProgress, VerifyReport, Written, format_uuid,
+    Backup, Damage, Error, Expected, OpenProgress, StateReport, StoreStats, VerifyProgress,
+    VerifyReport, Written, format_uuid,
 };
 
 use crate::argument::name_of;
@@ -44,7 +43,10 @@ fn message(error: &Error) -> String {
     }
 }
 
-fn error_json(error: &Error) -> Value {
+pub fn error_json(error: &Error) -> Value {
+    if let Error::Relayed(text) = error {
+        return serde_json::from_str(text).unwrap_or_default();
+    }
     let mut value = match error {
         Error::WrongExpectedVersion { entity, expected: wanted, actual, index } => json!({
             "entity": entity, "expected": expected(*wanted), "actual": position(*actual), "index": index,
@@ -70,6 +72,7 @@ fn error_json(error: &Error) -> Value {
             json!({ "path": path.to_string_lossy() })
         }
         Error::Overloaded { pending_bytes } => json!({ "pendingBytes": pending_bytes }),
+        Error::Journal { fault, .. } => json!({ "reason": format!("{fault:?}").to_lowercase() }),
         Error::StateLost { name } => json!({ "lost": name }),
         Error::Io { path, errno, .. } => json!({ "path": path.to_string_lossy(), "errno": errno }),
         _ => json!({}),
@@ -156,59 +159,4 @@ pub fn report_json(
         "damage": all_damage_json(&report.damage, state),
     } })
     .to_string()
-}
-
-/// Packs outcomes one after another, for `src/append/append-queue.ts`.
-pub fn pack_outcomes(outcomes: &[(u32, Outcome)]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(outcomes.len() * outcome::EACH_VERSION);
-    for (sequence, outcome) in outcomes {
-        pack_outcome(&mut out, *sequence, outcome);
-    }
-    out
-}
-
-fn pack_outcome(out: &mut Vec<u8>, sequence: u32, result: &Outcome) {
-    match result {
-        Ok(receipt) => pack_receipt(out, sequence, receipt),
-        Err(error) => {
-            let text = error_json(error).to_string();
-            out.extend_from_slice(&packed::<{ outcome::ERROR }>(&[
-                (outcome::LENGTH, &((outcome::ERROR + text.len()) as u32).to_le_bytes()),
-                (outcome::SEQUENCE, &sequence.to_le_bytes()),
-                (outcome::STATUS, &[outcome_status::ERROR]),
-                (outcome::ERROR_LENGTH, &(text.len() as u32).to_le_bytes()),
-            ]));
-            out.extend_from_slice(text.as_bytes());
-        }
-    }
-}
-
-fn pack_receipt(out: &mut Vec<u8>, sequence: u32, receipt: &Receipt) {
-    let status = match (receipt.deleted, receipt.duplicate) {
-        (true, _) => outcome_status::DELETED,
-        (false, true) => outcome_status::DUPLICATE,
-        (false, false) => outcome_status::NEW,
-    };
-    let numbers = |both: Option<(u64, u64)>| {
-        both.map_or([-1.0; 2], |(first, last)| [first as f64, last as f64]).map(f64::to_le_bytes)
-    };
-    let [position, last_position] = numbers(receipt.positions);
-    let [version, last_version] = numbers(receipt.versions);
-    let versions = receipt.each_version.len();
-    let length = outcome::EACH_VERSION + versions * size_of::<f64>();
-    out.extend_from_slice(&packed::<{ outcome::EACH_VERSION }>(&[
-        (outcome::LENGTH, &(length as u32).to_le_bytes()),
-        (outcome::SEQUENCE, &sequence.to_le_bytes()),
-        (outcome::STATUS, &[status]),
-        (outcome::EVENT_COUNT, &receipt.count.to_le_bytes()),
-        (outcome::POSITION, &position),
-        (outcome::LAST_POSITION, &last_position),
-        (outcome::VERSION, &version),
-        (outcome::LAST_VERSION, &last_version),
-        (outcome::VERSION_COUNT, &(versions as u32).to_le_bytes()),
-        (outcome::SECONDS_AHEAD, &receipt.recorded_ahead_s.to_le_bytes()),
-    ]));
-    for version in &receipt.each_version {
-        out.extend_from_slice(&(*version as f64).to_le_bytes());
-    }
 }

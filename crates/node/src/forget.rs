@@ -1,6 +1,7 @@
 //! Deletions and retention. Each runs on a thread of the pool.
 #![expect(clippy::needless_pass_by_value, reason = "napi hands arguments over by value")]
 
+use napi::Env;
 use napi::Result;
 use napi::bindgen_prelude::{AsyncTask, Uint8Array};
 use napi_derive::napi;
@@ -15,7 +16,7 @@ use crate::convert::to_js;
 use crate::lent::Lent;
 use crate::read::NativeRead;
 use crate::store::{NativeStore, to_u64};
-use crate::work::Work;
+use crate::work::{Work, Writing, writing};
 
 fn deleted_json(deleted: &Deleted) -> String {
     let Deleted { id, events, entities, at_risk } = deleted;
@@ -100,6 +101,7 @@ impl From<NativeRule> for Retention {
 #[napi]
 pub struct NativeExpiry {
     expiry: Lent<Mutex<Expiry>>,
+    is_of_node: bool,
 }
 
 #[napi]
@@ -128,9 +130,9 @@ impl NativeExpiry {
 
     /// Hides the waiting events. Returns their number.
     #[napi(catch_unwind)]
-    pub fn hide(&self) -> AsyncTask<Work<u64, f64>> {
+    pub fn hide<'env>(&self, env: &'env Env) -> Writing<'env, u64, f64> {
         let expiry = self.expiry.get();
-        Work::start(move || expiry?.lock().hide(), |hidden| hidden as f64)
+        writing(env, self.is_of_node, move || expiry?.lock().hide(), |hidden| hidden as f64)
     }
 }
 
@@ -142,7 +144,7 @@ impl NativeStore {
         &self,
         query: &[u8],
         rule: NativeRule,
-    ) -> AsyncTask<Work<Lent<Mutex<Expiry>>, NativeExpiry>> {
+    ) -> AsyncTask<Work<NativeExpiry, NativeExpiry>> {
         let (store, query) = (self.engine(), ReadSpec::decode(query));
         let lender = self.lender.clone();
         let begin = move || {
@@ -150,9 +152,11 @@ impl NativeStore {
                 let reason = "is no query".to_owned();
                 return Err(Error::InvalidArgument { argument: Argument::Hidden, reason });
             };
-            Ok(lender.lend(Mutex::new(store?.expiry(filters, rule.into())?)))
+            let store = store?;
+            let expiry = lender.lend(Mutex::new(store.expiry(filters, rule.into())?));
+            Ok(NativeExpiry { expiry, is_of_node: store.is_node() })
         };
-        Work::start(begin, |expiry| NativeExpiry { expiry })
+        Work::start(begin, |expiry| expiry)
     }
 
     /// Whether retention rules have hidden any event.
@@ -213,13 +217,14 @@ impl NativeStore {
     /// `members` it redacts these members, or everything if there are none. Without an append it only
     /// tells what that would do. Returns the result as JSON.
     #[napi(catch_unwind)]
-    pub fn forget(
+    pub fn forget<'env>(
         &self,
+        env: &'env Env,
         read: &NativeRead,
         members: Option<Vec<String>>,
         append: Option<&[u8]>,
         id: &[u8],
-    ) -> AsyncTask<Work<String, String>> {
+    ) -> Writing<'env, String, String> {
         let (store, read) = (self.engine(), read.engine());
         let (append, id) =
             (append.map(<[u8]>::to_vec), id.first_chunk().copied().unwrap_or_default());
@@ -231,7 +236,7 @@ impl NativeStore {
             };
             deleted.map(|deleted| deleted_json(&deleted))
         };
-        Work::start(forget, |text| text)
+        writing(env, self.is_node(), forget, |text| text)
     }
 
     /// Number of commits so far that hid events or showed them again.
@@ -282,13 +287,16 @@ impl NativeStore {
 
     /// The result of the deletion with an id, or of taking it back, as JSON; null if that is not stored.
     #[napi(catch_unwind)]
-    pub fn decision(
+    pub fn decision<'env>(
         &self,
+        env: &'env Env,
         id: &[u8],
         is_undone: bool,
-    ) -> AsyncTask<Work<Option<String>, Option<String>>> {
+    ) -> Writing<'env, Option<String>, Option<String>> {
         let (store, id) = (self.engine(), id.first_chunk().copied().unwrap_or_default());
-        Work::start(
+        writing(
+            env,
+            self.is_node(),
             move || Ok(store?.decision(id, is_undone)?.as_ref().map(deleted_json)),
             |text| text,
         )
@@ -296,10 +304,10 @@ impl NativeStore {
 
     /// Takes the deletion or redaction with an id of 16 bytes back.
     #[napi(catch_unwind)]
-    pub fn unforget(&self, id: &[u8]) -> AsyncTask<Work<String, String>> {
+    pub fn unforget<'env>(&self, env: &'env Env, id: &[u8]) -> Writing<'env, String, String> {
         let store = self.engine();
         let id = id.first_chunk().copied().unwrap_or_default();
         let unforget = move || store?.unforget(id).map(|undone| deleted_json(&undone));
-        Work::start(unforget, |text| text)
+        writing(env, self.is_node(), unforget, |text| text)
     }
 }

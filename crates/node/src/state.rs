@@ -1,14 +1,14 @@
 //! The state log: small values by name.
 #![expect(clippy::needless_pass_by_value, reason = "napi hands arguments over by value")]
 
-use napi::Result;
+use napi::Env;
 use napi::bindgen_prelude::{AsyncTask, Uint8Array};
 use napi_derive::napi;
-use tetralog_core::{Argument, Error, StateKind, StatePage, StateValue};
+use tetralog_core::{Argument, Error, Guard, StateKind, StatePage, StateValue};
 
 use crate::convert::to_js;
 use crate::store::{NativeStore, to_u64};
-use crate::work::Work;
+use crate::work::{Work, Writing, writing};
 
 /// Some values of a list.
 #[napi(object)]
@@ -18,6 +18,14 @@ pub struct NativeStatePage {
     pub values: Vec<Option<Uint8Array>>,
     /// The place after which the list goes on; missing at its end.
     pub next: Option<String>,
+}
+
+/// A value that has to be as it was read.
+#[napi(object)]
+pub struct NativeGuard {
+    pub kind: String,
+    pub name: String,
+    pub value: Option<Uint8Array>,
 }
 
 fn kind_of(name: &str) -> tetralog_core::Result<StateKind> {
@@ -58,13 +66,19 @@ impl NativeStore {
     /// Sets values of the state log, all or none. A missing value removes the one of that name.
     /// `rests_on` has the position that each value rests on, or -1.
     #[napi(catch_unwind)]
-    pub fn state_set(
+    pub fn state_set<'env>(
         &self,
+        env: &'env Env,
         kinds: Vec<String>,
         names: Vec<String>,
         values: Vec<Option<Uint8Array>>,
         rests_on: Vec<f64>,
-    ) -> Result<AsyncTask<Work<(), ()>>> {
+        guards: Vec<NativeGuard>,
+    ) -> Writing<'env, (), ()> {
+        let guard = |NativeGuard { kind, name, value }| {
+            Ok(Guard { kind: kind_of(&kind)?, name, value: value.map(|value| value.to_vec()) })
+        };
+        let guards: tetralog_core::Result<Vec<_>> = guards.into_iter().map(guard).collect();
         let kinds =
             kinds.iter().map(|kind| kind_of(kind)).collect::<tetralog_core::Result<Vec<_>>>();
         let kinds = kinds.map_err(|error| to_js(&error))?;
@@ -82,9 +96,9 @@ impl NativeStore {
                     rests_on: (*position >= 0.0).then(|| to_u64(*position)),
                 })
                 .collect();
-            store?.state().set(&set)
+            store?.state().set_if(&set, guards?)
         };
-        Ok(Work::start(set, |()| ()))
+        writing(env, self.is_node(), set, |()| ())
     }
 
     /// Values of the state log whose names begin with a prefix. `after` is `next` of the page before.

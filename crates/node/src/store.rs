@@ -18,13 +18,14 @@ use tetralog_core::{
     StoreOptions, SystemHost,
 };
 
-use crate::convert::{backup_json, damage_json, pack_outcomes, stats_json, to_js};
+use crate::convert::{backup_json, damage_json, stats_json, to_js};
 #[cfg(feature = "faults")]
 use crate::faults::open as engine;
 use crate::lent::Lender;
 use crate::opening::NativeOpening;
 #[cfg(not(feature = "faults"))]
 use crate::opening::Watched;
+use crate::outcomes::pack_outcomes;
 use crate::point;
 use crate::read::{NativeRead, NativeSource, NativeVerify};
 use crate::time::NativeTime;
@@ -120,6 +121,13 @@ pub struct NativeStore {
     staged: Mutex<Vec<u8>>,
 }
 
+/// The store of which a new one is a copy.
+#[napi(object)]
+pub struct NativeOrigin {
+    pub id: Uint8Array,
+    pub recorded_us: f64,
+}
+
 /// An open store that has yet to get its JavaScript object.
 pub struct Opened(Store, Outcomes);
 
@@ -170,6 +178,8 @@ impl NativeStore {
         network_file_system: bool,
         opening: &NativeOpening,
         on_outcomes: Function<'_, BufferSlice<'static>, ()>,
+        is_node: Option<bool>,
+        origin: Option<NativeOrigin>,
     ) -> Result<Opening> {
         let defaults = StoreOptions::default();
         let options = StoreOptions {
@@ -186,6 +196,8 @@ impl NativeStore {
             max_payload_bytes: option(max_payload_bytes, defaults.max_payload_bytes),
             segment_max_bytes: option(segment_max_bytes, defaults.segment_max_bytes),
             network_file_system,
+            is_node: is_node == Some(true),
+            origin: origin.and_then(|one| Some((*one.id.first_chunk()?, to_u64(one.recorded_us)))),
             ..defaults
         };
         let outcomes = Outcomes::new(env, &on_outcomes)?;
@@ -465,6 +477,10 @@ impl NativeStore {
         self.live.lock().as_ref().map(|live| Arc::clone(&live.followers)).ok_or(Error::Closed)
     }
 
+    pub(crate) fn is_node(&self) -> bool {
+        self.engine().is_ok_and(|store| store.is_node())
+    }
+
     pub(crate) fn engine(&self) -> tetralog_core::Result<Arc<Store>> {
         self.live.lock().as_ref().map(|live| Arc::clone(&live.store)).ok_or(Error::Closed)
     }
@@ -475,6 +491,7 @@ fn info_json(store: &Store) -> String {
     json!({
         "id": tetralog_core::format_uuid(&store.id()),
         "readOnly": store.is_read_only(),
+        "isNode": store.is_node(),
         "damage": damage_json(&store.damage()),
         "recovery": {
             "clean": recovery.clean,

@@ -1,5 +1,5 @@
 import { resolve } from 'node:path'
-import { isServerUrl } from '../../arguments/connect-options.js'
+import { isServerUrl } from '../../arguments/address.js'
 import { stringifyJson } from '../../platform.js'
 import { command, OUTPUT } from '../command.js'
 import { timeOf } from '../events.js'

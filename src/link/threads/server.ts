@@ -1,6 +1,7 @@
 // The thread of a server.
 import { type MessagePort, workerData } from 'node:worker_threads'
 import { AppendQueue } from '../../append/append-queue.js'
+import { borrow } from '../../cluster/lent-journal.js'
 import { attach } from '../../engine/binding.js'
 import { closed } from '../../engine/errors.js'
 import { Turns } from '../../folds/turns.js'
@@ -67,7 +68,12 @@ function open(served: Served): Promise<OpenStore> {
   if (!('shared' in served)) return attachTo(served.key, served.path, served.port)
   const { directory, ...options } = served.shared
   const none = { upcast: undefined, schemas: undefined, signal: undefined, onProgress: undefined }
-  return openShared(directory, { ...options, ...none, create: false })
+  return openShared(directory, {
+    ...options,
+    ...none,
+    create: false,
+    node: served.node && borrow(served.node),
+  })
 }
 
 async function run(served: Served): Promise<ServerNews> {

@@ -1,6 +1,7 @@
 // The thread that tries for the lock of a shared directory, and writes for all its processes if it gets it. Several processes
 // start one at the same time, so it loads little until it has the lock.
 import { workerData } from 'node:worker_threads'
+import { borrow, type LentSettings } from '../../cluster/lent-journal.js'
 import { type NativeOptions, type NativeStore, openNative } from '../../engine/binding.js'
 import { hasCode } from '../../engine/errors.js'
 import { watched } from '../../lifecycle/watch.js'
@@ -13,6 +14,7 @@ import { end, parent, toldToEnd } from './parent.js'
 export interface Candidacy {
   readonly directory: string
   readonly options: NativeOptions
+  readonly node: LentSettings | undefined
   /** Its only number becomes 1 when the parent has found another writer. */
   readonly isNeedless: Int32Array
 }
@@ -27,7 +29,8 @@ const TRY_MS = 10
 /** Tries after which a directory is no store. Until then another process may be making one there. */
 const FORMAT_TRIES = 20
 
-const { directory, options, isNeedless } = workerData as Candidacy
+const { directory, options, isNeedless, node: lent } = workerData as Candidacy
+const node = lent && borrow(lent)
 const tell = (news: WriterNews): void => parent.postMessage(news)
 
 const needless = new AbortController()
@@ -49,7 +52,11 @@ function open(): Promise<NativeStore> {
   }
   return watched(
     { signal: needless.signal, onProgress },
-    (opening) => openNative(directory, options, opening, () => {}),
+    async (opening) => {
+      if (node === undefined) return openNative(directory, options, opening, () => {})
+      const { openNodeEngine } = await import('../../cluster/open.js')
+      return openNodeEngine(directory, options, node, needless.signal, opening, () => {})
+    },
     async (native) => void (await native.close()),
   )
 }
@@ -74,7 +81,7 @@ async function write(): Promise<WriterNews> {
   try {
     await announce()
     const { writeForAll } = await import('../writing.js')
-    const hasResigned = await writeForAll(native, directory, options, toldToEnd)
+    const hasResigned = await writeForAll(native, directory, { ...options, node }, toldToEnd)
     return { is: hasResigned ? 'resigned' : 'ended' }
   } finally {
     await native.close()

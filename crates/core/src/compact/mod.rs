@@ -12,6 +12,7 @@ mod segments;
 pub(crate) use aside::{bytes_in, remove_aside};
 
 use crate::error::Result;
+use crate::log::Forgotten;
 use crate::progress::WorkCounter;
 use crate::state::StateLog;
 use crate::store::core::Core;
@@ -23,8 +24,18 @@ pub enum Compaction {
     /// All that is hidden or outdated, and what recovery and repair have set aside, where that can hold
     /// something hidden.
     All,
+    /// The same on a node, after another one has compacted. Later forgettings can still be taken back.
+    Final,
     /// Events that retention rules have hidden, in segments of which these are half or more.
     Expired,
+}
+
+/// A compaction with what it may remove.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Task<'a> {
+    pub(crate) what: Compaction,
+    /// On a node, what is hidden for good. Other nodes may still show the rest again.
+    pub(crate) finals: Option<&'a Forgotten>,
 }
 
 /// The result of a compaction.
@@ -44,13 +55,13 @@ pub struct Compacted {
 pub(crate) fn run(
     store: &Core,
     state: StateLog<'_>,
-    what: Compaction,
+    task: Task<'_>,
     dry_run: bool,
     watch: &WorkCounter<'_>,
 ) -> Result<Compacted> {
-    let mut compacted = match what {
-        Compaction::Expired => segments::compact(store, what, dry_run, watch)?,
-        Compaction::All => compact_all(store, state, dry_run, watch)?,
+    let mut compacted = match task.what {
+        Compaction::Expired => segments::compact(store, task, dry_run, watch)?,
+        Compaction::All | Compaction::Final => compact_all(store, state, task, dry_run, watch)?,
     };
     if !dry_run {
         compacted.files_left = remove_replaced(store.shared())? + store.fs().finish_removals();
@@ -61,11 +72,12 @@ pub(crate) fn run(
 fn compact_all(
     store: &Core,
     state: StateLog<'_>,
+    task: Task<'_>,
     dry_run: bool,
     watch: &WorkCounter<'_>,
 ) -> Result<Compacted> {
     watch.add_total(state.bytes()?);
-    let mut compacted = segments::compact(store, Compaction::All, dry_run, watch)?;
+    let mut compacted = segments::compact(store, task, dry_run, watch)?;
     compacted.bytes += state.compact(dry_run, watch)?;
     // A log from which nothing was ever hidden leaves it to people. It may be all that is left of events.
     if store.shared().layout().features() != 0 {

@@ -12,11 +12,11 @@ use super::exchange;
 use super::join;
 use super::places::{Later, places};
 use super::rewrite::{RemovalPlan, rewrite};
-use super::{Compacted, Compaction};
+use super::{Compacted, Compaction, Task};
 use crate::error::{Error, Result};
 use crate::format::remains::REMNANT_BYTES;
 use crate::index::{Extent, IndexFile, Part};
-use crate::log::{View, record_of};
+use crate::log::{Forgotten, View, record_of};
 use crate::positions::Positions;
 use crate::progress::WorkCounter;
 use crate::query::redaction_saves;
@@ -30,11 +30,11 @@ const OLD_PLACES: u64 = 8;
 /// Removes the events that readers do not see, and redacted content, from the log's files.
 pub(super) fn compact(
     store: &Core,
-    what: Compaction,
+    task: Task<'_>,
     dry_run: bool,
     watch: &WorkCounter<'_>,
 ) -> Result<Compacted> {
-    let find_all = |view: &View| estimate(view, what);
+    let find_all = |view: &View| estimate(view, task);
     let estimated = upkeep::with_view(store.shared(), find_all)?;
     let is_done = estimated.segments == 0
         && !exchange::has_old_key_index(store)?
@@ -44,13 +44,13 @@ pub(super) fn compact(
     }
     // An earlier compaction may have ended before it made the key index again.
     let all_again = exchange::note_old_key_index(store)?;
-    if what == Compaction::All {
-        exchange::seal_if(store, |view, part| Ok(find(view, part, what)?.is_due()))?;
+    if task.what != Compaction::Expired {
+        exchange::seal_if(store, |view, part| Ok(find(view, part, task)?.is_due()))?;
     }
     let (shared, mut sum) = (store.shared(), Compacted::default());
     // The segments are not kept, because the space of their files is needed for the next ones. Each is
     // read twice: the old file, and the new one for its index.
-    watch.add_total(2 * upkeep::with_view(shared, |view| due_bytes(view, what))?);
+    watch.add_total(2 * upkeep::with_view(shared, |view| due_bytes(view, task))?);
     let mut renewed = Positions::default();
     // The newest segment comes first, so that at any time there is what an event was removed for.
     let mut after = After::default();
@@ -59,7 +59,7 @@ pub(super) fn compact(
         let mut is_again = all_again;
         // Something of it may be seen again or hidden while it is written. Then it is done again.
         while let Some((view, excess)) =
-            upkeep::with_view(shared, |view| excess_of(view, nth, what, &after))?
+            upkeep::with_view(shared, |view| excess_of(view, nth, task, &after))?
         {
             let unlinked = after.with(&excess.index, &excess.removed)?;
             let sources = slice::from_ref(&excess);
@@ -143,14 +143,14 @@ impl Found {
     }
 }
 
-fn find(view: &View, part: &Part, what: Compaction) -> Result<Found> {
+fn find(view: &View, part: &Part, task: Task<'_>) -> Result<Found> {
     let all = 0..part.count();
     let before = part.removed()?;
     let left = u64::from(all.end) - before.len();
-    let removed = gone_in(view, part, what) - &before;
+    let removed = gone_in(view, part, task) - &before;
     let is_old =
         !part.segment().header.is_thinned && before.len() * OLD_PLACES >= u64::from(all.end).max(1);
-    if what == Compaction::Expired {
+    if task.what == Compaction::Expired {
         let is_worth_it = !removed.is_empty() && removed.len() * 2 >= left || is_old;
         let found = Found {
             removed,
@@ -162,7 +162,11 @@ fn find(view: &View, part: &Part, what: Compaction) -> Result<Found> {
     let rests = if is_old { before } else { telling_too_much(view, part)? };
     let mut redacted = RoaringBitmap::new();
     for local in view.redacted_in(part) - view.hidden_in(part, &all) {
-        if redaction_bytes(view, part, local)?.is_some() {
+        let position = part.base() + u64::from(local);
+        let is_final = |finals: &Forgotten| {
+            finals.redactions_of(position).eq(view.forgotten().redactions_of(position))
+        };
+        if task.finals.is_none_or(is_final) && redaction_bytes(view, part, local)?.is_some() {
             redacted.insert(local);
         }
     }
@@ -183,10 +187,14 @@ fn telling_too_much(view: &View, part: &Part) -> Result<RoaringBitmap> {
 }
 
 /// The events of a part that are to be removed, or were removed already.
-fn gone_in(view: &View, part: &Part, what: Compaction) -> RoaringBitmap {
-    match what {
-        Compaction::All => view.hidden_in(part, &(0..part.count())),
-        Compaction::Expired => view.expired_in(part, &(0..part.count())),
+fn gone_in(view: &View, part: &Part, task: Task<'_>) -> RoaringBitmap {
+    let (all, base) = (0..part.count(), part.base());
+    match (task.what, task.finals) {
+        (Compaction::Expired, _) => view.expired_in(part, &all),
+        (_, None) => view.hidden_in(part, &all),
+        (_, Some(finals)) => {
+            finals.hidden.locals(&(base..base + u64::from(all.end))) | view.expired_in(part, &all)
+        }
     }
 }
 
@@ -198,11 +206,11 @@ fn redaction_bytes(view: &View, part: &Part, local: u32) -> Result<Option<u64>> 
 }
 
 /// Tells what there is to be done.
-fn estimate(view: &View, what: Compaction) -> Result<Compacted> {
+fn estimate(view: &View, task: Task<'_>) -> Result<Compacted> {
     let mut sum = Compacted::default();
     let mut last = None;
     for part in view.parts() {
-        let found = find(view, part, what)?;
+        let found = find(view, part, task)?;
         if !found.is_due() {
             continue;
         }
@@ -228,10 +236,10 @@ fn estimate(view: &View, what: Compaction) -> Result<Compacted> {
 }
 
 /// Bytes of the sealed segments that have something to be removed.
-fn due_bytes(view: &View, what: Compaction) -> Result<u64> {
+fn due_bytes(view: &View, task: Task<'_>) -> Result<u64> {
     let mut due = 0;
     for index in view.parts().iter().filter_map(whole_index) {
-        if find(view, &Part::File(Arc::clone(index)), what)?.is_due() {
+        if find(view, &Part::File(Arc::clone(index)), task)?.is_due() {
             due += index.segment().end();
         }
     }
@@ -257,11 +265,11 @@ pub(super) fn index_of(view: &View, nth: usize) -> Option<&Arc<IndexFile>> {
 fn excess_of(
     view: &View,
     nth: usize,
-    what: Compaction,
+    task: Task<'_>,
     after: &After,
 ) -> Result<Option<(View, RemovalPlan)>> {
     let Some(index) = index_of(view, nth) else { return Ok(None) };
-    let found = find(view, &Part::File(Arc::clone(index)), what)?;
+    let found = find(view, &Part::File(Arc::clone(index)), task)?;
     if !found.is_due() {
         return Ok(None);
     }

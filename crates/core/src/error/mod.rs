@@ -52,6 +52,17 @@ pub enum Written {
     Unknown,
 }
 
+/// The way in which a node and its journal do not fit together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JournalFault {
+    /// The store is a node, and was opened as an ordinary one.
+    Missing,
+    /// The log has more than the journal.
+    Shortened,
+    /// A change does not follow the log, or is damaged.
+    Changed,
+}
+
 /// An error of the engine.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
@@ -239,6 +250,20 @@ pub enum Error {
         /// The value's name.
         name: String,
     },
+    /// A node and its journal do not fit together.
+    #[error("{reason}")]
+    Journal {
+        /// In which way.
+        fault: JournalFault,
+        /// What was found.
+        reason: String,
+    },
+    /// Another node has changed what a decision rests on. The caller decides again.
+    #[error("another node has changed what this was decided on")]
+    Outdated,
+    /// An error of another node, or of the journal, as the caller has described it.
+    #[error("{0}")]
+    Relayed(String),
     /// The store is closed.
     #[error("the store is closed")]
     Closed,
@@ -281,6 +306,8 @@ impl Error {
             Self::Poisoned { .. } => "ERR_POISONED",
             Self::ReadOnly { .. } => "ERR_READ_ONLY",
             Self::StateLost { .. } => "ERR_STATE_LOST",
+            Self::Journal { .. } | Self::Relayed(_) => "ERR_JOURNAL",
+            Self::Outdated => "ERR_OUTDATED",
             Self::Closed => "ERR_CLOSED",
             Self::Cancelled => "ERR_CANCELLED",
         }

@@ -1,7 +1,7 @@
 //! Ways out of errors for the caller, as data. The bindings say it in the words of their
 //! interface.
 
-use super::{Error, MANIFEST};
+use super::{Error, JournalFault, MANIFEST};
 
 /// The reason of errors for a path without a store, if the caller does not create one.
 pub(crate) const NO_STORE: &str = "there is no Tetralog store here";
@@ -29,6 +29,8 @@ pub enum Remedy {
     AllowNetwork,
     /// Repair the store.
     Repair,
+    /// Open the store with its journal or for reading, or let it leave its cluster.
+    JoinOrLeave,
 }
 
 impl Error {
@@ -49,6 +51,7 @@ impl Error {
                 _ if text.starts_with(ON_NETWORK) => Some(Remedy::AllowNetwork),
                 _ => None,
             },
+            Self::Journal { fault: JournalFault::Missing, .. } => Some(Remedy::JoinOrLeave),
             Self::Corrupt { damage } if damage.iter().any(|one| one.segment == MANIFEST) => {
                 Some(Remedy::Repair)
             }

@@ -14,6 +14,7 @@ use crate::format::forgetting::Removal;
 use crate::host::random_uuid;
 use crate::index::name_hash;
 use crate::log::View;
+use crate::node::Basis;
 use crate::positions::Positions;
 use crate::query::{ReadSpec, Subject};
 use crate::state::{StateKind, StateLog, StateSlot, snapshot_name};
@@ -89,6 +90,8 @@ pub struct Expiry {
     decision_count: u64,
     /// Events that are to be hidden.
     found: Vec<u64>,
+    /// The copy of a node on which that was decided.
+    basis: Basis,
 }
 
 impl Expiry {
@@ -124,6 +127,7 @@ impl Expiry {
             decisions: Vec::new(),
             decision_count: 0,
             found: Vec::new(),
+            basis: store.basis(),
             rule,
         };
         expiry.renew_decisions()?;
@@ -132,7 +136,7 @@ impl Expiry {
 
     /// Hides events for good, because a rule does not keep them. Returns the number of those that readers
     /// saw.
-    fn expire(&self, of: &Subject, rule: &str, positions: &Positions) -> Result<u64> {
+    fn expire(&mut self, of: &Subject, rule: &str, positions: &Positions) -> Result<u64> {
         let store = &self.store;
         let _one_at_a_time = store.turn_to_forget();
         let id = random_uuid(&*store.shared().host);
@@ -142,7 +146,8 @@ impl Expiry {
         })?;
         let events = forgetting.events;
         if events > 0 {
-            store.commit(nothing(), forgetting)?;
+            store.commit(nothing(), forgetting, self.basis)?;
+            self.basis.forgettings += 1;
         }
         Ok(events)
     }
@@ -162,6 +167,7 @@ impl Expiry {
     /// Does a step of the search. Returns `None` while it goes on, and then the number of events that wait to
     /// be hidden. It is 0 at the end. There are several such times if there are very many events.
     pub fn search(&mut self) -> Result<Option<u64>> {
+        self.basis = self.store.basis();
         if self.next < self.end {
             self.look()?;
         }
@@ -199,6 +205,7 @@ impl Expiry {
     /// or in two if only some of the rule's filters name facts.
     pub fn hide(&mut self) -> Result<u64> {
         let mut found = std::mem::take(&mut self.found);
+        self.basis.forgettings = self.store.basis().forgettings;
         // A deletion may have outdated snapshots while events were found, or while they waited.
         if self.renew_decisions()? {
             found = self.those_hidden(&found)?;
@@ -219,8 +226,8 @@ impl Expiry {
             if !events.is_empty() {
                 let Retention { name, behind_snapshot, .. } = &self.rule;
                 let (takes, snapshot) = (Some(Takes::by(&filters)), behind_snapshot.as_deref());
-                let hider = Hider { name, takes, snapshot };
-                hidden += self.expire(&subject, &hider.text(), &events)?;
+                let hider = Hider { name, takes, snapshot }.text();
+                hidden += self.expire(&subject, &hider, &events)?;
             }
         }
         Ok(hidden)

@@ -181,12 +181,12 @@ fn still_having(
 }
 
 /// Decides about taking a removal back: what it has removed is seen again, unless another one of the
-/// same kind covers it.
-pub(crate) fn undo(view: &View, id: [u8; 16], pace: Pace<'_>) -> Result<Forgetting> {
+/// same kind covers it. The first `finals` forgettings are never taken back.
+pub(crate) fn undo(view: &View, id: [u8; 16], finals: usize, pace: Pace<'_>) -> Result<Forgetting> {
     let mut own = None;
     let mut undone = HashSet::new();
     let mut others = Vec::new();
-    for place in view.forgotten().frames().iter().rev() {
+    for (nth, place) in view.forgotten().frames().iter().enumerate().rev() {
         pace()?;
         let (_, block) = view.forgetting_at(*place)?;
         if block.is_undone {
@@ -197,6 +197,10 @@ pub(crate) fn undo(view: &View, id: [u8; 16], pace: Pace<'_>) -> Result<Forgetti
                 format!("is what the retention rule '{rule}' has hidden, and that is for good");
             return Err(Error::invalid(Argument::DeletionId, reason));
         } else if block.id == id && !undone.contains(&id) {
+            if nth < finals {
+                let reason = "names a deletion that compact() has made final on all nodes";
+                return Err(Error::invalid(Argument::DeletionId, reason));
+            }
             own = Some(block);
         } else if !undone.contains(&block.id) {
             others.push(*place);

@@ -31,6 +31,8 @@ const KNOWN: u64 = FORGETTING | EXPIRY | COMPACTED | THINNED;
 pub(crate) const SEGMENTS_MAX: u64 = 1 << 24;
 /// Compatible feature: the store has a state log. Versions that do not know it clear the bit.
 const STATE_LOG: u64 = 1;
+/// Read-compatible feature: the store is a node. Without its journal it would give positions that others have.
+const NODE: u64 = 1;
 
 /// The contents of a manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,6 +48,8 @@ pub(crate) struct Manifest {
     pub(crate) segments: Vec<(u64, u64)>,
     /// Whether a newer version has declared the store read-only for older ones.
     pub(crate) read_only: bool,
+    /// Whether the store is one of several nodes.
+    pub(crate) is_node: bool,
     /// Whether the store has a state log.
     pub(crate) has_state_log: bool,
     /// The damage of the file, if a byte of it was corrected in memory.
@@ -93,7 +97,7 @@ impl Manifest {
         put_u32(&mut out, FORMAT);
         put_u32(&mut out, (FIXED_LEN + self.segments.len() * ROW_LEN + 4) as u32);
         let compatible = if self.has_state_log { STATE_LOG } else { 0 };
-        for features in [self.incompatible, 0, compatible] {
+        for features in [self.incompatible, if self.is_node { NODE } else { 0 }, compatible] {
             put_u64(&mut out, features);
         }
         out.extend_from_slice(&self.store_id);
@@ -184,7 +188,7 @@ impl Manifest {
             } else {
                 return None;
             };
-            let read_only = read_compatible != 0;
+            let (read_only, is_node) = (read_compatible & !NODE != 0, read_compatible & NODE != 0);
             let has_state_log = compatible & STATE_LOG != 0;
             Some(Self {
                 store_id,
@@ -193,6 +197,7 @@ impl Manifest {
                 incompatible,
                 segments,
                 read_only,
+                is_node,
                 has_state_log,
                 damage: None,
             })
@@ -219,6 +224,7 @@ mod tests {
             incompatible: FORGETTING,
             segments: vec![(1, 1), (2, 4)],
             read_only: false,
+            is_node: false,
             has_state_log: true,
             damage: None,
         }

@@ -88,7 +88,8 @@ pub(crate) fn create(shared: &Shared) -> Result<Manifest> {
     shared.fs.create_dir_all(&runs).at(&runs)?;
     settle_names_above(shared);
     let path = shared.segment_path(1);
-    let header = SegmentHeader::first(shared.store_id, &*shared.host);
+    let mut header = SegmentHeader::first(shared.store_id, &*shared.host);
+    header.created_us = shared.options.origin.map_or(header.created_us, |(_, time)| time);
     let size = shared.options.first_segment_bytes.min(shared.options.segment_max_bytes);
     let file = shared.fs.open(&path, OpenMode::Create).at(&path)?;
     file.allocate(size).at(&path)?;
@@ -103,6 +104,7 @@ pub(crate) fn create(shared: &Shared) -> Result<Manifest> {
         incompatible: 0,
         segments: vec![(1, 1)],
         read_only: false,
+        is_node: shared.options.origin.is_some(),
         has_state_log: false,
         damage: None,
     };

@@ -74,7 +74,8 @@ pub(super) fn from_segments(fs: &dyn Fs, directory: &Path) -> Result<Option<Mani
         incompatible: 0,
         segments,
         read_only: found.values().flat_map(|(_, header)| header).any(|header| header.read_only),
-        // The next opening finds it, if there is one.
+        // The next opening finds both.
+        is_node: false,
         has_state_log: false,
         damage: None,
     }))

@@ -29,7 +29,9 @@ pub(super) fn renew(
     directory: &Path,
     lock: Lock,
 ) -> Result<()> {
-    let (fs, host, options) = (Arc::clone(fs), Arc::clone(host), StoreOptions::default());
+    // Nothing is added to the log, so it may be that of a node.
+    let options = StoreOptions { is_node: true, ..StoreOptions::default() };
+    let (fs, host) = (Arc::clone(fs), Arc::clone(host));
     let store =
         Core::open_locked(fs, host, directory.to_owned(), options, Arc::new(lock), note_if_there)?;
     let slot = StateSlot::default();

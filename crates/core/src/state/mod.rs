@@ -10,6 +10,7 @@ mod current;
 mod loss;
 mod name;
 mod replacement;
+mod setting;
 mod state_store;
 mod value;
 
@@ -18,8 +19,7 @@ use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 
-use crate::error::{Argument, Error, Result};
-use crate::limits::PAYLOAD_HARD_MAX_BYTES;
+use crate::error::{Error, Result};
 use crate::progress::WorkCounter;
 use crate::query::BatchEvent;
 use crate::store::core::Core;
@@ -30,7 +30,7 @@ use name::prefix_of;
 pub(crate) use name::{snapshot_name, snapshots_of};
 use state_store::Entry;
 pub(crate) use state_store::{StateStore, directory_of};
-use value::{RESTS_ON_LEN, Stored};
+use value::Stored;
 
 /// The directory of the state log in that of the store.
 pub(crate) const DIRECTORY: &str = "state";
@@ -55,11 +55,20 @@ pub enum StateKind {
     Retention,
     /// What is known of each read model.
     Model,
+    /// What the nodes of a cluster tell each other.
+    Node,
 }
 
 impl StateKind {
-    const ALL: [Self; 6] =
-        [Self::Meta, Self::Snapshot, Self::Consumer, Self::Waiting, Self::Retention, Self::Model];
+    const ALL: [Self; 7] = [
+        Self::Meta,
+        Self::Snapshot,
+        Self::Consumer,
+        Self::Waiting,
+        Self::Retention,
+        Self::Model,
+        Self::Node,
+    ];
 
     /// The kind with a name.
     pub fn from_name(name: &str) -> Option<Self> {
@@ -75,6 +84,7 @@ impl StateKind {
             Self::Waiting => "waiting",
             Self::Retention => "retention",
             Self::Model => "model",
+            Self::Node => "node",
         }
     }
 
@@ -106,21 +116,6 @@ pub struct StatePage {
     pub values: Vec<(String, Option<Vec<u8>>)>,
     /// The place after which the list goes on; `None` at its end.
     pub next: Option<String>,
-}
-
-impl StateValue<'_> {
-    fn check(&self) -> Result<()> {
-        let bytes = self.value.map_or(0, <[u8]>::len) + self.name.len() + RESTS_ON_LEN;
-        if bytes as u64 <= PAYLOAD_HARD_MAX_BYTES {
-            return Ok(());
-        }
-        Err(Error::LimitExceeded {
-            argument: Argument::Value,
-            unit: "bytes",
-            limit: PAYLOAD_HARD_MAX_BYTES,
-            actual: bytes as u64,
-        })
-    }
 }
 
 /// The state log as it was found last.
@@ -210,35 +205,6 @@ impl<'a> StateLog<'a> {
         let Newest::Stored(stored) = newest else { return Ok(None) };
         let is_there = stored.value.is_some() && self.is_within_log(&stored)?;
         Ok(stored.rests_on.filter(|_| is_there).map(|event| event.position))
-    }
-
-    /// Sets and removes values, all or none. They are durable when this returns, and so is
-    /// everything in the log that they are made from.
-    pub fn set(self, values: &[StateValue<'_>]) -> Result<()> {
-        self.store.check_writable()?;
-        values.iter().try_for_each(StateValue::check)?;
-        let needed = values.iter().map(|one| match (one.kind, one.rests_on) {
-            // An application may make its values from any event that it has seen.
-            (StateKind::Meta, _) => self.store.watermark(),
-            (_, rests_on) => rests_on.map_or(0, |position| position + 1),
-        });
-        self.store.sync_below(needed.max().unwrap_or(0))?;
-        let event =
-            |one: &StateValue<'_>| one.rests_on.map(|at| self.store.place_of(at)).transpose();
-        let rests_on = values.iter().map(event).collect::<Result<Vec<_>>>()?;
-        let _alone = self.slot.writing.lock();
-        let open = self.writable()?;
-        let appended = open.append(values, &rests_on);
-        if let Err(Error::Poisoned { reason }) = appended {
-            // Opening it again finds out what is durable.
-            self.slot.change(Found::Unknown);
-            let path = open.store.directory().to_owned();
-            let message = format!("{reason}; whether the value is stored is unknown: set it again");
-            return Err(Error::Io { path, errno: "EIO".to_owned(), message });
-        }
-        // The values are stored, whether the state log can be replaced or not.
-        let _ = self.replace_if_due(&open);
-        appended
     }
 
     /// Lists values whose names begin with a prefix. `after` is [`StatePage::next`] of the page

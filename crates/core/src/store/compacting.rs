@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::Store;
-use crate::compact::{Compacted, Compaction, run};
+use crate::compact::{Compacted, Compaction, Task, run};
 use crate::error::{Error, Result};
+use crate::node::Node;
 use crate::progress::{OpenProgress, Progress, WorkCounter};
 
 /// Time after which a compaction that waits for another one looks whether it was cancelled.
@@ -93,7 +94,15 @@ impl Store {
         let observer = Considerate { store: self, observer: progress, step };
         let watch = WorkCounter::new(&observer);
         let turn = self.compacting.turn(&watch);
-        match turn.and_then(|_one_at_a_time| run(&self.core, self.state(), what, dry_run, &watch)) {
+        let compact = |_one_at_a_time| {
+            let node = self.own_node()?.filter(|_| !dry_run && what != Compaction::Expired);
+            if let (Some(node), Compaction::All) = (node, what) {
+                node.make_final()?;
+            }
+            let finals = node.map(Node::final_forgotten).transpose()?;
+            run(&self.core, self.state(), Task { what, finals: finals.as_ref() }, dry_run, &watch)
+        };
+        match turn.and_then(compact) {
             Err(Error::Cancelled) if self.compacting.is_ending.load(Ordering::Acquire) => {
                 Err(Error::Closed)
             }

@@ -7,6 +7,7 @@ use crate::filter::Filter;
 use crate::forget::{self, AtRisk, Expiry, Pace, Retention, StateNeeds};
 use crate::format::forgetting::{Forgetting, Removal};
 use crate::host::random_uuid;
+use crate::node::{Basis, Node};
 use crate::query::{Read, ReadSpec, Subject};
 use crate::state::{StateKind, snapshots_of};
 
@@ -43,14 +44,20 @@ impl Store {
         append: Vec<u8>,
     ) -> Result<Deleted> {
         let _one_at_a_time = self.core.turn_to_forget();
-        let forgetting = Forgetting { id, ..self.removal_of(read, removal)? };
         let subject = Some(read.subject());
         let pace = || read.check_cancelled();
-        let deleted = self.deleted(&forgetting, false, subject, &pace)?;
-        if forgetting.positions.is_empty() {
-            return self.append_packed(append).map(|_| deleted);
-        }
-        let receipt = self.core.commit(append, forgetting)?;
+        let (receipt, deleted) = loop {
+            let basis = Basis { changes: None, ..self.core.basis() };
+            let forgetting = Forgetting { id, ..self.removal_of(read, removal)? };
+            let deleted = self.deleted(&forgetting, false, subject, &pace)?;
+            if forgetting.positions.is_empty() {
+                return self.append_packed(append).map(|_| deleted);
+            }
+            match self.core.commit(append.clone(), forgetting, basis) {
+                Err(Error::Outdated) => {}
+                receipt => break (receipt?, deleted),
+            }
+        };
         let repeated = receipt.positions.filter(|_| receipt.duplicate);
         let Some((first, _)) = repeated else { return Ok(deleted) };
         let earlier = self.core.with_view(|view| forget::deletion_with(view, first))?;
@@ -107,9 +114,17 @@ impl Store {
     /// Takes a removal back. What another one covers stays removed.
     pub fn unforget(&self, id: [u8; 16]) -> Result<Deleted> {
         let _one_at_a_time = self.core.turn_to_forget();
-        let forgetting = self.core.with_view(|view| forget::undo(view, id, &|| Ok(())))?;
-        let undone = self.deleted(&forgetting, false, None, &|| Ok(()))?;
-        self.core.commit(nothing(), forgetting).map(|_| undone)
+        loop {
+            let basis = self.core.basis();
+            let finals = self.own_node()?.map_or(Ok(0), Node::final_count)?;
+            let forgetting =
+                self.core.with_view(|view| forget::undo(view, id, finals, &|| Ok(())))?;
+            let undone = self.deleted(&forgetting, false, None, &|| Ok(()))?;
+            match self.core.commit(nothing(), forgetting, basis) {
+                Err(Error::Outdated) => {}
+                result => return result.map(|_| undone),
+            }
+        }
     }
 
     /// Number of commits so far that hid events or showed them again, without those of retention rules.

@@ -51,6 +51,11 @@ impl Store {
         self.core.shared.refuses_writes().is_some()
     }
 
+    /// Whether it commits through a journal. Calls that write may then wait for any time.
+    pub fn is_node(&self) -> bool {
+        self.core.is_node()
+    }
+
     /// Whether the store follows a writer elsewhere. Its reads then begin with what that writer has
     /// published since.
     pub fn follows(&self) -> bool {
@@ -223,6 +228,7 @@ impl Store {
     /// Lets pending appends finish, syncs, and releases the store. Reads that are open end with an
     /// error. Closing again does nothing.
     pub fn close(&self) -> Result<()> {
+        self.core.close_backlog();
         self.compacting.end();
         self.state.close();
         self.core.close()

@@ -312,6 +312,15 @@ impl Keeper {
         self.note(|manifest| manifest.incompatible |= features)
     }
 
+    pub(crate) fn is_node(&self) -> bool {
+        self.manifest.lock().is_node
+    }
+
+    /// Notes in the manifest whether the store is a node.
+    pub(crate) fn note_node(&self, is_node: bool) -> Result<()> {
+        self.note(|manifest| manifest.is_node = is_node)
+    }
+
     /// Changes the features in the manifest, durably. The generation stays, because it counts changes
     /// of the list of segments.
     fn note(&self, change: impl FnOnce(&mut Manifest)) -> Result<()> {

@@ -45,9 +45,12 @@ impl Delivery {
     pub(super) fn register_appends(&mut self, submission: &Submission) {
         for (sequence, append) in &submission.appends {
             let bytes = append.as_ref().map_or(0, |range| range.len() as u64);
-            let sink = Arc::clone(&submission.sink);
-            self.outstanding.push_back(Outstanding { sink, sequence: *sequence, bytes });
+            self.register_one(Arc::clone(&submission.sink), *sequence, bytes);
         }
+    }
+
+    pub(super) fn register_one(&mut self, sink: Arc<dyn OutcomeSink>, sequence: u32, bytes: u64) {
+        self.outstanding.push_back(Outstanding { sink, sequence, bytes });
     }
 
     /// Adds the outcome of the next append. It is delivered once all that it depends on is

@@ -6,6 +6,7 @@ use super::dictionary::{Dictionary, EMPTY};
 use super::heads::Heads;
 use crate::chain::{BLOCK, Digestible, Hash, LANES, Lanes, PAYLOAD_HASH_AT, link_block};
 use crate::codec::patch;
+use crate::event::NewEvent;
 use crate::format::checksum::Checksum;
 use crate::format::events::FrameParts;
 use crate::format::frame::{
@@ -13,7 +14,7 @@ use crate::format::frame::{
     TRAILER_LEN, put_definition,
 };
 use crate::format::record::{self, NewRecord, Record};
-use crate::submission::Append;
+use crate::node::change::Links;
 
 /// Buffers shrink to this capacity after a group.
 const KEPT_BYTES: usize = 8 << 20;
@@ -345,11 +346,27 @@ impl Group {
         link_lanes(lanes, heads, &mut slots, &mut blocks, links);
     }
 
-    /// Upper bound of the frame that the group's only append needs in a fresh segment.
-    pub(super) fn bound(&self, append: &Append<'_>) -> u64 {
+    pub(super) fn links(&self) -> &[Hash] {
+        &self.links
+    }
+
+    /// Links all events, and leaves the links of the heads as they were.
+    pub(super) fn links_on_trial(&mut self, lanes: &Lanes, heads: &mut Heads) -> Links {
+        let before: Vec<_> = self.planned.iter().map(|one| heads.get(one.slot).link).collect();
+        self.link(lanes, heads);
+        for (planned, link) in self.planned.iter().zip(before) {
+            if let Some(head) = heads.get_mut(planned.slot) {
+                head.link = link;
+            }
+        }
+        Links::of(&self.links)
+    }
+
+    /// Upper bound of the frame in a fresh segment. `events` are all of the group.
+    pub(super) fn bound<'a>(&self, events: impl Iterator<Item = &'a NewEvent<'a>>) -> u64 {
         let mut strings = HashSet::new();
         let mut references = 0;
-        for event in &append.events {
+        for event in events {
             strings.extend([event.entity, event.fact, event.scope, event.content_type]);
             strings.extend(&event.tags);
             references += 4 + event.tags.len();

@@ -2,18 +2,15 @@
 //! conditions, the highest position. `Append::decode` has checked the arguments and their limits. Any
 //! verdict takes effect only when everything that it depends on is released.
 
-use super::group::Content;
 use super::heads::WriterHead;
 use super::marks::find_marked;
 use super::queue::Receipt;
 use super::sequencer::{Sequencer, Verdict};
-use crate::chain::{Digestible, GENESIS, MetadataKind, content_hash};
+use crate::chain::MetadataKind;
 use crate::error::{Argument, Error, Expected, Result};
-use crate::event::NewEvent;
 use crate::filter::{Coordinates, Filter};
 use crate::format::forgetting::Forgetting;
-use crate::format::frame::SEAL_LEN;
-use crate::index::{ANY_ENTITY, EntityHead, EventKeys, NameNumbers};
+use crate::index::{ANY_ENTITY, EntityHead};
 use crate::json::is_json;
 use crate::limits::{FRAME_MAX_BYTES, POSITION_MAX};
 use crate::log::{Appended, View, made_at_ms};
@@ -23,8 +20,6 @@ use crate::submission::Append;
 /// A group takes no further append beyond this size, so that callers do not wait for too many
 /// others.
 const GROUP_BYTES: u64 = 4 << 20;
-/// Events that are added to the tail under one lock, so that readers get their turn in between.
-const INDEXED_AT_ONCE: usize = 256;
 
 impl Sequencer {
     /// Judges one append, with what it hides from readers or shows again. It leaves no trace unless
@@ -78,14 +73,19 @@ impl Sequencer {
     }
 
     /// The log with every event that was sequenced so far, also those that no reader sees yet.
-    fn sequenced_view(&self) -> View {
-        View::new(self.shared.layout(), self.group.base + self.group.count(), false)
+    pub(super) fn sequenced_view(&mut self) -> View {
+        let layout = self.shared.layout();
+        let layout = match &mut self.trial {
+            Some(trial) => trial.layout(layout),
+            None => layout,
+        };
+        View::new(layout, self.group.base + self.group.count(), false)
     }
 
     /// Whether the open group may have an event with this id. Its records cannot be read back, so a
     /// possible hit is judged after the group is written.
     fn may_be_in_group(&self, entity: &str, id: &[u8; 16]) -> bool {
-        let (group, tail) = (&self.group, self.appender.end.tail());
+        let (group, tail) = (&self.group, self.group_tail());
         let locals = if group.is_empty() { Vec::new() } else { tail.with_id(entity, id) };
         locals.iter().any(|local| tail.base() + u64::from(*local) >= group.base)
     }
@@ -103,7 +103,9 @@ impl Sequencer {
     /// Looks for an append without ids that a link has sent before. Its caller has called once, so the receipt
     /// is no duplicate.
     fn find_sent_before(&self, append: &Append<'_>, view: &View) -> Result<IdSearch> {
-        let stamp = append.stamp.filter(|stamp| self.marks.may_be_stored(*stamp));
+        // Another node may have stored its repetition.
+        let is_node = self.shared.options.is_node;
+        let stamp = append.stamp.filter(|stamp| is_node || self.marks.may_be_stored(*stamp));
         let Some((stamp, event)) = stamp.zip(append.events.first()) else {
             return Ok(IdSearch::New);
         };
@@ -284,14 +286,10 @@ impl Sequencer {
             versions.push(self.push(event, *slot, id_mark.take()));
         }
         self.group.end_append();
-        let group = &mut self.group;
-        let room = self.appender.size.saturating_sub(SEAL_LEN + group.offset).min(FRAME_MAX_BYTES);
-        let fits = group.length() <= room;
-        let is_taken = fits && (mark.is_first() || group.length() <= GROUP_BYTES);
-        let end = group.offset + group.length() + SEAL_LEN;
-        let reserved = if is_taken { self.appender.reserve(end) } else { Ok(()) };
+        let is_taken = self.fits() && (mark.is_first() || self.group.length() <= GROUP_BYTES);
+        let reserved = if is_taken { self.reserve() } else { Ok(()) };
         if is_taken && reserved.is_ok() {
-            let first = group.base + group.count() - versions.len() as u64;
+            let first = self.group.base + self.group.count() - versions.len() as u64;
             let recorded_ahead_s = self.times.ahead_s();
             if let Some(stamp) = append.stamp {
                 self.marks.add(stamp);
@@ -299,9 +297,8 @@ impl Sequencer {
             let receipt = receipt(append, first, versions, false);
             return Ok(Verdict::Accepted(Receipt { recorded_ahead_s, ..receipt }));
         }
-        let (length, bound) = (group.length(), group.bound(append));
-        group.roll_back(mark, &mut self.dictionary, &mut self.heads);
-        group.forget(Vec::new());
+        let (length, bound) = (self.group.length(), self.group.bound(append.events.iter()));
+        self.take_back(mark);
         self.times = times;
         reserved?;
         Ok(if !mark.is_first() {
@@ -310,109 +307,6 @@ impl Sequencer {
             Verdict::TooLong(length)
         } else {
             Verdict::NeedsSegment(bound.min(FRAME_MAX_BYTES))
-        })
-    }
-
-    /// Adds an event to the group, and returns its version.
-    fn push(&mut self, event: &NewEvent<'_>, slot: u32, mark: Option<u64>) -> u64 {
-        let made_clock;
-        let clock = if let Some(clock) = event.clock {
-            clock
-        } else {
-            made_clock = self.times.clock().to_be_bytes();
-            &made_clock[..]
-        };
-        let recorded_us = self.group.recorded_us;
-        let id = event.id.unwrap_or_else(|| self.make_id(mark));
-        let whole = Digestible {
-            entity: event.entity,
-            version: self.heads.get(slot).next_version,
-            fact: event.fact,
-            scope: event.scope,
-            clock,
-            id,
-            recorded_us,
-            tags: &event.tags,
-            content_type: event.content_type,
-            metadata_kind: event.metadata_kind,
-            metadata_hash: match event.metadata_kind {
-                MetadataKind::None => GENESIS,
-                _ => content_hash(event.metadata),
-            },
-            payload_hash: GENESIS,
-        };
-        let content = Content {
-            // Other ids of the store are found by their time.
-            given_id: event.id.is_some() || made_at_ms(&id) != Some(recorded_us / 1000),
-            store_clock: event.clock.is_none(),
-            metadata: event.metadata,
-            payload: event.payload,
-        };
-        let (heads, dictionary) = (&mut self.heads, &mut self.dictionary);
-        self.group.push(
-            &whole,
-            &content,
-            slot,
-            heads,
-            dictionary,
-            &self.appender.end.segment().checksum,
-        );
-        whole.version
-    }
-
-    /// Adds the group's events to the tail, as far as it does not have them. Their offsets follow
-    /// when the frame is finished.
-    pub(super) fn index_group(&mut self) {
-        let (heads, dictionary, group) = (&mut self.heads, &mut self.dictionary, &self.group);
-        let (segment, tail) = (self.appender.end.segment(), self.appender.end.tail().base());
-        let mut events = group.events(group.indexed).zip(group.base + group.indexed as u64..);
-        let listeners = self.shared.listeners.all();
-        let mut more = true;
-        while more {
-            let mut entries = self.appender.end.tail().adding();
-            more = false;
-            for ((planned, record), position) in events.by_ref().take(INDEXED_AT_ONCE) {
-                more = true;
-                let tags = group.tags(planned, record.tag_count).iter();
-                let tags: Vec<&str> = tags.map(|number| dictionary.text(*number)).collect();
-                let keys = EventKeys {
-                    entity: heads.entity(planned.slot),
-                    fact: dictionary.text(planned.fact),
-                    scope: dictionary.text(planned.scope),
-                    clock: record.clock,
-                    tags: &tags,
-                    id: record.given_id.then_some(*record.id),
-                    version: record.version,
-                    previous: (record.back > 0).then(|| position - record.back),
-                    store_clock: record.store_clock,
-                    is_removed: false,
-                };
-                let known = NameNumbers {
-                    entity: heads.indexed(planned.slot, tail),
-                    fact: dictionary.fact_of(planned.fact, tail),
-                    scope: dictionary.scope_of(planned.scope, tail),
-                };
-                let numbers = entries.add(segment, &keys, known, 0);
-                listeners.iter().for_each(|listener| listener.awaited.compare(position, &keys));
-                if known.fact.is_none() || known.scope.is_none() {
-                    let fact = (planned.fact, numbers.fact);
-                    dictionary.set_tail_numbers(tail, fact, (planned.scope, numbers.scope));
-                }
-                if known.entity.is_none() {
-                    heads.set_indexed(planned.slot, tail, numbers.entity);
-                }
-            }
-        }
-        drop(events);
-        self.group.indexed = self.group.count() as usize;
-    }
-
-    fn make_id(&mut self, mark: Option<u64>) -> [u8; 16] {
-        let host = &self.shared.host;
-        self.times.id(mark, || {
-            let mut seed = [0; 16];
-            host.random(&mut seed);
-            u128::from_le_bytes(seed)
         })
     }
 }

@@ -13,12 +13,15 @@
 
 mod announced;
 mod appender;
+mod backlog;
+mod building;
 mod delivery;
 mod dictionary;
 mod group;
 mod heads;
 mod judge;
 mod marks;
+mod node;
 mod queue;
 mod release;
 mod rotate;
@@ -36,13 +39,17 @@ use crate::error::{Error, Result};
 use crate::format::forgetting::Forgetting;
 use crate::format::published::PublishedPage;
 use crate::log::{Durable, Reached, Shared};
+use crate::node::change::{Commit, Extent};
 use crate::positions::Positions;
 use crate::recovery::Recovered;
 use crate::segment::Segment;
 use crate::upkeep::keeper::Keeper;
 
 use appender::Appender;
+pub use backlog::Lanes;
+pub(crate) use backlog::{Backlog, Task};
 use delivery::Delivery;
+use node::Tried;
 pub use queue::{Outcome, OutcomeSink, Receipt};
 use queue::{Queue, Ticket, WakeReason, Work};
 use release::{LazyReleaseLock, Release};
@@ -61,6 +68,8 @@ const OPEN_BELOW_BYTES: u64 = 64 << 10;
 pub(crate) struct Writer {
     shared: Arc<Shared>,
     queue: Arc<Queue>,
+    /// Takes the appends in the place of the queue, if the store is a node.
+    backlog: Option<Backlog>,
     keeper: Arc<Keeper>,
     durable: Arc<Durable>,
     sequencer: Mutex<Sequencer>,
@@ -108,6 +117,7 @@ impl Writer {
         }
         Ok(Self {
             shared: Arc::clone(shared),
+            backlog: shared.options.is_node.then(|| Backlog::new(Arc::clone(&queue))),
             queue,
             keeper,
             durable,
@@ -138,13 +148,19 @@ impl Writer {
             return Ok(());
         }
         let submission = self.queue.admit(bytes, sink)?;
-        self.queue.push(Work::Append(submission), more)
+        match &self.backlog {
+            Some(backlog) => backlog.add_appends(submission),
+            None => self.queue.push(Work::Append(submission), more),
+        }
     }
 
     /// Submits appends for a caller that is going to wait. If no thread is busy, the caller's own
     /// does the work, and the outcome is there when this returns, without waking another thread.
     pub(crate) fn submit_and_help(&self, bytes: Vec<u8>, sink: Arc<dyn OutcomeSink>) -> Result<()> {
         let submission = self.queue.admit(bytes, sink)?;
+        if let Some(backlog) = &self.backlog {
+            return backlog.add_appends(submission);
+        }
         match self.sequencer.try_lock() {
             Some(sequencer) if self.queue.is_empty() => {
                 let mut delivery = Delivery::default();
@@ -183,9 +199,51 @@ impl Writer {
 
     /// Seals the active segment, so that a compaction can write it again.
     pub(crate) fn seal(&self) -> Result<()> {
-        let sealed =
-            self.supervise(|| self.sequencer.lock().seal(&mut LazyReleaseLock::new(&self.release)));
-        sealed.unwrap_or_else(|| Err(self.shared.poisoned().unwrap_or(Error::Closed)))
+        self.with_sequencer(Sequencer::seal)
+    }
+
+    /// Runs a step on the caller's thread, while no group is built.
+    fn with_sequencer<T>(
+        &self,
+        step: impl FnOnce(&mut Sequencer, &mut LazyReleaseLock<'_>) -> Result<T>,
+    ) -> Result<T> {
+        let mut sequencer = self.sequencer.lock();
+        let done =
+            self.supervise(|| step(&mut sequencer, &mut LazyReleaseLock::new(&self.release)));
+        done.unwrap_or_else(|| Err(self.shared.poisoned().unwrap_or(Error::Closed)))
+    }
+
+    pub(crate) fn backlog(&self) -> Option<&Backlog> {
+        self.backlog.as_ref()
+    }
+
+    pub(crate) fn keeper(&self) -> &Keeper {
+        &self.keeper
+    }
+
+    /// The extent of the log, and the recorded time of its last frame.
+    pub(crate) fn extent(&self) -> (Extent, u64) {
+        let sequencer = self.sequencer.lock();
+        (sequencer.extent(), sequencer.appender.end.frames().recorded_us)
+    }
+
+    /// Judges appends for a node, and writes nothing.
+    pub(crate) fn try_appends(
+        &self,
+        appends: &[Result<&[u8]>],
+        forgetting: Option<&Forgetting>,
+    ) -> Result<Tried> {
+        self.with_sequencer(|sequencer, release| {
+            Ok(sequencer.try_appends(appends, forgetting, release))
+        })
+    }
+
+    /// Writes what a node has decided.
+    pub(crate) fn apply(&self, commit: &Commit<'_>) -> Result<()> {
+        if let Some(forgetting) = &commit.forgetting {
+            self.note_features(forgetting.removal.features())?;
+        }
+        self.with_sequencer(|sequencer, release| sequencer.apply(commit, release))
     }
 
     /// Waits until the sealed segments have their indexes.
@@ -220,8 +278,9 @@ impl Writer {
         self.queue.pending()
     }
 
-    /// Refuses further appends. Those that wait are still done.
+    /// Refuses further appends. Those that wait are still done, unless they wait for a journal.
     pub(crate) fn close(&self) {
+        self.backlog.iter().for_each(Backlog::close);
         self.queue.close();
     }
 

@@ -19,7 +19,7 @@ static SEVERAL_CORES: LazyLock<bool> =
     LazyLock::new(|| std::thread::available_parallelism().is_ok_and(|cores| cores.get() > 1));
 
 /// The receipt of an accepted append.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Receipt {
     /// Positions of the first and the last event; `None` for an empty append.
     pub positions: Option<(u64, u64)>,
@@ -188,6 +188,11 @@ impl Queue {
             state.pending_appends += 1;
         }
         Ok(Submission { bytes, appends, sink, forgetting: None })
+    }
+
+    /// Counts work that gets an outcome like an append, and is always taken.
+    pub(super) fn count_without_bytes(&self) {
+        self.state.lock().pending_appends += 1;
     }
 
     /// Queues work; `more` announces that other work follows at once.

@@ -9,6 +9,7 @@ use super::dictionary::Dictionary;
 use super::group::Group;
 use super::heads::Heads;
 use super::marks::Marks;
+use super::node::Trial;
 use super::queue::{Outcome, Receipt, Submission, Work};
 use super::release::{LazyReleaseLock, Release};
 use super::times::Times;
@@ -35,6 +36,16 @@ pub(super) enum Verdict {
     TooLong(u64),
 }
 
+/// The error for a frame of this length.
+pub(super) fn too_long(actual: u64) -> Error {
+    Error::LimitExceeded {
+        argument: Argument::Events,
+        unit: "bytes",
+        limit: FRAME_MAX_BYTES,
+        actual,
+    }
+}
+
 /// The stage of the log while the store is open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
@@ -58,7 +69,10 @@ pub(super) struct Sequencer {
     pub(super) heads: Heads,
     pub(super) times: Times,
     pub(super) marks: Marks,
-    lanes: Lanes,
+    pub(super) lanes: Lanes,
+    /// Set while a node tries a group, and the number of those so far.
+    pub(super) trial: Option<Trial>,
+    pub(super) trials: u64,
     stage: Stage,
 }
 
@@ -76,6 +90,8 @@ impl Sequencer {
             ),
             marks: Marks::default(),
             lanes: Lanes::default(),
+            trial: None,
+            trials: 0,
             stage: Stage::Opened,
             appender,
         }
@@ -94,7 +110,11 @@ impl Sequencer {
     }
 
     /// Goes on in a fresh segment with room for a frame of `bound` bytes.
-    fn rotate(&mut self, bound: u64, release: &mut LazyReleaseLock<'_>) -> Result<()> {
+    pub(super) fn rotate(&mut self, bound: u64, release: &mut LazyReleaseLock<'_>) -> Result<()> {
+        if self.shared.options.is_node {
+            // The next events may be recorded by a node whose clock is behind.
+            self.times.go_on_from(self.appender.end.frames().recorded_us);
+        }
         self.appender.rotate(bound, self.times.recorded_us(), release.get())?;
         self.dictionary.clear();
         Ok(())
@@ -135,7 +155,7 @@ impl Sequencer {
     }
 
     /// Unpacks an append, and refuses what the options of this opening do not allow.
-    fn admit<'a>(&self, bytes: &'a [u8]) -> Result<Append<'a>> {
+    pub(super) fn admit<'a>(&self, bytes: &'a [u8]) -> Result<Append<'a>> {
         let options = &self.shared.options;
         let mut append = Append::decode(bytes, options.max_payload_bytes)?;
         let senders = append.stamp.and_then(|stamp| stamp.durability);
@@ -158,22 +178,7 @@ impl Sequencer {
     ) -> Outcome {
         let append = self.admit(bytes)?;
         loop {
-            if let Some(error) = self.shared.poisoned() {
-                return Err(error);
-            }
-            if let Some(error) = self.appender.place_error() {
-                return Err(error.clone());
-            }
-            self.prepare_log(release)?;
-            let verdict = match self.judge(&append, forgetting) {
-                Err(Error::StaleIndex { path }) => {
-                    let view = View::new(self.shared.layout(), u64::MAX, false);
-                    upkeep::rebuild(&self.shared, &view, &path, &Unobserved)?;
-                    continue;
-                }
-                other => other.map_err(|error| self.shared.report_error(error))?,
-            };
-            match verdict {
+            match self.with_log(release, |own| own.judge(&append, forgetting))? {
                 Verdict::Accepted(receipt) | Verdict::NothingToWrite(receipt) => {
                     delivery.sync |= append.durability == Some(Durability::Sync);
                     self.appender.asked_interval |= append.durability == Some(Durability::Interval);
@@ -183,14 +188,7 @@ impl Sequencer {
                     return Ok(receipt);
                 }
                 Verdict::CommitFirst => self.commit(delivery, release),
-                Verdict::TooLong(length) => {
-                    return Err(Error::LimitExceeded {
-                        argument: Argument::Events,
-                        unit: "bytes",
-                        limit: FRAME_MAX_BYTES,
-                        actual: length,
-                    });
-                }
+                Verdict::TooLong(length) => return Err(too_long(length)),
                 Verdict::NeedsSegment(bound) => {
                     self.rotate(bound, release)?;
                     self.start_group();
@@ -199,8 +197,33 @@ impl Sequencer {
         }
     }
 
+    /// Does a step that reads the log before something is added to it. Fails if nothing may be. An index that is
+    /// damaged is built again.
+    pub(super) fn with_log<T>(
+        &mut self,
+        release: &mut LazyReleaseLock<'_>,
+        mut step: impl FnMut(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        loop {
+            if let Some(error) = self.shared.poisoned() {
+                return Err(error);
+            }
+            if let Some(error) = self.appender.place_error() {
+                return Err(error.clone());
+            }
+            self.prepare_log(release)?;
+            match step(self) {
+                Err(Error::StaleIndex { path }) => {
+                    let view = View::new(self.shared.layout(), u64::MAX, false);
+                    upkeep::rebuild(&self.shared, &view, &path, &Unobserved)?;
+                }
+                other => return other.map_err(|error| self.shared.report_error(error)),
+            }
+        }
+    }
+
     /// Writes and releases the group, and starts the next one.
-    fn commit(&mut self, delivery: &mut Delivery, release: &mut LazyReleaseLock<'_>) {
+    pub(super) fn commit(&mut self, delivery: &mut Delivery, release: &mut LazyReleaseLock<'_>) {
         let release = release.get();
         let written = self.write_group();
         release.release(written, delivery);
@@ -209,7 +232,7 @@ impl Sequencer {
 
     /// Writes, syncs and releases a group that hides events or shows them again. Appends after it
     /// are judged by what readers see then.
-    fn commit_forgetting(
+    pub(super) fn commit_forgetting(
         &mut self,
         forgetting: &Forgetting,
         delivery: &mut Delivery,

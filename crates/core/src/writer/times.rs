@@ -46,6 +46,17 @@ impl Times {
         self.recorded_us = self.recorded_us.max(self.now_us);
     }
 
+    /// Takes the recorded time from the log of a node, which other nodes write too. It may be earlier than
+    /// that of a group which was only tried.
+    pub(super) fn go_on_from(&mut self, recorded_us: u64) {
+        self.recorded_us = recorded_us;
+    }
+
+    /// Takes the newest clock that any node has made.
+    pub(super) fn note_clock(&mut self, clock: u64) {
+        self.last_clock = clock;
+    }
+
     /// The recorded time of the group. It never goes back, whatever the machine's clock does.
     pub(super) fn recorded_us(&self) -> u64 {
         self.recorded_us

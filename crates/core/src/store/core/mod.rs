@@ -6,6 +6,7 @@ mod inner;
 mod opening;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -15,6 +16,8 @@ use crate::event::NewEvent;
 use crate::format::forgetting::Forgetting;
 use crate::index::Part;
 use crate::log::{DeletionCopy, Reached, Shared, View};
+use crate::node::change::Commit;
+use crate::node::{Basis, Decision, NodePart};
 use crate::progress::OpenProgress;
 use crate::query::{Read, ReadSpec, Source, Verification};
 use crate::recovery::{Lock, Recovery};
@@ -69,6 +72,7 @@ pub(crate) struct Core {
     forgetting: Mutex<()>,
     deletion_copy: Mutex<DeletionCopy>,
     pub(super) recovery: Recovery,
+    pub(crate) node: NodePart,
 }
 
 impl Core {
@@ -213,7 +217,16 @@ impl Core {
     }
 
     /// Commits a decision about what readers see, together with a packed append.
-    pub(crate) fn commit(&self, append: Vec<u8>, forgetting: Forgetting) -> Result<Receipt> {
+    /// A node fails with [`Error::Outdated`] if its copy is no longer as `basis` says.
+    pub(crate) fn commit(
+        &self,
+        append: Vec<u8>,
+        forgetting: Forgetting,
+        basis: Basis,
+    ) -> Result<Receipt> {
+        if self.is_node() {
+            return self.decide(Decision::Forget { forgetting, append, basis });
+        }
         let waiter = Arc::new(Waiter::default());
         let sink = Arc::clone(&waiter) as Arc<dyn OutcomeSink>;
         self.shared.check_open()?;
@@ -224,6 +237,41 @@ impl Core {
         let receipt = waiter.wait()?;
         self.deletion_copy.lock().update(&self.shared);
         Ok(receipt)
+    }
+
+    /// Whether all that is written goes through a journal.
+    pub(crate) fn is_node(&self) -> bool {
+        self.writer.as_ref().is_some_and(|writer| writer.backlog().is_some())
+    }
+
+    /// What a decision rests on that begins now.
+    pub(crate) fn basis(&self) -> Basis {
+        let changes = Some(self.node.changes.load(Ordering::Acquire));
+        Basis { forgettings: self.shared.layout().forgotten.frames().len() as u64, changes }
+    }
+
+    /// Waits until a node has applied a decision.
+    pub(crate) fn decide(&self, decision: Decision) -> Result<Receipt> {
+        let waiter = Arc::new(Waiter::default());
+        let backlog = self.writer.as_ref().and_then(|writer| writer.backlog());
+        backlog.ok_or(Error::Closed)?.add_decision(decision, &(Arc::clone(&waiter) as _))?;
+        waiter.wait()
+    }
+
+    /// Writes what a node has decided.
+    pub(crate) fn apply(&self, commit: &Commit<'_>) -> Result<()> {
+        self.working_writer()?.ok_or(Error::Closed)?.apply(commit)?;
+        if commit.forgetting.is_some() {
+            self.deletion_copy.lock().update(&self.shared);
+        }
+        Ok(())
+    }
+
+    /// Fails all that waits for a journal, because the store closes.
+    pub(crate) fn close_backlog(&self) {
+        if let Some(backlog) = self.writer.as_ref().and_then(|writer| writer.backlog()) {
+            backlog.close();
+        }
     }
 
     /// The end of the log, after a sync.
@@ -244,11 +292,13 @@ impl Core {
     pub(super) fn stats_of(&self, view: &View) -> StoreStats {
         let (pending_appends, pending_bytes) =
             self.writer.as_ref().map_or((0, 0), |writer| writer.pending());
+        // All events of a node are in its journal.
+        let synced = if self.is_node() { view.end() } else { self.shared.synced() };
         StoreStats {
             events: view.end() - view.forgotten().hidden.len(),
             entities: view.parts().iter().map(Part::new_entities).sum(),
             head: view.end().checked_sub(1),
-            synced_position: self.shared.synced().min(view.end()).checked_sub(1),
+            synced_position: synced.min(view.end()).checked_sub(1),
             bytes: view.segments().iter().map(|segment| segment.end()).sum(),
             segments: view.segments().len() as u64,
             pending_appends,

@@ -6,15 +6,16 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::Core;
-use crate::error::{AtPath, Error, NEWER_WRITER, NO_STORE, Result};
+use crate::error::{AtPath, Error, JournalFault, NEWER_WRITER, NO_STORE, Result};
 use crate::format::manifest::{self, Manifest};
 use crate::format::published::{self, PublishedPage};
 use crate::fs::Fs;
 use crate::host::{Host, random_uuid};
 use crate::log::{DeletionCopy, Durable, Shared};
+use crate::node::NodePart;
 use crate::options::StoreOptions;
 use crate::progress::{Progress, Unobserved, WorkCounter};
-use crate::recovery::{self, LOCK, Lock, Recovered};
+use crate::recovery::{self, LOCK, Lock, Recovered, Recovery};
 use crate::tracker::Tracker;
 use crate::upkeep;
 use crate::upkeep::keeper::Keeper;
@@ -84,24 +85,21 @@ impl Core {
     ) -> Result<Self> {
         let manifest = recovery::survey(&*fs, &directory)?;
         let own_id = manifest.as_ref().map(|manifest| manifest.store_id);
-        let store_id = own_id.unwrap_or_else(|| random_uuid(&*host));
+        let given_id = options.origin.map(|(id, _)| id);
+        let store_id = own_id.or(given_id).unwrap_or_else(|| random_uuid(&*host));
         let shared = Arc::new(Shared::new(fs, host, directory, options, store_id));
         let manifest = manifest.map_or_else(|| recovery::create(&shared), Ok)?;
         if manifest.read_only {
             return Err(Error::format(&shared.directory, NEWER_WRITER));
         }
+        if manifest.is_node && !shared.options.is_node {
+            let reason =
+                format!("the store at {} is a node of a cluster", shared.directory.display());
+            return Err(Error::Journal { fault: JournalFault::Missing, reason });
+        }
         let published = recovery::read_published(&shared);
         let recovered = recovery::recover(&shared, &manifest, published, watch)?;
-        let store = Self {
-            shared,
-            writer: None,
-            threads: Mutex::default(),
-            tracker: None,
-            recovery: recovered.recovery,
-            lock: Mutex::new(Some(lock)),
-            forgetting: Mutex::default(),
-            deletion_copy: Mutex::default(),
-        };
+        let store = Self::without_writer(shared, None, Some(lock), recovered.recovery);
         if store.shared.is_damaged() {
             return Ok(store);
         }
@@ -204,16 +202,26 @@ impl Core {
         let recovered = recovery::recover(&shared, &manifest, published, watch)?;
         let tracker = Tracker::new(host.boot_id(), page, manifest.generation, recovered.end);
         let tracker = Some(Arc::clone(shared.tracker.get_or_init(|| Arc::new(tracker))));
-        Ok(Self {
+        Ok(Self::without_writer(shared, tracker, None, recovered.recovery))
+    }
+
+    fn without_writer(
+        shared: Arc<Shared>,
+        tracker: Option<Arc<Tracker>>,
+        lock: Option<Arc<Lock>>,
+        recovery: Recovery,
+    ) -> Self {
+        Self {
             shared,
             writer: None,
             threads: Mutex::default(),
             tracker,
-            lock: Mutex::default(),
+            lock: Mutex::new(lock),
             forgetting: Mutex::default(),
             deletion_copy: Mutex::default(),
-            recovery: recovered.recovery,
-        })
+            recovery,
+            node: NodePart::default(),
+        }
     }
 }
 

@@ -1,0 +1,133 @@
+//! Applies changes, of this node or another one, and keeps the node's place.
+
+use std::sync::atomic::Ordering;
+
+use super::change::{Change, Commit, Extent};
+use super::decision::bytes_of;
+use super::{FINAL, Node, PLACE};
+use crate::codec::Reader;
+use crate::error::{Error, JournalFault, Result};
+use crate::state::{StateKind, StateValue};
+
+/// Bytes of values of several changes that are written together.
+const TOGETHER_BYTES: usize = 4 << 20;
+
+/// A value that a change has set or removed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChangedValue {
+    /// Its kind.
+    pub kind: StateKind,
+    /// Its name.
+    pub name: String,
+}
+
+fn changed(reason: String) -> Error {
+    Error::Journal { fault: JournalFault::Changed, reason }
+}
+
+/// Whether it depends on a value what a retention rule may hide.
+fn concerns_rules(one: &StateValue<'_>) -> bool {
+    matches!(one.kind, StateKind::Retention | StateKind::Model)
+        || one.kind == StateKind::Snapshot && one.value.is_none()
+}
+
+impl Node<'_> {
+    /// The place that was saved last, from which the node goes on. The log may have later changes too, but
+    /// the state log has none. `None` if there is none, or it was lost with events or values.
+    pub fn resume(self) -> Result<Option<Vec<u8>>> {
+        let Some(value) = self.store.state().get(StateKind::Node, PLACE)? else { return Ok(None) };
+        let mut reader = Reader::new(&value);
+        let Some(extent) = Extent::read(&mut reader) else { return Ok(None) };
+        if extent.forgettings > self.writer.extent().0.forgettings {
+            return Ok(None);
+        }
+        *self.part.applied.lock() = extent;
+        Ok(Some(reader.rest().to_vec()))
+    }
+
+    /// Makes the store a node that goes on at a place, where the log had an extent. From now on it is only
+    /// written through a journal.
+    pub fn begin(self, extent: Extent, place: &[u8]) -> Result<()> {
+        self.mark(true)?;
+        *self.part.applied.lock() = extent;
+        self.apply(&[], true, place, true).map(drop)
+    }
+
+    /// Applies changes in their order, and passes over what the log has already. `place` is the one after
+    /// them. It is saved with their values if they have any, or if it `is_due`.
+    ///
+    /// Returns the values that the caller has to know of: those of nodes, and those of other nodes that concern
+    /// retention rules. After an error the same changes may be applied again.
+    pub fn apply(
+        self,
+        changes: &[&[u8]],
+        is_own: bool,
+        place: &[u8],
+        is_due: bool,
+    ) -> Result<Vec<ChangedValue>> {
+        self.store.core.check_writable()?;
+        let mut applied = self.part.applied.lock();
+        let (mut extent, mut values, mut told) = (*applied, Vec::new(), Vec::new());
+        let (mut bytes, mut has_values) = (0, false);
+        for change in changes {
+            let Change { commit, values: own } = Change::decode(change)
+                .ok_or_else(|| changed("it does not match its checksum".to_owned()))?;
+            if commit.start != extent {
+                let (theirs, own) = (commit.start.events, extent.events);
+                return Err(changed(format!(
+                    "it is of another log, with {theirs} events for {own}"
+                )));
+            }
+            let own_bytes = bytes_of(own.iter().copied());
+            // A rule may hide events because a snapshot has them.
+            if commit.forgetting.is_some() || bytes + own_bytes > TOGETHER_BYTES {
+                self.write(&std::mem::take(&mut values))?;
+                bytes = 0;
+            }
+            self.commit(&commit)?;
+            let is_told = |one: &&StateValue<'_>| {
+                one.kind == StateKind::Node || !is_own && concerns_rules(one)
+            };
+            let value =
+                |one: &StateValue<'_>| ChangedValue { kind: one.kind, name: one.name.to_owned() };
+            told.extend(own.iter().filter(is_told).map(value));
+            (extent, bytes, has_values) =
+                (commit.end(), bytes + own_bytes, has_values || !own.is_empty());
+            values.extend(own);
+        }
+        let mut saved = Vec::new();
+        if has_values || is_due {
+            extent.put(&mut saved);
+            saved.extend_from_slice(place);
+            let (value, rests_on) = (Some(saved.as_slice()), extent.events.checked_sub(1));
+            values.push(StateValue { kind: StateKind::Node, name: PLACE, value, rests_on });
+        }
+        self.write(&values)?;
+        *applied = extent;
+        if told.iter().any(|one| one.kind != StateKind::Node || one.name == FINAL) {
+            self.part.changes.fetch_add(1, Ordering::AcqRel);
+        }
+        Ok(told)
+    }
+
+    pub(super) fn write(self, values: &[StateValue<'_>]) -> Result<()> {
+        if values.is_empty() { Ok(()) } else { self.store.state().set_here(values) }
+    }
+
+    fn commit(self, commit: &Commit<'_>) -> Result<()> {
+        let (own, end) = (self.writer.extent().0, commit.end());
+        if commit.is_empty() {
+            return Ok(());
+        }
+        if own == commit.start {
+            return self.store.core.apply(commit);
+        }
+        let last = end.events.checked_sub(1).filter(|_| !commit.events.is_empty());
+        let is_there = own.events >= end.events && own.forgettings >= end.forgettings;
+        let has_link = |last| Ok(self.store.place_of(last)?.link == commit.links.last);
+        if is_there && last.map_or(Ok(true), has_link)? {
+            return Ok(());
+        }
+        Err(changed(format!("this copy has other events from position {} on", commit.start.events)))
+    }
+}

@@ -1,0 +1,73 @@
+//! Decisions: values and forgettings. They are made on this node's copy before their turn, so each says what
+//! it rests on, and is refused if another node has changed that.
+
+use crate::format::forgetting::Forgetting;
+use crate::state::{StateKind, StateValue};
+
+/// Bytes that a value takes in a log beside its name, which stands there twice, and its content.
+const VALUE_OVERHEAD: usize = 256;
+
+/// What a node's copy was like when something was decided on it.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Basis {
+    /// Commits that hid events or showed them again.
+    pub(crate) forgettings: u64,
+    /// Changes of values on which it depends what may be hidden or shown again, if these count.
+    pub(crate) changes: Option<u64>,
+}
+
+/// A value that has to be as it was read. `None` stands for no value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Guard {
+    /// Its kind.
+    pub kind: StateKind,
+    /// Its name.
+    pub name: String,
+    /// Its content.
+    pub value: Option<Vec<u8>>,
+}
+
+/// A value that waits for its turn.
+#[derive(Debug)]
+pub(crate) struct OwnedValue {
+    kind: StateKind,
+    name: String,
+    value: Option<Vec<u8>>,
+    rests_on: Option<u64>,
+}
+
+impl OwnedValue {
+    pub(crate) fn of(one: &StateValue<'_>) -> Self {
+        let (name, value) = (one.name.to_owned(), one.value.map(<[u8]>::to_vec));
+        Self { kind: one.kind, name, value, rests_on: one.rests_on }
+    }
+
+    pub(super) fn borrowed(&self) -> StateValue<'_> {
+        let Self { kind, rests_on, .. } = *self;
+        StateValue { kind, name: &self.name, value: self.value.as_deref(), rests_on }
+    }
+}
+
+/// Bytes that some values take in the state log, at most.
+pub(crate) fn bytes_of<'a>(values: impl IntoIterator<Item = StateValue<'a>>) -> usize {
+    let bytes = |one: StateValue<'_>| 3 * one.name.len() + one.value.map_or(0, <[u8]>::len);
+    values.into_iter().map(|one| VALUE_OVERHEAD + bytes(one)).sum()
+}
+
+/// Something that was decided, and waits for its item.
+#[derive(Debug)]
+pub(crate) enum Decision {
+    /// Values that are set together.
+    Values { values: Vec<OwnedValue>, guards: Vec<Guard>, basis: Option<Basis> },
+    /// A forgetting, with the packed append of the same commit.
+    Forget { forgetting: Forgetting, append: Vec<u8>, basis: Basis },
+}
+
+impl Decision {
+    pub(crate) fn bytes(&self) -> usize {
+        match self {
+            Self::Values { values, .. } => bytes_of(values.iter().map(OwnedValue::borrowed)),
+            Self::Forget { append, .. } => append.len(),
+        }
+    }
+}

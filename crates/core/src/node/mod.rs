@@ -1,0 +1,191 @@
+//! A store as one of several nodes, which agree through a journal. The engine knows neither the journal nor the
+//! network: the caller takes a change out, puts it, and hands in the changes that the journal has.
+//!
+//! Invariants: nothing but [`Node::apply`] writes events, forgettings or values. An outcome leaves only after
+//! [`Node::keep`]. The saved place is never ahead of the log, and the state log is never behind it.
+
+mod apply;
+pub(crate) mod change;
+mod decision;
+mod propose;
+
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+pub use apply::ChangedValue;
+pub use change::Extent;
+pub use decision::Guard;
+pub(crate) use decision::{Basis, Decision, OwnedValue, bytes_of};
+pub use propose::Proposal;
+
+use crate::codec::{Reader, put_u64};
+use crate::error::{Error, Result};
+use crate::host::random_uuid;
+use crate::log::Forgotten;
+use crate::state::{StateKind, StateValue};
+use crate::store::Store;
+use crate::submission::Stamping;
+use crate::writer::{Backlog, Lanes, Outcome, Writer};
+
+/// The name of the node's own place among its values. It is the only one that the others do not have.
+const PLACE: &str = "place";
+/// The name of the value that says how many forgettings a compaction has made final.
+const FINAL: &str = "final";
+/// Bytes of work in one change, unless it is a single piece. So a change mostly fits into one item.
+const CHANGE_BYTES: usize = 800_000;
+
+/// What a log that is a node has beside its backlog.
+#[derive(Debug, Default)]
+pub(crate) struct NodePart {
+    /// The log after the last change that was applied. After a crash the log itself may be further.
+    applied: Mutex<Extent>,
+    /// See [`Basis::changes`].
+    pub(crate) changes: AtomicU64,
+}
+
+/// The calls of a node. [`Node::propose`] and [`Node::apply`] wait for the disk, and must not overlap.
+#[derive(Debug, Clone, Copy)]
+pub struct Node<'a> {
+    store: &'a Store,
+    writer: &'a Writer,
+    backlog: &'a Backlog,
+    part: &'a NodePart,
+}
+
+impl Store {
+    /// The store as a node. Fails unless it was opened as one, and can be written.
+    pub fn node(&self) -> Result<Node<'_>> {
+        self.core.check_open()?;
+        let writer = self.core.working_writer()?;
+        let Some((writer, backlog)) = writer.and_then(|one| Some((one, one.backlog()?))) else {
+            let reason = "it was not opened as a node".to_owned();
+            return Err(self.core.shared().refuses_writes().unwrap_or(Error::ReadOnly { reason }));
+        };
+        Ok(Node { store: self, writer, backlog, part: &self.core.node })
+    }
+
+    /// The store as a node, if it is one.
+    pub(crate) fn own_node(&self) -> Result<Option<Node<'_>>> {
+        self.core.is_node().then(|| self.node()).transpose()
+    }
+}
+
+impl Node<'_> {
+    /// The extent of the log, and the time below which no later event is recorded.
+    pub fn extent(self) -> (Extent, u64) {
+        self.writer.extent()
+    }
+
+    /// Whether the store is marked as a node.
+    pub fn is_marked(self) -> bool {
+        self.writer.keeper().is_node()
+    }
+
+    /// Marks the store as a node, so that nobody writes it without a journal, or takes that back.
+    pub fn mark(self, is_node: bool) -> Result<()> {
+        self.writer.keeper().note_node(is_node)
+    }
+
+    /// Makes the store an ordinary one, from its next opening on.
+    pub fn leave(self) -> Result<()> {
+        let (state, kind) = (self.store.state(), StateKind::Node);
+        let mut after = None;
+        loop {
+            let page = state.list(kind, "", after.as_deref())?;
+            let removed = page.values.iter().map(|(name, _)| StateValue {
+                kind,
+                name,
+                value: None,
+                rests_on: None,
+            });
+            self.write(&removed.collect::<Vec<_>>())?;
+            after = page.next;
+            if after.is_none() {
+                return self.mark(false);
+            }
+        }
+    }
+
+    /// Sets the function that is called when work comes. It must not block.
+    pub fn listen(self, wake: Option<Box<dyn Fn() + Send>>) {
+        self.backlog.listen(wake);
+    }
+
+    /// The work that waits to be judged, and the number of all that have no outcome yet.
+    pub fn waiting(self) -> (Lanes, usize) {
+        self.backlog.count()
+    }
+
+    /// Says that the proposal has not become an item. Its work is judged again.
+    pub fn lose(self) {
+        self.backlog.lose();
+    }
+
+    /// Says that the proposal was applied, or changes nothing. If the journal has confirmed it, its outcomes leave,
+    /// after those of earlier ones that were not confirmed.
+    pub fn keep(self, is_confirmed: bool) {
+        self.backlog.keep(is_confirmed);
+    }
+
+    /// Packs appends that wait, for another node to judge. [`Node::take_back`] has to follow.
+    pub fn lend(self) -> Vec<u8> {
+        let shared = self.store.core.shared();
+        let stamping =
+            Stamping { from: shared.watermark(), options: &shared.options, host: &*shared.host };
+        self.backlog.lend(&stamping, 4 * CHANGE_BYTES)
+    }
+
+    /// Hands on the outcomes that the other node has given. Appends without one wait again.
+    pub fn take_back(self, outcomes: Vec<(u32, Outcome)>) {
+        self.backlog.take_back(outcomes);
+    }
+
+    /// Fails the work that has waited for some time: with `unknown` if it may be in the journal.
+    pub fn give_up(self, after: Duration, not_written: &Error, unknown: &Error) {
+        self.backlog.give_up(after, not_written, unknown);
+    }
+
+    /// Makes all forgettings so far final: no node takes them back, so each may remove their events from its files.
+    pub(crate) fn make_final(self) -> Result<()> {
+        let core = &self.store.core;
+        let _one_at_a_time = core.turn_to_forget();
+        loop {
+            let basis = Basis { changes: None, ..core.basis() };
+            let mut value = Vec::new();
+            put_u64(&mut value, basis.forgettings);
+            // Each compaction has its own value, by which the other nodes notice it.
+            value.extend_from_slice(&random_uuid(&*core.shared().host));
+            let value = StateValue {
+                kind: StateKind::Node,
+                name: FINAL,
+                value: Some(&value),
+                rests_on: None,
+            };
+            let (values, guards) = (vec![OwnedValue::of(&value)], Vec::new());
+            match core.decide(Decision::Values { values, guards, basis: Some(basis) }) {
+                Err(Error::Outdated) => {}
+                result => return result.map(drop),
+            }
+        }
+    }
+
+    /// The number of forgettings that are final.
+    pub(crate) fn final_count(self) -> Result<usize> {
+        let value = self.store.state().get(StateKind::Node, FINAL)?.unwrap_or_default();
+        Ok(Reader::new(&value).u64().unwrap_or(0) as usize)
+    }
+
+    /// What the final forgettings hide.
+    pub(crate) fn final_forgotten(self) -> Result<Forgotten> {
+        let count = self.final_count()?;
+        self.store.core.with_view(|view| {
+            let mut forgotten = Forgotten::default();
+            for place in view.forgotten().frames().iter().take(count) {
+                forgotten.apply(&view.forgetting_at(*place)?.1, *place);
+            }
+            Ok(forgotten)
+        })
+    }
+}

@@ -1,0 +1,84 @@
+//! Sets values.
+
+use super::value::RESTS_ON_LEN;
+use super::{Found, StateKind, StateLog, StateValue};
+use crate::error::{Argument, Error, Result};
+use crate::limits::{FRAME_MAX_BYTES, PAYLOAD_HARD_MAX_BYTES};
+use crate::node::{Decision, Guard, OwnedValue, bytes_of};
+
+/// Bytes of values that a node sets together. They are fewer than an append may have events.
+const SEVERAL_MAX_BYTES: u64 = 15 << 20;
+
+impl StateValue<'_> {
+    fn check(&self) -> Result<()> {
+        let bytes = self.value.map_or(0, <[u8]>::len) + self.name.len() + RESTS_ON_LEN;
+        if bytes as u64 <= PAYLOAD_HARD_MAX_BYTES {
+            return Ok(());
+        }
+        Err(Error::LimitExceeded {
+            argument: Argument::Value,
+            unit: "bytes",
+            limit: PAYLOAD_HARD_MAX_BYTES,
+            actual: bytes as u64,
+        })
+    }
+}
+
+impl StateLog<'_> {
+    /// Sets and removes values, all or none. They are durable when this returns, and so is
+    /// everything in the log that they are made from.
+    pub fn set(self, values: &[StateValue<'_>]) -> Result<()> {
+        self.set_if(values, Vec::new())
+    }
+
+    /// Like [`StateLog::set`]. A node sets them on all nodes, and fails with [`Error::Outdated`] if one of the
+    /// guards does not hold at their turn. In other stores nobody but the caller sets values.
+    pub fn set_if(self, values: &[StateValue<'_>], guards: Vec<Guard>) -> Result<()> {
+        self.store.check_writable()?;
+        values.iter().try_for_each(StateValue::check)?;
+        if !self.store.is_node() {
+            return self.set_here(values);
+        }
+        // What could not be applied must not become an item.
+        let actual = bytes_of(values.iter().copied()) as u64;
+        let limit = if values.len() > 1 { SEVERAL_MAX_BYTES } else { FRAME_MAX_BYTES };
+        if actual > limit {
+            return Err(Error::LimitExceeded {
+                argument: Argument::Value,
+                unit: "bytes",
+                limit,
+                actual,
+            });
+        }
+        let mut positions = values.iter().filter_map(|one| one.rests_on);
+        positions.try_for_each(|position| self.store.place_of(position).map(drop))?;
+        let values = values.iter().map(OwnedValue::of).collect();
+        self.store.decide(Decision::Values { values, guards, basis: None }).map(drop)
+    }
+
+    /// Writes values to the state log of this copy.
+    pub(crate) fn set_here(self, values: &[StateValue<'_>]) -> Result<()> {
+        let needed = values.iter().map(|one| match (one.kind, one.rests_on) {
+            // An application may make its values from any event that it has seen.
+            (StateKind::Meta, _) => self.store.watermark(),
+            (_, rests_on) => rests_on.map_or(0, |position| position + 1),
+        });
+        self.store.sync_below(needed.max().unwrap_or(0))?;
+        let event =
+            |one: &StateValue<'_>| one.rests_on.map(|at| self.store.place_of(at)).transpose();
+        let rests_on = values.iter().map(event).collect::<Result<Vec<_>>>()?;
+        let _alone = self.slot.writing.lock();
+        let open = self.writable()?;
+        let appended = open.append(values, &rests_on);
+        if let Err(Error::Poisoned { reason }) = appended {
+            // Opening it again finds out what is durable.
+            self.slot.change(Found::Unknown);
+            let path = open.store.directory().to_owned();
+            let message = format!("{reason}; whether the value is stored is unknown: set it again");
+            return Err(Error::Io { path, errno: "EIO".to_owned(), message });
+        }
+        // The values are stored, whether the state log can be replaced or not.
+        let _ = self.replace_if_due(&open);
+        appended
+    }
+}

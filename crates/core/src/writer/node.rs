@@ -1,0 +1,230 @@
+//! The sequencer of a node. It judges appends on trial, which leaves no trace, and writes what any node has
+//! decided, without judging it. So the node that has decided writes its events in the same way as the others.
+
+use std::sync::Arc;
+
+use super::delivery::Delivery;
+use super::group::Mark;
+use super::queue::Outcome;
+use super::release::LazyReleaseLock;
+use super::sequencer::{Sequencer, Verdict, too_long};
+use crate::error::{Error, JournalFault, Result};
+use crate::event::NewEvent;
+use crate::format::forgetting::Forgetting;
+use crate::index::{Part, Tail};
+use crate::limits::FRAME_MAX_BYTES;
+use crate::log::Layout;
+use crate::node::change::{Commit, Decided, Extent, Links};
+
+/// A group that is only tried. Its events are indexed in a tail that nobody but the judge sees.
+#[derive(Debug)]
+pub(super) struct Trial {
+    pub(super) tail: Arc<Tail>,
+    /// Stands for the tail where heads and dictionary remember numbers. No position is as high.
+    pub(super) key: u64,
+    /// The layout of the log, and the same with the tail.
+    layouts: Option<(Arc<Layout>, Arc<Layout>)>,
+    start: Mark,
+}
+
+impl Trial {
+    /// Adds the tail to the layout of the log.
+    pub(super) fn layout(&mut self, of_log: Arc<Layout>) -> Arc<Layout> {
+        if self.tail.count() == 0 {
+            return of_log;
+        }
+        let known = self.layouts.take().filter(|(known, _)| Arc::ptr_eq(known, &of_log));
+        let (_, with_tail) = self.layouts.insert(known.unwrap_or_else(|| {
+            let mut with_tail = Layout::clone(&of_log);
+            with_tail.parts.push(Part::Tail(Arc::clone(&self.tail)));
+            (of_log, Arc::new(with_tail))
+        }));
+        Arc::clone(with_tail)
+    }
+}
+
+/// The result of a trial.
+#[derive(Debug)]
+pub(crate) struct Tried {
+    /// The outcomes of the first appends. The others have to wait for the next commit.
+    pub(crate) outcomes: Vec<Outcome>,
+    /// The encoded [`Commit`].
+    pub(crate) commit: Vec<u8>,
+    pub(crate) events: u64,
+    pub(crate) forgets: bool,
+}
+
+impl Sequencer {
+    /// Judges appends as far as they fit into one frame. `forgetting` goes with the only one.
+    pub(super) fn try_appends(
+        &mut self,
+        appends: &[Result<&[u8]>],
+        forgetting: Option<&Forgetting>,
+        release: &mut LazyReleaseLock<'_>,
+    ) -> Tried {
+        self.begin_trial();
+        let outcomes = appends.iter().map_while(|append| {
+            let bytes = append.as_ref().map_err(Error::clone);
+            bytes.and_then(|bytes| self.try_append(bytes, forgetting, release)).transpose()
+        });
+        let outcomes = outcomes.collect();
+        let (events, forgets) = (self.group.count(), self.group.forgets());
+        let commit = self.end_trial(forgetting.filter(|_| forgets));
+        Tried { outcomes, commit, events, forgets }
+    }
+
+    fn begin_trial(&mut self) {
+        self.times.go_on_from(self.appender.end.frames().recorded_us);
+        self.start_group();
+        self.trials += 1;
+        let tail = Tail::new(self.appender.end.segment(), self.group.base, self.group.offset);
+        self.trial = Some(Trial {
+            tail: Arc::new(tail),
+            key: u64::MAX - self.trials,
+            layouts: None,
+            start: self.group.mark(&self.dictionary),
+        });
+    }
+
+    /// Returns `None` if the append has to wait for the next commit.
+    fn try_append(
+        &mut self,
+        bytes: &[u8],
+        forgetting: Option<&Forgetting>,
+        release: &mut LazyReleaseLock<'_>,
+    ) -> Result<Option<super::Receipt>> {
+        let append = self.admit(bytes)?;
+        loop {
+            let start = self.group.mark(&self.dictionary);
+            match self.with_log(release, |own| own.judge(&append, forgetting))? {
+                Verdict::Accepted(receipt) if start.is_first() => {
+                    // Another node may have to define every string.
+                    let bound = self.group.bound(append.events.iter());
+                    if bound <= FRAME_MAX_BYTES {
+                        return Ok(Some(receipt));
+                    }
+                    self.take_back(start);
+                    self.marks.start_group();
+                    return Err(too_long(bound));
+                }
+                Verdict::Accepted(receipt) | Verdict::NothingToWrite(receipt) => {
+                    return Ok(Some(receipt));
+                }
+                Verdict::CommitFirst => return Ok(None),
+                Verdict::TooLong(length) => return Err(too_long(length)),
+                Verdict::NeedsSegment(bound) => {
+                    self.rotate(bound, release)?;
+                    self.begin_trial();
+                }
+            }
+        }
+    }
+
+    /// Encodes the group, and takes it back.
+    fn end_trial(&mut self, forgetting: Option<&Forgetting>) -> Vec<u8> {
+        let links = self.group.links_on_trial(&self.lanes, &mut self.heads);
+        let (group, heads, dictionary) = (&self.group, &self.heads, &self.dictionary);
+        let events = group.events(0).map(|(planned, record)| {
+            let tags = group.tags(planned, record.tag_count).iter();
+            let event = NewEvent {
+                entity: heads.entity(planned.slot),
+                fact: dictionary.text(planned.fact),
+                scope: dictionary.text(planned.scope),
+                clock: Some(record.clock),
+                id: Some(*record.id),
+                tags: tags.map(|number| dictionary.text(*number)).collect(),
+                content_type: dictionary.text(planned.content_type),
+                metadata_kind: record.metadata_kind,
+                metadata: record.metadata,
+                payload: record.payload,
+                expected: None,
+            };
+            let (given_id, store_clock) = (record.given_id, record.store_clock);
+            Decided { event, given_id, store_clock, ends_append: record.ends_append }
+        });
+        let commit = Commit {
+            start: self.extent(),
+            recorded_us: group.recorded_us,
+            links,
+            events: events.collect(),
+            forgetting: forgetting.cloned(),
+        };
+        let encoded = commit.encode();
+        if let Some(trial) = self.trial.take() {
+            self.take_back(trial.start);
+        }
+        encoded
+    }
+
+    pub(super) fn extent(&self) -> Extent {
+        let forgettings = self.shared.layout().forgotten.frames().len() as u64;
+        Extent { events: self.appender.end.next_position(), forgettings }
+    }
+
+    /// Writes a commit that follows the end of the log, and lets readers see it.
+    pub(super) fn apply(
+        &mut self,
+        commit: &Commit<'_>,
+        release: &mut LazyReleaseLock<'_>,
+    ) -> Result<()> {
+        let start = self.build(commit, release)?;
+        self.group.link(&self.lanes, &mut self.heads);
+        if Links::of(self.group.links()) != commit.links
+            || commit.recorded_us < self.appender.end.frames().recorded_us
+        {
+            self.take_back(start);
+            self.heads.clear();
+            let reason = format!(
+                "its events from position {} on follow other events than this copy has",
+                commit.start.events
+            );
+            return Err(Error::Journal { fault: JournalFault::Changed, reason });
+        }
+        let made = commit.events.iter().rfind(|one| one.store_clock);
+        if let Some(clock) = made.and_then(|one| one.event.clock?.first_chunk()) {
+            self.times.note_clock(u64::from_be_bytes(*clock));
+        }
+        let mut delivery = Delivery::default();
+        match &commit.forgetting {
+            Some(forgetting) => self.commit_forgetting(forgetting, &mut delivery, release)?,
+            None => self.commit(&mut delivery, release),
+        }
+        self.shared.poisoned().map_or(Ok(()), Err)
+    }
+
+    /// Makes the group of a commit, in a segment that has room for it. Returns the mark before it.
+    fn build(&mut self, commit: &Commit<'_>, release: &mut LazyReleaseLock<'_>) -> Result<Mark> {
+        let events = || commit.events.iter().map(|one| &one.event);
+        loop {
+            self.start_group();
+            self.times.go_on_from(commit.recorded_us);
+            self.group.recorded_us = commit.recorded_us;
+            let slots = self.with_log(release, |own| {
+                let written = own.sequenced_view();
+                own.heads.slots(events().map(|event| event.entity), &written)
+            })?;
+            let start = self.group.mark(&self.dictionary);
+            for (one, slot) in commit.events.iter().zip(slots) {
+                let Decided { event, given_id, store_clock, ends_append } = one;
+                let (clock, id) = (event.clock.unwrap_or_default(), event.id.unwrap_or_default());
+                self.push_decided(event, slot, (clock, *store_clock), (id, *given_id));
+                if *ends_append {
+                    self.group.end_append();
+                }
+            }
+            self.group
+                .forget(commit.forgetting.as_ref().map(Forgetting::encode).unwrap_or_default());
+            let reserved = self.fits().then(|| self.reserve());
+            if let Some(Ok(())) = reserved {
+                return Ok(start);
+            }
+            let bound = self.group.bound(events());
+            self.take_back(start);
+            reserved.transpose()?;
+            if bound > FRAME_MAX_BYTES {
+                return Err(too_long(bound));
+            }
+            self.rotate(bound, release)?;
+        }
+    }
+}

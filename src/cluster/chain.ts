@@ -1,0 +1,90 @@
+// Follows the items of a journal: checks that each comes after the one before, and joins parts into changes.
+import { parseJson } from '../platform.js'
+import type { Journal, JournalItem } from '../types.js'
+import { changed, newer, ofAnother, pruned } from './errors.js'
+import { decodeItem, hashOf, type Item } from './items.js'
+
+/** The place after an item. */
+export interface Place {
+  /** The id of the journal. */
+  readonly journal: string
+  readonly n: number
+  /** The hashes of that item, and of the last one with our mark. They differ after a stray message. */
+  readonly hash: string
+  readonly chain: string
+}
+
+export interface Chain {
+  readonly place: Place
+  /** The parts of a change that is not whole yet, and the place before them, from which a node goes on after a restart. */
+  readonly parts: readonly Uint8Array[]
+  readonly settled: Place
+}
+
+/** A whole change, with the item that ends it. */
+export interface Change extends Pick<Item, 'author' | 'hasAppends' | 'expires'> {
+  readonly bytes: Uint8Array
+}
+
+/** The first item of a journal: the store as it was then. */
+export interface Beginning {
+  readonly store: string
+  readonly events: number
+  readonly forgettings: number
+  /** No later event is recorded before this time, in microseconds since 1970. */
+  readonly recordedUs: number
+  /** Whether it had neither events nor values, so that the journal has all of it. */
+  readonly isEmpty: boolean
+  /** If it was restored: `chain` of the place in the journal before. */
+  readonly from?: string | undefined
+}
+
+export const chainAt = (place: Place): Chain => ({ place, parts: [], settled: place })
+
+/** Gives the chain after the next item, and the change that this ends. Throws if it is not the next one. */
+export function follow(
+  journal: Journal,
+  { place, parts, settled }: Chain,
+  { n, item: bytes }: JournalItem,
+): { readonly chain: Chain; readonly change?: Change } {
+  if (n !== place.n + 1) throw pruned(journal, place.n + 1, n)
+  const [item, hash] = [decodeItem(bytes), hashOf(bytes)]
+  if (item === 'stray') return { chain: chainAt({ ...place, n, hash }) }
+  if (item === 'newer') throw newer(journal, n)
+  if (item === 'damaged') throw changed(journal, n, 'that item is cut off or damaged')
+  if (item.journal !== place.journal) throw changed(journal, n, 'that item is of another journal')
+  const isInOrder =
+    item.n === n && item.kind !== 'beginning' && (item.part === 0 || item.part === parts.length)
+  if (!isInOrder || item.chain !== place.chain) {
+    throw changed(journal, n - 1, `item ${n} follows another one than this node has applied`)
+  }
+  const next = { journal: place.journal, n, hash, chain: hash }
+  const all = item.part === 0 ? [item.body] : [...parts, item.body]
+  if (item.kind === 'part') {
+    return { chain: { place: next, parts: all, settled: item.part === 0 ? place : settled } }
+  }
+  const { author, hasAppends, expires } = item
+  const whole = all.length === 1 ? item.body : Buffer.concat(all)
+  return { chain: chainAt(next), change: { bytes: whole, author, hasAppends, expires } }
+}
+
+/** Reads item 1. */
+export function beginningOf(
+  journal: Journal,
+  bytes: Uint8Array,
+): { readonly beginning: Beginning; readonly author: string; readonly place: Place } {
+  const [item, hash] = [decodeItem(bytes), hashOf(bytes)]
+  if (item === 'newer') throw newer(journal, 1)
+  if (item === 'stray') throw ofAnother(journal, 'begins with a message that is not of Tetralog')
+  try {
+    if (item === 'damaged' || item.kind !== 'beginning') throw new Error('no beginning')
+    const beginning = parseJson(Buffer.from(item.body).toString()) as Beginning
+    return {
+      beginning,
+      author: item.author,
+      place: { journal: item.journal, n: 1, hash, chain: hash },
+    }
+  } catch {
+    throw changed(journal, 1, 'that item does not say how it begins')
+  }
+}

@@ -1,0 +1,239 @@
+// A store as a node: joins its work with the journal to the parts above the log.
+import type { NodeSettings } from '../arguments/node-options.js'
+import { invalidArgument } from '../engine/errors.js'
+import { compactFinal } from '../forget/compact.js'
+import type { WritingStore } from '../lifecycle/parts.js'
+import { within } from '../loop/time.js'
+import { clearInterval, dateNow, emitWarning, now, setInterval } from '../platform.js'
+import type { ClusterStats } from '../types.js'
+import type { Joining } from './beginning.js'
+import type { Change, Place } from './chain.js'
+import { CLAIMS, Claims } from './claims.js'
+import { problemOf } from './errors.js'
+import type { Forwarded, ForwardedOutcomes } from './forwarding.js'
+import type { GuardedJournal } from './guarded-journal.js'
+import { type Members, REPORTS } from './members.js'
+import { Node } from './node.js'
+import { noteBackup, prune } from './pruning.js'
+import { QUESTIONS, Questions } from './questions.js'
+import { type ChangedValues, Replica, type Saved } from './replica.js'
+
+const TICK_MS = 1000
+/** A node reports this often, and more often while others wait for it to fall silent. */
+const REPORT_MS = { usual: 10_000, claiming: 2500 } as const
+const PRUNE_MS = { first: 60_000, later: 3_600_000 } as const
+/** A report tells the other node's clock if this node had all items this long before it. */
+const FRESH_MS = 3000
+/** The time that a node's last report may add to closing. */
+const LEAVING_MS = 1000
+/** The engine's name of the value that each compaction sets. */
+const FINAL = 'final'
+
+export class Cluster {
+  readonly node: Node
+  readonly replica: Replica
+  readonly members: Members
+  readonly claims: Claims
+  readonly questions: Questions
+  readonly #open: WritingStore
+  readonly #journal: GuardedJournal
+  #ticker: NodeJS.Timeout | undefined
+  #reporting: Promise<void> | undefined
+  #reportedAt = Number.NEGATIVE_INFINITY
+  #pruneAt = now() + PRUNE_MS.first
+  #isTending = false
+  #isCompacting = false
+  #hasWarned = false
+
+  constructor(
+    open: WritingStore,
+    own: Joining & { readonly journal: GuardedJournal },
+    saved: Saved,
+    members: Members,
+    { link, timeoutMs }: NodeSettings,
+  ) {
+    const { state } = open
+    this.#open = open
+    this.#journal = own.journal
+    this.members = members
+    this.replica = new Replica(own, saved, {
+      beforeExpiry: () => this.#unlessClosed(() => open.models.reachEnd()),
+      applied: (changes, values) => this.#unlessClosed(() => this.#applied(changes, values)),
+    })
+    this.claims = new Claims({
+      state,
+      members,
+      catchUp: () => this.node.catchUp(),
+      currentAt: () => this.replica.currentAt,
+      reported: async () =>
+        members.hasReported && now() - this.#reportedAt < REPORT_MS.claiming
+          ? undefined
+          : this.report(),
+    })
+    this.questions = new Questions(state, this.claims, own.id)
+    const urlOf = (id: string): string | undefined => members.urlOf(id)
+    this.node = new Node(
+      { ...own, link, timeoutMs, urlOf, onRecovery: () => members.forgive() },
+      this.replica,
+    )
+    this.#ticker = setInterval(() => this.#tick(), TICK_MS)
+  }
+
+  /** Whether this node may go by its clock, and has what the others have decided. */
+  async isFit(): Promise<boolean> {
+    return (
+      !this.members.isClockOff &&
+      this.node.catchUp().then(
+        () => true,
+        () => false,
+      )
+    )
+  }
+
+  async #unlessClosed(work: () => Promise<void>): Promise<void> {
+    const { session } = this.#open
+    try {
+      if (!session.closed) await work()
+    } catch (error) {
+      if (!session.closed) throw error
+    }
+  }
+
+  async #applied(changes: readonly Change[], values: ChangedValues): Promise<void> {
+    const { session, retention } = this.#open
+    session.wakeUps.notify(false)
+    if (changes.some(({ expires }) => expires)) retention.noteExpiry()
+    if (values.some(([kind]) => kind === 'retention' || kind === 'snapshot')) retention.noteChange()
+    const isFresh = now() - this.replica.currentAt < FRESH_MS
+    for (const name of new Set(
+      values.filter(([kind]) => kind === 'node').map(([, name]) => name),
+    )) {
+      if (name.startsWith(REPORTS)) await this.members.changed(name, isFresh)
+      else if (name.startsWith(CLAIMS)) await this.claims.changed(name)
+      else if (name.startsWith(QUESTIONS)) await this.questions.changed(name)
+      else if (name === FINAL) void this.#compact()
+    }
+  }
+
+  /** Tells the others of this node. Calls share a report that is under way. */
+  report(): Promise<void> {
+    this.#reporting ??= this.members
+      .report(this.savedPlace)
+      .then(() => {
+        this.#reportedAt = now()
+      })
+      .finally(() => {
+        this.#reporting = undefined
+      })
+    return this.#reporting
+  }
+
+  /** The place up to which this node's disk has everything. */
+  get savedPlace(): Pick<Place, 'journal' | 'n'> {
+    return { journal: this.replica.place.journal, n: this.replica.saved }
+  }
+
+  #tick(): void {
+    const everyMs = this.claims.hasAny ? REPORT_MS.claiming : REPORT_MS.usual
+    if (this.node.failure !== undefined || now() - this.#reportedAt < everyMs - TICK_MS / 2) return
+    // What fails is done again with the next tick.
+    this.report().then(
+      () => this.#tend(),
+      () => {},
+    )
+  }
+
+  async #tend(): Promise<void> {
+    if (this.#isTending) return
+    this.#isTending = true
+    void this.#compact()
+    try {
+      await this.claims.sweep()
+      await this.questions.sweep()
+      if (now() < this.#pruneAt || this.members.isClockOff) return
+      this.#pruneAt = now() + PRUNE_MS.later
+      await this.prune(dateNow())
+    } catch (error) {
+      if (this.node.failure === undefined) this.#warn('prune the journal', error)
+    } finally {
+      this.#isTending = false
+    }
+  }
+
+  prune(time: number): Promise<void> {
+    return prune(this.#journal, this.#open.state, this.members.reports, this.replica.place, time)
+  }
+
+  noteBackup(place: Pick<Place, 'journal' | 'n'>): Promise<void> {
+    return place.journal === this.replica.place.journal
+      ? noteBackup(this.#open.state, place)
+      : Promise.resolve()
+  }
+
+  /** Removes from the files what the last compaction of any node has made final, unless that was done. */
+  async #compact(): Promise<void> {
+    if (this.#isCompacting || this.#ticker === undefined) return
+    this.#isCompacting = true
+    try {
+      for (;;) {
+        const value = await this.#open.state.get('node', FINAL)
+        const last = value && Buffer.from(value).toString('hex')
+        if (last === undefined || last === this.replica.compacted) return
+        await compactFinal(this.#open)
+        this.replica.compacted = last
+      }
+    } catch (error) {
+      this.#warn('remove from its files what another node has compacted', error)
+    } finally {
+      this.#isCompacting = false
+    }
+  }
+
+  #warn(task: string, error: unknown): void {
+    if (this.#hasWarned || this.#ticker === undefined) return
+    this.#hasWarned = true
+    emitWarning(`The node could not ${task}, and will try again: ${(error as Error).message}`, {
+      type: 'TetralogWarning',
+      code: 'TETRALOG_NODE_UPKEEP',
+    })
+  }
+
+  /** Judges the appends of another node. */
+  async judge({ to, journal, submission }: Forwarded): Promise<ForwardedOutcomes> {
+    if (to !== this.members.id || journal !== this.replica.place.journal) {
+      throw invalidArgument(
+        'options.link.url',
+        'leads to another node than the one that has it: give each node its own address',
+      )
+    }
+    const outcomes = await this.#open.submissions.append(submission)
+    return { outcomes, item: this.replica.known }
+  }
+
+  stats(): ClusterStats {
+    const { place, known, currentAt, writer } = this.replica
+    const { failure } = this.node
+    return {
+      node: this.members.id,
+      journal: this.#journal.label ?? place.journal,
+      item: place.n,
+      lag: Math.max(known - place.n, 0),
+      lagMs: Math.round(now() - currentAt),
+      writer: writer?.id,
+      nodes: this.members.list(),
+      problem: failure && problemOf(failure),
+    }
+  }
+
+  /** Tells the others that this node closes, so that they take over at once. */
+  async leave(): Promise<void> {
+    clearInterval(this.#ticker)
+    this.#ticker = undefined
+    if (this.node.failure !== undefined) return
+    await within(
+      LEAVING_MS,
+      this.members.report(this.savedPlace, true).catch(() => {}),
+      undefined,
+    )
+  }
+}

@@ -1,0 +1,101 @@
+// Errors of a node and its journal. Each names the place, and says what to do.
+import { isNativeError } from 'node:util/types'
+import { CodedError, hasCode, type TetralogError } from '../engine/errors.js'
+import type { Journal, JournalReason, NodeProblem } from '../types.js'
+
+export type JournalError = TetralogError<'ERR_JOURNAL'>
+
+const MEND =
+  "Nothing is written until that is mended: 'tetralog journal check' says which copy is furthest, and 'tetralog journal restore' begins a new journal from it."
+const CLONE =
+  "Make this node anew in an empty directory with 'tetralog clone', from a node that runs or from a recent backup."
+
+export const nameOf = ({ label }: Journal): string =>
+  label === undefined ? 'The journal' : `The journal ${label}`
+
+function journalError(reason: JournalReason, message: string, item?: number): JournalError {
+  const fields = { code: 'ERR_JOURNAL', message, retryable: reason === 'away' }
+  return new CodedError(fields, { reason, item }) as unknown as JournalError
+}
+
+/** `cause` is what a call of the journal has thrown, or words for why it is of no use. */
+export function away(journal: Journal, cause: unknown): JournalError {
+  const { message, code } = isNativeError(cause)
+    ? (cause as NodeJS.ErrnoException)
+    : { message: String(cause), code: '' }
+  const why = (message || code || 'it has failed').replace(/\.$/, '')
+  return journalError(
+    'away',
+    `${nameOf(journal)} is away: ${why}. Reads go on; write again when it is back.`,
+  )
+}
+
+export function shortened(journal: Journal, last: number, item: number): JournalError {
+  return journalError(
+    'shortened',
+    `${nameOf(journal)} ends at item ${last}, but this node has applied item ${item}: it has lost its end, or is another one. ${MEND}`,
+    last + 1,
+  )
+}
+
+/** Says that the log has events after those of the journal's last item. `found` is what the engine has said. */
+export function shorterThanLog(journal: Journal, last: number, found: string): JournalError {
+  return journalError(
+    'shortened',
+    `${nameOf(journal)} has lost what came after item ${last}: ${found}. ${MEND}`,
+    last + 1,
+  )
+}
+
+export function changed(journal: Journal, item: number, found: string): JournalError {
+  return journalError(
+    'changed',
+    `${nameOf(journal)} has changed at item ${item} or before: ${found}. ${MEND}`,
+    item,
+  )
+}
+
+/** Says that a journal was begun with another store, or with another copy of this one. */
+export function ofAnother(journal: Journal, what: string): JournalError {
+  return journalError(
+    'changed',
+    `${nameOf(journal)} ${what}. If this is the right journal: ${CLONE.replace('Make', 'make')} Otherwise give each store a name of its own.`,
+    1,
+  )
+}
+
+export function behind(journal: Journal, item: number, found: string): JournalError {
+  return journalError('behind', `${nameOf(journal)} ${found}. ${CLONE}`, item)
+}
+
+export function pruned(journal: Journal, needed: number, first: number): JournalError {
+  return behind(
+    journal,
+    needed,
+    `no longer has item ${needed}, which this node needs: the next one is ${first}`,
+  )
+}
+
+export function newer(journal: Journal, item: number): JournalError {
+  return journalError(
+    'newer',
+    `${nameOf(journal)} has item ${item} in a format that this version cannot read: upgrade this node.`,
+    item,
+  )
+}
+
+export function withoutJournal(path: string): JournalError {
+  return journalError(
+    'missing',
+    `The store at ${path} is written by a process that has no journal: close it there, and give every opening the same journal.`,
+  )
+}
+
+export const isAway = (error: unknown): boolean =>
+  hasCode(error, 'ERR_JOURNAL') && (error as JournalError).reason === 'away'
+
+export function problemOf(error: Error): NodeProblem {
+  const { reason } = error as JournalError
+  const isOfJournal = hasCode(error, 'ERR_JOURNAL') && reason !== 'missing'
+  return { reason: isOfJournal ? reason : 'local', message: error.message }
+}

@@ -1,0 +1,128 @@
+// Sends a node's appends to the node that writes at the moment, so that the two do not race for each item. Whatever goes
+// wrong with that, the node puts them itself: their stamps keep them from being stored twice.
+import { Outcomes } from '../append/receipt.js'
+import type { CheckedLink } from '../arguments/node-options.js'
+import type { NativeNode } from '../engine/binding.js'
+import type { TetralogError } from '../engine/errors.js'
+import { linkTo } from '../link/connect.js'
+import type { Link } from '../link/link.js'
+import { within } from '../loop/time.js'
+import { emitWarning, now } from '../platform.js'
+
+/** The time for connecting, and for the answer to a call. */
+const DIAL_MS = 1000
+const ANSWER_MS = 2000
+/** A node that has failed is left alone for this long. */
+const AVOID_MS = 5000
+const NOTHING = new Uint8Array()
+
+/** Errors that say something of the other node, and nothing of the append. */
+const OF_THE_NODE: ReadonlySet<string> = new Set([
+  ...['ERR_JOURNAL', 'ERR_OVERLOADED', 'ERR_CLOSED', 'ERR_READ_ONLY'],
+  ...['ERR_DISK_FULL', 'ERR_IO', 'ERR_POISONED', 'ERR_CORRUPT'],
+])
+
+/** The call `forward`. An address may lead to another node than the one that has reported it. */
+export interface Forwarded {
+  readonly to: string
+  readonly journal: string
+  readonly submission: Uint8Array
+}
+
+export interface ForwardedOutcomes {
+  readonly outcomes: Uint8Array
+  /** The outcomes rest on the items up to this one. */
+  readonly item: number
+}
+
+export class Forwarding {
+  /** Whether appends are with another node. Later ones wait for them. */
+  isBusy = false
+  readonly #native: NativeNode
+  readonly #settings: CheckedLink
+  readonly #reach: (item: number) => Promise<void>
+  readonly #links = new Map<string, Link>()
+  readonly #avoided = new Map<string, number>()
+  readonly #warned = new Set<string>()
+  readonly #closing = new AbortController()
+
+  /** `reach` resolves when this node's copy has an item. */
+  constructor(native: NativeNode, settings: CheckedLink, reach: (item: number) => Promise<void>) {
+    this.#native = native
+    this.#settings = settings
+    this.#reach = reach
+  }
+
+  mayTry(url: string): boolean {
+    return now() >= (this.#avoided.get(url) ?? 0)
+  }
+
+  /** Lets the node at an address judge the appends that wait. Never rejects. */
+  async forward(url: string, to: string, journal: string): Promise<void> {
+    this.isBusy = true
+    let outcomes: Uint8Array = NOTHING
+    try {
+      const link = this.#links.get(url) ?? (await this.#dial(url))
+      const call = link.call('forward', {
+        to,
+        journal,
+        submission: this.#native.lend(),
+      } satisfies Forwarded)
+      const answer = (await within(ANSWER_MS, call, undefined)) as ForwardedOutcomes | undefined
+      if (answer === undefined) throw new Error('no answer')
+      // Its callers read what they have written, and decide again on what has refused them.
+      await this.#reach(answer.item)
+      outcomes = verdictsOf(answer.outcomes)
+      if (outcomes.length < answer.outcomes.length) this.#avoid(url)
+    } catch (error) {
+      this.#avoid(url)
+      this.#warn(url, error as TetralogError)
+    }
+    this.isBusy = false
+    if (!this.#closing.signal.aborted) this.#native.takeBack(outcomes)
+  }
+
+  async #dial(url: string): Promise<Link> {
+    const signal = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(DIAL_MS)])
+    const link = await linkTo({ ...this.#settings, url: new URL(url) }, signal)
+    this.#links.set(url, link)
+    return link
+  }
+
+  #avoid(url: string): void {
+    this.#avoided.set(url, now() + AVOID_MS)
+    void this.#links.get(url)?.close()
+    this.#links.delete(url)
+  }
+
+  /** Tells once of a mistake in the settings. A node that is down is none. */
+  #warn(url: string, { code, message }: TetralogError): void {
+    const isMistake =
+      code === 'ERR_FORBIDDEN' || code === 'ERR_FORMAT' || code === 'ERR_INVALID_ARGUMENT'
+    if (!isMistake || this.#warned.has(url)) return
+    this.#warned.add(url)
+    emitWarning(
+      `Appends cannot be sent to the node at ${url}, so this node takes turns with it, which is slower. ${message}`,
+      {
+        type: 'TetralogWarning',
+        code: 'TETRALOG_NODE_LINK',
+      },
+    )
+  }
+
+  close(): void {
+    this.#closing.abort()
+    for (const url of this.#links.keys()) this.#avoid(url)
+  }
+}
+
+/** Gives the outcomes before the first one that is a failure of the other node. */
+function verdictsOf(bytes: Uint8Array): Uint8Array {
+  const outcomes = new Outcomes(bytes)
+  while (
+    !outcomes.atEnd &&
+    !(outcomes.failed && OF_THE_NODE.has((outcomes.error() as TetralogError).code))
+  )
+    outcomes.next()
+  return bytes.subarray(0, outcomes.offset)
+}

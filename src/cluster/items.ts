@@ -1,0 +1,86 @@
+// Items of a journal, as bytes. Each names the one before it, and carries a change of the engine or a part of one.
+// docs/format.md has the layout.
+import { createHash, randomFillSync } from 'node:crypto'
+
+/** The newest format of items that this version reads. */
+export const ITEM_FORMAT = 1
+
+const MARK = Buffer.from('TETRAITM')
+const AT = { format: 8, kind: 12, flags: 13, part: 14, n: 16, journal: 24, author: 40 } as const
+const [RANDOM_AT, CHAIN_AT, HEADER_BYTES] = [56, 72, 104]
+const KINDS = ['beginning', 'change', 'part'] as const
+const FLAGS = { hasAppends: 1, expires: 2 } as const
+
+/** NATS takes a message of this size as it is installed. */
+const BODY_BYTES = 1_000_000 - HEADER_BYTES
+/** The first of several parts is small, because it races with the items of other nodes. Those wait for the rest. */
+const FIRST_PART_BYTES = 4096
+
+export interface Item {
+  /** A `change` is whole with the `part`s right before it. */
+  readonly kind: (typeof KINDS)[number]
+  /** Number of parts before it. */
+  readonly part: number
+  readonly n: number
+  /** The ids of the journal and of the node that has put it, in hex. */
+  readonly journal: string
+  readonly author: string
+  /** The hash of the last item with our mark before it, in hex. */
+  readonly chain: string
+  /** Whether the change has events of appends, and whether a retention rule hides events with it. */
+  readonly hasAppends: boolean
+  readonly expires: boolean
+  readonly body: Uint8Array
+}
+
+export const hashOf = (item: Uint8Array): string => createHash('sha256').update(item).digest('hex')
+
+export const randomId = (): string => randomFillSync(Buffer.alloc(16)).toString('hex')
+
+/** Encodes an item. No two results are equal, so a node knows its own item by the bytes. */
+export function encodeItem(item: Item): Uint8Array {
+  const out = Buffer.allocUnsafe(HEADER_BYTES + item.body.length).fill(0, 0, HEADER_BYTES)
+  MARK.copy(out)
+  out.writeUInt32LE(ITEM_FORMAT, AT.format)
+  out[AT.kind] = KINDS.indexOf(item.kind) + 1
+  out[AT.flags] = (item.hasAppends ? FLAGS.hasAppends : 0) | (item.expires ? FLAGS.expires : 0)
+  out.writeUInt16LE(item.part, AT.part)
+  out.writeBigUInt64LE(BigInt(item.n), AT.n)
+  out.write(item.journal, AT.journal, 'hex')
+  out.write(item.author, AT.author, 'hex')
+  randomFillSync(out, RANDOM_AT, CHAIN_AT - RANDOM_AT)
+  out.write(item.chain, CHAIN_AT, 'hex')
+  out.set(item.body, HEADER_BYTES)
+  return out
+}
+
+/** A message without our mark is `stray`. One with it may be of a `newer` format, or `damaged`. */
+export function decodeItem(item: Uint8Array): Item | 'stray' | 'newer' | 'damaged' {
+  const bytes = Buffer.from(item.buffer, item.byteOffset, item.length)
+  if (!MARK.equals(bytes.subarray(0, MARK.length))) return 'stray'
+  if (bytes.length >= AT.kind && bytes.readUInt32LE(AT.format) > ITEM_FORMAT) return 'newer'
+  const kind = KINDS[(bytes[AT.kind] ?? 0) - 1]
+  if (bytes.length < HEADER_BYTES || kind === undefined) return 'damaged'
+  const flags = bytes.readUInt8(AT.flags)
+  return {
+    kind,
+    part: bytes.readUInt16LE(AT.part),
+    n: Number(bytes.readBigUInt64LE(AT.n)),
+    journal: bytes.toString('hex', AT.journal, AT.author),
+    author: bytes.toString('hex', AT.author, RANDOM_AT),
+    chain: bytes.toString('hex', CHAIN_AT, HEADER_BYTES),
+    hasAppends: (flags & FLAGS.hasAppends) !== 0,
+    expires: (flags & FLAGS.expires) !== 0,
+    body: bytes.subarray(HEADER_BYTES),
+  }
+}
+
+/** Divides a change into the bodies of its items. */
+export function bodiesOf(change: Uint8Array): Uint8Array[] {
+  if (change.length <= BODY_BYTES) return [change]
+  const bodies = [change.subarray(0, FIRST_PART_BYTES)]
+  for (let at = FIRST_PART_BYTES; at < change.length; at += BODY_BYTES) {
+    bodies.push(change.subarray(at, at + BODY_BYTES))
+  }
+  return bodies
+}

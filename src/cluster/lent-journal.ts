@@ -1,0 +1,91 @@
+// A journal in another thread. It is an object of the program, so its calls are made where the program runs.
+import { MessageChannel, type MessagePort } from 'node:worker_threads'
+import type { NodeSettings } from '../arguments/node-options.js'
+import type { Journal, JournalItem } from '../types.js'
+
+type Method = 'put' | 'read' | 'last' | 'prune' | 'close'
+type Request =
+  | { readonly id: number; readonly method: Method; readonly given: unknown[] }
+  | { readonly watches: boolean }
+type Reply = { readonly id: number; readonly value?: unknown; readonly failure?: string } | 'wake'
+
+/** The settings of a node as they cross to a thread. The port has to be transferred. */
+export interface LentSettings {
+  readonly port: MessagePort
+  readonly label: string | undefined
+  readonly canWatch: boolean
+  readonly timeoutMs: number
+  readonly link:
+    | (Omit<NonNullable<NodeSettings['link']>, 'url'> & { readonly url: string })
+    | undefined
+}
+
+/** Copies bytes that may be a view of a larger buffer, which would be sent whole. */
+const own = (bytes: Uint8Array): Uint8Array =>
+  bytes.length === bytes.buffer.byteLength ? bytes : new Uint8Array(bytes)
+
+export function lend({ journal, timeoutMs, link }: NodeSettings): LentSettings {
+  const { port1: here, port2: port } = new MessageChannel()
+  let unwatch: (() => void) | undefined
+  const reply = (message: Reply): void => here.postMessage(message)
+  const run = async (method: Method, given: unknown[]): Promise<unknown> => {
+    const value: unknown = await Reflect.apply(journal[method], journal, given)
+    return Array.isArray(value)
+      ? value.map(({ n, item }: JournalItem) => ({ n, item: own(item) }))
+      : value
+  }
+  here.on('message', (request: Request) => {
+    if ('watches' in request) {
+      unwatch?.()
+      unwatch = request.watches ? journal.watch?.(() => reply('wake')) : undefined
+      return
+    }
+    const { id, method, given } = request
+    run(method, given)
+      .then((value) => reply({ id, value }))
+      .catch((error: NodeJS.ErrnoException) =>
+        reply({ id, failure: error?.message || String(error?.code ?? error) }),
+      )
+  })
+  here.on('close', () => unwatch?.()).unref()
+  const canWatch = journal.watch !== undefined
+  return {
+    port,
+    label: journal.label,
+    canWatch,
+    timeoutMs,
+    link: link && { ...link, url: link.url.href },
+  }
+}
+
+export function borrow({ port, label, canWatch, timeoutMs, link }: LentSettings): NodeSettings {
+  const calls = new Map<number, { resolve(value: never): void; reject(error: Error): void }>()
+  let [lastId, onWake] = [0, (): void => {}]
+  port.on('message', (reply: Reply) => {
+    if (reply === 'wake') return onWake()
+    const call = calls.get(reply.id)
+    calls.delete(reply.id)
+    if (reply.failure === undefined) call?.resolve(reply.value as never)
+    else call?.reject(new Error(reply.failure))
+  })
+  const call = (method: Method, ...given: unknown[]): Promise<never> =>
+    new Promise((resolve, reject) => {
+      calls.set(++lastId, { resolve, reject })
+      port.postMessage({ id: lastId, method, given } satisfies Request)
+    })
+  const watch = (wake: () => void): (() => void) => {
+    onWake = wake
+    port.postMessage({ watches: true } satisfies Request)
+    return () => port.postMessage({ watches: false } satisfies Request)
+  }
+  const journal: Journal = {
+    label,
+    put: (n, item, hashBefore) => call('put', n, own(item), own(hashBefore)),
+    read: (after) => call('read', after),
+    last: () => call('last'),
+    prune: (below) => call('prune', below),
+    close: () => call('close'),
+    ...(canWatch && { watch }),
+  }
+  return { journal, timeoutMs, link: link && { ...link, url: new URL(link.url) } }
+}

@@ -1,0 +1,29 @@
+// The id of a node. No copy of its directory has the same: a backup lacks the file, and any other copy has another inode.
+import { open } from 'node:fs/promises'
+import { join } from 'node:path'
+import { fromSystem } from '../engine/errors.js'
+import { hashOf, randomId } from './items.js'
+
+export const NODE_FILE = 'NODE'
+
+/** The caller has the lock of the store. */
+export async function nodeIdOf(directory: string): Promise<string> {
+  const path = join(directory, NODE_FILE)
+  try {
+    const file = await open(path, 'a+')
+    try {
+      let word = await file.readFile('utf8')
+      if (word === '') {
+        word = `${randomId()}\n`
+        await file.write(word)
+        await file.sync()
+      }
+      const { ino } = await file.stat({ bigint: true })
+      return hashOf(Buffer.from(`${word}${ino}`)).slice(0, 32)
+    } finally {
+      await file.close()
+    }
+  } catch (error) {
+    throw fromSystem(path, error)
+  }
+}

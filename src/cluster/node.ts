@@ -1,0 +1,380 @@
+// The work of a node, one step after the other: it reads the journal, and puts or forwards what waits. What is safe rests
+// on the journal's order alone. The times here only decide who waits for how long.
+import type { CheckedLink } from '../arguments/node-options.js'
+import type { NativeNode } from '../engine/binding.js'
+import { closed, fromNative, hasCode } from '../engine/errors.js'
+import { fromData, toData } from '../link/errors.js'
+import {
+  clearInterval,
+  clearTimeout,
+  emitWarning,
+  now,
+  setImmediate,
+  setInterval,
+  setTimeout,
+  stringifyJson,
+  wait,
+} from '../platform.js'
+import { publishNodeChange } from '../telemetry.js'
+import type { Joining } from './beginning.js'
+import { away, isAway, problemOf } from './errors.js'
+import { Forwarding } from './forwarding.js'
+import { Gaps } from './gaps.js'
+import type { GuardedJournal } from './guarded-journal.js'
+import { Putting } from './putting.js'
+import type { Replica } from './replica.js'
+
+/** An idle node makes sure this often that the journal is as it was. */
+const CHECK_MS = 1000
+/** A journal without `watch` is read this often, and less often after as many reads that brought nothing. */
+const POLL_MS = 100
+const POLLS = 50
+/** The first and the longest pause after a failure. */
+const PAUSES_MS = [20, 500] as const
+/** A node counts as the writer for this long after its last events. */
+const WRITER_MS = 1000
+/** Others wait this long for the next part of a large change. */
+const PART_MS = 2000
+const TICK_MS = 50
+
+export interface NodeParts extends Joining {
+  readonly journal: GuardedJournal
+  readonly timeoutMs: number
+  readonly link: CheckedLink | undefined
+  /** Gives the address of another node. */
+  urlOf(node: string): string | undefined
+  /** Called when the node follows the journal again after a problem. */
+  onRecovery(): void
+}
+
+/** A caller who waits until the copy has an item, or all that the journal has at the call. */
+interface Waiter {
+  readonly item: number | undefined
+  readonly since: number
+  resolve(): void
+  reject(error: unknown): void
+}
+
+export class Node {
+  /** What keeps it from following the journal. */
+  failure: Error | undefined
+  readonly #parts: NodeParts
+  readonly #native: NativeNode
+  readonly #replica: Replica
+  readonly #putting: Putting
+  readonly #forwarding: Forwarding | undefined
+  readonly #gaps = new Gaps()
+  readonly #waiters = new Set<Waiter>()
+  readonly #running: Promise<void>
+  readonly #unwatch: (() => void) | undefined
+  #ticker: NodeJS.Timeout | undefined
+  #endSleep: (() => void) | undefined
+  #isWoken = false
+  #hasNews = false
+  #emptyReads = 0
+  /** When the journal is checked next. 0 says that nothing else may be done before. */
+  #checkAt = 0
+  /** When a step has last succeeded, and since when the store closes. */
+  #progressAt = now()
+  #closingAt = Number.POSITIVE_INFINITY
+  #isStopped = false
+  #warned: string | undefined
+
+  constructor(parts: NodeParts, replica: Replica) {
+    const { native, link, journal } = parts
+    this.#parts = parts
+    this.#native = native
+    this.#replica = replica
+    this.#putting = new Putting(parts, replica)
+    this.#forwarding = link && new Forwarding(native, link, (item) => this.catchUp(item))
+    this.#unwatch = journal.tryWatch(() => {
+      this.#hasNews = true
+      this.#wake()
+    })
+    this.#running = this.#run()
+  }
+
+  /** Whether it has had all items since it began, or since its last problem. */
+  get hasCaughtUp(): boolean {
+    return this.#checkAt > 0
+  }
+
+  /** Says that the engine has work. */
+  notify(): void {
+    if (this.#isStopped) return
+    this.#ticker ??= setInterval(() => this.#giveUp(), TICK_MS)
+    this.#wake()
+  }
+
+  /** Resolves when the copy has an item, or all that the journal has now. Rejects like an append if it cannot. */
+  catchUp(item?: number): Promise<void> {
+    return new Promise((resolve, reject) => {
+      if (this.#isStopped) throw closed()
+      if (item !== undefined && item <= this.#replica.place.n) return resolve()
+      this.#waiters.add({ item, since: now(), resolve, reject })
+      this.#hasNews = true
+      this.notify()
+    })
+  }
+
+  #wake(): void {
+    this.#isWoken = true
+    this.#endSleep?.()
+  }
+
+  async #run(): Promise<void> {
+    // Whoever has made it sets its listeners first.
+    await undefined
+    for (let pauseMs: number = PAUSES_MS[0]; !this.#isStopped; ) {
+      try {
+        this.#isWoken = false
+        await this.#step()
+        pauseMs = PAUSES_MS[0]
+      } catch (error) {
+        if (this.#isStopped) return
+        await this.#fail(fromNative(error) as Error)
+        await this.#sleep(pauseMs, false)
+        pauseMs = Math.min(2 * pauseMs, PAUSES_MS[1])
+      }
+    }
+  }
+
+  async #step(): Promise<void> {
+    const replica = this.#replica
+    if (this.#putting.unsettledSince !== undefined) return this.#settle()
+    if (this.#checkAt === 0) return this.#check()
+    await this.#answerWaiters()
+    const [appends = 0, decisions = 0] = this.#native.waiting()
+    const withAppends = appends > 0 && !this.#forwards()
+    const isHeld = replica.isWithinChange && now() - replica.partAt < PART_MS
+    if (
+      (withAppends || decisions > 0 || this.#putting.isBusy) &&
+      !isHeld &&
+      replica.known <= replica.place.n
+    ) {
+      return this.#put(withAppends)
+    }
+    if (now() >= this.#checkAt) return this.#check()
+    if (this.#hasNews || replica.known > replica.place.n) return this.#read()
+    const pollMs = this.#emptyReads < POLLS ? POLL_MS : 5 * POLL_MS
+    const idleAt = now()
+    await this.#sleep(
+      Math.min(
+        this.#checkAt - idleAt,
+        this.#unwatch && !isHeld ? CHECK_MS : isHeld ? POLL_MS : pollMs,
+      ),
+      true,
+    )
+    if (now() - idleAt > 4 * this.#putting.putMs) this.#gaps.rested()
+    this.#hasNews ||= !this.#isWoken
+  }
+
+  /** Goes on with a put that has thrown. Nothing else may be applied before. */
+  async #settle(): Promise<void> {
+    const since = this.#putting.unsettledSince ?? 0
+    if (
+      this.failure !== undefined &&
+      !(isAway(this.failure) && now() - since < this.#parts.timeoutMs)
+    ) {
+      this.#giveUp()
+      return this.#putting.drop()
+    }
+    const { n } = this.#replica.place
+    const last = await this.#parts.journal.last()
+    // The put cannot tell a journal that has lost its place from one that is slow.
+    if (last < n) await this.#replica.catchUp()
+    await this.#replica.compare(true)
+    await this.#putting.putNext(false)
+  }
+
+  async #check(): Promise<void> {
+    const replica = this.#replica
+    try {
+      if (this.#checkAt === 0) await replica.compare(true)
+      await replica.catchUp(() => {
+        this.#progressAt = now()
+        this.#answerReached()
+      })
+      await replica.compare(false)
+      if (this.#checkAt === 0) await this.#putting.checkLog()
+    } catch (error) {
+      if (!hasCode(error, 'ERR_JOURNAL') || isAway(error) || !(await replica.followRestored()))
+        throw error
+      return
+    }
+    this.#checkAt = now() + CHECK_MS
+    this.#succeed()
+  }
+
+  async #read(): Promise<void> {
+    const { n } = this.#replica.place
+    this.#hasNews = false
+    const hasRead = await this.#replica.readOn()
+    this.#emptyReads = hasRead ? 0 : this.#emptyReads + 1
+    if (hasRead) this.#gaps.used()
+    // A journal that is watched says when more comes. One that has more, and gives nothing, is asked in earnest.
+    if (hasRead && this.#unwatch === undefined) this.#hasNews = true
+    if (!hasRead && this.#replica.known > n) this.#checkAt = now()
+    this.#progressAt = now()
+  }
+
+  async #put(withAppends: boolean): Promise<void> {
+    if (!(await this.#putting.putNext(withAppends))) return this.#gaps.used()
+    this.#progressAt = now()
+    const gapMs = this.#gaps.after(this.#putting.putMs)
+    // The callers that have got their outcomes append again meanwhile, and share the next item.
+    if (gapMs === 0) return new Promise((resolve) => setImmediate(resolve))
+    await wait(gapMs)
+    this.#gaps.rested()
+  }
+
+  /** Whether the appends that wait are for another node, to which they are then sent. */
+  #forwards(): boolean {
+    const forwarding = this.#forwarding
+    if (forwarding === undefined || forwarding.isBusy) return forwarding !== undefined
+    const { writer, place } = this.#replica
+    const isOther =
+      writer !== undefined && writer.id !== this.#parts.id && now() - writer.at < WRITER_MS
+    const url = isOther && !this.#putting.isBusy ? this.#parts.urlOf(writer.id) : undefined
+    if (writer === undefined || url === undefined || !forwarding.mayTry(url)) return false
+    void forwarding
+      .forward(url, writer.id, place.journal)
+      .then(() => setImmediate(() => this.#wake()))
+    return true
+  }
+
+  async #answerWaiters(): Promise<void> {
+    if (this.#waiters.size === 0) return
+    const asking = [...this.#waiters].filter(({ item }) => item === undefined)
+    if (asking.length > 0) await this.#replica.catchUp()
+    for (const waiter of asking) if (this.#waiters.delete(waiter)) waiter.resolve()
+    for (const { item = 0 } of this.#waiters)
+      this.#replica.known = Math.max(this.#replica.known, item)
+    this.#answerReached()
+  }
+
+  #answerReached(): void {
+    for (const waiter of this.#waiters) {
+      if (
+        waiter.item !== undefined &&
+        waiter.item <= this.#replica.place.n &&
+        this.#waiters.delete(waiter)
+      )
+        waiter.resolve()
+    }
+  }
+
+  #sleep(ms: number, endsOnWake: boolean): Promise<void> {
+    if (this.#isStopped || (endsOnWake && this.#isWoken)) return Promise.resolve()
+    return new Promise((resolve) => {
+      const end = (): void => {
+        clearTimeout(timer)
+        this.#endSleep = undefined
+        resolve()
+      }
+      const timer = setTimeout(end, Math.max(ms, 1))
+      this.#endSleep = () => (endsOnWake || this.#isStopped) && end()
+    })
+  }
+
+  #succeed(): void {
+    this.#progressAt = now()
+    if (this.failure === undefined) return
+    this.failure = undefined
+    this.#warned = undefined
+    this.#parts.onRecovery()
+    publishNodeChange({
+      path: this.#parts.directory,
+      item: this.#replica.place.n,
+      problem: undefined,
+    })
+  }
+
+  async #fail(error: Error): Promise<void> {
+    const before = this.failure && problemOf(this.failure).reason
+    const problem = problemOf(error)
+    // What is wrong with a journal stays so while it is away too.
+    const stays =
+      problem.reason === 'away' && before !== undefined && before !== 'away' && before !== 'local'
+    if (!stays) this.failure = error
+    this.#checkAt = 0
+    this.#giveUp()
+    if (!stays && problem.reason !== before) {
+      publishNodeChange({ path: this.#parts.directory, item: this.#replica.place.n, problem })
+      // Who mends the journal compares the places of the nodes.
+      if (problem.reason !== 'away') await this.#replica.save().catch(() => {})
+    }
+    const isLasting = problem.reason !== 'away' || now() - this.#progressAt >= this.#parts.timeoutMs
+    if (stays || !isLasting || this.#warned === problem.reason) return
+    this.#warned = problem.reason
+    emitWarning(
+      `The node in ${this.#parts.directory} does not follow its journal. ${problem.message}`,
+      {
+        type: 'TetralogWarning',
+        code: 'TETRALOG_JOURNAL',
+      },
+    )
+  }
+
+  /** Fails the work and the callers that have waited too long, and all of them if waiting is of no use. */
+  #giveUp(): void {
+    if (this.#isStopped) return
+    const { journal, timeoutMs } = this.#parts
+    const { failure } = this
+    const isOverdue = now() - Math.max(this.#closingAt, this.#progressAt) >= timeoutMs
+    const afterMs = isOverdue || (failure !== undefined && !isAway(failure)) ? 0 : timeoutMs
+    const [, , all = 0] = this.#native.waiting()
+    if (all === 0 && this.#waiters.size === 0) {
+      clearInterval(this.#ticker)
+      this.#ticker = undefined
+      return
+    }
+    const lag = this.#replica.known - this.#replica.place.n
+    const why =
+      lag > 0
+        ? `this node has ${lag} of its items still to apply`
+        : `it has taken no item of this node for ${timeoutMs} ms`
+    const error = toData(failure ?? away(journal, why))
+    const unknown = {
+      ...error,
+      written: 'unknown',
+      message: `${error.message} Whether this call is stored is unknown: repeat it with the same ids.`,
+    }
+    this.#native.giveUp(
+      afterMs,
+      stringifyJson({ ...error, written: false }),
+      stringifyJson(unknown),
+    )
+    for (const waiter of this.#waiters) {
+      if (now() - waiter.since >= afterMs && this.#waiters.delete(waiter))
+        waiter.reject(fromData({ ...error, written: false }))
+    }
+  }
+
+  /** Lets nothing wait longer from now on than one call may, unless the journal answers. */
+  beginClosing(): void {
+    this.#closingAt = Math.min(this.#closingAt, now())
+  }
+
+  /** Ends when all work has its outcome. */
+  async close(): Promise<void> {
+    this.beginClosing()
+    while ((this.#native.waiting()[2] ?? 0) > 0) {
+      this.notify()
+      await wait(1)
+    }
+    this.#isStopped = true
+    clearInterval(this.#ticker)
+    for (const waiter of this.#waiters) waiter.reject(closed())
+    this.#forwarding?.close()
+    this.#wake()
+    try {
+      this.#unwatch?.()
+    } finally {
+      await Promise.all([this.#parts.journal.close(), this.#running])
+      // The next opening reads again what came after the saved place.
+      await this.#replica.save().catch(() => {})
+      this.#native.stop()
+    }
+  }
+}

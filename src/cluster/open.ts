@@ -1,0 +1,167 @@
+// Opens a store as a node, begins a new journal from one, and makes one an ordinary store again.
+import { existsSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
+import { join, resolve } from 'node:path'
+import type { NodeSettings } from '../arguments/node-options.js'
+import { settings, type Watching } from '../arguments/store-options.js'
+import {
+  type NativeNode,
+  type NativeOpening,
+  type NativeOptions,
+  type NativeStore,
+  type OnOutcomes,
+  openNative,
+} from '../engine/binding.js'
+import { fromNative } from '../engine/errors.js'
+import type { Info } from '../lifecycle/info.js'
+import type { WritingStore } from '../lifecycle/parts.js'
+import { watched } from '../lifecycle/watch.js'
+import { now, parseJson, wait } from '../platform.js'
+import type { Journal } from '../types.js'
+import { beginAnew, describe, findPlace, type Joining, originOf, patiently } from './beginning.js'
+import { Cluster } from './cluster.js'
+import { GuardedJournal } from './guarded-journal.js'
+import { Members } from './members.js'
+import { NODE_FILE, nodeIdOf } from './node-id.js'
+import type { Saved } from './replica.js'
+
+/** An opening waits this long for a sign of life from the journal. Reads need none. */
+const FIRST_ANSWER_MS = 2000
+const LOOK_MS = 2
+const PROGRESS_MS = 100
+
+/** Opens the engine of a node. An empty directory becomes the store that the journal is about. */
+export async function openNodeEngine(
+  path: string,
+  options: NativeOptions,
+  { journal, timeoutMs }: NodeSettings,
+  signal: AbortSignal | undefined,
+  opening: NativeOpening,
+  onOutcomes: OnOutcomes,
+): Promise<NativeStore> {
+  const isNew =
+    options.create && !['MANIFEST', 'segments'].some((name) => existsSync(join(path, name)))
+  const guarded = new GuardedJournal(journal, timeoutMs)
+  try {
+    const origin = isNew ? await patiently(timeoutMs, signal, () => originOf(guarded)) : undefined
+    return await openNative(path, options, opening, onOutcomes, true, origin)
+  } catch (error) {
+    if (isNew) await guarded.close()
+    throw error
+  }
+}
+
+const savedOf = (bytes: Uint8Array | null): Saved | undefined =>
+  bytes === null ? undefined : (parseJson(Buffer.from(bytes).toString()) as Saved)
+
+/** Makes an open store a node. Resolves when it has caught up, or knows that it cannot. */
+export async function joinCluster(
+  open: WritingStore,
+  given: NodeSettings,
+  watching: Watching,
+): Promise<void> {
+  const directory = resolve(open.path as string)
+  const journal = new GuardedJournal(given.journal, given.timeoutMs)
+  let cluster: Cluster | undefined
+  const native = open.addon.node(() => cluster?.node.notify())
+  try {
+    const own = { journal, native, directory, store: open.info.id, id: await nodeIdOf(directory) }
+    const saved =
+      savedOf(await native.resume()) ??
+      (await patiently(given.timeoutMs, watching.signal, () => findPlace(own)))
+    // A repair may have made the manifest anew.
+    await native.mark(true)
+    const members = new Members(open.state, own.id, given.link?.url.href)
+    await members.load()
+    cluster = new Cluster(open, own, saved, members, given)
+  } catch (error) {
+    native.stop()
+    await journal.close()
+    throw fromNative(error)
+  }
+  open.cluster = cluster
+  open.holders.among(cluster)
+  open.retention.isFit = () => cluster.isFit()
+  open.shutdown.add('node', () => cluster.leave())
+  await caughtUp(cluster, open.addon, watching)
+}
+
+/** Waits for the node's first report, which it puts when it has all items, as long as it comes further. */
+async function caughtUp(
+  cluster: Cluster,
+  engine: NativeStore,
+  { signal, onProgress }: Watching,
+): Promise<void> {
+  const { node, replica } = cluster
+  const [first, head] = [replica.place.n, engine.newest()]
+  let [item, movedAt, toldAt, hasReported] = [first, now(), now(), false]
+  // One that fails is made again by the node.
+  cluster.report().then(
+    () => {
+      hasReported = true
+    },
+    () => {},
+  )
+  for (
+    ;
+    !hasReported && node.failure === undefined && now() - movedAt < FIRST_ANSWER_MS;
+    await wait(LOOK_MS)
+  ) {
+    signal?.throwIfAborted()
+    if (replica.place.n === item) continue
+    item = replica.place.n
+    // A writer that is busy moves the end too.
+    if (!node.hasCaughtUp) movedAt = now()
+    if (now() - toldAt < PROGRESS_MS) continue
+    toldAt = now()
+    onProgress?.({
+      events: engine.newest() - head,
+      bytes: replica.bytes,
+      share: (item - first) / (replica.known - first),
+    })
+  }
+}
+
+/** Does something with a node that nobody has open, and that follows no journal meanwhile. */
+async function withNode<T>(
+  path: string,
+  work: (native: NativeNode, store: string) => Promise<T>,
+): Promise<T> {
+  const options = { ...settings({}), create: false }
+  const engine = await watched(
+    { signal: undefined, onProgress: undefined },
+    (opening) => openNative(path, options, opening, () => {}, true),
+    async () => {},
+  )
+  let native: NativeNode | undefined
+  try {
+    native = engine.node(() => {})
+    return await work(native, (parseJson(engine.info()) as Info).id)
+  } catch (error) {
+    throw fromNative(error)
+  } finally {
+    native?.stop()
+    await engine.close()
+  }
+}
+
+/** Begins an empty journal with the store in a directory, which may be a backup. Gives the number of its events. */
+export function restoreJournal(path: string, given: Journal, timeoutMs: number): Promise<number> {
+  const journal = new GuardedJournal(given, timeoutMs)
+  return withNode(path, async (native, store) => {
+    const directory = resolve(path)
+    const own: Joining = { journal, native, directory, store, id: await nodeIdOf(directory) }
+    await beginAnew(own, savedOf(await native.resume()))
+    return (await describe(native)).events
+  }).finally(() => journal.close())
+}
+
+/** Makes a node an ordinary store. Gives false if it is one. */
+export function leaveCluster(path: string): Promise<boolean> {
+  return withNode(path, async (native) => {
+    const { isMarked } = await describe(native)
+    await native.leave()
+    await rm(join(path, NODE_FILE), { force: true })
+    return isMarked
+  })
+}

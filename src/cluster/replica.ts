@@ -1,0 +1,193 @@
+// A node's copy, as far as it has come in the journal. Its calls must not overlap.
+import type { NativeNode } from '../engine/binding.js'
+import { fromNative, hasCode } from '../engine/errors.js'
+import { now, parseJson, stringifyJson, wait } from '../platform.js'
+import type { StateKind } from '../state/state-log.js'
+import type { Journal, JournalItem } from '../types.js'
+import { type Joining, restoredPlace } from './beginning.js'
+import { type Chain, type Change, chainAt, follow, type Place } from './chain.js'
+import { away, changed, isAway, pruned, shortened } from './errors.js'
+import { hashOf } from './items.js'
+
+/** Reads in a row that may bring nothing although the journal has more, as those of a replica that lags. */
+const MOST_EMPTY_READS = 20
+/** The last item is compared again after this long. */
+const COMPARE_MS = 10_000
+
+export type ChangedValues = readonly (readonly [kind: StateKind, name: string])[]
+
+/** Those who have to know what is applied. */
+export interface Hearing {
+  /** Resolves when what reads the log has had the events that another node's rule is about to hide. */
+  beforeExpiry(): Promise<void>
+  applied(changes: readonly Change[], values: ChangedValues): Promise<void>
+}
+
+/** What is saved of a node beside its place. */
+export interface Saved extends Place {
+  /** Tells the last compaction of any node that this one has followed. */
+  readonly compacted?: string | undefined
+}
+
+interface Step {
+  readonly chain: Chain
+  readonly change?: Change
+}
+
+export class Replica {
+  compacted: string | undefined
+  /** The highest item that the journal is known to have. */
+  known: number
+  /** When this copy last had all that the journal had, and when a part of a large change came last. */
+  currentAt = now()
+  partAt = Number.NEGATIVE_INFINITY
+  /** The last item that is on this node's disk for good. */
+  saved: number
+  /** The node that has put the newest events, and when they came here. */
+  writer: { readonly id: string; readonly at: number } | undefined
+  /** Bytes of the changes that were applied since the opening. */
+  bytes = 0
+  #chain: Chain
+  #compared = { n: 0, at: 0 }
+  readonly #own: Joining
+  readonly #journal: Journal
+  readonly #native: NativeNode
+  readonly #hearing: Hearing
+
+  constructor(own: Joining, { compacted, ...place }: Saved, hearing: Hearing) {
+    this.#own = own
+    this.#journal = own.journal
+    this.#native = own.native
+    this.#hearing = hearing
+    this.#chain = chainAt(place)
+    this.compacted = compacted
+    this.known = place.n
+    this.saved = place.n
+  }
+
+  get place(): Place {
+    return this.#chain.place
+  }
+
+  /** Whether the last item is a part of a change that is not whole. */
+  get isWithinChange(): boolean {
+    return this.#chain.parts.length > 0
+  }
+
+  /** Applies what the journal has next. Gives whether there was something. */
+  async readOn(): Promise<boolean> {
+    const askedAt = now()
+    const items = await this.#journal.read(this.place.n)
+    await this.take(items)
+    if (items.length === 0 && this.place.n >= this.known) this.currentAt = askedAt
+    return items.length > 0
+  }
+
+  /** Applies all that the journal has at this call. `onStep` is called whenever the copy has come further. */
+  async catchUp(onStep?: () => void): Promise<void> {
+    const askedAt = now()
+    const last = await this.#journal.last()
+    if (last < this.place.n) throw shortened(this.#journal, last, this.place.n)
+    this.known = last
+    for (let empty = 0; this.place.n < last; ) {
+      if (await this.readOn()) {
+        empty = 0
+        onStep?.()
+      } else if (++empty < MOST_EMPTY_READS) await wait(empty)
+      else
+        throw away(
+          this.#journal,
+          `it has ${last} items, but does not give item ${this.place.n + 1}`,
+        )
+    }
+    this.currentAt = Math.max(this.currentAt, askedAt)
+  }
+
+  /** Throws if the journal has another item than this copy has applied last. Unless `isDue`, that is not read again and again. */
+  async compare(isDue: boolean): Promise<void> {
+    const { n, hash } = this.place
+    if (!isDue && this.#compared.n === n && now() - this.#compared.at < COMPARE_MS) return
+    const [first] = await this.#journal.read(n - 1)
+    if (first !== undefined && first.n > n + 1) throw pruned(this.#journal, n + 1, first.n)
+    if (first?.n === n && hashOf(first.item) !== hash) {
+      throw changed(this.#journal, n, 'it has another item there than this node has applied')
+    }
+    this.#compared = { n, at: now() }
+  }
+
+  /** Goes on in a journal that was restored from a copy like this one, if that is what it has become. */
+  async followRestored(): Promise<boolean> {
+    const place = await restoredPlace(this.#own, this.place).catch((error: unknown) => {
+      if (!isAway(error)) throw error
+    })
+    if (place === undefined) return false
+    this.#chain = chainAt(place)
+    this.known = 1
+    this.saved = 1
+    return true
+  }
+
+  /** Applies items of the journal, as far as they follow. */
+  async take(items: readonly JournalItem[]): Promise<void> {
+    this.known = Math.max(this.known, items.at(-1)?.n ?? 0)
+    const steps: Step[] = []
+    try {
+      for (const item of items) {
+        const step = follow(this.#journal, steps.at(-1)?.chain ?? this.#chain, item)
+        if (step.change?.expires) {
+          await this.#apply(steps.splice(0))
+          await this.#hearing.beforeExpiry()
+        }
+        if (step.chain.parts.length > 0) this.partAt = now()
+        steps.push(step)
+      }
+    } finally {
+      await this.#apply(steps)
+    }
+  }
+
+  /** Applies the item that this node has just put. If it ends the engine's proposal, that is kept. */
+  async takeOwn(item: JournalItem, isConfirmed: boolean): Promise<void> {
+    this.known = Math.max(this.known, item.n)
+    await this.#apply([follow(this.#journal, this.#chain, item)], isConfirmed)
+    if (isConfirmed) this.currentAt = now()
+  }
+
+  async #apply(steps: readonly Step[], isConfirmed?: boolean): Promise<void> {
+    const chain = steps.at(-1)?.chain
+    if (chain === undefined) return
+    const changes = steps.flatMap(({ change }) => change ?? [])
+    let values: ChangedValues = []
+    try {
+      if (changes.length > 0) {
+        const bytes = changes.map((change) => change.bytes)
+        values = parseJson(
+          await this.#native.apply(bytes, this.#text(chain), false, isConfirmed),
+        ) as ChangedValues
+      }
+    } catch (thrown) {
+      const error = fromNative(thrown) as Error
+      if (!hasCode(error, 'ERR_JOURNAL')) throw error
+      if (steps.length === 1) throw changed(this.#journal, chain.place.n, error.message)
+      // One of them fails again, and is named.
+      for (const step of steps) await this.#apply([step])
+      return
+    }
+    this.#chain = chain
+    for (const change of changes) this.bytes += change.bytes.length
+    if (values.length > 0) this.saved = chain.settled.n
+    const author = changes.findLast(({ hasAppends }) => hasAppends)?.author
+    if (author !== undefined) this.writer = { id: author, at: now() }
+    await this.#hearing.applied(changes, values)
+  }
+
+  /** Saves the place, which is otherwise saved with values. */
+  async save(): Promise<void> {
+    await this.#native.apply([], this.#text(this.#chain), true, undefined)
+    this.saved = this.#chain.settled.n
+  }
+
+  #text({ settled }: Chain): string {
+    return stringifyJson({ ...settled, compacted: this.compacted } satisfies Saved)
+  }
+}

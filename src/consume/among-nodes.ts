@@ -1,0 +1,96 @@
+// Who runs which consumer among the nodes of a store: the holder on the node that has claimed its name.
+import type { Claim } from '../cluster/claims.js'
+import type { Cluster } from '../cluster/cluster.js'
+import { consumerRunning, hasCode } from '../engine/errors.js'
+import { aborted } from '../loop/abort.js'
+import type { Guard } from '../state/state-log.js'
+import type { HolderAnswer, HolderCall, HolderQuestion } from './holders.js'
+
+const PREFIX = 'consumer/'
+
+type Question = Extract<HolderQuestion, { readonly given: unknown }>
+
+export class AmongNodes {
+  readonly #cluster: Cluster
+
+  /** `askHere` calls a consumer that runs on this node. */
+  constructor(
+    cluster: Cluster,
+    askHere: (name: string, question: Question) => Promise<HolderAnswer>,
+  ) {
+    this.#cluster = cluster
+    cluster.questions.onQuestion = async (claimed, given) => {
+      const [name, question] = [claimed.slice(PREFIX.length), given as Question]
+      const answer = await askHere(name, question)
+      // Who has asked sees of the consumer only what is saved.
+      if (answer !== undefined && question.to !== 'saved')
+        await askHere(name, { to: 'saved', given: undefined })
+      return answer
+    }
+  }
+
+  /** Gives the guard for what a consumer saves, if this node has its name. */
+  guardOf(name: string): Guard | undefined {
+    return this.#cluster.claims.guardOf(PREFIX + name)
+  }
+
+  async runsElsewhere(name: string): Promise<boolean> {
+    return (await this.#cluster.claims.elsewhere(PREFIX + name)) !== undefined
+  }
+
+  /** Lets a holder run whenever this node has the name, and stand by otherwise, until the call is stopped. */
+  async run(name: string, call: HolderCall): Promise<void> {
+    const { signal } = call
+    let standsBy = false
+    const standBy = async (): Promise<void> => {
+      if (!standsBy && !signal?.aborted) await call.ask?.({ to: 'standBy' })
+      standsBy = true
+    }
+    // One that comes back has to read its place again, because another node may have run it meanwhile.
+    if (call.isRepeated || this.#cluster.node.failure !== undefined) await standBy()
+    while (!signal?.aborted) {
+      const claim = await this.#take(name)
+      if (claim === undefined) {
+        await standBy()
+        await this.#cluster.claims.change(PREFIX + name, signal)
+        continue
+      }
+      try {
+        standsBy = false
+        if (!signal?.aborted) await call.ask?.({ to: 'run' })
+        await aborted(signal ? AbortSignal.any([signal, claim.lost]) : claim.lost)
+      } finally {
+        void claim.release()
+      }
+      await standBy()
+    }
+  }
+
+  /** Gives undefined also while the node cannot write. */
+  async #take(name: string): Promise<Claim | undefined> {
+    const { claims, node } = this.#cluster
+    try {
+      return node.failure === undefined ? await claims.take(PREFIX + name) : undefined
+    } catch (error) {
+      if (hasCode(error, 'ERR_JOURNAL') || node.failure !== undefined) return undefined
+      throw error
+    }
+  }
+
+  /** Changes a consumer that runs on no node, and keeps it from starting meanwhile. */
+  async whileStopped<T>(name: string, change: () => Promise<T>): Promise<T> {
+    const claim = await this.#cluster.claims.take(PREFIX + name)
+    if (claim === undefined) throw consumerRunning(name, undefined, 'node')
+    try {
+      return await change()
+    } finally {
+      await claim.release()
+    }
+  }
+
+  /** Calls a consumer that runs on another node. Gives undefined if it does not, or does not answer in time. */
+  ask(name: string, question: Question, limitMs: number | undefined): Promise<HolderAnswer> {
+    const signal = limitMs === undefined ? undefined : AbortSignal.timeout(limitMs)
+    return this.#cluster.questions.ask(PREFIX + name, question, signal)
+  }
+}
