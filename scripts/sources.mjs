@@ -9,7 +9,14 @@ const ADDON = [
   ...['Cargo.toml', 'Cargo.lock', 'crates/core/Cargo.toml', 'crates/core/src'],
   ...['crates/node/Cargo.toml', 'crates/node/build.rs', 'crates/node/src'],
 ]
-const DIST = ['tsconfig.json', 'index.ts', 'src', 'examples', 'benchmark']
+const DIST = [
+  'tsconfig.json',
+  'index.ts',
+  'src',
+  'examples',
+  'benchmark',
+  '__test__/helpers/journal-servers.ts',
+]
 /** Folders among these that have no sources. */
 const NO_SOURCES = /\/(node_modules|target|results)$/
 const DIST_MARK = `${root}dist/built-from`
