@@ -1,5 +1,5 @@
 import { type JetStreamManager, jetstreamManager } from '@nats-io/jetstream'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { natsJournal } from '../../src/journals/nats.js'
 import {
   hasNats,
@@ -60,6 +60,20 @@ describe.skipIf(!hasNats)('a journal in NATS (needs nats-server)', () => {
     server,
     empty: (name) => managing(({ streams }) => streams.purge(`tetralog-${name}`)),
     remove: (name) => managing(({ streams }) => streams.delete(`tetralog-${name}`)),
+  })
+
+  test('attempts to reach a frozen server leave no socket', async () => {
+    const sockets = () =>
+      process.getActiveResourcesInfo().filter((kind) => kind === 'TCPSocketWrap').length
+    await vi.waitFor(() => expect(sockets()).toBe(0), 20_000)
+    const journal = open(newName())
+    server().freeze()
+    onTestFinished(() => server().thaw())
+    const call = expect(journal.last()).rejects.toThrow()
+    await vi.waitFor(() => expect(sockets()).toBeGreaterThan(0), 20_000)
+    await journal.close()
+    await call
+    await vi.waitFor(() => expect(sockets()).toBe(0), 20_000)
   })
 
   test('a stray message is an item like any other', async () => {

@@ -1,5 +1,14 @@
 // Each way to install the package, and then the README's first example, as a new user would.
-import { copyFileSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  copyFileSync,
+  cpSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import {
@@ -59,6 +68,39 @@ test("the manual's Dockerfile installs a packed file that lies in the project", 
 test('the packed file brings the command tetralog', async () => {
   const help = await run(packed, 'npx', '--offline', 'tetralog', 'help')
   expect(help).toMatch(/^ {2}info +shows? what a store holds/m)
+})
+
+test('a journal needs its client, which is not installed with the package', async () => {
+  const load = (entry: string) =>
+    run(packed, process.execPath, '-e', `require('tetralog/${entry}')`)
+  await expect(load('postgres')).rejects.toThrow("Cannot find package 'pg'")
+  await expect(load('nats')).rejects.toThrow("Cannot find package '@nats-io/")
+})
+
+test('the journals load with import and require, and have types without those of their clients', async () => {
+  const folder = project()
+  const modules = join(folder, 'node_modules')
+  cpSync(join(packed, 'node_modules/tetralog'), join(modules, 'tetralog'), { recursive: true })
+  mkdirSync(join(modules, '@types'))
+  const link = (name: string) => symlinkSync(join(root, 'node_modules', name), join(modules, name))
+  link('@types/node')
+  const program = `import { type Journal, TetralogError } from 'tetralog'
+    import { natsJournal } from 'tetralog/nats'
+    import { postgresJournal } from 'tetralog/postgres'
+    const journal: Journal = postgresJournal({ connectionString: 'postgres://u:p@a,b/db', name: 'shop' })
+    try {
+      // @ts-expect-error: the types are there.
+      natsJournal({ name: 'shop' })
+    } catch (error) {
+      console.log(journal.label, error instanceof TetralogError)
+    }`
+  for (const name of ['main.mts', 'main.cts']) writeFileSync(join(folder, name), program)
+  const flags = ['--strict', '--module', 'node16', '--target', 'esnext', '--types', 'node']
+  await run(folder, `${root}node_modules/.bin/tsc`, ...flags, 'main.mts', 'main.cts')
+  for (const client of ['pg', '@nats-io']) link(client)
+  for (const name of ['main.mjs', 'main.cjs']) {
+    expect(await run(folder, process.execPath, name)).toBe("'shop' at postgres://a,b/db true\n")
+  }
 })
 
 test('pnpm installs the packed file', async () => {

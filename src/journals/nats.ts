@@ -1,4 +1,5 @@
 // The entry 'tetralog/nats': a journal in a stream of NATS JetStream. The number of an item is its sequence in the stream.
+import { createConnection } from 'node:net'
 import { type JetStreamManager, jetstreamManager, type StreamInfo } from '@nats-io/jetstream'
 import { type ConnectionOptions, connect, type NatsConnection } from '@nats-io/transport-node'
 import { readFields } from '../arguments/options.js'
@@ -61,6 +62,21 @@ interface Server {
   readonly options: ConnectionOptions
 }
 
+/**
+ * Resolves when a server has sent its greeting. The client cannot end a connection that still waits for one: with a frozen
+ * server each attempt would leave a socket, and the process could not exit.
+ */
+function greeting({ host, options }: Server, signal: AbortSignal): Promise<unknown> {
+  if (options.tls?.handshakeFirst) return Promise.resolve()
+  const { hostname, port } = new URL(`nats://${host}`)
+  const socket = createConnection(Number(port || 4222), hostname.replace(/[[\]]/g, ''))
+  signal.addEventListener('abort', () => socket.destroy())
+  return new Promise((resolve, reject) => {
+    socket.on('data', resolve).on('error', reject)
+    socket.on('close', () => reject(new Error('the connection has ended without a greeting')))
+  }).finally(() => socket.destroy())
+}
+
 /** Gives a connection to the first server that answers. */
 async function dial(
   servers: readonly Server[],
@@ -70,18 +86,20 @@ async function dial(
   const attempts: Promise<[Server, NatsConnection]>[] = []
   for (const server of servers) {
     if (isDone || signal.aborted) break
-    const attempt = connect(server.options).then(
-      (client): [Server, NatsConnection] => {
-        if (isDone || signal.aborted) {
-          void client.close()
-          throw new Error('it is not needed')
-        }
-        isDone = true
-        signal.addEventListener('abort', () => void client.close())
-        return [server, client]
-      },
-      (error) => Promise.reject(new Error(`${server.host}: ${reasonOf(error)}`)),
-    )
+    const attempt = greeting(server, signal)
+      .then(() => connect(server.options))
+      .then(
+        (client): [Server, NatsConnection] => {
+          if (isDone || signal.aborted) {
+            void client.close()
+            throw new Error('it is not needed')
+          }
+          isDone = true
+          signal.addEventListener('abort', () => void client.close())
+          return [server, client]
+        },
+        (error) => Promise.reject(new Error(`${server.host}: ${reasonOf(error)}`)),
+      )
     attempts.push(attempt)
     await Promise.race([Promise.any(attempts).catch(() => {}), pause(HEAD_START_MS)])
   }

@@ -75,7 +75,15 @@ function releaseFolder() {
     'npm',
     'scripts',
   ]
-  const files = ['index.d.cts', 'binding.mjs', 'package.json', 'README.md', 'LICENSE']
+  const files = [
+    'index.d.cts',
+    'nats.d.cts',
+    'postgres.d.cts',
+    'binding.mjs',
+    'package.json',
+    'README.md',
+    'LICENSE',
+  ]
   const built = readdirSync(root).filter((name) => /^tetralog\..*\.node$/.test(name))
   for (const name of [...folders, ...files, ...built])
     cpSync(join(root, name), join(folder, name), { recursive: true })
