@@ -11,6 +11,7 @@ import { hashOf } from './items.js'
 
 /** Reads in a row that may bring nothing although the journal has more, as those of a replica that lags. */
 const MOST_EMPTY_READS = 20
+const AGAIN_MS = 100
 /** The last item is compared again after this long. */
 const COMPARE_MS = 10_000
 
@@ -86,7 +87,9 @@ export class Replica {
   /** Applies all that the journal has at this call. `onStep` is called whenever the copy has come further. */
   async catchUp(onStep?: () => void): Promise<void> {
     const askedAt = now()
-    const last = await this.#journal.last()
+    let last = await this.#journal.last()
+    // A server that has just lost its office may answer once more.
+    if (last < this.place.n) last = await wait(AGAIN_MS).then(() => this.#journal.last())
     if (last < this.place.n) throw shortened(this.#journal, last, this.place.n)
     this.known = last
     for (let empty = 0; this.place.n < last; ) {

@@ -5,7 +5,7 @@ use std::error::Error;
 use std::fs;
 use std::path::Path;
 
-use tetralog_core::{AppendOptions, Expected, MetadataKind, NewEvent, SubmissionBuilder};
+use tetralog_core::{AppendOptions, Expected, Lanes, MetadataKind, NewEvent, Outcome, OutcomeSink, Store, StoreOptions, SubmissionBuilder};
 use tetralog_fuzz::{example, last_path_of, path_of};
 
 /// Bytes of the longest seed. Longer ones would slow the fuzzer down.
@@ -29,6 +29,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         write("segment", name, &file(path)[FRAMES_AT..])?;
     }
     write("submission", "append", &submission())?;
+    write("change", "append", &change())?;
     // A scan, a stream and a query, all without options.
     for (name, bytes) in [("all", &[0, 0][..]), ("stream", &[1, 0]), ("query", &[2, 0])] {
         let mut spec = bytes.to_vec();
@@ -40,6 +41,21 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 fn file(path: &str) -> &'static [u8] {
     &example()[path]
+}
+
+/// The change of one append, without its checksum.
+fn change() -> Vec<u8> {
+    #[derive(Debug)]
+    struct Nobody;
+    impl OutcomeSink for Nobody {
+        fn deliver(&self, _: Vec<(u32, Outcome)>) {}
+    }
+    let store = Store::memory(StoreOptions { is_node: true, ..StoreOptions::default() }).expect("memory does not fail");
+    store.submit(submission(), std::sync::Arc::new(Nobody), false).expect("it is whole");
+    let proposal = store.node().and_then(|node| node.propose(Lanes { appends: 1, decisions: 0 }));
+    let mut change = proposal.expect("memory does not fail").change;
+    change.truncate(change.len() - 4);
+    change
 }
 
 fn submission() -> Vec<u8> {

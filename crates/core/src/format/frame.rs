@@ -30,7 +30,7 @@ pub(crate) const FORGETTING_LENGTH_LEN: usize = 4;
 /// Bytes before a definition's text: a CRC and a u16 length.
 pub(crate) const DEFINITION_HEADER_LEN: usize = CRC_LEN + 2;
 
-/// Flag: a consensus block (term, leader) follows the header.
+/// Flag: a consensus block, which is reserved, follows the header.
 pub(crate) const FLAG_CONSENSUS: u8 = 1;
 /// Flag: definitions of strings stand before the records, after their total length (u32).
 pub(crate) const FLAG_DEFINITIONS: u8 = 2;
