@@ -140,6 +140,7 @@ async function makeStream({ streams }: JetStreamManager, name: string): Promise<
 
 /** Gives what is unsafe, as far as a client can see it. No server tells its sync_interval. */
 function problemsOf({ info: server }: NatsConnection, { config, state }: StreamInfo): string[] {
+  const isOld = /^2\.\d\./.test(server?.version ?? '')
   const hasLimit = [config.max_msgs, config.max_bytes].some((limit) => limit > 0)
   const checks: [boolean, string][] = [
     [config.max_age > 0, 'loses items by their age: take max_age from its stream'],
@@ -161,9 +162,10 @@ function problemsOf({ info: server }: NatsConnection, { config, state }: StreamI
       'does not outlast the loss of a server: give its stream 3 replicas',
     ],
     [
-      /^2\.\d\./.test(server?.version ?? ''),
-      'can lose items in a power cut: use NATS 2.10 or newer, with sync_interval: always',
+      isOld && config.num_replicas > 1,
+      'can lose items or stall when a server fails while nodes put at once: do not use a cluster of NATS 2.9 or older',
     ],
+    [isOld, 'can lose items in a power cut: use NATS 2.10 or newer, with sync_interval: always'],
     [
       [server?.max_payload ?? 0, config.max_msg_size].some(
         (max) => max > 0 && max < MESSAGE_MAX_BYTES,
