@@ -5,7 +5,8 @@ use libfuzzer_sys::fuzz_target;
 use tetralog_core::{Extent, Store, StoreOptions};
 
 fuzz_target!(|bytes: &[u8]| {
-    let options = StoreOptions { is_node: true, origin: Some(([0; 16], 0)), ..tetralog_fuzz::options() };
+    let options =
+        StoreOptions { is_node: true, origin: Some(([0; 16], 0)), ..tetralog_fuzz::options() };
     let store = Store::memory(options).expect("memory does not fail");
     let node = store.node().expect("it was opened as a node");
     node.begin(Extent::default(), b"").expect("memory does not fail");

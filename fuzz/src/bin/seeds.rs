@@ -5,7 +5,10 @@ use std::error::Error;
 use std::fs;
 use std::path::Path;
 
-use tetralog_core::{AppendOptions, Expected, Lanes, MetadataKind, NewEvent, Outcome, OutcomeSink, Store, StoreOptions, SubmissionBuilder};
+use tetralog_core::{
+    AppendOptions, Expected, Lanes, MetadataKind, NewEvent, Outcome, OutcomeSink, Store,
+    StoreOptions, SubmissionBuilder,
+};
 use tetralog_fuzz::{example, last_path_of, path_of};
 
 /// Bytes of the longest seed. Longer ones would slow the fuzzer down.
@@ -50,7 +53,8 @@ fn change() -> Vec<u8> {
     impl OutcomeSink for Nobody {
         fn deliver(&self, _: Vec<(u32, Outcome)>) {}
     }
-    let store = Store::memory(StoreOptions { is_node: true, ..StoreOptions::default() }).expect("memory does not fail");
+    let store = Store::memory(StoreOptions { is_node: true, ..StoreOptions::default() })
+        .expect("memory does not fail");
     store.submit(submission(), std::sync::Arc::new(Nobody), false).expect("it is whole");
     let proposal = store.node().and_then(|node| node.propose(Lanes { appends: 1, decisions: 0 }));
     let mut change = proposal.expect("memory does not fail").change;
