@@ -12,7 +12,7 @@ const OF_WRITING = `checkpoints compacting consumer-effects consumer-restarts co
   loading meta missed own-consumer projecting read-models retention snapshots subscribing turns`
 const OVER_LINK = {
   shared: `${OF_WRITING} erasing waking`,
-  connected: `${OF_WRITING} after-compaction appending cloud-events date-bounds event-values facts import-objects query
+  connected: `${OF_WRITING} after-compaction appending cloud-events date-bounds event-values facts import-objects latest query
     reading schemas transfer upcasting values`,
 }
 

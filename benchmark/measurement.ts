@@ -1,5 +1,6 @@
 // Measurements. Every contender takes its turn in each round, so that all are compared side by side. The result is the
 // median of the rounds.
+import { tell, turn } from './beside/turns.js'
 
 export interface Settings {
   readonly events: number
@@ -60,9 +61,14 @@ export async function take(measurement: Measurement, usual: number): Promise<Res
   const taken = contenders.map((): Taken[] => [])
   for (let round = 0; round < rounds; round += 1) {
     for (const [index, contender] of contenders.entries()) {
+      await turn()
       collectGarbage()
       if (isWarmedUp) await contender.round()
-      taken[index]?.push(await contender.round())
+      const one = await contender.round()
+      taken[index]?.push(one)
+      const value = typeof one === 'number' ? one : one.value
+      if (contender.kind === 'tetralog')
+        tell({ measurement: name, contender: contender.name, unit, value })
     }
   }
   const results = contenders.map((contender, index) => {

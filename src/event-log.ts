@@ -1,5 +1,5 @@
 // Properties, appends and reads of the log. The methods check their arguments, and leave the work to the folders beside it.
-import { entityName } from './arguments/entity-name.js'
+import { entityName, entityNames } from './arguments/entity-name.js'
 import { checkFilters, EVERYTHING } from './arguments/filter.js'
 import { integer } from './arguments/options.js'
 import { nameOptions, verifyOptions } from './arguments/store-options.js'
@@ -11,7 +11,13 @@ import { readStats } from './lifecycle/info.js'
 import type { OpenStore } from './lifecycle/parts.js'
 import { allReading, nameReading, streamReading } from './read/plain-readings.js'
 import { LogQuery } from './read/query.js'
-import { readEvent, readHead, readLatest, readVersion } from './read/single-events.js'
+import {
+  readEachLatest,
+  readEvent,
+  readHead,
+  readLatest,
+  readVersion,
+} from './read/single-events.js'
 import { verify } from './read/verify.js'
 import type {
   AppendOptions,
@@ -142,6 +148,26 @@ export class EventLog<Events extends EventType> {
   }
 
   /**
+   * Gives the newest event of each of some entities, in their order, with `undefined` for those that have none. All are of one
+   * moment of the log. A store on a server is asked once.
+   *
+   * @param entities Their names, taken literally; 65,536 at most.
+   *
+   * @example
+   * ```ts
+   * import { Store } from 'tetralog'
+   *
+   * const store = await Store.memory()
+   * await store.append({ entity: 'order:1', fact: 'placed' })
+   * const [one, two] = await store.latest(['order:1', 'order:2'])
+   * console.log(one?.fact, two) // placed undefined
+   * await store.close()
+   * ```
+   */
+  latest<E extends EventType = Own<Events>>(
+    entities: readonly string[],
+  ): Promise<(RecordedEvent<E> | undefined)[]>
+  /**
    * Gives the newest event of an entity, or `undefined` if it has none. The name is taken literally, never as a
    * pattern.
    *
@@ -156,9 +182,12 @@ export class EventLog<Events extends EventType> {
    * await store.close()
    * ```
    */
-  latest<E extends EventType = Own<Events>>(entity: string): Promise<RecordedEvent<E> | undefined> {
-    return EventLog.#answer(this, 'latest', (open) =>
-      readLatest<E>(open.session, entityName(entity, 'latest')),
+  latest<E extends EventType = Own<Events>>(entity: string): Promise<RecordedEvent<E> | undefined>
+  latest<E extends EventType>(entity: string | readonly string[]): Promise<unknown> {
+    return EventLog.#answer<unknown>(this, 'latest', ({ session }) =>
+      Array.isArray(entity)
+        ? readEachLatest<E>(session, entityNames(entity, 'latest'))
+        : readLatest<E>(session, entityName(entity, 'latest')),
     )
   }
 

@@ -1,5 +1,6 @@
 // The stream, and the latest event, of one random entity after another.
 import type { ReadOptions, Store } from 'tetralog'
+import { takesTurns } from '../beside/turns.js'
 import { type Contender, type Measurement, rate } from '../measurement.js'
 import { entityCount, randomEntities, type WorkloadEvent } from '../workload.js'
 import type { Filled } from './filled.js'
@@ -9,6 +10,9 @@ export const nameOfStream = 'stream of a random entity'
 export const nameOfLatest = 'latest of a random entity'
 const mostStreams = 5000
 const mostLatest = 50_000
+const page = 50
+/** An older build, beside which this one is measured, may not. */
+const takesLists = !takesTurns
 
 export function streams({ store, peers, events }: Filled): Measurement {
   const entities = randomEntities(Math.min(mostStreams, events), events)
@@ -31,6 +35,13 @@ export function streams({ store, peers, events }: Filled): Measurement {
 export function latest({ store, peers, events }: Filled): Measurement {
   const entities = randomEntities(Math.min(mostLatest, events), events)
   const round = () => rate(entities.length, () => readLatest(store, entities))
+  const together = () =>
+    rate(entities.length, async () => {
+      for (let at = 0; at < entities.length; at += page) {
+        for (const event of await store.latest<WorkloadEvent>(entities.slice(at, at + page)))
+          touch(event?.payload.length ?? 0)
+      }
+    })
   return {
     name: nameOfLatest,
     unit: 'reads/s',
@@ -38,6 +49,9 @@ export function latest({ store, peers, events }: Filled): Measurement {
     size: `${entities.length} reads`,
     contenders: [
       { name: 'latest()', kind: 'tetralog', round },
+      ...(takesLists
+        ? [{ name: `latest() of ${page} at once`, kind: 'tetralog', round: together } as const]
+        : []),
       ...eachOf(peers, entities, (peer, entity) => peer.latest(entity)),
     ],
   }

@@ -34,3 +34,13 @@ export function entityName(value: unknown, call: keyof typeof ADVICE, argument =
   )
   return name
 }
+
+/** Copies a list of such names. */
+export function entityNames(values: readonly unknown[], call: keyof typeof ADVICE): string[] {
+  const names: string[] = []
+  for (const value of values) {
+    const isPlain = typeof value === 'string' && value.isWellFormed() && !value.endsWith('*')
+    names.push(isPlain ? value : entityName(value, call, `entities[${names.length}]`))
+  }
+  return names
+}

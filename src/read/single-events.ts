@@ -7,9 +7,9 @@ import type { EventType, RecordedEvent } from '../types.js'
 import type { BatchSource } from './batch.js'
 import { decodeEvent } from './event.js'
 import { eventRequest } from './event-request.js'
-import { PlainReading } from './reading.js'
+import { Cursor, PlainReading } from './reading.js'
 import type { Session } from './session.js'
-import { allSpec, streamSpec } from './spec.js'
+import { allSpec, latestSpec, streamSpec } from './spec.js'
 
 export function readLatest<E extends EventType>(
   session: Session,
@@ -22,6 +22,30 @@ export function readLatest<E extends EventType>(
   if (event !== null) return Promise.resolve(event as RecordedEvent<E> | undefined)
   const { addon, source } = session
   return addon.latestAsync(entity).then((bytes) => decodeOptional<E>(bytes, source), rethrow)
+}
+
+/** Gives the newest event of each entity, or undefined in its place. */
+export async function readEachLatest<E extends EventType>(
+  session: Session,
+  entities: readonly string[],
+): Promise<(RecordedEvent<E> | undefined)[]> {
+  session.refuseIfClosed()
+  if (entities.length === 0) return []
+  const cursor = new Cursor(eventRequest<E>(session, {}, () => latestSpec(entities)))
+  const events = (await cursor.pull()) ?? []
+  if (cursor.hasEnded && events.length === entities.length) {
+    cursor.cancel()
+    return events
+  }
+  const found = new Map<string, RecordedEvent<E>>()
+  for (
+    let more: typeof events | undefined = events;
+    more !== undefined;
+    more = await cursor.pull()
+  ) {
+    for (const event of more) found.set(event.entity, event)
+  }
+  return entities.map((entity) => found.get(entity))
 }
 
 export function readEvent<E extends EventType>(

@@ -78,6 +78,13 @@ export function streamSpec(entity: string, window: Window, limit: number | undef
   return packer.written()
 }
 
+export function latestSpec(entities: readonly string[]): Uint8Array {
+  writeHeader(SPEC_KIND.latest, {}, undefined)
+  packer.u32(entities.length)
+  packer.lengthAndText(entities.join('\0'), 'entity')
+  return packer.written()
+}
+
 export function querySpec(
   filters: readonly CheckedFilter[],
   window: Window,

@@ -5,11 +5,12 @@ mod machine;
 mod report;
 mod tephra;
 mod tetralog;
+mod turns;
 mod umadb;
 mod workload;
 
 use std::fs::{create_dir, remove_dir_all};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use engine::Engine;
 use machine::Share;
@@ -46,6 +47,10 @@ const COMPETITORS: [Competitor; 4] = [
 fn main() {
     let stores = std::env::temp_dir().join(format!("tetralog-engines-{}", std::process::id()));
     create_dir(&stores).unwrap();
+    if let Some(rounds) = std::env::args().nth(1) {
+        turns::measure(&stores, rounds.parse().expect("a number of rounds"));
+        return remove_dir_all(&stores).unwrap();
+    }
     let report = measure(&stores);
     remove_dir_all(&stores).unwrap();
     let results = Path::new(env!("CARGO_MANIFEST_DIR")).join("results.md");
@@ -56,30 +61,36 @@ fn main() {
 fn measure(stores: &Path) -> Report<{ COMPETITORS.len() }> {
     let mut report = Report::new(COMPETITORS.map(|competitor| competitor.name));
     let share = Share::begin();
-    let path = |competitor: &Competitor, purpose: &str| {
-        stores.join(format!("{}, {purpose}", competitor.name))
-    };
-    for competitor in &COMPETITORS {
-        eprintln!("filling {}", competitor.name);
-        for (fill, purpose) in [(competitor.fill, "read"), (competitor.begin, "appended to")] {
-            create_dir(path(competitor, purpose)).unwrap();
-            fill(&path(competitor, purpose));
-        }
-    }
-    for round in 1..=ROUNDS {
+    COMPETITORS.iter().for_each(|competitor| fill(stores, competitor));
+    for number in 1..=ROUNDS {
         machine::settle();
         report.syncs.push(machine::syncs(&stores.join("device")));
         for (nth, competitor) in COMPETITORS.iter().enumerate() {
-            machine::settle();
-            let appends = (competitor.appends)(&path(competitor, "appended to"));
-            machine::settle();
-            let reads = (competitor.reads)(&path(competitor, "read"));
-            let values: [f64; MEASURES.len()] =
-                std::array::from_fn(|measure| *appends.iter().chain(&reads).nth(measure).unwrap());
-            eprintln!("round {round}: {}: {values:.1?}", competitor.name);
+            let values = round(stores, competitor);
+            eprintln!("round {number}: {}: {values:.1?}", competitor.name);
             report.add(nth, values);
         }
     }
     report.others = share.of_others();
     report
+}
+
+fn path(stores: &Path, competitor: &Competitor, purpose: &str) -> PathBuf {
+    stores.join(format!("{}, {purpose}", competitor.name))
+}
+
+fn fill(stores: &Path, competitor: &Competitor) {
+    eprintln!("filling {}", competitor.name);
+    for (fill, purpose) in [(competitor.fill, "read"), (competitor.begin, "appended to")] {
+        create_dir(path(stores, competitor, purpose)).unwrap();
+        fill(&path(stores, competitor, purpose));
+    }
+}
+
+fn round(stores: &Path, competitor: &Competitor) -> [f64; MEASURES.len()] {
+    machine::settle();
+    let appends = (competitor.appends)(&path(stores, competitor, "appended to"));
+    machine::settle();
+    let reads = (competitor.reads)(&path(stores, competitor, "read"));
+    std::array::from_fn(|measure| *appends.iter().chain(&reads).nth(measure).unwrap())
 }

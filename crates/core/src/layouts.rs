@@ -175,6 +175,8 @@ layouts! {
         /// A coordinate (u8) follows, a prefix, whether a name to go on after is given (u8), and that name.
         NAMES = 3,
         DELETIONS = 4,
+        /// A number of entities follows, and their names with a NUL between each two.
+        LATEST = 5,
     }
     /// Flags of a read.
     spec_flag: u8 {

@@ -78,8 +78,8 @@ pub use node::{ChangedValue, Extent, Guard, Node, Proposal};
 pub use options::StoreOptions;
 pub use progress::{OpenProgress, Progress, Unobserved};
 pub use query::{
-    Batch, BatchEvent, Checkpoint, Explanation, ListedName, Order, Put, Read, ReadSpec, Source,
-    Subject, Verification, VerifyProgress, VerifyReport, unpack_names,
+    Batch, BatchEvent, Checkpoint, Entities, Explanation, ListedName, Order, Put, Read, ReadSpec,
+    Source, Subject, Verification, VerifyProgress, VerifyReport, unpack_names,
 };
 pub use recovery::Recovery;
 pub use repair::{Action, RepairReport, RepairStep, repair, repair_with};

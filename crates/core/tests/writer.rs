@@ -16,8 +16,8 @@ use common::{all, append, event, expecting, small, verify};
 use parking_lot::Mutex;
 use tetralog_core::fs::{Fs, MemoryFs, OpenMode};
 use tetralog_core::{
-    AppendOptions, Durability, Error, Expected, Host, NewEvent, Outcome, OutcomeSink, Store,
-    StoreOptions, SubmissionBuilder, SystemHost, Written,
+    AppendOptions, Condition, Durability, Error, Expected, Filter, Host, NewEvent, Outcome,
+    OutcomeSink, Pattern, Store, StoreOptions, SubmissionBuilder, SystemHost, Written,
 };
 
 /// The faults of a disk.
@@ -766,4 +766,46 @@ fn a_store_that_is_verified_while_it_rotates_is_whole() {
     stop.store(true, Ordering::SeqCst);
     appending.join().unwrap();
     assert!(!store.is_read_only());
+}
+
+#[test]
+fn a_condition_on_entities_sees_the_events_of_its_own_group() {
+    let store = Store::memory(StoreOptions::default()).unwrap();
+    append(&store, &[event("a", "f", b"")]).unwrap();
+    let unless = |entities: &[&str], fact: &str, after| {
+        let entity = entities.iter().map(|name| Pattern::Exact((*name).to_owned())).collect();
+        let filter =
+            Filter { entity: Some(entity), fact: Some(vec![fact.to_owned()]), ..Filter::default() };
+        AppendOptions {
+            unless: vec![Condition { filters: vec![filter], after }],
+            ..AppendOptions::default()
+        }
+    };
+    let appends = [
+        ("a", unless(&["a", "b"], "f", Some(0)), None),
+        ("b", unless(&["b", "a"], "f", Some(0)), Some("ERR_CONDITION_FAILED")),
+        ("b", unless(&["a"], "other", None), None),
+        ("c", unless(&["b"], "f", Some(2)), None),
+        ("c", unless(&["new"], "f", Some(4)), Some("ERR_POSITION_AHEAD")),
+        ("c", unless(&["c"], "f", None), Some("ERR_CONDITION_FAILED")),
+    ];
+    let mut submission = SubmissionBuilder::new();
+    for (entity, options, _) in &appends {
+        submission.push(0, &[event(entity, "f", b"")], options);
+    }
+    let codes = Arc::new(Codes::default());
+    store.submit(submission.finish(), Arc::clone(&codes) as _, false).unwrap();
+    store.sync().unwrap();
+    assert_eq!(*codes.0.lock(), appends.map(|(.., code)| code));
+}
+
+#[derive(Debug, Default)]
+struct Codes(parking_lot::Mutex<Vec<Option<&'static str>>>);
+
+impl OutcomeSink for Codes {
+    fn deliver(&self, outcomes: Vec<(u32, Outcome)>) {
+        self.0
+            .lock()
+            .extend(outcomes.into_iter().map(|(_, one)| one.err().map(|error| error.code())));
+    }
 }

@@ -6,7 +6,7 @@
 #![expect(unsafe_code, reason = "arguments and results go through Node-API directly")]
 
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::ffi::c_void;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ static HANDLES: AtomicU32 = AtomicU32::new(0);
 
 thread_local! {
     /// The open stores of this thread, by handle. Each thread has one JavaScript environment.
-    static OPEN: RefCell<HashMap<u32, Arc<Store>>> = RefCell::default();
+    static OPEN: RefCell<BTreeMap<u32, Arc<Store>>> = const { RefCell::new(BTreeMap::new()) };
 }
 
 /// Returns a handle for an open store.

@@ -10,6 +10,7 @@ mod fetch;
 mod found_event;
 mod hit;
 mod interrupt;
+mod latest;
 mod names;
 mod parts;
 mod plan;
@@ -27,6 +28,7 @@ mod supplement;
 mod verify;
 
 pub use batch::{Batch, BatchEvent, Put};
+pub use latest::Entities;
 pub use names::{ListedName, unpack_names};
 pub use read::{Explanation, Read};
 pub use source::Source;

@@ -5,6 +5,7 @@ use std::ops::Range;
 use super::clock_order::ClockOrder;
 use super::hit::{Hit, matches_record};
 use super::interrupt::Interrupt;
+use super::latest::Latest;
 use super::search::{Search, content, coordinates};
 use super::spec::{Checkpoint, Order, ReadSpec, Subject};
 use super::stream::Stream;
@@ -24,6 +25,8 @@ pub(super) enum ReadPlan {
     Everything(Everything),
     /// The events of one entity, by its postings.
     Stream(Stream),
+    /// The newest events of some entities.
+    Latest(Latest),
     /// Events that match filters, one part after the other.
     Search(Search),
     /// Events in the order of their clocks.
@@ -37,6 +40,7 @@ impl ReadPlan {
         Ok(match &spec.subject {
             Subject::Names { .. } => Self::NameMerge,
             Subject::Deletions => Self::Deletions,
+            Subject::Latest(entities) => Self::Latest(Latest::new(entities.clone())),
             Subject::Stream(entity) => {
                 let versions = match spec.checkpoint {
                     Some(checkpoint) => versions_beside(checkpoint, entity, backwards, view)?,
@@ -62,6 +66,7 @@ impl ReadPlan {
             Self::NameMerge | Self::Deletions => Ok(None),
             Self::Everything(everything) => everything.next(view),
             Self::Stream(stream) => stream.next(view),
+            Self::Latest(latest) => latest.next(view),
             Self::Search(search) => search.next(view, interrupt),
             Self::Clock(order) => order.next(view, interrupt),
         }
@@ -99,6 +104,7 @@ impl ReadPlan {
                 let hidden = view.forgotten().hidden.count(start..end.max(start));
                 Ok(Some(end.saturating_sub(start) - hidden))
             }
+            Self::Latest(_) => Ok(None),
             Self::Stream(stream) => stream.count(view).map(Some),
             Self::Search(search) => search.count(view, interrupt),
             Self::Clock(order) => order.count(view, interrupt),
@@ -122,8 +128,10 @@ impl ReadPlan {
 
     /// Notes that other events are hidden from now on.
     pub(super) fn forget(&mut self) {
-        if let Self::Everything(everything) = self {
-            everything.visible = 0..0;
+        match self {
+            Self::Everything(everything) => everything.visible = 0..0,
+            Self::Latest(latest) => latest.rewind(),
+            _ => {}
         }
     }
 
@@ -150,6 +158,7 @@ impl ReadPlan {
                 "the log from its end, event by event".into()
             }
             Self::Everything(_) => "the log in order, event by event".into(),
+            Self::Latest(_) => "the newest event of each entity".into(),
             Self::Stream(_) => "postings of one entity".into(),
             Self::Search(search) => search.describe(),
             Self::Clock(order) => {

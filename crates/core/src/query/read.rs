@@ -28,6 +28,8 @@ const LARGEST_BATCH: usize = 1 << 20;
 const SMALL_ANSWER: u64 = 128;
 /// Most strings in the filters of such a read.
 const FEW_STRINGS: usize = 64;
+/// Entities whose newest events are looked up at once.
+const FEW_ENTITIES: usize = 128;
 /// Events of a log that is so small that such a thread takes on any read.
 const SMALL_LOG: u64 = 4096;
 
@@ -206,6 +208,7 @@ impl Read {
         }
         match &self.spec.subject {
             Subject::Stream(_) => true,
+            Subject::Latest(entities) => entities.iter().nth(FEW_ENTITIES).is_none(),
             Subject::All => most.min(self.shared.watermark()) <= SMALL_ANSWER,
             Subject::Query(filters) => {
                 // Events may be large, and any number of them may have to be looked into.

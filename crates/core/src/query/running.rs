@@ -107,7 +107,7 @@ impl Running {
         }
         let unlimited = ReadSpec { limit: None, ..spec.clone() };
         let mut again = Self::new(&unlimited, self.view.clone(), &self.interrupt)?;
-        if let Some(last) = self.last {
+        if let Some(last) = self.last.filter(|_| !matches!(spec.subject, Subject::Latest(_))) {
             // An event that was returned may be hidden by now.
             let all = again.view.unveiled();
             let is_before = |hit: Hit| hit.position(&all) != last;

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use super::latest::Entities;
 use crate::codec::{Reader, f64_at, u8_at};
 use crate::error::{Argument, Error, Result};
 use crate::filter::{Filter, too_many};
@@ -31,6 +32,9 @@ pub enum Subject {
     },
     /// The deletions that are in force, newest first.
     Deletions,
+    /// The newest event of each entity that has one. A long read may give an entity again, if events are
+    /// hidden or an index is replaced meanwhile; the later one counts.
+    Latest(Entities),
 }
 
 /// The order of a query's events.
@@ -224,6 +228,21 @@ impl ReadSpec {
                 let after = text(reader)?;
                 Some(Subject::Names { of, prefix, after: given.then_some(after) })
             })(),
+            spec_kind::LATEST => {
+                let (count, names) = (reader.u32(), reader.bytes32().map(std::str::from_utf8));
+                let (Some(count), Some(Ok(names))) = (count, names) else { return Ok(None) };
+                if count as usize > FILTER_MAX_ITEMS {
+                    return Err(too_many(Argument::Entity, count));
+                }
+                let entities = Entities::joined(names);
+                if entities.iter().count() != count as usize {
+                    return Err(Error::invalid(
+                        Argument::Entity,
+                        "contains a NUL character; names cannot",
+                    ));
+                }
+                Some(Subject::Latest(entities))
+            }
             spec_kind::DELETIONS => Some(Subject::Deletions),
             _ => None,
         })

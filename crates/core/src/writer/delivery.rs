@@ -75,7 +75,7 @@ impl Delivery {
             queue.announce(true);
         }
         let mut current: Option<SinkOutcomes> = None;
-        let (mut appends, mut bytes) = (0, 0);
+        let (mut appends, mut bytes, mut served) = (0, 0, Vec::new());
         for outcome in self.outcomes.drain(..) {
             let Some(one) = self.outstanding.pop_front() else {
                 break;
@@ -89,6 +89,7 @@ impl Delivery {
                 _ => {
                     if let Some((sink, outcomes)) = current.take() {
                         sink.deliver(outcomes);
+                        served.push(sink);
                     }
                     current = Some((one.sink, vec![(one.sequence, outcome)]));
                 }
@@ -97,6 +98,10 @@ impl Delivery {
         queue.note_outcomes(appends, bytes);
         if let Some((sink, outcomes)) = current {
             sink.deliver(outcomes);
+            sink.wake();
+        }
+        for sink in served {
+            sink.wake();
         }
         for request in self.requests.drain(..) {
             request.answer(Ok(()));

@@ -2,13 +2,15 @@
 //! conditions, the highest position. `Append::decode` has checked the arguments and their limits. Any
 //! verdict takes effect only when everything that it depends on is released.
 
+use smallvec::SmallVec;
+
 use super::heads::WriterHead;
 use super::marks::find_marked;
 use super::queue::Receipt;
 use super::sequencer::{Sequencer, Verdict};
 use crate::chain::MetadataKind;
 use crate::error::{Argument, Error, Expected, Result};
-use crate::filter::{Coordinates, Filter};
+use crate::filter::{Coordinates, Filter, Pattern};
 use crate::format::forgetting::Forgetting;
 use crate::index::{ANY_ENTITY, EntityHead};
 use crate::json::is_json;
@@ -20,6 +22,9 @@ use crate::submission::Append;
 /// A group takes no further append beyond this size, so that callers do not wait for too many
 /// others.
 const GROUP_BYTES: u64 = 4 << 20;
+
+/// Entities of an append's conditions up to which their heads are looked at. They stay in memory.
+const FEW_ENTITIES: usize = 16;
 
 impl Sequencer {
     /// Judges one append, with what it hides from readers or shows again. It leaves no trace unless
@@ -38,7 +43,8 @@ impl Sequencer {
             return Ok(Verdict::CommitFirst);
         }
         let given_ids = append.events.first().is_some_and(|event| event.id.is_some());
-        if given_ids || !append.unless.is_empty() {
+        let needs_search = !append.unless.is_empty() && !self.hold_by_heads(append)?;
+        if given_ids || needs_search {
             self.index_group();
         }
         let view = self.sequenced_view();
@@ -53,7 +59,9 @@ impl Sequencer {
             IdSearch::InGroup => return Ok(Verdict::CommitFirst),
         }
         let slots = self.check_expected(append, &view)?;
-        self.check_conditions(append, &view)?;
+        if needs_search {
+            self.check_conditions(append, &view)?;
+        }
         if append.events.is_empty() && forgetting.is_none() {
             return Ok(Verdict::NothingToWrite(receipt(append, 0, Vec::new(), false)));
         }
@@ -234,6 +242,36 @@ impl Sequencer {
         }
         let actual = head.next_visible_after(added).checked_sub(1);
         Err(Error::WrongExpectedVersion { entity: entity.to_owned(), expected, actual, index })
+    }
+
+    /// Whether the heads alone show that all conditions hold: each filter names whole entities, and none of
+    /// these has an event after the condition's position. A search takes longer than the rest of the append.
+    fn hold_by_heads(&mut self, append: &Append<'_>) -> Result<bool> {
+        let end = self.group.base + self.group.count();
+        let mut named = SmallVec::<[(&str, u64); FEW_ENTITIES]>::new();
+        for condition in &append.unless {
+            let from = condition.after.map_or(0, |after| after + 1);
+            if from > end || condition.filters.is_empty() {
+                return Ok(false);
+            }
+            for filter in &condition.filters {
+                let Some(patterns) = &filter.entity else { return Ok(false) };
+                for pattern in patterns {
+                    match pattern {
+                        Pattern::Exact(name) if named.len() < FEW_ENTITIES => {
+                            named.push((name, from));
+                        }
+                        _ => return Ok(false),
+                    }
+                }
+            }
+        }
+        let written = View::new(self.shared.layout(), self.group.base, false);
+        let slots = self.heads.slots(named.iter().map(|(name, _)| *name), &written)?;
+        let heads = slots.iter().map(|slot| self.heads.get(*slot));
+        Ok(heads
+            .zip(&named)
+            .all(|(head, (_, from))| head.next_version == 0 || head.position < *from))
     }
 
     /// Fails if an event after a condition's position matches it.

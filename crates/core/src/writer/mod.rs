@@ -28,6 +28,7 @@ mod rotate;
 mod sequencer;
 mod spin;
 mod times;
+mod waiter;
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -54,6 +55,8 @@ pub use queue::{Outcome, OutcomeSink, Receipt};
 use queue::{Queue, Ticket, WakeReason, Work};
 use release::{LazyReleaseLock, Release};
 use sequencer::Sequencer;
+use waiter::Gate;
+pub(crate) use waiter::Waiter;
 
 /// Bytes of submissions that one thread takes at a time. They fill a large group, and the other
 /// thread can build the next one from the rest.
@@ -261,6 +264,11 @@ impl Writer {
         self.keeper.list_rewritten(&segment.header)?;
         self.release.lock().store_published(false);
         Ok(())
+    }
+
+    /// The gate for a caller who is about to wait for an outcome.
+    pub(crate) fn gate(&self) -> Arc<Gate> {
+        self.queue.gate()
     }
 
     /// Queues a request to sync all that was submitted before.

@@ -2,7 +2,7 @@
 //! outcomes that come back.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Instant;
 
@@ -10,6 +10,7 @@ use parking_lot::{Condvar, Mutex};
 
 use super::announced::Announced;
 use super::spin::yield_once;
+use super::waiter::Gate;
 use crate::error::{Argument, Error, Result};
 use crate::format::forgetting::Forgetting;
 
@@ -44,6 +45,9 @@ pub type Outcome = Result<Receipt>;
 pub trait OutcomeSink: Send + Sync + std::fmt::Debug {
     /// Takes the outcomes of a group, each with the sequence number that came with the append.
     fn deliver(&self, outcomes: Vec<(u32, Outcome)>);
+
+    /// Called when all sinks have had the outcomes of a group.
+    fn wake(&self) {}
 
     /// Whether a submission answers each delivery, if only an empty one. A group that is to be
     /// synced then waits a moment for it.
@@ -151,6 +155,9 @@ pub(crate) struct Queue {
     is_draining: AtomicBool,
     /// There is work, or the queue is closing.
     ready: AtomicBool,
+    /// The gates of the groups that are open or being released, and the number of groups so far.
+    gates: [Arc<Gate>; 4],
+    groups: AtomicUsize,
 }
 
 impl Queue {
@@ -162,6 +169,8 @@ impl Queue {
             announced: Announced::default(),
             is_draining: AtomicBool::new(false),
             ready: AtomicBool::new(false),
+            gates: Default::default(),
+            groups: AtomicUsize::new(0),
         }
     }
 
@@ -270,6 +279,7 @@ impl Queue {
         // Work that comes from here on wakes another thread; earlier work is seen under the lock.
         self.is_draining.store(false, Ordering::Release);
         let taken = self.pop(most_bytes);
+        self.groups.fetch_add(1, Ordering::Relaxed);
         if self.ready.load(Ordering::Acquire) {
             self.changed.notify_one();
         }
@@ -293,6 +303,12 @@ impl Queue {
             self.ready.store(state.closing, Ordering::Release);
         }
         taken
+    }
+
+    /// The gate of the group that takes the next append.
+    pub(super) fn gate(&self) -> Arc<Gate> {
+        let nth = self.groups.load(Ordering::Relaxed) % self.gates.len();
+        self.gates.get(nth).cloned().unwrap_or_default()
     }
 
     pub(super) fn is_empty(&self) -> bool {

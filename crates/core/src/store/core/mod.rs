@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::error::{Argument, AtPath, Damage, Error, Result};
 use crate::event::NewEvent;
@@ -19,12 +19,12 @@ use crate::log::{DeletionCopy, Reached, Shared, View};
 use crate::node::change::Commit;
 use crate::node::{Basis, Decision, NodePart};
 use crate::progress::OpenProgress;
-use crate::query::{Read, ReadSpec, Source, Verification};
+use crate::query::{Read, ReadSpec, Source, Subject, Verification};
 use crate::recovery::{Lock, Recovery};
 use crate::submission::{Append, AppendOptions, SubmissionBuilder};
 use crate::tracker::Tracker;
 use crate::upkeep;
-use crate::writer::{Outcome, OutcomeSink, Receipt, Writer};
+use crate::writer::{OutcomeSink, Receipt, Waiter, Writer};
 
 /// Figures of a store.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -119,6 +119,10 @@ impl Core {
         }
     }
 
+    fn waiter(&self) -> Arc<Waiter> {
+        Waiter::at(self.writer.as_ref().map(|writer| writer.gate()).unwrap_or_default())
+    }
+
     /// Refuses appends to a store without a writer.
     fn refuse(&self, submission: &[u8], sink: &dyn OutcomeSink) -> Result<()> {
         let parts = crate::submission::split(submission)
@@ -144,7 +148,7 @@ impl Core {
     }
 
     pub(crate) fn append_packed(&self, submission: Vec<u8>) -> Result<Receipt> {
-        let waiter = Arc::new(Waiter::default());
+        let waiter = self.waiter();
         let sink = Arc::clone(&waiter) as Arc<dyn OutcomeSink>;
         self.shared.check_open()?;
         match self.working_writer()? {
@@ -179,8 +183,10 @@ impl Core {
 
     pub(crate) fn read(&self, spec: ReadSpec) -> Result<Read> {
         self.shared.check_open()?;
-        if let crate::query::Subject::Stream(entity) = &spec.subject {
-            check_entity(entity)?;
+        match &spec.subject {
+            Subject::Stream(entity) => check_entity(entity)?,
+            Subject::Latest(entities) => entities.iter().try_for_each(check_entity)?,
+            _ => {}
         }
         Ok(Read::new(Arc::clone(&self.shared), self.tracker.clone(), spec))
     }
@@ -227,7 +233,7 @@ impl Core {
         if self.is_node() {
             return self.decide(Decision::Forget { forgetting, append, basis });
         }
-        let waiter = Arc::new(Waiter::default());
+        let waiter = self.waiter();
         let sink = Arc::clone(&waiter) as Arc<dyn OutcomeSink>;
         self.shared.check_open()?;
         match self.working_writer()? {
@@ -252,7 +258,7 @@ impl Core {
 
     /// Waits until a node has applied a decision.
     pub(crate) fn decide(&self, decision: Decision) -> Result<Receipt> {
-        let waiter = Arc::new(Waiter::default());
+        let waiter = self.waiter();
         let backlog = self.writer.as_ref().and_then(|writer| writer.backlog());
         backlog.ok_or(Error::Closed)?.add_decision(decision, &(Arc::clone(&waiter) as _))?;
         waiter.wait()
@@ -352,34 +358,6 @@ impl Drop for Core {
 
 pub(super) fn check_entity(entity: &str) -> Result<()> {
     crate::event::check_name(entity, crate::limits::ENTITY_MAX_BYTES, || Argument::Entity)
-}
-
-/// Waits for the outcome of one append.
-#[derive(Debug, Default)]
-struct Waiter {
-    outcome: Mutex<Option<Outcome>>,
-    changed: Condvar,
-}
-
-impl Waiter {
-    fn wait(&self) -> Outcome {
-        let mut outcome = self.outcome.lock();
-        loop {
-            match outcome.take() {
-                Some(outcome) => return outcome,
-                None => self.changed.wait(&mut outcome),
-            }
-        }
-    }
-}
-
-impl OutcomeSink for Waiter {
-    fn deliver(&self, outcomes: Vec<(u32, Outcome)>) {
-        if let Some((_, outcome)) = outcomes.into_iter().next() {
-            *self.outcome.lock() = Some(outcome);
-            self.changed.notify_all();
-        }
-    }
 }
 
 /// A packed append without events.

@@ -1,0 +1,128 @@
+// The program behind `npm run bench:beside`. It runs the benchmarks of this clone with this build and with that of another
+// clone, in alternating rounds, and so shows what has become slower.
+import { execFileSync } from 'node:child_process'
+import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { parseArgs } from 'node:util'
+import { describeRun, type Header } from '../machine.js'
+import {
+  inNewFolder,
+  inProject,
+  resultsFolder,
+  run,
+  storesFolder,
+  wholeNumber,
+} from '../options.js'
+import { besideTable } from '../report/beside.js'
+import { type Row, runPair } from './pair.js'
+
+const usage = `Usage: npm run bench:beside -- --with CLONE [options]
+
+  --with CLONE      another clone, after "npm ci && npm run build -- --release" there
+  --program NAME    only this one of compare, follow, keep and engines; the rows of the others stay
+  --only TEXT       of compare, only measurements whose names contain it; the other rows stay
+  --rounds N        rounds of each measurement (default: 9)
+  --results FOLDER  where the results are written (default: benchmark/results)`
+
+/** The sizes are smaller than those of the programs alone, because many short rounds tell more than few long ones. */
+const PROGRAMS = {
+  compare: ['--events', '200000', '--entities', '1000000'],
+  follow: ['--events', '200000'],
+  keep: ['--events', '200000'],
+  engines: [],
+} as const
+type Name = keyof typeof PROGRAMS
+
+export interface Beside extends Header {
+  readonly commit: string
+  readonly rows: readonly (Row & { readonly program: Name })[]
+}
+
+/** Puts a folder of this clone beside its namesake in the other one, where it finds that one's engine. */
+function copyTo(clone: string, path: string): string {
+  const copy = join(clone, `${path}-beside`)
+  rmSync(copy, { recursive: true, force: true })
+  cpSync(inProject(path), copy, { recursive: true, filter: (from) => !from.endsWith('target') })
+  return copy
+}
+
+function buildEngines(source: string, program: string): string {
+  const target = inProject('benchmark/engines/target')
+  const words = ['--release', '--manifest-path', join(source, 'Cargo.toml'), '--target-dir', target]
+  execFileSync('cargo', ['build', '--quiet', ...words], { stdio: 'inherit' })
+  cpSync(join(target, 'release/tetralog-engines'), program)
+  return program
+}
+
+function commandsOf(
+  name: Name,
+  clone: string,
+  folder: string,
+  words: readonly string[],
+): [string[], string[]] {
+  if (name === 'engines') {
+    const rounds = words[words.indexOf('--rounds') + 1] as string
+    const then = buildEngines(copyTo(clone, 'benchmark/engines'), join(folder, 'engines-then'))
+    const now = buildEngines(inProject('benchmark/engines'), join(folder, 'engines-now'))
+    return [
+      [now, rounds],
+      [then, rounds],
+    ]
+  }
+  const command = (benchmark: string): string[] => [
+    ...[process.execPath, '--expose-gc', join(benchmark, name, 'main.js'), ...PROGRAMS[name]],
+    ...[...words, '--results', folder, '--folder', folder],
+  ]
+  return [command(inProject('dist/benchmark')), command(copyTo(clone, 'dist/benchmark'))]
+}
+
+await run(async () => {
+  const text = { type: 'string' } as const
+  const { values } = parseArgs({
+    options: {
+      with: text,
+      program: text,
+      only: text,
+      rounds: text,
+      results: text,
+      help: { type: 'boolean' },
+    },
+  })
+  if (values.help || values.with === undefined) return console.log(usage)
+  const {
+    only,
+    program = only === undefined ? undefined : 'compare',
+    results = resultsFolder,
+  } = values
+  const names = (Object.keys(PROGRAMS) as Name[]).filter((name) => name === (program ?? name))
+  if (names.length === 0) throw new Error(`There is no program "${program}".`)
+  const clone = resolve(values.with)
+  const commit = execFileSync('git', ['-C', clone, 'rev-parse', '--short=7', 'HEAD'], {
+    encoding: 'utf8',
+  }).trim()
+  const words = [
+    '--rounds',
+    `${wholeNumber('--rounds', values.rounds ?? '9')}`,
+    ...(only === undefined ? [] : ['--only', only]),
+  ]
+  const file = join(results, 'beside.json')
+  mkdirSync(results, { recursive: true })
+  for (const name of names) {
+    await inNewFolder(storesFolder, 'beside', async (folder) => {
+      const header = describeRun(folder)
+      const fresh = (await runPair(...commandsOf(name, clone, folder, words))).map((row) => ({
+        program: name,
+        ...row,
+      }))
+      const before: Beside | undefined = existsSync(file)
+        ? JSON.parse(readFileSync(file, 'utf8'))
+        : undefined
+      const keyOf = (row: Beside['rows'][number]): string =>
+        `${row.program}\n${row.measurement}\n${row.contender}`
+      const all = [...(before?.commit === commit ? before.rows : []), ...fresh]
+      const rows = [...new Map(all.map((row) => [keyOf(row), row])).values()]
+      writeFileSync(file, `${JSON.stringify({ ...header, commit, rows } satisfies Beside)}\n`)
+      console.log(besideTable({ ...header, commit, rows: fresh }))
+    })
+  }
+})

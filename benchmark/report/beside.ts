@@ -1,0 +1,36 @@
+// The table of this build beside another one.
+import type { Beside } from '../beside/main.js'
+import { formatShort } from '../format.js'
+import { median } from '../measurement.js'
+import { describeRun, type Row, table } from './tables.js'
+
+/** A row whose median ratio is below this has become slower. */
+const LEAST = 0.95
+
+export function besideTable(beside: Beside): string {
+  const rows = beside.rows.map(
+    ({ program, measurement, contender, unit, now, then, ratios }): Row => {
+      const sorted = ratios.toSorted((one, other) => one - other)
+      const quartile = (share: number): string =>
+        (sorted[Math.round((sorted.length - 1) * share)] ?? 0).toFixed(2)
+      const ratio = median(ratios).toFixed(2)
+      const figures = [`${formatShort(now)} ${unit}`, formatShort(then)]
+      return [
+        `${program}: ${measurement}`,
+        contender,
+        ...figures,
+        Number(ratio) < LEAST ? `**${ratio}**` : ratio,
+        `${quartile(0.25)} to ${quartile(0.75)}`,
+      ]
+    },
+  )
+  const names = [
+    '',
+    '',
+    'this build',
+    `\`${beside.commit}\``,
+    'times as good',
+    'middle half of the rounds',
+  ]
+  return [describeRun(beside), table(names, rows)].join('\n\n')
+}

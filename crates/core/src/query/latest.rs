@@ -1,0 +1,65 @@
+//! Finds the newest events of several entities. They are looked up together, so that waits for memory overlap.
+
+use std::sync::Arc;
+
+use super::hit::Hit;
+use crate::error::Result;
+use crate::log::View;
+
+/// Entities that are looked up together.
+const TOGETHER: usize = 128;
+
+/// The names of some entities, in one string.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Entities(Arc<str>);
+
+impl Entities {
+    /// Takes names with a NUL between each two.
+    pub fn joined(names: &str) -> Self {
+        Self(names.into())
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &str> {
+        self.0.split('\0')
+    }
+}
+
+/// The newest event of each entity that has one, in the order of the names.
+#[derive(Debug)]
+pub(super) struct Latest {
+    entities: Entities,
+    /// Offset of the first name that was not looked up.
+    at: usize,
+    /// Positions that were found, the next one last.
+    found: Vec<u64>,
+}
+
+impl Latest {
+    pub(super) fn new(entities: Entities) -> Self {
+        Self { entities, at: 0, found: Vec::new() }
+    }
+
+    /// Begins again, because an entity whose event is hidden by now may have an older one.
+    pub(super) fn rewind(&mut self) {
+        self.at = 0;
+        self.found.clear();
+    }
+
+    pub(super) fn next(&mut self, view: &View) -> Result<Option<Hit>> {
+        while self.found.is_empty()
+            && let Some(rest) = self.entities.0.get(self.at..)
+        {
+            let names: Vec<&str> = rest.split('\0').take(TOGETHER).collect();
+            let mut found = Vec::with_capacity(names.len());
+            for (name, head) in names.iter().zip(view.heads_of(&names)?).rev() {
+                let newest = head.map(|head| view.newest_up_to(name, head)).transpose()?;
+                found.extend(newest.flatten().map(|newest| newest.position));
+            }
+            self.found = found;
+            self.at += names.iter().map(|name| name.len() + 1).sum::<usize>();
+        }
+        let Some(position) = self.found.pop() else { return Ok(None) };
+        let (part, local) = view.locate(position).ok_or_else(|| view.hole_error(position))?;
+        Ok(Some(Hit { part, local, check: false }))
+    }
+}
