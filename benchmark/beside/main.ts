@@ -62,11 +62,11 @@ function commandsOf(
 ): [string[], string[]] {
   if (name === 'engines') {
     const rounds = words[words.indexOf('--rounds') + 1] as string
-    const then = buildEngines(copyTo(clone, 'benchmark/engines'), join(folder, 'engines-then'))
+    const before = buildEngines(copyTo(clone, 'benchmark/engines'), join(folder, 'engines-before'))
     const now = buildEngines(inProject('benchmark/engines'), join(folder, 'engines-now'))
     return [
       [now, rounds],
-      [then, rounds],
+      [before, rounds],
     ]
   }
   const command = (benchmark: string): string[] => [

@@ -6,8 +6,8 @@ const values = (unit: string, ...numbers: number[]) =>
 
 test('a higher rate and a lower time are both better, round by round', () => {
   const now = [...values('events/s', 20, 30), ...values('ms', 1, 8), ...values('KiB', 1)]
-  const then = [...values('events/s', 10, 60), ...values('ms', 4, 4)]
-  expect(rowsOf(now, then).map(({ unit, ratios }) => [unit, ratios])).toEqual([
+  const before = [...values('events/s', 10, 60), ...values('ms', 4, 4)]
+  expect(rowsOf(now, before).map(({ unit, ratios }) => [unit, ratios])).toEqual([
     ['events/s', [2, 0.5]],
     ['ms', [4, 0.5]],
   ])

@@ -9,7 +9,7 @@ import { TURNS, type Value } from './turns.js'
 export interface Row extends Omit<Value, 'value'> {
   /** The medians of this build and of the other one. */
   readonly now: number
-  readonly then: number
+  readonly before: number
   /** How many times as good this build was in each round. */
   readonly ratios: readonly number[]
 }
@@ -51,8 +51,8 @@ function start([program = '', ...words]: readonly string[]) {
 }
 
 /** Gives a row for each contender that both programs have. */
-export async function runPair(now: readonly string[], then: readonly string[]): Promise<Row[]> {
-  const sides = [new Side(now), new Side(then)] as const
+export async function runPair(now: readonly string[], before: readonly string[]): Promise<Row[]> {
+  const sides = [new Side(now), new Side(before)] as const
   try {
     while (sides.some(({ hasEnded }) => !hasEnded)) {
       // By chance, because any fixed order would give some contender the same one in every round.
@@ -65,17 +65,17 @@ export async function runPair(now: readonly string[], then: readonly string[]): 
   return rowsOf(sides[0].values, sides[1].values)
 }
 
-export function rowsOf(now: readonly Value[], then: readonly Value[]): Row[] {
+export function rowsOf(now: readonly Value[], before: readonly Value[]): Row[] {
   const keyOf = ({ measurement, contender }: Value): string => `${measurement}\n${contender}`
   return [...new Map(now.map((one) => [keyOf(one), one]))].flatMap(
     ([key, { value: _, ...row }]) => {
       const of = (all: readonly Value[]): number[] =>
         all.filter((one) => keyOf(one) === key).map(({ value }) => value)
-      const [own, other] = [of(now), of(then)]
+      const [own, other] = [of(now), of(before)]
       if (own.length !== other.length) return []
       const ratio = (value: number, nth: number): number =>
         (value / (other[nth] as number)) ** (row.unit.endsWith('/s') ? 1 : -1)
-      return { ...row, now: median(own), then: median(other), ratios: own.map(ratio) }
+      return { ...row, now: median(own), before: median(other), ratios: own.map(ratio) }
     },
   )
 }

@@ -9,12 +9,12 @@ const LEAST = 0.95
 
 export function besideTable(beside: Beside): string {
   const rows = beside.rows.map(
-    ({ program, measurement, contender, unit, now, then, ratios }): Row => {
+    ({ program, measurement, contender, unit, now, before, ratios }): Row => {
       const sorted = ratios.toSorted((one, other) => one - other)
       const quartile = (share: number): string =>
         (sorted[Math.round((sorted.length - 1) * share)] ?? 0).toFixed(2)
       const ratio = median(ratios).toFixed(2)
-      const figures = [`${formatShort(now)} ${unit}`, formatShort(then)]
+      const figures = [`${formatShort(now)} ${unit}`, formatShort(before)]
       return [
         `${program}: ${measurement}`,
         contender,

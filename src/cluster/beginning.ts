@@ -79,7 +79,7 @@ async function putFirst(journal: Journal, author: string, beginning: Beginning):
 }
 
 const BEGAN_LATER = (events: number): string =>
-  `begins after ${events === 0 ? 'some values' : `${events} events`} that only the nodes have`
+  `began when the store had ${events === 0 ? 'values' : 'events'} already, which only the nodes have`
 
 /** Gives the store that an empty directory has to become. It is a new one if the journal is empty. */
 export async function originOf(journal: Journal): Promise<NativeOrigin> {

@@ -16,7 +16,7 @@ import { fromNative } from '../engine/errors.js'
 import type { Info } from '../lifecycle/info.js'
 import type { WritingStore } from '../lifecycle/parts.js'
 import { watched } from '../lifecycle/watch.js'
-import { now, parseJson, wait } from '../platform.js'
+import { emitWarning, now, parseJson, wait } from '../platform.js'
 import type { Journal } from '../types.js'
 import { beginAnew, describe, findPlace, type Joining, originOf, patiently } from './beginning.js'
 import { Cluster } from './cluster.js'
@@ -63,8 +63,9 @@ export async function joinCluster(
   const directory = resolve(open.path as string)
   const journal = new GuardedJournal(given.journal, given.timeoutMs)
   let cluster: Cluster | undefined
-  const native = open.addon.node(() => cluster?.node.notify())
+  let native: NativeNode | undefined
   try {
+    native = open.addon.node(() => cluster?.node.notify())
     const own = { journal, native, directory, store: open.info.id, id: await nodeIdOf(directory) }
     const saved =
       savedOf(await native.resume()) ??
@@ -75,15 +76,33 @@ export async function joinCluster(
     await members.load()
     cluster = new Cluster(open, own, saved, members, given)
   } catch (error) {
-    native.stop()
+    native?.stop()
     await journal.close()
-    throw fromNative(error)
+    if (open.info.damage.length === 0) throw fromNative(error)
+    return leaveDamaged(open, directory, journal)
   }
   open.cluster = cluster
   open.holders.among(cluster)
   open.retention.isFit = () => cluster.isFit()
   open.shutdown.add('node', () => cluster.leave())
   await caughtUp(cluster, open.addon, watching)
+}
+
+/** Lets a damaged node be read, like any damaged store, and says that it stands still. */
+function leaveDamaged(open: WritingStore, directory: string, { label = '' }: Journal): void {
+  const message = `The copy in ${directory} is damaged, so it gets no new events: make this node anew with 'tetralog clone', or try Store.repair().`
+  const problem = { reason: 'local', message } as const
+  open.damagedNode = {
+    node: '',
+    journal: label,
+    item: 0,
+    lag: 0,
+    lagMs: 0,
+    writer: undefined,
+    nodes: [],
+    problem,
+  }
+  emitWarning(message, { type: 'TetralogWarning', code: 'TETRALOG_JOURNAL' })
 }
 
 /** Waits for the node's first report, which it puts when it has all items, as long as it comes further. */

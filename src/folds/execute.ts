@@ -104,11 +104,33 @@ async function decideUntilStored<S, E extends EventType>(
 ): Promise<Placed<S> & { readonly receipt: Receipt | undefined }> {
   const bounds = signal === undefined ? {} : { signal }
   const entity = input instanceof EntityInput ? input.entity : undefined
-  const first = purpose && (await receiptFor(open.session, purpose, entity))
-  if (first) return { ...(await loadState(open, fold, input, bounds, partial)), receipt: first }
-  for (let attempt = 1; ; attempt++) {
-    const loaded = await loadState(open, fold, input, bounds, partial)
-    const events = decided(await unlessAborted(decide(loaded.state, loaded.place), signal), entity)
+  const load = () => loadState(open, fold, input, bounds, partial)
+  const earlier = () => purpose && receiptFor(open.session, purpose, entity)
+  const first = await earlier()
+  if (first) return { ...(await load()), receipt: first }
+  // Nobody judges a decision that appends nothing. On a node it counts only if the copy had all that was stored before the call.
+  let catchUp = open.session.catchUp
+  const isStale = async ({ place }: Placed<S>): Promise<boolean> => {
+    const once = catchUp
+    catchUp = undefined
+    if (once === undefined || signal?.aborted) return false
+    await unlessAborted(once(), signal)
+    return (await load()).place !== place || Boolean(await earlier())
+  }
+  for (let attempt = 1, isAgain = false; ; attempt += isAgain ? 0 : 1) {
+    const done = isAgain ? await earlier() : undefined
+    const loaded = await load()
+    if (done) return { ...loaded, receipt: done }
+    let events: readonly unknown[]
+    try {
+      events = decided(await unlessAborted(decide(loaded.state, loaded.place), signal), entity)
+    } catch (error) {
+      isAgain = catchUp !== undefined && (await isStale(loaded))
+      if (isAgain) continue
+      throw error
+    }
+    isAgain = events.length === 0 && catchUp !== undefined && (await isStale(loaded))
+    if (isAgain) continue
     if (events.length === 0) return { ...loaded, receipt: undefined }
     signal?.throwIfAborted()
     // A store that closes waits for the answer, or refuses the events.

@@ -61,14 +61,14 @@ export async function openDirectory(
   return open
 }
 
-/** Lets a store that was opened as a node follow its journal, or closes it. One that is damaged can only be read. */
+/** Lets a store that was opened as a node follow its journal, or closes it. */
 export async function becomeNode(
   open: WritingStore,
   node: NodeSettings,
   watching: Watching,
 ): Promise<void> {
   try {
-    if (open.info.isNode) await joinCluster(open, node, watching)
+    await joinCluster(open, node, watching)
   } catch (error) {
     await closeStore(open).catch(() => {})
     throw error

@@ -12,6 +12,7 @@ import type { Time } from '../loop/time.js'
 import type { Session } from '../read/session.js'
 import type { StateKey } from '../state/saved-states.js'
 import type { StateLog } from '../state/state-log.js'
+import type { ClusterStats } from '../types.js'
 import type { Submissions } from '../writer/submissions.js'
 import type { Writer } from '../writer/writer.js'
 import type { StoreInfo } from './info.js'
@@ -65,4 +66,6 @@ export interface WritingStore extends OpenStore {
   readonly submissions: Submissions
   /** Set if the store is a node. */
   cluster?: Cluster
+  /** The figures of a node that was damaged when it was opened, and so has no `cluster`. */
+  damagedNode?: ClusterStats
 }

@@ -48,8 +48,8 @@ export async function openShared(
     joinsAny,
   )
   try {
-    const { isNode, readOnly } = parseJson(link.info) as Info
-    if (node !== undefined && !isNode && !readOnly) throw withoutJournal(directory)
+    const { isNode } = parseJson(link.info) as Info
+    if (node !== undefined && !isNode) throw withoutJournal(directory)
     const queue = new AppendQueue(options.maxPayloadBytes, path, schemas)
     const reading = { ...options, readOnly: true }
     const reader = await openEngine({ signal, onProgress }, (opening) =>

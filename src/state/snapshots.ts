@@ -39,7 +39,8 @@ export function snapshotsOf(open: OpenStore): Snapshots {
         madeBy: 'program' as const,
       }
       const bytes = encodeSnapshot(saved)
-      const event = await streamReading(session, of, { from: saved.version, limit: 1 }).first()
+      const read = () => streamReading(session, of, { from: saved.version, limit: 1 }).first()
+      const event = (await read()) ?? (await session.catchUp?.().then(read))
       if (event === undefined) {
         const problem = `is ${saved.version}, but '${of}' has no event of this version`
         throw invalidArgument('snapshot.version', problem)

@@ -70,9 +70,12 @@ export const WRITER_CALLS = {
     lasts: 'long',
     run: async ({ cluster }, _: undefined) => cluster?.node.catchUp(),
   },
-  cluster: { right: 'read', run: async ({ cluster }, _: undefined) => cluster?.stats() },
+  cluster: {
+    right: 'read',
+    run: async ({ cluster, damagedNode }, _: undefined) => cluster?.stats() ?? damagedNode,
+  },
   forward: { right: 'admin', run: (open, given: Forwarded) => clusterOf(open).judge(given) },
-  savedPlace: { right: 'read', run: async (open, _: undefined) => clusterOf(open).savedPlace },
+  savedPlace: { right: 'read', run: async ({ cluster }, _: undefined) => cluster?.savedPlace },
   noteBackup: {
     right: 'admin',
     run: (open, place: Cluster['savedPlace']) => clusterOf(open).noteBackup(place),
@@ -101,10 +104,13 @@ export const WRITER_CALLS = {
   unforget: { right: 'admin', lasts: 'long', decides: true, run: unforgetHere },
   compact: { right: 'admin', lasts: 'long', decides: true, run: compactHere },
   setRule: {
-    decides: true,
     right: 'admin',
     lasts: 'long',
-    run: ({ retention }, rule: CheckedRule) => retention.set(retentionRule(rule)),
+    async run({ retention, cluster }, rule: CheckedRule) {
+      // Programs set their rules at each start, also while the journal is away. A rule that is there as it is needs none.
+      if (cluster?.node.failure === undefined) await cluster?.node.catchUp()
+      await retention.set(retentionRule(rule))
+    },
   },
   deleteRule: {
     decides: true,

@@ -5,7 +5,7 @@ mod builder;
 mod lending;
 
 pub use builder::SubmissionBuilder;
-pub(crate) use lending::{Stamping, is_repeated, lend};
+pub(crate) use lending::{Stamping, as_repeated, is_repeated, lend};
 
 use crate::chain::MetadataKind;
 use crate::codec::{Reader, f64_at, u8_at, u16_at, u32_at};

@@ -294,6 +294,21 @@ fn an_append_that_was_lent_is_stored_once_by_whichever_node_is_first() {
 }
 
 #[test]
+fn an_append_that_its_lender_has_refused_is_not_stored_by_the_other_node() {
+    let (one, other) = (Member::new(), Member::new());
+    let exists = AppendOptions { expected: Some(Expected::Exists), ..AppendOptions::default() };
+    one.submit(&[event("a", "f", b"late")], &exists);
+    let lent = one.store.node().unwrap().lend();
+    one.store.node().unwrap().take_back(Vec::new());
+    one.add("a", b"first");
+    one.put(&[&other]);
+    assert_eq!(one.codes(), ["ERR_WRONG_EXPECTED_VERSION", "ok"]);
+    other.store.submit(lent, Arc::clone(&other.outcomes) as _, false).unwrap();
+    other.put(&[&one]);
+    assert_eq!(one.store.head().unwrap(), Some(0));
+}
+
+#[test]
 fn work_that_is_given_up_is_unknown_only_if_it_was_in_an_item() {
     let one = Member::new();
     one.add("a", b"1");

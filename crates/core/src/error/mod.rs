@@ -57,6 +57,8 @@ pub enum Written {
 pub enum JournalFault {
     /// The store is a node, and was opened as an ordinary one.
     Missing,
+    /// An append was refused on another node, whose answer was lost.
+    Away,
     /// The log has more than the journal.
     Shortened,
     /// A change does not follow the log, or is damaged.
@@ -326,7 +328,10 @@ impl Error {
     /// again, or correct the call.
     pub fn is_retryable(&self) -> bool {
         match self {
-            Self::Locked { .. } | Self::Overloaded { .. } | Self::DiskFull { .. } => true,
+            Self::Locked { .. }
+            | Self::Overloaded { .. }
+            | Self::DiskFull { .. }
+            | Self::Journal { fault: JournalFault::Away, .. } => true,
             // The log may grow up to the position that a read asks for. A condition that was made
             // for another log stays wrong.
             Self::PositionAhead { condition, .. } => condition.is_none(),

@@ -116,6 +116,7 @@ impl Node<'_> {
 
     fn commit(self, commit: &Commit<'_>) -> Result<()> {
         let (own, end) = (self.writer.extent().0, commit.end());
+        self.writer.note_refused(&commit.refused);
         if commit.is_empty() {
             return Ok(());
         }

@@ -68,9 +68,12 @@ pub(crate) struct Commit<'a> {
     pub(crate) links: Links,
     pub(crate) events: Vec<Decided<'a>>,
     pub(crate) forgetting: Option<Forgetting>,
+    /// Marks of repeated appends that were refused. Another node may still have the original, and must not store it.
+    pub(crate) refused: Vec<u64>,
 }
 
 impl<'a> Commit<'a> {
+    /// Whether it has nothing for the log.
     pub(crate) fn is_empty(&self) -> bool {
         self.events.is_empty() && self.forgetting.is_none()
     }
@@ -98,6 +101,10 @@ impl<'a> Commit<'a> {
         put_varint(&mut out, self.events.len() as u64);
         out.extend_from_slice(&events);
         put_bytes(&mut out, &self.forgetting.as_ref().map(Forgetting::encode).unwrap_or_default());
+        put_varint(&mut out, self.refused.len() as u64);
+        for mark in &self.refused {
+            put_varint(&mut out, *mark);
+        }
         out
     }
 
@@ -110,9 +117,10 @@ impl<'a> Commit<'a> {
             [] => None,
             bytes => Some(Forgetting::decode(bytes, start.events)?),
         };
+        let refused = read_list(reader, Reader::varint)?;
         let is_whole = events.last().is_none_or(|last| last.ends_append)
             && start.events.max(start.forgettings) <= crate::limits::POSITION_MAX;
-        is_whole.then_some(Self { start, recorded_us, links, events, forgetting })
+        is_whole.then_some(Self { start, recorded_us, links, events, forgetting, refused })
     }
 }
 

@@ -83,7 +83,7 @@ impl Node<'_> {
         let proposal = Proposal {
             change: change::finish(tried.commit, &values),
             taken: Lanes { appends, decisions: outcomes.len() - appends },
-            is_empty: tried.events == 0 && !tried.forgets && values.is_empty(),
+            is_empty: tried.is_empty && values.is_empty(),
             has_appends: tried.events > 0 && !tried.forgets,
             expires: tried.forgets
                 && forgetting.is_some_and(|one| matches!(one.removal, Removal::Expire(_))),

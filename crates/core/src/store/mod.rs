@@ -51,9 +51,9 @@ impl Store {
         self.core.shared.refuses_writes().is_some()
     }
 
-    /// Whether it commits through a journal. Calls that write may then wait for any time.
+    /// Whether it was opened as a node. Calls that write may then wait for any time.
     pub fn is_node(&self) -> bool {
-        self.core.is_node()
+        self.core.options().is_node
     }
 
     /// Whether the store follows a writer elsewhere. Its reads then begin with what that writer has

@@ -49,3 +49,11 @@ pub(crate) fn lend(bytes: &[u8], sequence: u32, stamping: &Stamping<'_>) -> Vec<
     set_length(&mut lent);
     lent
 }
+
+/// Copies a packed append that has a stamp, and says that it was sent before.
+pub(crate) fn as_repeated(bytes: &[u8]) -> Vec<u8> {
+    let mut repeated = bytes.to_vec();
+    let flags = u16_at(bytes, append::FLAGS) | append_flag::REPEATED;
+    patch(&mut repeated, append::FLAGS, &flags.to_le_bytes());
+    repeated
+}

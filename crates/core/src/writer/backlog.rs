@@ -14,7 +14,7 @@ use super::delivery::Delivery;
 use super::queue::{Outcome, OutcomeSink, Queue, Submission};
 use crate::error::{Error, Result};
 use crate::node::Decision;
-use crate::submission::{Stamping, is_repeated, lend};
+use crate::submission::{Stamping, as_repeated, is_repeated, lend};
 
 /// A piece of work.
 #[derive(Debug)]
@@ -57,8 +57,6 @@ struct Entry {
     task: Arc<Task>,
     stage: Stage,
     since: Instant,
-    /// Whether another node may have stored it.
-    may_be_written: bool,
     sink: Arc<dyn OutcomeSink>,
     sequence: u32,
     /// Its bytes in flight.
@@ -66,6 +64,11 @@ struct Entry {
 }
 
 impl Entry {
+    /// Whether another node may have stored it.
+    fn is_repeated(&self) -> bool {
+        matches!(&*self.task, Task::Append(Ok(bytes)) if is_repeated(bytes))
+    }
+
     fn is_waiting(&self) -> bool {
         matches!(self.stage, Stage::Waiting)
     }
@@ -165,18 +168,9 @@ impl Backlog {
                 (&mut entries.decisions, entries.decided, &[][..])
             };
             is_news |= !lane.back().is_some_and(Entry::is_waiting);
-            let (may_be_written, bytes) = (is_repeated(bytes), bytes.len() as u64);
+            let bytes = bytes.len() as u64;
             let (task, stage, sink) = (Arc::new(task), Stage::Waiting, Arc::clone(sink));
-            lane.push_back(Entry {
-                serial,
-                task,
-                stage,
-                since,
-                may_be_written,
-                sink,
-                sequence,
-                bytes,
-            });
+            lane.push_back(Entry { serial, task, stage, since, sink, sequence, bytes });
         }
         if let Some(wake) = entries.wake.as_ref().filter(|_| is_news) {
             wake();
@@ -285,7 +279,9 @@ impl Backlog {
         self.deliver(&mut entries);
         // What is left is judged in its order, so an append that the queue has refused waits too.
         for entry in entries.appends.iter_mut().take_while(|entry| !entry.is_waiting()) {
-            entry.may_be_written |= !matches!(*entry.task, Task::Append(Err(_)));
+            if let Task::Append(Ok(bytes)) = &*entry.task {
+                entry.task = Arc::new(Task::Append(Ok(as_repeated(bytes))));
+            }
             entry.stage = Stage::Waiting;
         }
     }
@@ -298,7 +294,7 @@ impl Backlog {
             let may_be_written = match &entry.stage {
                 Stage::Done(_) => continue,
                 Stage::Waiting | Stage::Judged(Err(_)) | Stage::Found(Err(_)) => {
-                    entry.may_be_written
+                    entry.is_repeated()
                 }
                 Stage::Judged(Ok(_)) | Stage::Found(Ok(_)) | Stage::Lent => true,
             };

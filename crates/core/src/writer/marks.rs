@@ -17,9 +17,31 @@ const REMEMBERED: usize = 1 << 16;
 pub(super) struct Marks {
     /// Marks of the open group, whose records cannot be read back.
     in_group: Vec<u64>,
-    /// Marks of appends that were stored by a repetition, the newer ones first. The original may still come,
+    /// Marks of appends that were stored by a repetition. The original may still come,
     /// over a connection that its sender has given up.
-    repeated: [HashSet<u64>; 2],
+    repeated: Recent,
+    /// The same for repetitions that any node has refused.
+    pub(super) refused: Recent,
+}
+
+/// The marks that were added last.
+#[derive(Debug, Default)]
+pub(super) struct Recent {
+    newer: HashSet<u64>,
+    older: HashSet<u64>,
+}
+
+impl Recent {
+    pub(super) fn add(&mut self, mark: u64) {
+        if self.newer.len() == REMEMBERED {
+            self.older = std::mem::take(&mut self.newer);
+        }
+        self.newer.insert(mark);
+    }
+
+    pub(super) fn has(&self, mark: u64) -> bool {
+        self.newer.contains(&mark) || self.older.contains(&mark)
+    }
 }
 
 impl Marks {
@@ -31,17 +53,13 @@ impl Marks {
     pub(super) fn add(&mut self, stamp: Stamp) {
         self.in_group.push(stamp.mark);
         if stamp.is_repeated {
-            let [newer, older] = &mut self.repeated;
-            if newer.len() == REMEMBERED {
-                *older = std::mem::take(newer);
-            }
-            newer.insert(stamp.mark);
+            self.repeated.add(stamp.mark);
         }
     }
 
     /// Whether an append may be stored already.
     pub(super) fn may_be_stored(&self, stamp: Stamp) -> bool {
-        stamp.is_repeated || self.repeated.iter().any(|marks| marks.contains(&stamp.mark))
+        stamp.is_repeated || self.repeated.has(stamp.mark)
     }
 
     pub(super) fn is_in_group(&self, stamp: Stamp) -> bool {

@@ -241,6 +241,13 @@ impl Writer {
         })
     }
 
+    /// Notes marks of appends that a node has refused.
+    pub(crate) fn note_refused(&self, marks: &[u64]) {
+        for mark in marks {
+            self.sequencer.lock().marks.refused.add(*mark);
+        }
+    }
+
     /// Writes what a node has decided.
     pub(crate) fn apply(&self, commit: &Commit<'_>) -> Result<()> {
         if let Some(forgetting) = &commit.forgetting {

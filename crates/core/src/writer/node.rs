@@ -15,6 +15,7 @@ use crate::index::{Part, Tail};
 use crate::limits::FRAME_MAX_BYTES;
 use crate::log::Layout;
 use crate::node::change::{Commit, Decided, Extent, Links};
+use crate::submission::Append;
 
 /// A group that is only tried. Its events are indexed in a tail that nobody but the judge sees.
 #[derive(Debug)]
@@ -52,6 +53,8 @@ pub(crate) struct Tried {
     pub(crate) commit: Vec<u8>,
     pub(crate) events: u64,
     pub(crate) forgets: bool,
+    /// Whether other nodes need not hear of it.
+    pub(crate) is_empty: bool,
 }
 
 impl Sequencer {
@@ -63,14 +66,29 @@ impl Sequencer {
         release: &mut LazyReleaseLock<'_>,
     ) -> Tried {
         self.begin_trial();
-        let outcomes = appends.iter().map_while(|append| {
-            let bytes = append.as_ref().map_err(Error::clone);
-            bytes.and_then(|bytes| self.try_append(bytes, forgetting, release)).transpose()
-        });
-        let outcomes = outcomes.collect();
+        let (mut outcomes, mut refused) = (Vec::new(), Vec::new());
+        for bytes in appends {
+            let outcome = bytes.clone().and_then(|bytes| self.admit(bytes)).and_then(|append| {
+                let Some(stamp) = append.stamp else {
+                    return self.try_append(&append, forgetting, release);
+                };
+                if self.marks.refused.has(stamp.mark) || refused.contains(&stamp.mark) {
+                    let reason =
+                        "a node has refused this append, and its answer was lost: decide again"
+                            .to_owned();
+                    return Err(Error::Journal { fault: JournalFault::Away, reason });
+                }
+                let outcome = self.try_append(&append, forgetting, release);
+                refused.extend((stamp.is_repeated && outcome.is_err()).then_some(stamp.mark));
+                outcome
+            });
+            let Some(outcome) = outcome.transpose() else { break };
+            outcomes.push(outcome);
+        }
         let (events, forgets) = (self.group.count(), self.group.forgets());
-        let commit = self.end_trial(forgetting.filter(|_| forgets));
-        Tried { outcomes, commit, events, forgets }
+        let is_empty = self.group.is_empty() && refused.is_empty();
+        let commit = self.end_trial(forgetting.filter(|_| forgets), refused);
+        Tried { outcomes, commit, events, forgets, is_empty }
     }
 
     fn begin_trial(&mut self) {
@@ -89,14 +107,13 @@ impl Sequencer {
     /// Returns `None` if the append has to wait for the next commit.
     fn try_append(
         &mut self,
-        bytes: &[u8],
+        append: &Append<'_>,
         forgetting: Option<&Forgetting>,
         release: &mut LazyReleaseLock<'_>,
     ) -> Result<Option<super::Receipt>> {
-        let append = self.admit(bytes)?;
         loop {
             let start = self.group.mark(&self.dictionary);
-            match self.with_log(release, |own| own.judge(&append, forgetting))? {
+            match self.with_log(release, |own| own.judge(append, forgetting))? {
                 Verdict::Accepted(receipt) if start.is_first() => {
                     // Another node may have to define every string.
                     let bound = self.group.bound(append.events.iter());
@@ -121,7 +138,7 @@ impl Sequencer {
     }
 
     /// Encodes the group, and takes it back.
-    fn end_trial(&mut self, forgetting: Option<&Forgetting>) -> Vec<u8> {
+    fn end_trial(&mut self, forgetting: Option<&Forgetting>, refused: Vec<u64>) -> Vec<u8> {
         let links = self.group.links_on_trial(&self.lanes, &mut self.heads);
         let (group, heads, dictionary) = (&self.group, &self.heads, &self.dictionary);
         let events = group.events(0).map(|(planned, record)| {
@@ -148,6 +165,7 @@ impl Sequencer {
             links,
             events: events.collect(),
             forgetting: forgetting.cloned(),
+            refused,
         };
         let encoded = commit.encode();
         if let Some(trial) = self.trial.take() {
