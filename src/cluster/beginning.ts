@@ -117,7 +117,12 @@ export async function findPlace(own: Joining): Promise<Place> {
       `has no place for the copy in ${own.directory}, which is no node of it, or has lost its place with damage`,
     )
   }
-  await native.begin(beginning.events, beginning.forgettings, stringifyJson(place))
+  await native.begin(
+    beginning.events,
+    beginning.forgettings,
+    stringifyJson(place),
+    beginning.isEmpty,
+  )
   return place
 }
 
@@ -132,7 +137,7 @@ export async function beginAnew(own: Joining, before: Place | undefined): Promis
       `is not empty. ${nameOf(journal)} stays as it is: give the new one a name that was never used`,
     )
   }
-  await native.begin(log.events, log.forgettings, stringifyJson(first.place))
+  await native.begin(log.events, log.forgettings, stringifyJson(first.place), false)
   return first.place
 }
 
@@ -173,6 +178,6 @@ export async function restoredPlace(
       `was begun anew from a copy with ${beginning.events} events, which stood elsewhere than this one with ${events}`,
     )
   }
-  await native.begin(events, forgettings, stringifyJson(place))
+  await native.begin(events, forgettings, stringifyJson(place), false)
   return place
 }

@@ -209,7 +209,7 @@ export interface NativeNode {
   describe(): Promise<string>
   resume(): Promise<Uint8Array | null>
   mark(isNode: boolean): Promise<void>
-  begin(events: number, forgettings: number, place: string): Promise<void>
+  begin(events: number, forgettings: number, place: string, wasEmpty: boolean): Promise<void>
   leave(): Promise<void>
   propose(appends: number, decisions: number): Promise<NativeProposal>
   /** Gives the kinds and names of changed values as JSON. With `isConfirmed` it is the node's proposal, which is kept. */

@@ -4,7 +4,7 @@ import type { CheckedFilter } from '../arguments/filter.js'
 import type { NativeExpiry, NativeFound } from '../engine/binding.js'
 import { modelHistoryHidden, type TetralogError } from '../engine/errors.js'
 import type { StoreInfo } from '../lifecycle/info.js'
-import type { Time } from '../loop/time.js'
+import { type Time, within } from '../loop/time.js'
 import { emitWarning, now, wait } from '../platform.js'
 import type { Session } from '../read/session.js'
 import { readEvent } from '../read/single-events.js'
@@ -25,6 +25,7 @@ const RESTART_MS = 3_600_000
 /** The longest time for which a node leaves its journal, so that its read models get events before a rule hides them. */
 const REACHING_MS = 30_000
 const PAUSE_MS = 10
+const NOTING_MS = 500
 
 export class ReadModels {
   readonly records: StateRecords
@@ -113,7 +114,9 @@ export class ReadModels {
         return { name, usedAt, model }
       })
       // Rules spare the events of one that has no record.
-      await noted.catch(() => {})
+      const settled = noted.catch(() => {})
+      // Reads do not wait for a journal that is away.
+      await (this.#info.isNode ? within(NOTING_MS, settled, undefined) : settled)
     })
   }
 

@@ -40,7 +40,7 @@ fn options() -> StoreOptions {
 impl Member {
     fn new() -> Self {
         let own = Self::open(tempfile::tempdir().unwrap());
-        own.store.node().unwrap().begin(Extent::default(), b"begun").unwrap();
+        own.store.node().unwrap().begin(Extent::default(), b"begun", true).unwrap();
         own
     }
 

@@ -118,9 +118,10 @@ impl NativeNode {
         events: f64,
         forgettings: f64,
         place: String,
+        was_empty: bool,
     ) -> Result<Object<'env>> {
         let extent = Extent { events: to_u64(events), forgettings: to_u64(forgettings) };
-        self.later(env, move |node| node.begin(extent, place.as_bytes()), |()| ())
+        self.later(env, move |node| node.begin(extent, place.as_bytes(), was_empty), |()| ())
     }
 
     #[napi(catch_unwind)]

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use super::change::{Change, Commit, Extent};
 use super::decision::bytes_of;
-use super::{FINAL, Node, PLACE};
+use super::{COMPLETE, FINAL, Node, PLACE};
 use crate::codec::Reader;
 use crate::error::{Error, JournalFault, Result};
 use crate::state::{StateKind, StateValue};
@@ -25,6 +25,18 @@ fn changed(reason: String) -> Error {
     Error::Journal { fault: JournalFault::Changed, reason }
 }
 
+fn saved_place(extent: Extent, place: &[u8]) -> Vec<u8> {
+    let mut saved = Vec::new();
+    extent.put(&mut saved);
+    saved.extend_from_slice(place);
+    saved
+}
+
+fn place_value(extent: Extent, saved: &[u8]) -> StateValue<'_> {
+    let (value, rests_on) = (Some(saved), extent.events.checked_sub(1));
+    StateValue { kind: StateKind::Node, name: PLACE, value, rests_on }
+}
+
 /// Whether it depends on a value what a retention rule may hide.
 fn concerns_rules(one: &StateValue<'_>) -> bool {
     matches!(one.kind, StateKind::Retention | StateKind::Model)
@@ -38,7 +50,7 @@ impl Node<'_> {
         let Some(value) = self.store.state().get(StateKind::Node, PLACE)? else { return Ok(None) };
         let mut reader = Reader::new(&value);
         let Some(extent) = Extent::read(&mut reader) else { return Ok(None) };
-        if extent.forgettings > self.writer.extent().0.forgettings {
+        if extent.forgettings > self.writer.extent().0.forgettings || !self.is_complete()? {
             return Ok(None);
         }
         *self.part.applied.lock() = extent;
@@ -46,11 +58,23 @@ impl Node<'_> {
     }
 
     /// Makes the store a node that goes on at a place, where the log had an extent. From now on it is only
-    /// written through a journal.
-    pub fn begin(self, extent: Extent, place: &[u8]) -> Result<()> {
+    /// written through a journal. If the store `was_empty` there, all its values are about to come again.
+    pub fn begin(self, extent: Extent, place: &[u8], was_empty: bool) -> Result<()> {
         self.mark(true)?;
-        *self.part.applied.lock() = extent;
-        self.apply(&[], true, place, true).map(drop)
+        if was_empty {
+            self.store.state().clear()?;
+        }
+        let mut applied = self.part.applied.lock();
+        let saved = saved_place(extent, place);
+        let complete =
+            StateValue { kind: StateKind::Node, name: COMPLETE, value: Some(&[]), rests_on: None };
+        self.write(&[complete, place_value(extent, &saved)])?;
+        *applied = extent;
+        Ok(())
+    }
+
+    fn is_complete(self) -> Result<bool> {
+        Ok(self.store.state().get(StateKind::Node, COMPLETE)?.is_some())
     }
 
     /// Applies changes in their order, and passes over what the log has already. `place` is the one after
@@ -95,14 +119,15 @@ impl Node<'_> {
                 (commit.end(), bytes + own_bytes, has_values || !own.is_empty());
             values.extend(own);
         }
-        let mut saved = Vec::new();
         if has_values || is_due {
-            extent.put(&mut saved);
-            saved.extend_from_slice(place);
-            let (value, rests_on) = (Some(saved.as_slice()), extent.events.checked_sub(1));
-            values.push(StateValue { kind: StateKind::Node, name: PLACE, value, rests_on });
+            let saved = saved_place(extent, place);
+            self.write(&[&values[..], &[place_value(extent, &saved)]].concat())?;
+            if !self.is_complete()? {
+                let reason = "it is a node that has lost values with damage in state/; open it again, which \
+                              gets them back or says how";
+                return Err(Error::ReadOnly { reason: reason.to_owned() });
+            }
         }
-        self.write(&values)?;
         *applied = extent;
         if told.iter().any(|one| one.kind != StateKind::Node || one.name == FINAL) {
             self.part.changes.fetch_add(1, Ordering::AcqRel);

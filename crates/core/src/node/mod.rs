@@ -29,8 +29,10 @@ use crate::store::Store;
 use crate::submission::Stamping;
 use crate::writer::{Backlog, Lanes, Outcome, Writer};
 
-/// The name of the node's own place among its values. It is the only one that the others do not have.
+/// The names of two values that are not in the journal: the node's place, and one that is there as long as the
+/// state log has lost nothing.
 const PLACE: &str = "place";
+pub(crate) const COMPLETE: &str = "complete";
 /// The name of the value that says how many forgettings a compaction has made final.
 const FINAL: &str = "final";
 /// Bytes of work in one change, unless it is a single piece. So a change mostly fits into one item.

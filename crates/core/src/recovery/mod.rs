@@ -38,7 +38,7 @@ pub(crate) use creation::{create, make_directory, refuse_network, survey};
 pub(crate) use leftover::goes_on_after;
 pub(crate) use linked::{is_linked, separate};
 pub(crate) use lock::{LOCK, Lock};
-pub(crate) use names::{UNFINISHED, find_foreign};
+pub(crate) use names::{NODE, UNFINISHED, find_foreign};
 
 use active::recover_active;
 use listed::open_segments;

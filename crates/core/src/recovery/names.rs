@@ -10,11 +10,14 @@ use crate::fs::Fs;
 
 /// Name of the file that stands beside a first backup until it is whole.
 pub(crate) const UNFINISHED: &str = "UNFINISHED";
+/// Name of the file with which a node's id is made.
+pub(crate) const NODE: &str = "NODE";
 const SEGMENTS: &str = "segments";
 /// Names that may stand in a directory before a store is made there.
-const OWN: [&str; 13] = [
+const OWN: [&str; 14] = [
     LOCK,
     "LINK",
+    NODE,
     "LOCK.tmp",
     published::NAME,
     "HEAD.tmp",

@@ -9,6 +9,7 @@ use crate::format::manifest::{Manifest, NAME, SEGMENTS_MAX};
 use crate::format::mend;
 use crate::format::published::PublishedPage;
 use crate::fs::{Fs, OpenMode, read_all};
+use crate::recovery::NODE;
 use crate::segment::{Segment, SegmentHeader, parse_file_name};
 
 /// Most bytes of a manifest that are searched for a changed one.
@@ -74,8 +75,8 @@ pub(super) fn from_segments(fs: &dyn Fs, directory: &Path) -> Result<Option<Mani
         incompatible: 0,
         segments,
         read_only: found.values().flat_map(|(_, header)| header).any(|header| header.read_only),
-        // The next opening finds both.
-        is_node: false,
+        is_node: fs.kind(&directory.join(NODE)).at(directory)?.is_some(),
+        // The next opening finds it, if there is one.
         has_state_log: false,
         damage: None,
     }))

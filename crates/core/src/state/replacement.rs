@@ -7,10 +7,11 @@ use super::current::{self, Current};
 use super::name::{kind_of, others_of};
 use super::state_store::{Entry, StateStore, directory_of};
 use super::value::{Stored, copy_of, is_set, lost};
-use super::{DIRECTORY, StateKind, loss};
+use super::{DIRECTORY, Newest, StateKind, StateValue, loss};
 use crate::error::{AtPath, Error, Result};
 use crate::format::record::MIN_LEN;
 use crate::fs::remove_all;
+use crate::node::COMPLETE;
 use crate::progress::WorkCounter;
 use crate::query::BatchEvent;
 use crate::store::core::Core;
@@ -46,6 +47,12 @@ pub(super) fn make_first(outer: &Core) -> Result<StateStore> {
 pub(super) fn make_after_loss(outer: &Core) -> Result<StateStore> {
     let number = numbers(outer)?.into_iter().max().unwrap_or(0).max(1) + 1;
     make(outer, Current { number, first: number, bytes: 0 }, None)
+}
+
+/// Makes a state log without values, and without doubt about any, in the place of whatever there is.
+pub(super) fn make_empty(outer: &Core) -> Result<StateStore> {
+    let number = numbers(outer)?.into_iter().max().unwrap_or(0) + 1;
+    make(outer, Current { number, first: 1, bytes: 0 }, None)
 }
 
 /// Makes a state log with the newest values of another one, and the names of those that are lost.
@@ -84,7 +91,9 @@ fn make(outer: &Core, current: Current, from: Option<From<'_>>) -> Result<StateS
 /// Copies the values of the state log before, and makes `CURRENT` name the new one.
 fn finish(outer: &Core, made: &mut StateStore, from: Option<From<'_>>) -> Result<()> {
     if let Some((from, watch)) = from {
+        let mut has_lost = made.current.first != from.current.first;
         each_newest(from, outer, &made.current, &mut |events| {
+            has_lost |= events.iter().any(|event| event.metadata.is_empty());
             let copies: Vec<_> = events.iter().map(copy_of).collect();
             made.store.append(&copies, &AppendOptions::default())?;
             watch.advance(0, events.iter().map(length_of).sum())
@@ -92,6 +101,10 @@ fn finish(outer: &Core, made: &mut StateStore, from: Option<From<'_>>) -> Result
         if from.has_new_damage() {
             // What is copied as lost may be corrected.
             return Err(Error::Corrupt { damage: from.store.damage() });
+        }
+        let (kind, name) = (StateKind::Node, COMPLETE);
+        if has_lost && !from.is_whole() && matches!(made.newest(kind, name)?, Newest::Stored(_)) {
+            made.append(&[StateValue { kind, name, value: None, rests_on: None }], &[None])?;
         }
     }
     if from.map_or(made.current.first > 1, |(from, _)| !from.is_whole()) {

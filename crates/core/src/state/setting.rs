@@ -1,7 +1,7 @@
 //! Sets values.
 
 use super::value::RESTS_ON_LEN;
-use super::{Found, StateKind, StateLog, StateValue};
+use super::{Found, StateKind, StateLog, StateValue, loss, replacement};
 use crate::error::{Argument, Error, Result};
 use crate::limits::{FRAME_MAX_BYTES, PAYLOAD_HARD_MAX_BYTES};
 use crate::node::{Decision, Guard, OwnedValue, bytes_of};
@@ -54,6 +54,15 @@ impl StateLog<'_> {
         positions.try_for_each(|position| self.store.place_of(position).map(drop))?;
         let values = values.iter().map(OwnedValue::of).collect();
         self.store.decide(Decision::Values { values, guards, basis: None }).map(drop)
+    }
+
+    /// Removes all values, for a node that is about to get them from its journal.
+    pub(crate) fn clear(self) -> Result<()> {
+        let _alone = self.slot.writing.lock();
+        if !matches!(self.find()?, Found::Nothing) {
+            self.replace(replacement::make_empty(self.store))?;
+        }
+        loss::forget(self.store)
     }
 
     /// Writes values to the state log of this copy.
