@@ -1,19 +1,20 @@
 // The shop as a service: a store, a read model, a consumer, and a server that people and programs talk to.
 import { once } from 'node:events'
 import { createServer } from 'node:http'
-import { Store } from 'tetralog'
+import type { AddressInfo } from 'node:net'
+import type { Store } from 'tetralog'
 import type { ShopEvent } from './events.js'
 import { overview } from './overview.js'
 import { answer } from './requests.js'
 import { answerOrders } from './stock.js'
 
 export interface Shop {
+  readonly port: number
   /** Answers the requests that have come, finishes the orders that are being handled, and closes the store. */
   close(): Promise<void>
 }
 
-export async function openShop(path: string, port: number): Promise<Shop> {
-  const store = await Store.open<ShopEvent>(path, { shared: true, lockTimeoutMs: 30_000 })
+export async function openShop(store: Store<ShopEvent>, port: number): Promise<Shop> {
   const view = store.project(overview)
   // It runs in one process, and stands by in the others.
   await answerOrders(store)
@@ -25,6 +26,7 @@ export async function openShop(path: string, port: number): Promise<Shop> {
   await once(server, 'listening')
 
   return {
+    port: (server.address() as AddressInfo).port,
     async close() {
       const closed = once(server, 'close')
       server.close()

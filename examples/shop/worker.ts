@@ -1,10 +1,14 @@
 // One process of the shop. All are alike: none knows which of them writes the store, or answers the orders.
 import cluster from 'node:cluster'
+import { Store } from 'tetralog'
+import type { ShopEvent } from './events.js'
 import { openShop } from './service.js'
 
 // ^C reaches the workers too, before the SIGTERM of main.ts.
 const toStop = new Promise((resolve) => process.on('SIGINT', resolve).on('SIGTERM', resolve))
-const shop = await openShop(process.env.SHOP_STORE as string, Number(process.env.PORT ?? 3000))
+const path = process.env.SHOP_STORE as string
+const store = await Store.open<ShopEvent>(path, { shared: true, lockTimeoutMs: 30_000 })
+const shop = await openShop(store, Number(process.env.PORT ?? 3000))
 await toStop
 await shop.close()
 cluster.worker?.disconnect()

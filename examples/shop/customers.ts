@@ -1,0 +1,90 @@
+// Customers who order all the time, at any node, and the check that the shop has kept what it has told them.
+import { randomUUID } from 'node:crypto'
+import { readdir } from 'node:fs/promises'
+import { setTimeout } from 'node:timers/promises'
+import { Store } from 'tetralog'
+
+const PAUSE_MS = 100
+const ANSWER_MS = 3000
+/** How long the check waits for nodes that catch up, and for consumers that change nodes. */
+const PATIENCE_MS = 60_000
+
+export class Customers {
+  /** The ids of the orders that a node has acknowledged. */
+  readonly orders: string[] = []
+  readonly #urls: readonly string[]
+  readonly #running: Promise<void>
+  #turn = 0
+  #isStopped = false
+
+  /** `urls` may change later. */
+  constructor(urls: readonly string[]) {
+    this.#urls = urls
+    this.#running = this.#run()
+  }
+
+  async #run(): Promise<void> {
+    while (!this.#isStopped) {
+      // Of ten orders, one finds no apple.
+      if (this.orders.length % 10 === 0)
+        await this.#post('/items/apple/deliveries', { quantity: 9 })
+      const id = await this.#post('/orders', { customer: 'ada', item: 'apple', quantity: 1 })
+      if (id !== undefined) this.orders.push(id)
+      await setTimeout(PAUSE_MS)
+    }
+  }
+
+  /** Repeats a request without an answer at the next node, with the same key: the first one may have stored it. */
+  async #post(path: string, body: object): Promise<string | undefined> {
+    const headers = { 'idempotency-key': randomUUID() }
+    for (; !this.#isStopped; await setTimeout(PAUSE_MS)) {
+      const url = `${this.#urls[this.#turn++ % this.#urls.length]}${path}`
+      const signal = AbortSignal.timeout(ANSWER_MS)
+      try {
+        const response = await fetch(url, {
+          method: 'POST',
+          headers,
+          body: JSON.stringify(body),
+          signal,
+        })
+        const { id } = (await response.json()) as { id?: string }
+        if (response.ok) return id
+      } catch {
+        // That node is down.
+      }
+    }
+    return undefined
+  }
+
+  stop(): Promise<void> {
+    this.#isStopped = true
+    return this.#running
+  }
+}
+
+/** Gives what is wrong with some orders in the stores and the outbox, or nothing as soon as all is there. */
+export async function check(
+  orders: readonly string[],
+  paths: readonly string[],
+  outbox: string,
+): Promise<string | undefined> {
+  for (const until = Date.now() + PATIENCE_MS; ; await setTimeout(2 * PAUSE_MS)) {
+    const mails = new Set(await readdir(outbox))
+    let fault: string | undefined
+    for (const path of paths) fault ??= await faultIn(path, orders, mails)
+    if (fault === undefined || Date.now() > until) return fault
+  }
+}
+
+async function faultIn(path: string, orders: readonly string[], mails: ReadonlySet<string>) {
+  await using store = await Store.open(path, { readOnly: true })
+  for (const id of orders) {
+    const events = await store.stream(`order:${id}`).toArray()
+    const facts = events.map(({ fact }) => fact).join()
+    if (!/^placed,(confirmed(,shipped)?|rejected)$/.test(facts))
+      return `${path} has [${facts}] for order ${id}`
+    const sent = events.filter((event) => mails.has(event.id)).length
+    if (sent !== 1) return `order ${id} has got ${sent} mails`
+  }
+  return undefined
+}

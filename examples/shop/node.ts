@@ -1,0 +1,38 @@
+// One node of the shop, with a copy of the store of its own. All are alike, and each could be on another machine.
+import { type Journal, Store } from 'tetralog'
+import { directoryJournal } from './directory-journal.js'
+import type { ShopEvent } from './events.js'
+import { mailAnswers } from './mails.js'
+import { openShop } from './service.js'
+
+export interface NodeSettings {
+  readonly path: string
+  readonly port: number
+  readonly outbox: string
+  /** The address of PostgreSQL or NATS, or a directory. */
+  readonly journal: string
+  readonly name: string
+}
+
+/** Loads only the client that is needed, so the others need not be installed. */
+async function journalOf({ journal, name }: NodeSettings): Promise<Journal> {
+  if (/^postgres(ql)?:/.test(journal))
+    return (await import('tetralog/postgres')).postgresJournal({ connectionString: journal, name })
+  if (/^(nats|tls):/.test(journal))
+    return (await import('tetralog/nats')).natsJournal({ servers: journal, name })
+  return directoryJournal(journal)
+}
+
+// ^C reaches the nodes too, but cluster.ts has a last look at them before it lets go.
+process.on('SIGINT', () => {})
+const toStop = new Promise((resolve) => process.on('disconnect', resolve).on('SIGTERM', resolve))
+
+const settings = JSON.parse(process.env.SHOP_NODE as string) as NodeSettings
+const store = await Store.open<ShopEvent>(settings.path, { journal: await journalOf(settings) })
+await mailAnswers(store, settings.outbox)
+const shop = await openShop(store, settings.port)
+if (process.connected) process.send?.(shop.port)
+
+await toStop
+await shop.close()
+if (process.connected) process.disconnect?.()
