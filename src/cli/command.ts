@@ -37,6 +37,8 @@ export interface Command<O extends Options = Options> {
   readonly summary: string
   /** The words after the command's name. Those in brackets may be left out; three dots stand for any number. */
   readonly words: string
+  /** What the first word may be, for the completion. */
+  readonly actions?: readonly string[]
   /** Set if DIR cannot be the URL of a server. */
   readonly needsFiles?: true
   readonly options: O
@@ -63,6 +65,17 @@ export function command<const O extends Options>(definition: Command<O>): Comman
 
 /** A mistake in the words that were typed. */
 export class UsageError extends Error {}
+
+/** Reads the value of an option that counts from 1. */
+export function wholeNumber(
+  text: string | undefined,
+  option: string,
+  most: number,
+): number | undefined {
+  if (text === undefined) return undefined
+  if (/^\d+$/.test(text) && Number(text) >= 1 && Number(text) <= most) return Number(text)
+  throw new UsageError(`--${option} must be a whole number from 1 to ${most}, not '${text}'`)
+}
 
 const NUMBER = /^-(?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?$/i
 
@@ -121,7 +134,7 @@ function givenValue(
     throw new UsageError(`--${name} has no value, so '${value}' is too much`)
   }
   // Taken for a value, a token would be shown in the message about that value.
-  if (value === undefined || (!inlineValue && value.startsWith('--token='))) {
+  if (value === undefined || (!inlineValue && /^--(?:token|node-token|journal)=/.test(value))) {
     throw new UsageError(`the value of --${name} is missing`)
   }
   const isOption = Object.entries(options).some(([other, { short }]) =>

@@ -22,8 +22,9 @@ import { serve } from './commands/serve.js'
 import { verify } from './commands/verify.js'
 import { completionOf } from './completion.js'
 import { helpOf, overview } from './help.js'
+import { isJournalUrl } from './journals.js'
 import { OutputClosed, type Streams, Terminal } from './terminal.js'
-import { printable } from './text.js'
+import { printable, withoutPasswords } from './text.js'
 
 const COMMANDS: Readonly<Record<string, Command>> = {
   info,
@@ -78,7 +79,9 @@ export async function run(
     if (reason instanceof Interrupted) return reason.code
     const error = aborted ? reason : thrown
     const message = error instanceof Error ? error.message : String(error)
-    streams.stderr.write(`tetralog: ${printable(message.replaceAll(/\s*\n\s*/g, ' '))}\n`)
+    streams.stderr.write(
+      `tetralog: ${printable(withoutPasswords(message).replaceAll(/\s*\n\s*/g, ' '))}\n`,
+    )
     if (!(error instanceof UsageError)) return FAILED
     streams.stderr.write("'tetralog help' shows the commands, 'tetralog help read' one of them\n")
     return WRONG_USAGE
@@ -106,12 +109,17 @@ async function runCommand(
     await print(helpOf(name, command), streams, stop)
     return 0
   }
-  if (command.needsFiles && given.some(isServerUrl)) {
+  const { words, values } = readWords(command, given)
+  if (command.needsFiles && words.some(isServerUrl)) {
     throw new UsageError(
       `'tetralog ${name}' works on files, and takes no URL: run it on the machine that has the store, with its directory`,
     )
   }
-  const { words, values } = readWords(command, given)
+  // Elsewhere the later words are names and payloads.
+  const places = command.needsFiles || 'journal' in command.options ? words : words.slice(0, 1)
+  if (places.some(isJournalUrl)) {
+    throw new UsageError('the address of a journal is no directory: it stands after --journal')
+  }
   const { signal } = stop
   const terminal = new Terminal(streams, stop, values as { json?: boolean; table?: boolean })
   const code = await command.run({ words, values, terminal, signal })

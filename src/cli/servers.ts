@@ -1,6 +1,7 @@
 // A server in the place of a directory. No message here shows a token, or a URL that may have one.
 import { readFile } from 'node:fs/promises'
 import { env } from 'node:process'
+import { isServerUrl } from '../arguments/address.js'
 import { TetralogError } from '../engine/errors.js'
 import { Store } from '../store.js'
 import { type Call, type Options, UsageError } from './command.js'
@@ -29,25 +30,41 @@ export function refuseServerOptions({ values }: Connecting): void {
   )
 }
 
-export async function connect(call: Connecting): Promise<Store> {
-  const { words, values, signal } = call
-  const url = urlOf(words[0] as string)
+/** The servers that the first word names, and what it takes to call them. */
+export interface Servers {
+  readonly urls: readonly URL[]
+  readonly token: string | undefined
+  readonly ca: string | undefined
+}
+
+export async function serversOf(call: Connecting): Promise<Servers> {
+  const { words, values } = call
+  const urls = (words[0] as string).split(',').map(urlOf)
   const { token, source } = tokenOf(call)
   if (token !== undefined && !/^[!-~]+$/.test(token)) {
     throw new UsageError(`${source} must be the token alone: text without spaces, and not empty`)
   }
-  if (values.ca !== undefined && url.protocol !== 'https:') {
+  if (values.ca !== undefined && !urls.some(({ protocol }) => protocol === 'https:')) {
     throw new UsageError('--ca is for a URL that begins with https://')
   }
-  const ca = values.ca === undefined ? undefined : await certificateIn(values.ca)
-  return Store.connect(url, { token, ca, signal }).catch((error: unknown) => {
+  return { urls, token, ca: values.ca === undefined ? undefined : await certificateIn(values.ca) }
+}
+
+export async function connect(call: Connecting): Promise<Store> {
+  const { urls, token, ca } = await serversOf(call)
+  return Store.connect(urls, { token, ca, signal: call.signal }).catch((error: unknown) => {
     if (!(error instanceof TetralogError)) throw error
     throw new Error(problemOfServer(call, error), { cause: error })
   })
 }
 
-function urlOf(word: string): URL {
-  if (!URL.canParse(word)) throw new UsageError('DIR is no URL like http://localhost:2113')
+function urlOf(part: string): URL {
+  const word = part.trim()
+  if (!isServerUrl(word) || !URL.canParse(word)) {
+    throw new UsageError(
+      'DIR is no URL like http://localhost:2113, or several whole ones with commas',
+    )
+  }
   const url = new URL(word)
   if (url.username + url.password + url.search + url.hash === '') return url
   throw new UsageError(

@@ -17,7 +17,7 @@ import { connect, problemOfServer, refuseServerOptions, type SERVER } from './se
 type Opening = Call<typeof SERVER>
 type Work<T> = (store: Store) => Promise<T>
 
-const MAX_PAYLOAD_BYTES = 48 * 1024 * 1024
+export const MAX_PAYLOAD_BYTES = 48 * 1024 * 1024
 
 /** Opens the store that the first word names beside its writer, if it has one. */
 export function withReader<T>(call: Opening, work: Work<T>): Promise<T> {
@@ -50,6 +50,13 @@ export function isStore(directory: string): boolean {
   return ['MANIFEST', 'UNFINISHED'].some((name) => existsSync(join(directory, name)))
 }
 
+/** Whether an opening has failed because the directory is that of a node. */
+export function isWithoutJournal(error: unknown): boolean {
+  return (
+    error instanceof TetralogError && error.code === 'ERR_JOURNAL' && error.reason === 'missing'
+  )
+}
+
 async function withStore<T>(
   call: Opening,
   open: (directory: string) => Promise<Store>,
@@ -76,7 +83,8 @@ async function withStore<T>(
     // An error of closing only follows from this one.
     await close()
     if (!(error instanceof TetralogError)) throw error
-    const problem = isServer ? problemOfServer(call, error) : error.message
+    const here = isWithoutJournal(error) ? stoppedNode(place) : error.message
+    const problem = isServer ? problemOfServer(call, error) : here
     const isLost = ['ERR_LOCKED', 'ERR_UNREACHABLE'].includes(error.code)
     const doubt = isLost && error.written === 'unknown' ? ` ${DOUBT}` : ''
     throw new Error(problem + doubt, { cause: error })
@@ -85,10 +93,14 @@ async function withStore<T>(
   }
 }
 
+const stoppedNode = (directory: string): string =>
+  `${directory} is a node of a cluster that does not run, and changes go through the journal: start it ('tetralog serve' with --journal) and run this again, or give the URL of a node that runs. 'tetralog journal leave' makes it an ordinary store for good`
+
 const DOUBT = 'The change may be stored all the same: look first.'
 
 /** Says why a store cannot be opened, in the words of this command. */
 async function problemOf(directory: string, error: unknown): Promise<string> {
+  if (isWithoutJournal(error)) return stoppedNode(directory)
   if (error instanceof TetralogError) {
     const mayBeMissing = error.code === 'ERR_IO' || error.code === 'ERR_FORMAT'
     if (mayBeMissing && !isStore(directory)) {

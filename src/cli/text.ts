@@ -66,3 +66,15 @@ export function cut(text: string, width: number): string {
 export function pad(text: string, width: number): string {
   return text + ' '.repeat(Math.max(0, width - widthOf(text)))
 }
+
+/** Writes a word so that a shell takes it as it is. */
+export function shellWord(word: string): string {
+  return /^[\w./:,=+-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`
+}
+
+/** Takes users, passwords and tokens out of the URLs in a message, which may quote any word that was typed. */
+export function withoutPasswords(message: string): string {
+  return message
+    .replaceAll(/(:\/\/)(?!user:password@)\S*@/g, '$1…@')
+    .replaceAll(/(password=)[^\s&']+/gi, '$1…')
+}

@@ -10,13 +10,13 @@ import { LIMITS, type Limits } from './limits.js'
 import { Port } from './port.js'
 import { Tokens } from './tokens.js'
 
-/** Serves a store until `close()`, which leaves the store open. Only tests give `limits`. */
+/** Serves a store until `close()`, which leaves the store open. Only the command gives `nodeToken`, and only tests `limits`. */
 export async function listen(
   store: Store,
-  settings: ServeSettings,
+  settings: ServeSettings & { readonly nodeToken?: string | undefined },
   limits: Limits = LIMITS,
 ): Promise<Serving> {
-  const tokens = new Tokens()
+  const tokens = new Tokens(settings.nodeToken)
   const access = new Access(tokens, settings, store.id)
   const dispatcher = new Dispatcher(store, access, limits, () => port?.connections ?? 0)
   const watches: (() => void)[] = []

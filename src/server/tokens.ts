@@ -4,7 +4,7 @@ import { invalidArgument } from '../engine/errors.js'
 import { RIGHTS, type Right } from './rights.js'
 import { readTexts, warn, watchTexts } from './watched-files.js'
 
-const TOKEN = /^[\w.~+/=-]{16,512}$/
+export const TOKEN = /^[\w.~+/=-]{16,512}$/
 
 const digest = (text: string): string => hash('sha256', text, 'base64url')
 
@@ -17,8 +17,9 @@ export class Tokens {
   /** By a digest of the cookie's value, so that the time of a search says nothing of a secret. */
   #rights = new Map<string, Right>()
 
-  constructor() {
-    this.#take([])
+  /** `ofNodes` has the right `admin` unless a file is followed. */
+  constructor(ofNodes?: string) {
+    this.#take(ofNodes === undefined ? [] : [[ofNodes, 'admin']])
   }
 
   ofToken(token: string): Right | undefined {
@@ -54,7 +55,7 @@ export class Tokens {
 }
 
 /** Mistakes quote nothing of their lines, where any word may be a secret. */
-function entriesOf(text: string): { entries: Map<string, Right>; mistakes: string[] } {
+export function entriesOf(text: string): { entries: Map<string, Right>; mistakes: string[] } {
   const entries = new Map<string, Right>()
   const mistakes: string[] = []
   for (const [index, line] of text.split('\n').entries()) {

@@ -1,10 +1,12 @@
 import { once } from 'node:events'
 import { serveOptions } from '../../arguments/serve-options.js'
 import { TetralogError } from '../../engine/errors.js'
+import { listen } from '../../server/listen.js'
 import { Store } from '../../store.js'
 import type { ServeOptions } from '../../types/serving.js'
-import { command, type Options, OUTPUT, UsageError, type Values } from '../command.js'
-import { isStore } from '../stores.js'
+import { command, type Options, OUTPUT, UsageError, type Values, wholeNumber } from '../command.js'
+import { lackOfLink, NODE, nodeOptionsOf, tellChanges } from '../serve-node.js'
+import { isStore, isWithoutJournal, MAX_PAYLOAD_BYTES } from '../stores.js'
 
 const OPTIONS = {
   host: { type: 'string', value: 'ADDRESS', help: 'where to listen; default: both loopbacks' },
@@ -18,6 +20,12 @@ const OPTIONS = {
   'tls-key': { type: 'string', value: 'FILE', help: 'its key' },
   insecure: { type: 'boolean', help: 'serve beyond loopback without TLS, or without tokens' },
   create: { type: 'boolean', help: 'make the store if there is none' },
+  'max-payload-bytes': {
+    type: 'string',
+    value: 'N',
+    help: 'the largest payload; default: 16777216',
+  },
+  ...NODE,
   ...OUTPUT,
 } as const satisfies Options
 
@@ -29,31 +37,58 @@ export const serve = command({
   examples: [
     'tetralog serve data --create',
     'tetralog serve data --host :: --tokens tokens --tls-cert fullchain.pem --tls-key privkey.pem',
+    'tetralog serve data --create --journal postgres://db/events --journal-name shop --node-url http://localhost:2113',
   ],
   notes: `One port has the console, the HTTP API, Store.connect(), gRPC, /metrics and /health. Rights are read, append and admin.
-The files are read again when they change.`,
+The files are read again when they change. With --journal the store is a node of a cluster.`,
   async run({ words, values, terminal, signal }) {
     const directory = words[0] as string
     const options = optionsOf(values)
     const { create = false } = values
+    const maxPayloadBytes = wholeNumber(
+      values['max-payload-bytes'],
+      'max-payload-bytes',
+      MAX_PAYLOAD_BYTES,
+    )
+    const node = await nodeOptionsOf(values)
     if (!create && !isStore(directory)) {
-      throw new Error(`there is no store in ${directory}: --create makes one`)
+      const orClone = node.journal === undefined ? '' : ", and 'tetralog clone' copies another node"
+      throw new Error(`there is no store in ${directory}: --create makes one${orClone}`)
     }
     const onProgress = terminal.progress
-    const store = await Store.open(directory, { shared: true, create, signal, onProgress }).catch(
-      explainLocked,
+    const opening = { shared: true, create, maxPayloadBytes, signal, onProgress, ...node }
+    const store = await Store.open(directory, opening).catch((error) =>
+      explain(directory, error, node.journal !== undefined),
     )
+    let stopTelling: (() => void) | undefined
     try {
-      const serving = await store.serve(options).catch((error: unknown) => {
+      const settings = { ...serveOptions(options), nodeToken: node.link?.token }
+      const serving = await listen(store, settings).catch((error: unknown) => {
         throw new Error(problemOf(error), { cause: error })
       })
       try {
         const { url, token } = serving
-        await terminal.tell(`Serving ${directory} at ${url}`, { url, token })
+        const { cluster } = await store.stats()
+        await terminal.tell(`Serving ${directory} at ${url}`, { url, token, cluster })
+        if (terminal.isTable && cluster !== undefined) {
+          await terminal.say(
+            `It is the node ${cluster.node}, at item ${cluster.item} of the journal ${cluster.journal}`,
+          )
+          const own = cluster.nodes.find(({ id }) => id === cluster.node)?.url ?? node.link?.url
+          await terminal.say(
+            own === undefined
+              ? 'Without --node-url, it and the other nodes take turns at the journal'
+              : `The other nodes reach it at ${own}`,
+          )
+        }
         if (terminal.isTable) await terminal.say(`Token for admin, until it stops: ${token}`)
         await terminal.flush()
+        const lack = node.link && (await lackOfLink(node.link, values.tokens))
+        if (lack !== undefined) terminal.note(lack)
+        stopTelling = cluster && tellChanges(store, cluster, terminal)
         if (!signal.aborted) await once(signal, 'abort')
       } finally {
+        stopTelling?.()
         await serving.close()
       }
     } finally {
@@ -63,7 +98,12 @@ The files are read again when they change.`,
   },
 })
 
-function explainLocked(error: unknown): never {
+function explain(directory: string, error: unknown, hasJournal: boolean): never {
+  if (isWithoutJournal(error) && !hasJournal) {
+    throw new Error(
+      `${directory} is a node of a cluster: give its --journal and --journal-name, or make it an ordinary store with 'tetralog journal leave'`,
+    )
+  }
   if (!(error instanceof TetralogError) || error.code !== 'ERR_LOCKED') throw error
   const holder = error.pid === undefined ? 'another process' : `process ${error.pid}`
   throw new Error(

@@ -1,0 +1,111 @@
+// The journal that a command is given. No message here shows its address, which may have a password.
+import { existsSync } from 'node:fs'
+import { resolve } from 'node:path'
+import { env } from 'node:process'
+import { pathToFileURL } from 'node:url'
+import { checkedJournal } from '../arguments/node-options.js'
+import type { Journal } from '../types.js'
+import { type Options, UsageError, type Values } from './command.js'
+import { shellWord } from './text.js'
+
+export const JOURNAL = {
+  journal: {
+    type: 'string',
+    value: 'URL',
+    help: 'postgres://…, nats://…, tls://…, or the path of a module; default: TETRALOG_JOURNAL',
+  },
+  'journal-name': {
+    type: 'string',
+    value: 'NAME',
+    help: 'its name in PostgreSQL or NATS; default: TETRALOG_JOURNAL_NAME',
+  },
+} as const satisfies Options
+
+type Given = Values<typeof JOURNAL>
+
+const KINDS = [
+  {
+    schemes: /^postgres(?:ql)?:\/\//,
+    packages: ['pg'],
+    async make(connectionString: string, name: string): Promise<Journal> {
+      const { postgresJournal } = await import('../journals/postgres.js')
+      return postgresJournal({ connectionString, name })
+    },
+  },
+  {
+    schemes: /^(?:nats|tls):\/\//,
+    packages: ['@nats-io/transport-node', '@nats-io/jetstream'],
+    async make(servers: string, name: string): Promise<Journal> {
+      const { natsJournal } = await import('../journals/nats.js')
+      return natsJournal({ servers, name })
+    },
+  },
+] as const
+
+const kindOf = (word: string) => KINDS.find(({ schemes }) => schemes.test(word))
+const addressOf = (values: Given) => values.journal ?? (env.TETRALOG_JOURNAL || undefined)
+const nameOf = (values: Given) => values['journal-name'] ?? (env.TETRALOG_JOURNAL_NAME || undefined)
+
+export const isJournalUrl = (word: string): boolean => kindOf(word) !== undefined
+
+/** Gives undefined if none is named. */
+export async function journalOf(values: Given): Promise<Journal | undefined> {
+  const [address, name] = [addressOf(values), nameOf(values)]
+  if (address === undefined) {
+    if (name === undefined) return undefined
+    throw new UsageError(
+      'the journal has a name, but no address: give --journal URL, or set TETRALOG_JOURNAL',
+    )
+  }
+  const source = values.journal === undefined ? 'TETRALOG_JOURNAL' : '--journal'
+  const kind = kindOf(address)
+  if (kind === undefined) return journalIn(address, source)
+  if (name === undefined) {
+    throw new UsageError(
+      'the name of the journal is missing: give --journal-name NAME, or set TETRALOG_JOURNAL_NAME. All nodes of a store have the same',
+    )
+  }
+  return kind.make(address, name).catch((error: NodeJS.ErrnoException) => {
+    if (error.code === 'ERR_MODULE_NOT_FOUND') {
+      throw new Error(
+        `the client of this journal is not installed: run 'npm install ${kind.packages.join(' ')}' where tetralog is installed, with --global if that is`,
+      )
+    }
+    if (error.code !== 'ERR_INVALID_ARGUMENT') throw error
+    throw new UsageError(
+      error.message
+        .replace(/^settings\.name/, '--journal-name')
+        .replace(/^settings\.\w+/, source)
+        .replace('an array of them', 'several with commas'),
+    )
+  })
+}
+
+export async function neededJournal(values: Given): Promise<Journal> {
+  const journal = await journalOf(values)
+  if (journal !== undefined) return journal
+  throw new UsageError('the journal is missing: give --journal URL, or set TETRALOG_JOURNAL')
+}
+
+async function journalIn(path: string, source: string): Promise<Journal> {
+  if (!existsSync(path)) {
+    throw new UsageError(
+      `${source} is no file, and no URL that begins with postgres://, postgresql://, nats:// or tls://`,
+    )
+  }
+  const module = await import(pathToFileURL(resolve(path)).href).catch((error: unknown) => {
+    const why = error instanceof Error ? error.message : String(error)
+    throw new Error(`the module ${path} cannot be loaded: ${why}`, { cause: error })
+  })
+  return checkedJournal(module.default, `the default export of ${path}`)
+}
+
+/** Gives the options that name the journal in another command, or with `isNew` one that may follow it. */
+export function journalWords(values: Given, isNew = false): string {
+  const [address = '', name = ''] = [addressOf(values), nameOf(values)]
+  if (!isJournalUrl(address)) return `--journal ${isNew ? 'NEW_MODULE' : shellWord(address)}`
+  const isShown = values.journal !== undefined && !/@|password/i.test(address)
+  const [, stem = name, count = 1] = /^(.*)-(\d{1,3})$/.exec(name) ?? []
+  const next = `${stem.slice(0, 59)}-${Number(count) + 1}`
+  return `--journal ${isShown ? shellWord(address) : '"$TETRALOG_JOURNAL"'} --journal-name ${isNew ? next : name}`
+}

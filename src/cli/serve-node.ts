@@ -1,0 +1,105 @@
+// What `serve` does for a node: reads its options, and tells how it is.
+import { readFile } from 'node:fs/promises'
+import { env } from 'node:process'
+import { checkedAddress } from '../arguments/address.js'
+import { clearInterval, setInterval } from '../platform.js'
+import { entriesOf, TOKEN } from '../server/tokens.js'
+import type { Store } from '../store.js'
+import type { ClusterStats, NodeLink, StoreOptions } from '../types.js'
+import { type Options, UsageError, type Values, wholeNumber } from './command.js'
+import { JOURNAL, journalOf } from './journals.js'
+import type { Terminal } from './terminal.js'
+
+const LOOK_MS = 500
+
+export const NODE = {
+  ...JOURNAL,
+  'journal-timeout': {
+    type: 'string',
+    value: 'MS',
+    help: 'how long a write waits for a journal that is away; default: 10000',
+  },
+  'node-url': { type: 'string', value: 'URL', help: 'where the other nodes reach this one' },
+  'node-token': {
+    type: 'string',
+    value: 'TOKEN',
+    help: 'the token for admin that all nodes have; default: TETRALOG_NODE_TOKEN',
+  },
+} as const satisfies Options
+
+type NodeOptions = Pick<StoreOptions, 'journal' | 'journalTimeoutMs' | 'link'>
+
+export async function nodeOptionsOf(values: Values<typeof NODE>): Promise<NodeOptions> {
+  const journal = await journalOf(values)
+  if (journal === undefined) {
+    const given = Object.keys(NODE).find((name) => name in values)
+    if (given === undefined) return {}
+    throw new UsageError(`--${given} is for a node of a cluster: give --journal too`)
+  }
+  const journalTimeoutMs = wholeNumber(values['journal-timeout'], 'journal-timeout', 2 ** 31 - 1)
+  return { journal, journalTimeoutMs, link: linkOf(values) }
+}
+
+function linkOf({
+  'node-url': url,
+  'node-token': given,
+}: Values<typeof NODE>): NodeLink | undefined {
+  if (url === undefined) {
+    if (given === undefined) return undefined
+    throw new UsageError('--node-token goes with --node-url: give the address of this node too')
+  }
+  try {
+    checkedAddress(url, '--node-url', '')
+  } catch {
+    throw new UsageError(
+      '--node-url must be the one address of this node, like http://10.0.0.1:2113, with no more than a host and a path',
+    )
+  }
+  const token = given ?? (env.TETRALOG_NODE_TOKEN || undefined)
+  if (token === undefined || TOKEN.test(token)) return { url, token }
+  throw new UsageError(
+    `${given === undefined ? 'TETRALOG_NODE_TOKEN' : '--node-token'} must be 16 to 512 letters, digits or ._~+/=-: 'openssl rand -hex 24' makes one`,
+  )
+}
+
+/** Says why nodes with these options cannot pass appends to each other, if that is so. */
+export async function lackOfLink(
+  { token }: NodeLink,
+  tokens: string | undefined,
+): Promise<string | undefined> {
+  const result = 'Until then nodes take turns at the journal, which is slower.'
+  if (token === undefined) {
+    return `This node has no token for the others: give all the same --node-token or TETRALOG_NODE_TOKEN. ${result}`
+  }
+  if (tokens === undefined) return undefined
+  const { entries } = entriesOf(await readFile(tokens, 'utf8'))
+  if (entries.get(token) === 'admin') return undefined
+  return `${tokens} does not give the nodes' token the right 'admin': add a line for it. ${result}`
+}
+
+/**
+ * Tells of problems and recoveries, until the function that it gives is called. It asks, because the node of a shared store
+ * runs in another thread or process, whose channels are its own.
+ */
+export function tellChanges(store: Store, first: ClusterStats, terminal: Terminal): () => void {
+  let reason: string | undefined
+  let isAsking = false
+  const tell = ({ problem, item }: ClusterStats): void => {
+    if (problem?.reason === reason) return
+    reason = problem?.reason
+    const text =
+      problem === undefined
+        ? `The node follows its journal again, at item ${item}.`
+        : `The node cannot write (${problem.reason}). ${problem.message}`
+    terminal.note(`${new Date().toISOString()} ${text}`)
+  }
+  tell(first)
+  const timer = setInterval(async () => {
+    if (isAsking) return
+    isAsking = true
+    const stats = await store.stats().catch(() => undefined)
+    isAsking = false
+    if (stats?.cluster !== undefined) tell(stats.cluster)
+  }, LOOK_MS)
+  return () => clearInterval(timer)
+}
