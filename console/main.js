@@ -2,10 +2,11 @@
 // The console: shows the view that the address names, and tells when the server is away.
 import { here, showAgain, to } from './address.js'
 import { isOutage, needsToken } from './api.js'
-import { fill, h, part } from './dom.js'
+import { fill, h, part, showing } from './dom.js'
 import { badge, failure, heading, loading, messageOf, step } from './parts.js'
 import { beat, onBeat, pulse } from './pulse.js'
 import { readSession, session } from './session.js'
+import { problemNotice } from './views/cluster.js'
 import { consumers } from './views/consumers.js'
 import { entity } from './views/entity.js'
 import { event } from './views/event.js'
@@ -42,6 +43,7 @@ const unknown = () => ({
 const RIGHTS = { read: 'May read', append: 'May append', admin: 'Admin' }
 
 const main = part('main')
+const showProblem = showing(part('problem'), problemNotice)
 let leaving = new AbortController()
 let waitsForServer = false
 
@@ -74,6 +76,7 @@ async function show(movesFocus) {
     const content = await shown.body
     if (signal.aborted) return
     fill(body, content)
+    if (session.right !== null) showProblem(pulse.stats?.cluster?.problem)
     const next = staying() ?? main.querySelector('[autofocus]')
     if (document.activeElement === title) next?.focus({ preventScroll: true })
   } catch (error) {
@@ -137,5 +140,6 @@ part('skip').addEventListener('click', () => main.querySelector('h1')?.focus())
 addEventListener('hashchange', () => show(true))
 addEventListener('keydown', onKey)
 onBeat(showConnection)
+onBeat(() => showProblem(session.right === null ? undefined : pulse.stats?.cluster?.problem))
 beat(() => session.right !== null)
 show(false)

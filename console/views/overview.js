@@ -9,6 +9,7 @@ import { badge, card, heading, meter, nameLink, nothing } from '../parts.js'
 import { plot } from '../plot.js'
 import { keepFresh, onBeat, pulse, readStats } from '../pulse.js'
 import { session } from '../session.js'
+import { clusterCard } from './cluster.js'
 
 /** @import { Name, Stats } from '../api.js' */
 /** @import { Point } from '../plot.js' */
@@ -36,6 +37,7 @@ async function read(identity, signal) {
   const stats = await readStats(signal)
   identity.replaceChildren('Store ', h('code', {}, stats.id), ' ')
   if (stats.readOnly) identity.append(badge('read only', 'plain'))
+  const cluster = stats.cluster && clusterCard(stats.cluster, signal)
   if (stats.head < 0) {
     const place = h('div', { class: 'stack' }, emptyStore(stats))
     let isFilled = false
@@ -44,9 +46,9 @@ async function read(identity, signal) {
       place.replaceChildren(await filled(await readStats(signal), signal))
       isFilled = true
     }, signal)
-    return place
+    return [cluster, place]
   }
-  return filled(stats, signal)
+  return [cluster, await filled(stats, signal)]
 }
 
 /** @param {Stats} stats */

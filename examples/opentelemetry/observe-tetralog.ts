@@ -10,7 +10,7 @@ import {
   SpanStatusCode,
   trace,
 } from '@opentelemetry/api'
-import type { ConsumerChange } from 'tetralog'
+import type { ConsumerChange, NodeChange } from 'tetralog'
 
 /** The fields of all traces that are used here. Each kind has some of them. */
 interface Trace {
@@ -25,6 +25,9 @@ interface Trace {
   readonly items?: number
   readonly position?: number
   readonly attempt?: number
+  /** The number of an item of the journal. Its put gives false if another node was faster. */
+  readonly item?: number
+  readonly result?: unknown
 }
 
 const DATABASE = [
@@ -37,6 +40,7 @@ const DATABASE = [
   'retention',
   'compaction',
   'backup',
+  'journal',
 ]
 const MESSAGING = { subscription: 'receive', consumer: 'process' } as const
 const SECONDS = {
@@ -72,6 +76,7 @@ export function observeTetralog(): () => void {
   const messages = meter.createCounter('messaging.client.consumed.messages', { unit: '{message}' })
   const events = meter.createCounter('tetralog.events', { unit: '{event}' })
   const changes = meter.createCounter('tetralog.consumer.changes', { unit: '{change}' })
+  const nodeChanges = meter.createCounter('tetralog.node.changes', { unit: '{change}' })
 
   const database = (name: string): Told => ({
     operation: name,
@@ -82,7 +87,8 @@ export function observeTetralog(): () => void {
       'db.operation.name': kind ?? name,
       ...(path !== undefined && { 'db.namespace': path }),
     }),
-    details: ({ events = 0, items, name }) => ({
+    details: ({ events = 0, items, name, item, result }) => ({
+      ...(item !== undefined && { 'tetralog.item': item, 'tetralog.item.stored': result === true }),
       ...(events > 1 && { 'db.operation.batch.size': events }),
       ...(items !== undefined && { 'db.response.returned_rows': items }),
       ...(name !== undefined && { 'tetralog.name': name }),
@@ -125,7 +131,14 @@ export function observeTetralog(): () => void {
     })
   }
   subscribe('tetralog:consumer-change', countChange)
+  // Alert on each problem but `none`, and on `away` if it lasts. A shared store's node runs in a thread with channels of its own.
+  const countNodeChange = (message: unknown): void => {
+    const { path, problem } = message as NodeChange
+    nodeChanges.add(1, { 'db.namespace': path, 'tetralog.node.problem': problem?.reason ?? 'none' })
+  }
+  subscribe('tetralog:node-change', countNodeChange)
   return () => {
+    unsubscribe('tetralog:node-change', countNodeChange)
     unsubscribe('tetralog:consumer-change', countChange)
     for (const stop of stops) stop()
   }

@@ -55,6 +55,7 @@ export const OUTPUT = {
   table: { type: 'boolean', help: 'write a table into a pipe too' },
 } as const satisfies Options
 
+export const FAILED = 1
 /** Exit code of a command that looked for damage and found some. */
 export const DAMAGED = 3
 

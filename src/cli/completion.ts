@@ -10,14 +10,14 @@ function flags(name: string, { short }: Option): string[] {
 }
 
 function bash(commands: Commands): string {
-  const cases = Object.entries(commands).map(([name, { options }]) => {
+  const cases = Object.entries(commands).map(([name, { options, actions }]) => {
     const words = Object.entries(options).flatMap(([option, definition]) =>
       flags(option, definition),
     )
-    return `    ${name}) words=${quoted(words.join(' '))} ;;`
+    return `    ${name}) words=${quoted(words.join(' '))}${actions ? ` actions=${quoted(actions.join(' '))}` : ''} ;;`
   })
   return `_tetralog() {
-  local current=\${COMP_WORDS[COMP_CWORD]} words=
+  local current=\${COMP_WORDS[COMP_CWORD]} words= actions=
   if [ "$COMP_CWORD" -eq 1 ]; then
     COMPREPLY=($(compgen -W ${quoted(Object.keys(commands).join(' '))} -- "$current"))
     return
@@ -25,6 +25,10 @@ function bash(commands: Commands): string {
   case \${COMP_WORDS[1]} in
 ${cases.join('\n')}
   esac
+  if [ "$COMP_CWORD" -eq 2 ] && [ -n "$actions" ]; then
+    COMPREPLY=($(compgen -W "$actions" -- "$current"))
+    return
+  fi
   case $current in
     -*) COMPREPLY=($(compgen -W "$words" -- "$current")) ;;
     *) COMPREPLY=($(compgen -f -- "$current")) ;;
@@ -38,7 +42,7 @@ function zsh(commands: Commands): string {
   const names = Object.entries(commands).map(([name, { summary }]) =>
     quoted(`${name}:${escaped(summary)}`),
   )
-  const cases = Object.entries(commands).map(([name, { options }]) => {
+  const cases = Object.entries(commands).map(([name, { options, actions }]) => {
     const specs = Object.entries(options).flatMap(([option, definition]) => {
       const { value, help, words } = definition
       const choice = words === undefined ? '' : `(${words.join(' ')})`
@@ -47,6 +51,7 @@ function zsh(commands: Commands): string {
         quoted(`*${flag}[${escaped(help)}]${argument}`),
       )
     })
+    if (actions) specs.push(quoted(`1:action:(${actions.join(' ')})`))
     return `    ${name}) _arguments ${[...specs, "'*:file:_files'"].join(' ')} ;;`
   })
   return `#compdef tetralog
@@ -67,8 +72,12 @@ compdef _tetralog tetralog`
 }
 
 function fish(commands: Commands): string {
-  const lines = Object.entries(commands).flatMap(([name, { summary, options }]) => [
+  const lines = Object.entries(commands).flatMap(([name, { summary, options, actions = [] }]) => [
     `complete -c tetralog -n __fish_use_subcommand -f -a ${name} -d ${quoted(summary)}`,
+    ...actions.map(
+      (action) =>
+        `complete -c tetralog -n '__fish_seen_subcommand_from ${name}; and not __fish_seen_subcommand_from ${actions.join(' ')}' -f -a ${action}`,
+    ),
     ...Object.entries(options).map(([option, { short, value, help, words }]) =>
       [
         `complete -c tetralog -n '__fish_seen_subcommand_from ${name}' -l ${option}`,

@@ -3,10 +3,11 @@ import { constants } from 'node:os'
 import { isServerUrl } from '../arguments/address.js'
 import { suggest } from '../arguments/suggestion.js'
 import { version } from '../engine/binding.js'
-import { type Command, readWords, UsageError } from './command.js'
+import { type Command, FAILED, readWords, UsageError } from './command.js'
 import { append } from './commands/append.js'
 import { backup } from './commands/backup.js'
 import { browse } from './commands/browse.js'
+import { clone } from './commands/clone.js'
 import { compact } from './commands/compact.js'
 import { consumers } from './commands/consumers.js'
 import { deleteCommand } from './commands/delete.js'
@@ -14,6 +15,7 @@ import { exportCommand } from './commands/export.js'
 import { follow } from './commands/follow.js'
 import { importCommand } from './commands/import.js'
 import { info } from './commands/info.js'
+import { journal } from './commands/journal.js'
 import { entities, facts, scopes, tags } from './commands/names.js'
 import { read } from './commands/read.js'
 import { redact } from './commands/redact.js'
@@ -46,10 +48,11 @@ const COMMANDS: Readonly<Record<string, Command>> = {
   compact,
   verify,
   repair,
+  clone,
+  journal,
   completion: completionOf(() => COMMANDS),
 }
 
-const FAILED = 1
 const WRONG_USAGE = 2
 
 /** A signal has ended the command. */

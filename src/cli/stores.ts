@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { isServerUrl } from '../arguments/address.js'
 import { directoryOf } from '../arguments/directory.js'
 import { storeOptions } from '../arguments/store-options.js'
+import { isUnfinishedClone } from '../cluster/clone.js'
 import { TetralogError } from '../engine/errors.js'
 import { partsOf } from '../event-log.js'
 import { openForCommand } from '../lifecycle/path.js'
@@ -96,11 +97,15 @@ async function withStore<T>(
 const stoppedNode = (directory: string): string =>
   `${directory} is a node of a cluster that does not run, and changes go through the journal: start it ('tetralog serve' with --journal) and run this again, or give the URL of a node that runs. 'tetralog journal leave' makes it an ordinary store for good`
 
+export const unfinishedClone = (directory: string): string =>
+  `${directory} has a clone that is not finished: wait for it, or run 'tetralog clone' again`
+
 const DOUBT = 'The change may be stored all the same: look first.'
 
 /** Says why a store cannot be opened, in the words of this command. */
 async function problemOf(directory: string, error: unknown): Promise<string> {
   if (isWithoutJournal(error)) return stoppedNode(directory)
+  if (isUnfinishedClone(directory)) return unfinishedClone(directory)
   if (error instanceof TetralogError) {
     const mayBeMissing = error.code === 'ERR_IO' || error.code === 'ERR_FORMAT'
     if (mayBeMissing && !isStore(directory)) {

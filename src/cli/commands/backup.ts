@@ -1,3 +1,4 @@
+import { askWriter, placeOf } from '../../cluster/standing.js'
 import { command, OUTPUT } from '../command.js'
 import { withReader } from '../stores.js'
 import { size } from '../terminal.js'
@@ -14,7 +15,13 @@ before. A backup opens as a store.`,
     const { words, terminal, signal } = call
     const target = words[1] as string
     await withReader({ ...call, values: {} }, async (store) => {
+      const directory = words[0] as string
+      const isNode = (await placeOf(store).catch(() => undefined)) !== undefined
+      const place =
+        isNode && (await askWriter(directory, (node) => node.call('savedPlace', undefined)))
       const result = await store.backup(target, { signal, onProgress: terminal.progress })
+      // Without this note, a single node prunes nothing of its journal.
+      if (place) await askWriter(directory, (node) => node.call('noteBackup', place))
       const { position, bytes, copied } = result
       const sizes = `${size(copied)} of ${size(bytes)} were new`
       await terminal.tell(`${target} has everything up to position ${position}; ${sizes}`, result)

@@ -1,12 +1,15 @@
 import { resolve } from 'node:path'
 import { isServerUrl } from '../../arguments/address.js'
+import { placeOf, reportedNodes, runningNode } from '../../cluster/standing.js'
 import { stringifyJson } from '../../platform.js'
+import type { Store } from '../../store.js'
+import type { ClusterStats } from '../../types.js'
 import { command, OUTPUT } from '../command.js'
 import { timeOf } from '../events.js'
 import { SERVER } from '../servers.js'
 import { withReader } from '../stores.js'
 import { textOf } from '../table.js'
-import { grouped, size } from '../terminal.js'
+import { counted, grouped, size } from '../terminal.js'
 
 export const info = command({
   summary: 'show what a store holds, and how it is',
@@ -27,10 +30,11 @@ export const info = command({
       const place = words[0] as string
       const path = isServerUrl(place) ? place : resolve(place)
       const { id, damage } = store
+      const cluster = await clusterOf(store)
       if (!terminal.isTable) {
         const checkpoint = newest?.checkpoint ?? ''
         const all = { path, id, events, entities, head, checkpoint, bytes, segments, damage }
-        return terminal.line(stringifyJson(all))
+        return terminal.line(stringifyJson({ ...all, cluster }))
       }
       const lines = {
         path,
@@ -44,10 +48,59 @@ export const info = command({
         size: `${size(bytes)} in ${segments} ${segments === 1 ? 'file' : 'files'}`,
         damage: damage.length === 0 ? 'none known' : damage.map(({ reason }) => reason).join('; '),
       }
-      for (const [name, value] of Object.entries(lines)) {
+      for (const [name, value] of [
+        ...Object.entries(lines),
+        ...(cluster ? linesOf(cluster) : []),
+      ]) {
         await terminal.say(`${name.padEnd(10)}${value}`)
       }
     })
     return undefined
   },
 })
+
+type Cluster =
+  | ({ readonly running: true } & ClusterStats)
+  | ({ readonly running: false } & Pick<ClusterStats, 'item' | 'nodes'>)
+
+/** Gives undefined if the store is no node. */
+async function clusterOf(store: Store): Promise<Cluster | undefined> {
+  // The state log may be damaged, which must not hide the rest.
+  const place = await placeOf(store).catch(() => undefined)
+  if (place === undefined) return undefined
+  const stats = await runningNode(store)
+  if (stats !== undefined) return { running: true, ...stats }
+  return { running: false, item: place.n, nodes: await reportedNodes(store) }
+}
+
+function linesOf(cluster: Cluster): (readonly [name: string, value: string])[] {
+  const live = cluster.running ? cluster : undefined
+  const others = cluster.nodes
+    .filter(({ id }) => id !== live?.node)
+    .map(({ id, host, url, item, reportedAt, away }) => {
+      // Reports come through the journal.
+      const state = live === undefined || live.problem ? '' : away ? 'away, ' : 'up, '
+      const wrote = id === live?.writer ? 'wrote last, ' : ''
+      return `${id.slice(0, 8)} ${url ?? `on ${host}`}: ${state}${wrote}had item ${item} at ${textOf(new Date(reportedAt))}`
+    })
+  const list = (name: string) =>
+    (others.length === 0 ? ['none'] : others).map(
+      (line, nth) => [nth === 0 ? name : '', line] as const,
+    )
+  if (live === undefined) {
+    return [
+      ['node', 'stopped, a backup, or out of reach; this is what its files say'],
+      ['place', `item ${cluster.item}, or later`],
+      ...list('nodes'),
+    ]
+  }
+  const { node, journal, item, lag, lagMs, writer, problem } = live
+  return [
+    ['node', `${node}${writer === node ? ', wrote last' : ''}`],
+    ['journal', journal],
+    ['place', `item ${item}`],
+    ['lag', `${counted(lag, 'item', 'items')}; had all ${(lagMs / 1000).toFixed(1)} s ago`],
+    ...list('others'),
+    ['problem', problem === undefined ? 'none' : `${problem.reason}: ${problem.message}`],
+  ]
+}

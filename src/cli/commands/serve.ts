@@ -1,12 +1,14 @@
 import { once } from 'node:events'
 import { serveOptions } from '../../arguments/serve-options.js'
+import { isUnfinishedClone } from '../../cluster/clone.js'
 import { TetralogError } from '../../engine/errors.js'
-import { listen } from '../../server/listen.js'
+import { partsOf } from '../../event-log.js'
+import { serve as serveInThread } from '../../link/serve.js'
 import { Store } from '../../store.js'
 import type { ServeOptions } from '../../types/serving.js'
 import { command, type Options, OUTPUT, UsageError, type Values, wholeNumber } from '../command.js'
 import { lackOfLink, NODE, nodeOptionsOf, tellChanges } from '../serve-node.js'
-import { isStore, isWithoutJournal, MAX_PAYLOAD_BYTES } from '../stores.js'
+import { isStore, isWithoutJournal, MAX_PAYLOAD_BYTES, unfinishedClone } from '../stores.js'
 
 const OPTIONS = {
   host: { type: 'string', value: 'ADDRESS', help: 'where to listen; default: both loopbacks' },
@@ -50,6 +52,7 @@ The files are read again when they change. With --journal the store is a node of
       'max-payload-bytes',
       MAX_PAYLOAD_BYTES,
     )
+    if (isUnfinishedClone(directory)) throw new Error(unfinishedClone(directory))
     const node = await nodeOptionsOf(values)
     if (!create && !isStore(directory)) {
       const orClone = node.journal === undefined ? '' : ", and 'tetralog clone' copies another node"
@@ -63,9 +66,11 @@ The files are read again when they change. With --journal the store is a node of
     let stopTelling: (() => void) | undefined
     try {
       const settings = { ...serveOptions(options), nodeToken: node.link?.token }
-      const serving = await listen(store, settings).catch((error: unknown) => {
-        throw new Error(problemOf(error), { cause: error })
-      })
+      const serving = await serveInThread(partsOf(store, 'serve'), settings).catch(
+        (error: unknown) => {
+          throw new Error(problemOf(error), { cause: error })
+        },
+      )
       try {
         const { url, token } = serving
         const { cluster } = await store.stats()

@@ -1,12 +1,16 @@
 // The service grpc.health.v1.Health.
 import { describe } from '../../arguments/describe.js'
+import { partsOf } from '../../event-log.js'
+import { pause } from '../../platform.js'
 import type { Store } from '../../store.js'
+import { troubleOf } from '../readiness.js'
 import type { Exchange } from './exchange.js'
 import { Writer } from './protobuf.js'
 import { plainRequest } from './requests.js'
 import { Refusal, stopping } from './status.js'
 
 const SERVICES = ['', 'eventfold.EventStore']
+const LOOK_MS = 1000
 const SERVING = 1
 const NOT_SERVING = 2
 
@@ -20,9 +24,18 @@ export async function watch(store: Store, request: Buffer, exchange: Exchange): 
     exchange.send(response(false)).catch(() => {})
     exchange.fail(stopping())
   }
-  if (!(await isServing(store, request, exchange))) return goodbye()
+  let told = await isServing(store, request, exchange)
+  const { isNode } = partsOf(store, 'stats').info
+  if (!told && !isNode) return goodbye()
   exchange.whenStopping(goodbye)
-  await exchange.send(response(true))
+  await exchange.send(response(told))
+  // A node may get stuck, and come free again.
+  while (isNode && !exchange.isOver) {
+    await pause(LOOK_MS)
+    const present = await isServing(store, request, exchange)
+    if (present !== told && !exchange.isOver) await exchange.send(response(present))
+    told = present
+  }
 }
 
 async function isServing(store: Store, request: Buffer, { shared }: Exchange): Promise<boolean> {
@@ -33,7 +46,8 @@ async function isServing(store: Store, request: Buffer, { shared }: Exchange): P
   }
   try {
     await store.head()
-    return !shared.isStopping
+    const isStuck = partsOf(store, 'stats').info.isNode && (await troubleOf(store)).isStuck
+    return !isStuck && !shared.isStopping
   } catch {
     return false
   }

@@ -23,9 +23,12 @@ export type Status = keyof typeof STATUS
 /** An end of a call that the caller is told as it stands. */
 export class Refusal extends Error {
   readonly status: Status
+  /** Further trailers. */
+  readonly details: Readonly<Record<string, string>>
 
-  constructor(status: Status, message: string) {
+  constructor(status: Status, message: string, details: Record<string, string> = {}) {
     super(message)
+    this.details = details
     this.status = status
   }
 }
@@ -51,7 +54,15 @@ const OF_CODE: Readonly<Partial<Record<ErrorCode, Status>>> = {
 export function refusalOf(error: unknown): Refusal {
   if (error instanceof Refusal) return error
   if (error instanceof TetralogError) {
-    return new Refusal(OF_CODE[error.code] ?? 'INTERNAL', `${error.code}: ${error.message}`)
+    const details = {
+      ...(error.code === 'ERR_JOURNAL' && { 'tetralog-reason': error.reason }),
+      'tetralog-written': String(error.written),
+    }
+    return new Refusal(
+      OF_CODE[error.code] ?? 'INTERNAL',
+      `${error.code}: ${error.message}`,
+      details,
+    )
   }
   emitWarning(`A gRPC call has failed: ${error instanceof Error ? error.stack : String(error)}`, {
     type: 'TetralogWarning',
@@ -68,12 +79,12 @@ export function stopping(): Refusal {
 const MESSAGE_BYTES = 1024
 
 /** Gives the trailers of a refusal. Its message is escaped, because it may quote the caller. */
-export function trailersOf({ status, message }: Refusal): Record<string, string> {
+export function trailersOf({ status, message, details }: Refusal): Record<string, string> {
   const escaped = Buffer.from(message)
     .toString('latin1', 0, MESSAGE_BYTES)
     .replace(
       /[^ -$&-~]| $/g,
       (byte) => `%${Buffer.from(byte, 'latin1').toString('hex').toUpperCase()}`,
     )
-  return { 'grpc-status': String(STATUS[status]), 'grpc-message': escaped }
+  return { 'grpc-status': String(STATUS[status]), 'grpc-message': escaped, ...details }
 }

@@ -208,10 +208,10 @@ export class Exchange {
   }
 
   /** Writes a part. Resolves when the connection has taken it, or the answer is abandoned, as that of a stalled reader is. */
-  async write(text: string): Promise<void> {
+  async write(part: string | Buffer): Promise<void> {
     const { limits, metrics } = this.#shared
     const { signal } = this
-    const bytes = Buffer.from(text)
+    const bytes = typeof part === 'string' ? Buffer.from(part) : part
     for (let at = 0; at < bytes.length && !this.isAbandoned; at += SLICE_BYTES) {
       if (this.#response.write(bytes.subarray(at, at + SLICE_BYTES))) continue
       await new Promise<void>((resolve) => {

@@ -1,7 +1,8 @@
 // Figures of a server and its store, in the text format of Prometheus.
 import { memoryUsage } from 'node:process'
 import type { Store } from '../../store.js'
-import type { ConsumerInfo } from '../../types.js'
+import type { ClusterStats, ConsumerInfo } from '../../types.js'
+import { NODE_PROBLEMS } from '../readiness.js'
 import type { Load } from './route.js'
 
 export const METRICS_TYPE = 'text/plain; version=0.0.4; charset=utf-8'
@@ -80,6 +81,7 @@ export class Metrics {
       gauge('pending_bytes', 'Size of the appends that wait.', stats.pendingBytes),
       gauge('read_only', '1 if the store refuses appends.', Number(store.readOnly)),
       gauge('damaged_places', 'Places of damage that were found.', store.damage.length),
+      ...(stats.cluster === undefined ? [] : ofNode(stats.cluster)),
       gauge('consumer_lag', 'Positions that a consumer is behind.', ofConsumers('lag')),
       gauge('consumer_parked', 'Keys that a consumer has parked.', ofConsumers('parked')),
       gauge('consumer_running', '1 if a consumer runs.', ofConsumers('running')),
@@ -105,6 +107,24 @@ export class Metrics {
       [`_count{route="${route}"}`, counts.at(-1) as number],
     ])
   }
+}
+
+function ofNode({ node, item, lag, lagMs, writer, nodes, problem }: ClusterStats): string[] {
+  const away = nodes.filter((one) => one.away).length
+  const problems = NODE_PROBLEMS.map(
+    (reason): Sample => [`{reason="${reason}"}`, Number(reason === problem?.reason)],
+  )
+  return [
+    gauge('node_item', 'Last item of the journal that the node has applied.', item),
+    gauge('node_lag_items', 'Items that the node has still to apply.', lag),
+    gauge('node_lag_seconds', 'Time since the node last had all items.', lagMs / 1000),
+    gauge('node_is_writer', '1 if the node has put the newest events.', Number(writer === node)),
+    gauge('node_problem', '1 for what keeps the node from writing.', problems),
+    gauge('nodes', 'Nodes of the cluster, with this one.', [
+      ['{state="up"}', nodes.length - away],
+      ['{state="away"}', away],
+    ]),
+  ]
 }
 
 function gauge(name: string, help: string, samples: number | Sample[]): string {

@@ -3,8 +3,10 @@
 import { describe } from '../../arguments/describe.js'
 import { suggest } from '../../arguments/suggestion.js'
 import { consoleFile } from '../console/page.js'
+import { troubleOf } from '../readiness.js'
 import { appendEvents, MAX_KEY_LENGTH } from './appending.js'
 import { listConsumers, listParked, retryParked, skipParked } from './consumers.js'
+import { sendCopy } from './copying.js'
 import { METRICS_TYPE } from './metrics.js'
 import { openApiOf } from './openapi.js'
 import { Refusal, stopping } from './problem.js'
@@ -92,6 +94,7 @@ export const ROUTES: readonly Route[] = [
     problems: {
       409: 'A version or condition does not hold, ids are stored in part, or the store is read-only.',
       422: 'The Idempotency-Key was used for other events.',
+      503: 'The server is at a limit or is stopping, or its node cannot write to the journal.',
       507: 'The disk is full.',
     },
     answer: appendEvents,
@@ -254,16 +257,26 @@ export const ROUTES: readonly Route[] = [
     path: '/health/ready',
     right: null,
     id: 'ready',
-    summary: 'Tells whether the store answers',
-    answers: { 200: HEALTHY },
+    summary: 'Tells whether the store answers, and is no node that is stuck',
+    answers: {
+      200: json(
+        'It is.',
+        objectOf({ status: TEXT, 'problem?': { type: 'string', enum: ['away'] } }),
+      ),
+    },
+    problems: { 503: 'The server is stopping, the store does not answer, or its node is stuck.' },
     isProbe: true,
     async answer(call) {
       if (call.stopping.aborted) throw stopping()
-      await call.store.stats().catch(({ code }) => {
+      const { reason, isStuck } = await troubleOf(call.store).catch(({ code }) => {
         // The message may name files, and this caller has no right.
         throw new Refusal(503, code, 'The store does not answer: GET /stats says why.')
       })
-      call.exchange.json(200, { status: 'ready' })
+      if (isStuck) {
+        const detail = 'The node does not follow its journal: GET /stats says why.'
+        throw new Refusal(503, 'ERR_JOURNAL', detail, { reason, retryable: false })
+      }
+      call.exchange.json(200, { status: 'ready', problem: reason })
     },
   },
   {
@@ -276,6 +289,14 @@ export const ROUTES: readonly Route[] = [
     answer: ({ exchange }) => exchange.json(200, openApiOf(ROUTES)),
   },
   LINK,
+  {
+    method: 'GET',
+    path: '/copy',
+    right: 'admin',
+    summary: "The files of a node, for 'tetralog clone'",
+    isStream: () => true,
+    answer: sendCopy,
+  },
   { method: 'GET', path: '/', right: null, summary: 'The console', answer: sendConsole },
   { method: 'GET', path: '/console/*', right: null, summary: 'Its files', answer: sendConsole },
 ]

@@ -1,4 +1,5 @@
 // The JSON Schemas of what goes over HTTP.
+import { NODE_PROBLEMS } from '../readiness.js'
 import { RIGHTS } from '../rights.js'
 import type { Schema } from './route.js'
 
@@ -134,7 +135,30 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
     pendingBytes: COUNT,
     readOnly: FLAG,
     damage: listOf({ type: 'object' }),
+    'cluster?': ref('Cluster'),
   }),
+  Cluster: about(
+    objectOf({
+      node: about(TEXT, 'The id of this node.'),
+      journal: TEXT,
+      item: about(COUNT, 'The last item of the journal that it has applied.'),
+      lag: about(COUNT, 'The items that the journal is known to have after that one.'),
+      lagMs: about(COUNT, 'Milliseconds since it was last seen to have all items.'),
+      'writer?': about(TEXT, 'The id of the node that has put the newest events.'),
+      nodes: listOf(
+        objectOf({
+          id: TEXT,
+          host: TEXT,
+          'url?': TEXT,
+          item: COUNT,
+          reportedAt: about(COUNT, 'Milliseconds since 1970.'),
+          away: FLAG,
+        }),
+      ),
+      'problem?': objectOf({ reason: { type: 'string', enum: NODE_PROBLEMS }, message: TEXT }),
+    }),
+    'The place of a node in its cluster.',
+  ),
   Consumer: objectOf({
     name: TEXT,
     position: POSITION,
@@ -164,6 +188,7 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
       detail: about(TEXT, 'What happened, and what to do.'),
       written: { enum: [true, false, 'unknown'], description: 'Whether events were stored.' },
       retryable: about(FLAG, 'Whether the same request may succeed later.'),
+      'reason?': about(TEXT, 'With ERR_JOURNAL: why the node cannot write.'),
     }),
     'Problem details, with further fields that depend on the code.',
   ),

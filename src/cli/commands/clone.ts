@@ -1,0 +1,63 @@
+import { isServerUrl } from '../../arguments/address.js'
+import { cloneInto } from '../../cluster/clone.js'
+import { placeOf } from '../../cluster/standing.js'
+import type { Store } from '../../store.js'
+import { command, OUTPUT, UsageError } from '../command.js'
+import { copyFromServer } from '../fetch-copy.js'
+import { isJournalUrl } from '../journals.js'
+import { SERVER } from '../servers.js'
+import { withReader } from '../stores.js'
+import { counted, size } from '../terminal.js'
+
+export const clone = command({
+  summary: 'make the directory of a new node, from a node or its backup',
+  words: 'SOURCE DIR',
+  options: {
+    ...OUTPUT,
+    token: {
+      ...SERVER.token,
+      help: 'if SOURCE is a URL: a token for admin; default: TETRALOG_TOKEN',
+    },
+    ca: { ...SERVER.ca, help: SERVER.ca.help.replace('DIR', 'SOURCE') },
+  },
+  examples: [
+    'tetralog clone https://one.example.com:2113 data',
+    'tetralog clone /mnt/backup/data data',
+  ],
+  notes: `SOURCE is the URL of a node, its directory, or a backup; the node may go on meanwhile. DIR must be empty or missing,
+and is no store until all has arrived and is verified. 'tetralog serve' with the journal then starts the new node.`,
+  async run(call) {
+    const { words, terminal, signal } = call
+    const [source, directory] = words as [string, string]
+    if (directory === '' || isServerUrl(directory) || isJournalUrl(directory)) {
+      throw new UsageError('DIR must be a directory on this machine: the source comes first')
+    }
+    const watch = { signal, onProgress: terminal.progress }
+    const fromFiles = async (store: Store) => {
+      if ((await placeOf(store)) === undefined) {
+        throw new Error(
+          `${source} is no node of a cluster, and no backup of one: serve it with --journal first, or copy it with 'tetralog backup'`,
+        )
+      }
+      return cloneInto(directory, async (folder) => void (await store.backup(folder, watch)), watch)
+    }
+    const cloning = isServerUrl(source)
+      ? cloneInto(directory, await copyFromServer(call), watch)
+      : withReader(call, fromFiles)
+    const cloned = await cloning.catch((error: NodeJS.ErrnoException) => {
+      if (error.syscall === undefined) throw error
+      const cure =
+        error.code === 'ENOSPC' ? 'make room' : 'give a directory that this user may write'
+      throw new Error(
+        `${directory} cannot be written (${error.message}): ${cure}, and run this again`,
+        { cause: error },
+      )
+    })
+    const has = `${counted(cloned.events, 'event', 'events')} in ${size(cloned.bytes)}`
+    await terminal.tell(
+      `${directory} has ${has}, verified, and goes on after item ${cloned.item}. Start it with the journal of the other nodes`,
+      cloned,
+    )
+    return undefined
+  },
+})

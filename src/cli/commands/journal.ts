@@ -1,0 +1,131 @@
+import { isServerUrl } from '../../arguments/address.js'
+import { JOURNAL_TIMEOUT_MS } from '../../arguments/node-options.js'
+import { suggest } from '../../arguments/suggestion.js'
+import { leaveCluster, restoreJournal } from '../../cluster/open.js'
+import { placeOf, runningNode } from '../../cluster/standing.js'
+import { TetralogError } from '../../engine/errors.js'
+import { stringifyJson } from '../../platform.js'
+import { type Call, command, DAMAGED, type Options, OUTPUT, UsageError } from '../command.js'
+import { check, withJournal } from '../journal-check.js'
+import { JOURNAL, journalWords } from '../journals.js'
+import { SERVER } from '../servers.js'
+import { withReader } from '../stores.js'
+import { counted, type Terminal } from '../terminal.js'
+import { shellWord } from '../text.js'
+
+const ACTIONS = ['check', 'restore', 'leave']
+
+const OPTIONS = {
+  ...JOURNAL,
+  yes: { type: 'boolean', short: 'y', help: 'restore or leave, instead of showing what that does' },
+  ...OUTPUT,
+  ...SERVER,
+} as const satisfies Options
+
+type Changing = Call<typeof OPTIONS>
+
+export const journal = command({
+  summary: "check a cluster's journal, begin a new one, or leave it",
+  words: 'check|restore|leave [DIR...]',
+  actions: ACTIONS,
+  options: OPTIONS,
+  examples: [
+    'tetralog journal check data https://two.example.com:2113 --journal postgres://db/events --journal-name shop',
+    'tetralog journal restore data --journal postgres://db/events --journal-name shop-2 --yes',
+    'tetralog journal leave data --yes',
+  ],
+  notes: `check [DIR...]  reads the whole journal, compares it with nodes and backups, and says what to run next. The exit
+                code is ${DAMAGED} if an item is missing or changed, or a copy does not fit.
+restore DIR     begins an empty journal with a stopped node or a backup.
+leave DIR       makes a stopped node or a backup an ordinary store, for good.`,
+  async run(call) {
+    const [action = '', ...words] = call.words
+    if (!ACTIONS.includes(action)) {
+      const meant = suggest(action, ACTIONS)
+      const hint = meant === undefined ? '' : `; did you mean '${meant}'?`
+      throw new UsageError(
+        `'tetralog journal' goes on with check, restore or leave, not '${action}'${hint}`,
+      )
+    }
+    if (action === 'check') return check(call, words)
+    const [directory, more] = words
+    if (directory === undefined) throw new UsageError('DIR is missing')
+    if (more !== undefined) throw new UsageError(`'${more}' is one word too many`)
+    if (isServerUrl(directory)) {
+      throw new UsageError(
+        `'tetralog journal ${action}' works on files, and takes no URL: stop the node, and run it on its machine, with its directory`,
+      )
+    }
+    await (action === 'restore' ? restore : leave)({ ...call, words }, directory).catch(
+      (error: unknown) => {
+        if (!(error instanceof TetralogError) || error.code !== 'ERR_LOCKED') throw error
+        const holder = error.pid === undefined ? 'another process' : `process ${error.pid}`
+        throw new Error(`${directory} is open for writing in ${holder}: stop that first`, {
+          cause: error,
+        })
+      },
+    )
+    return undefined
+  },
+})
+
+/** Gives what the files of a copy say. `item` is undefined if it is no node. */
+function look(
+  call: Changing,
+): Promise<{ events: number; item: number | undefined; running: boolean }> {
+  return withReader(call, async (store) => ({
+    events: (await store.head()) + 1,
+    item: (await placeOf(store))?.n,
+    running: (await runningNode(store)) !== undefined,
+  }))
+}
+
+async function tell(terminal: Terminal, lines: readonly string[], result: object): Promise<void> {
+  if (!terminal.isTable) return terminal.line(stringifyJson(result))
+  for (const line of lines) await terminal.say(line)
+}
+
+const confirming = (isRunning: boolean): string =>
+  `${isRunning ? 'Stop the node, and run' : 'Run'} this with '--yes' to do it`
+
+function restore(call: Changing, directory: string): Promise<void> {
+  const { values, terminal } = call
+  const dryRun = values.yes !== true
+  return withJournal(call, async (journal) => {
+    const { events, item, running } = await look(call)
+    const name = journal.label === undefined ? 'the journal' : `the journal ${journal.label}`
+    if ((await journal.last()) > 0) {
+      throw new Error(
+        `${name} is not empty, and stays as it is: give one that was never used, as in ${journalWords(values, true)}`,
+      )
+    }
+    if (!dryRun) await restoreJournal(directory, journal, JOURNAL_TIMEOUT_MS)
+    const stood = item === undefined ? '' : `, as it stood at item ${item} of the old one`
+    const lines = [
+      `${directory} ${dryRun ? 'would begin' : 'has begun'} ${name} with ${counted(events, 'event', 'events')}${stood}. What only other copies have is not in it`,
+      "Nodes that stand at the same item go on when they are started with the new journal. All others refuse to write with it, until 'tetralog clone' makes them anew",
+      'A node that still runs with the old journal does not learn of the new one: stop them all',
+      dryRun
+        ? confirming(running)
+        : `Start this one first: tetralog serve ${shellWord(directory)} ${journalWords(values)}`,
+    ]
+    await tell(terminal, lines, { dryRun, journal: journal.label, events, item })
+  })
+}
+
+async function leave(call: Changing, directory: string): Promise<void> {
+  const { values, terminal } = call
+  const dryRun = values.yes !== true
+  const { events, item, running } = await look(call)
+  // A node that has lost its place with damage is one all the same.
+  const wasNode = dryRun ? item !== undefined : await leaveCluster(directory)
+  const lines = [
+    `${directory} ${dryRun ? 'would be' : 'is'} an ordinary store with ${counted(events, 'event', 'events')}, for good. It gets nothing more from the journal, and cannot join it again`,
+    'The other nodes go on without it, and do not get what is written here. They keep the items that it has not seen for 30 days after its last report',
+    ...(dryRun ? [confirming(running)] : []),
+  ]
+  const plain = dryRun
+    ? `${directory} has no place in a journal. If it asks for one all the same, '--yes' ends that`
+    : `${directory} is an ordinary store already`
+  await tell(terminal, wasNode ? lines : [plain], { dryRun, wasNode, events, item })
+}

@@ -1,0 +1,213 @@
+// `journal check`: reads the copies that are named, walks the journal, and says what to run next.
+import { isServerUrl } from '../arguments/address.js'
+import { JOURNAL_TIMEOUT_MS } from '../arguments/node-options.js'
+import { type Checked, type Copy, checkJournal, type Verdict } from '../cluster/check.js'
+import { GuardedJournal } from '../cluster/guarded-journal.js'
+import { placeOf, runningNode } from '../cluster/standing.js'
+import { offAbort, onAbort } from '../loop/abort.js'
+import { stringifyJson } from '../platform.js'
+import type { Journal } from '../types.js'
+import { type Call, DAMAGED, FAILED, UsageError } from './command.js'
+import { type JOURNAL, journalWords, neededJournal } from './journals.js'
+import type { SERVER } from './servers.js'
+import { withReader } from './stores.js'
+import { counted } from './terminal.js'
+import { shellWord } from './text.js'
+
+type Checking = Call<typeof JOURNAL & typeof SERVER>
+
+interface Found extends Copy {
+  readonly name: string
+  readonly running: boolean
+}
+
+type Judged = Found & { readonly verdict: Verdict }
+
+/** A thing to do, and the command that does it. */
+interface Step {
+  readonly step: string
+  readonly command?: string
+}
+
+const VERDICTS: Readonly<Record<Verdict, string>> = {
+  fits: 'it fits',
+  ahead: 'it has what the journal has lost',
+  differs: 'it has applied other items than the journal has',
+  behind: 'the items that it needs are pruned',
+  elsewhere: 'its place is in another journal of this store',
+  foreign: 'it is of another store',
+}
+
+/** Gives a command the journal, with calls that end in time or with a signal. */
+export async function withJournal<T>(
+  { values, signal }: Call<typeof JOURNAL>,
+  work: (journal: Journal) => Promise<T>,
+): Promise<T> {
+  const journal = new GuardedJournal(await neededJournal(values), JOURNAL_TIMEOUT_MS)
+  const close = (): Promise<void> => journal.close()
+  onAbort(signal, close)
+  try {
+    return await work(journal)
+  } catch (error) {
+    const { message, reason } = error as Error & { reason?: string }
+    if (reason !== 'away') throw error
+    throw new Error(
+      message.replace(/Reads go on;.*$/, 'Check its address, and run this again when it is back.'),
+      { cause: error },
+    )
+  } finally {
+    offAbort(signal, close)
+    await close()
+  }
+}
+
+export function check(call: Checking, words: readonly string[]): Promise<number | undefined> {
+  const { terminal, signal, values } = call
+  terminal.endWithReader()
+  return withJournal(call, async (journal) => {
+    const found: Found[] = []
+    const unread: { name: string; error: string }[] = []
+    for (const name of words.flatMap((word) => (isServerUrl(word) ? word.split(',') : word))) {
+      try {
+        found.push(await readCopy(call, name))
+      } catch (error) {
+        if (error instanceof UsageError || signal.aborted) throw error
+        unread.push({ name, error: (error as Error).message })
+      }
+    }
+    const checked = await checkJournal(journal, found, signal, terminal.progress)
+    const { first, last, store, fault, verdicts } = checked
+    const copies = found.map((copy, nth) => ({ ...copy, verdict: verdicts[nth] as Verdict }))
+    const furthest = furthestOf(copies)
+    const next = [
+      ...(unread.length > 0
+        ? [
+            {
+              step: 'Check again with the copies that could not be read: one of them may be further',
+            },
+          ]
+        : []),
+      ...stepsOf(checked, copies, furthest, values),
+    ]
+    const isWhole = fault === undefined && verdicts.every((verdict) => verdict === 'fits')
+    if (terminal.isTable) {
+      const name = journal.label === undefined ? 'The journal' : `The journal ${journal.label}`
+      const pruned = first > 1 ? '; those before are pruned' : ''
+      const whole = fault === undefined && last > 0 ? ', and is whole' : ''
+      await terminal.say(
+        last === 0
+          ? `${name} is empty`
+          : `${name} has the items ${first} to ${last}${whole}${pruned}`,
+      )
+      if (fault !== undefined)
+        await terminal.say(`${fault.kind === 'newer' ? 'unread' : 'damaged'}: ${fault.message}`)
+      for (const copy of copies) {
+        const place = `${copy.running ? 'runs' : 'stands'} at item ${copy.item}, with ${counted(copy.events, 'event', 'events')}`
+        const mark = copy === furthest && copies.length > 1 ? '. No copy is further' : ''
+        await terminal.say(`${copy.name} ${place}: ${VERDICTS[copy.verdict]}${mark}`)
+      }
+      for (const { name, error } of unread) await terminal.say(`${name} cannot be read: ${error}`)
+      for (const { step, command } of next) {
+        await terminal.say(command === undefined ? step : `${step}:`)
+        if (command !== undefined) await terminal.say(`  ${command}`)
+      }
+    } else {
+      const told = copies.map(({ name, running, item, events, verdict }) => ({
+        name,
+        running,
+        item,
+        events,
+        verdict,
+      }))
+      const ok = isWhole && unread.length === 0
+      const all = { ok, journal: journal.label, store, first, last, fault, copies: told, unread }
+      await terminal.line(stringifyJson({ ...all, furthest: furthest?.name, next }))
+    }
+    if (fault?.kind === 'newer') return FAILED
+    if (!isWhole) return DAMAGED
+    return unread.length > 0 ? FAILED : undefined
+  })
+}
+
+function readCopy(call: Checking, name: string): Promise<Found> {
+  const own = { ...call, words: [name], values: isServerUrl(name) ? call.values : {} }
+  return withReader(own, async (store) => {
+    const place = await placeOf(store)
+    if (place === undefined) throw new Error('it is no node of a cluster, and no backup of one')
+    const node = await runningNode(store)
+    const [event] = await store.all({ backwards: true, limit: 1 }).toArray()
+    const newest = event && {
+      position: event.position,
+      link: Buffer.from(event.link).toString('hex', 0, 8),
+    }
+    const [item, events] = [Math.max(place.n, node?.item ?? 0), (await store.head()) + 1]
+    return { name, running: node !== undefined, store: store.id, place, item, events, newest }
+  })
+}
+
+/** A saved place may lag behind the log, so events count first. A journal that was replaced has no say. */
+function furthestOf(copies: readonly Judged[]): Judged | undefined {
+  const own = copies.filter(({ verdict }) => verdict !== 'foreign' && verdict !== 'elsewhere')
+  return own.sort((one, other) => other.events - one.events || other.item - one.item)[0]
+}
+
+function stepsOf(
+  { fault, last }: Checked,
+  copies: readonly Judged[],
+  furthest: Judged | undefined,
+  values: Checking['values'],
+): Step[] {
+  if (fault?.kind === 'newer') return [{ step: 'Upgrade Tetralog, and check again' }]
+  const steps: Step[] = copies
+    .filter(({ verdict }) => verdict === 'foreign')
+    .map(({ name }) => ({
+      step: `Check the name of the journal, and whether ${name} is the copy that you mean`,
+    }))
+  const others = copies.filter(({ verdict }) => verdict !== 'foreign')
+  const cloning = (copy: Judged, source: string): Step => ({
+    step: `Stop ${copy.name}, move its directory away, and make it anew${isServerUrl(copy.name) ? ', on its machine' : ''}`,
+    command: `tetralog clone ${source} ${directoryOf(copy)}`,
+  })
+  if (fault === undefined) {
+    const source = furthestOf(others.filter(({ verdict }) => verdict === 'fits'))
+    const stuck = others.filter(({ verdict }) => verdict !== 'fits')
+    return [
+      ...steps,
+      ...stuck.map((copy) => cloning(copy, source ? shellWord(source.name) : 'URL_OF_A_NODE')),
+    ]
+  }
+  if (furthest === undefined) {
+    const command = `tetralog journal check DIR_OR_URL... ${journalWords(values)}`
+    return [
+      ...steps,
+      { step: 'Name all nodes and the newest backup, to find the copy that is furthest', command },
+    ]
+  }
+  if (last === 0)
+    steps.push({
+      step: 'Make sure that the address and the name are those of the nodes: a mistyped journal is empty too',
+    })
+  const [directory, journal] = [directoryOf(furthest), journalWords(values, true)]
+  const where = isServerUrl(furthest.name) ? ', on its machine' : ''
+  steps.push(
+    {
+      step: `Stop all nodes. Then begin a new journal from ${furthest.name}${where}`,
+      command: `tetralog journal restore ${directory} ${journal} --yes`,
+    },
+    {
+      step: 'Start that node with the new journal, and its other options',
+      command: `tetralog serve ${directory} ${journal}`,
+    },
+  )
+  for (const copy of others.filter((copy) => copy !== furthest)) {
+    const isSame = copy.place.chain === furthest.place.chain && copy.events === furthest.events
+    steps.push(
+      isSame
+        ? { step: `Start ${copy.name} with the new journal: it stands at the same item` }
+        : cloning(copy, shellWord(furthest.name)),
+    )
+  }
+  return steps
+}
+
+const directoryOf = ({ name }: Found): string => (isServerUrl(name) ? 'DIR' : shellWord(name))

@@ -1,0 +1,75 @@
+// Where a copy stands in its journal: what its files say, and what its node says if that runs.
+import { connect } from 'node:net'
+import { partsOf } from '../event-log.js'
+import { Channel, LOCAL_MAX_BYTES, overSocket } from '../link/channel.js'
+import { fromData, writerSilent } from '../link/errors.js'
+import { greet } from '../link/greeting.js'
+import { Link } from '../link/link.js'
+import { addressOf, identityOf, readLinkFile } from '../link/link-file.js'
+import { linkedWriter } from '../link/linked-store.js'
+import { parseJson } from '../platform.js'
+import type { Store } from '../store.js'
+import type { ClusterStats, NodeInfo } from '../types.js'
+import type { Writer } from '../writer/writer.js'
+import type { Place } from './chain.js'
+import { Members } from './members.js'
+
+/** The engine's part of the saved place. */
+const EXTENT_BYTES = 16
+const PATIENCE_MS = 5000
+
+/** Gives the place that was saved last, or undefined if the store is no node. The log may have come further. */
+export async function placeOf(store: Store): Promise<Place | undefined> {
+  const value = await partsOf(store, 'stats').state.get('node', 'place')
+  return value && (parseJson(Buffer.from(value.subarray(EXTENT_BYTES)).toString()) as Place)
+}
+
+/** Gives the nodes as this copy has last heard of them. */
+export async function reportedNodes(store: Store): Promise<NodeInfo[]> {
+  const members = new Members(partsOf(store, 'stats').state, '', undefined)
+  await members.load()
+  return members.list()
+}
+
+/** Gives the figures of the node that a store is connected to, or reads beside; undefined if none answers. */
+export async function runningNode(store: Store): Promise<ClusterStats | undefined> {
+  const { session, path } = partsOf(store, 'stats')
+  if (session.isRemote) return (await store.stats()).cluster
+  return askWriter(path as string, (writer) => writer.call('cluster', undefined))
+}
+
+/**
+ * Calls the process that writes a directory. Gives undefined if there is none that answers this user. Unlike a shared opening,
+ * this never tries for the lock, which would be in the way of a node that starts.
+ */
+export async function askWriter<T>(
+  directory: string,
+  ask: (writer: Writer) => Promise<T>,
+): Promise<T | undefined> {
+  try {
+    const found = await readLinkFile(directory)
+    if (found === undefined || found.isOpening) return undefined
+    const greeting = { secret: found.secret, directory: await identityOf(directory) }
+    const reached = await addressOf(directory, found)
+    const channel = new Channel(overSocket(connect(reached.address)), LOCAL_MAX_BYTES)
+    try {
+      const greeted = await greet(channel, greeting, AbortSignal.timeout(PATIENCE_MS))
+      if (greeted?.welcome.proof !== found.proof) return undefined
+      const silence = () => writerSilent(directory, found.pid)
+      const dial = () => Promise.reject(fromData(silence()))
+      const once = {
+        isNetwork: false,
+        canTakeOver: false,
+        patienceMs: PATIENCE_MS,
+        close: async () => {},
+      }
+      const writer = linkedWriter(new Link({ ...once, silence, dial }, greeted))
+      return await ask(writer).finally(() => writer.close())
+    } finally {
+      channel.destroy()
+      await reached.close()
+    }
+  } catch {
+    return undefined
+  }
+}

@@ -1,0 +1,114 @@
+// GET /copy: the files of a node for 'tetralog clone'. They are those of a backup, which no append or compaction changes.
+import { createHash, hash } from 'node:crypto'
+import { createReadStream } from 'node:fs'
+import { mkdtemp, readdir, rm, stat } from 'node:fs/promises'
+import { hostname, tmpdir } from 'node:os'
+import { join, sep } from 'node:path'
+import { COPY_TYPE, type CopyLine, isCopied } from '../../cluster/copy-stream.js'
+import { partsOf } from '../../event-log.js'
+import { watched } from '../../lifecycle/watch.js'
+import { clearInterval, isAlive, pid, setInterval, stringifyJson } from '../../platform.js'
+import type { Store } from '../../store.js'
+import type { Exchange } from './exchange.js'
+import { Refusal } from './problem.js'
+import type { Call } from './route.js'
+
+const SIGN_MS = 1000
+const PIECE_BYTES = 1 << 20
+
+/** The folders of the copies under way. */
+const inUse = new Set<string>()
+
+const say = (exchange: Exchange, line: CopyLine): Promise<void> =>
+  exchange.write(`${stringifyJson(line)}\n`)
+
+export async function sendCopy({ store, exchange, stopping }: Call): Promise<void> {
+  if (!partsOf(store, 'backup').info.isNode) {
+    const detail =
+      "The store is no node of a cluster: serve it with --journal first, or copy it with 'tetralog backup' on its machine."
+    throw new Refusal(409, 'ERR_INVALID_ARGUMENT', detail, { argument: 'store' })
+  }
+  exchange.begin(200, { 'content-type': COPY_TYPE, 'x-accel-buffering': 'no' })
+  if (exchange.method === 'HEAD') return exchange.end()
+  const cut = (): void => exchange.cut()
+  stopping.addEventListener('abort', cut)
+  let folder: string | undefined
+  try {
+    try {
+      folder = await newFolder(store)
+      await prepare(store, folder, exchange)
+    } catch (error) {
+      const why = `${(error as Error).message} (it makes a backup in ${tmpdir()} first; its variable TMPDIR names another place)`
+      await say(exchange, { error: why })
+      return exchange.end()
+    }
+    await sendFiles(folder, exchange)
+    exchange.end()
+  } finally {
+    stopping.removeEventListener('abort', cut)
+    if (folder !== undefined) {
+      inUse.delete(folder)
+      await rm(folder, { recursive: true, force: true })
+    }
+  }
+}
+
+/** Makes a folder that only this user can read, and removes those that a killed server of the same directory has left. */
+async function newFolder(store: Store): Promise<string> {
+  const own = hash('sha256', `${hostname()} ${store.id} ${partsOf(store, 'backup').path}`)
+  const prefix = `tetralog-copy-${own.slice(0, 16)}-`
+  const names = await readdir(tmpdir())
+  const folder = await mkdtemp(join(tmpdir(), `${prefix}${pid}-`))
+  inUse.add(folder)
+  for (const name of names.filter((name) => name.startsWith(prefix))) {
+    const [path, owner] = [join(tmpdir(), name), Number.parseInt(name.slice(prefix.length), 10)]
+    if (owner === pid ? inUse.has(path) : isAlive(owner)) continue
+    await rm(path, { recursive: true, force: true }).catch(() => {})
+  }
+  return folder
+}
+
+/** This is not `store.backup()`, after which the journal may be pruned as if the copy were kept. */
+async function prepare(store: Store, folder: string, exchange: Exchange): Promise<void> {
+  const { session } = partsOf(store, 'backup')
+  let preparing = { bytes: 0, share: 0 }
+  const sign = (): void => void say(exchange, { preparing })
+  const timer = setInterval(sign, SIGN_MS)
+  sign()
+  try {
+    const onProgress = ({ bytes, share }: typeof preparing): void => {
+      preparing = { bytes, share }
+    }
+    await store.head()
+    await watched(
+      { signal: exchange.signal, onProgress },
+      (opening) => session.addon.backup(folder, opening),
+      async () => {},
+    )
+  } finally {
+    clearInterval(timer)
+  }
+}
+
+async function sendFiles(folder: string, exchange: Exchange): Promise<void> {
+  const files: { file: string; bytes: number }[] = []
+  for (const path of await readdir(folder, { recursive: true })) {
+    const [file, found] = [path.replaceAll(sep, '/'), await stat(join(folder, path))]
+    if (found.isFile() && isCopied(file)) files.push({ file, bytes: found.size })
+  }
+  await say(exchange, {
+    files: files.length,
+    total: files.reduce((sum, { bytes }) => sum + bytes, 0),
+  })
+  for (const one of files) {
+    const [path, sum] = [join(folder, one.file), createHash('sha256')]
+    await say(exchange, one)
+    for await (const piece of createReadStream(path, { highWaterMark: PIECE_BYTES })) {
+      if (exchange.isAbandoned) return
+      sum.update(piece)
+      await exchange.write(piece)
+    }
+    await say(exchange, { sha256: sum.digest('hex') })
+    await rm(path)
+  }
+}
