@@ -31,6 +31,9 @@ test('only these routes are open, and only these change something', () => {
     'POST /consumers/{name}/retry admin',
     'POST /consumers/{name}/skip admin',
   ])
+  expect(named(({ right, method }) => right === 'admin' && method === 'GET')).toEqual([
+    'GET /copy admin',
+  ])
 })
 
 test.each([1, 2] as const)('each route needs the right of its row, over HTTP/%i', async (http) => {

@@ -11,6 +11,7 @@ import { serveOptions } from '../../src/arguments/serve-options.js'
 import { consoleFile } from '../../src/server/console/page.js'
 import { listen } from '../../src/server/listen.js'
 import { eventsOf, temporaryFolder } from '../helpers/stores.js'
+import { journalOnFiles } from './journal-on-files.js'
 
 const PATIENCE = { timeout: 40_000 }
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
@@ -42,9 +43,11 @@ const executablePath = (process.env.PATH ?? '')
 
 let browser: Browser
 
-/** Serves a store in memory under /store/ of a proxy, whose address outlasts a restart of the server. */
-async function visit(options: { tokens?: string; context?: BrowserContextOptions } = {}) {
-  const store = await Store.memory()
+/** Serves a store, by default one in memory, under /store/ of a proxy, whose address outlasts a restart of the server. */
+async function visit(
+  options: { tokens?: string; context?: BrowserContextOptions; store?: Store } = {},
+) {
+  const store = options.store ?? (await Store.memory())
   const settings = serveOptions({ host: '127.0.0.1', port: 0, tokens: options.tokens })
   let serving = await listen(store, settings)
   let outage: 'cut' | 502 | undefined
@@ -276,6 +279,22 @@ describe.skipIf(executablePath === undefined)('the console (needs chromium on PA
     await button(page, 'Skip the event').click()
     await page.getByText('Parked by').waitFor({ state: 'detached' })
     expect(handled).not.toContain('b')
+  })
+
+  test('a node shows its cluster, and its problem above every view', async () => {
+    const files = await journalOnFiles()
+    const store = await files.open('one')
+    await files.open('two', { link: { url: 'http://127.0.0.1:1/two' } })
+    await store.append(eventsOf('a', 1))
+    const { page, open } = await visit({ store })
+    await open('')
+    await sees(page, 'http://127.0.0.1:1/two')
+    await sees(page, /This node is at item \d+ of the journal on files/)
+    await open('events')
+    files.cut(true)
+    await sees(page, 'This node cannot write: its journal is away.')
+    files.cut(false)
+    await page.getByText('This node cannot write').waitFor({ state: 'detached' })
   })
 
   test('a link leads to its view after signing in, and signing out ends that', async () => {

@@ -6,9 +6,15 @@ import {
   PeriodicExportingMetricReader,
 } from '@opentelemetry/sdk-metrics'
 import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from '@opentelemetry/sdk-trace'
-import { expect, test } from 'vitest'
+import { afterEach, expect, test, vi } from 'vitest'
+import { journalOnFiles } from '../../__test__/server/journal-on-files.js'
 import { Store } from '../../index.js'
 import { observeTetralog } from './observe-tetralog.js'
+
+afterEach(() => {
+  trace.disable()
+  metrics.disable()
+})
 
 test('what a store does becomes spans and metrics by the conventions of OpenTelemetry', async () => {
   const spans = new InMemorySpanExporter()
@@ -87,3 +93,37 @@ test('what a store does becomes spans and metrics by the conventions of OpenTele
   expect(appends?.value).toMatchObject({ sum: expect.closeTo(sum, 1) })
   await meters.shutdown()
 })
+
+test("a node's puts become spans, and its problems are counted", async () => {
+  const spans = new InMemorySpanExporter()
+  trace.setGlobalTracerProvider(
+    new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter: spans })] }),
+  )
+  const exporter = new InMemoryMetricExporter(AggregationTemporality.CUMULATIVE)
+  const meters = new MeterProvider({ readers: [new PeriodicExportingMetricReader({ exporter })] })
+  metrics.setGlobalMeterProvider(meters)
+
+  const stop = observeTetralog()
+  const { open, cut } = await journalOnFiles()
+  const store = await open('node')
+  await store.append({ entity: 'order:1', fact: 'placed' })
+  for (const reason of ['away', undefined]) {
+    cut(reason !== undefined)
+    await vi.waitFor(
+      async () => expect((await store.stats()).cluster?.problem?.reason).toBe(reason),
+      20_000,
+    )
+  }
+  stop()
+
+  const put = spans.getFinishedSpans().find(({ name }) => name.startsWith('journal'))
+  expect(put?.attributes).toMatchObject({ 'tetralog.item': 2, 'tetralog.item.stored': true })
+  await meters.forceFlush()
+  const changes = exporter
+    .getMetrics()
+    .flatMap(({ scopeMetrics }) => scopeMetrics[0]?.metrics ?? [])
+    .find(({ descriptor }) => descriptor.name === 'tetralog.node.changes')
+  const problems = changes?.dataPoints.map(({ attributes }) => attributes['tetralog.node.problem'])
+  expect(problems).toEqual(['away', 'none'])
+  await meters.shutdown()
+}, 60_000)

@@ -1,0 +1,161 @@
+import { randomBytes } from 'node:crypto'
+import { expect, test, vi } from 'vitest'
+import { Store } from '../../index.js'
+import { journalWords } from '../../src/cli/journals.js'
+import { tetralog } from '../helpers/command.js'
+import { eventsOf, openStore } from '../helpers/stores.js'
+import { journalOnFiles } from './journal-on-files.js'
+import { eventually, served } from './servers.js'
+
+vi.setConfig({ testTimeout: 60_000 })
+
+/** Two stopped nodes. `far` has one event more than `near`, in a change of several items that begins at `large`. */
+async function cluster() {
+  const files = await journalOnFiles()
+  const near = await files.open('near')
+  for (let nth = 0; nth < 3; nth++) await near.append(eventsOf('a', 1))
+  await near.close()
+  const far = await files.open('far')
+  await far.append({ entity: 'b', fact: 'made', payload: randomBytes(1_500_000) })
+  await far.close()
+  const numbers = Array.from({ length: files.last() }, (_, nth) => nth + 1)
+  const large = (numbers.find((n) => files.item(n).length > 900_000) as number) - 1
+  const check = async (...names: string[]) => {
+    const places = names.map((name) => (name.includes('://') ? name : files.path(name)))
+    const { code, stdout } = await tetralog(['journal', 'check', ...places, ...files.words])
+    const report = JSON.parse(stdout)
+    return {
+      code,
+      ...report,
+      verdicts: report.copies.map(({ verdict }: { verdict: string }) => verdict),
+    }
+  }
+  const flip = (n: number, at: number) => {
+    const item = files.item(n)
+    item.writeUInt8(item.readUInt8(at) ^ 1, at)
+    files.replace(n, item)
+  }
+  return { ...files, large, check, flip }
+}
+
+test('check finds a whole journal whole, also where pruning has cut into a change', async () => {
+  const { check, last, large, remove, path } = await cluster()
+  const whole = { code: 0, ok: true, first: 1, last: last(), verdicts: ['fits', 'fits'], next: [] }
+  expect(await check('near', 'far')).toMatchObject({ ...whole, furthest: path('far') })
+  remove((n) => n <= large)
+  expect(await check('far')).toMatchObject({ code: 0, first: large + 1 })
+  expect(await check('near', 'far')).toMatchObject({
+    code: 3,
+    verdicts: ['behind', 'fits'],
+    next: [{ command: `tetralog clone ${path('far')} ${path('near')}` }],
+  })
+  expect(await check('far', 'none')).toMatchObject({
+    code: 1,
+    ok: false,
+    unread: [{ name: path('none') }],
+  })
+})
+
+test('check names the first item that is missing or changed', async () => {
+  const { check, flip, last, large, remove } = await cluster()
+  const found = (kind: string, item: number) => ({ code: 3, fault: { kind, item } })
+  // No checksum covers the random bytes of the last item: only a copy knows them.
+  flip(last(), 60)
+  expect((await check()).code).toBe(0)
+  expect(await check('near', 'far')).toMatchObject({
+    ...found('changed', last()),
+    verdicts: ['fits', 'differs'],
+  })
+  flip(last(), 110)
+  expect(await check()).toMatchObject(found('changed', last()))
+  flip(large + 1, 5000)
+  expect(await check()).toMatchObject(found('changed', large + 1))
+  remove((n) => n === 3)
+  expect(await check()).toMatchObject(found('missing', 3))
+})
+
+test('check sees a log that is further than its saved place, and a node that runs', async () => {
+  const { check, open, last, remove, path } = await cluster()
+  const far = await open('far')
+  const savedItem = async () =>
+    JSON.parse((await tetralog(['info', path('backup')])).stdout).cluster.item
+  // A report of the node saves its place, and may come in between.
+  let [before, events] = [0, 4]
+  do {
+    before = last()
+    await far.append(eventsOf('c', 1))
+    await far.backup(path('backup'))
+    events++
+  } while ((await savedItem()) > before)
+  const { url } = await served({ store: far })
+  const running = { running: true, verdict: 'fits', events }
+  await eventually(async () =>
+    expect(await check(url, 'far')).toMatchObject({ code: 0, copies: [running, running] }),
+  )
+  await far.close()
+  remove((n) => n > before)
+  expect(await check('backup')).toMatchObject({
+    code: 3,
+    fault: { kind: 'missing', item: before + 1 },
+    verdicts: ['ahead'],
+  })
+  await (await open('near')).append(eventsOf('other', events - 4))
+  expect(await check('backup')).toMatchObject({ code: 3, verdicts: ['differs'] })
+})
+
+test('the commands that check gives mend a journal that has lost its end', async () => {
+  const { check, remove, path, folder, words } = await cluster()
+  await tetralog(['clone', path('far'), path('twin')])
+  remove((n) => n > 3)
+  const { code, fault, next } = await check('near', 'far', 'twin')
+  expect({ code, fault }).toMatchObject({ code: 3, fault: { kind: 'missing', item: 4 } })
+  expect(next.map(({ command }: { command?: string }) => command)).toEqual([
+    `tetralog journal restore ${path('far')} --journal NEW_MODULE --yes`,
+    `tetralog serve ${path('far')} --journal NEW_MODULE`,
+    `tetralog clone ${path('far')} ${path('near')}`,
+    undefined,
+  ])
+  const restore = ['journal', 'restore', path('far')]
+  expect((await tetralog([...restore, ...words, '--yes'])).stderr).toContain('is not empty')
+  const fresh = await journalOnFiles(folder)
+  expect((await tetralog([...restore, ...fresh.words, '--table'])).stdout).toContain("'--yes'")
+  expect(fresh.last()).toBe(0)
+  expect(JSON.parse((await tetralog([...restore, ...fresh.words, '--yes'])).stdout)).toMatchObject({
+    events: 4,
+  })
+  const after = await tetralog([
+    'journal',
+    'check',
+    ...['near', 'far', 'twin'].map(path),
+    ...fresh.words,
+  ])
+  expect(JSON.parse(after.stdout).copies).toMatchObject([
+    { verdict: 'elsewhere' },
+    { verdict: 'fits' },
+    { verdict: 'fits' },
+  ])
+  const twin = await fresh.open('twin')
+  expect(await twin.append(eventsOf('c', 1))).toMatchObject({ position: 4 })
+})
+
+test('leave needs --yes and a node that is stopped', async () => {
+  const { open, path } = await journalOnFiles()
+  const node = await open('one')
+  const leave = ['journal', 'leave', path('one')]
+  expect((await tetralog([...leave, '--yes'])).stderr).toContain('stop that first')
+  await node.close()
+  expect(JSON.parse((await tetralog(leave)).stdout)).toMatchObject({ dryRun: true, wasNode: true })
+  await expect(Store.open(path('one'))).rejects.toMatchObject({ reason: 'missing' })
+  expect((await tetralog([...leave, '--yes'])).code).toBe(0)
+  expect(await (await openStore(path('one'))).append(eventsOf('a', 1))).toMatchObject({
+    position: 0,
+  })
+})
+
+test('commands to run next have no password, and a new name', () => {
+  const given = { journal: 'nats://hush@one,two', 'journal-name': 'shop-2' }
+  expect(journalWords(given, true)).toBe('--journal "$TETRALOG_JOURNAL" --journal-name shop-3')
+  expect(journalWords({ ...given, journal: 'nats://one' })).toBe(
+    '--journal nats://one --journal-name shop-2',
+  )
+})

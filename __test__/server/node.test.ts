@@ -1,0 +1,169 @@
+// A node from outside: `serve` with a journal, the other commands beside it, and what its server tells.
+import { existsSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { startCommand, tetralog } from '../helpers/command.js'
+import { temporaryFolder } from '../helpers/stores.js'
+import { appending, proposed, served as servedGrpc } from './grpc-clients.js'
+import { journalOnFiles } from './journal-on-files.js'
+import { bearer, eventually, PLACED, served, TOKENS } from './servers.js'
+
+vi.setConfig({ testTimeout: 60_000 })
+
+const json = async (...words: string[]) => JSON.parse((await tetralog(words)).stdout)
+
+async function serve(...words: string[]) {
+  const { process: child, ended } = startCommand(['serve', '--port', '0', ...words])
+  onTestFinished(async () => {
+    child.kill('SIGKILL')
+    await ended
+  })
+  const printed = { stdout: '', stderr: '' }
+  for (const name of ['stdout', 'stderr'] as const) {
+    child[name]?.on('data', (chunk) => {
+      printed[name] += chunk
+    })
+  }
+  return { child, ended, printed, ...(await eventually(() => JSON.parse(printed.stdout))) }
+}
+
+test('two servers with one journal are a cluster, and commands go to the one that runs', async () => {
+  const { path, words } = await journalOnFiles()
+  const link = ['--node-url', 'http://127.0.0.1:1', '--node-token', TOKENS.admin]
+  const one = await serve(path('one'), '--create', ...words, ...link)
+  const two = await serve(path('two'), '--create', ...words, '--max-payload-bytes', '10')
+  expect(two.cluster).toMatchObject({ journal: 'on files' })
+  const session = await fetch(`${one.url}/session`, { headers: bearer(TOKENS.admin) })
+  expect(await session.json()).toEqual({ right: 'admin' })
+  expect(await json('append', path('one'), 'a', 'made')).toMatchObject({ position: 0 })
+  expect((await json('info', path('one'))).cluster).toMatchObject({
+    running: true,
+    node: one.cluster.node,
+  })
+
+  one.child.kill('SIGTERM')
+  expect(await one.ended).toMatchObject({ code: 0, stderr: '' })
+  expect(await json('append', `${one.url},${two.url}`, 'a', 'used')).toMatchObject({ position: 1 })
+  expect((await tetralog(['append', two.url, 'a', 'b', '"more than ten bytes"'])).code).toBe(1)
+  const { stdout } = await tetralog(['info', two.url, '--table'])
+  expect(stdout).toMatch(/^others +\w{8} http:\/\/127.0.0.1:1\/: away, .*\nproblem +none$/m)
+  expect((await json('info', path('one'))).cluster).toMatchObject({
+    running: false,
+    nodes: [{}, {}],
+  })
+  for (const [command, advice] of [
+    [
+      ['append', path('one'), 'a', 'b'],
+      'does not run, and changes go through the journal: start it',
+    ],
+    [['serve', path('one'), '--port', '0'], 'give its --journal'],
+  ] as const) {
+    expect(await startCommand(command).ended).toMatchObject({
+      code: 1,
+      stderr: expect.stringContaining(advice),
+    })
+  }
+})
+
+test('serve tells of a problem and of its end', async () => {
+  const { path, words, cut } = await journalOnFiles()
+  const { printed, url } = await serve(
+    path('one'),
+    '--create',
+    ...words,
+    '--journal-timeout',
+    '200',
+  )
+  cut(true)
+  await eventually(() => expect(printed.stderr).toContain('cannot write (away)'))
+  const refused = await fetch(`${url}/events`, { method: 'POST', body: JSON.stringify(PLACED) })
+  expect(await refused.json()).toMatchObject({
+    status: 503,
+    reason: 'away',
+    retryable: true,
+    written: false,
+  })
+  cut(false)
+  await eventually(() => expect(printed.stderr).toContain('follows its journal again'))
+})
+
+const SECRET = 'postgres://me:hush@127.0.0.1:1/events'
+
+test.each([
+  [['--journal', SECRET], '--journal-name NAME'],
+  [['--journal', SECRET, '--journal-name', 'a b'], '--journal-name must be'],
+  [['--journal', 'nats://me:hush/x@127.0.0.1:1', '--journal-name', 'a'], '--journal must be a URL'],
+  [['--journal', 'host=db password=hush'], '--journal is no file'],
+  [['--journal-name', 'shop'], 'give --journal URL'],
+  [['--node-url', 'http://127.0.0.1:1'], 'give --journal too'],
+  [[SECRET], 'one word too many'],
+  [['--port', `--journal=${SECRET}`], 'the value of --port is missing'],
+  [['--max-payload-bytes', '0'], '--max-payload-bytes must be a whole number'],
+  ...[
+    [['--journal-timeout', '1s'], '--journal-timeout must be a whole number'],
+    [['--node-url', 'http://me:hush@127.0.0.1:1'], '--node-url must be'],
+    [['--node-url', 'http://127.0.0.1:1', '--node-token', 'hush'], '--node-token must be 16'],
+    [['--node-token', 'hush'], 'goes with --node-url'],
+  ].map(([words, problem]) => [
+    ['--journal', SECRET, '--journal-name', 'a', ...(words as string[])],
+    problem,
+  ]),
+] as [string[], string][])(
+  'serve %j is refused without showing a password',
+  async (words, problem) => {
+    const data = join(temporaryFolder(), 'data')
+    const { code, stderr } = await tetralog(['serve', data, '--create', ...words])
+    expect({ code, stderr }).toEqual({ code: 2, stderr: expect.stringContaining(problem) })
+    expect(stderr).not.toContain('hush')
+    expect(existsSync(data)).toBe(false)
+  },
+)
+
+test('a module without a journal is refused', async () => {
+  const module = join(temporaryFolder(), 'empty.mjs')
+  writeFileSync(module, 'export default {}')
+  const { stderr } = await tetralog(['journal', 'check', '--journal', module])
+  expect(stderr).toMatch(/default export of .* must be a journal/)
+})
+
+test('a node is ready while its journal is away, and not when it is stuck', async () => {
+  const files = await journalOnFiles()
+  const store = await files.open('one')
+  await store.append(PLACED)
+  const { call, metric } = await served({ store })
+  const grpc = await servedGrpc(undefined, store)
+  expect((await call('/health/ready')).json).toEqual({ status: 'ready' })
+  expect(await metric('node_item')).toBeGreaterThan(1)
+  expect(await metric('node_is_writer')).toBe(1)
+  expect(await metric('nodes{state="up"}')).toBe(1)
+  const { Cluster } = (await call('/openapi.json')).json.components.schemas
+  const { cluster } = (await call('/stats')).json
+  expect([...Object.keys(cluster), 'problem']).toEqual(Object.keys(Cluster.properties))
+
+  files.cut(true)
+  await eventually(async () =>
+    expect((await call('/health/ready')).json).toEqual({ status: 'ready', problem: 'away' }),
+  )
+  expect(await grpc.call('Check')).toEqual({ status: 'SERVING' })
+
+  files.remove((n) => n > 1)
+  files.cut(false)
+  const stuck = {
+    status: 503,
+    code: 'ERR_JOURNAL',
+    reason: 'shortened',
+    retryable: false,
+    written: false,
+  }
+  await eventually(async () => expect((await call('/health/ready')).json).toMatchObject(stuck))
+  expect((await call('/events', { body: PLACED })).json).toMatchObject({ ...stuck, item: 2 })
+  expect(await metric('node_problem{reason="shortened"}')).toBe(1)
+  expect(await metric('node_problem{reason="away"}')).toBe(0)
+  expect(await grpc.call('Check')).toEqual({ status: 'NOT_SERVING' })
+  const request = appending(crypto.randomUUID(), [proposed()])
+  const error = await grpc.call('Append', request).catch((error) => error)
+  expect(error.metadata.getMap()).toMatchObject({
+    'tetralog-reason': 'shortened',
+    'tetralog-written': 'false',
+  })
+})
