@@ -1,5 +1,6 @@
 // A node from outside: `serve` with a journal, the other commands beside it, and what its server tells.
-import { existsSync, writeFileSync } from 'node:fs'
+import { randomBytes } from 'node:crypto'
+import { existsSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { startCommand, tetralog } from '../helpers/command.js'
@@ -36,7 +37,8 @@ test('two servers with one journal are a cluster, and commands go to the one tha
   const session = await fetch(`${one.url}/session`, { headers: bearer(TOKENS.admin) })
   expect(await session.json()).toEqual({ right: 'admin' })
   expect(await json('append', path('one'), 'a', 'made')).toMatchObject({ position: 0 })
-  expect((await json('info', path('one'))).cluster).toMatchObject({
+  const beside = await startCommand(['info', path('one')]).ended
+  expect(JSON.parse(beside.stdout).cluster).toMatchObject({
     running: true,
     node: one.cluster.node,
   })
@@ -166,4 +168,14 @@ test('a node is ready while its journal is away, and not when it is stuck', asyn
     'tetralog-reason': 'shortened',
     'tetralog-written': 'false',
   })
+})
+
+test('a node that is damaged at its opening is not ready', async () => {
+  const { open, path } = await journalOnFiles()
+  const first = await open('one', { segmentMaxBytes: 1 << 20 })
+  for (let nth = 0; nth < 4; nth++) await first.append({ ...PLACED, payload: randomBytes(700_000) })
+  await first.close()
+  rmSync(join(path('one'), 'segments', '0000000001.seg'))
+  const { call } = await served({ store: await open('one') })
+  expect((await call('/health/ready')).json).toMatchObject({ status: 503, reason: 'local' })
 })

@@ -7,7 +7,7 @@ import { greet } from '../link/greeting.js'
 import { Link } from '../link/link.js'
 import { addressOf, identityOf, readLinkFile } from '../link/link-file.js'
 import { linkedWriter } from '../link/linked-store.js'
-import { parseJson } from '../platform.js'
+import { clearInterval, parseJson, setInterval } from '../platform.js'
 import type { Store } from '../store.js'
 import type { ClusterStats, NodeInfo } from '../types.js'
 import type { Writer } from '../writer/writer.js'
@@ -46,6 +46,8 @@ export async function askWriter<T>(
   directory: string,
   ask: (writer: Writer) => Promise<T>,
 ): Promise<T | undefined> {
+  // A connection keeps no process alive.
+  const alive = setInterval(() => {}, PATIENCE_MS)
   try {
     const found = await readLinkFile(directory)
     if (found === undefined || found.isOpening) return undefined
@@ -71,5 +73,7 @@ export async function askWriter<T>(
     }
   } catch {
     return undefined
+  } finally {
+    clearInterval(alive)
   }
 }

@@ -45,8 +45,7 @@ async function isServing(store: Store, request: Buffer, { shared }: Exchange): P
     throw new Refusal('NOT_FOUND', message)
   }
   try {
-    await store.head()
-    const isStuck = partsOf(store, 'stats').info.isNode && (await troubleOf(store)).isStuck
+    const { isStuck } = await troubleOf(store)
     return !isStuck && !shared.isStopping
   } catch {
     return false
