@@ -8,7 +8,7 @@ import { offAbort, onAbort } from '../loop/abort.js'
 import { stringifyJson } from '../platform.js'
 import type { Journal } from '../types.js'
 import { type Call, DAMAGED, FAILED, UsageError } from './command.js'
-import { type JOURNAL, journalWords, neededJournal } from './journals.js'
+import { type JOURNAL, journalWords, neededJournal, ofCommand } from './journals.js'
 import type { SERVER } from './servers.js'
 import { withReader } from './stores.js'
 import { counted } from './terminal.js'
@@ -49,12 +49,7 @@ export async function withJournal<T>(
   try {
     return await work(journal)
   } catch (error) {
-    const { message, reason } = error as Error & { reason?: string }
-    if (reason !== 'away') throw error
-    throw new Error(
-      message.replace(/Reads go on;.*$/, 'Check its address, and run this again when it is back.'),
-      { cause: error },
-    )
+    throw ofCommand(error)
   } finally {
     offAbort(signal, close)
     await close()
@@ -165,7 +160,7 @@ function stepsOf(
     }))
   const others = copies.filter(({ verdict }) => verdict !== 'foreign')
   const cloning = (copy: Judged, source: string): Step => ({
-    step: `Stop ${copy.name}, move its directory away, and make it anew${isServerUrl(copy.name) ? ', on its machine' : ''}`,
+    step: `${copy.running ? `Stop ${copy.name}, move its directory` : `Move ${copy.name}`} away, and make it anew${isServerUrl(copy.name) ? ', on its machine' : ''}`,
     command: `tetralog clone ${source} ${directoryOf(copy)}`,
   })
   if (fault === undefined) {
@@ -200,7 +195,10 @@ function stepsOf(
     },
   )
   for (const copy of others.filter((copy) => copy !== furthest)) {
-    const isSame = copy.place.chain === furthest.place.chain && copy.events === furthest.events
+    const isSame =
+      copy.place.chain === furthest.place.chain &&
+      copy.item === furthest.item &&
+      copy.events === furthest.events
     steps.push(
       isSame
         ? { step: `Start ${copy.name} with the new journal: it stands at the same item` }

@@ -46,8 +46,9 @@ and is no store until all has arrived and is verified. 'tetralog serve' with the
       : withReader(call, fromFiles)
     const cloned = await cloning.catch((error: NodeJS.ErrnoException) => {
       if (error.syscall === undefined) throw error
-      const cure =
-        error.code === 'ENOSPC' ? 'make room' : 'give a directory that this user may write'
+      const cure = /^E(?:NOSPC|DQUOT|FBIG)$/.test(error.code ?? '')
+        ? 'make room'
+        : 'give a directory that this user may write'
       throw new Error(
         `${directory} cannot be written (${error.message}): ${cure}, and run this again`,
         { cause: error },

@@ -7,6 +7,7 @@ import { serve as serveInThread } from '../../link/serve.js'
 import { Store } from '../../store.js'
 import type { ServeOptions } from '../../types/serving.js'
 import { command, type Options, OUTPUT, UsageError, type Values, wholeNumber } from '../command.js'
+import { ofCommand } from '../journals.js'
 import { lackOfLink, NODE, nodeOptionsOf, tellChanges } from '../serve-node.js'
 import { isStore, isWithoutJournal, MAX_PAYLOAD_BYTES, unfinishedClone } from '../stores.js'
 
@@ -109,7 +110,7 @@ function explain(directory: string, error: unknown, hasJournal: boolean): never 
       `${directory} is a node of a cluster: give its --journal and --journal-name, or make it an ordinary store with 'tetralog journal leave'`,
     )
   }
-  if (!(error instanceof TetralogError) || error.code !== 'ERR_LOCKED') throw error
+  if (!(error instanceof TetralogError) || error.code !== 'ERR_LOCKED') throw ofCommand(error)
   const holder = error.pid === undefined ? 'another process' : `process ${error.pid}`
   throw new Error(
     `${error.path} is open for writing in ${holder}, which does not share it or does not answer: open it there with 'shared: true', or serve it from there with store.serve()`,
