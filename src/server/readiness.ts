@@ -1,0 +1,28 @@
+// Whether a balancer should send callers to a store.
+import { placeOf } from '../cluster/standing.js'
+import type { Store } from '../store.js'
+import type { NodeProblem } from '../types.js'
+
+export const NODE_PROBLEMS: readonly NodeProblem['reason'][] = [
+  'away',
+  'shortened',
+  'changed',
+  'behind',
+  'newer',
+  'local',
+]
+
+/**
+ * Gives the reason why a node does not follow its journal, and whether it is stuck until somebody acts. A journal that is away
+ * is so for all nodes at once, and taking them all out would end the reads too.
+ */
+export async function troubleOf(
+  store: Store,
+): Promise<{ reason: NodeProblem['reason'] | undefined; isStuck: boolean }> {
+  const { cluster } = await store.stats()
+  // A node that was damaged at its opening follows no journal, and has no figures of one.
+  const isDamaged = cluster === undefined && store.damage.length > 0 && store.readOnly
+  const isNode = isDamaged && (await placeOf(store).catch(() => undefined)) !== undefined
+  const reason = isNode ? 'local' : cluster?.problem?.reason
+  return { reason, isStuck: reason !== undefined && reason !== 'away' }
+}
