@@ -25,7 +25,7 @@ async function source() {
   await before.close()
   const store = await files.open('one', { segmentMaxBytes: 1 << 20 })
   await store.meta.set('colour', 'blue')
-  return { ...files, store, ...(await served({ store })), open: files.open }
+  return { ...(await served({ store })), ...files }
 }
 
 async function mock(answer: (response: ServerResponse) => void): Promise<string> {

@@ -112,12 +112,14 @@ async function runCommand(
     await print(helpOf(name, command), streams, stop)
     return 0
   }
-  const { words, values } = readWords(command, given)
-  if (command.needsFiles && words.some(isServerUrl)) {
+  const isServer = (word: string, nth: number): boolean =>
+    isServerUrl(word) && !['--node-url', '--journal'].includes(given[nth - 1] ?? '')
+  if (command.needsFiles && given.some(isServer)) {
     throw new UsageError(
       `'tetralog ${name}' works on files, and takes no URL: run it on the machine that has the store, with its directory`,
     )
   }
+  const { words, values } = readWords(command, given)
   // Elsewhere the later words are names and payloads.
   const places = command.needsFiles || 'journal' in command.options ? words : words.slice(0, 1)
   if (places.some(isJournalUrl)) {
