@@ -50,9 +50,7 @@ onEachBackend((make) => {
   test('a wrong name refuses the whole call', async () => {
     const store = await make()
     const wrong = (names: unknown[]) => store.latest(names as string[])
-    expect((await rejected(() => wrong(['a', 7]), 'ERR_INVALID_ARGUMENT')).argument).toBe(
-      'entities[1]',
-    )
+    await rejected(() => wrong(['a', 7]), 'ERR_INVALID_ARGUMENT', { argument: 'entities[1]' })
     expect((await rejected(() => wrong(['a\0b']), 'ERR_INVALID_ARGUMENT')).message).toContain('NUL')
     await rejected(() => wrong(['a', '']), 'ERR_INVALID_ARGUMENT')
     await rejected(() => wrong(['x'.repeat(1025)]), 'ERR_LIMIT_EXCEEDED')

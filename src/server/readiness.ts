@@ -1,5 +1,4 @@
 // Whether a balancer should send callers to a store.
-import { placeOf } from '../cluster/standing.js'
 import type { Store } from '../store.js'
 import type { NodeProblem } from '../types.js'
 
@@ -19,10 +18,6 @@ export const NODE_PROBLEMS: readonly NodeProblem['reason'][] = [
 export async function troubleOf(
   store: Store,
 ): Promise<{ reason: NodeProblem['reason'] | undefined; isStuck: boolean }> {
-  const { cluster } = await store.stats()
-  // A node that was damaged at its opening follows no journal, and has no figures of one.
-  const isDamaged = cluster === undefined && store.damage.length > 0 && store.readOnly
-  const isNode = isDamaged && (await placeOf(store).catch(() => undefined)) !== undefined
-  const reason = isNode ? 'local' : cluster?.problem?.reason
+  const reason = (await store.stats()).cluster?.problem?.reason
   return { reason, isStuck: reason !== undefined && reason !== 'away' }
 }

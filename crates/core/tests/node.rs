@@ -3,6 +3,7 @@
 mod common;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use common::{all, copy_dir, event, packed, small, verify};
@@ -274,6 +275,38 @@ fn a_node_removes_only_what_a_compaction_has_made_final() {
     assert_eq!(other.store.compact(Compaction::Final, false, &Unobserved).unwrap().events, 1);
     one.decide(&[&other], |store| store.unforget(late.id)).unwrap();
     assert_eq!(all(&other.store).unwrap().len(), 1);
+    assert_equal(&one, &other);
+}
+
+#[test]
+fn a_node_compacts_while_it_applies_the_deletions_of_another_one() {
+    let (one, other) = (Member::new(), Member::new());
+    let is_done = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let compacting = scope.spawn(|| {
+            while !is_done.load(Ordering::Acquire) {
+                other.store.compact(Compaction::Final, false, &Unobserved).unwrap();
+            }
+        });
+        let deleting = scope.spawn(|| {
+            for nth in 0..240 {
+                let entity = format!("e{nth}");
+                one.add(&entity, &[1; 200]);
+                one.add("stays", b"2");
+                one.put(&[&other]);
+                one.decide(&[&other], |store| delete(store, &entity));
+                if nth % 8 == 0 {
+                    one.decide(&[&other], |store| {
+                        store.compact(Compaction::All, false, &Unobserved)
+                    })
+                    .unwrap();
+                }
+            }
+        });
+        let deleted = deleting.join();
+        is_done.store(true, Ordering::Release);
+        deleted.and(compacting.join()).unwrap();
+    });
     assert_equal(&one, &other);
 }
 

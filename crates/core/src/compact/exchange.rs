@@ -51,7 +51,7 @@ pub(super) fn use_rewritten(
 ) -> Result<bool> {
     let index = upkeep::index_rewritten(store.shared(), new, watch);
     let index = index.inspect_err(|_| remove_files(store, new))?;
-    let _no_deletion_meanwhile = store.turn_to_forget();
+    let _no_deletion_meanwhile = (store.turn_to_forget(), store.node.hold_changes());
     let fresh = store.shared().view();
     for source in sources {
         if !is_up_to_date(source, view, &fresh).inspect_err(|_| remove_files(store, new))? {

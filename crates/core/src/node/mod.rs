@@ -12,7 +12,7 @@ mod propose;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 pub use apply::ChangedValue;
 pub use change::Extent;
@@ -45,6 +45,13 @@ pub(crate) struct NodePart {
     applied: Mutex<Extent>,
     /// See [`Basis::changes`].
     pub(crate) changes: AtomicU64,
+}
+
+impl NodePart {
+    /// Keeps changes waiting. Those of other nodes bring deletions that have not waited for their turn here.
+    pub(crate) fn hold_changes(&self) -> MutexGuard<'_, Extent> {
+        self.applied.lock()
+    }
 }
 
 /// The calls of a node. [`Node::propose`] and [`Node::apply`] wait for the disk, and must not overlap.
