@@ -1,5 +1,5 @@
 // A journal in memory. Each node has its own way to it, which can be cut.
-import { createHash } from 'node:crypto'
+import { createHash, randomUUID } from 'node:crypto'
 import type { Journal, JournalItem } from '../../index.js'
 
 const hashOf = (item: Uint8Array): Buffer => createHash('sha256').update(item).digest()
@@ -24,6 +24,12 @@ export class MemoryJournal {
     this.items.push({ n, item: new Uint8Array(item) })
     for (const wake of [...this.#watchers]) setImmediate(wake)
     return true
+  }
+
+  /** Adds a message of somebody else. */
+  stray(item: Uint8Array = Buffer.from(`hello ${randomUUID()}`)): void {
+    this.items.push({ n: this.last + 1, item })
+    for (const wake of [...this.#watchers]) setImmediate(wake)
   }
 
   read(after: number): JournalItem[] {

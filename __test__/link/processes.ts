@@ -114,7 +114,7 @@ export function olderPackage(lacks: string): string {
 }
 
 /** Stops a program, as a breakpoint does. Resolves when all its threads stand still, where that can be seen. */
-export async function stop({ process: child }: Program): Promise<void> {
+export async function stop({ process: child }: Pick<Program, 'process'>): Promise<void> {
   child.kill('SIGSTOP')
   if (process.platform !== 'linux') return
   const tasks = `/proc/${child.pid}/task`

@@ -1,0 +1,231 @@
+// How a store becomes a node, and stops being one.
+import { readdirSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { Store, type StoreOptions } from '../../index.js'
+import { leaveCluster, restoreJournal } from '../../src/cluster/open.js'
+import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
+import { eventually } from '../server/servers.js'
+import { MemoryJournal } from './memory-journal.js'
+import { clusterOf, copyOf, EVENT, expectEqual, failureOf, nodeOf, problemOf, twoNodes } from './nodes.js'
+
+const DAY_MS = 24 * 3_600_000
+const BEHIND = { code: 'ERR_JOURNAL', reason: 'behind', message: expect.stringContaining('tetralog clone') }
+
+async function ordinaryStore(): Promise<string> {
+  const folder = temporaryFolder()
+  const store = await openStore(folder)
+  await store.append(eventsOf('old', 3))
+  await store.meta.set('old', 1)
+  await store.close()
+  return folder
+}
+
+async function backupOf(store: Store): Promise<string> {
+  const folder = temporaryFolder()
+  await store.backup(folder)
+  return folder
+}
+
+const idOf = async (store: Store) => (await store.stats()).cluster?.node
+
+test('empty directories that begin a journal at once become the same store', async () => {
+  const journal = new MemoryJournal()
+  const stores = await Promise.all([1, 2, 3].map(async () => (await nodeOf(journal)).store))
+  await Promise.all(stores.map((store) => store.append(EVENT)))
+  await expectEqual(...stores)
+  expect(await stores[0]?.head()).toBe(2)
+})
+
+test.each([false, true])('a lost answer to the first put does no harm (a store exists: %s)', async (exists) => {
+  const journal = new MemoryJournal()
+  const way = journal.way()
+  const { put } = way
+  way.put = async (n, ...rest) => (await put(n, ...rest)) && (n > 1 || Promise.reject(new Error('lost')))
+  const { store } = await nodeOf(journal, { way, ...(exists && { folder: await ordinaryStore() }) })
+  expect(await store.append(EVENT)).toMatchObject({ position: exists ? 3 : 0 })
+})
+
+test('a store with events begins a journal; its backup is a node, an empty directory and an earlier copy are none', async () => {
+  const [journal, folder] = [new MemoryJournal(), await ordinaryStore()]
+  const earlier = copyOf(folder)
+  const { store } = await nodeOf(journal, { folder })
+  const backup = await backupOf(store)
+  expect(await store.append(EVENT)).toMatchObject({ position: 3 })
+  const empty = temporaryFolder()
+  await expect(nodeOf(journal, { folder: empty })).rejects.toMatchObject(BEHIND)
+  expect(readdirSync(empty)).toEqual([])
+  await expect(nodeOf(journal, { folder: earlier })).rejects.toMatchObject(BEHIND)
+  await (await openStore(earlier)).append(EVENT)
+  const { store: second } = await nodeOf(journal, { folder: backup })
+  expect(await second.meta.get('old')).toBe(1)
+  await second.append(EVENT)
+  await expectEqual(store, second)
+  expect(await idOf(second)).not.toBe(await idOf(store))
+})
+
+test('of two stores that begin one journal at once, one is refused and stays an ordinary store', async () => {
+  const [journal, folders] = [new MemoryJournal(), [await ordinaryStore(), await ordinaryStore()]]
+  const opened = await Promise.allSettled(folders.map((folder) => nodeOf(journal, { folder })))
+  expect(opened.map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected'])
+  const nth = opened.findIndex(({ status }) => status === 'rejected')
+  expect(opened[nth]).toMatchObject({ reason: { code: 'ERR_JOURNAL', reason: 'changed' } })
+  await (await openStore(folders[nth] as string)).append(EVENT)
+})
+
+test('a node with the journal of another store writes nothing, and goes on with its own', async () => {
+  const [{ journal, a }, other] = [await twoNodes(), await twoNodes()]
+  await a.store.append(EVENT)
+  await a.store.close()
+  const wrong = await nodeOf(other.journal, { folder: a.folder })
+  await expect(wrong.store.append(EVENT)).rejects.toMatchObject({
+    reason: 'changed',
+    written: false,
+    message: expect.stringContaining(other.a.store.id),
+  })
+  await wrong.store.close()
+  const { store } = await nodeOf(journal, { folder: a.folder })
+  expect(await store.append(EVENT)).toMatchObject({ position: 1 })
+})
+
+test('a node keeps its id, and no copy of its directory has it', async () => {
+  const { journal, a } = await twoNodes()
+  const id = await idOf(a.store)
+  await a.store.close()
+  expect(await idOf((await nodeOf(journal, { folder: copyOf(a.folder) })).store)).not.toBe(id)
+  expect(await idOf((await nodeOf(journal, { folder: a.folder })).store)).toBe(id)
+})
+
+test('without its journal a node and its backup can only be read, until they leave', async () => {
+  const { a } = await twoNodes()
+  await a.store.append(EVENT)
+  await a.store.meta.set('kept', 1)
+  const backup = await backupOf(a.store)
+  await a.store.close()
+  for (const folder of [a.folder, backup]) {
+    for (const shared of [false, true])
+      await expect(openStore(folder, { shared })).rejects.toMatchObject({ code: 'ERR_JOURNAL', reason: 'missing' })
+    expect(await (await openStore(folder, { readOnly: true })).head()).toBe(0)
+    expect([await leaveCluster(folder), await leaveCluster(folder)]).toEqual([true, false])
+    const store = await openStore(folder)
+    expect([store.appendSync(EVENT).position, await store.meta.get('kept')]).toEqual([1, 1])
+  }
+})
+
+test('a store that has left and was written does not join again', async () => {
+  const { journal, a } = await twoNodes()
+  await a.store.close()
+  await leaveCluster(a.folder)
+  const alone = await openStore(a.folder)
+  await alone.append(EVENT)
+  await alone.close()
+  await expect(nodeOf(journal, { folder: a.folder })).rejects.toMatchObject(BEHIND)
+})
+
+test('nor does the one that has begun the journal, if it has only set values since it left', async () => {
+  const [journal, folder] = [new MemoryJournal(), await ordinaryStore()]
+  await (await nodeOf(journal, { folder })).store.close()
+  await leaveCluster(folder)
+  const alone = await openStore(folder)
+  await alone.meta.set('only here', 1)
+  await alone.close()
+  await expect(nodeOf(journal, { folder })).rejects.toMatchObject(BEHIND)
+})
+
+test('a restored journal goes on with the copies that stood at the same item, and with no others', async () => {
+  const { journal, a, b } = await twoNodes()
+  await a.store.append(EVENT)
+  const older = await backupOf(a.store)
+  await a.store.append(EVENT)
+  await a.store.close()
+  await b.store.close()
+  const same = copyOf(b.folder)
+  await expect(restoreJournal(b.folder, journal.way(), 10_000)).rejects.toMatchObject({ code: 'ERR_INVALID_ARGUMENT' })
+  const fresh = new MemoryJournal()
+  expect(await restoreJournal(b.folder, fresh.way(), 10_000)).toBe(2)
+  const stores = []
+  for (const folder of [b.folder, same]) stores.push((await nodeOf(fresh, { folder })).store)
+  for (const store of stores) await store.append(EVENT)
+  await expectEqual(...stores)
+  const { store } = await nodeOf(fresh, { folder: older })
+  await expect(store.append(EVENT)).rejects.toMatchObject({ ...BEHIND, reason: 'changed', written: false })
+})
+
+test('a node whose indexes and state log are gone gets everything from the journal again', async () => {
+  const { journal, a, b } = await twoNodes()
+  await a.store.append(eventsOf('e', 3))
+  await a.store.meta.set('kept', 1)
+  await a.store.delete('e', { upTo: 0 })
+  await a.store.close()
+  for (const name of readdirSync(a.folder).filter((name) => name !== 'segments'))
+    rmSync(join(a.folder, name), { recursive: true })
+  await Store.repair(a.folder)
+  const { store } = await nodeOf(journal, { folder: a.folder })
+  await store.append(EVENT)
+  expect(await store.meta.get('kept')).toBe(1)
+  await expectEqual(store, b.store)
+})
+
+test('what is a week old is pruned as far as all nodes have it; a node is waited for a month, and then must be cloned', async () => {
+  const { journal, a, b } = await twoNodes()
+  const c = await nodeOf(journal)
+  await c.store.close()
+  const stoodAt = journal.last
+  for (let n = 0; n < 5; n++) await a.store.append(EVENT)
+  const [cluster, began] = [clusterOf(a.store), Date.now()]
+  await cluster.prune(began)
+  await cluster.prune(began + 6 * DAY_MS)
+  expect(journal.items[0]?.n).toBe(1)
+  await cluster.prune(began + 8 * DAY_MS)
+  expect(journal.items[0]?.n).toBeGreaterThan(1)
+  expect(journal.items[0]?.n).toBeLessThanOrEqual(stoodAt)
+  await expect(nodeOf(journal)).rejects.toMatchObject(BEHIND)
+  await new Promise((resolve) => setTimeout(resolve, 5))
+  const silentSince = Date.now()
+  for (const { store } of [b, b, a, a]) await clusterOf(store).report()
+  await cluster.prune(silentSince - 1 + 30 * DAY_MS)
+  expect(journal.items[0]?.n).toBeGreaterThan(stoodAt + 1)
+  const { store } = await nodeOf(journal, { folder: c.folder })
+  await eventually(async () => expect(await problemOf(store)).toMatchObject({ reason: 'behind' }))
+  await expect(store.append(EVENT)).rejects.toMatchObject({ ...BEHIND, written: false })
+  await b.store.append(EVENT)
+  await expectEqual(a.store, b.store)
+})
+
+test('the journal of a single node is pruned only as far as a backup has it', async () => {
+  const journal = new MemoryJournal()
+  const { store } = await nodeOf(journal)
+  await store.meta.set('a', 1)
+  const [cluster, began] = [clusterOf(store), Date.now()]
+  await cluster.prune(began)
+  await cluster.report()
+  await cluster.prune(began + 8 * DAY_MS)
+  expect(journal.items[0]?.n).toBe(1)
+  const folder = await backupOf(store)
+  await store.append(EVENT)
+  await cluster.report()
+  await cluster.prune(began + 20 * DAY_MS)
+  expect(journal.items[0]?.n).toBeGreaterThan(1)
+  await expectEqual(store, (await nodeOf(journal, { folder })).store)
+})
+
+const way = new MemoryJournal().way()
+test.each<[string, object]>([
+  ['options.journal', { journal: 'postgres://user:secret@host/db' }],
+  ['options.journal', { journal: { ...way, last: undefined } }],
+  ['options.journal', { journal: null }],
+  ['options.journalTimeoutMs', { journalTimeoutMs: 5 }],
+  ['options.journalTimeoutMs', { journal: way, journalTimeoutMs: 0 }],
+  ['options.journalTimeoutMs', { journal: way, journalTimeoutMs: '5' }],
+  ['options.link', { link: { url: 'http://127.0.0.1:1' } }],
+  ['options.link', { journal: way, link: 'http://127.0.0.1:1' }],
+  ['options.link.url', { journal: way, link: { url: 'nowhere' } }],
+  ['options.link.tokn', { journal: way, link: { url: 'http://127.0.0.1:1', tokn: 'a' } }],
+  ['options.journal', { journal: way, readOnly: true }],
+])('a bad %s is refused before anything is made (%#)', async (argument, options) => {
+  const folder = temporaryFolder()
+  const error = await failureOf(openStore(folder, options as StoreOptions))
+  expect(error).toMatchObject({ code: 'ERR_INVALID_ARGUMENT', argument })
+  expect(error.message).not.toContain('secret')
+  expect(readdirSync(folder)).toEqual([])
+})

@@ -1,0 +1,277 @@
+// What a node does when its journal is away, answers badly, or has lost items.
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
+import { readdirSync } from 'node:fs'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { describe, expect, onTestFinished, test } from 'vitest'
+import type { JournalItem } from '../../index.js'
+import { temporaryFolder } from '../helpers/stores.js'
+import { warningsOf } from '../helpers/warnings.js'
+import { eventually } from '../server/servers.js'
+import { childNode, IS_LINUX } from './children.js'
+import { MemoryJournal } from './memory-journal.js'
+import { deafWay, EVENT, expectEqual, failureOf, gate, hold, nodeOf, problemOf, twoNodes } from './nodes.js'
+
+const AWAY = { code: 'ERR_JOURNAL', reason: 'away', retryable: true }
+const SHORT = { journalTimeoutMs: 500 }
+
+function messagesOf(channel: string): unknown[] {
+  const messages: unknown[] = []
+  const listen = (message: unknown): void => void messages.push(message)
+  subscribe(channel, listen)
+  onTestFinished(() => void unsubscribe(channel, listen))
+  return messages
+}
+
+describe('while the journal is away', () => {
+  test('the item under way is unknown, what waits behind it is not written, and reads go on', async () => {
+    const { journal, a, b } = await twoNodes(SHORT)
+    await eventually(() => a.store.append({ ...EVENT, id: '00000000-0000-4000-8000-000000000000' }))
+    const [{ put }, reached, end] = [a.way, gate(), gate()]
+    a.way.put = (n, item, hash) => {
+      if (Buffer.from(item).includes('first')) reached.resolve()
+      return (Buffer.from(item).includes('first') ? end.promise : Promise.resolve()).then(() => put(n, item, hash))
+    }
+    const event = { entity: 'first', fact: 'f', id: crypto.randomUUID() }
+    const first = failureOf(a.store.append(event))
+    await reached.promise
+    const later = [a.store.append({ entity: 'second', fact: 'f' }), a.store.meta.set('k', 1), a.store.delete('e'), a.store.sync()]
+    for (const error of await Promise.all(later.map(failureOf))) expect(error).toMatchObject({ ...AWAY, written: false })
+    expect(await first).toMatchObject({ ...AWAY, written: 'unknown' })
+    expect(await a.store.stream('e').count()).toBe(1)
+    end.resolve()
+    await eventually(() => a.store.append(event))
+    await eventually(() => expectEqual(a.store, b.store))
+    expect([await b.store.head(), await b.store.meta.get('k')]).toEqual([1, undefined])
+    expect(journal.last).toBeGreaterThan(1)
+  })
+
+  test('a node tells of it in its figures, a channel and one warning, and of its end', async () => {
+    const changes = messagesOf('tetralog:node-change')
+    const { store, way, folder } = await nodeOf(new MemoryJournal(), SHORT)
+    const warnings = await warningsOf('TETRALOG_JOURNAL', async () => {
+      way.isCut = true
+      for (const _ of [1, 2, 3]) await expect(store.append(EVENT)).rejects.toMatchObject(AWAY)
+    })
+    expect(warnings).toEqual([expect.stringContaining('the way is cut')])
+    expect(await problemOf(store)).toMatchObject({ reason: 'away' })
+    way.isCut = false
+    await eventually(async () => expect(await problemOf(store)).toBeUndefined())
+    expect(changes).toMatchObject([{ path: folder, problem: { reason: 'away' } }, { problem: undefined }])
+  })
+
+  test('appends wait for it as long as they may', async () => {
+    const { a } = await twoNodes({ journalTimeoutMs: 60_000 })
+    a.way.isCut = true
+    const appends = [0, 1, 2].map(() => a.store.append(EVENT))
+    await eventually(async () => expect(await problemOf(a.store)).toBeDefined())
+    a.way.isCut = false
+    expect(await Promise.all(appends)).toMatchObject([0, 1, 2].map((position) => ({ position })))
+  })
+
+  test.each([false, true])('close() ends, and closes the journal, although no call of it does (shared: %s)', async (shared) => {
+    const { store, way } = await nodeOf(new MemoryJournal(), { ...SHORT, shared })
+    let closings = 0
+    hold(way)
+    way.close = () => new Promise(() => closings++)
+    const failures = [store.append(EVENT), store.meta.set('k', 1)].map(failureOf)
+    await store.close()
+    expect(await Promise.all(failures)).toMatchObject([AWAY, AWAY])
+    expect(closings).toBe(1)
+  })
+
+  test.each([false, true])('process.exit() ends a process in which a value waits (shared: %s)', async (shared) => {
+    const way = new MemoryJournal().way()
+    const child = await childNode(way, { options: { shared, journalTimeoutMs: 600_000 } })
+    hold(way)
+    await child.run(`store.meta.set('k', 1); store.append({ entity: 'e', fact: 'f' }); store.compact()
+      setTimeout(() => process.exit(7), 200)`)
+    expect(await child.ended).toEqual({ code: 7, stderr: '' })
+  })
+
+  test('a node opens and reads, but an empty directory stays empty', async () => {
+    const journal = new MemoryJournal()
+    const { store, way, folder } = await nodeOf(journal)
+    await store.append(EVENT)
+    await store.close()
+    way.isCut = true
+    const again = await nodeOf(journal, { way, folder, ...SHORT })
+    expect(await again.store.all().count()).toBe(1)
+    const empty = temporaryFolder()
+    await expect(nodeOf(journal, { way, folder: empty, ...SHORT })).rejects.toMatchObject(AWAY)
+    expect(readdirSync(empty)).toEqual([])
+    way.isCut = false
+    await eventually(() => again.store.append(EVENT))
+  })
+
+  test('a fold is loaded, although its state cannot be saved', async () => {
+    const { store, way } = await nodeOf(new MemoryJournal(), { journalTimeoutMs: 600_000 })
+    await store.append(Array(20).fill(EVENT))
+    const release = hold(way)
+    const count = { name: 'count', snapshotEvery: 2, initial: () => 0, apply: (n: number) => n + 1 }
+    for (const _ of [1, 2]) expect(await store.load(count, 'e')).toMatchObject({ state: 20 })
+    expect(await store.project(count).upTo()).toBe(20)
+    release()
+  })
+})
+
+describe('a put', () => {
+  test('that has thrown is made again with the same bytes', async () => {
+    const { store, way } = await nodeOf(new MemoryJournal())
+    const [{ put }, puts] = [way, [] as unknown[]]
+    way.put = (n, item, hash) => (puts.push([n, Buffer.from(item)]) < 3 ? Promise.reject(new Error('no')) : put(n, item, hash))
+    await store.append(EVENT)
+    expect(puts.slice(0, 3)).toEqual([puts[0], puts[0], puts[0]])
+  })
+
+  test('whose item was only found by reading is acknowledged after a later one was confirmed', async () => {
+    const { store, way } = await nodeOf(new MemoryJournal())
+    const [{ put }, later, confirmed] = [way, gate(), gate()]
+    let puts = 0
+    way.put = async (...args) => {
+      if (++puts === 1) return !(await put(...args))
+      later.resolve()
+      await confirmed.promise
+      return put(...args)
+    }
+    const appended = store.append(EVENT)
+    expect(await Promise.race([appended, later.promise.then(() => sleep(100, 'waits'))])).toBe('waits')
+    confirmed.resolve()
+    expect(await appended).toMatchObject({ position: 0, duplicate: false })
+  })
+
+  test('is needed too for a duplicate of what was only read', async () => {
+    const { journal, a, b } = await twoNodes()
+    const event = { ...EVENT, id: crypto.randomUUID() }
+    await a.store.append(event)
+    const last = journal.last
+    expect(await b.store.append(event)).toMatchObject({ duplicate: true })
+    expect(journal.last).toBeGreaterThan(last)
+  })
+
+  test('is traced', async () => {
+    const journal = new MemoryJournal()
+    const { store, folder } = await nodeOf(journal)
+    const puts = messagesOf('tracing:tetralog:journal:asyncEnd')
+    await store.append(EVENT)
+    const { n, item } = journal.items.at(-1) as JournalItem
+    expect(puts.at(-1)).toMatchObject({ path: folder, item: n, bytes: item.length, result: true })
+  })
+
+  test.each(['put', 'read', 'last'] as const)('fails in words if %s() gives nonsense', async (name) => {
+    const { store, way } = await nodeOf(new MemoryJournal(), SHORT)
+    way[name] = async () => 'nonsense' as never
+    const error = await failureOf(name === 'put' ? store.append(EVENT) : eventually(() => expect(clusterFails()).resolves.toBe(true)).then(() => store.sync()))
+    expect(error).toMatchObject({ ...AWAY, message: expect.stringContaining(`${name}()`) })
+    async function clusterFails(): Promise<boolean> {
+      return (await problemOf(store)) !== undefined
+    }
+  })
+})
+
+describe('a large change', () => {
+  const large = (fill: number) => ({ ...EVENT, payload: Buffer.alloc(3_000_000, fill) })
+
+  test('goes in parts that a journal takes, also from two nodes at once', async () => {
+    const { journal, a, b } = await twoNodes()
+    await Promise.all([a.store.append(large(1)), b.store.append(large(2))])
+    expect(Math.max(...journal.items.map(({ item }) => item.length))).toBeLessThanOrEqual(1_000_000)
+    await expectEqual(a.store, b.store)
+    expect(await a.store.head()).toBe(1)
+  })
+
+  test('counts for nothing without its last part', async () => {
+    const { journal, b } = await twoNodes()
+    const way = journal.way()
+    const [child, { put }, stuck] = [await childNode(way), way, gate()]
+    let parts = 0
+    way.put = (n, item, hash) => (item.length > 900_000 && ++parts > 1 ? new Promise(() => stuck.resolve()) : put(n, item, hash))
+    child.run(`await store.append({ entity: 'e', fact: 'f', payload: Buffer.alloc(3e6) })`).catch(() => {})
+    await stuck.promise
+    await child.kill()
+    expect(await b.store.append(EVENT)).toMatchObject({ position: 0 })
+    await expectEqual(b.store, (await nodeOf(journal)).store)
+  })
+})
+
+describe('a node stops, names the item and still reads', () => {
+  test.each([false, true])('when the journal has lost its end (reopened: %s)', async (isReopened) => {
+    const journal = new MemoryJournal()
+    let { store, folder } = await nodeOf(journal)
+    const kept = journal.last
+    for (const _ of [1, 2]) await store.append(EVENT)
+    if (isReopened) await store.close()
+    journal.items.splice(kept)
+    if (isReopened) store = (await nodeOf(journal, { folder })).store
+    await expect(store.append(EVENT)).rejects.toMatchObject({ reason: 'shortened', item: kept + 1, retryable: false })
+    await expect(store.meta.set('k', 1)).rejects.toMatchObject({ reason: 'shortened', written: false })
+    expect([journal.last, await store.all().count()]).toEqual([kept, 2])
+  })
+
+  test('when it was killed, and the journal has lost what came after its saved place', async () => {
+    const [journal, folder] = [new MemoryJournal(), temporaryFolder()]
+    const child = await childNode(journal.way(), { folder })
+    const kept = journal.last
+    await child.run(`await store.append({ entity: 'e', fact: 'f' })`)
+    await child.kill()
+    journal.items.splice(kept)
+    const { store } = await nodeOf(journal, { folder })
+    await expect(store.append(EVENT)).rejects.toMatchObject({ reason: 'shortened', item: kept + 1, written: false })
+  })
+
+  test('when another node has put other items in the place of its last one', async () => {
+    const { journal, a, b } = await twoNodes()
+    await b.store.close()
+    await a.store.append(EVENT)
+    const release = hold(a.way)
+    const { n } = journal.items.pop() as JournalItem
+    await (await nodeOf(journal, { folder: b.folder })).store.append({ entity: 'other', fact: 'f' })
+    release()
+    await expect(a.store.append(EVENT)).rejects.toMatchObject({ reason: 'changed', item: n })
+    expect(await a.store.all().toArray()).toMatchObject([EVENT])
+  })
+
+  test.each([
+    ['newer', 'of a newer format', (item: Buffer) => item.fill(9, 8, 9)],
+    ['changed', 'cut off', (item: Buffer) => item.subarray(0, 50)],
+    ['changed', 'damaged', (item: Buffer) => item.fill(0x55, item.length - 9, item.length - 6)],
+  ])('as %s at an item that is %s', async (reason, _, change) => {
+    const journal = new MemoryJournal()
+    const [a, b] = [await nodeOf(journal), await nodeOf(journal, { way: deafWay(journal) })]
+    const release = hold(b.way)
+    for (const _ of [1, 2]) await a.store.append(EVENT)
+    const { n, item } = journal.items.pop() as JournalItem
+    journal.stray(change(Buffer.from(item)))
+    release()
+    await expect(b.store.sync()).rejects.toMatchObject({ reason, item: n })
+    await expect(b.store.append(EVENT)).rejects.toMatchObject({ reason, written: false })
+    expect(await b.store.head()).toBe(0)
+  })
+})
+
+test('a stray message is passed over by all, also as the last item before a restart', async () => {
+  const { journal, a, b } = await twoNodes()
+  journal.stray()
+  await a.store.append(EVENT)
+  await b.store.close()
+  journal.stray(new Uint8Array())
+  const { store } = await nodeOf(journal, { folder: b.folder })
+  await store.append(EVENT)
+  await expectEqual(a.store, store)
+})
+
+test.runIf(IS_LINUX)('a node whose disk is full says so, holds up no other, and catches up when it has room', async () => {
+  const journal = new MemoryJournal()
+  const [{ store }, child] = [await nodeOf(journal), await childNode(journal.way())]
+  const allow = (bytes: string) =>
+    child.run(`process.getBuiltinModule('node:child_process').execFileSync('prlimit', ['--pid', String(process.pid), '--fsize=${bytes}:unlimited'])`)
+  const append = (bytes: number) => child.run(`await store.append({ entity: 'own', fact: 'f', payload: Buffer.alloc(${bytes}) })`)
+  await allow('1048576')
+  await expect(append(6e6)).rejects.toMatchObject({ code: 'ERR_DISK_FULL', written: false })
+  await store.append({ ...EVENT, payload: Buffer.alloc(6e6) })
+  await eventually(async () => expect(await child.run('return (await store.stats()).cluster.problem')).toMatchObject({ reason: 'local' }))
+  await expect(append(1)).rejects.toMatchObject({ code: 'ERR_DISK_FULL', written: false })
+  await store.append(EVENT)
+  await allow('unlimited')
+  await eventually(() => append(1))
+  expect(await child.run('return [await store.head(), (await store.verify()).ok]')).toEqual([2, true])
+})
