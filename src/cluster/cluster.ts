@@ -81,12 +81,9 @@ export class Cluster {
 
   /** Whether this node may go by its clock, and has what the others have decided. */
   async isFit(): Promise<boolean> {
-    return (
-      !this.members.isClockOff &&
-      this.node.catchUp().then(
-        () => true,
-        () => false,
-      )
+    return this.node.catchUp().then(
+      () => !this.members.isClockOff && !this.members.isClockInDoubt,
+      () => false,
     )
   }
 
@@ -104,7 +101,7 @@ export class Cluster {
     session.wakeUps.notify(false)
     if (changes.some(({ expires }) => expires)) retention.noteExpiry()
     if (values.some(([kind]) => kind === 'retention' || kind === 'snapshot')) retention.noteChange()
-    const isFresh = now() - this.replica.currentAt < FRESH_MS
+    const isFresh = this.node.hasCaughtUp && now() - this.replica.currentAt < FRESH_MS
     for (const name of new Set(
       values.filter(([kind]) => kind === 'node').map(([, name]) => name),
     )) {

@@ -128,6 +128,19 @@ export class Members {
     )
   }
 
+  /**
+   * Whether the last reports of all other nodes that may run are far from this clock, and none has come since the opening.
+   * Those nodes are dead or this clock is wrong: their next reports, or their silence, will tell.
+   */
+  get isClockInDoubt(): boolean {
+    const others = [...this.#known].filter(
+      ([id, { report, seenAt }]) => id !== this.id && !report.isClosed && now() - seenAt < AWAY_MS,
+    )
+    const isFar = ({ report, aheadMs }: Known): boolean =>
+      aheadMs === undefined && Math.abs(dateNow() - report.at) >= AWAY_MS
+    return others.length > 0 && others.every(([, known]) => isFar(known))
+  }
+
   list(): NodeInfo[] {
     const nodes = [...this.#known].map(([id, known]) => {
       const { host, url, item, at } = known.report

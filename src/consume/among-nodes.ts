@@ -7,6 +7,8 @@ import type { Guard } from '../state/state-log.js'
 import type { HolderAnswer, HolderCall, HolderQuestion } from './holders.js'
 
 const PREFIX = 'consumer/'
+/** Times that a change waits for a name which another node has. */
+const LOOKS = 3
 
 type Question = Extract<HolderQuestion, { readonly given: unknown }>
 
@@ -79,7 +81,13 @@ export class AmongNodes {
 
   /** Changes a consumer that runs on no node, and keeps it from starting meanwhile. */
   async whileStopped<T>(name: string, change: () => Promise<T>): Promise<T> {
-    const claim = await this.#cluster.claims.take(PREFIX + name)
+    const { claims } = this.#cluster
+    let claim = await claims.take(PREFIX + name)
+    // A consumer's close() does not wait for the journal, so its node may be giving the name up.
+    for (let looks = 0; claim === undefined && looks < LOOKS; looks++) {
+      await claims.change(PREFIX + name, undefined)
+      claim = await claims.take(PREFIX + name)
+    }
     if (claim === undefined) throw consumerRunning(name, undefined, 'node')
     try {
       return await change()
