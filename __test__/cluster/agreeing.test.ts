@@ -6,7 +6,17 @@ import { warningsOf } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
 import { childNode, clockAhead, IS_LINUX } from './children.js'
 import { MemoryJournal } from './memory-journal.js'
-import { clusterOf, deafWay, EVENT, expectEqual, failureOf, filesWith, gate, nodeOf, twoNodes } from './nodes.js'
+import {
+  clusterOf,
+  deafWay,
+  EVENT,
+  expectEqual,
+  failureOf,
+  filesWith,
+  gate,
+  nodeOf,
+  twoNodes,
+} from './nodes.js'
 
 const count = { name: 'count', initial: () => 0, apply: (n: number) => n + 1 }
 const DAY_S = 24 * 3600
@@ -24,16 +34,28 @@ describe('a node with a stale copy', () => {
     await store.append(EVENT)
     expect(await stale.append(EVENT, { expect: 0 })).toMatchObject({ version: 1 })
     await store.append(EVENT)
-    await expect(stale.append(EVENT, { expect: 1 })).rejects.toMatchObject({ code: 'ERR_WRONG_EXPECTED_VERSION', actual: 2 })
+    await expect(stale.append(EVENT, { expect: 1 })).rejects.toMatchObject({
+      code: 'ERR_WRONG_EXPECTED_VERSION',
+      actual: 2,
+    })
     await store.append({ entity: 'name', fact: 'taken' })
-    await expect(stale.append(EVENT, { unless: { match: { fact: 'taken' } } })).rejects.toMatchObject({ code: 'ERR_CONDITION_FAILED' })
+    await expect(
+      stale.append(EVENT, { unless: { match: { fact: 'taken' } } }),
+    ).rejects.toMatchObject({ code: 'ERR_CONDITION_FAILED' })
   })
 
   test('judges all that waits again in its order, when its item has lost', async () => {
     const { store, stale } = await withStale()
     await store.append(EVENT)
-    const outcomes = await Promise.allSettled((['none', 0, 1, 1] as const).map((expect) => stale.append(EVENT, { expect })))
-    expect(outcomes.map(({ status }) => status)).toEqual(['rejected', 'fulfilled', 'fulfilled', 'rejected'])
+    const outcomes = await Promise.allSettled(
+      (['none', 0, 1, 1] as const).map((expect) => stale.append(EVENT, { expect })),
+    )
+    expect(outcomes.map(({ status }) => status)).toEqual([
+      'rejected',
+      'fulfilled',
+      'fulfilled',
+      'rejected',
+    ])
     await expectEqual(store, stale)
   })
 
@@ -43,17 +65,23 @@ describe('a node with a stale copy', () => {
       const { position } = await store.append(eventsOf('e', 2))
       return (await store.event(position))?.checkpoint
     }
-    expect(await stale.all({ after: await checkpoint() }).toArray()).toMatchObject([{ position: 1 }])
+    expect(await stale.all({ after: await checkpoint() }).toArray()).toMatchObject([
+      { position: 1 },
+    ])
     expect(await stale.stream('e', { after: await checkpoint() }).count()).toBe(1)
-    expect(await stale.query({ entity: 'e' }, { after: await checkpoint() }).first()).toMatchObject({ position: 5 })
+    expect(await stale.query({ entity: 'e' }, { after: await checkpoint() }).first()).toMatchObject(
+      { position: 5 },
+    )
     for await (const { position } of stale.subscribe({}, { after: await checkpoint() })) {
       expect(position).toBe(7)
       break
     }
-    await expect(stale.subscribe({}, { after: 99 })[Symbol.asyncIterator]().next()).rejects.toMatchObject({ code: 'ERR_POSITION_AHEAD' })
+    await expect(
+      stale.subscribe({}, { after: 99 })[Symbol.asyncIterator]().next(),
+    ).rejects.toMatchObject({ code: 'ERR_POSITION_AHEAD' })
   })
 
-  test('executes on what the others have written, also if that appends nothing', async () => {
+  test('executes on what the others have written', async () => {
     const { store, stale } = await withStale()
     await store.append(EVENT)
     await stale.execute(count, 'e', (before) => ({ fact: 'f', payload: before }))
@@ -106,7 +134,13 @@ test('figures name the nodes, the writer and the item', async () => {
   await a.store.close()
   await b.store.sync()
   const own = (await b.store.stats()).cluster
-  expect(own).toMatchObject({ journal: 'in memory', item: journal.last, lag: 0, writer: cluster?.node, problem: undefined })
+  expect(own).toMatchObject({
+    journal: 'in memory',
+    item: journal.last,
+    lag: 0,
+    writer: cluster?.node,
+    problem: undefined,
+  })
   expect(Object.fromEntries(own?.nodes.map(({ id, away }) => [id, away]) ?? [])).toEqual({
     [cluster?.node as string]: true,
     [own?.node as string]: false,
@@ -117,7 +151,13 @@ describe('after a compaction on one node', () => {
   test('what was erased leaves the files of all, also of one that was closed and of a new one', async () => {
     const { journal, a, b } = await twoNodes()
     const c = await nodeOf(journal)
-    await a.store.append(['deleted', 'redacted'].map((entity) => ({ entity, fact: 'f', payload: { name: 'Secret Name' } })))
+    await a.store.append(
+      ['deleted', 'redacted'].map((entity) => ({
+        entity,
+        fact: 'f',
+        payload: { name: 'Secret Name' },
+      })),
+    )
     await a.store.snapshots.save('deleted', { version: 0, state: 'Secret Name' })
     await c.store.sync()
     await c.store.close()
@@ -126,7 +166,8 @@ describe('after a compaction on one node', () => {
     await b.store.redact('redacted', { members: ['name'] })
     await a.store.compact()
     const nodes = [a, b, await nodeOf(journal, { folder: c.folder }), await nodeOf(journal)]
-    for (const { folder } of nodes) await eventually(() => expect(filesWith(folder, 'Secret Name')).toEqual([]))
+    for (const { folder } of nodes)
+      await eventually(() => expect(filesWith(folder, 'Secret Name')).toEqual([]))
     await expectEqual(...nodes.map(({ store }) => store))
   })
 
@@ -217,7 +258,9 @@ describe.runIf(IS_LINUX)('clocks', () => {
     await store.append(EVENT)
     await child.run(`await store.append({ entity: 'e', fact: 'f' })`)
     await store.sync()
-    const [first, second] = (await store.all().toArray()).map(({ recordedAt }) => recordedAt.getTime())
+    const [first, second] = (await store.all().toArray()).map(({ recordedAt }) =>
+      recordedAt.getTime(),
+    )
     expect(second).toBeGreaterThanOrEqual(first as number)
   })
 })

@@ -7,10 +7,23 @@ import { leaveCluster, restoreJournal } from '../../src/cluster/open.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { eventually } from '../server/servers.js'
 import { MemoryJournal } from './memory-journal.js'
-import { clusterOf, copyOf, EVENT, expectEqual, failureOf, nodeOf, problemOf, twoNodes } from './nodes.js'
+import {
+  clusterOf,
+  copyOf,
+  EVENT,
+  expectEqual,
+  failureOf,
+  nodeOf,
+  problemOf,
+  twoNodes,
+} from './nodes.js'
 
 const DAY_MS = 24 * 3_600_000
-const BEHIND = { code: 'ERR_JOURNAL', reason: 'behind', message: expect.stringContaining('tetralog clone') }
+const BEHIND = {
+  code: 'ERR_JOURNAL',
+  reason: 'behind',
+  message: expect.stringContaining('tetralog clone'),
+}
 
 async function ordinaryStore(): Promise<string> {
   const folder = temporaryFolder()
@@ -37,14 +50,21 @@ test('empty directories that begin a journal at once become the same store', asy
   expect(await stores[0]?.head()).toBe(2)
 })
 
-test.each([false, true])('a lost answer to the first put does no harm (a store exists: %s)', async (exists) => {
-  const journal = new MemoryJournal()
-  const way = journal.way()
-  const { put } = way
-  way.put = async (n, ...rest) => (await put(n, ...rest)) && (n > 1 || Promise.reject(new Error('lost')))
-  const { store } = await nodeOf(journal, { way, ...(exists && { folder: await ordinaryStore() }) })
-  expect(await store.append(EVENT)).toMatchObject({ position: exists ? 3 : 0 })
-})
+test.each([false, true])(
+  'a lost answer to the first put does no harm (a store exists: %s)',
+  async (exists) => {
+    const journal = new MemoryJournal()
+    const way = journal.way()
+    const { put } = way
+    way.put = async (n, ...rest) =>
+      (await put(n, ...rest)) && (n > 1 || Promise.reject(new Error('lost')))
+    const { store } = await nodeOf(journal, {
+      way,
+      ...(exists && { folder: await ordinaryStore() }),
+    })
+    expect(await store.append(EVENT)).toMatchObject({ position: exists ? 3 : 0 })
+  },
+)
 
 test('a store with events begins a journal; its backup is a node, an empty directory and an earlier copy are none', async () => {
   const [journal, folder] = [new MemoryJournal(), await ordinaryStore()]
@@ -104,7 +124,10 @@ test('without its journal a node and its backup can only be read, until they lea
   await a.store.close()
   for (const folder of [a.folder, backup]) {
     for (const shared of [false, true])
-      await expect(openStore(folder, { shared })).rejects.toMatchObject({ code: 'ERR_JOURNAL', reason: 'missing' })
+      await expect(openStore(folder, { shared })).rejects.toMatchObject({
+        code: 'ERR_JOURNAL',
+        reason: 'missing',
+      })
     expect(await (await openStore(folder, { readOnly: true })).head()).toBe(0)
     expect([await leaveCluster(folder), await leaveCluster(folder)]).toEqual([true, false])
     const store = await openStore(folder)
@@ -140,7 +163,9 @@ test('a restored journal goes on with the copies that stood at the same item, an
   await a.store.close()
   await b.store.close()
   const same = copyOf(b.folder)
-  await expect(restoreJournal(b.folder, journal.way(), 10_000)).rejects.toMatchObject({ code: 'ERR_INVALID_ARGUMENT' })
+  await expect(restoreJournal(b.folder, journal.way(), 10_000)).rejects.toMatchObject({
+    code: 'ERR_INVALID_ARGUMENT',
+  })
   const fresh = new MemoryJournal()
   expect(await restoreJournal(b.folder, fresh.way(), 10_000)).toBe(2)
   const stores = []
@@ -148,23 +173,30 @@ test('a restored journal goes on with the copies that stood at the same item, an
   for (const store of stores) await store.append(EVENT)
   await expectEqual(...stores)
   const { store } = await nodeOf(fresh, { folder: older })
-  await expect(store.append(EVENT)).rejects.toMatchObject({ ...BEHIND, reason: 'changed', written: false })
+  await expect(store.append(EVENT)).rejects.toMatchObject({
+    ...BEHIND,
+    reason: 'changed',
+    written: false,
+  })
 })
 
-test('a node whose indexes and state log are gone gets everything from the journal again', async () => {
-  const { journal, a, b } = await twoNodes()
-  await a.store.append(eventsOf('e', 3))
-  await a.store.meta.set('kept', 1)
-  await a.store.delete('e', { upTo: 0 })
-  await a.store.close()
-  for (const name of readdirSync(a.folder).filter((name) => name !== 'segments'))
-    rmSync(join(a.folder, name), { recursive: true })
-  await Store.repair(a.folder)
-  const { store } = await nodeOf(journal, { folder: a.folder })
-  await store.append(EVENT)
-  expect(await store.meta.get('kept')).toBe(1)
-  await expectEqual(store, b.store)
-})
+test.each(['MANIFEST', 'state'])(
+  'a node that is repaired after the loss of its %s has everything again',
+  async (lost) => {
+    const { journal, a, b } = await twoNodes()
+    await a.store.append(eventsOf('e', 3))
+    await a.store.meta.set('kept', 1)
+    await a.store.delete('e', { upTo: 0 })
+    await a.store.close()
+    rmSync(join(a.folder, lost), { recursive: true })
+    await Store.repair(a.folder)
+    await expect(openStore(a.folder)).rejects.toMatchObject({ reason: 'missing' })
+    const { store } = await nodeOf(journal, { folder: a.folder })
+    await store.append(EVENT)
+    expect(await store.meta.get('kept')).toBe(1)
+    await expectEqual(store, b.store)
+  },
+)
 
 test('what is a week old is pruned as far as all nodes have it; a node is waited for a month, and then must be cloned', async () => {
   const { journal, a, b } = await twoNodes()
@@ -173,6 +205,7 @@ test('what is a week old is pruned as far as all nodes have it; a node is waited
   const stoodAt = journal.last
   for (let n = 0; n < 5; n++) await a.store.append(EVENT)
   const [cluster, began] = [clusterOf(a.store), Date.now()]
+  for (const { store } of [b, a]) await clusterOf(store).report()
   await cluster.prune(began)
   await cluster.prune(began + 6 * DAY_MS)
   expect(journal.items[0]?.n).toBe(1)

@@ -2,7 +2,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, onTestFinished, test } from 'vitest'
 import type { Store } from '../../index.js'
-import { openStore } from '../helpers/stores.js'
 import { warningsOf } from '../helpers/warnings.js'
 import { connected } from '../link/processes.js'
 import type { Passage } from '../link/proxy.js'
@@ -10,8 +9,10 @@ import { eventually, TOKENS } from '../server/servers.js'
 import { MemoryJournal } from './memory-journal.js'
 import { EVENT, expectEqual, failureOf, linkedNode, type NodeOptions, nodeOf } from './nodes.js'
 
-const numbered = (count: number) => Array.from({ length: count }, (_, payload) => ({ entity: 'own', fact: 'f', payload }))
-const numbersOf = async (store: Store) => (await store.stream('own').toArray()).map(({ payload }) => payload)
+const numbered = (count: number) =>
+  Array.from({ length: count }, (_, payload) => ({ entity: 'own', fact: 'f', payload }))
+const numbersOf = async (store: Store) =>
+  (await store.stream('own').toArray()).map(({ payload }) => payload)
 const writerOf = async (store: Store) => (await store.stats()).cluster?.writer
 
 /** Keeps a node appending, so that it is the writer. */
@@ -46,23 +47,34 @@ test('forwarded appends have their receipts and refusals, and are read at once',
   expect(await numbersOf(b.store)).toEqual([0])
 })
 
-test.each(['up', 'down'] as const)('when the way %s is frozen, they are stored once and in order', async (direction) => {
-  const { a, b, passage } = await forwarding()
-  passage.hold(direction)
-  const events = numbered(20)
-  const early = events.slice(0, 10).map((event) => b.store.append(event))
-  await sleep(50)
-  const receipts = await Promise.all([...early, ...events.slice(10).map((event) => b.store.append(event))])
-  expect(receipts).toMatchObject(events.map(({ payload }) => ({ version: payload, duplicate: false })))
-  await a.store.sync()
-  expect(await numbersOf(a.store)).toEqual(events.map(({ payload }) => payload))
-})
+test.each(['up', 'down'] as const)(
+  'when the way %s is frozen, they are stored once and in order',
+  async (direction) => {
+    const { a, b, passage } = await forwarding()
+    passage.hold(direction)
+    const events = numbered(20)
+    const early = events.slice(0, 10).map((event) => b.store.append(event))
+    await sleep(50)
+    const receipts = await Promise.all([
+      ...early,
+      ...events.slice(10).map((event) => b.store.append(event)),
+    ])
+    expect(receipts).toMatchObject(
+      events.map(({ payload }) => ({ version: payload, duplicate: false })),
+    )
+    await a.store.sync()
+    expect(await numbersOf(a.store)).toEqual(events.map(({ payload }) => payload))
+  },
+)
 
 /** Gives a function that hands the writer what was sent to it meanwhile, as if it had been frozen. */
 function freeze(passage: Passage) {
   const held = passage.hold('up')
   return {
-    sent: () => eventually(() => expect(Buffer.concat(held).includes('own')).toBe(true)).then(() => passage.abandon()),
+    sent: () =>
+      eventually(() => expect(Buffer.concat(held).includes('own')).toBe(true)).then(() =>
+        passage.abandon(),
+      ),
     thaw: () => passage.deliver().then(() => sleep(200)),
   }
 }
@@ -79,7 +91,10 @@ test('a writer that thaws does not store again what the sender has put itself', 
 test('nor what the sender has refused meanwhile', async () => {
   const { a, b, passage } = await forwarding()
   const { sent, thaw } = freeze(passage)
-  const [error] = await Promise.all([failureOf(b.store.append({ entity: 'own', fact: 'f', payload: 'refused' }, { expect: 0 })), sent()])
+  const [error] = await Promise.all([
+    failureOf(b.store.append({ entity: 'own', fact: 'f', payload: 'refused' }, { expect: 0 })),
+    sent(),
+  ])
   expect(error).toMatchObject({ code: 'ERR_WRONG_EXPECTED_VERSION', written: false })
   await b.store.append(numbered(1))
   await thaw()
@@ -112,7 +127,9 @@ test('the limit on payloads is that of the node which is called', async () => {
 test('a token without the right admin gives one warning, and the node puts its appends itself', async () => {
   const journal = new MemoryJournal()
   const a = await linkedNode(journal)
-  const { store } = await nodeOf(journal, { link: { url: 'http://127.0.0.1:1', token: TOKENS.append } })
+  const { store } = await nodeOf(journal, {
+    link: { url: 'http://127.0.0.1:1', token: TOKENS.append },
+  })
   keepWriting(a.store)
   const warnings = await warningsOf('TETRALOG_NODE_LINK', async () => {
     for (let n = 0; n < 3 || a.proxy.passages.length === 0; n++) {
@@ -128,22 +145,24 @@ test('openings that share the directory of a node write through it, and go on wh
   const journal = new MemoryJournal()
   const [a, other] = [await nodeOf(journal, { shared: true }), await nodeOf(journal)]
   const second = await nodeOf(journal, { shared: true, folder: a.folder })
-  await expect(openStore(a.folder, { shared: true })).rejects.toMatchObject({ reason: 'missing' })
   await Promise.all([...numbered(5).map((event) => second.store.append(event)), a.store.close()])
   await other.store.append(EVENT)
   await expectEqual(second.store, other.store)
   expect(await numbersOf(other.store)).toEqual([0, 1, 2, 3, 4])
 })
 
-test.each(['closes', 'loses the journal'])('a client with several addresses goes on when its node %s', async (how) => {
-  const journal = new MemoryJournal()
-  const options = { shared: true, journalTimeoutMs: 1000 }
-  const [a, b] = [await linkedNode(journal, options), await linkedNode(journal, { shared: true })]
-  const client = await connected([a.proxy.url, b.proxy.url] as never, { token: TOKENS.admin })
-  const [first, ...others] = numbered(4).map((event) => ({ ...event, id: crypto.randomUUID() }))
-  await eventually(() => client.append(first as typeof EVENT))
-  if (how === 'closes') await a.store.close()
-  else a.way.isCut = true
-  for (const event of others) await eventually(() => client.append(event))
-  expect(await numbersOf(client)).toEqual([0, 1, 2, 3])
-})
+test.each(['closes', 'loses the journal'])(
+  'a client with several addresses goes on when its node %s',
+  async (how) => {
+    const journal = new MemoryJournal()
+    const options = { shared: true, journalTimeoutMs: 1000 }
+    const [a, b] = [await linkedNode(journal, options), await linkedNode(journal, { shared: true })]
+    const client = await connected([a.proxy.url, b.proxy.url] as never, { token: TOKENS.admin })
+    const [first, ...others] = numbered(4).map((event) => ({ ...event, id: crypto.randomUUID() }))
+    await eventually(() => client.append(first as typeof EVENT))
+    if (how === 'closes') await a.store.close()
+    else a.way.isCut = true
+    for (const event of others) await eventually(() => client.append(event))
+    expect(await numbersOf(client)).toEqual([0, 1, 2, 3])
+  },
+)

@@ -3,13 +3,23 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { readdirSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import type { JournalItem } from '../../index.js'
+import type { JournalItem, Store } from '../../index.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { warningsOf } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
 import { childNode, IS_LINUX } from './children.js'
 import { MemoryJournal } from './memory-journal.js'
-import { deafWay, EVENT, expectEqual, failureOf, gate, hold, nodeOf, problemOf, twoNodes } from './nodes.js'
+import {
+  deafWay,
+  EVENT,
+  expectEqual,
+  failureOf,
+  gate,
+  hold,
+  nodeOf,
+  problemOf,
+  twoNodes,
+} from './nodes.js'
 
 const AWAY = { code: 'ERR_JOURNAL', reason: 'away', retryable: true }
 const SHORT = { journalTimeoutMs: 500 }
@@ -29,13 +39,21 @@ describe('while the journal is away', () => {
     const [{ put }, reached, end] = [a.way, gate(), gate()]
     a.way.put = (n, item, hash) => {
       if (Buffer.from(item).includes('first')) reached.resolve()
-      return (Buffer.from(item).includes('first') ? end.promise : Promise.resolve()).then(() => put(n, item, hash))
+      return (Buffer.from(item).includes('first') ? end.promise : Promise.resolve()).then(() =>
+        put(n, item, hash),
+      )
     }
     const event = { entity: 'first', fact: 'f', id: crypto.randomUUID() }
     const first = failureOf(a.store.append(event))
     await reached.promise
-    const later = [a.store.append({ entity: 'second', fact: 'f' }), a.store.meta.set('k', 1), a.store.delete('e'), a.store.sync()]
-    for (const error of await Promise.all(later.map(failureOf))) expect(error).toMatchObject({ ...AWAY, written: false })
+    const later = [
+      a.store.append({ entity: 'second', fact: 'f' }),
+      a.store.meta.set('k', 1),
+      a.store.delete('e'),
+      a.store.sync(),
+    ]
+    for (const error of await Promise.all(later.map(failureOf)))
+      expect(error).toMatchObject({ ...AWAY, written: false })
     expect(await first).toMatchObject({ ...AWAY, written: 'unknown' })
     expect(await a.store.stream('e').count()).toBe(1)
     end.resolve()
@@ -56,7 +74,10 @@ describe('while the journal is away', () => {
     expect(await problemOf(store)).toMatchObject({ reason: 'away' })
     way.isCut = false
     await eventually(async () => expect(await problemOf(store)).toBeUndefined())
-    expect(changes).toMatchObject([{ path: folder, problem: { reason: 'away' } }, { problem: undefined }])
+    expect(changes).toMatchObject([
+      { path: folder, problem: { reason: 'away' } },
+      { problem: undefined },
+    ])
   })
 
   test('appends wait for it as long as they may', async () => {
@@ -68,25 +89,31 @@ describe('while the journal is away', () => {
     expect(await Promise.all(appends)).toMatchObject([0, 1, 2].map((position) => ({ position })))
   })
 
-  test.each([false, true])('close() ends, and closes the journal, although no call of it does (shared: %s)', async (shared) => {
-    const { store, way } = await nodeOf(new MemoryJournal(), { ...SHORT, shared })
-    let closings = 0
-    hold(way)
-    way.close = () => new Promise(() => closings++)
-    const failures = [store.append(EVENT), store.meta.set('k', 1)].map(failureOf)
-    await store.close()
-    expect(await Promise.all(failures)).toMatchObject([AWAY, AWAY])
-    expect(closings).toBe(1)
-  })
+  test.each([false, true])(
+    'close() ends, and closes the journal, although no call of it does (shared: %s)',
+    async (shared) => {
+      const { store, way } = await nodeOf(new MemoryJournal(), { ...SHORT, shared })
+      let closings = 0
+      hold(way)
+      way.close = () => new Promise(() => closings++)
+      const failures = [store.append(EVENT), store.meta.set('k', 1)].map(failureOf)
+      await store.close()
+      expect(await Promise.all(failures)).toMatchObject([AWAY, AWAY])
+      expect(closings).toBe(1)
+    },
+  )
 
-  test.each([false, true])('process.exit() ends a process in which a value waits (shared: %s)', async (shared) => {
-    const way = new MemoryJournal().way()
-    const child = await childNode(way, { options: { shared, journalTimeoutMs: 600_000 } })
-    hold(way)
-    await child.run(`store.meta.set('k', 1); store.append({ entity: 'e', fact: 'f' }); store.compact()
+  test.each([false, true])(
+    'process.exit() ends a process in which a value waits (shared: %s)',
+    async (shared) => {
+      const way = new MemoryJournal().way()
+      const child = await childNode(way, { options: { shared, journalTimeoutMs: 600_000 } })
+      hold(way)
+      await child.run(`store.meta.set('k', 1); store.append({ entity: 'e', fact: 'f' }); store.compact()
       setTimeout(() => process.exit(7), 200)`)
-    expect(await child.ended).toEqual({ code: 7, stderr: '' })
-  })
+      expect(await child.ended).toEqual({ code: 7, stderr: '' })
+    },
+  )
 
   test('a node opens and reads, but an empty directory stays empty', async () => {
     const journal = new MemoryJournal()
@@ -103,14 +130,23 @@ describe('while the journal is away', () => {
     await eventually(() => again.store.append(EVENT))
   })
 
-  test('a fold is loaded, although its state cannot be saved', async () => {
+  const count = { name: 'count', snapshotEvery: 2, initial: () => 0, apply: (n: number) => n + 1 }
+  test.each<[string, (store: Store) => Promise<number>]>([
+    ['a fold', async (store) => (await store.load(count, 'e')).state],
+    ['a fold of a query', async (store) => (await store.load(count, [EVENT])).state],
+    ['a read model', (store) => store.project(count).upTo()],
+  ])('%s gives its state, although that cannot be saved', async (_, stateOf) => {
     const { store, way } = await nodeOf(new MemoryJournal(), { journalTimeoutMs: 600_000 })
     await store.append(Array(20).fill(EVENT))
     const release = hold(way)
-    const count = { name: 'count', snapshotEvery: 2, initial: () => 0, apply: (n: number) => n + 1 }
-    for (const _ of [1, 2]) expect(await store.load(count, 'e')).toMatchObject({ state: 20 })
-    expect(await store.project(count).upTo()).toBe(20)
-    release()
+    try {
+      for (const _ of [1, 2])
+        expect(await Promise.race([stateOf(store), sleep(8000, 'it waits', { ref: false })])).toBe(
+          20,
+        )
+    } finally {
+      release()
+    }
   })
 })
 
@@ -118,7 +154,8 @@ describe('a put', () => {
   test('that has thrown is made again with the same bytes', async () => {
     const { store, way } = await nodeOf(new MemoryJournal())
     const [{ put }, puts] = [way, [] as unknown[]]
-    way.put = (n, item, hash) => (puts.push([n, Buffer.from(item)]) < 3 ? Promise.reject(new Error('no')) : put(n, item, hash))
+    way.put = (n, item, hash) =>
+      puts.push([n, Buffer.from(item)]) < 3 ? Promise.reject(new Error('no')) : put(n, item, hash)
     await store.append(EVENT)
     expect(puts.slice(0, 3)).toEqual([puts[0], puts[0], puts[0]])
   })
@@ -134,7 +171,9 @@ describe('a put', () => {
       return put(...args)
     }
     const appended = store.append(EVENT)
-    expect(await Promise.race([appended, later.promise.then(() => sleep(100, 'waits'))])).toBe('waits')
+    expect(await Promise.race([appended, later.promise.then(() => sleep(100, 'waits'))])).toBe(
+      'waits',
+    )
     confirmed.resolve()
     expect(await appended).toMatchObject({ position: 0, duplicate: false })
   })
@@ -157,15 +196,18 @@ describe('a put', () => {
     expect(puts.at(-1)).toMatchObject({ path: folder, item: n, bytes: item.length, result: true })
   })
 
-  test.each(['put', 'read', 'last'] as const)('fails in words if %s() gives nonsense', async (name) => {
-    const { store, way } = await nodeOf(new MemoryJournal(), SHORT)
-    way[name] = async () => 'nonsense' as never
-    const error = await failureOf(name === 'put' ? store.append(EVENT) : eventually(() => expect(clusterFails()).resolves.toBe(true)).then(() => store.sync()))
-    expect(error).toMatchObject({ ...AWAY, message: expect.stringContaining(`${name}()`) })
-    async function clusterFails(): Promise<boolean> {
-      return (await problemOf(store)) !== undefined
-    }
-  })
+  test.each(['put', 'read', 'last'] as const)(
+    'fails in words if %s() gives nonsense',
+    async (name) => {
+      const journal = new MemoryJournal()
+      const { store, way } = await nodeOf(journal, SHORT)
+      way[name] = async () => 'nonsense' as never
+      journal.stray()
+      const problem = { reason: 'away', message: expect.stringContaining(`${name}()`) }
+      if (name === 'put') await expect(store.append(EVENT)).rejects.toMatchObject(problem)
+      else await eventually(async () => expect(await problemOf(store)).toMatchObject(problem))
+    },
+  )
 })
 
 describe('a large change', () => {
@@ -184,8 +226,11 @@ describe('a large change', () => {
     const way = journal.way()
     const [child, { put }, stuck] = [await childNode(way), way, gate()]
     let parts = 0
-    way.put = (n, item, hash) => (item.length > 900_000 && ++parts > 1 ? new Promise(() => stuck.resolve()) : put(n, item, hash))
-    child.run(`await store.append({ entity: 'e', fact: 'f', payload: Buffer.alloc(3e6) })`).catch(() => {})
+    way.put = (n, item, hash) =>
+      item.length > 900_000 && ++parts > 1 ? new Promise(() => stuck.resolve()) : put(n, item, hash)
+    child
+      .run(`await store.append({ entity: 'e', fact: 'f', payload: Buffer.alloc(3e6) })`)
+      .catch(() => {})
     await stuck.promise
     await child.kill()
     expect(await b.store.append(EVENT)).toMatchObject({ position: 0 })
@@ -194,18 +239,28 @@ describe('a large change', () => {
 })
 
 describe('a node stops, names the item and still reads', () => {
-  test.each([false, true])('when the journal has lost its end (reopened: %s)', async (isReopened) => {
-    const journal = new MemoryJournal()
-    let { store, folder } = await nodeOf(journal)
-    const kept = journal.last
-    for (const _ of [1, 2]) await store.append(EVENT)
-    if (isReopened) await store.close()
-    journal.items.splice(kept)
-    if (isReopened) store = (await nodeOf(journal, { folder })).store
-    await expect(store.append(EVENT)).rejects.toMatchObject({ reason: 'shortened', item: kept + 1, retryable: false })
-    await expect(store.meta.set('k', 1)).rejects.toMatchObject({ reason: 'shortened', written: false })
-    expect([journal.last, await store.all().count()]).toEqual([kept, 2])
-  })
+  test.each([false, true])(
+    'when the journal has lost its end (reopened: %s)',
+    async (isReopened) => {
+      const journal = new MemoryJournal()
+      let { store, folder } = await nodeOf(journal)
+      const kept = journal.last
+      for (const _ of [1, 2]) await store.append(EVENT)
+      if (isReopened) await store.close()
+      journal.items.splice(kept)
+      if (isReopened) store = (await nodeOf(journal, { folder })).store
+      await expect(store.append(EVENT)).rejects.toMatchObject({
+        reason: 'shortened',
+        item: kept + 1,
+        retryable: false,
+      })
+      await expect(store.meta.set('k', 1)).rejects.toMatchObject({
+        reason: 'shortened',
+        written: false,
+      })
+      expect([journal.last, await store.all().count()]).toEqual([kept, 2])
+    },
+  )
 
   test('when it was killed, and the journal has lost what came after its saved place', async () => {
     const [journal, folder] = [new MemoryJournal(), temporaryFolder()]
@@ -215,7 +270,11 @@ describe('a node stops, names the item and still reads', () => {
     await child.kill()
     journal.items.splice(kept)
     const { store } = await nodeOf(journal, { folder })
-    await expect(store.append(EVENT)).rejects.toMatchObject({ reason: 'shortened', item: kept + 1, written: false })
+    await expect(store.append(EVENT)).rejects.toMatchObject({
+      reason: 'shortened',
+      item: kept + 1,
+      written: false,
+    })
   })
 
   test('when another node has put other items in the place of its last one', async () => {
@@ -259,19 +318,32 @@ test('a stray message is passed over by all, also as the last item before a rest
   await expectEqual(a.store, store)
 })
 
-test.runIf(IS_LINUX)('a node whose disk is full says so, holds up no other, and catches up when it has room', async () => {
-  const journal = new MemoryJournal()
-  const [{ store }, child] = [await nodeOf(journal), await childNode(journal.way())]
-  const allow = (bytes: string) =>
-    child.run(`process.getBuiltinModule('node:child_process').execFileSync('prlimit', ['--pid', String(process.pid), '--fsize=${bytes}:unlimited'])`)
-  const append = (bytes: number) => child.run(`await store.append({ entity: 'own', fact: 'f', payload: Buffer.alloc(${bytes}) })`)
-  await allow('1048576')
-  await expect(append(6e6)).rejects.toMatchObject({ code: 'ERR_DISK_FULL', written: false })
-  await store.append({ ...EVENT, payload: Buffer.alloc(6e6) })
-  await eventually(async () => expect(await child.run('return (await store.stats()).cluster.problem')).toMatchObject({ reason: 'local' }))
-  await expect(append(1)).rejects.toMatchObject({ code: 'ERR_DISK_FULL', written: false })
-  await store.append(EVENT)
-  await allow('unlimited')
-  await eventually(() => append(1))
-  expect(await child.run('return [await store.head(), (await store.verify()).ok]')).toEqual([2, true])
-})
+test.runIf(IS_LINUX)(
+  'a node whose disk is full says so, holds up no other, and catches up when it has room',
+  async () => {
+    const journal = new MemoryJournal()
+    const [{ store }, child] = [await nodeOf(journal), await childNode(journal.way())]
+    const allow = (bytes: string) =>
+      child.run(
+        `process.getBuiltinModule('node:child_process').execFileSync('prlimit', ['--pid', String(process.pid), '--fsize=${bytes}:unlimited'])`,
+      )
+    const append = (bytes: number) =>
+      child.run(`await store.append({ entity: 'own', fact: 'f', payload: Buffer.alloc(${bytes}) })`)
+    await allow('1048576')
+    await expect(append(6e6)).rejects.toMatchObject({ code: 'ERR_DISK_FULL', written: false })
+    await store.append({ ...EVENT, payload: Buffer.alloc(6e6) })
+    await eventually(async () =>
+      expect(await child.run('return (await store.stats()).cluster.problem')).toMatchObject({
+        reason: 'local',
+      }),
+    )
+    await expect(append(1)).rejects.toMatchObject({ code: 'ERR_DISK_FULL', written: false })
+    await store.append(EVENT)
+    await allow('unlimited')
+    await eventually(() => append(1))
+    expect(await child.run('return [await store.head(), (await store.verify()).ok]')).toEqual([
+      2,
+      true,
+    ])
+  },
+)

@@ -139,45 +139,52 @@ class Model {
   }
 }
 
-test.runIf(IS_LINUX)('nodes that differ do everything at once, and end with the same store', async () => {
-  const random = seeded()
-  const model = new Model(random)
-  for (let n = IS_FULL ? 3 + random(3) : 3; n > 0; n--) await model.start(temporaryFolder())
-  await model.everywhere('')
-  for (let [round, until] = [0, performance.now() + RUN_MS]; round < 7 || performance.now() < until; round++) {
-    await sleep(300 + random(1200))
+test.runIf(IS_LINUX)(
+  'nodes that differ do everything at once, and end with the same store',
+  async () => {
+    const random = seeded()
+    const model = new Model(random)
+    for (let n = IS_FULL ? 3 + random(3) : 3; n > 0; n--) await model.start(temporaryFolder())
+    await model.everywhere('')
+    for (
+      let [round, until] = [0, performance.now() + RUN_MS];
+      round < 7 || performance.now() < until;
+      round++
+    ) {
+      await sleep(300 + random(1200))
+      expect(model.failures).toEqual([])
+      await model.disturb(round)
+    }
+    await model.everywhere('await work.end()')
+    model.hasFaults = false
+    await vi.waitFor(() => model.everywhere('await store.sync()'), 30_000)
+    const samples = await model.everywhere<number>('return work.settle()')
+    const warnings = await model.everywhere<{ code: string }[]>('return warnings')
     expect(model.failures).toEqual([])
-    await model.disturb(round)
-  }
-  await model.everywhere('await work.end()')
-  model.hasFaults = false
-  await vi.waitFor(() => model.everywhere('await store.sync()'), 30_000)
-  const samples = await model.everywhere<number>('return work.settle()')
-  const warnings = await model.everywhere<{ code: string }[]>('return warnings')
-  expect(model.failures).toEqual([])
-  const folders = model.members.map(({ folder }) => folder)
-  for (const member of [...model.members]) await model.end(member, false)
-  // One that has only the journal is the measure. Rules may hide more while the nodes catch up.
-  folders.unshift(temporaryFolder())
-  const { journal } = model
-  const nodes = []
-  for (const folder of folders) nodes.push(await nodeOf(journal, { folder }))
-  const stores = nodes.map(({ store }) => store)
-  const [first, ...others] = stores as [Store, ...Store[]]
-  await vi.waitFor(async () => {
-    for (const store of stores) await store.sync()
-    await checkEqual(first, others)
-  }, 60_000)
-  const notes = model.notes()
-  await checkNotes(first, notes)
-  const sampled = (await first.version('sensor:0')) + (await first.version('sensor:1')) + 2
-  expect(samples).toEqual(samples.map(() => sampled))
-  expect(notes.filter(({ is }) => is === 'stored').length).toBeGreaterThan(20)
-  if (!IS_FULL) return
-  for (const { is } of notes) model.counts[is] = (model.counts[is] ?? 0) + 1
-  const codes = new Set(warnings.flat().map(({ code }) => code))
-  console.log({ events: (await first.head()) + 1, items: journal.last, ...model.counts, codes })
-})
+    const folders = model.members.map(({ folder }) => folder)
+    for (const member of [...model.members]) await model.end(member, false)
+    // One that has only the journal is the measure. Rules may hide more while the nodes catch up.
+    folders.unshift(temporaryFolder())
+    const { journal } = model
+    const nodes = []
+    for (const folder of folders) nodes.push(await nodeOf(journal, { folder }))
+    const stores = nodes.map(({ store }) => store)
+    const [first, ...others] = stores as [Store, ...Store[]]
+    await vi.waitFor(async () => {
+      for (const store of stores) await store.sync()
+      await checkEqual(first, others)
+    }, 60_000)
+    const notes = model.notes()
+    await checkNotes(first, notes)
+    const sampled = (await first.version('sensor:0')) + (await first.version('sensor:1')) + 2
+    expect(samples).toEqual(samples.map(() => sampled))
+    expect(notes.filter(({ is }) => is === 'stored').length).toBeGreaterThan(20)
+    if (!IS_FULL) return
+    for (const { is } of notes) model.counts[is] = (model.counts[is] ?? 0) + 1
+    const codes = new Set(warnings.flat().map(({ code }) => code))
+    console.log({ events: (await first.head()) + 1, items: journal.last, ...model.counts, codes })
+  },
+)
 
 test.each(['shortened', 'replaced'])(
   'when the end of the journal is %s, a node has the store that the journal has, or says that it has not',
