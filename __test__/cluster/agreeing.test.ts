@@ -1,7 +1,8 @@
 // What one node decides holds on all, also if its copy was stale.
+import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, test } from 'vitest'
-import { eventsOf, temporaryFolder } from '../helpers/stores.js'
+import { eventsOf, memoryStore, temporaryFolder } from '../helpers/stores.js'
 import { warningsOf } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
 import { childNode, clockAhead, IS_LINUX } from './children.js'
@@ -124,6 +125,16 @@ test('appendSync() throws, and writes nothing', async () => {
   const { a } = await twoNodes()
   expect(() => a.store.appendSync(EVENT)).toThrow(/journal/)
   expect(await a.store.append(EVENT)).toMatchObject({ position: 0 })
+})
+
+test('what two nodes import at once is stored once', async () => {
+  const [{ a, b }, source] = [await twoNodes(), await memoryStore()]
+  await source.append([...eventsOf('x', 300), ...eventsOf('y', 300)])
+  const file = join(temporaryFolder(), 'events')
+  await source.export(file)
+  await Promise.all([a.store.import(file), b.store.import(file)])
+  await expectEqual(a.store, b.store)
+  expect(await a.store.head()).toBe(599)
 })
 
 test('figures name the nodes, the writer and the item', async () => {

@@ -1,5 +1,5 @@
 // How a store becomes a node, and stops being one.
-import { readdirSync, rmSync } from 'node:fs'
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { Store, type StoreOptions } from '../../index.js'
@@ -13,6 +13,8 @@ import {
   EVENT,
   expectEqual,
   failureOf,
+  filesWith,
+  hold,
   nodeOf,
   problemOf,
   twoNodes,
@@ -197,6 +199,48 @@ test.each(['MANIFEST', 'state'])(
     await expectEqual(store, b.store)
   },
 )
+
+test.each([
+  ['the middle of its log', 'segments', 'Second'],
+  ['the end of its log', 'segments', 'Third'],
+  ['a value', 'state', 'Value'],
+])('a node that is repaired after damage in %s has everything again', async (_, part, text) => {
+  const { journal, a, b } = await twoNodes()
+  for (const payload of ['First', 'Second', 'Third']) await a.store.append({ ...EVENT, payload })
+  await a.store.meta.set('kept', 'Value')
+  await a.store.meta.set('later', 1)
+  await a.store.close()
+  const path = join(a.folder, part, filesWith(join(a.folder, part), text)[0] as string)
+  const bytes = readFileSync(path)
+  writeFileSync(path, bytes.fill(0x55, bytes.indexOf(text), bytes.indexOf(text) + 3))
+  await Store.repair(a.folder)
+  const { store } = await nodeOf(journal, { folder: a.folder })
+  expect(await store.append(EVENT)).toMatchObject({ position: 3, version: 3 })
+  await expectEqual(b.store, store)
+  expect(await store.meta.get('kept')).toBe('Value')
+})
+
+test('a node that runs goes on when its journal is restored from a copy like its own', async () => {
+  const journal = new MemoryJournal()
+  const { store } = await nodeOf(journal)
+  await store.append(EVENT)
+  journal.items = []
+  await eventually(async () => expect(await problemOf(store)).toMatchObject({ reason: 'shortened' }))
+  const folder = await backupOf(store)
+  await restoreJournal(folder, journal.way(), 10_000)
+  await eventually(() => store.append(EVENT))
+  await expectEqual(store, (await nodeOf(journal, { folder })).store)
+})
+
+test('an opening that is aborted while it waits for the journal frees the directory', async () => {
+  const { journal, a } = await twoNodes()
+  await a.store.close()
+  const release = hold(a.way)
+  const options = { folder: a.folder, way: a.way, journalTimeoutMs: 500 }
+  await expect(nodeOf(journal, { ...options, signal: AbortSignal.timeout(300) })).rejects.toThrow()
+  release()
+  await (await nodeOf(journal, { folder: a.folder })).store.append(EVENT)
+})
 
 test('what is a week old is pruned as far as all nodes have it; a node is waited for a month, and then must be cloned', async () => {
   const { journal, a, b } = await twoNodes()

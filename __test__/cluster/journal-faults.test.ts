@@ -1,6 +1,7 @@
 // What a node does when its journal is away, answers badly, or has lost items.
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { readdirSync } from 'node:fs'
+import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import type { JournalItem, Store } from '../../index.js'
@@ -128,6 +129,18 @@ describe('while the journal is away', () => {
     expect(readdirSync(empty)).toEqual([])
     way.isCut = false
     await eventually(() => again.store.append(EVENT))
+  })
+
+  test('a node is backed up, exported and verified', async () => {
+    const journal = new MemoryJournal()
+    const { store, way } = await nodeOf(journal, SHORT)
+    await eventually(() => store.append({ ...EVENT, id: '00000000-0000-4000-8000-000000000000' }))
+    way.isCut = true
+    const folder = temporaryFolder()
+    await store.backup(folder)
+    expect(await store.export(join(temporaryFolder(), 'events'))).toMatchObject({ events: 1 })
+    expect(await store.verify()).toMatchObject({ ok: true })
+    expect(await (await nodeOf(journal, { folder })).store.head()).toBe(0)
   })
 
   const count = { name: 'count', snapshotEvery: 2, initial: () => 0, apply: (n: number) => n + 1 }

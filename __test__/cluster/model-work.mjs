@@ -103,7 +103,11 @@ export async function work(store, { by, seed, notes, options: { maxPayloadBytes 
     await sleep(random(200))
     const fate = await store.undelete(id).then(
       () => 'back',
-      (error) => (isOfJournal(error) ? undefined : (note('final', { code: error.code }), how)),
+      (error) => {
+ if (isOfJournal(error)) return undefined
+ assert.match(error.message, /compact/)
+ note('final')
+ return how },
     )
     note('fate', { entity, fate })
   }

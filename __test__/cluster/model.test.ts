@@ -105,13 +105,18 @@ class Model {
   /** Does the next of all that can happen to a node. */
   async disturb(round: number): Promise<void> {
     const member = this.#pick(this.members)
-    const kinds = ['kill', 'freeze', 'cut', 'close', 'older copy', 'kill', 'empty directory']
+    const kinds = ['kill', 'freeze', 'cut', 'close', 'older copy', 'backup', 'older copy', 'empty directory']
     const kind = kinds[round % kinds.length] as string
     this.counts[kind] = (this.counts[kind] ?? 0) + 1
     if (kind === 'cut') {
       member.way.isCut = true
       await sleep(TIMEOUT_MS / 2 + this.#random(TIMEOUT_MS))
       member.way.isCut = false
+    } else if (kind === 'backup') {
+      const folder = temporaryFolder()
+      await member.ready
+      await member.child.run(`await store.backup(${JSON.stringify(folder)})`)
+      this.#copies.push(folder)
     } else if (kind === 'freeze') {
       await member.ready
       await stop(member.child)
@@ -148,7 +153,7 @@ test.runIf(IS_LINUX)(
     await model.everywhere('')
     for (
       let [round, until] = [0, performance.now() + RUN_MS];
-      round < 7 || performance.now() < until;
+      round < 8 || performance.now() < until;
       round++
     ) {
       await sleep(300 + random(1200))
