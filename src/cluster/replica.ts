@@ -7,7 +7,7 @@ import type { Journal, JournalItem } from '../types.js'
 import { type Joining, restoredPlace } from './beginning.js'
 import { type Chain, type Change, chainAt, follow, type Place } from './chain.js'
 import { away, changed, isAway, pruned, shortened } from './errors.js'
-import { hashOf } from './items.js'
+import { decodeItem, hashOf } from './items.js'
 
 /** Reads in a row that may bring nothing although the journal has more, as those of a replica that lags. */
 const MOST_EMPTY_READS = 20
@@ -133,6 +133,8 @@ export class Replica {
   /** Applies items of the journal, as far as they follow. */
   async take(items: readonly JournalItem[]): Promise<void> {
     this.known = Math.max(this.known, items.at(-1)?.n ?? 0)
+    // A stray message does not say which item it follows.
+    if (items[0] !== undefined && decodeItem(items[0].item) === 'stray') await this.compare(true)
     const steps: Step[] = []
     try {
       for (const item of items) {
