@@ -89,6 +89,16 @@ describe('a node with a stale copy', () => {
     expect(await stale.latest('e')).toMatchObject({ version: 1, payload: 1 })
   })
 
+  test('lets no decision refuse or do nothing on what is outdated', async () => {
+    const { store, stale } = await withStale()
+    const decisions = [(): never => expect.fail('nothing is placed'), () => []]
+    for (const [nth, otherwise] of decisions.entries()) {
+      await store.append({ entity: `order:${nth}`, fact: 'placed' })
+      await stale.execute(count, `order:${nth}`, (n) => (n === 0 ? otherwise() : [{ fact: 'shipped' }]))
+      expect(await stale.version(`order:${nth}`)).toBe(1)
+    }
+  })
+
   test('saves a snapshot of a version that another node has written', async () => {
     const { store, stale } = await withStale()
     await store.append(EVENT)
@@ -157,6 +167,27 @@ test('figures name the nodes, the writer and the item', async () => {
     [own?.node as string]: false,
   })
 })
+
+test('a node compacts while another node deletes', async () => {
+  const journal = new MemoryJournal()
+  const { store } = await nodeOf(journal)
+  for (let n = 0; n < 120; n++) {
+    await store.append([{ entity: `doomed:${n}`, fact: 'f', payload: 'x'.repeat(n % 20 === 3 ? 600_000 : n) }, EVENT])
+    await store.delete(`doomed:${n}`)
+    if (n % 10 === 5) await store.compact()
+  }
+  // One that catches up applies deletion after deletion, and compacts beside that.
+  for (const items of [10, 17, 24, 31, 24]) {
+    const way = journal.way()
+    const { read } = way
+    way.read = async (after) => (await read(after)).slice(0, items)
+    const { store: late } = await nodeOf(journal, { way, durability: 'sync', segmentMaxBytes: 1 << 20 })
+    await late.compact()
+    expect(late.damage).toEqual([])
+    expect([await late.all().count(), (await late.verify()).ok]).toEqual([120, true])
+    await late.close()
+  }
+}, 120_000)
 
 describe('after a compaction on one node', () => {
   test('what was erased leaves the files of all, also of one that was closed and of a new one', async () => {

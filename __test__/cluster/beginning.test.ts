@@ -6,6 +6,7 @@ import { Store, type StoreOptions } from '../../index.js'
 import { leaveCluster, restoreJournal } from '../../src/cluster/open.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { eventually } from '../server/servers.js'
+import { childNode } from './children.js'
 import { MemoryJournal } from './memory-journal.js'
 import {
   clusterOf,
@@ -218,6 +219,21 @@ test.each([
   expect(await store.append(EVENT)).toMatchObject({ position: 3, version: 3 })
   await expectEqual(b.store, store)
   expect(await store.meta.get('kept')).toBe('Value')
+})
+
+test('a node that is damaged opens for reading, and says so', async () => {
+  const [journal, folder] = [new MemoryJournal(), temporaryFolder()]
+  const child = await childNode(journal.way(), { folder, options: { durability: 'sync' } })
+  await child.run(`for (const payload of ['First', 'Second']) await store.append({ entity: payload, fact: 'f', payload })`)
+  await child.kill()
+  const segments = join(folder, 'segments')
+  const path = join(segments, filesWith(segments, 'First')[0] as string)
+  const bytes = readFileSync(path)
+  writeFileSync(path, bytes.fill(0x55, bytes.indexOf('First'), bytes.indexOf('First') + 3))
+  const { store } = await nodeOf(journal, { folder })
+  await eventually(async () => expect(await problemOf(store)).toMatchObject({ reason: 'local' }))
+  expect(await store.event(1)).toMatchObject({ payload: 'Second' })
+  await expect(store.append(EVENT)).rejects.toMatchObject({ code: 'ERR_READ_ONLY' })
 })
 
 test('a node that runs goes on when its journal is restored from a copy like its own', async () => {

@@ -143,6 +143,16 @@ describe('while the journal is away', () => {
     expect(await (await nodeOf(journal, { folder })).store.head()).toBe(0)
   })
 
+  test('a rule that is there is set again', async () => {
+    const { store, way } = await nodeOf(new MemoryJournal())
+    const rule = { name: 'last', match: { entity: 'e' }, maxCount: 1 }
+    await store.retention.set(rule)
+    way.isCut = true
+    await eventually(async () => expect(await problemOf(store)).toBeDefined())
+    await store.retention.set(rule)
+    way.isCut = false
+  })
+
   const count = { name: 'count', snapshotEvery: 2, initial: () => 0, apply: (n: number) => n + 1 }
   test.each<[string, (store: Store) => Promise<number>]>([
     ['a fold', async (store) => (await store.load(count, 'e')).state],
@@ -290,13 +300,14 @@ describe('a node stops, names the item and still reads', () => {
     })
   })
 
-  test('when another node has put other items in the place of its last one', async () => {
+  test.each([false, true])('when another node has put an item in the place of its last one (a stray message follows: %s)', async (strays) => {
     const { journal, a, b } = await twoNodes()
     await b.store.close()
     await a.store.append(EVENT)
     const release = hold(a.way)
     const { n } = journal.items.pop() as JournalItem
-    await (await nodeOf(journal, { folder: b.folder })).store.append({ entity: 'other', fact: 'f' })
+    await nodeOf(journal, { folder: b.folder })
+    if (strays) journal.stray()
     release()
     await expect(a.store.append(EVENT)).rejects.toMatchObject({ reason: 'changed', item: n })
     expect(await a.store.all().toArray()).toMatchObject([EVENT])

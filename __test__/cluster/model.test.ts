@@ -50,6 +50,7 @@ class Model {
   readonly #clocks = [0, 0, 0, 3, -4, 3600, -86_400].map(clockAhead)
   readonly #copies: string[] = []
   #started = 0
+  #lastKind = 'nothing'
 
   constructor(random: Random) {
     this.#random = random
@@ -81,12 +82,14 @@ class Model {
       await child.run(`for (;;) try { ${OPEN}; break } catch (error) {
         if (error.reason !== 'away') throw error
       }`)
+      const damage = await child.run<unknown[]>('return store.damage')
+      if (damage.length > 0) throw new Error(JSON.stringify(damage))
       const serve = `return (await store.serve({ host: '127.0.0.1', port: 0, tokens: given.tokens })).url`
       if (proxy) proxy.port = Number(new URL(await child.run<string>(serve)).port)
       await child.run(`scope.work = await (await import('${WORK}')).work(store, given)`)
     }
     const fail = (text: unknown): void =>
-      void (member.isEnded || this.failures.push(`${by} ${JSON.stringify(options)}: ${text}`))
+      void (member.isEnded || this.failures.push(`${by} in ${folder} after ${this.#lastKind} ${JSON.stringify(options)}: ${text}`))
     const member: Member = { child, way, folder, ready: begin().catch(({ stack }) => fail(stack)) }
     void child.ended.then(({ stderr }) => fail(stderr))
     this.members.push(member)
@@ -107,6 +110,7 @@ class Model {
     const member = this.#pick(this.members)
     const kinds = ['kill', 'freeze', 'cut', 'close', 'older copy', 'backup', 'older copy', 'empty directory']
     const kind = kinds[round % kinds.length] as string
+    this.#lastKind = kind
     this.counts[kind] = (this.counts[kind] ?? 0) + 1
     if (kind === 'cut') {
       member.way.isCut = true
