@@ -3,10 +3,11 @@ import { constants } from 'node:os'
 import { isServerUrl } from '../arguments/address.js'
 import { suggest } from '../arguments/suggestion.js'
 import { version } from '../engine/binding.js'
-import { type Command, readWords, UsageError } from './command.js'
+import { type Command, FAILED, readWords, UsageError } from './command.js'
 import { append } from './commands/append.js'
 import { backup } from './commands/backup.js'
 import { browse } from './commands/browse.js'
+import { clone } from './commands/clone.js'
 import { compact } from './commands/compact.js'
 import { consumers } from './commands/consumers.js'
 import { deleteCommand } from './commands/delete.js'
@@ -14,6 +15,7 @@ import { exportCommand } from './commands/export.js'
 import { follow } from './commands/follow.js'
 import { importCommand } from './commands/import.js'
 import { info } from './commands/info.js'
+import { journal } from './commands/journal.js'
 import { entities, facts, scopes, tags } from './commands/names.js'
 import { read } from './commands/read.js'
 import { redact } from './commands/redact.js'
@@ -22,8 +24,9 @@ import { serve } from './commands/serve.js'
 import { verify } from './commands/verify.js'
 import { completionOf } from './completion.js'
 import { helpOf, overview } from './help.js'
+import { isJournalUrl } from './journals.js'
 import { OutputClosed, type Streams, Terminal } from './terminal.js'
-import { printable } from './text.js'
+import { printable, withoutPasswords } from './text.js'
 
 const COMMANDS: Readonly<Record<string, Command>> = {
   info,
@@ -45,10 +48,11 @@ const COMMANDS: Readonly<Record<string, Command>> = {
   compact,
   verify,
   repair,
+  clone,
+  journal,
   completion: completionOf(() => COMMANDS),
 }
 
-const FAILED = 1
 const WRONG_USAGE = 2
 
 /** A signal has ended the command. */
@@ -78,7 +82,9 @@ export async function run(
     if (reason instanceof Interrupted) return reason.code
     const error = aborted ? reason : thrown
     const message = error instanceof Error ? error.message : String(error)
-    streams.stderr.write(`tetralog: ${printable(message.replaceAll(/\s*\n\s*/g, ' '))}\n`)
+    streams.stderr.write(
+      `tetralog: ${printable(withoutPasswords(message).replaceAll(/\s*\n\s*/g, ' '))}\n`,
+    )
     if (!(error instanceof UsageError)) return FAILED
     streams.stderr.write("'tetralog help' shows the commands, 'tetralog help read' one of them\n")
     return WRONG_USAGE
@@ -106,12 +112,17 @@ async function runCommand(
     await print(helpOf(name, command), streams, stop)
     return 0
   }
-  if (command.needsFiles && given.some(isServerUrl)) {
+  const { words, values } = readWords(command, given)
+  if (command.needsFiles && words.some(isServerUrl)) {
     throw new UsageError(
       `'tetralog ${name}' works on files, and takes no URL: run it on the machine that has the store, with its directory`,
     )
   }
-  const { words, values } = readWords(command, given)
+  // Elsewhere the later words are names and payloads.
+  const places = command.needsFiles || 'journal' in command.options ? words : words.slice(0, 1)
+  if (places.some(isJournalUrl)) {
+    throw new UsageError('the address of a journal is no directory: it stands after --journal')
+  }
   const { signal } = stop
   const terminal = new Terminal(streams, stop, values as { json?: boolean; table?: boolean })
   const code = await command.run({ words, values, terminal, signal })
