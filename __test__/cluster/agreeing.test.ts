@@ -94,7 +94,9 @@ describe('a node with a stale copy', () => {
     const decisions = [(): never => expect.fail('nothing is placed'), () => []]
     for (const [nth, otherwise] of decisions.entries()) {
       await store.append({ entity: `order:${nth}`, fact: 'placed' })
-      await stale.execute(count, `order:${nth}`, (n) => (n === 0 ? otherwise() : [{ fact: 'shipped' }]))
+      await stale.execute(count, `order:${nth}`, (n) =>
+        n === 0 ? otherwise() : [{ fact: 'shipped' }],
+      )
       expect(await stale.version(`order:${nth}`)).toBe(1)
     }
   })
@@ -172,7 +174,10 @@ test('a node compacts while another node deletes', async () => {
   const journal = new MemoryJournal()
   const { store } = await nodeOf(journal)
   for (let n = 0; n < 120; n++) {
-    await store.append([{ entity: `doomed:${n}`, fact: 'f', payload: 'x'.repeat(n % 20 === 3 ? 600_000 : n) }, EVENT])
+    await store.append([
+      { entity: `doomed:${n}`, fact: 'f', payload: 'x'.repeat(n % 20 === 3 ? 600_000 : n) },
+      EVENT,
+    ])
     await store.delete(`doomed:${n}`)
     if (n % 10 === 5) await store.compact()
   }
@@ -181,7 +186,11 @@ test('a node compacts while another node deletes', async () => {
     const way = journal.way()
     const { read } = way
     way.read = async (after) => (await read(after)).slice(0, items)
-    const { store: late } = await nodeOf(journal, { way, durability: 'sync', segmentMaxBytes: 1 << 20 })
+    const { store: late } = await nodeOf(journal, {
+      way,
+      durability: 'sync',
+      segmentMaxBytes: 1 << 20,
+    })
     await late.compact()
     expect(late.damage).toEqual([])
     expect([await late.all().count(), (await late.verify()).ok]).toEqual([120, true])

@@ -224,7 +224,9 @@ test.each([
 test('a node that is damaged opens for reading, and says so', async () => {
   const [journal, folder] = [new MemoryJournal(), temporaryFolder()]
   const child = await childNode(journal.way(), { folder, options: { durability: 'sync' } })
-  await child.run(`for (const payload of ['First', 'Second']) await store.append({ entity: payload, fact: 'f', payload })`)
+  await child.run(
+    `for (const payload of ['First', 'Second']) await store.append({ entity: payload, fact: 'f', payload })`,
+  )
   await child.kill()
   const segments = join(folder, 'segments')
   const path = join(segments, filesWith(segments, 'First')[0] as string)
@@ -241,7 +243,9 @@ test('a node that runs goes on when its journal is restored from a copy like its
   const { store } = await nodeOf(journal)
   await store.append(EVENT)
   journal.items = []
-  await eventually(async () => expect(await problemOf(store)).toMatchObject({ reason: 'shortened' }))
+  await eventually(async () =>
+    expect(await problemOf(store)).toMatchObject({ reason: 'shortened' }),
+  )
   const folder = await backupOf(store)
   await restoreJournal(folder, journal.way(), 10_000)
   await eventually(() => store.append(EVENT))

@@ -300,18 +300,21 @@ describe('a node stops, names the item and still reads', () => {
     })
   })
 
-  test.each([false, true])('when another node has put an item in the place of its last one (a stray message follows: %s)', async (strays) => {
-    const { journal, a, b } = await twoNodes()
-    await b.store.close()
-    await a.store.append(EVENT)
-    const release = hold(a.way)
-    const { n } = journal.items.pop() as JournalItem
-    await nodeOf(journal, { folder: b.folder })
-    if (strays) journal.stray()
-    release()
-    await expect(a.store.append(EVENT)).rejects.toMatchObject({ reason: 'changed', item: n })
-    expect(await a.store.all().toArray()).toMatchObject([EVENT])
-  })
+  test.each([false, true])(
+    'when another node has put an item in the place of its last one (a stray message follows: %s)',
+    async (strays) => {
+      const { journal, a, b } = await twoNodes()
+      await b.store.close()
+      await a.store.append(EVENT)
+      const release = hold(a.way)
+      const { n } = journal.items.pop() as JournalItem
+      await nodeOf(journal, { folder: b.folder })
+      if (strays) journal.stray()
+      release()
+      await expect(a.store.append(EVENT)).rejects.toMatchObject({ reason: 'changed', item: n })
+      expect(await a.store.all().toArray()).toMatchObject([EVENT])
+    },
+  )
 
   test.each([
     ['newer', 'of a newer format', (item: Buffer) => item.fill(9, 8, 9)],

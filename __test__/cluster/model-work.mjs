@@ -104,10 +104,11 @@ export async function work(store, { by, seed, notes, options: { maxPayloadBytes 
     const fate = await store.undelete(id).then(
       () => 'back',
       (error) => {
- if (isOfJournal(error)) return undefined
- assert.match(error.message, /compact/)
- note('final')
- return how },
+        if (isOfJournal(error)) return undefined
+        assert.match(error.message, /compact/)
+        note('final')
+        return how
+      },
     )
     note('fate', { entity, fate })
   }

@@ -89,7 +89,12 @@ class Model {
       await child.run(`scope.work = await (await import('${WORK}')).work(store, given)`)
     }
     const fail = (text: unknown): void =>
-      void (member.isEnded || this.failures.push(`${by} in ${folder} after ${this.#lastKind} ${JSON.stringify(options)}: ${text}`))
+      void (
+        member.isEnded ||
+        this.failures.push(
+          `${by} in ${folder} after ${this.#lastKind} ${JSON.stringify(options)}: ${text}`,
+        )
+      )
     const member: Member = { child, way, folder, ready: begin().catch(({ stack }) => fail(stack)) }
     void child.ended.then(({ stderr }) => fail(stderr))
     this.members.push(member)
@@ -108,7 +113,16 @@ class Model {
   /** Does the next of all that can happen to a node. */
   async disturb(round: number): Promise<void> {
     const member = this.#pick(this.members)
-    const kinds = ['kill', 'freeze', 'cut', 'close', 'older copy', 'backup', 'older copy', 'empty directory']
+    const kinds = [
+      'kill',
+      'freeze',
+      'cut',
+      'close',
+      'older copy',
+      'backup',
+      'older copy',
+      'empty directory',
+    ]
     const kind = kinds[round % kinds.length] as string
     this.#lastKind = kind
     this.counts[kind] = (this.counts[kind] ?? 0) + 1
