@@ -55,7 +55,7 @@ export function hold(way: Way, methods = ['put', 'read', 'last'] as ('put' | 're
   const { promise, resolve } = gate()
   for (const name of methods) {
     const call = way[name] as (...args: unknown[]) => Promise<never>
-    way[name] = (...args: unknown[]) => promise.then(() => call(...args))
+    Object.assign(way, { [name]: (...args: unknown[]) => promise.then(() => call(...args)) })
   }
   return resolve
 }
