@@ -106,16 +106,20 @@ export class Replica {
     this.currentAt = Math.max(this.currentAt, askedAt)
   }
 
-  /** Throws if the journal has another item than this copy has applied last. Unless `isDue`, that is not read again and again. */
-  async compare(isDue: boolean): Promise<void> {
+  /**
+   * Throws if the journal has another item than this copy has applied last. Unless `isDue`, that is not read again and again.
+   * Gives false if the journal has given nothing.
+   */
+  async compare(isDue: boolean): Promise<boolean> {
     const { n, hash } = this.place
-    if (!isDue && this.#compared.n === n && now() - this.#compared.at < COMPARE_MS) return
+    if (!isDue && this.#compared.n === n && now() - this.#compared.at < COMPARE_MS) return true
     const [first] = await this.#journal.read(n - 1)
     if (first !== undefined && first.n > n + 1) throw pruned(this.#journal, n + 1, first.n)
     if (first?.n === n && hashOf(first.item) !== hash) {
       throw changed(this.#journal, n, 'it has another item there than this node has applied')
     }
     this.#compared = { n, at: now() }
+    return first !== undefined
   }
 
   /** Goes on in a journal that was restored from a copy like this one, if that is what it has become. */
@@ -133,8 +137,7 @@ export class Replica {
   /** Applies items of the journal, as far as they follow. */
   async take(items: readonly JournalItem[]): Promise<void> {
     this.known = Math.max(this.known, items.at(-1)?.n ?? 0)
-    // A stray message does not say which item it follows.
-    if (items[0] !== undefined && decodeItem(items[0].item) === 'stray') await this.compare(true)
+    if (items[0] !== undefined && decodeItem(items[0].item) === 'stray') await this.#beforeStray()
     const steps: Step[] = []
     try {
       for (const item of items) {
@@ -148,6 +151,14 @@ export class Replica {
       }
     } finally {
       await this.#apply(steps)
+    }
+  }
+
+  /** A stray message does not say which item it follows, so the last one has to be seen again. */
+  async #beforeStray(): Promise<void> {
+    for (let empty = 1; !(await this.compare(true)); await wait(empty++)) {
+      if (empty === MOST_EMPTY_READS)
+        throw away(this.#journal, `it does not give item ${this.place.n} again`)
     }
   }
 
