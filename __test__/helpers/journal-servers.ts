@@ -34,7 +34,7 @@ export const hasPostgres = postgresProgram !== undefined
 export const hasNats = natsProgram !== undefined
 
 /** Gives a free port below those that the system hands out, so that no connection takes it while its server is down. */
-async function freePort(): Promise<number> {
+export async function freePort(): Promise<number> {
   for (;;) {
     const server = createServer().listen(randomInt(12_000, 32_000), '127.0.0.1')
     try {

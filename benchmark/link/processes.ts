@@ -30,19 +30,29 @@ abstract class Other implements AsyncDisposable {
   }
 }
 
-export class Member extends Other {
+type Order = (...given: never[]) => unknown
+
+/** Does, in a member's process, what the benchmark orders. */
+export function obey(orders: Record<string, Order>): void {
+  process.on('disconnect', () => process.exit())
+  process.on('message', async ([name, ...given]: [string, ...unknown[]]) => {
+    process.send?.((await Reflect.apply(orders[name] as Order, undefined, given)) ?? null)
+  })
+}
+
+export class Member<All extends Record<string, Order> = Orders> extends Other {
   readonly #child: ChildProcess
 
-  constructor() {
-    const child = fork(inProject('dist/benchmark/link/member.js'))
+  constructor(program = 'link/member.js') {
+    const child = fork(inProject(`dist/benchmark/${program}`))
     super(child)
     this.#child = child
   }
 
   /** Gives one order, and waits until it is done. */
-  order<Name extends keyof Orders>(name: Name, ...given: Parameters<Orders[Name]>) {
+  order<Name extends keyof All>(name: Name, ...given: Parameters<All[Name]>) {
     this.#child.send([name, ...given])
-    return this.unlessEnded<Awaited<ReturnType<Orders[Name]>>>(once(this.#child, 'message'))
+    return this.unlessEnded<Awaited<ReturnType<All[Name]>>>(once(this.#child, 'message'))
   }
 }
 

@@ -6,7 +6,7 @@ import { inFreshFolder } from '../contenders/subjects.js'
 import { type Contender, milliseconds, type Settings } from '../measurement.js'
 import type { Measure } from '../program.js'
 import { entityCount } from '../workload.js'
-import type { Work } from './member.js'
+import type { Work } from './callers.js'
 import { Member } from './processes.js'
 
 const processes = 4

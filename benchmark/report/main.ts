@@ -3,6 +3,7 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
+import { judgeCluster } from '../cluster/targets.js'
 import type { Comparison } from '../compare/results.js'
 import type { EntitiesResult, Growth, OverTime } from '../growth/results.js'
 import { judgeLink } from '../link/targets.js'
@@ -14,6 +15,7 @@ import { type Drawings, growthPlots, overTimePlots } from './plots.js'
 import { fillSection } from './sections.js'
 import {
   aloneTable,
+  clusterTable,
   comparisonTable,
   entitiesTable,
   growthTable,
@@ -36,13 +38,16 @@ function makeReport(): Map<string, string> {
   const overTime = read<OverTime>('over-time')
   const profiles = read<Profiles>('profile')
   const link = read<Measured>('link')
+  const cluster = read<Measured>('cluster')
   const overview = {
     comparison: comparison && comparisonTable(comparison),
     link: link && linkTable(link),
+    cluster: cluster && clusterTable(cluster),
   }
   const details = {
     targets: comparison && targetsTable(comparison),
     'link-targets': link && targetsTable({ verdicts: judgeLink(link.results) }),
+    'cluster-targets': cluster && targetsTable({ verdicts: judgeCluster(cluster.results) }),
     alone: comparison && aloneTable(comparison),
     holds: comparison && holdsTable(comparison),
     growth: growth && growthTable(growth),

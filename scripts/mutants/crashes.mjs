@@ -187,7 +187,9 @@ export const crashMutants = [
   {
     name: 'a value is stored before the events that it is made from',
     ...cut('values_survive_power_cuts_while_the_state_log_is_made_and_replaced'),
-    edits: [['state/setting.rs', 'self.store.sync_below(needed.max().unwrap_or(0))?', 'drop(needed)']],
+    edits: [
+      ['state/setting.rs', 'self.store.sync_below(needed.max().unwrap_or(0))?', 'drop(needed)'],
+    ],
   },
   {
     name: 'values go into a state log whose name may be lost',

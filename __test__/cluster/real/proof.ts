@@ -1,0 +1,114 @@
+// The proof behind `npm run proof:cluster`: nodes under load on real servers, while one thing after the other fails.
+import { writeFileSync } from 'node:fs'
+import os from 'node:os'
+import { join } from 'node:path'
+import { hasNats, hasPostgres, type Nats, type Postgres } from '../../helpers/journal-servers.js'
+import { type Case, cases, FAULT_MS } from './cases.js'
+import { Cluster } from './cluster.js'
+import { judgeEnd, judgeStop, longestPauseMs } from './judge.js'
+import { root } from './member.js'
+
+const USAGE = `Usage: npm run proof:cluster [-- WORDS]
+
+Runs the cases that have all the words in their name. Without words it runs all, which takes ten minutes, and keeps the result.
+It needs PostgreSQL and nats-server, on Linux.`
+
+const versions: Record<string, unknown> = { node: process.version }
+
+async function noteVersion(servers: Postgres | Nats): Promise<void> {
+  if ('query' in servers) {
+    versions.postgres = (await servers.query('SHOW server_version'))[0]?.server_version
+    return
+  }
+  const connection = await servers.connect()
+  versions.nats = connection.info?.version
+  await connection.close()
+}
+
+async function runCase({ linked, start }: Case) {
+  const { servers, fault } = await start()
+  const name = 'proof'
+  const cluster = new Cluster(
+    'query' in servers
+      ? { name, connectionString: servers.connectionString }
+      : { name, servers: servers.servers },
+  )
+  let isGood = false
+  try {
+    await noteVersion(servers)
+    await cluster.start(linked)
+    const from = Date.now()
+    const damage = await fault(cluster)
+    if (damage) {
+      const verdict = await judgeStop(cluster, damage)
+      isGood = verdict.violations.length === 0
+      const states = await Promise.all(cluster.nodes.map(({ member }) => member.order('state')))
+      const furthest = Math.max(...states.map(({ item }) => item))
+      return { ...verdict, stopped: { ...damage, furthest } }
+    }
+    await cluster.progress()
+    const verdict = await judgeEnd(cluster)
+    isGood = verdict.violations.length === 0
+    const pauseOf = (callers: Cluster['callers']) =>
+      longestPauseMs(
+        callers.flatMap(({ outcomes }) => outcomes),
+        from,
+      )
+    const withoutWriteMs = {
+      all: pauseOf(cluster.callers),
+      client: pauseOf([cluster.client]),
+      nodes: cluster.nodes.map((node) => pauseOf([node])),
+    }
+    return { ...verdict, withoutWriteMs }
+  } finally {
+    if (!isGood) console.log(`  The directories of the nodes are kept in ${cluster.folder}`)
+    await cluster.stop(!isGood)
+    await servers.stop()
+  }
+}
+
+const seconds = (ms: number) => `${(ms / 1000).toFixed(1)} s`
+
+function describe(result: Awaited<ReturnType<typeof runCase>>): string {
+  const counts = `${result.acknowledged} acknowledged, ${result.lost} lost, ${result.doubled} doubled, ${result.effects} effects`
+  if ('stopped' in result) {
+    const { reason, item, furthest } = result.stopped
+    return `${counts} in the furthest copy, which is at item ${furthest}; the journal is ${reason} at item ${item}`
+  }
+  const { all, client, nodes } = result.withoutWriteMs
+  return `${counts}; longest without a write: ${seconds(all)} (the client ${seconds(client)}, the nodes ${nodes.map(seconds).join(', ')})`
+}
+
+const words = process.argv.slice(2)
+const chosen = cases.filter(({ name }) => words.every((word) => name.includes(word)))
+if (chosen.length === 0 || !hasPostgres || !hasNats) {
+  console.error(`${USAGE}\n\n${cases.map(({ name }) => name).join('\n')}`)
+  process.exit(words.includes('--help') ? 0 : 2)
+}
+
+const began = Date.now()
+const results: { readonly violations: readonly string[] }[] = []
+for (const one of chosen) {
+  console.log(one.name)
+  const result = await runCase(one).catch((error: Error) => ({ violations: [error.message] }))
+  if ('acknowledged' in result) console.log(`  ${describe(result)}`)
+  for (const violation of result.violations) console.log(`  FAULT: ${violation}`)
+  results.push({ ...{ case: one.name }, ...result })
+}
+const failed = results.filter(({ violations }) => violations.length > 0).length
+if (words.length === 0) {
+  const data = {
+    proof: 'cluster',
+    machine: `${os.type()} ${os.release()} ${os.machine()}, ${os.cpus().length} processors`,
+    versions,
+    faultMs: FAULT_MS,
+    seconds: Math.round((Date.now() - began) / 1000),
+    cases: results,
+  }
+  writeFileSync(
+    join(root, '__test__/cluster/real/results/proof.json'),
+    `${JSON.stringify(data, null, 2)}\n`,
+  )
+}
+console.log(`\n${results.length - failed} passed, ${failed} failed`)
+process.exitCode = failed === 0 ? 0 : 1

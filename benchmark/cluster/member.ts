@@ -1,0 +1,87 @@
+// A process that is a node, or inserts into a table, as the benchmark orders it to.
+import { setTimeout as sleep } from 'node:timers/promises'
+import pg from 'pg'
+import { Store } from 'tetralog'
+import { natsJournal } from 'tetralog/nats'
+import { postgresJournal } from 'tetralog/postgres'
+import { Callers, type Work } from '../link/callers.js'
+import { obey } from '../link/processes.js'
+import { payloadBytes, type WorkloadEvent } from '../workload.js'
+
+export type Address = { readonly name: string } & (
+  | { readonly connectionString: string }
+  | { readonly servers: string[] }
+)
+
+export interface Link {
+  readonly port: number
+  readonly token: string
+  /** The file with that token. */
+  readonly tokens: string
+}
+
+const TABLE = `
+  DROP TABLE IF EXISTS events;
+  CREATE TABLE events (
+    position bigserial PRIMARY KEY, entity text NOT NULL, version integer NOT NULL, fact text NOT NULL, scope text NOT NULL,
+    clock bytea NOT NULL, payload bytea NOT NULL, recorded_at timestamptz NOT NULL DEFAULT now(), UNIQUE (entity, version))`
+const INSERT = {
+  name: 'insert',
+  text: 'INSERT INTO events (entity, version, fact, scope, clock, payload) VALUES ($1, $2, $3, $4, $5, $6) RETURNING position',
+}
+const pauseMs = 2
+
+let store: Store
+let callers: Callers
+let close: () => Promise<void>
+
+const orders = {
+  async join(path: string, address: Address, link?: Link): Promise<void> {
+    const journal = 'servers' in address ? natsJournal(address) : postgresJournal(address)
+    const linked = link && { link: { url: `http://127.0.0.1:${link.port}`, token: link.token } }
+    store = await Store.open(path, { journal, ...linked })
+    if (link) await store.serve({ host: '127.0.0.1', port: link.port, tokens: link.tokens })
+    callers = new Callers((event) => store.append<WorkloadEvent>(event))
+    close = () => store.close()
+  },
+
+  /** All connections are made before the first insert. */
+  async makeTable(connectionString: string, max: number): Promise<void> {
+    const pool = new pg.Pool({ connectionString, max })
+    await pool.query(TABLE)
+    const clients = await Promise.all(Array.from({ length: max }, () => pool.connect()))
+    for (const client of clients) client.release()
+    callers = new Callers(({ entity, expect, fact, scope, clock, payload }) => {
+      const version = typeof expect === 'number' ? expect + 1 : 0
+      return pool.query({ ...INSERT, values: [entity, version, fact, scope, clock, payload] })
+    })
+    close = () => pool.end()
+  },
+
+  close: () => close(),
+  appendUntil: (work: Work, end: number) => callers.appendUntil(work, end),
+
+  /** Appends events that begin with the time of their call. */
+  async send(count: number): Promise<void> {
+    for (let sent = 0; sent < count; sent++) {
+      await sleep(pauseMs)
+      const payload = Buffer.alloc(payloadBytes)
+      payload.writeBigUInt64BE(process.hrtime.bigint())
+      await store.append<WorkloadEvent>({ entity: 'timed', fact: 'sent', payload })
+    }
+  },
+
+  /** Gives the milliseconds that each has taken to come here. */
+  async receive(count: number): Promise<number[]> {
+    const times: number[] = []
+    for await (const { payload } of store.subscribe<WorkloadEvent>({ entity: 'timed' })) {
+      times.push(Number(process.hrtime.bigint() - Buffer.from(payload).readBigUInt64BE()) / 1e6)
+      if (times.length === count) break
+    }
+    return times
+  },
+}
+
+export type Orders = typeof orders
+
+obey(orders)
