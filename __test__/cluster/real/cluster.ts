@@ -8,6 +8,8 @@ import type { Address, Outcome } from './program.js'
 import { Relay } from './relay.js'
 
 const TOKEN = 'the-token-of-the-nodes-in-this-test-0123'
+/** The callers in each process. */
+const CALLERS = 16
 const SERVER = /127\.0\.0\.1:(\d+)/g
 
 /** The number of nodes that have a `link`. */
@@ -56,7 +58,7 @@ export class Node extends Caller {
   async start(): Promise<void> {
     this.member = this.spawn()
     await this.open()
-    await this.member.order('load')
+    await this.member.order('load', CALLERS)
   }
 }
 
@@ -94,7 +96,7 @@ export class Cluster {
     await Promise.all(this.nodes.map((node) => node.open()))
     const urls = this.nodes.map(({ fromClient }) => urlOf(fromClient))
     await this.client.member.order('connect', urls, TOKEN)
-    await Promise.all(this.callers.map(({ member }) => member.order('load')))
+    await Promise.all(this.callers.map(({ member }) => member.order('load', CALLERS)))
     await this.progress()
   }
 
@@ -102,7 +104,7 @@ export class Cluster {
   async progress(callers: Caller[] = this.callers): Promise<void> {
     await Promise.all(
       callers.map((caller) => {
-        const goal = caller.acknowledged + 20
+        const goal = caller.acknowledged + 4 * CALLERS
         return eventually(async () => {
           if (caller.acknowledged >= goal) return
           const nth = this.nodes.indexOf(caller as Node)

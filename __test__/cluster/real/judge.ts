@@ -109,7 +109,7 @@ export async function judgeStop(cluster: Cluster, { reason, item }: Damage): Pro
   return verdict
 }
 
-/** Gives the longest time in which none of these outcomes is an acknowledgement, between the first and the last. */
+/** Gives the longest time without an acknowledgement, from a moment on until the last one. */
 export function longestPauseMs(outcomes: readonly Outcome[], from: number): number {
   const times = outcomes.flatMap(({ is, at }) => (is === 'acknowledged' && at > from ? at : []))
   times.sort((a, b) => a - b)

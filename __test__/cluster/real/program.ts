@@ -35,7 +35,7 @@ export interface Failure {
 
 const EXPECTED = ['ERR_JOURNAL', 'ERR_WRONG_EXPECTED_VERSION', 'ERR_UNREACHABLE']
 /** Callers pause for up to this long, so that servers and nodes fit on two cores. */
-const PAUSE_MS = 40
+const PAUSE_MS = 80
 
 let store: Store
 let consumer: Consumer | undefined
@@ -103,9 +103,10 @@ const orders = {
     consumer.stopped.catch(unexpected)
   },
 
-  load(): void {
+  load(count: number): void {
     isLoading = true
-    callers = (['repeats', 'repeats', 'races', 'plain', 'plain'] as const).map(async (manner) => {
+    callers = Array.from({ length: count }, async (_, nth) => {
+      const manner = nth === 0 ? 'races' : nth % 2 === 0 ? 'repeats' : 'plain'
       for (; isLoading; await sleep(randomInt(PAUSE_MS))) await call(manner).catch(unexpected)
     })
   },

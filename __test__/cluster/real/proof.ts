@@ -2,6 +2,7 @@
 import { writeFileSync } from 'node:fs'
 import os from 'node:os'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { hasNats, hasPostgres, type Nats, type Postgres } from '../../helpers/journal-servers.js'
 import { type Case, cases, FAULT_MS } from './cases.js'
 import { Cluster } from './cluster.js'
@@ -12,6 +13,9 @@ const USAGE = `Usage: npm run proof:cluster [-- WORDS]
 
 Runs the cases that have all the words in their name. Without words it runs all, which takes ten minutes, and keeps the result.
 It needs PostgreSQL and nats-server, on Linux.`
+
+/** The load runs for this long before a fault, and after all have written again. */
+const CALM_MS = 1500
 
 const versions: Record<string, unknown> = { node: process.version }
 
@@ -37,6 +41,7 @@ async function runCase({ linked, start }: Case) {
   try {
     await noteVersion(servers)
     await cluster.start(linked)
+    await sleep(CALM_MS)
     const from = Date.now()
     const damage = await fault(cluster)
     if (damage) {
@@ -47,6 +52,7 @@ async function runCase({ linked, start }: Case) {
       return { ...verdict, stopped: { ...damage, furthest } }
     }
     await cluster.progress()
+    await sleep(CALM_MS)
     const verdict = await judgeEnd(cluster)
     isGood = verdict.violations.length === 0
     const pauseOf = (callers: Cluster['callers']) =>
