@@ -1,6 +1,6 @@
 // Real servers for journals, in temporary directories and on loopback. Tests, benchmarks and proofs use them, so nothing
 // here needs vitest.
-import { type ChildProcess, execFile, spawn } from 'node:child_process'
+import { type ChildProcess, execFile, execFileSync, spawn } from 'node:child_process'
 import { randomInt } from 'node:crypto'
 import { once } from 'node:events'
 import * as fs from 'node:fs'
@@ -32,6 +32,12 @@ const natsProgram = find('nats-server', ['/usr/sbin'])
 
 export const hasPostgres = postgresProgram !== undefined
 export const hasNats = natsProgram !== undefined
+
+/** As in '2.15.1'. Empty without a server. */
+export const natsVersion =
+  (natsProgram && /\d+\.\d+\.\d+/.exec(`${execFileSync(natsProgram, ['--version'])}`)?.[0]) ?? ''
+/** Whether it is one that the documents recommend. Then it is run as they say, with `sync_interval: always`. */
+export const isNatsRecent = natsVersion.localeCompare('2.15', 'en', { numeric: true }) >= 0
 
 /** Gives a free port below those that the system hands out, so that no connection takes it while its server is down. */
 export async function freePort(): Promise<number> {
@@ -326,7 +332,7 @@ export async function startNats({ count = 1, config = '' } = {}): Promise<Nats> 
     const lines = [
       `server_name: n${index}`,
       `listen: "127.0.0.1:${port}"`,
-      `jetstream { store_dir: "${server.folder}" }`,
+      `jetstream { store_dir: "${server.folder}"${isNatsRecent ? ', sync_interval: always' : ''} }`,
       `authorization { user: ${USER}, password: "${PASSWORD}", timeout: 10 }`,
       count > 1 ? cluster : '',
       config,

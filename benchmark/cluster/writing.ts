@@ -2,7 +2,13 @@
 import { randomUUID } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { freePort, type Nats, type Postgres } from '../../__test__/helpers/journal-servers.js'
+import {
+  freePort,
+  isNatsRecent,
+  type Nats,
+  natsVersion,
+  type Postgres,
+} from '../../__test__/helpers/journal-servers.js'
 import { inFreshFolder } from '../contenders/subjects.js'
 import { Member } from '../link/processes.js'
 import { type Contender, median, type Settings } from '../measurement.js'
@@ -12,6 +18,7 @@ import type { Orders } from './member.js'
 
 export const nameOfMany = 'append, 64 callers'
 export const wayOfOneNode = 'one node, PostgreSQL'
+const nameOfNats = `NATS ${natsVersion}${isNatsRecent ? '' : ' without syncs'}`
 const pools = [8, 24, 64]
 
 /** A round lasts for a time, because nodes that take turns do not end together. */
@@ -71,7 +78,7 @@ export async function writing(
   await using second = new Member<Orders>('cluster/member.js')
   await using third = new Member<Orders>('cluster/member.js')
   const { connectionString } = postgres
-  const journals = { PostgreSQL: { connectionString }, NATS: { servers: nats.servers } }
+  const journals = { PostgreSQL: { connectionString }, [nameOfNats]: { servers: nats.servers } }
   const ms = settings.events / eventsForOneMs
 
   const nodes = (

@@ -165,7 +165,7 @@ function problemsOf({ info: server }: NatsConnection, { config, state }: StreamI
       isOld && config.num_replicas > 1,
       'can lose items or stall when a server fails while nodes put at once: do not use a cluster of NATS 2.9 or older',
     ],
-    [isOld, 'can lose items in a power cut: use NATS 2.10 or newer, with sync_interval: always'],
+    [isOld, 'can lose items in a power cut: use NATS 2.15 or newer, with sync_interval: always'],
     [
       [server?.max_payload ?? 0, config.max_msg_size].some(
         (max) => max > 0 && max < MESSAGE_MAX_BYTES,

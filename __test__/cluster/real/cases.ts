@@ -2,7 +2,9 @@
 import { randomInt } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import {
+  isNatsRecent,
   type Nats,
+  natsVersion,
   type Postgres,
   type Server,
   startNats,
@@ -22,13 +24,16 @@ type Fault<S> = (cluster: Cluster, servers: S) => Promise<Damage | undefined> | 
 export interface Case {
   readonly name: string
   readonly linked: Linked
+  /** Why it cannot run here. */
+  readonly leftOut: string | undefined
   start(): Promise<{ servers: Postgres | Nats; fault(cluster: Cluster): ReturnType<Fault<never>> }>
 }
 
-function on<S extends Postgres | Nats>(journal: string, start: () => Promise<S>) {
+function on<S extends Postgres | Nats>(journal: string, start: () => Promise<S>, leftOut?: string) {
   return (what: string, fault: Fault<S>, linked: Linked = 2): Case => ({
     name: `${journal}, ${linked} of 3 nodes linked: ${what}`,
     linked,
+    leftOut,
     async start() {
       const servers = await start()
       return { servers, fault: (cluster) => fault(cluster, servers) }
@@ -47,7 +52,13 @@ const asyncPostgres = on('PostgreSQL with an asynchronous standby', async () => 
   return postgres
 })
 const oneNats = on('one NATS server', () => startNats())
-const threeNats = on('three NATS servers', () => startNats({ count: 3 }))
+const threeNats = on(
+  'three NATS servers',
+  () => startNats({ count: 3 }),
+  isNatsRecent
+    ? undefined
+    : `Clusters of old servers can lose items. Put nats-server 2.15 or newer into PATH: this is ${natsVersion}.`,
+)
 
 async function killed(one: Pick<Server, 'kill' | 'start'>, ms = FAULT_MS): Promise<void> {
   await one.kill()

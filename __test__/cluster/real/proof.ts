@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs'
 import os from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { hasNats, hasPostgres, type Nats, type Postgres } from '../../helpers/journal-servers.js'
+import { hasNats, hasPostgres, natsVersion } from '../../helpers/journal-servers.js'
 import { type Case, cases, FAULT_MS } from './cases.js'
 import { Cluster } from './cluster.js'
 import { judgeEnd, judgeStop, longestPauseMs } from './judge.js'
@@ -11,23 +11,13 @@ import { root } from './member.js'
 
 const USAGE = `Usage: npm run proof:cluster [-- WORDS]
 
-Runs the cases that have all the words in their name. Without words it runs all, which takes ten minutes, and keeps the result.
-It needs PostgreSQL and nats-server, on Linux.`
+Runs the cases that have all the words in their name. A run of all takes ten minutes, and keeps its result.
+It needs Linux, PostgreSQL and nats-server; three NATS servers run with version 2.15 or newer.`
 
 /** The load runs for this long before a fault, and after all have written again. */
 const CALM_MS = 1500
 
-const versions: Record<string, unknown> = { node: process.version }
-
-async function noteVersion(servers: Postgres | Nats): Promise<void> {
-  if ('query' in servers) {
-    versions.postgres = (await servers.query('SHOW server_version'))[0]?.server_version
-    return
-  }
-  const connection = await servers.connect()
-  versions.nats = connection.info?.version
-  await connection.close()
-}
+const versions: Record<string, unknown> = { node: process.version, nats: natsVersion }
 
 async function runCase({ linked, start }: Case) {
   const { servers, fault } = await start()
@@ -39,7 +29,8 @@ async function runCase({ linked, start }: Case) {
   )
   let isGood = false
   try {
-    await noteVersion(servers)
+    if ('query' in servers)
+      versions.postgres = (await servers.query('SHOW server_version'))[0]?.server_version
     await cluster.start(linked)
     await sleep(CALM_MS)
     const from = Date.now()
@@ -96,13 +87,18 @@ const began = Date.now()
 const results: { readonly violations: readonly string[] }[] = []
 for (const one of chosen) {
   console.log(one.name)
+  if (one.leftOut) {
+    console.log(`  Left out. ${one.leftOut}`)
+    continue
+  }
   const result = await runCase(one).catch((error: Error) => ({ violations: [error.message] }))
   if ('acknowledged' in result) console.log(`  ${describe(result)}`)
   for (const violation of result.violations) console.log(`  FAULT: ${violation}`)
   results.push({ ...{ case: one.name }, ...result })
 }
+const skipped = chosen.length - results.length
 const failed = results.filter(({ violations }) => violations.length > 0).length
-if (words.length === 0) {
+if (results.length === cases.length) {
   const data = {
     proof: 'cluster',
     machine: `${os.type()} ${os.release()} ${os.machine()}, ${os.cpus().length} processors`,
@@ -116,5 +112,7 @@ if (words.length === 0) {
     `${JSON.stringify(data, null, 2)}\n`,
   )
 }
-console.log(`\n${results.length - failed} passed, ${failed} failed`)
+console.log(
+  `\n${results.length - failed} passed, ${failed} failed${skipped > 0 ? `, ${skipped} skipped` : ''}`,
+)
 process.exitCode = failed === 0 ? 0 : 1
