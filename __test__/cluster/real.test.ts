@@ -20,7 +20,7 @@ const SOUND = { lost: 0, doubled: 0, violations: [] }
 async function underLoad(address: Address): Promise<Cluster> {
   const cluster = new Cluster(address)
   onTestFinished(() => cluster.stop())
-  await cluster.start(2)
+  await cluster.start(2, 4)
   return cluster
 }
 

@@ -8,8 +8,6 @@ import type { Address, Outcome } from './program.js'
 import { Relay } from './relay.js'
 
 const TOKEN = 'the-token-of-the-nodes-in-this-test-0123'
-/** The callers in each process. */
-const CALLERS = 16
 const SERVER = /127\.0\.0\.1:(\d+)/g
 
 /** The number of nodes that have a `link`. */
@@ -21,6 +19,13 @@ const urlOf = ({ port }: Relay) => `http://127.0.0.1:${port}`
 class Caller {
   readonly outcomes: Outcome[] = []
   member = this.spawn()
+  /** The number of its calls that are under way at a time. */
+  calls = 0
+
+  load(calls = this.calls): Promise<void> {
+    this.calls = calls
+    return this.member.order('load', calls)
+  }
 
   protected spawn(): Member {
     return new Member((outcome) => this.outcomes.push(outcome))
@@ -58,7 +63,7 @@ export class Node extends Caller {
   async start(): Promise<void> {
     this.member = this.spawn()
     await this.open()
-    await this.member.order('load', CALLERS)
+    await this.load()
   }
 }
 
@@ -77,7 +82,7 @@ export class Cluster {
   }
 
   /** Resolves when every process has had appends acknowledged. */
-  async start(linked: Linked): Promise<void> {
+  async start(linked: Linked, calls: number): Promise<void> {
     const tokens = join(this.folder, 'tokens')
     writeFileSync(tokens, `admin ${TOKEN}\n`, { mode: 0o600 })
     for (let nth = 0; nth < 3; nth++) {
@@ -96,7 +101,7 @@ export class Cluster {
     await Promise.all(this.nodes.map((node) => node.open()))
     const urls = this.nodes.map(({ fromClient }) => urlOf(fromClient))
     await this.client.member.order('connect', urls, TOKEN)
-    await Promise.all(this.callers.map(({ member }) => member.order('load', CALLERS)))
+    await Promise.all(this.callers.map((caller) => caller.load(calls)))
     await this.progress()
   }
 
@@ -104,7 +109,7 @@ export class Cluster {
   async progress(callers: Caller[] = this.callers): Promise<void> {
     await Promise.all(
       callers.map((caller) => {
-        const goal = caller.acknowledged + 4 * CALLERS
+        const goal = caller.acknowledged + 4 * caller.calls
         return eventually(async () => {
           if (caller.acknowledged >= goal) return
           const nth = this.nodes.indexOf(caller as Node)

@@ -16,6 +16,8 @@ It needs Linux, PostgreSQL and nats-server; three NATS servers run with version 
 
 /** The load runs for this long before a fault, and after all have written again. */
 const CALM_MS = 1500
+/** The callers in each process. */
+const CALLERS = 16
 
 const versions: Record<string, unknown> = { node: process.version, nats: natsVersion }
 
@@ -31,7 +33,7 @@ async function runCase({ linked, start }: Case) {
   try {
     if ('query' in servers)
       versions.postgres = (await servers.query('SHOW server_version'))[0]?.server_version
-    await cluster.start(linked)
+    await cluster.start(linked, CALLERS)
     await sleep(CALM_MS)
     const from = Date.now()
     const damage = await fault(cluster)
