@@ -3,6 +3,7 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
+import type { Beside } from '../beside/main.js'
 import { judgeCluster } from '../cluster/targets.js'
 import type { Comparison } from '../compare/results.js'
 import type { EntitiesResult, Growth, OverTime } from '../growth/results.js'
@@ -10,6 +11,7 @@ import { judgeLink } from '../link/targets.js'
 import { inProject, resultsFolder, run } from '../options.js'
 import type { Profiles } from '../profile/main.js'
 import type { Measured } from '../program.js'
+import { besideTable } from './beside.js'
 import { overTimeTable, stallsTable } from './over-time.js'
 import { type Drawings, growthPlots, overTimePlots } from './plots.js'
 import { fillSection } from './sections.js'
@@ -39,6 +41,7 @@ function makeReport(): Map<string, string> {
   const profiles = read<Profiles>('profile')
   const link = read<Measured>('link')
   const cluster = read<Measured>('cluster')
+  const beside = read<Beside>('beside')
   const overview = {
     comparison: comparison && comparisonTable(comparison),
     link: link && linkTable(link),
@@ -50,6 +53,7 @@ function makeReport(): Map<string, string> {
     'cluster-targets': cluster && targetsTable({ verdicts: judgeCluster(cluster.results) }),
     alone: comparison && aloneTable(comparison),
     holds: comparison && holdsTable(comparison),
+    beside: beside && besideTable(beside),
     growth: growth && growthTable(growth),
     plots: growth && images(growthPlots(growth)),
     entities: entities && entitiesTable(entities),

@@ -212,8 +212,8 @@ export class Node {
     const hasRead = await this.#replica.readOn()
     this.#emptyReads = hasRead ? 0 : this.#emptyReads + 1
     if (hasRead) this.#gaps.used()
-    // A journal that is watched says when more comes. One that has more, and gives nothing, is asked in earnest.
-    if (hasRead && this.#unwatch === undefined) this.#hasNews = true
+    // A read may give a part of what is there. A journal that has more, and gives nothing, is asked in earnest.
+    if (hasRead) this.#hasNews = true
     if (!hasRead && this.#replica.known > n) this.#checkAt = now()
     this.#progressAt = now()
   }

@@ -800,7 +800,7 @@ fn a_condition_on_entities_sees_the_events_of_its_own_group() {
 }
 
 #[derive(Debug, Default)]
-struct Codes(parking_lot::Mutex<Vec<Option<&'static str>>>);
+struct Codes(Mutex<Vec<Option<&'static str>>>);
 
 impl OutcomeSink for Codes {
     fn deliver(&self, outcomes: Vec<(u32, Outcome)>) {
