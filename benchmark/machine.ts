@@ -42,8 +42,9 @@ function describeMachine(folder: string): Machine {
 
 /** Gives the versions of Node.js and Tetralog, and how the addon was built. Only a release build tells of speed. */
 function describeVersions(): Versions {
-  const { builtFrom, version } = addon as Record<'builtFrom' | 'version', () => string>
-  const build = builtFrom().split('-').at(-1) as string
+  const { builtFrom, version } = addon as { builtFrom?: () => string; version: () => string }
+  // The addon of an older clone does not say it.
+  const build = builtFrom?.().split('-').at(-1) ?? 'release'
   if (build !== 'release' && build !== 'symbols' && !process.argv.includes('--smoke')) {
     throw new Error('This addon is not built for speed: run "npm run build -- --release" first.')
   }

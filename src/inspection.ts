@@ -1,5 +1,5 @@
 // What console.log() shows of the objects of this package. Until then it costs nothing, and then nothing is read.
-import type { InspectOptionsStylized, inspect } from 'node:util'
+import type { InspectOptions, inspect } from 'node:util'
 import { nsOfClock } from './arguments/clock.js'
 import type { CheckedFilter } from './arguments/filter.js'
 import { NS_PER_MS } from './arguments/time.js'
@@ -8,8 +8,11 @@ import type { Bytes } from './types.js'
 /** Levels that are shown, so that most filters are whole. */
 const FILTER_DEPTH = 6
 
+/** Written out, since versions of @types/node have different names for it. */
+type Stylizing = InspectOptions & { stylize(text: string, style: 'special'): string }
+
 /** What util.inspect() passes to a method `[inspect.custom]`. */
-export type Inspecting = [depth: number, options: InspectOptionsStylized, inner: typeof inspect]
+export type Inspecting = [depth: number, options: Stylizing, inner: typeof inspect]
 
 /** Shows an object as the name of its type and some fields. Those that are undefined are left out. */
 export function shown(
