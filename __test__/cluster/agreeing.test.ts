@@ -15,6 +15,7 @@ import {
   failureOf,
   filesWith,
   gate,
+  hold,
   nodeOf,
   twoNodes,
 } from './nodes.js'
@@ -258,6 +259,44 @@ describe('a rule of one node', () => {
     await eventually(async () => expect(await a.store.all().count()).toBe(1))
     await b.store.close()
     expect(await (await nodeOf(journal)).store.project(count).upTo()).toBe(15)
+  })
+
+  const TEN = Array.from({ length: 10 }, () => EVENT)
+  const BEHIND = { name: 'behind', match: { entity: 'e' }, behindSnapshot: 's' }
+
+  test('behind a snapshot is not undone by older ones of a node that lags', async () => {
+    const { a, b } = await twoNodes()
+    await a.store.append(TEN)
+    await b.store.sync()
+    const release = hold(b.way)
+    await a.store.snapshots.save('e', { name: 's', version: 9, state: 10 })
+    await a.store.retention.set(BEHIND)
+    const saved = [3, 4].map((version) =>
+      b.store.snapshots.save('e', { name: 's', version, state: version + 1 }),
+    )
+    await sleep(100)
+    release()
+    await Promise.all(saved)
+    await a.store.sync()
+    expect(await a.store.snapshots.load('e', { name: 's' })).toMatchObject({ version: 9 })
+  })
+
+  test('behind a snapshot keeps it from a node that is about to delete it', async () => {
+    const { a, b } = await twoNodes()
+    await a.store.append(TEN)
+    await a.store.snapshots.save('e', { name: 's', version: 9, state: 10 })
+    const [reached, released] = [gate(), gate()]
+    const put = b.way.put.bind(b.way)
+    b.way.put = (...given) => {
+      reached.resolve()
+      return released.promise.then(() => put(...given))
+    }
+    const deleting = failureOf(b.store.snapshots.delete('e'))
+    await reached.promise
+    await a.store.retention.set(BEHIND)
+    released.resolve()
+    expect(await deleting).toMatchObject({ code: 'ERR_HISTORY_HIDDEN' })
+    expect(await b.store.snapshots.load('e', { name: 's' })).toMatchObject({ version: 9 })
   })
 
   test('behind a snapshot leaves every node a state to load', async () => {

@@ -179,10 +179,8 @@ export class Node {
       this.#giveUp()
       return this.#putting.drop()
     }
-    const { n } = this.#replica.place
-    const last = await this.#parts.journal.last()
     // The put cannot tell a journal that has lost its place from one that is slow.
-    if (last < n) await this.#replica.catchUp()
+    await this.#replica.lastOfJournal()
     await this.#replica.compare(true)
     await this.#putting.putNext(false)
   }

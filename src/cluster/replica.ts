@@ -84,13 +84,19 @@ export class Replica {
     return items.length > 0
   }
 
+  /** Gives the number of the journal's last item. Throws if this copy has more. */
+  async lastOfJournal(): Promise<number> {
+    let last = await this.#journal.last()
+    // A server that has just been replaced may answer once more.
+    if (last < this.place.n) last = await wait(AGAIN_MS).then(() => this.#journal.last())
+    if (last < this.place.n) throw shortened(this.#journal, last, this.place.n)
+    return last
+  }
+
   /** Applies all that the journal has at this call. `onStep` is called whenever the copy has come further. */
   async catchUp(onStep?: () => void): Promise<void> {
     const askedAt = now()
-    let last = await this.#journal.last()
-    // A server that has just lost its office may answer once more.
-    if (last < this.place.n) last = await wait(AGAIN_MS).then(() => this.#journal.last())
-    if (last < this.place.n) throw shortened(this.#journal, last, this.place.n)
+    const last = await this.lastOfJournal()
     this.known = last
     for (let empty = 0; this.place.n < last; ) {
       if (await this.readOn()) {

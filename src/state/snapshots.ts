@@ -3,7 +3,7 @@ import { describe, isRecord } from '../arguments/describe.js'
 import { entityName } from '../arguments/entity-name.js'
 import { integer, readFields, refuseUnknownKeys } from '../arguments/options.js'
 import { snapshotName } from '../arguments/text.js'
-import { invalidArgument, snapshotNeeded, stateLost, wrapThrown } from '../engine/errors.js'
+import { invalidArgument, isOutdatedDecision, snapshotNeeded, stateLost, wrapThrown } from '../engine/errors.js'
 import { newestNeeded } from '../forget/expired.js'
 import { isOutdated } from '../forget/outdated.js'
 import type { OpenStore, WritingStore } from '../lifecycle/parts.js'
@@ -47,12 +47,12 @@ export function snapshotsOf(open: OpenStore): Snapshots {
       }
       recentStates.clear()
       const key = keyOfEntity(of, saved.name)
-      const newest = await log.get('snapshot', key)
-      const newestVersion = newest === undefined ? -1 : (decodeHead(newest)?.version ?? -1)
+      const isNewer = async (present: Uint8Array) =>
+        (decodeHead(present)?.version ?? -1) > saved.version
       await Promise.all([
         saveEncoded(open, keptName(key, saved.version), bytes, event.position),
         // Folds look only at their newest state.
-        newestVersion <= saved.version && log.set('snapshot', key, bytes, event.position),
+        log.set('snapshot', key, bytes, event.position, isNewer),
       ])
     },
 
@@ -112,43 +112,58 @@ async function* entries(
   }
 }
 
+/** The engine's name of the value that a node's rule sets whenever it hides events. */
+const EXPIRY = 'expiry'
+
+interface Deleting {
+  readonly entity: string
+  readonly version: number | undefined
+  readonly name: string | undefined
+}
+
 /** Deletes snapshots where the store is written, because retention rules rest on them. Gives their number. */
-export function deleteSnapshots(
-  open: WritingStore,
-  {
-    entity: of,
-    version,
-    name,
-  }: {
-    readonly entity: string
-    readonly version: number | undefined
-    readonly name: string | undefined
-  },
-): Promise<number> {
-  const { session, state: log, retention, recentStates } = open
-  return retention.whileAtRest(async () => {
-    const deleted = new Set<string>()
-    const keys: string[] = []
-    // Folds save theirs in the background.
-    await log.settled()
-    const removeLost = (key: string): void => {
-      if (version === undefined || key.endsWith(keptName('' as StateKey, version))) keys.push(key)
-    }
-    for await (const { head, name: key } of entries(log, of, name, removeLost)) {
-      if (version !== undefined && head.version !== version) continue
-      const isNewest = key === keyOfEntity(of, head.name)
-      const needed = isNewest ? await newestNeeded(open, of, head) : -1
-      const isAlone = needed >= 0 && needed <= head.version
-      if (isAlone && !(await isOutdated(session, head, of))) {
-        throw snapshotNeeded(of, needed, head.name)
+export function deleteSnapshots(open: WritingStore, which: Deleting): Promise<number> {
+  return open.retention.whileAtRest(async () => {
+    for (;;) {
+      try {
+        return await deleteUnlessNeeded(open, which)
+      } catch (error) {
+        if (!isOutdatedDecision(error)) throw error
       }
-      deleted.add(`${head.version} ${head.name}`)
-      keys.push(key)
     }
-    recentStates.clear()
-    await Promise.all(keys.map((key) => log.set('snapshot', key, undefined, -1)))
-    return deleted.size
   })
+}
+
+/** Rejects with an outdated decision if the rule of another node has hidden events meanwhile. */
+async function deleteUnlessNeeded(
+  open: WritingStore,
+  { entity: of, version, name }: Deleting,
+): Promise<number> {
+  const { session, state: log, recentStates } = open
+  const deleted = new Set<string>()
+  const keys: string[] = []
+  // Folds save theirs in the background.
+  await log.settled()
+  const removing = log.hasRivals
+    ? log.guarded({ kind: 'node', name: EXPIRY, value: await log.get('node', EXPIRY) })
+    : log
+  const removeLost = (key: string): void => {
+    if (version === undefined || key.endsWith(keptName('' as StateKey, version))) keys.push(key)
+  }
+  for await (const { head, name: key } of entries(log, of, name, removeLost)) {
+    if (version !== undefined && head.version !== version) continue
+    const isNewest = key === keyOfEntity(of, head.name)
+    const needed = isNewest ? await newestNeeded(open, of, head) : -1
+    const isAlone = needed >= 0 && needed <= head.version
+    if (isAlone && !(await isOutdated(session, head, of))) {
+      throw snapshotNeeded(of, needed, head.name)
+    }
+    deleted.add(`${head.version} ${head.name}`)
+    keys.push(key)
+  }
+  recentStates.clear()
+  await Promise.all(keys.map((key) => removing.set('snapshot', key, undefined, -1)))
+  return deleted.size
 }
 
 function toInfo(entity: string, head: SavedHead): Omit<Snapshot, 'state'> {

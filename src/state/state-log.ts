@@ -292,10 +292,12 @@ export class StateLog {
       const error = fromNative(thrown)
       // Each gets its own outcome. Writing a value twice does no harm.
       const isOwn = !isWriterAway(error) && !hasCode(error, 'ERR_JOURNAL')
-      const [only] = writes
-      if (writes.length > 1 && isOwn) for (const write of writes) await this.#write([write])
-      else if (only?.unless !== undefined && isOutdatedDecision(error)) {
-        for (const again of await this.#withoutNeedless(writes)) await this.#write([again])
+      const isDecidedAgain = writes[0]?.unless !== undefined && isOutdatedDecision(error)
+      if (writes.length > 1 ? isOwn : isDecidedAgain) {
+        // Each is decided on what those before it have left.
+        for (const write of writes) {
+          for (const again of await this.#withoutNeedless([write])) await this.#write([again])
+        }
       } else for (const { resolve } of writes) rejectTraced(resolve, fromNative(thrown))
     }
   }

@@ -3,12 +3,13 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use hashbrown::HashMap;
 
 use super::hider::{Hider, Takes};
 use super::matching::matching;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::filter::{Filter, Pattern};
 use crate::format::forgetting::Removal;
 use crate::host::random_uuid;
@@ -92,6 +93,7 @@ pub struct Expiry {
     found: Vec<u64>,
     /// The copy of a node on which that was decided.
     basis: Basis,
+    rule_changes: u64,
 }
 
 impl Expiry {
@@ -128,6 +130,7 @@ impl Expiry {
             decision_count: 0,
             found: Vec::new(),
             basis: store.basis(),
+            rule_changes: store.node.rule_changes.load(Ordering::Acquire),
             rule,
         };
         expiry.renew_decisions()?;
@@ -168,6 +171,9 @@ impl Expiry {
     /// be hidden. It is 0 at the end. There are several such times if there are very many events.
     pub fn search(&mut self) -> Result<Option<u64>> {
         self.basis = self.store.basis();
+        if self.rule_changes != self.store.node.rule_changes.load(Ordering::Acquire) {
+            return Err(Error::Outdated);
+        }
         if self.next < self.end {
             self.look()?;
         }

@@ -44,8 +44,8 @@ fn concerns_rules(one: &StateValue<'_>) -> bool {
 }
 
 impl Node<'_> {
-    /// The place that was saved last, from which the node goes on. The log may have later changes too, but
-    /// the state log has none. `None` if there is none, or it was lost with events or values.
+    /// The place that was saved last, from which the node goes on. The copy may have later changes too,
+    /// which are applied again. `None` if there is none, or it was lost with events or values.
     pub fn resume(self) -> Result<Option<Vec<u8>>> {
         let Some(value) = self.store.state().get(StateKind::Node, PLACE)? else { return Ok(None) };
         let mut reader = Reader::new(&value);
@@ -129,6 +129,9 @@ impl Node<'_> {
             }
         }
         *applied = extent;
+        if told.iter().any(|one| matches!(one.kind, StateKind::Retention | StateKind::Snapshot)) {
+            self.part.rule_changes.fetch_add(1, Ordering::AcqRel);
+        }
         if told.iter().any(|one| one.kind != StateKind::Node || one.name == FINAL) {
             self.part.changes.fetch_add(1, Ordering::AcqRel);
         }

@@ -35,6 +35,8 @@ const PLACE: &str = "place";
 pub(crate) const COMPLETE: &str = "complete";
 /// The name of the value that says how many forgettings a compaction has made final.
 const FINAL: &str = "final";
+/// The name of the value that has the id of the last forgetting of a retention rule, for guards.
+const EXPIRY: &str = "expiry";
 /// Bytes of work in one change, unless it is a single piece. So a change mostly fits into one item.
 const CHANGE_BYTES: usize = 800_000;
 
@@ -45,6 +47,8 @@ pub(crate) struct NodePart {
     applied: Mutex<Extent>,
     /// See [`Basis::changes`].
     pub(crate) changes: AtomicU64,
+    /// Those of them in which another node has changed a rule or removed a snapshot. They end a rule's search.
+    pub(crate) rule_changes: AtomicU64,
 }
 
 impl NodePart {

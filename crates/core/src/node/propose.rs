@@ -2,10 +2,10 @@
 
 use super::change;
 use super::decision::{Basis, Decision, Guard, OwnedValue};
-use super::{CHANGE_BYTES, Node};
+use super::{CHANGE_BYTES, EXPIRY, Node};
 use crate::error::{Error, JournalFault, Result};
 use crate::format::forgetting::Removal;
-use crate::state::StateValue;
+use crate::state::{StateKind, StateValue};
 use crate::writer::{Lanes, Receipt, Task};
 
 /// A change that this node wants to put.
@@ -80,13 +80,20 @@ impl Node<'_> {
         let has_receipts = tried.outcomes.iter().flatten().any(is_stored);
         let appends = if forgetting.is_some() { 0 } else { tried.outcomes.len() };
         outcomes.extend(serials.into_iter().zip(tried.outcomes));
+        let expiry =
+            forgetting.filter(|one| tried.forgets && matches!(one.removal, Removal::Expire(_)));
+        values.extend(expiry.map(|one| StateValue {
+            kind: StateKind::Node,
+            name: EXPIRY,
+            value: Some(&one.id),
+            rests_on: None,
+        }));
         let proposal = Proposal {
             change: change::finish(tried.commit, &values),
             taken: Lanes { appends, decisions: outcomes.len() - appends },
             is_empty: tried.is_empty && values.is_empty(),
             has_appends: tried.events > 0 && !tried.forgets,
-            expires: tried.forgets
-                && forgetting.is_some_and(|one| matches!(one.removal, Removal::Expire(_))),
+            expires: expiry.is_some(),
             has_receipts,
         };
         Ok(self.backlog.judge(outcomes).then_some(proposal))
