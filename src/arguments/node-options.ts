@@ -23,7 +23,11 @@ export function checkedJournal(journal: unknown, argument: string): Journal {
   const missing = METHODS.find(
     (name) => typeof (journal as Partial<Journal> | null)?.[name] !== 'function',
   )
-  if (missing === undefined) return journal as Journal
+  if (missing === undefined) {
+    const { label } = journal as Journal
+    if (label === undefined || typeof label === 'string') return journal as Journal
+    throw invalidArgument(`${argument}.label`, `must be a string, not ${describe(label)}`)
+  }
   // A text may be an address with a password.
   const given =
     typeof journal === 'string'

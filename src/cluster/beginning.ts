@@ -43,6 +43,7 @@ export async function patiently<T>(
     try {
       return await step()
     } catch (error) {
+      signal?.throwIfAborted()
       if (!isAway(error) || now() >= until) throw error
     }
   }

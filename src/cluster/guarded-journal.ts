@@ -1,4 +1,5 @@
 // A journal whose calls end in time, and fail with ERR_JOURNAL. Its code may be anybody's.
+import { isUint8Array } from 'node:util/types'
 import { closed } from '../engine/errors.js'
 import { clearTimeout, setTimeout } from '../platform.js'
 import type { Journal, JournalItem } from '../types.js'
@@ -11,7 +12,25 @@ const CLOSING_MS = 1000
 const isCount = (value: unknown): boolean => Number.isSafeInteger(value) && (value as number) >= 0
 
 const isItem = (one: Partial<JournalItem> | undefined): boolean =>
-  isCount(one?.n) && ArrayBuffer.isView(one?.item)
+  isCount(one?.n) && isUint8Array(one?.item)
+
+/** Gives undefined if the journal cannot be watched. Hints only save time, so neither this nor what it gives fails. */
+export function tryWatch(journal: Journal, wake: () => void): (() => void) | undefined {
+  const quietly = (call: () => unknown): unknown => {
+    try {
+      const given = call()
+      Promise.resolve(given).catch(() => {})
+      return given
+    } catch {
+      return undefined
+    }
+  }
+  const unwatch = quietly(() => journal.watch?.(wake))
+  if (typeof unwatch === 'function') return () => void quietly(() => unwatch())
+  // What is not as the type says is not relied on, and must not keep the process alive.
+  quietly(async () => ((await unwatch) as () => unknown)())
+  return undefined
+}
 
 export class GuardedJournal implements Journal {
   readonly label: string | undefined
@@ -54,11 +73,7 @@ export class GuardedJournal implements Journal {
 
   /** Gives undefined if the journal cannot be watched. */
   tryWatch(wake: () => void): (() => void) | undefined {
-    try {
-      return this.#journal.watch?.(wake)
-    } catch {
-      return undefined
-    }
+    return tryWatch(this.#journal, wake)
   }
 
   /** Ends the calls under way, and refuses further ones. */

@@ -1,7 +1,9 @@
 // A journal in another thread. It is an object of the program, so its calls are made where the program runs.
+import { isUint8Array } from 'node:util/types'
 import { MessageChannel, type MessagePort } from 'node:worker_threads'
 import type { NodeSettings } from '../arguments/node-options.js'
 import type { Journal, JournalItem } from '../types.js'
+import { tryWatch } from './guarded-journal.js'
 
 type Method = 'put' | 'read' | 'last' | 'prune' | 'close'
 type Request =
@@ -31,13 +33,13 @@ export function lend({ journal, timeoutMs, link }: NodeSettings): LentSettings {
   const run = async (method: Method, given: unknown[]): Promise<unknown> => {
     const value: unknown = await Reflect.apply(journal[method], journal, given)
     return Array.isArray(value)
-      ? value.map(({ n, item }: JournalItem) => ({ n, item: own(item) }))
+      ? value.map(({ n, item }: JournalItem) => ({ n, item: isUint8Array(item) && own(item) }))
       : value
   }
   here.on('message', (request: Request) => {
     if ('watches' in request) {
       unwatch?.()
-      unwatch = request.watches ? journal.watch?.(() => reply('wake')) : undefined
+      unwatch = request.watches ? tryWatch(journal, () => reply('wake')) : undefined
       return
     }
     const { id, method, given } = request

@@ -30,6 +30,12 @@ const FIRST_ANSWER_MS = 2000
 const LOOK_MS = 2
 const PROGRESS_MS = 100
 
+/** A store whose making was cut short has `segments` already, and is made again. One that has lost its manifest has more. */
+function hasNoStore(path: string): boolean {
+  const has = (name: string): boolean => existsSync(join(path, name))
+  return !has('MANIFEST') && !(has('segments') && ['HEAD', NODE_FILE, 'UNFINISHED'].some(has))
+}
+
 /** Opens the engine of a node. An empty directory becomes the store that the journal is about. */
 export async function openNodeEngine(
   path: string,
@@ -39,15 +45,19 @@ export async function openNodeEngine(
   opening: NativeOpening,
   onOutcomes: OnOutcomes,
 ): Promise<NativeStore> {
-  const isNew =
-    options.create && !['MANIFEST', 'segments'].some((name) => existsSync(join(path, name)))
+  const isNew = options.create && hasNoStore(path)
   const guarded = new GuardedJournal(journal, timeoutMs)
+  // A call of a silent journal would hold the opening for seconds.
+  const abort = (): void => void guarded.close()
+  if (isNew) signal?.addEventListener('abort', abort)
   try {
     const origin = isNew ? await patiently(timeoutMs, signal, () => originOf(guarded)) : undefined
     return await openNative(path, options, opening, onOutcomes, true, origin)
   } catch (error) {
     if (isNew) await guarded.close()
     throw error
+  } finally {
+    signal?.removeEventListener('abort', abort)
   }
 }
 
@@ -64,6 +74,8 @@ export async function joinCluster(
   const journal = new GuardedJournal(given.journal, given.timeoutMs)
   let cluster: Cluster | undefined
   let native: NativeNode | undefined
+  const abort = (): void => void journal.close()
+  watching.signal?.addEventListener('abort', abort)
   try {
     native = open.addon.node(() => cluster?.node.notify())
     const own = { journal, native, directory, store: open.info.id, id: await nodeIdOf(directory) }
@@ -74,12 +86,15 @@ export async function joinCluster(
     await native.mark(true)
     const members = new Members(open.state, own.id, given.link?.url.href)
     await members.load()
+    watching.signal?.throwIfAborted()
     cluster = new Cluster(open, own, saved, members, given)
   } catch (error) {
     native?.stop()
     await journal.close()
     if (open.info.damage.length === 0) throw fromNative(error)
     return leaveDamaged(open, directory, journal)
+  } finally {
+    watching.signal?.removeEventListener('abort', abort)
   }
   open.cluster = cluster
   open.holders.among(cluster)
