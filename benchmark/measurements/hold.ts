@@ -1,5 +1,6 @@
 // The longest times that appends, syncs and reads hold the JavaScript thread. The controls do nothing, or work without
 // the store, and show the share of the machine and of V8.
+import { takesTurns } from '../beside/turns.js'
 import { inFreshFolder } from '../contenders/subjects.js'
 import type { Contender, Kind, Measurement, Settings, Taken } from '../measurement.js'
 import { appending, appendingNothing, reading, readingNothing } from '../tasks/hold.js'
@@ -17,7 +18,7 @@ export function hold(settings: Settings, filled: string): Measurement {
     unit: 'ms',
     size: `7 MiB of events appended, ${settings.events} events read`,
     // Rare holds show only in many rounds. A single round only checks that everything runs.
-    rounds: settings.rounds ** 2,
+    rounds: takesTurns ? settings.rounds : settings.rounds ** 2,
     contenders: [
       ...contenders('control', appendingNothing, append),
       ...contenders('tetralog', appending, append),

@@ -3,7 +3,13 @@ import { describe, isRecord } from '../arguments/describe.js'
 import { entityName } from '../arguments/entity-name.js'
 import { integer, readFields, refuseUnknownKeys } from '../arguments/options.js'
 import { snapshotName } from '../arguments/text.js'
-import { invalidArgument, isOutdatedDecision, snapshotNeeded, stateLost, wrapThrown } from '../engine/errors.js'
+import {
+  invalidArgument,
+  isOutdatedDecision,
+  snapshotNeeded,
+  stateLost,
+  wrapThrown,
+} from '../engine/errors.js'
 import { newestNeeded } from '../forget/expired.js'
 import { isOutdated } from '../forget/outdated.js'
 import type { OpenStore, WritingStore } from '../lifecycle/parts.js'

@@ -154,7 +154,7 @@ impl Stored<'_> {
         let at = offset.checked_sub(WITHOUT_RUNS_LEN);
         let rest = at.and_then(|at| self.bytes.get(at..)).unwrap_or_default();
         if values <= VALUES_MAX {
-            Container::List(Locals::new(rest.get(..values * 2).unwrap_or_default(), 2))
+            Container::List(rest.get(..values * 2).unwrap_or_default())
         } else {
             Container::Bits(rest.get(..BITS_LEN).unwrap_or_default())
         }
@@ -163,7 +163,7 @@ impl Stored<'_> {
     pub(super) fn contains(&self, local: u32) -> bool {
         let value = local & u32::from(u16::MAX);
         match self.find((local >> 16) as u16).map(|nth| self.container(nth)) {
-            Some(Container::List(list)) => list.contains(value),
+            Some(Container::List(list)) => Locals::new(list, 2).contains(value),
             Some(Container::Bits(bits)) => {
                 bits.get(value as usize / 8).is_some_and(|byte| byte >> (value % 8) & 1 == 1)
             }
@@ -174,7 +174,10 @@ impl Stored<'_> {
     /// Sets the bits of the chunk's events in the set.
     pub(super) fn put(&self, chunk: u16, words: &mut ChunkBits) {
         match self.find(chunk).map(|nth| self.container(nth)) {
-            Some(Container::List(list)) => list.put(0, words),
+            // Not as `Locals`, whose searches and varying width would make a count take a third longer.
+            Some(Container::List(list)) => {
+                list.chunks_exact(2).for_each(|value| put_bit(words, u16_at(value, 0)));
+            }
             Some(Container::Bits(bits)) => {
                 for (word, bits) in words.iter_mut().zip(bits.chunks_exact(8)) {
                     *word |= u64_at(bits, 0);
@@ -186,7 +189,7 @@ impl Stored<'_> {
 }
 
 enum Container<'a> {
-    List(Locals<'a>),
+    List(&'a [u8]),
     Bits(&'a [u8]),
 }
 
