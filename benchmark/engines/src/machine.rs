@@ -10,6 +10,15 @@ pub fn settle() {
     std::process::Command::new("sync").status().unwrap();
 }
 
+/// Reads all files below a path. Some machines drop pages from the page cache that nobody has used for a minute.
+pub fn cache(path: &Path) {
+    if path.is_dir() {
+        path.read_dir().unwrap().for_each(|entry| cache(&entry.unwrap().path()));
+    } else {
+        std::io::copy(&mut File::open(path).unwrap(), &mut std::io::sink()).unwrap();
+    }
+}
+
 /// How often a second 256 bytes can be written into a file that has its blocks, and synced.
 pub fn syncs(path: &Path) -> f64 {
     let file = File::create(path).unwrap();

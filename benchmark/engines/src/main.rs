@@ -91,6 +91,7 @@ fn round(stores: &Path, competitor: &Competitor) -> [f64; MEASURES.len()] {
     machine::settle();
     let appends = (competitor.appends)(&path(stores, competitor, "appended to"));
     machine::settle();
+    machine::cache(&path(stores, competitor, "read"));
     let reads = (competitor.reads)(&path(stores, competitor, "read"));
     std::array::from_fn(|measure| *appends.iter().chain(&reads).nth(measure).unwrap())
 }

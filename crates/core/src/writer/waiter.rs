@@ -1,5 +1,5 @@
 //! Callers that wait for their outcome. Those of a group wait at one gate, so that one system call wakes them
-//! all: waking 64 one by one takes a third of the time of their appends.
+//! all.
 
 // The condition variable of parking_lot wakes its threads one after the other.
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
