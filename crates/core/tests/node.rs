@@ -1,4 +1,5 @@
 //! Nodes: what one has decided, all write, and nothing else.
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod common;
 
