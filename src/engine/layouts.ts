@@ -167,6 +167,7 @@ export const SPEC_KIND = {
   /** A coordinate (u8) follows, a prefix, whether a name to go on after is given (u8), and that name. */
   names: 3,
   deletions: 4,
+  /** A number of entities follows, and their names with a NUL between each two. */
   latest: 5,
 } as const
 
