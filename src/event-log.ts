@@ -184,11 +184,12 @@ export class EventLog<Events extends EventType> {
    */
   latest<E extends EventType = Own<Events>>(entity: string): Promise<RecordedEvent<E> | undefined>
   latest<E extends EventType>(entity: string | readonly string[]): Promise<unknown> {
-    return EventLog.#answer<unknown>(this, 'latest', ({ session }) =>
-      Array.isArray(entity)
-        ? readEachLatest<E>(session, entityNames(entity, 'latest'))
-        : readLatest<E>(session, entityName(entity, 'latest')),
-    )
+    return EventLog.#answer<unknown>(this, 'latest', ({ session }) => {
+      const named = entityNames(entity, 'latest')
+      return typeof named === 'string'
+        ? readLatest<E>(session, named)
+        : readEachLatest<E>(session, named)
+    })
   }
 
   /**

@@ -1,5 +1,5 @@
 // The arguments of Store.connect(), checked.
-import { invalidArgument } from '../engine/errors.js'
+import { invalidArgument, wrapThrown } from '../engine/errors.js'
 import { type Address, checkedAddress, checkedCredentials } from './address.js'
 import { optionalSignal, readFields } from './options.js'
 import { type Settings, settings } from './store-options.js'
@@ -10,10 +10,18 @@ export interface Connecting extends Pick<Settings, 'upcast' | 'schemas'>, Omit<A
   readonly signal: AbortSignal | undefined
 }
 
+function checkedAddresses(value: unknown): URL[] {
+  try {
+    return Array.isArray(value)
+      ? Array.from(value, (one, nth) => checkedAddress(one, `url[${nth}]`, 'options'))
+      : [checkedAddress(value, 'url', 'options')]
+  } catch (error) {
+    throw wrapThrown('url', error)
+  }
+}
+
 export function connectOptions(address: unknown, options: unknown): Connecting {
-  const urls = Array.isArray(address)
-    ? Array.from(address, (one, nth) => checkedAddress(one, `url[${nth}]`, 'options'))
-    : [checkedAddress(address, 'url', 'options')]
+  const urls = checkedAddresses(address)
   if (urls.length === 0) throw invalidArgument('url', 'is an empty list: name at least one server')
   const { token, ca, signal, ...own } = readFields(options ?? {}, 'options', [
     'token',

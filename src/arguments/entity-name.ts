@@ -1,4 +1,5 @@
 // Names of entities where they are taken literally, never as a pattern.
+import { wrapThrown } from '../engine/errors.js'
 import { warnOfStar } from './no-pattern.js'
 import { wellFormed } from './text.js'
 
@@ -35,12 +36,18 @@ export function entityName(value: unknown, call: keyof typeof ADVICE, argument =
   return name
 }
 
-/** Copies a list of such names. */
-export function entityNames(values: readonly unknown[], call: keyof typeof ADVICE): string[] {
-  const names: string[] = []
-  for (const value of values) {
-    const isPlain = typeof value === 'string' && value.isWellFormed() && !value.endsWith('*')
-    names.push(isPlain ? value : entityName(value, call, `entities[${names.length}]`))
+/** Gives such a name, or a copy of a list of them. */
+export function entityNames(value: unknown, call: keyof typeof ADVICE): string | string[] {
+  if (typeof value === 'string') return entityName(value, call)
+  try {
+    if (!Array.isArray(value)) return entityName(value, call)
+    const names: string[] = []
+    for (const one of value) {
+      const isPlain = typeof one === 'string' && one.isWellFormed() && !one.endsWith('*')
+      names.push(isPlain ? one : entityName(one, call, `entities[${names.length}]`))
+    }
+    return names
+  } catch (error) {
+    throw wrapThrown('entities', error)
   }
-  return names
 }
