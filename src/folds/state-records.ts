@@ -156,9 +156,10 @@ export class StateRecords {
       records.set(key, record)
       return
     }
-    const older = [...records].filter(([, one]) => one.name === name && one.model === undefined)
-    const excess = older.slice(0, Math.max(older.length + 1 - MAX_PASSING, 0))
-    await Promise.all([this.update(key, () => record), ...excess.map(([one]) => this.remove(one))])
+    await this.update(key, () => record)
+    // Counted afterwards, because several may be noted at once.
+    const passing = [...records].filter(([, one]) => one.name === name && one.model === undefined)
+    await Promise.all(passing.slice(0, -MAX_PASSING).map(([one]) => this.remove(one)))
   }
 
   /**
