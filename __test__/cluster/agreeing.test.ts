@@ -1,4 +1,4 @@
-// What one node decides holds on all, also if its copy was stale.
+// A decision of one node holds on all, also if its copy was stale.
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, test } from 'vitest'

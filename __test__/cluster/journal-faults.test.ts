@@ -1,4 +1,4 @@
-// What a node does when its journal is away, answers badly, or has lost items.
+// A node whose journal is away, answers badly, or has lost items.
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'

@@ -1,4 +1,4 @@
-// What must hold of the nodes of the model when they have ended.
+// The checks of the nodes of the model when they have ended.
 import { expect } from 'vitest'
 import type { RecordedEvent, Store } from '../../index.js'
 import { logOf } from './nodes.js'

@@ -1,5 +1,5 @@
-// What one node of the model does, all at once, until it is killed or told to end. It notes each outcome in a file.
-// What it can check by itself ends it with an error.
+// The work of one node of the model, all at once, until it is killed or told to end. It notes each outcome in a file.
+// A check that fails here ends it with an error.
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { openSync, writeSync } from 'node:fs'

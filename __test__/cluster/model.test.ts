@@ -138,7 +138,7 @@ class Model {
     } else if (kind === 'freeze') {
       await member.ready
       await stop(member.child)
-      // What a crash at this moment would leave.
+      // The files as a crash at this moment would leave them.
       this.#copies.push(copyOf(member.folder))
       await sleep(this.#random(3000))
       member.child.process.kill('SIGCONT')

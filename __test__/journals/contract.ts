@@ -1,4 +1,4 @@
-// What every journal has to do.
+// The tests that every journal has to pass.
 import { createHash, randomBytes } from 'node:crypto'
 import { inspect } from 'node:util'
 import { afterEach, expect, test, vi } from 'vitest'

@@ -5,7 +5,7 @@ import { EventSource, entityName, randomNumbers, type WorkloadEvent } from '../w
 type Event = NewEvent<WorkloadEvent>
 type Append = (event: Event, isAlone: boolean) => unknown
 
-/** What a process appends. The entities from `firstEntity` on are its own, so that the expected versions hold. */
+/** The appends of one process. The entities from `firstEntity` on are its own, so that the expected versions hold. */
 export interface Work {
   readonly firstEntity: number
   readonly entities: number

@@ -37,7 +37,7 @@ export interface Command<O extends Options = Options> {
   readonly summary: string
   /** The words after the command's name. Those in brackets may be left out; three dots stand for any number. */
   readonly words: string
-  /** What the first word may be, for the completion. */
+  /** The choices for the first word, for the completion. */
   readonly actions?: readonly string[]
   /** Set if DIR cannot be the URL of a server. */
   readonly needsFiles?: true

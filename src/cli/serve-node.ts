@@ -1,4 +1,4 @@
-// What `serve` does for a node: reads its options, and tells how it is.
+// The part of `serve` for a node: it reads its options, and tells how it is.
 import { readFile } from 'node:fs/promises'
 import { env } from 'node:process'
 import { checkedAddress } from '../arguments/address.js'

@@ -12,7 +12,7 @@ import { encodeItem, randomId } from './items.js'
 
 const PAUSE_MS = 100
 
-/** What the engine says of its log. */
+/** The engine's description of its log. */
 export interface Described extends Pick<Beginning, 'events' | 'forgettings' | 'recordedUs'> {
   readonly isMarked: boolean
 }

@@ -11,7 +11,7 @@ const MOST_EMPTY_READS = 20
 /** Offsets in a change; docs/format.md has its layout. */
 const [LAST_LINK_AT, STRINGS_AT] = [56, 64]
 
-/** What is known of a copy. It is read before the journal, so that a node that runs cannot seem to be ahead. */
+/** The facts about a copy. They are read before the journal, so that a node that runs cannot seem to be ahead. */
 export interface Copy {
   readonly store: string
   readonly place: Place

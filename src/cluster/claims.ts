@@ -133,7 +133,7 @@ export class Claims {
   async #release(name: string, held: Held): Promise<void> {
     if (--held.users > 0 || this.#held.get(name) !== held) return
     this.#held.delete(name)
-    // What fails here is left to `sweep()`.
+    // A failure here is left to `sweep()`.
     await this.#remove(held.guard).catch(() => {})
   }
 

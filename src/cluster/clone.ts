@@ -56,7 +56,7 @@ export async function cloneInto(
     await remove(directory, [STAGE, MARKER])
     return cloned
   } catch (error) {
-    // What stays is marked, and the next clone removes it.
+    // Files that stay are marked, and the next clone removes them.
     await removeClone(directory)
       .then(() => (isNew ? rmdir(directory) : undefined))
       .catch(() => {})

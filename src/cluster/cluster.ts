@@ -133,7 +133,7 @@ export class Cluster {
   #tick(): void {
     const everyMs = this.claims.hasAny ? REPORT_MS.claiming : REPORT_MS.usual
     if (this.node.failure !== undefined || now() - this.#reportedAt < everyMs - TICK_MS / 2) return
-    // What fails is done again with the next tick.
+    // A task that fails is done again with the next tick.
     this.report().then(
       () => this.#tend(),
       () => {},

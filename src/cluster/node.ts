@@ -56,7 +56,7 @@ interface Waiter {
 }
 
 export class Node {
-  /** What keeps it from following the journal. */
+  /** The error that keeps it from following the journal. */
   failure: Error | undefined
   readonly #parts: NodeParts
   readonly #native: NativeNode
@@ -291,7 +291,7 @@ export class Node {
   async #fail(error: Error): Promise<void> {
     const before = this.failure && problemOf(this.failure).reason
     const problem = problemOf(error)
-    // What is wrong with a journal stays so while it is away too.
+    // A fault of the journal is still reported while the journal is away.
     const stays =
       problem.reason === 'away' && before !== undefined && before !== 'away' && before !== 'local'
     if (!stays) this.failure = error

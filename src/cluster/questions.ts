@@ -57,7 +57,7 @@ export class Questions {
       return undefined
     } finally {
       this.#open.delete(own)
-      // What fails here is left to `sweep()`.
+      // A failure here is left to `sweep()`.
       this.#state.set('node', own, undefined, -1).catch(() => {})
     }
   }

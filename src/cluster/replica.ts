@@ -24,7 +24,7 @@ export interface Hearing {
   applied(changes: readonly Change[], values: ChangedValues): Promise<void>
 }
 
-/** What is saved of a node beside its place. */
+/** A node's place as it is saved, with its last compaction. */
 export interface Saved extends Place {
   /** Tells the last compaction of any node that this one has followed. */
   readonly compacted?: string | undefined

@@ -1,4 +1,4 @@
-// What both journals do alike: they check calls, keep three connections, and wake those who watch.
+// The common part of both journals: it checks calls, keeps three connections, and wakes those who watch.
 import { createHash } from 'node:crypto'
 import { isUint8Array } from 'node:util/types'
 import { describe } from '../arguments/describe.js'

@@ -14,7 +14,7 @@ export interface Info {
   readonly recovery: Recovery
 }
 
-/** What only the writer knows. */
+/** The part of the info that only the writer knows. */
 export type OfWriter = Pick<Info, 'readOnly' | 'isNode' | 'recovery'>
 
 export class StoreInfo {

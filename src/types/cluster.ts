@@ -53,7 +53,7 @@ export interface NodeLink {
  */
 export type JournalReason = 'away' | 'shortened' | 'changed' | 'behind' | 'newer' | 'missing'
 
-/** What keeps a node from following its journal. */
+/** The problem that keeps a node from following its journal. */
 export interface NodeProblem {
   /** `'local'` is a fault of the node's own disk. */
   readonly reason: Exclude<JournalReason, 'missing'> | 'local'

@@ -1,4 +1,4 @@
-// What must never happen to a journal, done to it under load.
+// Damage that must never happen to a journal, done to it under load.
 import { createHash } from 'node:crypto'
 import { jetstreamManager } from '@nats-io/jetstream'
 import { natsJournal } from 'tetralog/nats'

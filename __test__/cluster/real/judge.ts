@@ -17,7 +17,7 @@ export interface Verdict {
   readonly violations: string[]
 }
 
-/** What nodes have to say of a journal that was damaged. */
+/** The problem that nodes have to report of a journal that was damaged. */
 export interface Damage {
   readonly reason: 'shortened' | 'changed'
   readonly item: number

@@ -10,7 +10,7 @@ export type Address = { readonly name: string } & (
   | { readonly servers: string[] }
 )
 
-/** What a caller was told in the end. The event of the call has `call` in its payload. */
+/** The last answer that a caller has got. The event of the call has `call` in its payload. */
 export type Outcome = { readonly call: string; readonly at: number } & (
   | { readonly is: 'acknowledged'; readonly position: number }
   | { readonly is: 'refused' | 'unknown' }

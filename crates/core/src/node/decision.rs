@@ -7,7 +7,7 @@ use crate::state::{StateKind, StateValue};
 /// Bytes that a value takes in a log beside its name, which stands there twice, and its content.
 const VALUE_OVERHEAD: usize = 256;
 
-/// What a node's copy was like when something was decided on it.
+/// The state of a node's copy when something was decided on it.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Basis {
     /// Commits that hid events or showed them again.

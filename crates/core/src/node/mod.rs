@@ -40,7 +40,7 @@ const EXPIRY: &str = "expiry";
 /// Bytes of work in one change, unless it is a single piece. So a change mostly fits into one item.
 const CHANGE_BYTES: usize = 800_000;
 
-/// What a log that is a node has beside its backlog.
+/// The state of a log that is a node, beside its backlog.
 #[derive(Debug, Default)]
 pub(crate) struct NodePart {
     /// The log after the last change that was applied. After a crash the log itself may be further.
@@ -190,7 +190,7 @@ impl Node<'_> {
         Ok(Reader::new(&value).u64().unwrap_or(0) as usize)
     }
 
-    /// What the final forgettings hide.
+    /// The events that the final forgettings hide.
     pub(crate) fn final_forgotten(self) -> Result<Forgotten> {
         let count = self.final_count()?;
         self.store.core.with_view(|view| {

@@ -55,7 +55,7 @@ pub enum StateKind {
     Retention,
     /// What is known of each read model.
     Model,
-    /// What the nodes of a cluster tell each other.
+    /// A value by which the nodes of a cluster tell each other something.
     Node,
 }
 

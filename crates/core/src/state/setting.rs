@@ -39,7 +39,7 @@ impl StateLog<'_> {
         if !self.store.is_node() {
             return self.set_here(values);
         }
-        // What could not be applied must not become an item.
+        // Values that could not be applied must not become an item.
         let actual = bytes_of(values.iter().copied()) as u64;
         let limit = if values.len() > 1 { SEVERAL_MAX_BYTES } else { FRAME_MAX_BYTES };
         if actual > limit {

@@ -6,7 +6,7 @@ use crate::host::Host;
 use crate::layouts::{append, append_flag, durability, packed, stamp};
 use crate::options::StoreOptions;
 
-/// What a stamp is made of.
+/// The inputs of a stamp.
 #[derive(Debug)]
 pub(crate) struct Stamping<'a> {
     /// No append is stored before this position.

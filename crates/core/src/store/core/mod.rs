@@ -250,7 +250,7 @@ impl Core {
         self.writer.as_ref().is_some_and(|writer| writer.backlog().is_some())
     }
 
-    /// What a decision rests on that begins now.
+    /// The basis of a decision that begins now.
     pub(crate) fn basis(&self) -> Basis {
         let changes = Some(self.node.changes.load(Ordering::Acquire));
         Basis { forgettings: self.shared.layout().forgotten.frames().len() as u64, changes }
