@@ -4,7 +4,7 @@ import { inFreshStore } from '../contenders/subjects.js'
 import type { Contender, Measurement, Settings } from '../measurement.js'
 
 const eventCount = 10_000
-const loadsInRound = 20
+const loadsInRound = 200
 const entity = 'account:1'
 
 interface Account {

@@ -102,10 +102,23 @@ fn small_appends_find_zeros_ahead_of_them_that_were_written_once() {
 }
 
 #[test]
+fn zeros_have_room_for_sixteen_frames_like_the_one_before_them() {
+    let fs = watched();
+    let store = open(&fs);
+    let payload = vec![7; 30_000];
+    let zeros_of_append = || {
+        append(&store, &[event("a", "f", &payload)]).unwrap();
+        fs.watcher.take().1
+    };
+    let with_zeros: Vec<_> = (0..40).filter(|_| zeros_of_append() > 0).collect();
+    assert_eq!(with_zeros, [0, 17, 34]);
+}
+
+#[test]
 fn no_zeros_are_written_for_frames_that_are_long_or_not_synced() {
     let fs = watched();
     let store = open(&fs);
-    let payload = vec![7; 20_000];
+    let payload = vec![7; 70_000];
     for _ in 0..50 {
         append(&store, &[event("a", "f", &payload)]).unwrap();
     }

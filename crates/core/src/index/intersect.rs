@@ -3,7 +3,7 @@
 //! It works on 65,536 events at a time, as bits that fit into the processor's nearest cache. Sets
 //! in files are read in place.
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use roaring::RoaringBitmap;
 
@@ -43,12 +43,12 @@ impl Set<'_> {
         }
     }
 
-    /// Number of events of a chunk in the set.
-    fn count(&self, chunk: u16) -> u64 {
+    /// Upper bound for the number of the set's events among some of a chunk.
+    fn count(&self, chunk: u16, among: &RangeInclusive<u32>) -> u64 {
         match self {
             Self::Stored(stored) => stored.count(chunk),
             Self::Locals(locals) => locals.of_chunk(chunk).len() as u64,
-            Self::Held(set) => set.range_cardinality(locals(chunk)),
+            Self::Held(set) => set.range_cardinality(among.clone()),
         }
     }
 
@@ -75,7 +75,7 @@ pub(super) fn put_bit(words: &mut ChunkBits, local: u16) {
 }
 
 /// The local numbers of a chunk.
-fn locals(chunk: u16) -> std::ops::RangeInclusive<u32> {
+fn locals(chunk: u16) -> RangeInclusive<u32> {
     let first = u32::from(chunk) << CHUNK_BITS;
     first..=first | u32::from(u16::MAX)
 }
@@ -99,9 +99,8 @@ impl<'a> AnyOf<'a> {
         self.sets.iter().any(|set| set.contains(local))
     }
 
-    /// Upper bound for the number of a chunk's events in the sets.
-    fn count(&self, chunk: u16) -> u64 {
-        self.sets.iter().map(|set| set.count(chunk)).sum()
+    fn count(&self, chunk: u16, among: &RangeInclusive<u32>) -> u64 {
+        self.sets.iter().map(|set| set.count(chunk, among)).sum()
     }
 
     fn put(&self, chunk: u16, words: &mut ChunkBits) {
@@ -126,8 +125,12 @@ pub(super) fn intersect(
     let Some(last) = range.end.checked_sub(1).filter(|last| *last >= range.start) else { return };
     let (mut all, mut other) = ([0; WORDS], [0; WORDS]);
     for chunk in (range.start >> CHUNK_BITS) as u16..=(last >> CHUNK_BITS) as u16 {
-        let mut rarest_first: Vec<(u64, &AnyOf<'_>)> =
-            coordinates.iter().map(|coordinate| (coordinate.count(chunk), coordinate)).collect();
+        let (first, end) = locals(chunk).into_inner();
+        let among = range.start.max(first)..=last.min(end);
+        let mut rarest_first: Vec<(u64, &AnyOf<'_>)> = coordinates
+            .iter()
+            .map(|coordinate| (coordinate.count(chunk, &among), coordinate))
+            .collect();
         rarest_first.sort_unstable_by_key(|(count, _)| *count);
         let mut rest = rarest_first.into_iter();
         match rest.next() {
@@ -143,14 +146,13 @@ pub(super) fn intersect(
             coordinate.put(chunk, &mut other);
             all.iter_mut().zip(&other).for_each(|(word, other)| *word &= other);
         }
-        let first = u32::from(chunk) << CHUNK_BITS;
-        cut(&mut all, range.start.max(first) - first..=(last - first).min(u32::from(u16::MAX)));
+        cut(&mut all, among.start() - first..=among.end() - first);
         each(first, &all);
     }
 }
 
 /// Clears the bits outside of a range.
-fn cut(words: &mut ChunkBits, range: std::ops::RangeInclusive<u32>) {
+fn cut(words: &mut ChunkBits, range: RangeInclusive<u32>) {
     let (start, end) = (*range.start() as usize, *range.end() as usize);
     words.iter_mut().take(start / 64).for_each(|word| *word = 0);
     words.iter_mut().skip(end / 64 + 1).for_each(|word| *word = 0);

@@ -19,11 +19,13 @@ use crate::upkeep::keeper::{Job, Keeper};
 /// mode, because touching its pages one by one costs more.
 const STORED_MAX_BYTES: usize = 16 << 10;
 
-/// Bytes of zeros that are written ahead of the log at once. Overwriting zeros syncs faster than
-/// filling space that is only allocated, because the file system has no metadata to update.
+/// Least bytes of zeros that are written ahead of the log at once. Overwriting zeros syncs in half the
+/// time of filling space that is only allocated, because the file system has no metadata to update.
 const ZEROS_BYTES: u64 = 64 << 10;
-/// Largest frame with zeros written after it. Longer frames use them up too fast to pay off.
-const ZEROS_BELOW_BYTES: u64 = ZEROS_BYTES / 4;
+/// The zeros after a frame have room for this number of frames of its length.
+const ZEROS_FRAMES: u64 = 16;
+/// Largest frame with zeros written after it. For longer ones, writing every byte twice saves little.
+const ZEROS_BELOW_BYTES: u64 = 64 << 10;
 /// Bytes of a file system block, where zeros end.
 const BLOCK_BYTES: u64 = 4096;
 
@@ -181,7 +183,8 @@ impl Appender {
         if offset <= self.zeros_end || length > ZEROS_BELOW_BYTES || !is_synced {
             return;
         }
-        let end = (offset + ZEROS_BYTES).next_multiple_of(BLOCK_BYTES).min(self.size);
+        let ahead = ZEROS_BYTES.max(length * ZEROS_FRAMES);
+        let end = (offset + ahead).next_multiple_of(BLOCK_BYTES).min(self.size);
         let zeros = vec![0; end.saturating_sub(offset) as usize];
         let _ = self.end.segment().file().map(|file| file.write_at(&zeros, offset));
         self.zeros_end = end;
