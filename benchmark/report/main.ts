@@ -17,7 +17,6 @@ import { type Drawings, growthPlots, overTimePlots } from './plots.js'
 import { fillSection } from './sections.js'
 import {
   aloneTable,
-  clusterTable,
   comparisonTable,
   entitiesTable,
   growthTable,
@@ -45,7 +44,7 @@ function makeReport(): Map<string, string> {
   const overview = {
     comparison: comparison && comparisonTable(comparison),
     link: link && linkTable(link),
-    cluster: cluster && clusterTable(cluster),
+    cluster: cluster && linkTable(cluster),
   }
   const details = {
     targets: comparison && targetsTable(comparison),

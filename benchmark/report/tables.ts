@@ -59,13 +59,6 @@ export function linkTable(link: Measured): string {
   return [describeRun(link), table(['', '', 'Tetralog', 'beside', 'ratio'], rows)].join('\n\n')
 }
 
-/** The table of nodes, beside a table of PostgreSQL or a store without a journal. */
-export function clusterTable(cluster: Measured): string {
-  const isQuick = cluster.versions.build !== 'release'
-  const note = 'These figures are preliminary: the addon was not built for speed.'
-  return [...(isQuick ? [note] : []), linkTable(cluster)].join('\n\n')
-}
-
 function byMeasurement({ results }: Measured): [string, Result[]][] {
   const names = [...new Set(results.map(({ measurement }) => measurement))]
   return names.map((name) => [name, results.filter(({ measurement }) => measurement === name)])

@@ -1,7 +1,6 @@
 //! Makes one file of small neighbouring segments, so that compactions do not leave more and more of them.
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use super::Compacted;
 use super::exchange;
@@ -12,32 +11,40 @@ use crate::log::{Layout, View};
 use crate::options::StoreOptions;
 use crate::positions::Positions;
 use crate::progress::WorkCounter;
-use crate::segment::Segment;
 use crate::store::core::Core;
 use crate::upkeep;
+
+/// Bytes up to which a segment is written again for the sake of any neighbour. A larger one waits until its
+/// neighbours together are as large, or each compaction would copy it to add a few events.
+const SMALL_BYTES: u64 = 8 << 20;
 
 /// Finds the newest sealed neighbours that together have less than half of the largest size. At least one of
 /// them was compacted: a log that never was stays readable for older versions.
 pub(super) fn next(layout: &Layout, options: &StoreOptions) -> Option<Range<usize>> {
-    let is_ready = |segment: &Arc<Segment>| segment.is_sealed();
-    let sealed = layout.segments.iter().take_while(|segment| is_ready(segment)).count();
-    let mut end = sealed;
-    while end > 0 {
-        let (mut start, mut bytes) = (end, 0);
-        while let Some(segment) = start.checked_sub(1).and_then(|nth| layout.segments.get(nth)) {
-            bytes += segment.end();
-            if bytes >= options.segment_max_bytes / 2 {
-                break;
-            }
-            start -= 1;
+    let sealed = layout.segments.iter().take_while(|segment| segment.is_sealed());
+    let sizes: Vec<_> =
+        sealed.map(|segment| (segment.end(), segment.header.is_compacted)).collect();
+    (1..=sizes.len()).rev().find_map(|end| {
+        let count = to_join(sizes.get(..end)?, options.segment_max_bytes / 2)?;
+        Some(end - count..end)
+    })
+}
+
+/// The most of the last segments that are worth joining. Each is given by its bytes, and whether it was compacted.
+fn to_join(segments: &[(u64, bool)], limit: u64) -> Option<usize> {
+    let (mut sum, mut largest, mut any_compacted, mut found) = (0, 0, false, None);
+    for (count, (bytes, is_compacted)) in (1..).zip(segments.iter().rev()) {
+        sum += bytes;
+        if sum >= limit {
+            break;
         }
-        let small = layout.segments.get(start..end).unwrap_or_default();
-        if small.len() > 1 && small.iter().any(|segment| segment.header.is_compacted) {
-            return Some(start..end);
+        largest = largest.max(*bytes);
+        any_compacted |= is_compacted;
+        if count > 1 && any_compacted && largest <= SMALL_BYTES.max(sum - largest) {
+            found = Some(count);
         }
-        end = start.min(end - 1);
     }
-    None
+    found
 }
 
 /// Joins all of them. Adds the events whose segments were written again to `renewed`.
@@ -74,4 +81,38 @@ pub(super) fn join_all(
         watch.report()?;
     }
     Ok(sum)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn joined(mebibytes: &[u64]) -> Option<usize> {
+        to_join(&Vec::from_iter(mebibytes.iter().map(|size| (size << 20, true))), 128 << 20)
+    }
+
+    #[test]
+    fn a_large_segment_waits_until_its_neighbours_are_as_large() {
+        assert_eq!(joined(&[8, 1]), Some(2));
+        assert_eq!(joined(&[60, 1]), None);
+        assert_eq!(joined(&[1, 60]), None);
+        assert_eq!(joined(&[60, 4, 1]), Some(2));
+        assert_eq!(joined(&[60, 40, 20]), Some(3));
+        assert_eq!(joined(&[64, 32, 32]), Some(2), "all three would be too large");
+    }
+
+    #[test]
+    fn many_compactions_leave_few_files_and_write_each_byte_a_few_times() {
+        let (mut segments, mut written) = (Vec::new(), 0);
+        for _ in 0..1000 {
+            segments.push(1);
+            while let Some(count) = joined(&segments) {
+                let size = segments.drain(segments.len() - count..).sum();
+                segments.push(size);
+                written += size;
+            }
+        }
+        assert!(segments.len() <= 20, "{segments:?}");
+        assert!(written <= 10 * 1000, "{written}");
+    }
 }
