@@ -52,9 +52,13 @@ onEachBackend((make) => {
     const wrong = (names: unknown[]) => store.latest(names as string[])
     await rejected(() => wrong(['a', 7]), 'ERR_INVALID_ARGUMENT', { argument: 'entities[1]' })
     expect((await rejected(() => wrong(['a\0b']), 'ERR_INVALID_ARGUMENT')).message).toContain('NUL')
-    await rejected(() => wrong(['a', '']), 'ERR_INVALID_ARGUMENT')
-    await rejected(() => wrong(['x'.repeat(1025)]), 'ERR_LIMIT_EXCEEDED')
-    await rejected(() => wrong(Array(65_537).fill('a')), 'ERR_LIMIT_EXCEEDED')
+    await rejected(() => wrong(['a', '']), 'ERR_INVALID_ARGUMENT', { argument: 'entities[1]' })
+    await rejected(() => wrong(['x'.repeat(1025)]), 'ERR_LIMIT_EXCEEDED', {
+      argument: 'entities[0]',
+    })
+    await rejected(() => wrong(Array(65_537).fill('a')), 'ERR_LIMIT_EXCEEDED', {
+      argument: 'entities',
+    })
     await store.close()
     await rejected(() => wrong([]), 'ERR_CLOSED')
   })

@@ -8,6 +8,15 @@ export function isRecord(value: unknown): value is object {
   return Object.prototype.toString.call(value) === '[object Object]'
 }
 
+/** Gives the message of an error, or any other thrown value as text. Not every object can become text. */
+export function messageOf(thrown: unknown): string {
+  try {
+    return String((thrown as Partial<Error> | undefined)?.message ?? thrown)
+  } catch {
+    return 'something was thrown that is no error'
+  }
+}
+
 /** Names a value in a few words, with the way to turn it into something that can be stored. */
 export function describe(value: unknown): string {
   if (value === null) return 'null'

@@ -1,5 +1,6 @@
 // Errors of a node and its journal. Each names the place, and says what to do.
 import { isNativeError } from 'node:util/types'
+import { messageOf } from '../arguments/describe.js'
 import { CodedError, hasCode, type TetralogError } from '../engine/errors.js'
 import type { Journal, JournalReason, NodeProblem } from '../types.js'
 
@@ -20,10 +21,8 @@ function journalError(reason: JournalReason, message: string, item?: number): Jo
 
 /** `cause` is what a call of the journal has thrown, or words for why it is of no use. */
 export function away(journal: Journal, cause: unknown): JournalError {
-  const { message, code } = isNativeError(cause)
-    ? (cause as NodeJS.ErrnoException)
-    : { message: String(cause), code: '' }
-  const why = (message || code || 'it has failed').replace(/\.$/, '')
+  const code = isNativeError(cause) ? (cause as NodeJS.ErrnoException).code : undefined
+  const why = String(messageOf(cause) || code || 'it has failed').replace(/\.$/, '')
   return journalError(
     'away',
     `${nameOf(journal)} is away: ${why}. Reads go on; write again when it is back.`,

@@ -1,4 +1,5 @@
 // The state of a projection, as far as it is saved.
+import { messageOf } from '../arguments/describe.js'
 import { fromNative, hasCode } from '../engine/errors.js'
 import { isOutdated } from '../forget/outdated.js'
 import type { OpenStore, OwnModel } from '../lifecycle/parts.js'
@@ -90,7 +91,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
       open.writer.call('runModel', { key: this.key, filters: this.filters }, call).catch(() => {})
     }
     this.#end = (error) => {
-      running.abort(error === undefined ? undefined : ((error as Error)?.message ?? String(error)))
+      running.abort(error === undefined ? undefined : messageOf(error))
       open.ownModels.delete(this)
       this.#alive?.cancel()
     }

@@ -1,5 +1,5 @@
 // Errors of the link, and errors as data that crosses it.
-import { isNativeError } from 'node:util/types'
+import { messageOf } from '../arguments/describe.js'
 import { CodedError, type ErrorFields, fromNative } from '../engine/errors.js'
 
 export interface ErrorData extends ErrorFields {
@@ -12,10 +12,9 @@ export function toData(thrown: unknown): ErrorData {
   if (error instanceof CodedError) {
     return { ...error, message: error.message, retryable: error.retryable }
   }
-  const reason = isNativeError(error) ? error.message : String(error)
   return {
     code: 'ERR_INVALID_ARGUMENT',
-    message: `The call has failed: ${reason}`,
+    message: `The call has failed: ${messageOf(error)}`,
     argument: 'call',
   }
 }

@@ -7,6 +7,7 @@ pub fn name_of(argument: &Argument) -> String {
     let name = match argument {
         Argument::Event { index, field } => return format!("events[{index}].{}", of_event(*field)),
         Argument::Expect { entity: Some(entity) } => return format!("options.expect['{entity}']"),
+        Argument::EntityAt(index) => return format!("entities[{index}]"),
         Argument::Segment(number) => return format!("segment {number}"),
         Argument::Submission => "submission",
         Argument::Events => "events",
@@ -35,6 +36,7 @@ pub fn name_of(argument: &Argument) -> String {
         Argument::Setting(Setting::MaxPayloadBytes) => "options.maxPayloadBytes",
         Argument::Setting(Setting::SegmentMaxBytes) => "options.segmentMaxBytes",
         Argument::Entity => "entity",
+        Argument::Entities => "entities",
         Argument::Position => "position",
         Argument::Hidden => "match",
         Argument::DeletionAppend => "options.append",

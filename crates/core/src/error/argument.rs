@@ -49,6 +49,10 @@ pub enum Argument {
     Setting(Setting),
     /// The entity that a call is about.
     Entity,
+    /// The list of entities that a call is about.
+    Entities,
+    /// The entity with this index in that list.
+    EntityAt(usize),
     /// A position in the log.
     Position,
     /// The choice of events to hide.
@@ -114,6 +118,7 @@ impl fmt::Display for Argument {
         match self {
             // These two become parts of other messages, as the reasons of a failed writer.
             Self::Position => f.write_str("position"),
+            Self::EntityAt(index) => write!(f, "entity {index}"),
             Self::Segment(number) => write!(f, "segment {number}"),
             _ => write!(f, "{self:?}"),
         }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use super::hit::Hit;
-use crate::error::Result;
+use crate::error::{Argument, Result};
+use crate::event::check_name;
+use crate::limits::ENTITY_MAX_BYTES;
 use crate::log::View;
 
 /// Entities that are looked up together.
@@ -17,6 +19,13 @@ impl Entities {
     /// Takes names with a NUL between each two.
     pub fn joined(names: &str) -> Self {
         Self(names.into())
+    }
+
+    /// Fails at the first name that no entity can have.
+    pub(crate) fn check(&self) -> Result<()> {
+        let check =
+            |(index, name)| check_name(name, ENTITY_MAX_BYTES, || Argument::EntityAt(index));
+        self.iter().enumerate().try_for_each(check)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &str> {

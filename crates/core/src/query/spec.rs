@@ -232,13 +232,13 @@ impl ReadSpec {
                 let (count, names) = (reader.u32(), reader.bytes32().map(std::str::from_utf8));
                 let (Some(count), Some(Ok(names))) = (count, names) else { return Ok(None) };
                 if count as usize > FILTER_MAX_ITEMS {
-                    return Err(too_many(Argument::Entity, count));
+                    return Err(too_many(Argument::Entities, count));
                 }
                 let entities = Entities::joined(names);
                 if entities.iter().count() != count as usize {
                     return Err(Error::invalid(
-                        Argument::Entity,
-                        "contains a NUL character; names cannot",
+                        Argument::Entities,
+                        "has a name with a NUL character, which names cannot contain",
                     ));
                 }
                 Some(Subject::Latest(entities))

@@ -185,7 +185,7 @@ impl Core {
         self.shared.check_open()?;
         match &spec.subject {
             Subject::Stream(entity) => check_entity(entity)?,
-            Subject::Latest(entities) => entities.iter().try_for_each(check_entity)?,
+            Subject::Latest(entities) => entities.check()?,
             _ => {}
         }
         Ok(Read::new(Arc::clone(&self.shared), self.tracker.clone(), spec))
