@@ -88,7 +88,8 @@ mod tests {
     use super::*;
 
     fn joined(mebibytes: &[u64]) -> Option<usize> {
-        to_join(&Vec::from_iter(mebibytes.iter().map(|size| (size << 20, true))), 128 << 20)
+        let segments: Vec<_> = mebibytes.iter().map(|size| (size << 20, true)).collect();
+        to_join(&segments, 128 << 20)
     }
 
     #[test]
@@ -104,8 +105,8 @@ mod tests {
     #[test]
     fn many_compactions_leave_few_files_and_write_each_byte_a_few_times() {
         let (mut segments, mut written) = (Vec::new(), 0);
-        for _ in 0..1000 {
-            segments.push(1);
+        for size in [1; 1000] {
+            segments.push(size);
             while let Some(count) = joined(&segments) {
                 let size = segments.drain(segments.len() - count..).sum();
                 segments.push(size);

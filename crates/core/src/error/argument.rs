@@ -118,7 +118,6 @@ impl fmt::Display for Argument {
         match self {
             // These two become parts of other messages, as the reasons of a failed writer.
             Self::Position => f.write_str("position"),
-            Self::EntityAt(index) => write!(f, "entity {index}"),
             Self::Segment(number) => write!(f, "segment {number}"),
             _ => write!(f, "{self:?}"),
         }
