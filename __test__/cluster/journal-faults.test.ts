@@ -64,14 +64,17 @@ describe('while the journal is away', () => {
     expect(journal.last).toBeGreaterThan(1)
   })
 
-  test('a journal that throws an object which cannot become text is away too', async () => {
-    const { store, way } = await nodeOf(new MemoryJournal(), SHORT)
-    const { put } = way
-    way.put = () => Promise.reject(Object.create(null))
-    expect(await failureOf(store.append(EVENT))).toMatchObject(AWAY)
-    way.put = put
-    await eventually(() => store.append(EVENT))
-  })
+  test.each([false, true])(
+    'so is one that throws an object without text (shared: %s)',
+    async (shared) => {
+      const { store, way } = await nodeOf(new MemoryJournal(), { ...SHORT, shared })
+      const { put } = way
+      way.put = () => Promise.reject(Object.create(null))
+      expect(await failureOf(store.append(EVENT))).toMatchObject(AWAY)
+      way.put = put
+      await eventually(() => store.append(EVENT))
+    },
+  )
 
   test('a node tells of it in its figures, a channel and one warning, and of its end', async () => {
     const changes = messagesOf('tetralog:node-change')

@@ -1,7 +1,8 @@
 import { randomBytes } from 'node:crypto'
 import { expect, test, vi } from 'vitest'
-import { Store } from '../../index.js'
+import { type Journal, Store } from '../../index.js'
 import { journalWords } from '../../src/cli/journals.js'
+import { checkJournal } from '../../src/cluster/check.js'
 import { tetralog } from '../helpers/command.js'
 import { eventsOf, openStore } from '../helpers/stores.js'
 import { journalOnFiles } from './journal-on-files.js'
@@ -101,6 +102,60 @@ test('check sees a log that is further than its saved place, and a node that run
   })
   await (await open('near')).append(eventsOf('other', events - 4))
   expect(await check('backup')).toMatchObject({ code: 3, verdicts: ['differs'] })
+})
+
+/** Makes the copy `backup`, whose log has a change after its saved place. Gives the last item before that. */
+async function unsaved(
+  { open, last, path }: Awaited<ReturnType<typeof cluster>>,
+  change: (store: Store, nth: number) => Promise<unknown>,
+): Promise<number> {
+  await using far = await open('far')
+  // A report of the node saves its place, and may come in between.
+  for (let nth = 0; ; nth++) {
+    await far.append(eventsOf(`round:${nth}`, 1))
+    const before = last()
+    await change(far, nth)
+    await far.backup(path('backup'))
+    const { item } = JSON.parse((await tetralog(['info', path('backup')])).stdout).cluster
+    if (item <= before) return before
+  }
+}
+
+test('check sees a deletion that the journal has lost', async () => {
+  const files = await cluster()
+  const { check, remove, open, path } = files
+  const before = await unsaved(files, (far, nth) => far.delete(`round:${nth}`))
+  expect(await check('backup', 'far')).toMatchObject({ code: 0, verdicts: ['fits', 'fits'] })
+  remove((n) => n > before)
+  const near = await open('near')
+  await near.sync()
+  await near.close()
+  expect(await check('near', 'backup')).toMatchObject({
+    code: 3,
+    verdicts: ['fits', 'ahead'],
+    furthest: path('backup'),
+  })
+})
+
+test('check sees a copy that ends in the middle of a change', async () => {
+  const files = await cluster()
+  const before = await unsaved(files, (far) => far.append(eventsOf('c', 1)))
+  files.remove((n) => n > before)
+  await (await files.open('near')).append(eventsOf('other', 3))
+  expect(await files.check('backup')).toMatchObject({ code: 3, verdicts: ['differs'] })
+})
+
+test('check takes a gap for no damage if a node prunes meanwhile', async () => {
+  const { item, last, large } = await cluster()
+  let first = 1
+  const read = async (after: number) => {
+    const n = Math.max(after + 1, first)
+    if (n === 2) first = large + 1
+    return [{ n, item: item(n) }]
+  }
+  const journal = { read, last: async () => last() } as unknown as Journal
+  const checked = await checkJournal(journal, [], new AbortController().signal, () => {})
+  expect(checked).toMatchObject({ first: large + 1, last: last(), fault: undefined })
 })
 
 test('the commands that check gives mend a journal that has lost its end', async () => {

@@ -1,9 +1,16 @@
 // `journal check`: reads the copies that are named, walks the journal, and says what to run next.
 import { isServerUrl } from '../arguments/address.js'
 import { JOURNAL_TIMEOUT_MS } from '../arguments/node-options.js'
-import { type Checked, type Copy, checkJournal, type Verdict } from '../cluster/check.js'
+import {
+  type Checked,
+  type Copy,
+  checkJournal,
+  isSameExtent,
+  type Verdict,
+} from '../cluster/check.js'
 import { GuardedJournal } from '../cluster/guarded-journal.js'
 import { placeOf, runningNode } from '../cluster/standing.js'
+import { partsOf } from '../event-log.js'
 import { offAbort, onAbort } from '../loop/abort.js'
 import { stringifyJson } from '../platform.js'
 import type { Journal } from '../types.js'
@@ -97,7 +104,7 @@ export function check(call: Checking, words: readonly string[]): Promise<number 
       if (fault !== undefined)
         await terminal.say(`${fault.kind === 'newer' ? 'unread' : 'damaged'}: ${fault.message}`)
       for (const copy of copies) {
-        const place = `${copy.running ? 'runs' : 'stands'} at item ${copy.item}, with ${counted(copy.events, 'event', 'events')}`
+        const place = `${copy.running ? 'runs' : 'stands'} at item ${copy.item}, with ${counted(copy.events, 'event', 'events')}${copy.forgettings > 0 ? ` and ${counted(copy.forgettings, 'deletion', 'deletions')}` : ''}`
         const mark = copy === furthest && copies.length > 1 ? '. No copy is further' : ''
         await terminal.say(`${copy.name} ${place}: ${VERDICTS[copy.verdict]}${mark}`)
       }
@@ -107,11 +114,12 @@ export function check(call: Checking, words: readonly string[]): Promise<number 
         if (command !== undefined) await terminal.say(`  ${command}`)
       }
     } else {
-      const told = copies.map(({ name, running, item, events, verdict }) => ({
+      const told = copies.map(({ name, running, item, events, forgettings, verdict }) => ({
         name,
         running,
         item,
         events,
+        deletions: forgettings,
         verdict,
       }))
       const ok = isWhole && unread.length === 0
@@ -136,14 +144,19 @@ function readCopy(call: Checking, name: string): Promise<Found> {
       link: Buffer.from(event.link).toString('hex', 0, 8),
     }
     const [item, events] = [Math.max(place.n, node?.item ?? 0), (await store.head()) + 1]
-    return { name, running: node !== undefined, store: store.id, place, item, events, newest }
+    const { native } = partsOf(store, 'stats').session
+    const extent = { events, forgettings: native.forgettings + native.expiries }
+    return { name, running: node !== undefined, store: store.id, place, item, newest, ...extent }
   })
 }
 
-/** A saved place may lag behind the log, so events count first. A journal that was replaced has no say. */
+/** A saved place may lag behind the log, so the log counts first. A journal that was replaced has no say. */
 function furthestOf(copies: readonly Judged[]): Judged | undefined {
   const own = copies.filter(({ verdict }) => verdict !== 'foreign' && verdict !== 'elsewhere')
-  return own.sort((one, other) => other.events - one.events || other.item - one.item)[0]
+  return own.sort(
+    (one, other) =>
+      other.events - one.events || other.forgettings - one.forgettings || other.item - one.item,
+  )[0]
 }
 
 function stepsOf(
@@ -198,7 +211,7 @@ function stepsOf(
     const isSame =
       copy.place.chain === furthest.place.chain &&
       copy.item === furthest.item &&
-      copy.events === furthest.events
+      isSameExtent(copy, furthest)
     steps.push(
       isSame
         ? { step: `Start ${copy.name} with the new journal: it stands at the same item` }

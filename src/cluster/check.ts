@@ -9,16 +9,22 @@ import { decodeItem, hashOf } from './items.js'
 /** Reads in a row that may bring nothing although the journal has more, as those of a replica that lags. */
 const MOST_EMPTY_READS = 20
 /** Offsets in a change; docs/format.md has its layout. */
-const [LAST_LINK_AT, STRINGS_AT] = [56, 64]
+const [FORGETTINGS_AT, LAST_LINK_AT, STRINGS_AT] = [8, 56, 64]
+const ID_BYTES = 16
+
+/** How far a log has come. Events count whether they are hidden or not, and forgettings are those of people and of rules. */
+export interface Extent {
+  readonly events: number
+  readonly forgettings: number
+}
 
 /** The facts about a copy. They are read before the journal, so that a node that runs cannot seem to be ahead. */
-export interface Copy {
+export interface Copy extends Extent {
   readonly store: string
   readonly place: Place
   /** The last item that it is known to have applied, which a node that runs may not have saved. */
   readonly item: number
-  /** Its events, hidden or not, and the newest that is not, with the first 8 bytes of its link in hex. */
-  readonly events: number
+  /** Its newest event that is not hidden, with the first 8 bytes of its link in hex. */
   readonly newest: { readonly position: number; readonly link: string } | undefined
 }
 
@@ -54,7 +60,7 @@ export async function checkJournal(
   onProgress: (progress: Progress) => void,
 ): Promise<Checked> {
   const last = await journal.last()
-  const walk = new Walk(journal, copies)
+  let walk = new Walk(journal, copies)
   for (let empty = 0, bytes = 0; walk.n < last && walk.fault === undefined; ) {
     signal.throwIfAborted()
     const items = await journal.read(walk.n)
@@ -62,15 +68,32 @@ export async function checkJournal(
     if (empty >= MOST_EMPTY_READS)
       throw away(journal, `it has ${last} items, but does not give item ${walk.n + 1}`)
     if (empty > 0) await wait(empty)
+    if (await isOvertaken(journal, walk.n, items)) {
+      walk = new Walk(journal, copies)
+      continue
+    }
     for (const one of items) {
-      if (one.n <= last && walk.fault === undefined) walk.take(one)
+      if (walk.n < last && walk.fault === undefined) walk.take(one)
       bytes += one.item.length
     }
-    onProgress({ bytes, share: Math.min((walk.n - walk.first) / (last - walk.first + 1), 1) })
+    const share = (walk.n - walk.first) / Math.max(last - walk.first + 1, 1)
+    onProgress({ bytes, share: Math.min(share, 1) })
   }
   const verdicts = copies.map((copy) => walk.verdictOf(copy))
   const fault = walk.fault ?? walk.faultBy(copies, verdicts)
-  return { first: walk.first, last, store: walk.beginning?.store, fault, verdicts }
+  const { first, n, beginning } = walk
+  return { first, last: Math.max(last, n), store: beginning?.store, fault, verdicts }
+}
+
+/** Whether a gap after item `n` comes from a node that has pruned meanwhile. */
+async function isOvertaken(
+  journal: Journal,
+  n: number,
+  [next]: readonly JournalItem[],
+): Promise<boolean> {
+  if (n === 0 || next === undefined || next.n === n + 1) return false
+  const [first] = await journal.read(0)
+  return first !== undefined && first.n > n
 }
 
 class Walk {
@@ -84,8 +107,8 @@ class Walk {
   #chain: Chain | undefined
   /** Whether the first parts of the present change are pruned. */
   #isCut = false
-  /** The events of the log after the last change, if one was seen. */
-  #events: number | undefined
+  /** The log after the last change, if one was seen. */
+  #extent: Extent | undefined
   /** The first item at which a copy has something else. */
   readonly #differences = new Map<Copy, number>()
 
@@ -114,7 +137,7 @@ class Walk {
     if (n === 1) {
       const { beginning, place } = beginningOf(this.#journal, one.item)
       this.beginning = beginning
-      this.#events = beginning.events
+      this.#extent = beginning
       this.#chain = chainAt(place)
     } else {
       const item = decodeItem(one.item)
@@ -133,16 +156,8 @@ class Walk {
             message: `${what} has changed: it does not match its checksum`,
           }
         }
-        this.#events = end.events
-        for (const copy of this.#copies) {
-          const { newest } = copy
-          if (
-            end.link !== undefined &&
-            newest?.position === end.events - 1 &&
-            newest.link !== end.link
-          )
-            this.#differ(copy, n)
-        }
+        this.#extent = end
+        for (const copy of this.#copies) if (differs(copy, end)) this.#differ(copy, n)
       }
       this.#chain = chain
     }
@@ -169,16 +184,19 @@ class Walk {
 
   verdictOf(copy: Copy): Verdict {
     const { beginning } = this
-    const { place, events } = copy
+    const { place, events, forgettings } = copy
     if (beginning !== undefined && beginning.store !== copy.store) return 'foreign'
     if (this.#chain !== undefined && this.#chain.place.journal !== place.journal) {
       const ofJournal = this.#copies.find((one) => one.place.journal === this.#chain?.place.journal)
       if (ofJournal !== undefined && ofJournal.store !== copy.store) return 'foreign'
-      return beginning?.from === place.chain && beginning.events === events ? 'fits' : 'elsewhere'
+      return beginning?.from === place.chain && isSameExtent(beginning, copy) ? 'fits' : 'elsewhere'
     }
     if (place.n + 1 < this.first) return 'behind'
     if (this.#differences.has(copy)) return 'differs'
-    return copy.item > this.n || events > (this.#events ?? events) ? 'ahead' : 'fits'
+    const own = this.#extent ?? copy
+    return copy.item > this.n || events > own.events || forgettings > own.forgettings
+      ? 'ahead'
+      : 'fits'
   }
 
   /** Gives the fault that only copies show: a journal that was cut off, or went on otherwise, is whole in itself. */
@@ -202,6 +220,15 @@ class Walk {
   }
 }
 
+export const isSameExtent = (one: Extent, other: Extent): boolean =>
+  one.events === other.events && one.forgettings === other.forgettings
+
+/** Whether a copy ends with other events than a change has. No log ends in the middle of one. */
+function differs({ events, newest }: Copy, end: End): boolean {
+  if (end.firstPosition < events && events < end.events) return true
+  return end.link !== undefined && newest?.position === end.events - 1 && newest.link !== end.link
+}
+
 function faultOf({ n }: JournalItem, { reason, item = n }: JournalError): Fault {
   if (reason === 'newer') {
     return {
@@ -217,8 +244,14 @@ function faultOf({ n }: JournalItem, { reason, item = n }: JournalError): Fault 
   return { kind: 'changed', item, message: `item ${item} has changed: ${why}` }
 }
 
-/** Gives the events of the log after a change, and the link of its last one if it has any; undefined if it is damaged. */
-function endOf(change: Uint8Array): { events: number; link: string | undefined } | undefined {
+/** The log after a change, with the position of the change's first event, and the link of its last one if it has any. */
+interface End extends Extent {
+  readonly firstPosition: number
+  readonly link: string | undefined
+}
+
+/** Gives undefined if the change is damaged. */
+function endOf(change: Uint8Array): End | undefined {
   const bytes = Buffer.from(change.buffer, change.byteOffset, change.length)
   const end = bytes.length - 4
   if (end < STRINGS_AT || crc32(bytes.subarray(0, end)) !== bytes.readUInt32LE(end))
@@ -231,11 +264,26 @@ function endOf(change: Uint8Array): { events: number; link: string | undefined }
       if (byte < 128) return value
     }
   }
-  for (let strings = varint(); strings > 0 && at < end; strings--) {
+  const skipBytes = (): void => {
     const length = varint()
     at += length
   }
+  for (let strings = varint(); strings > 0 && at < end; strings--) skipBytes()
   const count = varint()
-  const link = count === 0 ? undefined : bytes.toString('hex', LAST_LINK_AT, STRINGS_AT)
-  return { events: Number(bytes.readBigUInt64LE(0)) + count, link }
+  for (let nth = 0; nth < count && at < end; nth++) {
+    const tags = bytes[at + 1] ?? 0
+    at += 2
+    // Entity, fact, scope and content type come before the tags; clock, metadata and payload after the id.
+    for (let strings = 4 + tags; strings > 0; strings--) varint()
+    at += ID_BYTES
+    for (let fields = 3; fields > 0; fields--) skipBytes()
+  }
+  const forgets = varint() > 0
+  const firstPosition = Number(bytes.readBigUInt64LE(0))
+  return {
+    firstPosition,
+    events: firstPosition + count,
+    forgettings: Number(bytes.readBigUInt64LE(FORGETTINGS_AT)) + Number(forgets),
+    link: count === 0 ? undefined : bytes.toString('hex', LAST_LINK_AT, STRINGS_AT),
+  }
 }

@@ -1,6 +1,7 @@
 // A journal in another thread. It is an object of the program, so its calls are made where the program runs.
 import { isUint8Array } from 'node:util/types'
 import { MessageChannel, type MessagePort } from 'node:worker_threads'
+import { messageOf } from '../arguments/describe.js'
 import type { NodeSettings } from '../arguments/node-options.js'
 import type { Journal, JournalItem } from '../types.js'
 import { tryWatch } from './guarded-journal.js'
@@ -32,6 +33,8 @@ export function lend({ journal, timeoutMs, link }: NodeSettings): LentSettings {
   const reply = (message: Reply): void => here.postMessage(message)
   const run = async (method: Method, given: unknown[]): Promise<unknown> => {
     const value: unknown = await Reflect.apply(journal[method], journal, given)
+    // Nobody looks at these answers, and a driver's result may not cross to a thread.
+    if (method === 'prune' || method === 'close') return undefined
     return Array.isArray(value)
       ? value.map(({ n, item }: JournalItem) => ({ n, item: isUint8Array(item) && own(item) }))
       : value
@@ -46,7 +49,7 @@ export function lend({ journal, timeoutMs, link }: NodeSettings): LentSettings {
     run(method, given)
       .then((value) => reply({ id, value }))
       .catch((error: NodeJS.ErrnoException) =>
-        reply({ id, failure: error?.message || String(error?.code ?? error) }),
+        reply({ id, failure: messageOf(error) || messageOf(error?.code ?? error) }),
       )
   })
   here.on('close', () => unwatch?.()).unref()

@@ -9,9 +9,9 @@ use common::{
     all, append, copy_dir, delete_derived, event, expecting, packed, query, small, stream, verify,
 };
 use tetralog_core::{
-    AppendOptions, Batch, BatchEvent, Compaction, Condition, Coordinate, Deleted, Error, Expected,
-    Filter, FilterField, JsonMatch, MetadataKind, NewEvent, Pattern, ReadSpec, Removal, Result,
-    Store, StoreOptions, Subject, Unobserved,
+    AppendOptions, Batch, BatchEvent, Compaction, Condition, Coordinate, Deleted, Entities, Error,
+    Expected, Filter, FilterField, JsonMatch, MetadataKind, NewEvent, Pattern, ReadSpec, Removal,
+    Result, Store, StoreOptions, Subject, Unobserved,
 };
 
 fn delete_with(store: &Store, spec: ReadSpec, append: Vec<u8>) -> Result<Deleted> {
@@ -405,4 +405,30 @@ fn a_deletion_is_found_by_its_id_so_that_nobody_has_to_repeat_it() {
     assert_eq!((store.forgettings(), store.head().unwrap()), (1, Some(4)));
     let undone = store.unforget(id).unwrap();
     assert_eq!(store.decision(id, true).unwrap(), Some(undone));
+}
+
+#[test]
+fn a_list_of_newest_events_goes_on_where_it_was_when_something_is_deleted() {
+    let store = Store::memory(StoreOptions::default()).unwrap();
+    let names: Vec<String> = (0..400).map(|nth| format!("e{nth}")).collect();
+    let payload = vec![7; 20_000];
+    for fact in ["old", "new"] {
+        let events: Vec<_> = names.iter().map(|name| event(name, fact, &payload)).collect();
+        append(&store, &events).unwrap();
+    }
+    let subject = Subject::Latest(Entities::joined(&names.join("\0")));
+    let (read, mut found, mut first_batch) =
+        (store.read(ReadSpec::new(subject)).unwrap(), vec![], 0);
+    while let Some(batch) = read.next().unwrap() {
+        found.extend(positions(&Batch::new(batch).events(&store.source()).unwrap()));
+        assert!(found.len() <= names.len(), "it has begun again");
+        if first_batch == 0 {
+            first_batch = found.len() as u64;
+            delete(&store, Subject::Query(vec![fact("new")])).unwrap();
+        }
+        append(&store, &[event("other", "f", b"x")]).unwrap();
+        delete(&store, entity("other")).unwrap();
+    }
+    assert!(first_batch < 400);
+    assert_eq!(found, (400..400 + first_batch).chain(first_batch..400).collect::<Vec<_>>());
 }

@@ -132,3 +132,19 @@ fn no_zeros_are_written_for_frames_that_are_long_or_not_synced() {
     }
     assert_eq!(fs.watcher.take().1, 0);
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn closing_frees_the_space_that_a_killed_writer_had_allocated() {
+    use std::os::unix::fs::MetadataExt;
+    let directory = tempfile::tempdir().unwrap();
+    let (path, killed) = (directory.path().join("open"), directory.path().join("killed"));
+    let store = Store::open(&path, StoreOptions::default()).unwrap();
+    append(&store, &[event("a", "f", b"1")]).unwrap();
+    common::copy_dir(&path, &killed);
+    let taken = || killed.join("segments/0000000001.seg").metadata().unwrap().blocks() * 512;
+    assert!(taken() > 60_000);
+    Store::open(&killed, StoreOptions::default()).unwrap().close().unwrap();
+    assert!(taken() < 20_000, "{}", taken());
+    assert_eq!(all(&Store::open(&killed, StoreOptions::default()).unwrap()).unwrap().len(), 1);
+}

@@ -118,7 +118,9 @@ fn is_up_to_date(source: &RemovalPlan, view: &View, fresh: &View) -> Result<bool
     let part = Part::File(Arc::clone(&source.index));
     let (before, after) = (view.forgotten(), fresh.forgotten());
     let mut redacted = source.redacted.iter().map(|local| part.base() + u64::from(local));
-    if !source.removed.is_subset(&fresh.hidden_in(&part, &(0..part.count())))
+    // Nobody sees again what was removed earlier, even if damage has taken the decision that hid it.
+    let newly_removed = &source.removed - part.removed()?;
+    if !newly_removed.is_subset(&fresh.hidden_in(&part, &(0..part.count())))
         || !redacted.all(|position| before.leaves_the_same(after, position))
     {
         return Ok(false);

@@ -39,18 +39,22 @@ pub(super) struct Latest {
     entities: Entities,
     /// Offset of the first name that was not looked up.
     at: usize,
-    /// Positions that were found, the next one last.
-    found: Vec<u64>,
+    /// Positions that were found, the next one last, each with the offset after its name.
+    found: Vec<(u64, usize)>,
+    /// These offsets of the events that were given.
+    given: Vec<usize>,
 }
 
 impl Latest {
     pub(super) fn new(entities: Entities) -> Self {
-        Self { entities, at: 0, found: Vec::new() }
+        Self { entities, at: 0, found: Vec::new(), given: Vec::new() }
     }
 
-    /// Begins again, because an entity whose event is hidden by now may have an older one.
-    pub(super) fn rewind(&mut self) {
-        self.at = 0;
+    /// Looks again for all but so many first events, because an entity whose event is hidden by now may have
+    /// an older one.
+    pub(super) fn go_on_after(&mut self, events: u64) {
+        self.given.truncate(events as usize);
+        self.at = self.given.last().copied().unwrap_or(0);
         self.found.clear();
     }
 
@@ -59,15 +63,17 @@ impl Latest {
             && let Some(rest) = self.entities.0.get(self.at..)
         {
             let names: Vec<&str> = rest.split('\0').take(TOGETHER).collect();
-            let mut found = Vec::with_capacity(names.len());
-            for (name, head) in names.iter().zip(view.heads_of(&names)?).rev() {
+            let (mut found, mut at) = (Vec::with_capacity(names.len()), self.at);
+            for (name, head) in names.iter().zip(view.heads_of(&names)?) {
+                at += name.len() + 1;
                 let newest = head.map(|head| view.newest_up_to(name, head)).transpose()?;
-                found.extend(newest.flatten().map(|newest| newest.position));
+                found.extend(newest.flatten().map(|newest| (newest.position, at)));
             }
-            self.found = found;
-            self.at += names.iter().map(|name| name.len() + 1).sum::<usize>();
+            found.reverse();
+            (self.found, self.at) = (found, at);
         }
-        let Some(position) = self.found.pop() else { return Ok(None) };
+        let Some((position, after)) = self.found.pop() else { return Ok(None) };
+        self.given.push(after);
         let (part, local) = view.locate(position).ok_or_else(|| view.hole_error(position))?;
         Ok(Some(Hit { part, local, check: false }))
     }

@@ -128,10 +128,8 @@ impl ReadPlan {
 
     /// Notes that other events are hidden from now on.
     pub(super) fn forget(&mut self) {
-        match self {
-            Self::Everything(everything) => everything.visible = 0..0,
-            Self::Latest(latest) => latest.rewind(),
-            _ => {}
+        if let Self::Everything(everything) = self {
+            everything.visible = 0..0;
         }
     }
 

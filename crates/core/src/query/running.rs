@@ -107,7 +107,10 @@ impl Running {
         }
         let unlimited = ReadSpec { limit: None, ..spec.clone() };
         let mut again = Self::new(&unlimited, self.view.clone(), &self.interrupt)?;
-        if let Some(last) = self.last.filter(|_| !matches!(spec.subject, Subject::Latest(_))) {
+        if let ReadPlan::Latest(latest) = &mut self.plan {
+            latest.go_on_after(self.returned);
+            std::mem::swap(&mut again.plan, &mut self.plan);
+        } else if let Some(last) = self.last {
             // An event that was returned may be hidden by now.
             let all = again.view.unveiled();
             let is_before = |hit: Hit| hit.position(&all) != last;
@@ -128,6 +131,10 @@ impl Running {
     /// Leaves out from now on what is hidden by now.
     pub(super) fn forget(&mut self, forgotten: &Arc<Forgotten>) {
         if self.view.forget(forgotten) {
+            if let ReadPlan::Latest(latest) = &mut self.plan {
+                latest.go_on_after(self.returned);
+                self.fetch.clear();
+            }
             self.plan.forget();
             self.fetch.forget(&self.view);
             // Its numbers have events that are hidden now. The next merge goes on after the last name.

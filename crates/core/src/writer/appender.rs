@@ -56,6 +56,8 @@ pub(super) struct Appender {
     pub(super) size: u64,
     /// Offset up to which the file is written, not only allocated.
     pub(super) zeros_end: u64,
+    /// Whether zeros ahead make syncs faster. They do not where overwriting takes new space.
+    writes_zeros: bool,
     /// An append asked for `Interval` in a store whose own durability is less.
     pub(super) asked_interval: bool,
     pub(super) spare_requested: bool,
@@ -87,6 +89,7 @@ impl Appender {
             zeros_end: end.offset(),
             end,
             size,
+            writes_zeros: false,
             asked_interval: false,
             spare_requested: false,
             place_checked_ns: 0,
@@ -98,6 +101,9 @@ impl Appender {
     /// counts as full, so that a full disk is met when the next segment is requested, not in the
     /// middle of a write.
     pub(super) fn allocate(&mut self) -> Result<()> {
+        let Shared { options, fs, directory, .. } = &*self.shared;
+        self.writes_zeros =
+            options.durability == Durability::Sync && fs.keeps_allocations(directory);
         if self.end.segment().file()?.allocate(self.size).is_err() {
             self.size = self.end.offset();
         }
@@ -179,8 +185,7 @@ impl Appender {
     /// metadata anyway. A failure is ignored, because the zeros only save time.
     fn write_zeros_ahead(&mut self, length: u64) {
         let offset = self.end.offset();
-        let is_synced = self.shared.options.durability == Durability::Sync;
-        if offset <= self.zeros_end || length > ZEROS_BELOW_BYTES || !is_synced {
+        if offset <= self.zeros_end || length > ZEROS_BELOW_BYTES || !self.writes_zeros {
             return;
         }
         let ahead = ZEROS_BYTES.max(length * ZEROS_FRAMES);

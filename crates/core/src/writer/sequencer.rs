@@ -313,14 +313,16 @@ impl Sequencer {
             release.store_published(false);
             return;
         }
-        if begun || !release.is_clean() {
+        // A writer that was killed has left the space allocated.
+        let was_written = begun || !release.is_clean();
+        if was_written {
             release.close();
         }
         let least = self.shared.options.closing_run_events();
         if appender.end.tail().count() >= least && !appender.end.is_sealed() {
             appender.start_run();
         }
-        if begun {
+        if was_written {
             appender.release_unused();
         }
     }
