@@ -119,3 +119,15 @@ test('the entry is one file, and gives bundlers no reason to make several', () =
   const entry = readFileSync(join(loader, '../dist/index.js'), 'utf8')
   expect(entry.match(/^(import|export) .*from ["']\..*|await import\(["'].*/gm)).toBeNull()
 })
+
+test('the entry keeps an event, so that a garbage collection does not discard the code for reading', async () => {
+  const ended = await run(
+    `const joined = await import('${new URL('../../dist/index.js', import.meta.url)}')
+    const store = await joined.Store.memory()
+    await store.append({ entity: 'a', fact: 'f' })
+    const { constructor } = Object.getPrototypeOf(await store.latest('a'))
+    console.log(constructor.lasting instanceof constructor)
+    await store.close()`,
+  )
+  expect(ended.stdout.trim()).toBe('true')
+})

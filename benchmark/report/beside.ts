@@ -21,6 +21,7 @@ export function besideTable(beside: Beside): string {
         ...figures,
         Number(ratio) < LEAST ? `**${ratio}**` : ratio,
         `${quartile(0.25)} to ${quartile(0.75)}`,
+        `${ratios.length}`,
       ]
     },
   )
@@ -31,6 +32,7 @@ export function besideTable(beside: Beside): string {
     `\`${beside.commit}\``,
     'times as good',
     'middle half of the rounds',
+    'rounds',
   ]
   return [describeRun(beside), table(names, rows)].join('\n\n')
 }

@@ -1,4 +1,5 @@
 // The socket on which the writer of a directory takes the calls of other processes.
+import cluster from 'node:cluster'
 import { chmod, chown, readdir, rm } from 'node:fs/promises'
 import { connect, createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
@@ -127,8 +128,9 @@ export async function listenLocally({
     reached = await addressOf(directory, own)
     const { address } = reached
     await new Promise<void>((resolve, reject) => {
-      // Without `exclusive`, the primary of a cluster would listen in the place of its worker.
-      server.on('error', reject).listen({ path: address, exclusive: true }, resolve)
+      // Without `exclusive`, the primary of a cluster would listen in the place of its worker. Asking for that also loads
+      // `node:cluster` with the package, where listen() would hold the event loop of a program at work for 6 ms.
+      server.on('error', reject).listen({ path: address, exclusive: cluster.isWorker }, resolve)
     })
     if (address.startsWith('/')) await giveToWriters(directory, address)
     await writeLinkFile(directory, own)

@@ -352,15 +352,15 @@ function isoMicroseconds(us: number): string {
   return new Date(ms).toISOString().replace('Z', `${rest}Z`)
 }
 
-/**
- * Keeps one event in memory for good. When a garbage collection finds no event left, V8 discards the code that it has
- * optimised for their shape, in programs that read events too, and has to compile it again. Nothing uses this event. It
- * is exported because V8 could collect it otherwise.
- */
-export const lastingEvent = decodeEvent(new Uint8Array(BATCH.bytes), {
-  texts: { get: () => undefined, find: () => '' },
-  previousLinks: () => new Uint8Array(),
-  event: () => new Uint8Array(),
+// Keeps one event in memory for good. When a garbage collection finds no event left, V8 discards the code that it has
+// optimised for their shape, in programs that read events too, and has to compile it again. The class holds it, because
+// a bundler drops a variable that nothing uses.
+Object.defineProperty(LogEvent, 'lasting', {
+  value: decodeEvent(new Uint8Array(BATCH.bytes), {
+    texts: { get: () => undefined, find: () => '' },
+    previousLinks: () => new Uint8Array(),
+    event: () => new Uint8Array(),
+  }),
 })
 
 /** Decodes a batch of events. */
