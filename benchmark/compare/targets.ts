@@ -40,7 +40,9 @@ export function judge(results: readonly Result[]): Verdict[] {
     all.rate(scan.nameOfAll, all.own(scan.nameOfAll), 1.5e6),
     coldVerdict(all),
     all.ratio(points.nameOfStream, all.own(points.nameOfStream), [5, 'peer']),
-    all.ratio(points.nameOfLatest, all.own(points.nameOfLatest), [2.5, 'peer']),
+    ...points.waysOfLatest.map((way) =>
+      all.ratio(way, all.own(points.nameOfLatest, way), [2.5, 'peer']),
+    ),
     all.ratio(query.name, all.own(query.name), [5, 'peer']),
     all.atMost(open.name, all.own(open.name, open.way), best(all.of(open.name), 'peer')?.median),
     ...tenfoldVerdicts(all),

@@ -11,6 +11,7 @@ export const nameOfLatest = 'latest of a random entity'
 const mostStreams = 5000
 const mostLatest = 50_000
 const page = 50
+export const waysOfLatest = ['latest()', `latest() of ${page} at once`] as const
 /** An older build, beside which this one is measured, may not. */
 const takesLists = !takesTurns
 
@@ -48,9 +49,9 @@ export function latest({ store, peers, events }: Filled): Measurement {
     isWarmedUp: true,
     size: `${entities.length} reads`,
     contenders: [
-      { name: 'latest()', kind: 'tetralog', round },
+      { name: waysOfLatest[0], kind: 'tetralog', round },
       ...(takesLists
-        ? [{ name: `latest() of ${page} at once`, kind: 'tetralog', round: together } as const]
+        ? [{ name: waysOfLatest[1], kind: 'tetralog', round: together } as const]
         : []),
       ...eachOf(peers, entities, (peer, entity) => peer.latest(entity)),
     ],
