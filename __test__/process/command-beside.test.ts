@@ -85,7 +85,11 @@ test('an import goes on when the service dies', async () => {
   await service.printed('consumed first')
   service.process.kill('SIGKILL')
   child.stdin?.end(line('second'))
-  expect(await ended).toMatchObject({ code: 0, stderr: '2 events are new\n' })
+  // The service may die before its receipt has left. Then the import sends the first event again.
+  const stderr = expect.stringMatching(
+    /^(2 events are new|1 event is new, 1 was stored already)\n$/,
+  )
+  expect(await ended).toMatchObject({ code: 0, stderr })
   const notes = await (await openStore(data)).stream('note:1').toArray()
   expect(notes.map(({ fact }) => fact)).toEqual(['first', 'second'])
 })
