@@ -244,8 +244,10 @@ export class Follower<E extends EventType> implements Waiting {
     this.#first = undefined
     const { upTo = this.position, checkpoint } = this.#parts[this.#given++] ?? {}
     this.#placeAfter = (this.#session.isRemote && checkpoint) || upTo
-    this.missed.add(this.#gaps.filter(({ last }) => last <= upTo))
-    this.#gaps = this.#gaps.filter(({ last }) => last > upTo)
+    if (this.#gaps.length > 0) {
+      this.missed.add(this.#gaps.filter(({ last }) => last <= upTo))
+      this.#gaps = this.#gaps.filter(({ last }) => last > upTo)
+    }
     this.#isLive = cursor.hasEnded
     if (this.#isLive) this.#endCursor()
     return { events, upTo, checkpoint, live: this.#isLive }

@@ -147,7 +147,8 @@ class LogEvent implements EventView<string, unknown, unknown> {
   }
 
   #decodePayload(): unknown {
-    switch (this.#intact().kind(this.#row)) {
+    const batch = this.#intact()
+    switch (batch.kind(this.#row)) {
       case PAYLOAD_KIND.none:
         return undefined
       case PAYLOAD_KIND.json:
@@ -155,7 +156,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
       case PAYLOAD_KIND.text:
         return this.text()
       default:
-        return this.#intact().payload(this.#row)
+        return batch.payload(this.#row)
     }
   }
 
