@@ -1,5 +1,6 @@
 // The socket on which the writer of a directory takes the calls of other processes.
 import cluster from 'node:cluster'
+import { randomUUID } from 'node:crypto'
 import { chmod, chown, readdir, rm } from 'node:fs/promises'
 import { connect, createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
@@ -45,7 +46,7 @@ export interface Invitation {
  * gets no file that programs which copy it would stumble over.
  */
 function newSocket(isInside: boolean): Pick<LinkFile, 'socket' | 'isOutside'> {
-  const name = crypto.randomUUID()
+  const name = randomUUID()
   if (platform === 'win32') return { socket: `\\\\.\\pipe\\tetralog-${name}`, isOutside: true }
   if (platform !== 'linux') return { socket: `/tmp/tetralog-${name}`, isOutside: true }
   if (isInside) return { socket: `.link-${name}`, isOutside: false }
@@ -87,8 +88,8 @@ export async function listenLocally({
     ...newSocket(resign !== undefined),
     pid,
     isShared,
-    secret: crypto.randomUUID(),
-    proof: crypto.randomUUID(),
+    secret: randomUUID(),
+    proof: randomUUID(),
   }
   const connections = new Connections()
   let identity = ''
