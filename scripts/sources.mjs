@@ -16,6 +16,7 @@ const DIST = [
   'examples',
   'benchmark',
   '__test__/helpers/journal-servers.ts',
+  '__test__/helpers/relay.ts',
   '__test__/cluster/real',
 ]
 /** Folders among these that have no sources. */

@@ -7,8 +7,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, onTestFailed, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
 import { temporaryFolder } from '../helpers/stores.js'
+import { relayTo } from '../helpers/test-relay.js'
 import { stop } from '../link/processes.js'
-import { proxyTo } from '../link/proxy.js'
 import { randomOf } from '../link/random.mjs'
 import { TOKENS, tokensFile } from '../server/servers.js'
 import { Child, clockAhead, IS_LINUX, OPEN } from './children.js'
@@ -62,7 +62,7 @@ class Model {
 
   async start(folder: string): Promise<void> {
     const [random, by] = [this.#random, this.#started++]
-    const proxy = random(4) > 0 ? await proxyTo(undefined) : undefined
+    const proxy = random(4) > 0 ? await relayTo(undefined) : undefined
     const options = {
       durability: this.#pick(['sync', 'interval', 'none']),
       segmentMaxBytes: this.#pick([1 << 20, 3 << 20, 64 << 20]),
@@ -85,7 +85,7 @@ class Model {
       const damage = await child.run<unknown[]>('return store.damage')
       if (damage.length > 0) throw new Error(JSON.stringify(damage))
       const serve = `return (await store.serve({ host: '127.0.0.1', port: 0, tokens: given.tokens })).url`
-      if (proxy) proxy.port = Number(new URL(await child.run<string>(serve)).port)
+      if (proxy) proxy.target = Number(new URL(await child.run<string>(serve)).port)
       await child.run(`scope.work = await (await import('${WORK}')).work(store, given)`)
     }
     const fail = (text: unknown): void =>

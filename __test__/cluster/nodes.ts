@@ -5,7 +5,7 @@ import { expect } from 'vitest'
 import type { Store, StoreOptions } from '../../index.js'
 import type { Cluster } from '../../src/cluster/cluster.js'
 import { openStore, temporaryFolder, writingPartsOf } from '../helpers/stores.js'
-import { proxyTo } from '../link/proxy.js'
+import { relayTo } from '../helpers/test-relay.js'
 import { TOKENS, tokensFile } from '../server/servers.js'
 import { MemoryJournal, type Way } from './memory-journal.js'
 
@@ -34,10 +34,10 @@ export async function twoNodes(options: StoreOptions = {}) {
 
 /** Opens a node that serves. Its address is that of a proxy, which is known before the opening. */
 export async function linkedNode(journal: MemoryJournal, options: NodeOptions = {}) {
-  const proxy = await proxyTo(undefined)
+  const proxy = await relayTo(undefined)
   const node = await nodeOf(journal, { link: { url: proxy.url, token: TOKENS.admin }, ...options })
   const { url } = await node.store.serve({ host: '127.0.0.1', port: 0, tokens: tokensFile() })
-  proxy.port = Number(new URL(url).port)
+  proxy.target = Number(new URL(url).port)
   return { ...node, proxy }
 }
 

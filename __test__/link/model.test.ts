@@ -2,11 +2,11 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest'
 import { temporaryFolder } from '../helpers/stores.js'
+import { relayTo } from '../helpers/test-relay.js'
 import { TOKENS, tokensFile } from '../server/servers.js'
 import { IS_FULL, Model, TIMEOUT_MS } from './model.js'
 import { check } from './model-check.js'
 import { finish, kill, olderPackage, server, writerOf } from './processes.js'
-import { proxyTo } from './proxy.js'
 
 vi.setConfig({ testTimeout: TIMEOUT_MS })
 
@@ -43,7 +43,7 @@ test('8 clients, one of an older version, lose connections within messages, and 
   const folder = temporaryFolder()
   const tokens = tokensFile()
   let isCutting = true
-  const proxy = await proxyTo(undefined, (passage) => {
+  const proxy = await relayTo(undefined, (passage) => {
     if (!isCutting) return
     const direction = model.random(2) === 0 ? 'up' : 'down'
     // Some do not get past the greeting. Most have room for the largest burst of appends.
@@ -53,12 +53,12 @@ test('8 clients, one of an older version, lose connections within messages, and 
   const serve = async () => {
     const options = { shared: model.random(2) === 0, segmentMaxBytes: 1 << 20 }
     const started = await server({ folder, options }, tokens)
-    proxy.port = started.port
+    proxy.target = started.port
     return started
   }
   let serving = await serve()
   const stop = async (isKilled: boolean): Promise<void> => {
-    proxy.port = undefined
+    proxy.target = undefined
     if (isKilled) await kill(serving)
     else expect(await finish(serving)).toMatchObject({ code: 0 })
     expect((await serving.ended).stderr).toBe('')

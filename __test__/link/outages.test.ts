@@ -6,9 +6,9 @@ import type { Fold } from '../../index.js'
 import { run } from '../helpers/child.js'
 import { rejected } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { relayTo } from '../helpers/test-relay.js'
 import { PLACED, TOKENS, tokensFile } from '../server/servers.js'
 import { connected, finish, server } from './processes.js'
-import { proxyTo } from './proxy.js'
 
 vi.setConfig({ testTimeout: 90_000 })
 
@@ -26,17 +26,17 @@ test.each([
 ])('a client keeps nothing of a lost log, if the restored one %s', async (_, added) => {
   const [folder, backup, tokens] = [temporaryFolder(), temporaryFolder(), tokensFile()]
   let serving = await server({ folder }, tokens)
-  const proxy = await proxyTo(serving.port)
+  const proxy = await relayTo(serving.port)
   const store = await connected(proxy.url, { token: TOKENS.append })
   const serve = async (folder: string): Promise<void> => {
     serving = await server({ folder }, tokens)
-    proxy.port = serving.port
+    proxy.target = serving.port
   }
   await store.append(eventsOf('old'))
   const first = await store.consume('work', {}, () => {})
   await first.upTo()
   await first.close()
-  proxy.port = undefined
+  proxy.target = undefined
   await finish(serving)
   cpSync(folder, backup, { recursive: true, filter: (path) => !statSync(path).isSocket() })
   const restored = await openStore(backup)
@@ -49,7 +49,7 @@ test.each([
   await store.append(eventsOf('lost', 'lost'))
   await consumer.upTo()
   expect((await store.load(facts, 'a')).state).toEqual(['old', 'lost', 'lost'])
-  proxy.port = undefined
+  proxy.target = undefined
   await finish(serving)
 
   await serve(backup)

@@ -5,30 +5,31 @@ import { describe, expect, test, vi } from 'vitest'
 import { Store } from '../../index.js'
 import { run } from '../helpers/child.js'
 import { refused, rejected } from '../helpers/refusals.js'
+import type { Passage } from '../helpers/relay.js'
 import { eventsOf, facts, positions, temporaryFolder } from '../helpers/stores.js'
+import { relayTo } from '../helpers/test-relay.js'
 import { certificate, eventually, PLACED, served, TOKENS, tokensFile } from '../server/servers.js'
 import { connected, finish, kill, server } from './processes.js'
-import { type Passage, proxyTo } from './proxy.js'
 
 vi.setConfig({ testTimeout: 90_000 })
 
 async function proxied() {
   const { port, token, store: own } = await served()
-  const proxy = await proxyTo(port)
+  const proxy = await relayTo(port)
   const store = await connected(proxy.url, { token })
   return { own, proxy, store, passage: proxy.passages[0] as Passage }
 }
 
 describe('connecting', () => {
   test('fails at once if nobody answers', async () => {
-    const { url } = await proxyTo(undefined)
+    const { url } = await relayTo(undefined)
     const error = await rejected(() => Store.connect(url), 'ERR_UNREACHABLE', { url: `${url}/` })
     expect(error.retryable).toBe(true)
   })
 
   test('ends with its signal while the server is silent', async () => {
     const stop = new AbortController()
-    const { url } = await proxyTo((await served()).port, (passage) => {
+    const { url } = await relayTo((await served()).port, (passage) => {
       passage.hold('up')
       stop.abort('enough')
     })
@@ -183,10 +184,10 @@ describe('a connection that is lost', () => {
 
   test('ends the calls of a client if another store has taken the address', async () => {
     const { port } = await served()
-    const proxy = await proxyTo(port)
+    const proxy = await relayTo(port)
     const store = await connected(proxy.url)
     const other = await served()
-    proxy.port = other.port
+    proxy.target = other.port
     proxy.passages[0]?.cut()
     await expect(store.append(PLACED)).rejects.toMatchObject({ code: 'ERR_FORMAT' })
     expect(await other.store.head()).toBe(-1)
@@ -196,18 +197,18 @@ describe('a connection that is lost', () => {
 test('subscriptions, read models and consumers go on when the server is back', async () => {
   const [folder, tokens] = [temporaryFolder(), tokensFile()]
   let serving = await server({ folder }, tokens)
-  const proxy = await proxyTo(serving.port)
+  const proxy = await relayTo(serving.port)
   const store = await connected(proxy.url, { token: TOKENS.append })
   const following = store.subscribe({})[Symbol.asyncIterator]()
   const projection = store.project({ name: 'count', initial: () => 0, apply: (n: number) => n + 1 })
   const handled: number[] = []
   const consumer = await store.consume('work', {}, ({ position }) => void handled.push(position))
   for (const [position, end] of [finish, kill].entries()) {
-    proxy.port = undefined
+    proxy.target = undefined
     await end(serving)
     const appending = store.append(PLACED)
     serving = await server({ folder }, tokens)
-    proxy.port = serving.port
+    proxy.target = serving.port
     expect(await appending).toMatchObject({ position })
     expect((await following.next()).value).toMatchObject({ position })
     expect(await projection.upTo(position)).toBe(position + 1)

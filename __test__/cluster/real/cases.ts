@@ -10,10 +10,10 @@ import {
   startNats,
   startPostgres,
 } from '../../helpers/journal-servers.js'
+import type { Relay } from '../../helpers/relay.js'
 import type { Cluster, Linked } from './cluster.js'
 import { deleteRows, deleteStream, lastRow, replaceMessage, replaceRow } from './damage.js'
 import type { Damage } from './judge.js'
-import type { Relay } from './relay.js'
 
 /** A fault lasts longer than an append waits for the journal, and than a consumer waits for a silent node. */
 export const FAULT_MS = 12_000
@@ -73,9 +73,9 @@ async function frozen(one: Pick<Server, 'freeze' | 'thaw'>, ms = FAULT_MS): Prom
 }
 
 async function cut(relays: readonly Relay[], ms = FAULT_MS): Promise<void> {
-  for (const relay of relays) relay.cut()
+  for (const relay of relays) relay.partition()
   await sleep(ms)
-  for (const relay of relays) relay.mend()
+  for (const relay of relays) relay.heal()
 }
 
 const anyOf = <T>(all: readonly T[]) => all[randomInt(all.length)] as T

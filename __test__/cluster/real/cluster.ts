@@ -3,9 +3,9 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { eventually } from '../../helpers/journal-servers.js'
+import { Relay } from '../../helpers/relay.js'
 import { Member } from './member.js'
 import type { Address, Outcome } from './program.js'
-import { Relay } from './relay.js'
 
 const TOKEN = 'the-token-of-the-nodes-in-this-test-0123'
 const SERVER = /127\.0\.0\.1:(\d+)/g

@@ -49,7 +49,7 @@ export async function deleteStream({ address }: Cluster, nats: Nats): Promise<Da
 /** Makes the stream again, with a byte taken from the last item. The nodes are cut off meanwhile. */
 export async function replaceMessage(cluster: Cluster, nats: Nats): Promise<Damage> {
   const relays = cluster.nodes.flatMap(({ toJournal }) => toJournal)
-  for (const relay of relays) relay.cut()
+  for (const relay of relays) relay.partition()
   const journal = natsJournal({ servers: nats.servers, name: cluster.address.name })
   const items: Uint8Array[] = []
   try {
@@ -68,7 +68,7 @@ export async function replaceMessage(cluster: Cluster, nats: Nats): Promise<Dama
   }
   for (const relay of relays) {
     relay.reset()
-    relay.mend()
+    relay.heal()
   }
   return { reason: 'changed', item: items.length }
 }
