@@ -7,7 +7,7 @@ import { addressOf, identityOf, type LinkFile } from '../../src/link/link-file.j
 import { encode, KIND, VERSION } from '../../src/link/messages.js'
 import { READING_CALLS } from '../../src/link/reading-calls.js'
 import { streamSpec } from '../../src/read/spec.js'
-import { WRITER_CALLS } from '../../src/writer/calls.js'
+import { WRITER_CALLS } from '../../src/writer/handlers.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { PLACED, TOKENS, tokensFile } from '../server/servers.js'
 import { connected, finish, opener, server } from './processes.js'
@@ -96,10 +96,10 @@ test('every call is answered, whatever its arguments are', async () => {
     [],
   ]
   const values = plain.flatMap((one) => [one, [one], [one, one, one], named(one), [named(one)]])
-  for (const name of Object.keys({ ...WRITER_CALLS, ...READING_CALLS })) {
+  for (const name of [...WRITER_CALLS.keys(), ...Object.keys(READING_CALLS)]) {
     const { call, socket } = await client(TOKENS.admin)
     const answers = Promise.all(values.map((given) => call(name, given)))
-    const { lasts } = { ...WRITER_CALLS, ...READING_CALLS }[name as 'turn']
+    const { lasts } = WRITER_CALLS.get(name)?.declared ?? READING_CALLS[name as 'follow']
     // These may rightly wait for ever.
     if (lasts === undefined)
       expect([name, (await answers).includes(undefined)]).toEqual([name, false])

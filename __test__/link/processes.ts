@@ -109,7 +109,11 @@ export function olderPackage(lacks: string): string {
     writeFileSync(path, text.replace(from, to))
   }
   change('messages.js', /const VERSION = \d+/, 'const VERSION = 0')
-  change('connection.js', /Object\.hasOwn\(WRITER_CALLS, name\)/, `name !== '${lacks}' && $&`)
+  change(
+    'connection.js',
+    /WRITER_CALLS\.get\(name\)/,
+    `WRITER_CALLS.get(name === '${lacks}' ? '' : name)`,
+  )
   return pathToFileURL(join(folder, 'dist/src/store.js')).href
 }
 

@@ -6,7 +6,7 @@ import { KIND } from '../../src/link/messages.js'
 import { READING_CALLS } from '../../src/link/reading-calls.js'
 import { streamSpec } from '../../src/read/spec.js'
 import { RIGHTS, type Right } from '../../src/server/rights.js'
-import { WRITER_CALLS } from '../../src/writer/calls.js'
+import { WRITER_CALLS } from '../../src/writer/handlers.js'
 import { rejected } from '../helpers/refusals.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { eventually, PLACED, replaceFile, served, TOKENS, tokensFile } from '../server/servers.js'
@@ -30,7 +30,7 @@ const ROWS = RIGHTS.flatMap((needed) =>
 const lacks = (has: Right, needed: Right): boolean => RIGHTS.indexOf(has) < RIGHTS.indexOf(needed)
 
 test('the table has every call', () => {
-  const names = Object.keys({ ...WRITER_CALLS, ...READING_CALLS })
+  const names = [...WRITER_CALLS.keys(), ...Object.keys(READING_CALLS)]
   expect(ROWS.map(({ name }) => name).sort()).toEqual(names.sort())
 })
 

@@ -1,5 +1,6 @@
 // Sends a node's appends to the node that writes at the moment, so that the two do not race for each item. Whatever goes
 // wrong with that, the node puts them itself: their stamps keep them from being stored twice.
+
 import { Outcomes } from '../append/receipt.js'
 import type { CheckedLink } from '../arguments/node-options.js'
 import type { NativeNode } from '../engine/binding.js'
@@ -8,6 +9,7 @@ import { linkTo } from '../link/connect.js'
 import type { Link } from '../link/link.js'
 import { within } from '../loop/time.js'
 import { emitWarning, now } from '../platform.js'
+import { FORWARD } from './calls.js'
 
 /** The time for connecting, and for the answer to a call. */
 const DIAL_MS = 1000
@@ -21,19 +23,6 @@ const OF_THE_NODE: ReadonlySet<string> = new Set([
   ...['ERR_JOURNAL', 'ERR_OVERLOADED', 'ERR_CLOSED', 'ERR_READ_ONLY'],
   ...['ERR_DISK_FULL', 'ERR_IO', 'ERR_POISONED', 'ERR_CORRUPT'],
 ])
-
-/** The call `forward`. An address may lead to another node than the one that has reported it. */
-export interface Forwarded {
-  readonly to: string
-  readonly journal: string
-  readonly submission: Uint8Array
-}
-
-export interface ForwardedOutcomes {
-  readonly outcomes: Uint8Array
-  /** The outcomes rest on the items up to this one. */
-  readonly item: number
-}
 
 export class Forwarding {
   /** Whether appends are with another node. Later ones wait for them. */
@@ -63,12 +52,8 @@ export class Forwarding {
     let outcomes: Uint8Array = NOTHING
     try {
       const link = this.#links.get(url) ?? (await this.#dial(url))
-      const call = link.call('forward', {
-        to,
-        journal,
-        submission: this.#native.lend(),
-      } satisfies Forwarded)
-      const answer = (await within(ANSWER_MS, call, undefined)) as ForwardedOutcomes | undefined
+      const call = link.call(FORWARD, { to, journal, submission: this.#native.lend() })
+      const answer = await within(ANSWER_MS, call, undefined)
       if (answer === undefined) throw new Error('no answer')
       // Its callers read what they have written, and decide again on what has refused them.
       await this.#reach(answer.item)

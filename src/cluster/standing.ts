@@ -1,4 +1,5 @@
 // Where a copy stands in its journal: what its files say, and what its node says if that runs.
+
 import { connect } from 'node:net'
 import { partsOf } from '../event-log.js'
 import { Channel, LOCAL_MAX_BYTES, overSocket } from '../link/channel.js'
@@ -10,6 +11,7 @@ import { linkedWriter } from '../link/linked-store.js'
 import { clearInterval, parseJson, setInterval } from '../platform.js'
 import type { Store } from '../store.js'
 import type { ClusterStats, NodeInfo } from '../types.js'
+import { CLUSTER_STATS } from '../writer/calls.js'
 import type { Writer } from '../writer/writer.js'
 import type { Place } from './chain.js'
 import { Members } from './members.js'
@@ -35,7 +37,7 @@ export async function reportedNodes(store: Store): Promise<NodeInfo[]> {
 export async function runningNode(store: Store): Promise<ClusterStats | undefined> {
   const { session, path } = partsOf(store, 'stats')
   if (session.isRemote) return (await store.stats()).cluster
-  return askWriter(path as string, (writer) => writer.call('cluster', undefined))
+  return askWriter(path as string, (writer) => writer.call(CLUSTER_STATS, undefined))
 }
 
 /**

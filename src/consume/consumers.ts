@@ -1,4 +1,5 @@
 // store.consumers: looks at consumers and changes them, whether they run or not, and wherever.
+
 import { consumerName } from '../arguments/consumer.js'
 import { boolean, readFields } from '../arguments/options.js'
 import { startOf } from '../arguments/subscription.js'
@@ -10,6 +11,14 @@ import { pid } from '../platform.js'
 import { Listing } from '../read/listing.js'
 import type { Consumers } from '../types.js'
 import type { Writer } from '../writer/writer.js'
+import {
+  DELETE_CONSUMER,
+  GET_CONSUMER,
+  LIST_PARKED,
+  RESET_CONSUMER,
+  RETRY_PARKED,
+  SKIP_PARKED,
+} from './calls.js'
 import { listAllRecords } from './records.js'
 
 export function consumersOf(open: OpenStore): Consumers {
@@ -26,26 +35,26 @@ export function consumersOf(open: OpenStore): Consumers {
     list: () =>
       new Listing('consumers', async function* () {
         for await (const page of listAllRecords(state)) {
-          const infos = await Promise.all(page.map(([name]) => writer().call('getConsumer', name)))
+          const infos = await Promise.all(page.map(([name]) => writer().call(GET_CONSUMER, name)))
           yield infos.filter((info) => info !== undefined)
         }
       }),
-    get: async (name) => writer().call('getConsumer', consumerName(name)),
+    get: async (name) => writer().call(GET_CONSUMER, consumerName(name)),
     parked(given) {
       const name = consumerName(given)
       return new Listing(`what '${name}' has parked`, async function* () {
-        yield await writer().call('listParked', name)
+        yield await writer().call(LIST_PARKED, name)
       })
     },
     async retry(given, key) {
       const name = consumerName(given)
-      return writer().call('retryParked', {
+      return writer().call(RETRY_PARKED, {
         name,
         key: key === undefined ? undefined : wellFormed(key, 'key'),
       })
     },
     async skip(given, key) {
-      return writer().call('skipParked', { name: consumerName(given), key: wellFormed(key, 'key') })
+      return writer().call(SKIP_PARKED, { name: consumerName(given), key: wellFormed(key, 'key') })
     },
     async reset(given, options) {
       const name = consumerName(given)
@@ -57,8 +66,8 @@ export function consumersOf(open: OpenStore): Consumers {
       const present = presentStart(session, startOf({ from }))
       const start = present instanceof Promise ? await present : present
       const since = crypto.randomUUID()
-      return writer().call('resetConsumer', { name: stopped(name), start, isAgain, since })
+      return writer().call(RESET_CONSUMER, { name: stopped(name), start, isAgain, since })
     },
-    delete: async (name) => writer().call('deleteConsumer', stopped(consumerName(name))),
+    delete: async (name) => writer().call(DELETE_CONSUMER, stopped(consumerName(name))),
   }
 }

@@ -1,4 +1,5 @@
 // A consumer as programs have it: it runs while this process holds its name, and stands by while another one does.
+
 import { inspect } from 'node:util'
 import { integer, readFields } from '../arguments/options.js'
 import { closed, consumerClosed, hasCode, isWriterAway } from '../engine/errors.js'
@@ -10,6 +11,7 @@ import { inPresentContext } from '../loop/context.js'
 import { pause, wait } from '../platform.js'
 import { readHead } from '../read/single-events.js'
 import type { Consumer } from '../types.js'
+import { AWAIT_CONSUMER, HOLD_CONSUMER } from './calls.js'
 import { CLOSING_MS, LogConsumer } from './consumer.js'
 import type { HolderAnswer, HolderQuestion } from './holders.js'
 import { type Job, prepare } from './start.js'
@@ -58,7 +60,7 @@ export class HeldConsumer implements Consumer {
     consumer.#alive.set(true)
     onAbort(options.signal, abort)
     open.writer
-      .call('holdConsumer', { name, holder }, { signal: consumer.#hold.signal, ask })
+      .call(HOLD_CONSUMER, { name, holder }, { signal: consumer.#hold.signal, ask })
       .catch((error: unknown) => {
         consumer.#loss = { error }
         consumer.#fail(error)
@@ -189,7 +191,7 @@ export class HeldConsumer implements Consumer {
         if (running !== undefined) return await running.upTo(upTo)
         if (
           await open.writer.call(
-            'awaitConsumer',
+            AWAIT_CONSUMER,
             { name, position: upTo },
             { signal: this.#hold.signal },
           )

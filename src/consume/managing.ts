@@ -1,11 +1,11 @@
 // The writer's calls about consumers. What concerns one that runs is done by that one.
+
 import { AGAIN } from '../append/payload-schemas.js'
 import { consumerName } from '../arguments/consumer.js'
 import { describe } from '../arguments/describe.js'
 import type { CheckedFilter } from '../arguments/filter.js'
 import { suggest } from '../arguments/suggestion.js'
 import { fromNative, invalidArgument, isStateLost } from '../engine/errors.js'
-import type { FollowStart } from '../follow/follower.js'
 import type { WritingStore } from '../lifecycle/parts.js'
 import { unlessAborted } from '../loop/abort.js'
 import { LogQuery } from '../read/query.js'
@@ -16,12 +16,12 @@ import { encodeRecord } from '../state/records.js'
 import type { ConsumerInfo, Parked } from '../types.js'
 import { positionOf } from '../values/checkpoint.js'
 import type { Call } from '../writer/writer.js'
+import type { AwaitedPosition, Hold, ParkedKey, Reset, SavedBy } from './calls.js'
 import type { HolderCall, Progress } from './holders.js'
 import { filtersOf, type KeyRecord, OpenKeys, triedAnew } from './key.js'
 import {
   type ConsumerRecord,
   encodeKey,
-  type Holder,
   keyRecordName,
   listKeys,
   listRecords,
@@ -31,29 +31,15 @@ import { checkStart, placeOf, resetsOf } from './start.js'
 
 export function hold(
   { holders }: WritingStore,
-  { name, holder }: { readonly name: string; readonly holder: Holder },
+  { name, holder }: Hold,
   call: HolderCall,
 ): Promise<void> {
   return holders.hold(consumerName(name), holder, call)
 }
 
-/** What a consumer saves at once. */
-export interface Saved {
-  /** The records of keys. Undefined removes one. */
-  readonly keys?: readonly (readonly [key: string, record: Uint8Array | undefined])[]
-  readonly record?: Uint8Array
-  readonly restsOn: number
-}
-
 export function save(
   { holders }: WritingStore,
-  {
-    name,
-    holding,
-    keys = [],
-    record,
-    restsOn,
-  }: Saved & { readonly name: string; readonly holding: string },
+  { name, holding, keys = [], record, restsOn }: SavedBy,
 ): Promise<void> {
   return holders.whileHeld(name, holding, (state) =>
     Promise.all([
@@ -64,14 +50,14 @@ export function save(
 }
 
 /** Lets all that run save their places. One that cannot tells its owner. */
-export async function saveAll({ holders }: WritingStore, _: undefined): Promise<void> {
+export async function saveAll({ holders }: WritingStore): Promise<void> {
   await Promise.allSettled(holders.names.map((name) => holders.ask(name, 'saved')))
 }
 
 /** Waits until the holder of a name has done everything up to a position. Gives false if there is none, or it ends before. */
 export async function awaitPosition(
   { holders }: WritingStore,
-  { name, position }: { readonly name: string; readonly position: number },
+  { name, position }: AwaitedPosition,
   { signal }: Call,
 ): Promise<boolean> {
   return (
@@ -125,7 +111,7 @@ export async function parked(open: WritingStore, name: string): Promise<Parked[]
 
 export async function retry(
   open: WritingStore,
-  { name, key }: { readonly name: string; readonly key: string | undefined },
+  { name, key }: ParkedKey<string | undefined>,
 ): Promise<number> {
   const running = await open.holders.ask(name, 'retry', key)
   return running?.value ?? changeParked(open, name, key, (record) => record.position)
@@ -133,7 +119,7 @@ export async function retry(
 
 export async function skip(
   open: WritingStore,
-  { name, key }: { readonly name: string; readonly key: string },
+  { name, key }: ParkedKey,
   { isRepeated }: Call,
 ): Promise<void> {
   const running = await open.holders.ask(name, 'skip', key)
@@ -144,14 +130,6 @@ export async function skip(
     'key',
     `is ${describe(key)}, which has no parked event in the consumer '${name}'`,
   )
-}
-
-interface Reset {
-  readonly name: string
-  readonly start: FollowStart
-  readonly isAgain: boolean
-  /** Tells this reset from others. */
-  readonly since: string
 }
 
 export function reset(open: WritingStore, { name, start, isAgain, since }: Reset): Promise<void> {

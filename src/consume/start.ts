@@ -1,4 +1,5 @@
 // Starts a consumer whose name this process holds.
+
 import type { CheckedConsumerOptions } from '../arguments/consumer.js'
 import type { CheckedFilter } from '../arguments/filter.js'
 import { invalidArgument } from '../engine/errors.js'
@@ -8,9 +9,10 @@ import { readEvent, readVersion } from '../read/single-events.js'
 import { encodeRecord } from '../state/records.js'
 import type { Checkpoint, RecordedEvent } from '../types.js'
 import { positionOf } from '../values/checkpoint.js'
+import type { Saved } from './calls.js'
+import { SAVE_CONSUMER } from './calls.js'
 import type { ConsumerParts } from './consumer.js'
 import type { Handler } from './handling.js'
-import type { Saved } from './managing.js'
 import { type ConsumerRecord, type Holder, listKeys, readRecord } from './records.js'
 import { Schedule } from './schedule.js'
 
@@ -72,7 +74,7 @@ export async function prepare({
   const generation = (await readVersion(session, resetsOf(name))) + 1
   await checkStart(open, stored?.after ?? start)
   const save = (saved: Saved): Promise<void> =>
-    writer.call('saveConsumer', { ...saved, name, holding: holder.holding })
+    writer.call(SAVE_CONSUMER, { ...saved, name, holding: holder.holding })
   await save({ record: encodeRecord(record), restsOn: place })
   return { origin: { open, name, generation }, filters, handler, options, record, schedule, save }
 }

@@ -1,5 +1,6 @@
 // The events that a state is made of: those of an entity, or all that match filters. Each has places between its events,
 // and a condition that fails an append if it has gone on from a place.
+
 import { describe } from '../arguments/describe.js'
 import { entityName } from '../arguments/entity-name.js'
 import type { CheckedFilter } from '../arguments/filter.js'
@@ -14,6 +15,7 @@ import { Cursor } from '../read/reading.js'
 import { querySpec, streamSpec } from '../read/spec.js'
 import { keyOfEntity, keyOfFilters, type StateKey } from '../state/saved-states.js'
 import type { AppendCondition, AppendOptions, EventType, RecordedEvent } from '../types.js'
+import { REFUSE_LOST_STATE } from './calls.js'
 
 /** Where a read of events ends, and what stops it. */
 export type Bounds = Pick<Window, 'asOf' | 'limit' | 'signal'>
@@ -197,7 +199,7 @@ export class MatchInput<E extends EventType> implements FoldInput<E> {
     const { session, writer } = this.#open
     if (!session.native.hasExpired) return undefined
     try {
-      await writer.call('refuseLostState', { key: this.stateKey(fold), hasState: false })
+      await writer.call(REFUSE_LOST_STATE, { key: this.stateKey(fold), hasState: false })
       return undefined
     } catch (error) {
       if (hasCode(error, 'ERR_HISTORY_HIDDEN')) return error as TetralogError

@@ -1,4 +1,5 @@
 // The state of a projection, as far as it is saved.
+
 import { messageOf } from '../arguments/describe.js'
 import { fromNative, hasCode } from '../engine/errors.js'
 import { isOutdated } from '../forget/outdated.js'
@@ -9,6 +10,7 @@ import { emitWarning, now } from '../platform.js'
 import { refuseInvalid } from '../read/query.js'
 import type { CopiedState, StateKey } from '../state/saved-states.js'
 import type { EventType, Fold } from '../types.js'
+import { BEGIN_MODEL, REFUSE_LOST_STATE, RUN_MODEL, SAVE_MODEL, TOUCH_MODEL } from './calls.js'
 import type { MatchInput, Placed } from './input.js'
 import { loadState } from './load.js'
 import { makerOf, OTHER_FUNCTIONS } from './maker.js'
@@ -88,7 +90,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
         ask: (question: ModelQuestion) => this.#answer(question),
       }
       // Filters that are refused fail the beginning too.
-      open.writer.call('runModel', { key: this.key, filters: this.filters }, call).catch(() => {})
+      open.writer.call(RUN_MODEL, { key: this.key, filters: this.filters }, call).catch(() => {})
     }
     this.#end = (error) => {
       running.abort(error === undefined ? undefined : messageOf(error))
@@ -171,7 +173,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
   async #tellWriter(key: StateKey, position: number, partial: boolean): Promise<void> {
     const { writer } = this.#open
     if (this.#maySave || !writer.isLinked) {
-      return writer.call('beginModel', {
+      return writer.call(BEGIN_MODEL, {
         key,
         name: this.fold,
         filters: this.filters,
@@ -180,7 +182,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
       })
     }
     await writer
-      .call('refuseLostState', { key, hasState: position >= 0 })
+      .call(REFUSE_LOST_STATE, { key, hasState: position >= 0 })
       .catch((error: unknown) => {
         if (!partial || !hasCode(error, 'ERR_HISTORY_HIDDEN')) throw error
       })
@@ -199,7 +201,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
   }
 
   #touch(): void {
-    if (this.key !== undefined) this.#open.writer.call('touchModel', this.key).catch(() => {})
+    if (this.key !== undefined) this.#open.writer.call(TOUCH_MODEL, this.key).catch(() => {})
     this.#stayAlive()
   }
 
@@ -254,7 +256,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
       this.#restsUntil = now() + (now() - startedAt) * REST
     }
     return async () => {
-      await this.#open.writer.call('saveModel', { key, copy })
+      await this.#open.writer.call(SAVE_MODEL, { key, copy })
       this.#open.recentStates.delete(key)
     }
   }

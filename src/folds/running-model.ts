@@ -1,10 +1,12 @@
 // A read model that runs, as the writer knows it. It may run in another process, so it is asked for all that changes.
+
 import { type CheckedFilter, checkFilters } from '../arguments/filter.js'
 import type { WritingStore } from '../lifecycle/parts.js'
 import { aborted } from '../loop/abort.js'
 import { within } from '../loop/time.js'
 import type { StateKey } from '../state/saved-states.js'
 import type { Call } from '../writer/writer.js'
+import type { ModelDescription } from './calls.js'
 
 /** The writer waits this long for an answer. A rule then spares the events until the next time. */
 const SOON_MS = 5000
@@ -29,12 +31,6 @@ export interface ModelAnswer {
   readonly why?: string | undefined
 }
 
-interface Described {
-  /** Undefined if it has no name, so that nothing is saved. */
-  readonly key: StateKey | undefined
-  readonly filters: readonly CheckedFilter[]
-}
-
 export class RunningModel {
   readonly key: StateKey | undefined
   readonly filters: readonly CheckedFilter[]
@@ -43,7 +39,7 @@ export class RunningModel {
   hasBegun = false
   readonly #call: Call<ModelQuestion, ModelAnswer>
 
-  constructor({ key, filters }: Described, call: Call<ModelQuestion, ModelAnswer>) {
+  constructor({ key, filters }: ModelDescription, call: Call<ModelQuestion, ModelAnswer>) {
     this.key = key
     this.filters = checkFilters(filters, 'over')
     this.#call = call
@@ -64,7 +60,7 @@ export class RunningModel {
 /** Lets rules know of a read model until the call is stopped. A reason that is text says what has broken it. */
 export async function runModel(
   { models }: WritingStore,
-  described: Described,
+  described: ModelDescription,
   call: Call<ModelQuestion, ModelAnswer>,
 ): Promise<void> {
   const forget = models.add(new RunningModel(described, call))

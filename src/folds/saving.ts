@@ -1,8 +1,8 @@
 // Saves the states of folds where the store is written. Several processes may save states of one fold, in any order.
+
 import { isOutdated } from '../forget/outdated.js'
 import type { WritingStore } from '../lifecycle/parts.js'
 import {
-  type CopiedState,
   decodeHead,
   entityOfState,
   type SavedHead,
@@ -13,18 +13,7 @@ import {
 } from '../state/saved-states.js'
 import type { Setting } from '../state/state-log.js'
 import type { Call } from '../writer/writer.js'
-
-interface EncodedState {
-  readonly key: StateKey
-  readonly fold: string
-  readonly bytes: Uint8Array
-  readonly restsOn: number
-}
-
-interface ModelCopy {
-  readonly key: StateKey
-  readonly copy: CopiedState
-}
+import type { EncodedState, ModelCopy } from './calls.js'
 
 /** Saves a state that `load()` or `execute()` has made. */
 export async function saveState(

@@ -1,5 +1,6 @@
 // Snapshots of folds, which are used in place of the events that they contain. They only save time, so no call fails
 // because of them.
+
 import type { NativeStore } from '../engine/binding.js'
 import { isOutdated } from '../forget/outdated.js'
 import type { OpenStore } from '../lifecycle/parts.js'
@@ -13,6 +14,7 @@ import {
   withHead,
 } from '../state/saved-states.js'
 import type { EventType, Fold } from '../types.js'
+import { SAVE_STATE } from './calls.js'
 import { copied } from './copying.js'
 import { type Bounds, EntityInput, type FoldInput, MatchInput, type Placed } from './input.js'
 import { doubtAbout, makerOf, OTHER_FUNCTIONS } from './maker.js'
@@ -176,7 +178,7 @@ function save(
   bytes: Uint8Array,
   restsOn: number,
 ): void {
-  const saved = open.writer.call('saveState', { key, fold, bytes, restsOn })
+  const saved = open.writer.call(SAVE_STATE, { key, fold, bytes, restsOn })
   const forget = open.shutdown.add('projections', () => saved)
   saved.then(forget, forget)
 }

@@ -1,7 +1,9 @@
 // Turns of the callers that decide on the same thing. If they all decided at once, all but one would have to do it again.
+
 import { aborted, unlessAborted } from '../loop/abort.js'
 import { systemTime } from '../loop/time.js'
 import type { Call, Writer } from '../writer/writer.js'
+import { TURN } from './calls.js'
 
 /** The longest time for which others wait for a caller. It goes on beside the next one then. */
 const TURN_MS = 1000
@@ -58,6 +60,6 @@ export function turnAmongAll(
       hasBegun = true
       return new Promise((end) => resolve(end))
     }
-    writer.call('turn', key, { signal, ask }).then(() => reject(signal?.reason), reject)
+    writer.call(TURN, key, { signal, ask }).then(() => reject(signal?.reason), reject)
   })
 }

@@ -1,5 +1,6 @@
 // Compaction: takes what readers do not see any more out of the files. The engine does it, but for saved states, of which
 // only the folds know what they contain.
+
 import { boolean, optionalSignal, progressListener, readFields } from '../arguments/options.js'
 import { passDeletedEvents } from '../consume/forgotten.js'
 import type { OpenStore, WritingStore } from '../lifecycle/parts.js'
@@ -18,6 +19,7 @@ import {
 import { channels, traced } from '../telemetry.js'
 import type { Compacted, Progress } from '../types.js'
 import type { Call } from '../writer/writer.js'
+import { COMPACT } from './calls.js'
 import { isOutdated } from './outdated.js'
 import { renewStates } from './renewal.js'
 
@@ -46,7 +48,7 @@ export async function compactStore(open: OpenStore, options: unknown): Promise<C
     }
   }
   const compact = async (): Promise<Compacted> => {
-    const compacted = await writer.call('compact', dryRun, { signal: stop.signal, ask })
+    const compacted = await writer.call(COMPACT, dryRun, { signal: stop.signal, ask })
     stop.signal.throwIfAborted()
     if (compacted.filesLeft !== undefined) warnOfFilesLeft(compacted.filesLeft)
     return compacted

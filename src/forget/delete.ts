@@ -1,4 +1,5 @@
 // Deletions and redactions: what to hide is checked and packed here, and decided by the engine.
+
 import { stat } from 'node:fs/promises'
 import { matchFilters } from '../append/conditions.js'
 import { directoryOf } from '../arguments/directory.js'
@@ -17,6 +18,7 @@ import { exportEvents } from '../transfer/export.js'
 import type { Deleted } from '../types.js'
 import { writeUuid } from '../values/uuid.js'
 import type { Call } from '../writer/writer.js'
+import { DELETE, DELETE_DRY_RUN, type Removal, UNDELETE } from './calls.js'
 import { modelsAtRisk, withLostModels } from './lost-models.js'
 import { type DeletedWithRisk, withLostStates } from './lost-states.js'
 
@@ -107,21 +109,11 @@ async function forget(
     const id = uuidBytes(crypto.randomUUID())
     const removal = { spec: new Uint8Array(spec), members, append: dryRun ? null : append, id }
     session.refuseIfClosed()
-    return await writer.call(dryRun ? 'wouldForget' : 'forget', removal, { signal })
+    return await writer.call(dryRun ? DELETE_DRY_RUN : DELETE, removal, { signal })
   } catch (error) {
     signal?.throwIfAborted()
     throw fromNative(error)
   }
-}
-
-/** A deletion or redaction, as the writer gets it. */
-interface Removal {
-  /** The packed read that finds its events. */
-  readonly spec: Uint8Array
-  readonly members: string[] | null
-  /** The packed append of the same commit; null for a dry run. */
-  readonly append: Uint8Array | null
-  readonly id: Uint8Array
 }
 
 export async function forgetHere(
@@ -160,7 +152,7 @@ export async function undeleteEvents(
   const bytes = uuidBytes(id)
   return traced(channels.deletion, { path, kind: 'undelete' }, async () => {
     session.refuseIfClosed()
-    return writer.call('unforget', bytes)
+    return writer.call(UNDELETE, bytes)
   })
 }
 

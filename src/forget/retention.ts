@@ -1,4 +1,5 @@
 // store.retention: the rules, and when they are applied. The engine finds what a rule hides.
+
 import { type CheckedRule, retentionRule, ruleName } from '../arguments/retention.js'
 import type { NativeExpiry } from '../engine/binding.js'
 import { fromNative, isOutdatedDecision, isStateLost } from '../engine/errors.js'
@@ -13,6 +14,7 @@ import { querySpec } from '../read/spec.js'
 import type { StateLog } from '../state/state-log.js'
 import { channels, traced } from '../telemetry.js'
 import type { Retention } from '../types.js'
+import { DELETE_RULE, SET_RULE } from './calls.js'
 import { ExpiredSpace } from './expired-space.js'
 import { type RuleRecords, ruleRecords } from './rule-records.js'
 
@@ -39,11 +41,11 @@ export function retentionOf({ session, state, writer, ownModels }: OpenStore): R
       refuseInvalid(session, checked.match)
       // The rule must know of read models that are about to begin.
       await Promise.allSettled([...ownModels].map(({ begun }) => begun))
-      await writer.call('setRule', checked)
+      await writer.call(SET_RULE, checked)
     },
     list: () => new Listing('retention rules', () => ruleRecords(session, state).list()),
     async delete(name) {
-      return writer.call('deleteRule', ruleName(name, 'name'))
+      return writer.call(DELETE_RULE, ruleName(name, 'name'))
     },
   }
 }

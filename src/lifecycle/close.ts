@@ -1,14 +1,16 @@
 // Waiting for the appends that are on their way, and closing.
+
 import { fromNative } from '../engine/errors.js'
 import { emitWarning } from '../platform.js'
 import { channels, traced } from '../telemetry.js'
+import { SYNC } from '../writer/calls.js'
 import { noteClosing } from './closing.js'
 import type { OpenStore } from './parts.js'
 
 export async function syncStore({ session, queue, writer }: OpenStore): Promise<void> {
   session.refuseIfClosed()
   await queue.handedOver()
-  await writer.call('sync', undefined)
+  await writer.call(SYNC, undefined)
 }
 
 export function closeStore(open: OpenStore): Promise<void> {

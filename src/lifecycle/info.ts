@@ -1,8 +1,10 @@
 // What a store says of itself: the state that its properties show, and counts and sizes.
+
 import { fromNative, toDamage } from '../engine/errors.js'
 import { parseJson, stringifyJson } from '../platform.js'
 import type { Session } from '../read/session.js'
 import type { Damage, Recovery, StoreStats } from '../types.js'
+import { CLUSTER_STATS, UNSYNCED } from '../writer/calls.js'
 import type { OpenStore } from './parts.js'
 
 export interface Info {
@@ -88,8 +90,8 @@ export async function readStats({
     const { native } = session
     const stats = parseJson(native.statsNow?.() ?? (await native.stats())) as StoreStats
     // A reader of the files cannot tell what is synced.
-    const unsettled = shared && (await writer.call('unsettled', undefined))
-    const cluster = info.isNode ? await writer.call('cluster', undefined) : undefined
+    const unsettled = shared && (await writer.call(UNSYNCED, undefined))
+    const cluster = info.isNode ? await writer.call(CLUSTER_STATS, undefined) : undefined
     return { ...stats, ...unsettled, ...(cluster && { cluster }), pendingAppends: queue.size }
   } catch (error) {
     throw fromNative(error)

@@ -1,4 +1,5 @@
 // Opening of stores that are their own writers, on disk and in memory.
+
 import { AppendQueue } from '../append/append-queue.js'
 import type { NodeSettings } from '../arguments/node-options.js'
 import type { Opening, Settings, Watching } from '../arguments/store-options.js'
@@ -22,7 +23,8 @@ import { Session } from '../read/session.js'
 import { StateLog } from '../state/state-log.js'
 import { intoEngine } from '../state/values.js'
 import { channels, traced } from '../telemetry.js'
-import { ownWriter } from '../writer/calls.js'
+import { CATCH_UP } from '../writer/calls.js'
+import { ownWriter } from '../writer/handlers.js'
 import { Submissions } from '../writer/submissions.js'
 import { closeStore } from './close.js'
 import { explainClosing } from './closing.js'
@@ -132,6 +134,6 @@ export async function openOwn(
     submissions: new Submissions(() => native.key()),
     writer: ownWriter(() => parts),
   }
-  if (info.isNode) session.catchUp = () => parts.writer.call('catchUp', undefined)
+  if (info.isNode) session.catchUp = () => parts.writer.call(CATCH_UP, undefined)
   return parts
 }

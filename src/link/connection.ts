@@ -1,13 +1,16 @@
 // The server's side of one connection of the link: runs its calls, as far as its right allows.
+
 import { closed, fromNative, hasCode, overloaded } from '../engine/errors.js'
+import { DELETE } from '../forget/calls.js'
 import type { OpenStore } from '../lifecycle/parts.js'
 import { within } from '../loop/time.js'
 import { clearTimeout, setTimeout } from '../platform.js'
 import type { Session } from '../read/session.js'
 import { demand, type Right } from '../server/rights.js'
-import { WRITER_CALLS } from '../writer/calls.js'
+import { APPEND_CALL } from '../writer/calls.js'
+import { WRITER_CALLS } from '../writer/handlers.js'
 import { type AppendSettings, restamp } from '../writer/packed.js'
-import type { Call, CallName } from '../writer/writer.js'
+import type { Call, CallDeclaration } from '../writer/writer.js'
 import type { Channel, Receiver } from './channel.js'
 import { type ErrorData, fromData, toData, unknownCall } from './errors.js'
 import type { Greeting, Status, Welcome } from './greeting.js'
@@ -212,7 +215,7 @@ export class Connection implements Receiver {
     bytes: number,
   ): Promise<void> {
     if (name === 'resign') return this.#terms.resign?.()
-    const row = Object.hasOwn(WRITER_CALLS, name) ? WRITER_CALLS[name as CallName] : undefined
+    const row = WRITER_CALLS.get(name)?.declared
     const reading = Object.hasOwn(READING_CALLS, name)
       ? READING_CALLS[name as ReadingCall]
       : undefined
@@ -230,12 +233,12 @@ export class Connection implements Receiver {
           `A connection may have ${MOST_CALLS} calls and subscriptions at a time, with ${PAUSE_BYTES >> 20} MiB of filters: end some, or connect once more.`,
         )
       }
-      demand(this.#terms.right, row?.right ?? 'read', `The call '${name}'`)
+      demand(this.#terms.right, row?.right ?? 'read', row?.action ?? 'Reading')
       this.#pauseIfFull()
       const result =
-        reading === undefined
-          ? this.#write(name as CallName, given, call)
-          : reading.run(this.#reads, given as never, call)
+        row === undefined
+          ? reading?.run(this.#reads, given as never, call)
+          : this.#write(row, given, call)
       this.#send(KIND.result, id, await result)
     } catch (error) {
       this.#refuse(id, fromNative(error), call)
@@ -248,14 +251,19 @@ export class Connection implements Receiver {
     }
   }
 
-  #write(name: CallName, given: unknown, call: ServedCall): Promise<unknown> {
+  #write(
+    declared: CallDeclaration<never, unknown, never>,
+    given: unknown,
+    call: ServedCall,
+  ): Promise<unknown> {
     const { open, settings } = this.#terms
-    const append = name === 'forget' ? (given as { readonly append: Uint8Array }).append : undefined
+    const append =
+      declared === DELETE ? (given as { readonly append: Uint8Array }).append : undefined
     if (append !== undefined) restamp(append, call.isRepeated, settings)
-    if (name !== 'append') return open.writer.call(name, given as never, call as never)
+    if (declared !== APPEND_CALL) return open.writer.call(declared, given as never, call as never)
     restamp(given as Uint8Array, call.isRepeated, settings)
     // An append is never stopped.
-    return open.writer.call(name, given as Uint8Array)
+    return open.writer.call(APPEND_CALL, given as Uint8Array)
   }
 
   #refuse(id: number, error: unknown, call: ServedCall): void {

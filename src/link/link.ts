@@ -3,10 +3,10 @@ import { hasError } from '../append/receipt.js'
 import { closed, hasCode, limitExceeded } from '../engine/errors.js'
 import { offAbort, onAbort } from '../loop/abort.js'
 import { clearInterval, pause, setInterval } from '../platform.js'
-import type { CallKind } from '../writer/calls.js'
+import { APPEND_CALL } from '../writer/calls.js'
 import { restamp } from '../writer/packed.js'
 import { Submissions } from '../writer/submissions.js'
-import type { Call } from '../writer/writer.js'
+import type { Call, CallDeclaration } from '../writer/writer.js'
 import { diverged, type ErrorData, fromData, toData } from './errors.js'
 import type { Greeted, Status, Welcome } from './greeting.js'
 import { asRepeat, decode, encode, KIND, type Message } from './messages.js'
@@ -36,14 +36,20 @@ export interface Dialer {
   close(): Promise<void>
 }
 
-export interface LinkCall extends Call<never>, Pick<CallKind, 'lasts'> {
+/** What the client needs of a declaration. */
+export type RemoteCall<Args = unknown, Result = unknown> = Pick<
+  CallDeclaration<Args, Result, never>,
+  'name' | 'lasts' | 'timesOutAtFirst' | 'writes' | 'signature'
+>
+
+export interface LinkCall extends Call<never> {
   /** Whether it waits for the other side however long that is away. A standing call does. */
   readonly isPatient?: boolean
 }
 
 interface Pending {
   readonly id: number
-  readonly name: string
+  readonly declared: RemoteCall<never>
   message: Buffer
   readonly call: LinkCall
   /** Whether it was sent over the present connection, and over any. */
@@ -88,7 +94,12 @@ export class Link {
     this.#use(first)
   }
 
-  call(name: string, given: unknown, call: LinkCall = {}): Promise<unknown> {
+  call<Args, Result>(
+    declared: RemoteCall<Args, Result>,
+    given: NoInfer<Args>,
+    call: LinkCall = {},
+  ): Promise<Result> {
+    const { name, lasts, timesOutAtFirst } = declared
     return new Promise((resolve, reject) => {
       if (this.#closing.signal.aborted) throw closed()
       const { signal, isRepeated = false } = call
@@ -99,14 +110,13 @@ export class Link {
       const stop = (): void => this.#stop(pending)
       const pending = {
         id,
-        name,
+        declared,
         message,
         call,
         isSent: false,
         wasSent: isRepeated,
         waited: 0,
-        // consume() waits for the first question.
-        isPatient: call.isPatient ?? (call.lasts === 'standing' && name !== 'holdConsumer'),
+        isPatient: call.isPatient ?? (lasts === 'standing' && !timesOutAtFirst),
         stop,
         resolve,
         reject,
@@ -115,9 +125,9 @@ export class Link {
       this.#unsent.add(pending)
       onAbort(signal, stop)
       this.#ticker ??= setInterval(() => this.#tick(), this.#tickMs()).unref()
-      if (call.lasts !== 'standing' && this.#alive++ === 0) this.#ticker.ref()
+      if (lasts !== 'standing' && this.#alive++ === 0) this.#ticker.ref()
       if (this.#greeted === undefined) this.#redial()
-      else if (call.lasts === undefined) this.#sendSome()
+      else if (lasts === undefined) this.#sendSome()
       else this.#send(pending)
     })
   }
@@ -135,7 +145,7 @@ export class Link {
 
   /** Gives the appends that have no outcomes yet, for another link to send. So they count as sent. */
   lendAppends(): Uint8Array[] {
-    const appends = [...this.#pending.values()].filter(({ name }) => name === 'append')
+    const appends = [...this.#pending.values()].filter(({ declared }) => declared === APPEND_CALL)
     for (const pending of appends) pending.wasSent = true
     return appends.map(({ message }) => givenOf(message) as Uint8Array)
   }
@@ -168,9 +178,11 @@ export class Link {
       this.#lose(greeted)
       return
     }
-    for (const pending of this.#unsent) if (pending.call.lasts === 'standing') this.#send(pending)
+    for (const pending of this.#unsent)
+      if (pending.declared.lasts === 'standing') this.#send(pending)
     for (const pending of this.#unsent) {
-      if (pending.call.lasts !== undefined || this.#underWay < MOST_UNDER_WAY) this.#send(pending)
+      if (pending.declared.lasts !== undefined || this.#underWay < MOST_UNDER_WAY)
+        this.#send(pending)
     }
   }
 
@@ -227,7 +239,7 @@ export class Link {
     if (greeted === undefined) return
     const { maxBytes } = greeted.channel
     if (pending.message.length > maxBytes) {
-      const argument = pending.name === 'append' ? 'events' : 'value'
+      const argument = pending.declared === APPEND_CALL ? 'events' : 'value'
       this.#settle(pending).reject(
         limitExceeded(argument, 'bytes', maxBytes, pending.message.length),
       )
@@ -238,8 +250,8 @@ export class Link {
     this.#unsent.delete(pending)
     pending.isSent = true
     pending.wasSent = true
-    if (pending.call.lasts === undefined) this.#underWay++
-    if (pending.name !== 'append' || this.#direct === undefined) {
+    if (pending.declared.lasts === undefined) this.#underWay++
+    if (pending.declared !== APPEND_CALL || this.#direct === undefined) {
       greeted.channel.send(pending.message)
       return
     }
@@ -268,9 +280,13 @@ export class Link {
     const canResign = this.welcome.canResign === true
     if (kind === KIND.result) {
       this.#settle(pending).resolve(value)
-      if (canResign && pending.name === 'append' && hasError(value as Uint8Array, 'ERR_POISONED')) {
+      if (
+        canResign &&
+        pending.declared === APPEND_CALL &&
+        hasError(value as Uint8Array, 'ERR_POISONED')
+      ) {
         this.#leavePoisoned()
-      } else if (this.#dialer.leaveAfterMs !== undefined && pending.name === 'append') {
+      } else if (this.#dialer.leaveAfterMs !== undefined && pending.declared === APPEND_CALL) {
         // Another node may be able to write.
         if (OF_A_NODE.some((code) => hasError(value as Uint8Array, code)))
           this.#greeted?.channel.destroy()
@@ -295,7 +311,7 @@ export class Link {
 
   async #answer(id: number, [of, question]: [number, never], { channel }: Greeted): Promise<void> {
     const pending = this.#pending.get(of)
-    if (pending?.call.lasts === 'standing') pending.isPatient = true
+    if (pending?.declared.lasts === 'standing') pending.isPatient = true
     try {
       channel.send(encode(KIND.answer, id, await pending?.call.ask?.(question)))
     } catch (error) {
@@ -305,7 +321,8 @@ export class Link {
 
   /** Stops a call. One that is under way may be done all the same, so its answer is waited for. */
   #stop(pending: Pending): void {
-    const { signal, lasts, isPatient } = pending.call
+    const { signal, isPatient } = pending.call
+    const { lasts } = pending.declared
     const reason: unknown = signal?.reason
     if (pending.isSent) {
       this.#greeted?.channel.send(
@@ -320,13 +337,13 @@ export class Link {
     if (!this.#pending.delete(pending.id)) return pending
     this.#unsent.delete(pending)
     offAbort(pending.call.signal, pending.stop)
-    if (pending.isSent && pending.call.lasts === undefined) this.#underWay--
-    if (pending.call.lasts !== 'standing' && --this.#alive === 0) this.#ticker?.unref()
+    if (pending.isSent && pending.declared.lasts === undefined) this.#underWay--
+    if (pending.declared.lasts !== 'standing' && --this.#alive === 0) this.#ticker?.unref()
     return pending
   }
 
   #fail(pending: Pending, error: ErrorData): void {
-    const mayBeWritten = pending.wasSent && WRITING.has(pending.name)
+    const mayBeWritten = pending.wasSent && pending.declared.writes !== undefined
     this.#settle(pending).reject(fromData({ ...error, written: mayBeWritten && 'unknown' }))
   }
 
@@ -381,8 +398,5 @@ export class Link {
 }
 
 const OF_A_NODE = ['ERR_JOURNAL', 'ERR_DISK_FULL', 'ERR_POISONED', 'ERR_READ_ONLY'] as const
-
-/** Calls after which a caller has to be told if nobody knows whether they were stored. */
-const WRITING = new Set(['append', 'forget', 'unforget', 'setValues'])
 
 const givenOf = (message: Buffer): unknown => (decode(message).value as [string, unknown])[1]

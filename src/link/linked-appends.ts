@@ -1,9 +1,11 @@
 // The way of appends over the link, for the queue that packs them. Their outcomes come back in order, whatever happens.
+
 import type { Appending } from '../append/append-queue.js'
 import { failedOutcomes, Outcomes } from '../append/receipt.js'
 import type { OnOutcomes } from '../engine/binding.js'
 import { overloaded } from '../engine/errors.js'
 import { APPEND } from '../engine/layouts.js'
+import { APPEND_CALL } from '../writer/calls.js'
 import { type AppendSettings, sequencesOf, stamped, viewOf } from '../writer/packed.js'
 import { toData } from './errors.js'
 import type { Link } from './link.js'
@@ -82,7 +84,7 @@ export class LinkedAppends implements Appending {
       'wait for the writer, which is more than maxInFlightBytes: try again when earlier appends have settled.'
     const answer = isTooMuch
       ? Promise.reject(overloaded(`${this.#bytes} bytes ${problem}`, this.#bytes))
-      : link.call('append', packed)
+      : link.call(APPEND_CALL, packed)
     this.#bytes += length
     this.#sent.push(own)
     answer.then(settle, (error: unknown) => settle(failedOutcomes(sequences, toData(error))))

@@ -1,4 +1,5 @@
 // The parts of a store whose writer is behind the link.
+
 import type { AppendQueue } from '../append/append-queue.js'
 import type { Info, OfWriter } from '../lifecycle/info.js'
 import { StoreInfo } from '../lifecycle/info.js'
@@ -9,7 +10,7 @@ import { parseJson } from '../platform.js'
 import type { Session } from '../read/session.js'
 import { StateLog } from '../state/state-log.js'
 import { overLink } from '../state/values.js'
-import { type CallKind, WRITER_CALLS } from '../writer/calls.js'
+import { CATCH_UP } from '../writer/calls.js'
 import type { Call, Writer } from '../writer/writer.js'
 import type { Link } from './link.js'
 import { LinkedAppends, type LinkedAppendsParts } from './linked-appends.js'
@@ -19,17 +20,11 @@ export const DEFAULT_IN_FLIGHT_BYTES = 256 << 20
 export function linkedWriter(link: Link): Writer {
   return {
     isLinked: true,
-    call(name, given, call) {
-      const { lasts }: CallKind = WRITER_CALLS[name]
+    call(declared, args, call) {
       const own = (call ?? {}) as Call<never>
       const ask = own.ask && ((question: never) => own.ask?.(question))
-      const linked = {
-        signal: own.signal,
-        isRepeated: own.isRepeated,
-        ...(lasts && { lasts }),
-        ...(ask && { ask }),
-      }
-      return link.call(name, given, linked) as Promise<never>
+      const { signal, isRepeated } = own
+      return link.call(declared, args, { signal, isRepeated, ...(ask && { ask }) })
     },
     beginClosing: () => link.hurry(),
     close: () => link.close(),
@@ -53,7 +48,7 @@ export function linkedParts(
     linked.forgetReceipts()
   }
   const info = session.isRemote ? new StoreInfo(session) : new StoreInfo(session, ofWriter(link))
-  if (info.isNode) session.catchUp = () => writer.call('catchUp', undefined)
+  if (info.isNode) session.catchUp = () => writer.call(CATCH_UP, undefined)
   return {
     ...{ session, queue, writer, path, info, time: systemTime, ...parts },
     state: new StateLog(session, overLink(native, writer)),

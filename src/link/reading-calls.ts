@@ -7,8 +7,7 @@ import { offAbort, onAbort } from '../loop/abort.js'
 import { isLast } from '../read/batch.js'
 import type { Session } from '../read/session.js'
 import { asWhole } from '../read/spec.js'
-import type { CallKind } from '../writer/calls.js'
-import type { Call } from '../writer/writer.js'
+import type { Call, CallDeclaration } from '../writer/writer.js'
 
 /** Reads that a connection has open. The oldest one ends when there are more, and its client begins it again. */
 const MOST_OPEN = 256
@@ -75,7 +74,7 @@ export class Reads {
   }
 }
 
-interface Row extends Pick<CallKind, 'lasts'> {
+interface Row extends Pick<CallDeclaration, 'lasts'> {
   run(reads: Reads, given: never, call: Call): unknown
 }
 

@@ -10,7 +10,7 @@ export function remoteEngine(link: Link): Engine {
   const remote =
     (name: ReadingCall) =>
     (...given: unknown[]): Promise<never> =>
-      link.call(name, given) as Promise<never>
+      link.call({ name }, given) as Promise<never>
   return {
     head: remote('head'),
     askNewest: remote('newest'),
@@ -51,6 +51,8 @@ export function remoteEngine(link: Link): Engine {
 /** Positions without a match after which a follower learns that its place has moved, at the latest. */
 const MOST_PASSED = 4096
 
+const FOLLOW = { name: 'follow', lasts: 'standing' } as const
+
 /** Each follower waits in a call of its own, which is answered with its next batch. */
 export class RemoteWakeUps implements WakeUps {
   /** Nothing is known of all followers together. */
@@ -90,7 +92,7 @@ export class RemoteWakeUps implements WakeUps {
       )
     }
     // After an error the follower reads, and that tells what is wrong.
-    this.#link.call('follow', followed, { signal: stop.signal, lasts: 'standing' }).then(wake, wake)
+    this.#link.call(FOLLOW, followed, { signal: stop.signal }).then(wake, wake)
     return position
   }
 

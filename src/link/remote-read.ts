@@ -45,7 +45,7 @@ export class RemoteRead implements NativeRead {
     const call =
       rest !== undefined && isFollowing(rest) ? { isPatient: true, signal: this.#signal() } : {}
     if (this.#isOpen) {
-      const bytes = await this.#link.call('next', this.#id, call)
+      const bytes = await this.#link.call({ name: 'next' }, this.#id, call)
       if (bytes !== NOT_OPEN) return bytes as Uint8Array | null
     }
     if (this.#isCancelled) throw closed()
@@ -55,7 +55,7 @@ export class RemoteRead implements NativeRead {
       throw fromData({ ...this.#link.silence, message })
     }
     this.#isOpen = true
-    return (await this.#link.call('read', [this.#id, rest], call)) as Uint8Array | null
+    return (await this.#link.call({ name: 'read' }, [this.#id, rest], call)) as Uint8Array | null
   }
 
   #signal(): AbortSignal {
@@ -64,11 +64,15 @@ export class RemoteRead implements NativeRead {
   }
 
   count(): Promise<number> {
-    return this.#link.call('count', this.#rest, { signal: this.#signal() }) as Promise<number>
+    return this.#link.call({ name: 'count' }, this.#rest, {
+      signal: this.#signal(),
+    }) as Promise<number>
   }
 
   explain(): Promise<string> {
-    return this.#link.call('explain', this.#rest, { signal: this.#signal() }) as Promise<string>
+    return this.#link.call({ name: 'explain' }, this.#rest, {
+      signal: this.#signal(),
+    }) as Promise<string>
   }
 
   /** Whole batches have them. */

@@ -10,7 +10,7 @@ import type { OpenStore } from '../lifecycle/parts.js'
 import { parseJson } from '../platform.js'
 import { Session } from '../read/session.js'
 import type { AppendSettings } from '../writer/packed.js'
-import type { CallName, Writer } from '../writer/writer.js'
+import type { Writer } from '../writer/writer.js'
 import { BlockingAppends } from './blocking.js'
 import { joinDirectory } from './joining.js'
 import { DEFAULT_IN_FLIGHT_BYTES, linkedParts, linkedWriter } from './linked-store.js'
@@ -18,7 +18,6 @@ import { PATIENCE_MS } from './local-dialer.js'
 
 const DEFAULT_PAYLOAD_BYTES = 16 << 20
 const SYNC = 1
-const HIDING: ReadonlySet<CallName> = new Set(['forget', 'unforget', 'setRule'])
 
 /** Gives the options of an opening that go with each of its appends. */
 export function appendSettingsOf({
@@ -63,11 +62,11 @@ export async function openShared(
     const linked = linkedWriter(link)
     const writer: Writer = {
       ...linked,
-      async call(name, given, call) {
-        const result = await linked.call(name, given, call)
+      async call(declared, args, call) {
+        const result = await linked.call(declared, args, call)
         // The numbers of deletions and expiries are read without a look at the files.
-        if (HIDING.has(name)) await reader.head().catch(() => {})
-        return result as never
+        if (declared.hides) await reader.head().catch(() => {})
+        return result
       },
       close: () => link.close().finally(() => blocking.close()),
     }

@@ -1,4 +1,5 @@
 // store.snapshots: saved states of entities, for the application.
+
 import { describe, isRecord } from '../arguments/describe.js'
 import { entityName } from '../arguments/entity-name.js'
 import { integer, readFields, refuseUnknownKeys } from '../arguments/options.js'
@@ -16,6 +17,7 @@ import type { OpenStore, WritingStore } from '../lifecycle/parts.js'
 import { Listing } from '../read/listing.js'
 import { streamReading } from '../read/plain-readings.js'
 import type { NewSnapshot, Snapshot, Snapshots } from '../types.js'
+import { DELETE_SNAPSHOTS, type SnapshotSelection } from './calls.js'
 import {
   decodeHead,
   decodeState,
@@ -92,7 +94,7 @@ export function snapshotsOf(open: OpenStore): Snapshots {
       const { version, name } = which(options, 'version')
       recentStates.clear()
       return open.writer
-        .call('deleteSnapshots', { entity: of, version, name })
+        .call(DELETE_SNAPSHOTS, { entity: of, version, name })
         .finally(() => recentStates.clear())
     },
   }
@@ -121,14 +123,8 @@ async function* entries(
 /** The engine's name of the value that a node's rule sets whenever it hides events. */
 const EXPIRY = 'expiry'
 
-interface Deleting {
-  readonly entity: string
-  readonly version: number | undefined
-  readonly name: string | undefined
-}
-
 /** Deletes snapshots where the store is written, because retention rules rest on them. Gives their number. */
-export function deleteSnapshots(open: WritingStore, which: Deleting): Promise<number> {
+export function deleteSnapshots(open: WritingStore, which: SnapshotSelection): Promise<number> {
   return open.retention.whileAtRest(async () => {
     for (;;) {
       try {
@@ -143,7 +139,7 @@ export function deleteSnapshots(open: WritingStore, which: Deleting): Promise<nu
 /** Rejects with an outdated decision if the rule of another node has hidden events meanwhile. */
 async function deleteUnlessNeeded(
   open: WritingStore,
-  { entity: of, version, name }: Deleting,
+  { entity: of, version, name }: SnapshotSelection,
 ): Promise<number> {
   const { session, state: log, recentStates } = open
   const deleted = new Set<string>()

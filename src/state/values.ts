@@ -1,15 +1,12 @@
 // The ways of values into the state log: straight to the engine, or over the link.
+
 import type { NativeStore } from '../engine/binding.js'
 import type { Engine } from '../engine/engine.js'
 import { invalidArgument } from '../engine/errors.js'
 import type { WritingStore } from '../lifecycle/parts.js'
 import type { Call, Writer } from '../writer/writer.js'
+import { SET_VALUES, type SentValue } from './calls.js'
 import type { NewValue, SetValues } from './state-log.js'
-
-interface SentValue extends NewValue {
-  /** The value of `meta` before the call; null if there was none, and undefined if nobody knows. */
-  readonly before?: Uint8Array | null | undefined
-}
 
 export function intoEngine(native: NativeStore): SetValues {
   return (values) =>
@@ -25,7 +22,7 @@ export function intoEngine(native: NativeStore): SetValues {
 export function overLink(engine: Engine, writer: Writer): SetValues {
   const withBefore = async (one: NewValue): Promise<SentValue> =>
     one.kind === 'meta' ? { ...one, before: await present(engine, one.name) } : one
-  return async (values) => writer.call('setValues', await Promise.all(values.map(withBefore)))
+  return async (values) => writer.call(SET_VALUES, await Promise.all(values.map(withBefore)))
 }
 
 /**

@@ -1,11 +1,14 @@
 // Backups of a store in use.
+
 import type { CheckedBackup } from '../arguments/transfer-options.js'
+import { SAVE_CONSUMERS } from '../consume/calls.js'
 import { invalidArgument } from '../engine/errors.js'
 import type { OpenStore } from '../lifecycle/parts.js'
 import { watched } from '../lifecycle/watch.js'
 import { parseJson } from '../platform.js'
 import { channels, traced } from '../telemetry.js'
 import type { Backup } from '../types.js'
+import { NOTE_BACKUP, SAVED_INDEX } from '../writer/calls.js'
 
 export function backUp(open: OpenStore, target: string, options: CheckedBackup): Promise<Backup> {
   return traced(channels.backup, { path: open.path, target }, () => copy(open, target, options))
@@ -24,9 +27,9 @@ async function copy(
     )
   }
   // Without their places, the copy would do again what they have done last. One that cannot save its place tells its owner.
-  await writer.call('saveConsumers', undefined)
+  await writer.call(SAVE_CONSUMERS, undefined)
   await queue.handedOver()
-  const place = info.isNode ? await writer.call('savedPlace', undefined) : undefined
+  const place = info.isNode ? await writer.call(SAVED_INDEX, undefined) : undefined
   // Nothing is undone after an abort. The next backup uses what was copied.
   const text = await watched(
     { signal, onProgress: onProgress && (({ bytes, share }) => onProgress({ bytes, share })) },
@@ -34,6 +37,6 @@ async function copy(
     async () => {},
   )
   // A backup needs no journal. Without this note, more of that is kept.
-  if (place !== undefined) writer.call('noteBackup', place).catch(() => {})
+  if (place !== undefined) writer.call(NOTE_BACKUP, place).catch(() => {})
   return parseJson(text) as Backup
 }

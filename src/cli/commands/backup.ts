@@ -1,4 +1,5 @@
 import { askWriter, placeOf } from '../../cluster/standing.js'
+import { NOTE_BACKUP, SAVED_INDEX } from '../../writer/calls.js'
 import { command, OUTPUT } from '../command.js'
 import { withReader } from '../stores.js'
 import { size } from '../terminal.js'
@@ -18,10 +19,10 @@ before. A backup opens as a store.`,
       const directory = words[0] as string
       const isNode = (await placeOf(store).catch(() => undefined)) !== undefined
       const place =
-        isNode && (await askWriter(directory, (node) => node.call('savedPlace', undefined)))
+        isNode && (await askWriter(directory, (node) => node.call(SAVED_INDEX, undefined)))
       const result = await store.backup(target, { signal, onProgress: terminal.progress })
       // Without this note, a single node prunes nothing of its journal.
-      if (place) await askWriter(directory, (node) => node.call('noteBackup', place))
+      if (place) await askWriter(directory, (node) => node.call(NOTE_BACKUP, place))
       const { position, bytes, copied } = result
       const sizes = `${size(copied)} of ${size(bytes)} were new`
       await terminal.tell(`${target} has everything up to position ${position}; ${sizes}`, result)

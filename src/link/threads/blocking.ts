@@ -1,5 +1,7 @@
 // The thread that appends for appendSync() of a shared store, while the program's thread waits.
+
 import { workerData } from 'node:worker_threads'
+import { APPEND_CALL } from '../../writer/calls.js'
 import type { Blocking, BlockingAnswer, BlockingCall } from '../blocking.js'
 import { toData } from '../errors.js'
 import { joinDirectory } from '../joining.js'
@@ -18,8 +20,8 @@ async function append({ id, earlier, submission }: BlockingCall): Promise<Blocki
       false,
     )
     // Their outcomes reach the program over its own link.
-    for (const one of earlier) link.call('append', one, { isRepeated: true }).catch(() => {})
-    return { id, outcome: new Uint8Array((await link.call('append', submission)) as Uint8Array) }
+    for (const one of earlier) link.call(APPEND_CALL, one, { isRepeated: true }).catch(() => {})
+    return { id, outcome: new Uint8Array(await link.call(APPEND_CALL, submission)) }
   } catch (error) {
     return { id, error: toData(error) }
   }

@@ -1,9 +1,11 @@
 // The thread of a server.
+
 import { type MessagePort, workerData } from 'node:worker_threads'
 import { AppendQueue } from '../../append/append-queue.js'
 import { borrow } from '../../cluster/lent-journal.js'
 import { attach } from '../../engine/binding.js'
 import { closed } from '../../engine/errors.js'
+import { TURN } from '../../folds/calls.js'
 import { Turns } from '../../folds/turns.js'
 import type { OpenStore } from '../../lifecycle/parts.js'
 import { Session } from '../../read/session.js'
@@ -51,10 +53,10 @@ async function attachTo(
   const [program, turns] = [linkedWriter(link), new Turns()]
   const writer: Writer = {
     ...program,
-    call: (name, given, call) =>
-      name === 'turn'
-        ? (turns.hold(given as string, call as Call<'go', void>) as never)
-        : program.call(name, given, call),
+    call: (declared, args, call) =>
+      declared.name === TURN.name
+        ? (turns.hold(args as string, call as Call<'go', void>) as never)
+        : program.call(declared, args, call),
   }
   return linkedParts(new Session(native, undefined, path), queue, writer, {
     link,

@@ -1,0 +1,131 @@
+// Binds each declared call to its handler. A call runs as a whole where the store is written, because the locks are there.
+import { Outcomes } from '../append/receipt.js'
+import { checkFilters } from '../arguments/filter.js'
+import { retentionRule } from '../arguments/retention.js'
+import { FORWARD } from '../cluster/calls.js'
+import type { Cluster } from '../cluster/cluster.js'
+import * as consumerCalls from '../consume/calls.js'
+import * as consumers from '../consume/managing.js'
+import { fromNative, invalidArgument } from '../engine/errors.js'
+import * as foldCalls from '../folds/calls.js'
+import { runModel } from '../folds/running-model.js'
+import { saveModel, saveState } from '../folds/saving.js'
+import * as deletionCalls from '../forget/calls.js'
+import { compactHere } from '../forget/compact.js'
+import { forgetHere, unforgetHere } from '../forget/delete.js'
+import type { WritingStore } from '../lifecycle/parts.js'
+import { parseJson } from '../platform.js'
+import { DELETE_SNAPSHOTS, SET_VALUES } from '../state/calls.js'
+import { deleteSnapshots } from '../state/snapshots.js'
+import { setValues } from '../state/values.js'
+import type { StoreStats } from '../types.js'
+import * as logCalls from './calls.js'
+import type { CallDeclaration, Writer } from './writer.js'
+
+interface Handler {
+  readonly declared: CallDeclaration<never, unknown, never>
+  run(open: WritingStore, args: never, call: never): Promise<unknown>
+}
+
+const handle = <Args, Result, C>(
+  declared: CallDeclaration<Args, Result, C>,
+  run: (open: WritingStore, args: NoInfer<Args>, call: NoInfer<C>) => Promise<NoInfer<Result>>,
+): readonly [string, Handler] => [declared.name, { declared, run }]
+
+function clusterOf({ cluster }: WritingStore): Cluster {
+  if (cluster === undefined) throw invalidArgument('store', 'is no node of a cluster')
+  return cluster
+}
+
+async function sync({ addon, cluster, queue, submissions }: WritingStore): Promise<void> {
+  if (cluster !== undefined) {
+    // An append of nothing has its outcome after all before it, when the copy has what the journal has.
+    const outcomes = new Outcomes(await submissions.append(queue.pack([], {})))
+    if (outcomes.failed) throw Object.assign(outcomes.error(), { written: false })
+  }
+  await addon.sync()
+}
+
+/** All calls of a writer, by their names. */
+export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
+  handle(logCalls.APPEND_CALL, (open, submission) => open.submissions.append(submission)),
+  handle(logCalls.SYNC, sync),
+  handle(logCalls.CATCH_UP, async ({ cluster }) => cluster?.node.catchUp()),
+  handle(
+    logCalls.CLUSTER_STATS,
+    async ({ cluster, damagedNode }) => cluster?.stats() ?? damagedNode,
+  ),
+  handle(logCalls.SAVED_INDEX, async ({ cluster }) => cluster?.savedPlace),
+  handle(logCalls.NOTE_BACKUP, (open, place) => clusterOf(open).noteBackup(place)),
+  handle(logCalls.UNSYNCED, async ({ addon }) => {
+    const { syncedPosition, pendingBytes } = parseJson(await addon.stats()) as StoreStats
+    return { syncedPosition, pendingBytes }
+  }),
+  handle(FORWARD, (open, forwarded) => clusterOf(open).judge(forwarded)),
+
+  handle(SET_VALUES, setValues),
+  handle(DELETE_SNAPSHOTS, deleteSnapshots),
+
+  handle(deletionCalls.DELETE, forgetHere),
+  handle(deletionCalls.DELETE_DRY_RUN, (open, removal, call) =>
+    forgetHere(open, { ...removal, append: null }, call),
+  ),
+  handle(deletionCalls.UNDELETE, unforgetHere),
+  handle(deletionCalls.COMPACT, compactHere),
+  handle(deletionCalls.SET_RULE, async ({ retention, cluster }, rule) => {
+    // Programs set their rules at each start, also while the journal is away. A rule that is there as it is needs none.
+    if (cluster?.node.failure === undefined) await cluster?.node.catchUp()
+    await retention.set(retentionRule(rule))
+  }),
+  handle(deletionCalls.DELETE_RULE, ({ retention }, name) => retention.delete(name)),
+
+  handle(foldCalls.TURN, ({ turns }, key, call) => turns.hold(key, call)),
+  handle(foldCalls.SAVE_STATE, saveState),
+  handle(foldCalls.RUN_MODEL, runModel),
+  handle(foldCalls.BEGIN_MODEL, ({ models }, { key, name, filters, position, partial }) =>
+    models.begin(key, name, checkFilters(filters, 'over'), position, partial),
+  ),
+  handle(foldCalls.SAVE_MODEL, saveModel),
+  handle(foldCalls.TOUCH_MODEL, ({ models }, key) => models.records.touch(key)),
+  handle(foldCalls.REFUSE_LOST_STATE, async ({ models }, { key, hasState }) => {
+    const loss = await models.lossOf(key, hasState)
+    if (loss !== undefined) throw loss
+  }),
+
+  handle(consumerCalls.HOLD_CONSUMER, consumers.hold),
+  handle(consumerCalls.SAVE_CONSUMER, consumers.save),
+  handle(consumerCalls.SAVE_CONSUMERS, consumers.saveAll),
+  handle(consumerCalls.AWAIT_CONSUMER, consumers.awaitPosition),
+  handle(consumerCalls.GET_CONSUMER, consumers.get),
+  handle(consumerCalls.LIST_PARKED, consumers.parked),
+  handle(consumerCalls.RETRY_PARKED, consumers.retry),
+  handle(consumerCalls.SKIP_PARKED, consumers.skip),
+  handle(consumerCalls.RESET_CONSUMER, consumers.reset),
+  handle(consumerCalls.DELETE_CONSUMER, consumers.remove),
+])
+
+/** Gives the writer of a store that is written in this thread, or only read. */
+export function ownWriter(openOf: () => WritingStore): Writer {
+  return {
+    isLinked: false,
+    async call({ name, decides }, args, call) {
+      const { run } = WRITER_CALLS.get(name) as Handler
+      const open = openOf()
+      try {
+        if (decides && open.cluster !== undefined) await open.cluster.node.catchUp()
+        return (await run(open, args as never, (call ?? {}) as never)) as never
+      } catch (error) {
+        throw fromNative(error)
+      }
+    },
+    beginClosing() {
+      openOf().retention.close()
+      openOf().cluster?.node.beginClosing()
+    },
+    async close() {
+      const { cluster, submissions } = openOf()
+      if (cluster !== undefined) await cluster.node.close()
+      submissions.close()
+    },
+  }
+}
