@@ -520,10 +520,10 @@ export class Store<Events extends EventType = AnyEvents>
    * server has a thread of its own, keeps the process alive, and ends with the store.
    *
    * @param options The address, TLS and tokens. Default: port 2113 of this machine alone.
-   * @throws {TetralogError} ERR_IO if the port is taken or a file cannot be read; ERR_INVALID_ARGUMENT.
+   * @throws {TetralogError} ERR_IO if a file cannot be read; ERR_INVALID_ARGUMENT, also if the port is taken.
    */
   async serve(options?: ServeOptions): Promise<Serving> {
-    return serve(partsOf(this, 'serve'), serveOptions(options))
+    return (await serve(partsOf(this, 'serve'), serveOptions(options))).serving
   }
 
   /**

@@ -6,6 +6,7 @@ import { serveOptions } from '../../src/arguments/serve-options.js'
 import { ROUTES } from '../../src/server/http/routes.js'
 import { RIGHTS } from '../../src/server/rights.js'
 import { temporaryFolder } from '../helpers/stores.js'
+import { warningsOf } from '../helpers/warnings.js'
 import {
   bearer,
   collected,
@@ -141,6 +142,27 @@ test('WebSockets and gRPC are judged like requests', async () => {
 })
 
 describe('the file of tokens', () => {
+  const fileOf = (content: string | Buffer) => replaceFile(tokensFile(), content)
+
+  test.each(['utf8', 'utf16le'] as const)('may be in %s with a byte-order mark', async (kind) => {
+    const tokens = fileOf(Buffer.from(`\ufeffread   ${TOKENS.read}\r\n`, kind))
+    const { call } = await served({ tokens })
+    expect((await call('/stats', { headers: bearer(TOKENS.read) })).status).toBe(200)
+  })
+
+  test('does not turn a name into a token after an empty variable', async () => {
+    for (const name of ['deployment-pipeline', 'billing_k8s_prod_eu1', 'NightlyBackupRunner']) {
+      await expect(served({ tokens: fileOf(`admin  ${name}\n`) })).rejects.toThrow('no token')
+    }
+  })
+
+  test.each(['', '# nobody\n', 'admin deployment-pipeline\n'])('warns of %j', async (content) => {
+    const warnings = await warningsOf('TETRALOG_SERVER_FILE', () =>
+      served({ tokens: fileOf(content) }),
+    )
+    expect(warnings).toEqual([expect.stringContaining('no token')])
+  })
+
   test('is read again, and a token that is taken out loses its streams', async () => {
     const warnings = vi.fn()
     process.on('warning', warnings)

@@ -1,9 +1,10 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
+import { run } from '../helpers/child.js'
 import { startCommand, tetralog } from '../helpers/command.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { bearer, eventually, FOLLOW, PLACED } from './servers.js'
+import { bearer, collected, eventually, FOLLOW, PLACED } from './servers.js'
 
 test('serve prints its address and token, and ends with 0 on SIGTERM', async () => {
   const data = join(temporaryFolder(), 'data')
@@ -22,6 +23,45 @@ test('serve prints its address and token, and ends with 0 on SIGTERM', async () 
   expect(await stream.text()).toContain('"fact":"placed"')
   expect(await ended).toMatchObject({ code: 0, stderr: '' })
   expect(await (await openStore(data)).head()).toBe(0)
+})
+
+test('serve can keep its token out of a log', async () => {
+  const words = ['serve', temporaryFolder(), '--create', '--port', '0', '--hide-token']
+  const { process: child } = startCommand(words)
+  onTestFinished(() => void child.kill('SIGKILL'))
+  const got = collected(child.stdout as NodeJS.ReadableStream)
+  expect(await eventually(() => Object.keys(JSON.parse(got())))).toEqual(['url'])
+})
+
+test('a server whose thread ends comes back with its port and token', async () => {
+  const { stdout, stderr } = await run(`
+    const thread = new Promise((resolve) => process.once('worker', resolve))
+    const store = await Store.memory()
+    const { url, token } = await store.serve({ port: 0 })
+    await (await thread).terminate()
+    const ask = () => fetch(url + '/session', { headers: { authorization: 'Bearer ' + token } })
+    let answer
+    while (!(answer = await ask().catch(() => {}))) await new Promise((done) => setTimeout(done, 50))
+    console.log(await answer.text())
+    await store.close()`)
+  expect(JSON.parse(stdout)).toEqual({ right: 'admin' })
+  expect(stderr).toContain('starts again')
+})
+
+test('serve fails when the thread of its server ends again and again', async () => {
+  const source = `
+    const { run } = await import('./dist/src/cli/run.js')
+    let hasListened = false
+    process.on('worker', (thread) => {
+      if (hasListened) thread.terminate()
+      thread.on('message', ({ listening }) => listening && (hasListened = true) && thread.terminate())
+    })
+    const words = ['serve', process.argv[1], '--create', '--port', '0']
+    process.exitCode = await run(words, process, new AbortController())`
+  expect(await run(source, [temporaryFolder()])).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining('TETRALOG_SERVER_STOPPED'),
+  })
 })
 
 test.each([

@@ -23,6 +23,8 @@ import {
 import { loadSync, type MethodDefinition, type ServiceDefinition } from '@grpc/proto-loader'
 import { onTestFinished } from 'vitest'
 import type { Store } from '../../index.js'
+import { AcceptGate } from '../../src/loop/accept-gate.js'
+import { MemoryBudget } from '../../src/loop/memory-budget.js'
 import { LIMITS, type Limits } from '../../src/server/grpc/limits.js'
 import { GrpcService } from '../../src/server/grpc/service.js'
 import { RIGHTS } from '../../src/server/rights.js'
@@ -192,19 +194,24 @@ function bareCall(session: ClientHttp2Session, name: Name, given?: OutgoingHttpH
 }
 
 /** The header `right` says what a caller may do; without it, everything. */
-export async function served(limits?: Partial<Limits>, given?: Store) {
+export async function served(limits?: Partial<Limits & { heldBytes: number }>, given?: Store) {
   const store = given ?? (await memoryStore())
-  const service = new GrpcService(store, { ...LIMITS, ...limits })
+  const service = new GrpcService(store, {
+    limits: { ...LIMITS, ...limits },
+    memory: new MemoryBudget(limits?.heldBytes ?? 2 ** 28),
+    gate: new AcceptGate(),
+  })
+  const connection = { bytesRead: 0, isReused: false }
   const server = createServer()
   /** The server's ends of the calls that are open. */
   const streams = new Set<ServerHttp2Stream>()
+  server.on('connection', (socket) => {
+    Object.defineProperty(connection, 'bytesRead', { get: () => socket.bytesRead })
+  })
   server.on('stream', (stream, headers) => {
     streams.add(stream)
-    service.handle(
-      stream,
-      headers,
-      RIGHTS.find((right) => right === (headers.right ?? 'admin')),
-    )
+    const right = RIGHTS.find((right) => right === (headers.right ?? 'admin'))
+    void service.handle(stream, headers, { right, connection })
     stream.on('close', () => streams.delete(stream))
   })
   await once(server.listen(0, '127.0.0.1'), 'listening')

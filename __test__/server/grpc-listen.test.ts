@@ -32,6 +32,18 @@ test('without a token, both loopbacks take appends, which HTTP shows', async () 
   expect(await (await fetch(`${url}/events/0`)).json()).toMatchObject({ payload: { a: 1 } })
 })
 
+test('another event with the nil UUID is refused, not dropped', async () => {
+  const { call } = clientOf((await serve()).url)
+  const [stream, event_id] = [randomUUID(), '00000000-0000-0000-0000-000000000000']
+  const append = (event_type: string) =>
+    statusOf(call('Append', appending(stream, [{ event_id, event_type }])))
+  expect([await append('a'), await append('a'), await append('b')]).toEqual([
+    'OK',
+    'OK',
+    'INVALID_ARGUMENT',
+  ])
+})
+
 test('tokens give their rights', async () => {
   const tokens = join(temporaryFolder(), 'tokens')
   const [reader, writer] = [randomUUID(), randomUUID()]

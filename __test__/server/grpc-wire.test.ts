@@ -207,7 +207,7 @@ describe('requests', () => {
   })
 
   test('half a request is given up', async () => {
-    const { open } = await served({ transferMs: 20 })
+    const { open } = await served({ sendMs: 20 })
     const { stream, outcome } = open('Append')
     stream.write(anAppend().subarray(0, 9))
     expect((await outcome()).headers['grpc-message']).toContain('has not arrived')

@@ -191,6 +191,59 @@ describe.each([1, 2] as const)('over HTTP/%i', (http) => {
   })
 })
 
+test('a caller that asks for JSON gets lists, and all others get lines', async () => {
+  const { call, store } = await served()
+  const as = (accept: string, path: string) => call(path, { headers: { accept } })
+  expect((await as('application/json', '/events')).json).toEqual([])
+  await store.append([PLACED, { ...PLACED, entity: 'order:2' }])
+  expect((await as('application/json, */*', '/events')).json).toMatchObject([
+    PLACED,
+    { position: 1 },
+  ])
+  expect((await as('application/json', '/facts')).json).toEqual([{ fact: 'placed', events: 2 }])
+  for (const accept of [
+    '*/*',
+    'application/json;q=0',
+    'application/json;q=0.5, application/x-ndjson',
+  ]) {
+    expect(positionsIn((await as(accept, '/events')).text)).toEqual([0, 1])
+  }
+})
+
+test('an id that was never set drops no event', async () => {
+  const { call, store } = await served()
+  const post = async (id: unknown, payload: number) =>
+    (await call('/events', { body: { ...PLACED, id, payload } })).status
+  const nil = '00000000-0000-0000-0000-000000000000'
+  expect([await post(nil, 1), await post(nil, 2)]).toEqual([201, 201])
+  expect([await post(0, 1), await post(0, 1), await post(0, 2)]).toEqual([201, 200, 409])
+  expect(await store.head()).toBe(2)
+})
+
+test('null is a member that is not set, and messages speak of JSON', async () => {
+  const { call } = await served()
+  const unless = [{ match: { fact: 'paid' }, after: null }]
+  for (const body of [
+    { events: [{ ...PLACED, expect: null }], expect: null, unless: null },
+    { events: [PLACED], unless },
+  ]) {
+    expect((await call('/events', { body })).status).toBe(201)
+  }
+  const { detail } = (await call('/events', { body: { ...PLACED, expectedVersion: 0 } })).json
+  expect(detail).toMatch(/you mean 'expect'.*occurredAt/)
+  expect((await call('/session', { body: { token: null } })).json.detail).not.toContain('undefined')
+})
+
+test('a condition in a header is refused, not ignored', async () => {
+  const { call, store } = await served()
+  for (const argument of ['If-Match', 'If-None-Match']) {
+    const { json } = await call('/events', { body: PLACED, headers: { [argument]: '"3"' } })
+    expect(json).toMatchObject({ status: 400, argument })
+  }
+  expect((await call('/events', { headers: { 'if-none-match': '"3"' } })).status).toBe(200)
+  expect(await store.head()).toBe(-1)
+})
+
 describe('an Idempotency-Key', () => {
   const event = { ...PLACED, tags: ['b', 'a'], payload: { total: 30 }, metadata: { by: 'ada' } }
 

@@ -70,6 +70,14 @@ describe.each([1, 2] as const)('over HTTP/%i', (http) => {
     await eventually(async () => expect(await metric('streams')).toBe(0))
   })
 
+  test('a read that a stop cuts does not end like a whole one', async () => {
+    const { open, close, store } = await served({ http, limits: { stopMs: 50 } })
+    await fill(store)
+    const { body } = await open('/events')
+    await close()
+    await expect(text(body)).rejects.toThrow()
+  })
+
   test('a stop ends streams, and closes idle connections', async () => {
     const { open, call, close, raw } = await served({ http, limits: { stopMs: 600_000 } })
     const silent = raw('')
@@ -98,13 +106,9 @@ test('too many connections are told so, and probes still pass', async () => {
   await eventually(async () => expect((await call('/stats')).status).toBe(200))
 })
 
-test('too many requests, and too many bytes of bodies, are refused until there is room', async () => {
-  const { raw, call, metric } = await served({ limits: { requests: 2, allBodyBytes: 100 } })
+test('too many requests are refused until there is room', async () => {
+  const { raw, call, metric } = await served({ limits: { requests: 2 } })
   const first = raw(post(200) + ' '.repeat(90))
-  await eventually(async () => expect(await metric('requests_under_way')).toBe(1))
-  await eventually(async () => {
-    expect((await call('/events', { body: PLACED })).json.detail).toContain('bytes in bodies')
-  })
   await eventually(async () => expect(await metric('requests_under_way')).toBe(1))
   const second = raw(post(200))
   await eventually(async () => expect(await metric('requests_under_way')).toBe(2))

@@ -4,8 +4,15 @@ import { connect as connect2 } from 'node:http2'
 import { get } from 'node:https'
 import { networkInterfaces } from 'node:os'
 import { text } from 'node:stream/consumers'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
+import { dateNow } from '../../src/platform.js'
+import { warningsOf } from '../helpers/warnings.js'
 import { certificate, eventually, isInstalled, PLACED, replaceFile, served } from './servers.js'
+
+vi.mock('../../src/platform.js', async (original) => {
+  const platform = await original<typeof import('../../src/platform.js')>()
+  return { ...platform, dateNow: vi.fn(platform.dateNow) }
+})
 
 const hasIpv6 = Object.values(networkInterfaces()).some((all) =>
   all?.some(({ address }) => address === '::1'),
@@ -48,6 +55,17 @@ test('a request that offers h2c is answered with HTTP/1, each time', async () =>
   }
 })
 
+test('the body of a request that offers h2c may come after its headers', async () => {
+  const { raw, metric } = await served()
+  const line = JSON.stringify(PLACED)
+  const { socket, got } = raw(
+    `POST /events HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: h2c\r\nContent-Length: ${line.length}\r\n\r\n`,
+  )
+  await eventually(async () => expect(await metric('requests_under_way')).toBe(1))
+  socket.write(line)
+  await eventually(() => expect(got()).toMatch(/^HTTP\/1.1 201/))
+})
+
 test.each([
   ['hello\r\n\r\n', 400],
   ['GET /events?entity=a b HTTP/1.1\r\n\r\n', 400],
@@ -85,6 +103,29 @@ describe.skipIf(!isInstalled('openssl'))('TLS, with certificates that openssl ma
     expect(await statusOf(url, old)).toBe(200)
     replaceFile(tls.key, readFileSync(next.key))
     await eventually(async () => expect(await statusOf(url, renewed)).toBe(200))
+  })
+
+  test('does not take a key of another type than the certificate', async () => {
+    const tls = certificate()
+    const { url } = await served({ tls })
+    const warned = once(process, 'warning')
+    replaceFile(tls.key, readFileSync(certificate('ed25519').key))
+    expect((await warned)[0].message).toContain('does not belong')
+    expect(await statusOf(url, readFileSync(tls.cert))).toBe(200)
+  })
+
+  test('warns of a certificate that has expired, at the start or later', async () => {
+    const tls = certificate()
+    const running = await served({ tls })
+    const warned = once(process, 'warning')
+    vi.mocked(dateNow).mockReturnValue(Date.now() + 3 * 86_400_000)
+    try {
+      expect((await warned)[0].message).toContain('expired at')
+      await running.close()
+      expect(await warningsOf('TETRALOG_SERVER_FILE', () => served({ tls }))).toHaveLength(1)
+    } finally {
+      vi.mocked(dateNow).mockReset()
+    }
   })
 
   test('does not start with wrong files', async () => {

@@ -43,11 +43,13 @@ export function tokensFile(): string {
   return replaceFile(join(temporaryFolder(), 'tokens'), `# A comment\n\n${lines.join('')}`)
 }
 
-export function certificate(): { cert: string; key: string } {
+export function certificate(kind = 'ec -pkeyopt ec_paramgen_curve:prime256v1'): {
+  cert: string
+  key: string
+} {
   const folder = temporaryFolder()
   const files = { cert: join(folder, 'cert.pem'), key: join(folder, 'key.pem') }
-  const words =
-    'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2 -subj /CN=localhost -addext subjectAltName=DNS:localhost'
+  const words = `req -x509 -newkey ${kind} -nodes -days 2 -subj /CN=localhost -addext subjectAltName=DNS:localhost`
   execFileSync('openssl', [...words.split(' '), '-out', files.cert, '-keyout', files.key], {
     stdio: 'ignore',
   })

@@ -180,3 +180,15 @@ test('source and id together name an event, before and after a deletion', async 
     deleted: 1,
   })
 })
+
+test('version 0.2 has its own name for the content type, and 1 is 1.0', async () => {
+  const old = { ...EVENT, specversion: '0.2', contenttype: 'application/xml', data: '<a/>' }
+  const event = await imported(old)
+  expect([event.contentType, event.text()]).toEqual(['application/xml', '<a/>'])
+  expect((await imported({ ...EVENT, specversion: '1' })).fact).toBe('placed')
+})
+
+test('the nil UUID is refused as an id', async () => {
+  const id = '00000000-0000-0000-0000-000000000000'
+  await expect(imported({ ...EVENT, id })).rejects.toThrow('nil UUID')
+})

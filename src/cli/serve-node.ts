@@ -1,9 +1,9 @@
 // The part of `serve` for a node: it reads its options, and tells how it is.
-import { readFile } from 'node:fs/promises'
 import { env } from 'node:process'
 import { checkedAddress } from '../arguments/address.js'
 import { clearInterval, setInterval } from '../platform.js'
 import { entriesOf, TOKEN } from '../server/tokens.js'
+import { readTexts } from '../server/watched-files.js'
 import type { Store } from '../store.js'
 import type { ClusterStats, NodeLink, StoreOptions } from '../types.js'
 import { type Options, UsageError, type Values, wholeNumber } from './command.js'
@@ -72,7 +72,7 @@ export async function lackOfLink(
     return `This node has no token for the others: give all the same --node-token or TETRALOG_NODE_TOKEN. ${result}`
   }
   if (tokens === undefined) return undefined
-  const { entries } = entriesOf(await readFile(tokens, 'utf8'))
+  const { entries } = entriesOf((await readTexts([tokens])).join())
   if (entries.get(token) === 'admin') return undefined
   return `${tokens} does not give the nodes' token the right 'admin': add a line for it. ${result}`
 }

@@ -1,12 +1,13 @@
 // A server's side of the link over the network.
 import type { IncomingMessage } from 'node:http'
-import type { Duplex } from 'node:stream'
+import type { Socket } from 'node:net'
 import { type WebSocket, WebSocketServer } from 'ws'
 import { partsOf } from '../event-log.js'
+import type { AcceptGate } from '../loop/accept-gate.js'
 import { clearInterval, setInterval } from '../platform.js'
 import type { Right } from '../server/rights.js'
 import type { Store } from '../store.js'
-import { Channel, NETWORK_MAX_BYTES } from './channel.js'
+import { Channel, NETWORK_MAX_BYTES, type Transport } from './channel.js'
 import { Connections, GREETING_BYTES, type Terms } from './connection.js'
 import { encode, KIND } from './messages.js'
 import { appendSettingsOf } from './shared.js'
@@ -19,6 +20,7 @@ const MOST_SILENT = 2
 /** Takes the clients of `Store.connect()`. */
 export class LinkService {
   readonly #terms: Omit<Terms, 'right'>
+  readonly #gate: AcceptGate
   readonly #connections = new Connections()
   readonly #server = new WebSocketServer({
     noServer: true,
@@ -27,7 +29,8 @@ export class LinkService {
     handleProtocols: (offered) => offered.has(SUBPROTOCOL) && SUBPROTOCOL,
   })
 
-  constructor(store: Store) {
+  constructor(store: Store, gate: AcceptGate) {
+    this.#gate = gate
     const open = partsOf(store, 'serve')
     const settings =
       open.shared === undefined
@@ -36,12 +39,12 @@ export class LinkService {
     this.#terms = { open, settings, maxBytes: NETWORK_MAX_BYTES }
   }
 
-  accept(request: IncomingMessage, socket: Duplex, head: Buffer, right: Right): void {
+  accept(request: IncomingMessage, socket: Socket, head: Buffer, right: Right): void {
     this.#server.handleUpgrade(request, socket, head, (client) => {
-      const channel = new Channel(overWebSocket(client), GREETING_BYTES)
+      const channel = new Channel(behind(this.#gate, overWebSocket(client)), GREETING_BYTES)
       if (client.protocol !== SUBPROTOCOL)
         return client.close(1002, `the subprotocol is ${SUBPROTOCOL}`)
-      endWhenSilent(client, channel)
+      endWhenSilent(client, socket, channel)
       this.#connections.add(channel, { ...this.#terms, right })
     })
   }
@@ -52,19 +55,29 @@ export class LinkService {
   }
 }
 
+function behind(gate: AcceptGate, transport: Transport): Transport {
+  return {
+    ...transport,
+    listen: (onBytes, onEnd) =>
+      transport.listen(
+        (bytes) => gate.run(() => onBytes(bytes)),
+        () => gate.run(onEnd),
+      ),
+  }
+}
+
 /** Ends the connection of a client that has vanished. The pings also keep proxies from ending one that is idle. */
-function endWhenSilent(client: WebSocket, channel: Channel): void {
+function endWhenSilent(client: WebSocket, socket: Socket, channel: Channel): void {
   let silent = 0
+  let bytesRead = socket.bytesRead
   const timer = setInterval(() => {
-    silent = channel.hasHeard ? 0 : silent + 1
-    channel.hasHeard = false
+    // Bytes count, not messages: on a slow line a frame takes long.
+    silent = socket.bytesRead > bytesRead ? 0 : silent + 1
+    bytesRead = socket.bytesRead
     if (silent > MOST_SILENT) return channel.destroy()
     client.ping()
     // The status goes with it, so that the appends of an idle client name a recent position.
     if (channel.maxBytes > GREETING_BYTES) channel.send(encode(KIND.pong, 0, null))
   }, PING_MS).unref()
-  client.on('pong', () => {
-    channel.hasHeard = true
-  })
   client.on('close', () => clearInterval(timer))
 }

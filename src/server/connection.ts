@@ -20,6 +20,7 @@ export class Connection {
   #timer: NodeJS.Timeout | undefined
   #readWhenIdle = 0
   #isLeaving = false
+  #begunCalls = 0
 
   constructor(raw: Socket, limits: Limits, isSurplus: boolean) {
     this.#raw = raw
@@ -37,6 +38,15 @@ export class Connection {
     return this.#calls.size > 0
   }
 
+  get bytesRead(): number {
+    return this.#raw.bytesRead
+  }
+
+  /** Whether it has had a call before the newest one. */
+  get isReused(): boolean {
+    return this.#begunCalls > 1
+  }
+
   /** Counts a call. Gives the function that ends it. `onEnd` is called once, at the latest when the connection closes. */
   begin(onEnd: () => void): () => void {
     const end = (): void => {
@@ -48,17 +58,21 @@ export class Connection {
     }
     clearTimeout(this.#timer)
     this.#calls.add(end)
+    this.#begunCalls++
     return end
   }
 
   /** Closes it when its calls have ended. */
   leave(): void {
+    if (this.#isLeaving) return
     this.#isLeaving = true
     this.http2?.close()
     if (!this.isBusy) this.#part()
   }
 
   cut(): void {
+    // After an orderly end, some clients take half a response for a whole one.
+    if (this.isBusy && !this.#raw.destroyed) this.#raw.resetAndDestroy()
     this.http2?.destroy()
     this.http1?.destroy()
     this.#raw.destroy()

@@ -8,23 +8,29 @@ import {
 } from 'node:http2'
 import type { Socket } from 'node:net'
 import { LinkService } from '../link/link-service.js'
+import type { AcceptGate } from '../loop/accept-gate.js'
+import { MemoryBudget } from '../loop/memory-budget.js'
 import { now } from '../platform.js'
 import type { Store } from '../store.js'
 import type { Access, Asking, Caller } from './access.js'
 import type { Connection } from './connection.js'
+import { CALLS } from './grpc/calls.js'
+import { LIMITS as GRPC_LIMITS } from './grpc/limits.js'
 import { GrpcService } from './grpc/service.js'
 import { Exchange } from './http/exchange.js'
 import { Followers } from './http/followers.js'
 import { Metrics } from './http/metrics.js'
-import { readParameters } from './http/parameters.js'
+import { readParameters, refusePreconditions } from './http/parameters.js'
 import { Refusal, refusalOf, refuseSocket, stopping, tooMany } from './http/problem.js'
-import type { Route, Shared } from './http/route.js'
+import type { Load, Route, Shared } from './http/route.js'
 import { findRoute, LINK } from './http/routes.js'
 import type { Limits } from './limits.js'
 import type { Answerer } from './port.js'
 import { demand, RIGHTS, type Right } from './rights.js'
 
 const GRPC_UNAVAILABLE = 14
+
+const ignore = (): void => {}
 
 /** A call under way that has a right. */
 interface Granted {
@@ -37,20 +43,38 @@ export class Dispatcher implements Answerer {
   readonly #shared: Shared
   readonly #grpc: GrpcService
   readonly #link: LinkService
+  readonly #gate: AcceptGate
   readonly #granted = new Set<Granted>()
   readonly #stop = new AbortController()
 
-  constructor(store: Store, access: Access, limits: Limits, connections: () => number) {
-    this.#grpc = new GrpcService(store)
-    this.#link = new LinkService(store)
-    const load = { requests: 0, streams: 0, bodyBytes: 0 }
+  constructor(
+    store: Store,
+    access: Access,
+    limits: Limits,
+    gate: AcceptGate,
+    connections: () => number,
+  ) {
+    const memory = new MemoryBudget(limits.allBodyBytes)
+    this.#gate = gate
+    this.#grpc = new GrpcService(store, { limits: GRPC_LIMITS, memory, gate })
+    this.#link = new LinkService(store, gate)
+    const load = { requests: 0, streams: 0, anonymous: 0 }
     const metrics = new Metrics(load, connections)
     const { signal: stopping } = this.#stop
-    this.#shared = { store, access, limits, load, metrics, stopping, followers: new Followers() }
+    this.#shared = {
+      store,
+      access,
+      limits,
+      load,
+      memory,
+      metrics,
+      stopping,
+      followers: new Followers(),
+    }
   }
 
   request(connection: Connection, request: IncomingMessage, response: ServerResponse): void {
-    void this.#answer(connection, new Exchange(request, response, this.#shared))
+    void this.#answer(connection, new Exchange(request, response, connection, this.#shared))
   }
 
   stream(
@@ -64,7 +88,12 @@ export class Dispatcher implements Answerer {
       return
     }
     const request = new Http2ServerRequest(stream, headers, {}, rawHeaders)
-    const exchange = new Exchange(request, new Http2ServerResponse(stream), this.#shared)
+    const exchange = new Exchange(
+      request,
+      new Http2ServerResponse(stream),
+      connection,
+      this.#shared,
+    )
     void this.#answer(connection, exchange)
   }
 
@@ -132,9 +161,12 @@ export class Dispatcher implements Answerer {
         const pool = isStream ? 'streams' : 'requests'
         const held = route.right === null ? undefined : right
         release = this.#admit(connection, pool, exchange, held, () => exchange.cut())
+        if (this.#gate.isClosed && connection.isReused) await this.#gate.opened()
       }
+      refusePreconditions(route, exchange.headers)
       const parameters = readParameters(route, inPath, search)
-      await route.answer({ ...shared, exchange, right, path, parameters })
+      if (!exchange.isAbandoned)
+        await route.answer({ ...shared, exchange, right, path, parameters })
     } catch (error) {
       if (!exchange.isAbandoned) exchange.refuse(refusalOf(error, exchange.method))
     }
@@ -148,9 +180,10 @@ export class Dispatcher implements Answerer {
     const { right } = this.#shared.access.callerOf(asking)
     try {
       const cut = (): void => void stream.destroy(new Error('The token was taken back.'))
-      const release = this.#admit(connection, 'streams', asking, right, cut)
-      stream.once('close', connection.begin(release))
-      this.#grpc.handle(stream, headers, right)
+      const held = CALLS.get(headers[':path'] ?? '')?.needs === 'nothing' ? undefined : right
+      const release = this.#admit(connection, 'streams', asking, held, cut)
+      stream.once('close', connection.begin(ignore))
+      void this.#grpc.handle(stream, headers, { right, connection }).then(release)
     } catch (error) {
       if (stream.destroyed || stream.headersSent) return void stream.destroy()
       const refusal = {
@@ -168,17 +201,21 @@ export class Dispatcher implements Answerer {
   /** Gives a call its place within the limits, or throws. Gives the function that frees the place. */
   #admit(
     connection: Connection,
-    pool: 'requests' | 'streams',
+    kind: 'requests' | 'streams',
     asking: Asking,
     right: Right | undefined,
     cut: () => void,
   ): () => void {
     const { limits, load, metrics } = this.#shared
     if (this.#stop.signal.aborted) throw stopping()
+    const pool: keyof Load = right === undefined ? 'anonymous' : kind
     const full = connection.isSurplus ? 'connections' : load[pool] >= limits[pool] && pool
     if (full) {
       metrics.refused(full)
-      throw tooMany(`${limits[full]} ${full}`, limits[full])
+      throw tooMany(
+        `${limits[full]} ${full === 'anonymous' ? 'anonymous calls' : full}`,
+        limits[full],
+      )
     }
     load[pool]++
     const granted = right && { asking, right, cut }

@@ -10,16 +10,21 @@ export const LIMITS = {
   requests: 2048,
   /** Followers of the log, links, and calls of gRPC. */
   streams: 8192,
+  /** Calls that need no right or have none. They have their own limit, so that strangers cannot use up the others. */
+  anonymous: 1024,
   headerBytes: 16 * KIB,
   /** Room for a payload of 16 MiB in base64. */
   bodyBytes: 32 * MIB,
-  /** The bodies of all requests under way. */
+  /** Large requests of all protocols, and large answers of gRPC, together. */
   allBodyBytes: 256 * MIB,
+  /** What a caller may send over HTTP/2 in one round trip, on a stream and on its connection. */
+  streamWindowBytes: 4 * MIB,
+  connectionWindowBytes: 16 * MIB,
   /** Time for a new connection to bring its first request. */
   firstRequestMs: 10_000,
   /** Longer than the minute for which proxies keep a connection, so that they are the ones who close it. */
   idleMs: 65_000,
-  /** A body has to grow by `sendBytes` within each `sendMs`. */
+  /** While a request arrives, its connection has to bring `sendBytes` within each `sendMs`. */
   sendMs: 20_000,
   sendBytes: 16 * KIB,
   /** Time for which a reader may take nothing. */

@@ -1,6 +1,7 @@
 // A server for a store: puts its parts together, and takes them apart.
 import { isIPv6 } from 'node:net'
 import type { ServeSettings } from '../arguments/serve-options.js'
+import { AcceptGate } from '../loop/accept-gate.js'
 import type { Store } from '../store.js'
 import type { Serving } from '../types/serving.js'
 import { Access } from './access.js'
@@ -8,17 +9,25 @@ import { tlsServer } from './certificates.js'
 import { Dispatcher } from './dispatcher.js'
 import { LIMITS, type Limits } from './limits.js'
 import { Port } from './port.js'
-import { Tokens } from './tokens.js'
+import { newToken, Tokens } from './tokens.js'
 
-/** Serves a store until `close()`, which leaves the store open. Only the command gives `nodeToken`, and only tests `limits`. */
+export interface ListenSettings extends ServeSettings {
+  /** The token for `admin` that the server has without a file. Default: a new one. */
+  readonly ownToken?: string | undefined
+  /** Only the command has one. */
+  readonly nodeToken?: string | undefined
+}
+
+/** Serves a store until `close()`, which leaves the store open. Only tests pass `limits`. */
 export async function listen(
   store: Store,
-  settings: ServeSettings & { readonly nodeToken?: string | undefined },
+  settings: ListenSettings,
   limits: Limits = LIMITS,
 ): Promise<Serving> {
-  const tokens = new Tokens(settings.nodeToken)
+  const tokens = new Tokens(settings.ownToken ?? newToken(), settings.nodeToken)
   const access = new Access(tokens, settings, store.id)
-  const dispatcher = new Dispatcher(store, access, limits, () => port?.connections ?? 0)
+  const gate = new AcceptGate()
+  const dispatcher = new Dispatcher(store, access, limits, gate, () => port?.connections ?? 0)
   const watches: (() => void)[] = []
   let port: Port | undefined
   let closing: Promise<void> | undefined
@@ -34,7 +43,7 @@ export async function listen(
     }
     const tls = settings.tls && (await tlsServer(settings.tls, limits.lookMs))
     if (tls !== undefined) watches.push(tls.stop)
-    port = new Port(dispatcher, limits, tls?.server)
+    port = new Port(dispatcher, limits, gate, tls?.server)
     const url = urlOf(settings, await port.listen(settings.host, settings.port))
     return { url, token: tokens.own, close }
   } catch (error) {

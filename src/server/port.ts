@@ -10,9 +10,11 @@ import {
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net'
 import type { TLSSocket, Server as TlsServer } from 'node:tls'
 import { invalidArgument } from '../engine/errors.js'
+import type { AcceptGate } from '../loop/accept-gate.js'
 import { clearTimeout, setTimeout } from '../platform.js'
 import { Connection } from './connection.js'
 import { Refusal, refuseSocket } from './http/problem.js'
+import { RESET_OPTIONS, resetWatcher } from './http2-resets.js'
 import type { Limits } from './limits.js'
 import { warn } from './watched-files.js'
 
@@ -37,6 +39,7 @@ const ignore = (): void => {}
 
 export class Port {
   readonly #limits: Limits
+  readonly #gate: AcceptGate
   readonly #tls: TlsServer | undefined
   readonly #listeners: Server[] = []
   /** By their addresses, which are all that a socket has in common with the one of TLS above it. */
@@ -47,8 +50,9 @@ export class Port {
   #surplus = 0
   #onEmpty = ignore
 
-  constructor(answerer: Answerer, limits: Limits, tls: TlsServer | undefined) {
+  constructor(answerer: Answerer, limits: Limits, gate: AcceptGate, tls: TlsServer | undefined) {
     this.#limits = limits
+    this.#gate = gate
     this.#tls = tls
     tls?.on('secureConnection', (socket: TLSSocket) => {
       const connection = this.#connections.get(addressesOf(socket))
@@ -60,14 +64,23 @@ export class Port {
     const of = (socket: object): Connection => this.#ofSocket.get(socket) as Connection
     const answer = (request: IncomingMessage, response: ServerResponse): void =>
       answerer.request(of(request.socket), request, response)
-    this.#http1 = createHttp1({ maxHeaderSize: limits.headerBytes, requireHostHeader: false })
+    const http1Options = {
+      maxHeaderSize: limits.headerBytes,
+      requireHostHeader: false,
+      // The server times requests by their progress.
+      requestTimeout: 0,
+      headersTimeout: 0,
+      // Newer versions of Node.js parse the body of an upgrade themselves, so it could not be read again below.
+      shouldUpgradeCallback: isWebSocket,
+    }
+    this.#http1 = createHttp1(http1Options)
     this.#http1.keepAliveTimeout = limits.idleMs
     this.#http1.on('request', answer).on('checkContinue', answer).on('checkExpectation', answer)
     this.#http1.on('upgrade', (request: IncomingMessage, socket: Socket, head: Buffer) => {
-      const connection = of(socket)
+      const connection = of(request.socket)
       // An answer that is under way would run into the new protocol.
       if (connection.isBusy) connection.cut()
-      else if (request.headers.upgrade?.toLowerCase() === 'websocket') {
+      else if (isWebSocket(request)) {
         answerer.webSocket(connection, request, socket, head)
       } else {
         // Java and curl offer HTTP/2 in this way. The request is read again without the offer.
@@ -85,16 +98,21 @@ export class Port {
         // More than the limits, so that a caller is refused with a reason, and does not wait in its own queue.
         maxConcurrentStreams: limits.streams + limits.requests + 100,
         maxHeaderListSize: limits.headerBytes,
+        initialWindowSize: limits.streamWindowBytes,
       },
       // In MB. What waits for slow readers counts, and with the default of 10 they would lock out new streams.
       maxSessionMemory: 1024,
+      ...RESET_OPTIONS,
     })
     this.#http2.on('session', (session: ServerHttp2Session) => {
       const connection = this.#connections.get(addressesOf(session.socket))
       if (connection === undefined) return session.destroy()
       connection.http2 = session
+      session.setLocalWindowSize(limits.connectionWindowBytes)
+      const watchResets = resetWatcher(() => connection.leave())
       session.on('stream', (stream, headers, _: number, rawHeaders: string[] = []) => {
         stream.on('error', ignore)
+        watchResets?.(stream)
         answerer.stream(connection, stream, headers, rawHeaders)
       })
     })
@@ -146,6 +164,7 @@ export class Port {
 
   #accept(socket: Socket): void {
     socket.on('error', ignore)
+    this.#gate.accepted()
     const isSurplus = this.#connections.size - this.#surplus >= this.#limits.connections
     const isTooMany = isSurplus && this.#surplus >= this.#limits.refusedConnections
     const addresses = addressesOf(socket)
@@ -191,6 +210,11 @@ export class Port {
 
 function addressesOf({ localAddress, remoteAddress, remotePort }: Socket): string {
   return `${localAddress} ${remoteAddress} ${remotePort}`
+}
+
+function isWebSocket({ headers }: IncomingMessage): boolean {
+  const hasBody = Number(headers['content-length']) > 0 || 'transfer-encoding' in headers
+  return headers.upgrade?.toLowerCase() === 'websocket' && !hasBody
 }
 
 function mayBeHttp2(bytes: Buffer): boolean {

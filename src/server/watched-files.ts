@@ -3,6 +3,7 @@
 import { readFile } from 'node:fs/promises'
 import { fromSystem } from '../engine/errors.js'
 import { clearTimeout, emitWarning, setTimeout } from '../platform.js'
+import { decodeFile } from '../transfer/text.js'
 
 export function warn(code: string, message: string): void {
   emitWarning(message, { type: 'TetralogWarning', code })
@@ -10,7 +11,7 @@ export function warn(code: string, message: string): void {
 
 export function readTexts(paths: readonly string[]): Promise<string[]> {
   const read = (path: string): Promise<string> =>
-    readFile(path, 'utf8').catch((error: unknown) => {
+    readFile(path).then(decodeFile, (error: unknown) => {
       throw fromSystem(path, error)
     })
   return Promise.all(paths.map(read))

@@ -10,7 +10,7 @@ import { storedFields } from '../read/event.js'
 import type { Bytes, NewEvent, RecordedEvent } from '../types.js'
 import { JsonText } from '../values/json.js'
 import { kindOf } from '../values/payload.js'
-import { uuidFrom } from '../values/uuid.js'
+import { NIL_UUID, uuidFrom } from '../values/uuid.js'
 import {
   base64Of,
   bytesOfBase64,
@@ -61,6 +61,12 @@ const OTHER_FORMS: readonly { sign: string; names: Readonly<Record<string, strin
   // Amazon EventBridge
   { sign: 'detail-type', names: { 'detail-type': 'type', detail: 'data' } },
 ]
+
+/** CloudEvents 0.2 differs from later versions in this name. */
+const OLD_CONTENT_TYPE: Readonly<Record<string, string>> = { contenttype: 'datacontenttype' }
+
+const hasOldContentType = ({ specversion, datacontenttype }: Attributes): boolean =>
+  /^0\.[12]/.test(String(specversion)) && datacontenttype === undefined
 
 /** A URI, or one without its beginning: no colon stands before the first slash, unless a scheme ends there. */
 const REFERENCE =
@@ -128,8 +134,10 @@ export function isCloudEvent(object: object): boolean {
 export const cloudEventReader = () => readCloudEvent
 
 function readCloudEvent(value: object, json: string): Incoming {
-  const names = OTHER_FORMS.find(({ sign }) => sign in value && !('specversion' in value))?.names
-  if (names === undefined && !('specversion' in value)) throw noCloudEvent(value)
+  const form = OTHER_FORMS.find(({ sign }) => sign in value && !('specversion' in value))
+  if (form === undefined && !('specversion' in value)) throw noCloudEvent(value)
+  const names =
+    form?.names ?? (hasOldContentType(value as Attributes) ? OLD_CONTENT_TYPE : undefined)
   const given: Attributes = Object.fromEntries(
     Object.entries(value).map(([name, attribute]) => [names?.[name] ?? name, attribute]),
   )
@@ -149,14 +157,18 @@ function readCloudEvent(value: object, json: string): Incoming {
     return text(attribute)
   }) as [string, string, string]
   const version = text('specversion')
-  if (names === undefined && !/^(?:0\.[123]|1\.\d+)(?:$|\W)/.test(version)) {
+  if (form === undefined && !/^(?:0\.[123]|1(?:\.\d+)?)(?:$|\W)/.test(version)) {
     throw new Mistake(
-      `specversion is '${version}', but only versions up to 1 are known`,
+      `specversion is '${version}', but only the versions 0.1 to 0.3 and 1.x are known`,
       'specversion',
     )
   }
   const subject = text('subject')
   const sequence = CHECKPOINT.test(String(given.sequence)) ? String(given.sequence) : undefined
+  if (id === NIL_UUID && sequence === undefined) {
+    const problem = 'is the nil UUID, so other events would count as this one: give each its own'
+    throw new Mistake(`${nameOf('id')} ${problem}`, nameOf('id'))
+  }
   const own: Attributes = sequence === undefined ? {} : given
   const scope = String(own.scope ?? source)
   const data = memberTexts(json, [nameOf('data')]).get(nameOf('data'))

@@ -3,7 +3,7 @@ import { isUint8 } from '../arguments/bytes.js'
 import { describe, isRecord } from '../arguments/describe.js'
 import { stringifyJson } from '../platform.js'
 import type { Bytes } from '../types.js'
-import { uuidFrom } from '../values/uuid.js'
+import { NIL_UUID, uuidFrom } from '../values/uuid.js'
 import { base64Of, type Incoming, uuidOf } from './format.js'
 import { Mistake } from './json-text.js'
 import { Repeats } from './repeats.js'
@@ -11,6 +11,7 @@ import { Repeats } from './repeats.js'
 /** What an event says, as JSON has it. */
 interface Content {
   readonly id?: unknown
+  readonly link?: unknown
   readonly entity?: unknown
   readonly fact?: unknown
   readonly scope?: unknown
@@ -32,7 +33,7 @@ export function contentIds(): (
   let place = -1
   return (content, clock) => {
     const own = ++place
-    if (content.id != null) return { id: givenId(content.id) }
+    if (hasId(content)) return { id: givenId(content.id) }
     const { entity, fact, scope, tags, contentType, payload, metadata } = content
     const time = clock === undefined ? '' : Buffer.from(clock).toString('hex')
     // The order of members and the form of the time make no difference.
@@ -71,8 +72,13 @@ function textOf(content: readonly unknown[], isSorted = false): string {
   }
 }
 
+/** Whether an event has an id. Go and C# send the nil UUID for one that is not set; in an export it is a stored id. */
+export function hasId({ id, link }: Content): boolean {
+  return id != null && (link != null || typeof id !== 'string' || uuidOf(id) !== NIL_UUID)
+}
+
 /** Gives the UUID that an id is, or one that is made of it. */
-function givenId(id: unknown): string {
+export function givenId(id: unknown): string {
   const text = Number.isSafeInteger(id) ? String(id) : id
   if (typeof text === 'string' && text !== '') return uuidOf(text) ?? uuidFrom(text)
   const advice = typeof id === 'number' ? ': write it in quotes' : ''

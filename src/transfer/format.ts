@@ -4,9 +4,9 @@ import { isUtf8 } from 'node:buffer'
 import { clockBytes, clockOfNs, isDateValue, MAX_NS } from '../arguments/clock.js'
 import { describe } from '../arguments/describe.js'
 import { readTime, type TextTime } from '../arguments/time.js'
-import { parseJson } from '../platform.js'
 import type { Bytes, NewEvent, RecordedEvent } from '../types.js'
 import { uuidFrom } from '../values/uuid.js'
+import { isJson } from './json-scanner.js'
 import { inOneLine, Mistake } from './json-text.js'
 
 export interface Format {
@@ -38,14 +38,7 @@ export function ofExport(checkpoint: string, { fact }: NewEvent): Partial<Incomi
 
 /** Gives stored JSON in one line; undefined if the bytes are no JSON. */
 export function jsonLine(bytes: Bytes): string | undefined {
-  if (!isUtf8(bytes)) return undefined
-  const text = textOf(bytes)
-  try {
-    parseJson(text)
-  } catch {
-    return undefined
-  }
-  return inOneLine(text)
+  return isUtf8(bytes) && isJson(bufferOf(bytes)) ? inOneLine(textOf(bytes)) : undefined
 }
 
 export function textOf(bytes: Bytes): string {
@@ -60,12 +53,17 @@ function bufferOf(bytes: Bytes): Buffer {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 }
 
+const BASE64 = /^[\w+/\r\n-]*(?:=[\r\n]*){0,2}$/
+
 /** Reads the base64 of a member, in each of its forms. Node.js would skip characters that do not belong there. */
 export function bytesOfBase64(value: unknown, member: string): Bytes {
-  const text =
-    typeof value === 'string' ? value.replaceAll(/[\r\n]/g, '').replace(/={1,2}$/, '') : '*'
-  if (text.length % 4 !== 1 && /^[\w+/-]*$/.test(text)) {
-    return Uint8Array.from(Buffer.from(text, 'base64'))
+  if (typeof value === 'string' && BASE64.test(value)) {
+    let digits = 0
+    for (let at = 0; at < value.length; at++) {
+      const unit = value.charCodeAt(at)
+      if (unit > 0x20 && unit !== 0x3d) digits++
+    }
+    if (digits % 4 !== 1) return new Uint8Array(Buffer.from(value, 'base64'))
   }
   throw new Mistake(`${member} must be bytes in base64`, member.split('.')[0])
 }

@@ -16,7 +16,8 @@ import type { Transferred } from '../types.js'
 import type { Incoming } from './format.js'
 import { FORMATS } from './formats.js'
 import { Importer } from './importer.js'
-import { findMistake, Mistake } from './json-text.js'
+import { findMistake } from './json-scanner.js'
+import { Mistake } from './json-text.js'
 import { lineReader, writeLine } from './ndjson.js'
 import { Misplaced, Piece } from './pieces.js'
 import { ProgressReport } from './progress.js'
@@ -130,7 +131,7 @@ function readPiece(
   try {
     value = parseJson(json)
   } catch {
-    throw findMistake(json)
+    throw findMistake(bytes)
   }
   if (isRecord(value)) return read(value, json)
   throw new Mistake(`an event must be an object, not ${describe(value)}`)

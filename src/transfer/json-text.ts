@@ -1,10 +1,10 @@
 // JSON as text. Payloads and metadata go from a file to the store and back as they are written, because numbers with
 // many digits would not survive JSON.parse().
-import { parseJson, stringifyJson } from '../platform.js'
+import { parseJson } from '../platform.js'
 
 const QUOTE = 0x22
 const BACKSLASH = 0x5c
-const MAX_DEPTH = 1000
+export const MAX_DEPTH = 1000
 
 /** A mistake in the text of an event. */
 export class Mistake extends Error {
@@ -19,15 +19,21 @@ export class Mistake extends Error {
 
 /** Puts JSON in one line. It keeps its spaces, unless it has line breaks. */
 export function inOneLine(json: string): string {
-  if (!/[\r\n]/.test(json)) return json
-  let line = ''
-  let at = 0
-  for (let quote = json.indexOf('"'); quote >= 0; quote = json.indexOf('"', at)) {
-    const end = endOfString(json, quote)
-    line += json.slice(at, quote).replaceAll(/\s/g, '') + json.slice(quote, end)
-    at = end
+  return json.includes('\n') || json.includes('\r') ? withoutSpaces(json) : json
+}
+
+export function withoutSpaces(json: string): string {
+  const bytes = Buffer.from(json)
+  let length = 0
+  let isString = false
+  for (let at = 0; at < bytes.length; at++) {
+    const byte = bytes[at] as number
+    if (byte <= 0x20 && !isString) continue
+    bytes[length++] = byte
+    if (byte === QUOTE) isString = !isString
+    else if (byte === BACKSLASH) bytes[length++] = bytes[++at] as number
   }
-  return line + json.slice(at).replaceAll(/\s/g, '')
+  return bytes.toString('utf8', 0, length)
 }
 
 /** Gives the texts of some members of an object, from JSON that JSON.parse() has accepted. */
@@ -110,119 +116,6 @@ function endOfValue(json: string, start: number): number {
   }
 }
 
-const SPACES = /[\t\n\r ]*/y
-// Characters of a string that stand for themselves, and the others.
-const PLAIN = /[ !#-[\]-\uffff]*/y
-const ESCAPE = /\\(?:["\\/bfnrt]|u[\da-fA-F]{4})/y
-// A sign, or a value that is no string.
-const TOKEN =
-  /[{}[\],:]|(?:-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null)(?![\w.+-])/y
-
-/** Reads a text that is no JSON up to the place where that shows. JSON.parse() does not always tell it. */
-class Reader {
-  readonly #json: string
-  #at = 0
-
-  constructor(json: string) {
-    this.#json = json
-  }
-
-  /** Passes over what matches here, and gives it. */
-  #match(pattern: RegExp): string | undefined {
-    pattern.lastIndex = this.#at
-    const found = pattern.exec(this.#json)?.[0]
-    this.#at += found?.length ?? 0
-    return found
-  }
-
-  /** Takes the next token, of a string only its quote. Throws if there is none, or not one of those that may stand here. */
-  #take(expected: string, isRight: (token: string) => boolean): string {
-    const before = this.#at
-    this.#match(SPACES)
-    const start = this.#at
-    const isString = this.#json[start] === '"'
-    const token = isString ? '"' : this.#match(TOKEN)
-    if (token !== undefined && isRight(token)) {
-      if (isString) this.#string()
-      return token
-    }
-    // A text ends before the line break that follows it.
-    const isEnd = start === this.#json.length
-    throw new Mistake(
-      `${this.#whatIsAt(start)} where ${expected} must stand`,
-      isEnd ? before : start,
-    )
-  }
-
-  #whatIsAt(start: number): string {
-    const found = /^(?:[\w.+-]{1,20}|.)/su.exec(this.#json.slice(start, start + 20))?.[0]
-    if (found === undefined) return 'the text ends'
-    if (!/^[\p{Z}\p{C}]$/u.test(found)) return `there is ${stringifyJson(found)}`
-    const code = (found.codePointAt(0) as number).toString(16).toUpperCase().padStart(4, '0')
-    return `there is the character U+${code}, which nobody sees,`
-  }
-
-  #string(): void {
-    const start = this.#at++
-    do this.#match(PLAIN)
-    while (this.#match(ESCAPE) !== undefined)
-    const found = this.#json[this.#at]
-    if (found === '"') this.#at++
-    else if (found === undefined) {
-      throw new Mistake('the text ends within the quotes that begin here', start)
-    } else {
-      const message =
-        found === '\\'
-          ? 'a backslash within quotes must be written twice'
-          : `there is ${stringifyJson(found)} within quotes, which must be written as an escape`
-      throw new Mistake(message, this.#at)
-    }
-  }
-
-  value(depth: number): void {
-    if (depth > MAX_DEPTH) throw tooDeep(this.#at)
-    const token = this.#take('a value', (token) => !'}]:,'.includes(token))
-    if (token === '{') this.#members('}', depth, () => this.#name())
-    if (token === '[') this.#members(']', depth, () => {})
-  }
-
-  #name(): void {
-    this.#take('a name in double quotes', (token) => token.startsWith('"'))
-    this.#take("':'", (token) => token === ':')
-  }
-
-  #members(end: string, depth: number, readName: () => void): void {
-    this.#match(SPACES)
-    if (this.#json[this.#at] === end) {
-      this.#at++
-      return
-    }
-    const isNext = (token: string): boolean => token === ',' || token === end
-    do {
-      readName()
-      this.value(depth + 1)
-    } while (this.#take(`',' or '${end}'`, isNext) === ',')
-  }
-
-  end(): void {
-    this.#match(SPACES)
-    if (this.#at < this.#json.length) this.#take('nothing more', () => false)
-  }
-}
-
-/** Finds the first mistake in a text that JSON.parse() has refused. */
-export function findMistake(json: string): Mistake {
-  const reader = new Reader(json)
-  try {
-    reader.value(0)
-    reader.end()
-  } catch (error) {
-    if (error instanceof Mistake) return error
-    throw error
-  }
-  return new Mistake('this is no JSON')
-}
-
-function tooDeep(offset: number): Mistake {
+export function tooDeep(offset: number): Mistake {
   return new Mistake(`a value is nested more than ${MAX_DEPTH} levels deep`, offset)
 }

@@ -50,7 +50,7 @@ const GIVEN = [
 ]
 /** Members that say what an object with the one member `base64` is, where that is not the usual thing. */
 const MARKS = ['payloadIs', 'metadataIs']
-const KNOWN = [...KEPT, ...GIVEN, ...MARKS]
+const OTHERS = [...GIVEN, ...MARKS]
 
 /** Finds JSON that may be an object with a member `base64`, also if its name is written with escapes. */
 const LOOKS_LIKE_BYTES = /^\s*\{\s*"(?:base64"|[^"]*\\)/
@@ -98,25 +98,9 @@ export function lineReader(): (value: object, json?: string) => Incoming {
   const identify = contentIds()
   return (value, json) => {
     const line = value as Line
-    for (const member of Object.keys(line)) if (!KNOWN.includes(member)) throw unknown(line, member)
-    const event: { -readonly [K in keyof NewEvent]: unknown } = {
-      entity: line.entity,
-      fact: line.fact,
-    }
-    if (line.scope != null) event.scope = line.scope
-    if (line.tags != null) event.tags = line.tags
-    if (line.contentType != null && line.contentType !== '') event.contentType = line.contentType
-    const clock = clockOf(line)
-    if (clock !== undefined) event.clock = clock
-    if (json === undefined) {
-      event.payload = line.payload
-      event.metadata = line.metadata
-    } else {
-      const texts = memberTexts(json, ['payload', 'metadata'])
-      const { payload, metadata } = Object.fromEntries(texts)
-      if (payload !== undefined) event.payload = payloadOf(line, payload)
-      if (metadata !== undefined) event.metadata = metadataOf(line, metadata)
-    }
+    refuseUnknownMembers(line, KEPT)
+    const texts = json === undefined ? undefined : memberTexts(json, ['payload', 'metadata'])
+    const event = fieldsOfLine(line, texts)
     const checkpoint = checkpointOf(line)
     const identity = identify(line, event.clock as Bytes | undefined)
     event.id = identity.id
@@ -128,15 +112,46 @@ export function lineReader(): (value: object, json?: string) => Incoming {
   }
 }
 
-function unknown(line: Line, member: string): Mistake {
+type EventFields = { -readonly [K in keyof NewEvent]: unknown }
+
+/** Returns the event of a line, without its id. `texts` has its payload and metadata as they are written. */
+export function fieldsOfLine(
+  line: Line,
+  texts: ReadonlyMap<string, string> | undefined,
+): EventFields {
+  const event: EventFields = { entity: line.entity, fact: line.fact }
+  if (line.scope != null) event.scope = line.scope
+  if (line.tags != null) event.tags = line.tags
+  if (line.contentType != null && line.contentType !== '') event.contentType = line.contentType
+  const clock = clockOf(line)
+  if (clock !== undefined) event.clock = clock
+  if (texts === undefined) {
+    event.payload = line.payload
+    event.metadata = line.metadata
+  } else {
+    const [payload, metadata] = [texts.get('payload'), texts.get('metadata')]
+    if (payload !== undefined) event.payload = payloadOf(line, payload)
+    if (metadata !== undefined) event.metadata = metadataOf(line, metadata)
+  }
+  return event
+}
+
+/** Refuses a member that is neither one of `members`, which the message lists, nor one that only exports have. */
+export function refuseUnknownMembers(line: Line, members: readonly string[]): void {
+  for (const member of Object.keys(line)) {
+    if (!members.includes(member) && !OTHERS.includes(member)) throw unknown(line, member, members)
+  }
+}
+
+function unknown(line: Line, member: string, members: readonly string[]): Mistake {
   if (line.fact === undefined && isCloudEvent(line)) {
     return new Mistake("this is a CloudEvent: import it with the format 'cloudevents'")
   }
   const list = line.entity === undefined && line.fact === undefined ? listWithin(line) : undefined
   if (list !== undefined) return list
-  const meant = suggest(member, KEPT)
+  const meant = suggest(member, members)
   const hint = meant === undefined ? '' : `, perhaps you mean '${meant}'`
-  const known = KEPT.join(', ')
+  const known = members.join(', ')
   return new Mistake(`'${member}' is no member of an event${hint}; there are ${known}`, member)
 }
 

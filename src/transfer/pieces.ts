@@ -42,9 +42,14 @@ export class Piece implements Origin {
   locate({ message, at }: Mistake): Misplaced {
     const text = this.bytes.toString('utf8')
     const before = text.slice(0, typeof at === 'number' ? at : offsetOfMember(text, at))
-    const lines = before.split(/\r\n?|\n/)
-    const column = (lines.at(-1) as string).length + (lines.length === 1 ? this.column : 1)
-    return new Misplaced(message, this.line + lines.length - 1, column)
+    let { line, column } = this
+    for (let offset = 0; offset < before.length; offset++) {
+      const unit = before.charCodeAt(offset)
+      column = unit === LINE_FEED || unit === RETURN ? 1 : column + 1
+      if (unit === RETURN || (unit === LINE_FEED && before.charCodeAt(offset - 1) !== RETURN))
+        line++
+    }
+    return new Misplaced(message, line, column)
   }
 }
 

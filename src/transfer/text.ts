@@ -82,6 +82,11 @@ async function* gunzipped(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer,
   }
 }
 
+/** Returns the text of a small file in UTF-8 or UTF-16, without a byte-order mark. */
+export function decodeFile(bytes: Buffer): string {
+  return new TextDecoder(utf16Of(bytes)).decode(bytes)
+}
+
 /** Tells UTF-16 by its mark, or by a zero beside the first character. */
 function utf16Of([first, second]: Buffer): 'utf-16le' | 'utf-16be' | undefined {
   if ((first === 0xff && second === 0xfe) || (first !== 0 && second === 0)) return 'utf-16le'

@@ -5,6 +5,8 @@ import { describe } from '../arguments/describe.js'
 import { wellFormed } from '../arguments/text.js'
 import { invalidArgument } from '../engine/errors.js'
 
+export const NIL_UUID = '00000000-0000-0000-0000-000000000000'
+
 const DIGITS = Buffer.from('0123456789abcdef')
 const DASH = 45
 const DASHES = [8, 13, 18, 23]

@@ -22,6 +22,7 @@ const OPTIONS = {
   'tls-cert': { type: 'string', value: 'FILE', help: 'the certificate chain, in PEM' },
   'tls-key': { type: 'string', value: 'FILE', help: 'its key' },
   insecure: { type: 'boolean', help: 'serve beyond loopback without TLS, or without tokens' },
+  'hide-token': { type: 'boolean', help: 'do not print the token for admin, as into a log' },
   create: { type: 'boolean', help: 'make the store if there is none' },
   'max-payload-bytes': {
     type: 'string',
@@ -67,13 +68,14 @@ The files are read again when they change. With --journal the store is a node of
     let stopTelling: (() => void) | undefined
     try {
       const settings = { ...serveOptions(options), nodeToken: node.link?.token }
-      const serving = await serveInThread(partsOf(store, 'serve'), settings).catch(
+      const { serving, failure } = await serveInThread(partsOf(store, 'serve'), settings).catch(
         (error: unknown) => {
           throw new Error(problemOf(error), { cause: error })
         },
       )
       try {
-        const { url, token } = serving
+        const { url } = serving
+        const token = values['hide-token'] ? undefined : serving.token
         const { cluster } = await store.stats()
         await terminal.tell(`Serving ${directory} at ${url}`, { url, token, cluster })
         if (terminal.isTable && cluster !== undefined) {
@@ -87,12 +89,13 @@ The files are read again when they change. With --journal the store is a node of
               : `The other nodes reach it at ${own}`,
           )
         }
-        if (terminal.isTable) await terminal.say(`Token for admin, until it stops: ${token}`)
+        if (terminal.isTable && token)
+          await terminal.say(`Token for admin, until it stops: ${token}`)
         await terminal.flush()
         const lack = node.link && (await lackOfLink(node.link, values.tokens))
         if (lack !== undefined) terminal.note(lack)
         stopTelling = cluster && tellChanges(store, cluster, terminal)
-        if (!signal.aborted) await once(signal, 'abort')
+        if (!signal.aborted) await Promise.race([once(signal, 'abort'), failure])
       } finally {
         stopTelling?.()
         await serving.close()

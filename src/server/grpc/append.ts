@@ -1,10 +1,11 @@
 // The call Append.
 import { isUtf8 } from 'node:buffer'
 import { TetralogError } from '../../engine/errors.js'
-import { parseJson } from '../../platform.js'
 import type { Store } from '../../store.js'
+import { isJson } from '../../transfer/json-scanner.js'
 import type { NewEvent, Receipt } from '../../types.js'
 import { JsonText } from '../../values/json.js'
+import { indexOfUnsetId } from '../repetition.js'
 import type { Exchange } from './exchange.js'
 import { Writer } from './protobuf.js'
 import { appendRequest, type Expected, type ProposedEvent } from './requests.js'
@@ -31,9 +32,10 @@ export async function append(store: Store, request: Buffer, exchange: Exchange):
   refuseSameIds(events)
   const fault = faultOf(events)
   const receipt = await (fault === undefined
-    ? store.append(
+    ? appendEvents(
+        store,
         events.map((event) => newEvent(entity, event)),
-        { expect: expected },
+        expected,
       )
     : earlierReceipt(store, entity, expected, events, fault))
 
@@ -45,6 +47,15 @@ export async function append(store: Store, request: Buffer, exchange: Exchange):
   writer.uint64(4, receipt.lastPosition)
   writer.endMessage(start)
   await exchange.answer(writer.take())
+}
+
+async function appendEvents(store: Store, events: NewEvent[], expect: Expected): Promise<Receipt> {
+  const receipt = await store.append(events, { expect })
+  const unset = receipt.duplicate ? await indexOfUnsetId(store, events, receipt) : -1
+  if (unset < 0) return receipt
+  throw invalid(
+    `events[${unset}].event_id is the nil UUID, like that of another event of the stream: give each its own.`,
+  )
 }
 
 function refuseSameIds(events: readonly ProposedEvent[]): void {
@@ -102,27 +113,16 @@ async function earlierReceipt(
 
 /** Both payload and metadata keep their bytes. What is JSON is marked so, for filters and for other readers. */
 function newEvent(entity: string, { id, type, metadata, payload }: ProposedEvent): NewEvent {
-  const json = jsonIn(metadata)
   return {
     entity,
     id,
     fact: type,
     payload: unlessEmpty(payload),
-    contentType: jsonIn(payload) === undefined ? undefined : 'application/json',
-    metadata: json === undefined ? unlessEmpty(metadata) : new JsonText(json),
+    contentType: hasJson(payload) ? 'application/json' : undefined,
+    metadata: hasJson(metadata) ? new JsonText(metadata.toString()) : unlessEmpty(metadata),
   }
 }
 
 const unlessEmpty = (bytes: Buffer): Buffer | undefined => (bytes.length > 0 ? bytes : undefined)
 
-/** Gives the text of bytes that are JSON. */
-function jsonIn(bytes: Buffer): string | undefined {
-  if (bytes.length === 0 || !isUtf8(bytes)) return undefined
-  const text = bytes.toString()
-  try {
-    parseJson(text)
-    return text
-  } catch {
-    return undefined
-  }
-}
+const hasJson = (bytes: Buffer): boolean => bytes.length > 0 && isUtf8(bytes) && isJson(bytes)

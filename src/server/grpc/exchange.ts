@@ -1,7 +1,10 @@
 // One call on its HTTP/2 stream: a request comes in, messages go out, and a status ends it.
 import { constants, type ServerHttp2Stream } from 'node:http2'
 import { overloaded } from '../../engine/errors.js'
+import type { AcceptGate } from '../../loop/accept-gate.js'
+import { type MemoryBudget, Reservation } from '../../loop/memory-budget.js'
 import { clearTimeout, setImmediate, setTimeout } from '../../platform.js'
+import { watchSender } from '../slow-sender.js'
 import { type Limits, PIECE_BYTES } from './limits.js'
 import { PREFIX_BYTES, Writer } from './protobuf.js'
 import { Refusal, refusalOf, stopping, trailersOf } from './status.js'
@@ -19,35 +22,39 @@ const LONGEST_TIMER_MS = 2 ** 31 - 1
 /** What the calls of a service have in common. */
 export interface Shared {
   readonly limits: Limits
-  heldBytes: number
+  readonly memory: MemoryBudget
+  readonly gate: AcceptGate
   isStopping: boolean
 }
 
 export class Exchange {
   readonly shared: Shared
+  /** Resolves when the stream is closed. */
+  readonly closed: Promise<void>
   readonly #stream: ServerHttp2Stream
+  readonly #reservation: Reservation
   #onStop: (() => void) | undefined
   #isOver = false
   #trailers: Record<string, string> = OK
   #aborter: AbortController | undefined
-  #heldBytes = 0
   #deadline: NodeJS.Timeout | undefined
   /** Runs while it is the caller's turn: to send the request, or to take the answer. */
   #patience: NodeJS.Timeout | undefined
   /** Ends the wait for the request, or for a write. */
   #wake: (() => void) | undefined
 
-  constructor(stream: ServerHttp2Stream, shared: Shared, onClose: () => void) {
+  constructor(stream: ServerHttp2Stream, shared: Shared) {
+    this.#reservation = new Reservation(shared.memory)
     this.#stream = stream
     this.shared = shared
     // A stream that fails is closed too, and nobody is left to tell.
     stream.on('error', () => {})
-    stream.on('close', () => {
-      this.#over()
-      clearTimeout(this.#patience)
-      shared.heldBytes -= this.#heldBytes
-      this.#heldBytes = 0
-      onClose()
+    this.closed = new Promise((resolve) => {
+      stream.on('close', () => {
+        this.#over()
+        clearTimeout(this.#patience)
+        resolve()
+      })
     })
   }
 
@@ -80,27 +87,24 @@ export class Exchange {
 
   /** Says how many bytes the call holds now. Throws if all calls together would hold too many. */
   hold(bytes: number): void {
-    if (bytes <= PIECE_BYTES || bytes <= this.#heldBytes || this.isOver) return
-    const { shared } = this
-    const total = shared.heldBytes + bytes - this.#heldBytes
-    if (total > shared.limits.heldBytes) {
-      const problem = 'Too many large requests and answers are under way: call again after a pause.'
-      throw overloaded(problem, shared.heldBytes)
-    }
-    shared.heldBytes = total
-    this.#heldBytes = bytes
+    if (this.isOver || this.#reservation.growTo(bytes)) return
+    const problem = 'Too many large requests and answers are under way: call again after a pause.'
+    throw overloaded(problem, this.shared.memory.used)
+  }
+
+  /** Returns what it holds to the budget. */
+  release(): void {
+    this.#reservation.release()
   }
 
   /** Gives the one message of the request, or undefined if the call is over before that. */
-  async request(maxBytes: number): Promise<Buffer | undefined> {
+  async request(maxBytes: number, connection: { bytesRead: number }): Promise<Buffer | undefined> {
     if (this.isOver) return undefined
     const stream = this.#stream
     const arriving = new ArrivingMessage(maxBytes)
-    const patienceMs = this.#patienceMs
-    this.#patience = setTimeout(() => {
-      const message = `The request has not arrived within ${patienceMs} ms: send one message, and end the stream.`
-      this.fail(new Refusal('DEADLINE_EXCEEDED', message))
-    }, patienceMs)
+    this.#patience = watchSender(connection, this.shared.limits, (message) =>
+      this.fail(new Refusal('DEADLINE_EXCEEDED', message)),
+    )
     this.#onStop = () => this.fail(stopping())
     await new Promise<void>((resolve) => {
       this.#wake = resolve
@@ -132,6 +136,7 @@ export class Exchange {
         this.#wake = resolve
         this.#stream.write(bytes.subarray(at, at + PIECE_BYTES), () => resolve())
       })
+      if (!this.isOver && !this.shared.isStopping) this.#patience?.refresh()
     }
   }
 
@@ -211,7 +216,7 @@ export class Exchange {
 
   get #patienceMs(): number {
     const { limits, isStopping } = this.shared
-    return isStopping ? limits.stoppingMs : limits.transferMs
+    return isStopping ? limits.stoppingMs : limits.stallMs
   }
 
   #over(): void {

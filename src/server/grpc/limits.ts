@@ -1,8 +1,10 @@
 // What callers may cost the server.
+import { LIMITS as SERVER } from '../limits.js'
+
 const KIB = 1024
 const MIB = 1024 * KIB
 
-/** The most bytes in one write. A call that holds no more than this is never refused for want of memory. */
+/** The most bytes in one write. */
 export const PIECE_BYTES = 64 * KIB
 
 export const LIMITS = {
@@ -11,10 +13,10 @@ export const LIMITS = {
   openRequestBytes: 4 * KIB,
   /** Clients take 4 MiB unless they are told otherwise, and say so themselves. */
   answerBytes: 64 * MIB,
-  /** Large requests and answers of all calls together. */
-  heldBytes: 256 * MIB,
-  /** The time for a request to arrive, and for an answer to be taken. */
-  transferMs: 60_000,
+  sendMs: 60_000,
+  sendBytes: SERVER.sendBytes,
+  /** The time for each piece of an answer to be taken. */
+  stallMs: SERVER.stallMs,
   /** The time for an answer to be taken when the server stops. */
   stoppingMs: 2000,
   /** The time after which a subscriber that takes nothing keeps only its place. */

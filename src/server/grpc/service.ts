@@ -2,13 +2,20 @@
 import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
 import { describe } from '../../arguments/describe.js'
 import { forbidden } from '../../engine/errors.js'
+import { answering } from '../../loop/turn-budget.js'
 import type { Store } from '../../store.js'
 import { demand, type Right } from '../rights.js'
 import { CALLS } from './calls.js'
 import { Exchange, type Shared } from './exchange.js'
 import { httpRefusal, refuseCompression, timeoutOf } from './headers.js'
-import { LIMITS, type Limits } from './limits.js'
+import { PIECE_BYTES } from './limits.js'
 import { Refusal, stopping } from './status.js'
+
+interface Caller {
+  /** Is undefined for a caller that the server does not know. */
+  readonly right: Right | undefined
+  readonly connection: { readonly bytesRead: number; readonly isReused: boolean }
+}
 
 export class GrpcService {
   readonly #store: Store
@@ -17,20 +24,34 @@ export class GrpcService {
   #closing: Promise<void> | undefined
   #onIdle: (() => void) | undefined
 
-  constructor(store: Store, limits: Limits = LIMITS) {
+  constructor(store: Store, shared: Omit<Shared, 'isStopping'>) {
     this.#store = store
-    this.#shared = { limits, heldBytes: 0, isStopping: false }
+    this.#shared = { ...shared, isStopping: false }
   }
 
-  /** Answers a call. It never throws. `right` is undefined for a caller that the server does not know. */
-  handle(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, right: Right | undefined): void {
+  /**
+   * Answers a call. It never rejects. It resolves when the stream is closed and the work is done too, so that a caller
+   * cannot pile up work by cancelling.
+   */
+  async handle(
+    stream: ServerHttp2Stream,
+    headers: IncomingHttpHeaders,
+    caller: Caller,
+  ): Promise<void> {
     if (stream.destroyed) return
-    const exchange = new Exchange(stream, this.#shared, () => {
+    const exchange = new Exchange(stream, this.#shared)
+    this.#open.add(exchange)
+    const closed = exchange.closed.then(() => {
       this.#open.delete(exchange)
       if (this.#open.size === 0) this.#onIdle?.()
     })
-    this.#open.add(exchange)
-    this.#run(exchange, headers, right).catch((error) => exchange.fail(error))
+    try {
+      await this.#run(exchange, headers, caller)
+    } catch (error) {
+      exchange.fail(error)
+    }
+    await closed
+    exchange.release()
   }
 
   /**
@@ -50,7 +71,7 @@ export class GrpcService {
   async #run(
     exchange: Exchange,
     headers: IncomingHttpHeaders,
-    right: Right | undefined,
+    { right, connection }: Caller,
   ): Promise<void> {
     const status = httpRefusal(headers)
     if (status !== undefined) return exchange.refuse(status)
@@ -60,7 +81,7 @@ export class GrpcService {
       const message = `There is no call ${describe(path)}: the services are eventfold.EventStore and grpc.health.v1.Health.`
       throw new Refusal('UNIMPLEMENTED', message)
     }
-    const { limits, isStopping } = this.#shared
+    const { limits, gate, isStopping } = this.#shared
     const { needs, run } = call
     if (needs !== 'nothing') {
       admit(right, needs, path.slice(1))
@@ -69,8 +90,12 @@ export class GrpcService {
     refuseCompression(headers)
     exchange.endAfter(timeoutOf(headers))
     const maxBytes = needs === 'nothing' ? limits.openRequestBytes : limits.requestBytes
-    const request = await exchange.request(maxBytes)
-    if (request !== undefined) await run(this.#store, request, exchange)
+    const request = await exchange.request(maxBytes, connection)
+    if (request === undefined) return
+    if (gate.isClosed && connection.isReused) await gate.opened()
+    // Reading a large request takes long, so each gets a turn of the event loop.
+    if (request.length > PIECE_BYTES && answering.isSpent()) await answering.nextTurn()
+    if (!exchange.isOver) await run(this.#store, request, exchange)
   }
 }
 

@@ -2,16 +2,13 @@
 // repetition is known at any age and in any process, and is compared with the stored events.
 import { appendOnce } from '../../append/once.js'
 import { invalidArgument } from '../../engine/errors.js'
-import { PAYLOAD_KIND } from '../../engine/layouts.js'
 import { partsOf } from '../../event-log.js'
 import { stringifyJson } from '../../platform.js'
-import { storedFields } from '../../read/event.js'
 import type { Store } from '../../store.js'
-import { jsonLine } from '../../transfer/format.js'
-import { inOneLine } from '../../transfer/json-text.js'
-import type { AppendOptions, Bytes, NewEvent, Receipt, RecordedEvent } from '../../types.js'
-import { JsonText } from '../../values/json.js'
+import type { AppendOptions, NewEvent, Receipt } from '../../types.js'
+import { indexOfUnsetId, isRepetition } from '../repetition.js'
 import { readPosted } from './bodies.js'
+import { refuseCostlyConditions } from './conditions.js'
 import { numberOrText } from './parameters.js'
 import { Refusal } from './problem.js'
 import type { Call } from './route.js'
@@ -26,10 +23,12 @@ export async function appendEvents({ store, exchange, parameters, metrics }: Cal
   if (inQuery !== null && expect !== undefined) {
     throw invalidArgument('expect', 'is given in the address and in the body: leave one out')
   }
+  if (unless !== undefined) await refuseCostlyConditions(store, unless)
   const options = { expect: inQuery === null ? expect : numberOrText(inQuery), unless }
   const receipt = await (key === undefined
     ? store.append(events, options as AppendOptions)
     : appendWithKey(store, key, events, options))
+  if (receipt.duplicate && key === undefined) await refuseUnsetId(store, events, receipt)
   if (receipt.duplicate || receipt.count === 0) return exchange.json(200, receipt)
   metrics.appended += receipt.count
   // Relative, so that it holds where a proxy serves the store below a path.
@@ -41,6 +40,18 @@ function keyOf(header: string | string[] | undefined): string | undefined {
   const key = String(header).replace(/^"(.*)"$/, '$1')
   if (key.length > 0 && key.length <= MAX_KEY_LENGTH) return key
   throw invalidArgument(KEY, `must have 1 to ${MAX_KEY_LENGTH} characters, like a UUID`)
+}
+
+async function refuseUnsetId(
+  store: Store,
+  events: readonly NewEvent[],
+  duplicate: Receipt,
+): Promise<void> {
+  const index = await indexOfUnsetId(store, events, duplicate)
+  if (index < 0) return
+  const argument = `events[${index}].id`
+  const detail = `${argument} is zero, like that of another event of its entity: give each event its own id, or none.`
+  throw new Refusal(409, 'ERR_ID_CONFLICT', detail, { argument, index })
 }
 
 async function appendWithKey(
@@ -61,53 +72,3 @@ async function appendWithKey(
   const detail = `This ${KEY} was used for other events, which stand at position ${position}: use a new key for each append.`
   throw new Refusal(422, 'ERR_KEY_REUSED', detail, { position })
 }
-
-/** What was deleted or redacted since cannot be compared, and counts as the same. */
-async function isRepetition(
-  store: Store,
-  events: readonly NewEvent[],
-  { position, lastPosition, count, versions, deleted }: Receipt,
-): Promise<boolean> {
-  if (count !== events.length) return false
-  const entities = new Set(events.map(({ entity }) => entity))
-  if (deleted && [...versions.keys()].some((entity) => !entities.has(entity))) return false
-  for await (const stored of store.all({ from: position, asOf: lastPosition })) {
-    if (!isSame(events[stored.position - position] as NewEvent, stored)) return false
-  }
-  return true
-}
-
-function isSame(given: NewEvent, stored: RecordedEvent): boolean {
-  const tags = new Set(given.tags)
-  const { kind, payload, metadata } = storedFields(stored)
-  const isSameContent = (): boolean =>
-    (given.contentType === undefined
-      ? kind === kindOfValue(given.payload)
-      : given.contentType === stored.contentType) &&
-    isSameValue(given.payload, payload) &&
-    isSameValue(given.metadata, metadata)
-  return (
-    given.entity === stored.entity &&
-    given.fact === stored.fact &&
-    (given.scope ?? '') === stored.scope &&
-    (given.clock === undefined || isSameValue(given.clock, stored.clock)) &&
-    tags.size === stored.tags.length &&
-    stored.tags.every((tag) => tags.has(tag)) &&
-    (stored.redacted || isSameContent())
-  )
-}
-
-function kindOfValue(value: unknown): number {
-  if (value === undefined) return PAYLOAD_KIND.none
-  if (value instanceof JsonText) return PAYLOAD_KIND.json
-  return typeof value === 'string' ? PAYLOAD_KIND.text : PAYLOAD_KIND.bytes
-}
-
-function isSameValue(given: unknown, stored: Bytes): boolean {
-  const bytes = Buffer.from(stored.buffer, stored.byteOffset, stored.length)
-  if (!(given instanceof JsonText)) return bytes.equals(Buffer.from((given ?? '') as string))
-  const line = jsonLine(stored)
-  return line !== undefined && withoutSpaces(line) === withoutSpaces(given.rawJSON)
-}
-
-const withoutSpaces = (json: string): string => inOneLine(`${json}\n`)

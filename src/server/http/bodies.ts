@@ -5,16 +5,19 @@ import { type Fields, readFields } from '../../arguments/options.js'
 import { invalidArgument, limitExceeded } from '../../engine/errors.js'
 import { answering } from '../../loop/turn-budget.js'
 import { parseJson } from '../../platform.js'
-import { findMistake, Mistake, memberTexts } from '../../transfer/json-text.js'
-import { lineReader } from '../../transfer/ndjson.js'
+import { givenId, hasId } from '../../transfer/content-id.js'
+import { Mistake } from '../../transfer/json-text.js'
+import { fieldsOfLine, refuseUnknownMembers } from '../../transfer/ndjson.js'
 import { Misplaced, type Piece, piecesOf } from '../../transfer/pieces.js'
 import type { NewEvent } from '../../types.js'
+import { conditionsOf } from './conditions.js'
 import { type Exchange, SLICE_BYTES } from './exchange.js'
+import { type Parsed, parseLarge, parseSmall } from './parsing.js'
 
 const SMALL_BODY_BYTES = 16 * 1024
 const MAX_EVENTS = 65_536
-/** Keeps the reader of imports from making an id of what an event says: the same may be appended twice. */
-const NO_ID = '00000000-0000-0000-0000-000000000000'
+const SCALAR_MEMBERS = ['entity', 'fact', 'scope', 'contentType', 'occurredAt', 'clock', 'expect']
+const MEMBERS = [...SCALAR_MEMBERS, 'payload', 'metadata', 'tags', 'id']
 
 export interface Posted {
   readonly events: readonly NewEvent[]
@@ -51,21 +54,34 @@ export async function readPosted(body: Buffer): Promise<Posted> {
     if (first === '[' || piece === undefined || pieces.length > 1) {
       return { events: await eventsOf(pieces) }
     }
-    const { value, json } = parsed(piece)
+    const parsed = piece.size > SLICE_BYTES ? await parseLarge(piece) : parseSmall(piece)
+    const { value, texts } = parsed
     if (!isRecord(value) || !('events' in value) || 'fact' in value) {
-      return { events: [eventOf(lineReader(), value, json, 0)] }
+      return { events: [eventOf(parsed, 0)] }
     }
-    const { events, ...conditions } = readFields(value, 'body', ['events', 'expect', 'unless'])
-    if (!Array.isArray(events)) {
-      throw invalidArgument('events', `must be a list, not ${describe(events)}`)
+    if (!Array.isArray(value.events)) {
+      throw invalidArgument('events', `must be a list, not ${describe(value.events)}`)
     }
-    const list = Buffer.from(memberTexts(json, ['events']).get('events') as string)
-    return { ...conditions, events: await eventsOf(await cut(list)) }
+    const { expect, unless } = readFields(withoutNulls(value), 'body', [
+      'events',
+      'expect',
+      'unless',
+    ])
+    return {
+      events: await eventsOf(await cut(Buffer.from(texts.get('events') as string))),
+      expect,
+      unless: conditionsOf(unless),
+    }
   } catch (error) {
     if (!(error instanceof Mistake)) throw error
     const place = error instanceof Misplaced ? ` in line ${error.line}, column ${error.column}` : ''
     throw invalidArgument('body', `has a mistake${place}: ${error.message}`)
   }
+}
+
+/** Other languages send null for what is not set. */
+function withoutNulls(object: object): object {
+  return Object.fromEntries(Object.entries(object).filter(([, value]) => value !== null))
 }
 
 async function cut(bytes: Buffer): Promise<Piece[]> {
@@ -83,41 +99,43 @@ async function cut(bytes: Buffer): Promise<Piece[]> {
   return all
 }
 
-function parsed(piece: Piece): { value: unknown; json: string } {
-  const json = piece.bytes.toString()
-  try {
-    return { value: parseJson(json), json }
-  } catch {
-    throw piece.locate(findMistake(json))
-  }
-}
-
 async function eventsOf(pieces: readonly Piece[]): Promise<NewEvent[]> {
-  const read = lineReader()
   const events: NewEvent[] = []
   for (const piece of pieces) {
-    const { value, json } = parsed(piece)
-    events.push(eventOf(read, value, json, events.length))
+    const parsed = piece.size > SLICE_BYTES ? await parseLarge(piece) : parseSmall(piece)
+    events.push(eventOf(parsed, events.length))
     if (answering.isSpentSampled()) await answering.nextTurn()
   }
   return events
 }
 
-function eventOf(
-  read: ReturnType<typeof lineReader>,
-  value: unknown,
-  json: string,
-  index: number,
-): NewEvent {
+function eventOf({ value, texts }: Parsed, index: number): NewEvent {
   const argument = `events[${index}]`
   if (!isRecord(value)) throw invalidArgument(argument, `must be an object, not ${describe(value)}`)
-  const { expect, id, ...line } = value as Fields<string>
+  const line = value as Fields<string>
   try {
-    const { event } = read({ ...line, id: id ?? NO_ID }, json)
-    return { ...event, id: id == null ? undefined : event.id, expect } as NewEvent
+    refuseUnknownMembers(line, MEMBERS)
+    refuseNested(line, argument)
+    const id = hasId(line) ? givenId(line.id) : undefined
+    return { ...fieldsOfLine(line, texts), id, expect: line.expect ?? undefined } as NewEvent
   } catch (error) {
     if (!(error instanceof Mistake)) throw error
     const member = typeof error.at === 'string' ? `.${error.at}` : ''
     throw invalidArgument(argument + member, `is refused: ${error.message}`)
+  }
+}
+
+const isNested = (value: unknown): boolean => typeof value === 'object' && value !== null
+
+/** The append would refuse these too, but until then the values of all events would stay in memory. */
+function refuseNested(line: Fields<string>, argument: string): void {
+  for (const name of SCALAR_MEMBERS) {
+    if (!isNested(line[name])) continue
+    const wanted = name === 'expect' ? 'a version or a string' : 'a string'
+    throw invalidArgument(`${argument}.${name}`, `must be ${wanted}, not ${describe(line[name])}`)
+  }
+  const { tags } = line
+  if (isNested(tags) && (!Array.isArray(tags) || tags.some(isNested))) {
+    throw invalidArgument(`${argument}.tags`, 'must be a list of strings')
   }
 }

@@ -1,13 +1,10 @@
 // A request and its answer, the same over HTTP/1 and HTTP/2.
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
 import type { Http2ServerRequest, Http2ServerResponse, ServerHttp2Stream } from 'node:http2'
-import {
-  clearInterval,
-  clearTimeout,
-  setInterval,
-  setTimeout,
-  stringifyJson,
-} from '../../platform.js'
+import { Reservation } from '../../loop/memory-budget.js'
+import { clearInterval, clearTimeout, setTimeout, stringifyJson } from '../../platform.js'
+import type { Connection } from '../connection.js'
+import { watchSender } from '../slow-sender.js'
 import { LINGER_MS, Refusal, tooMany } from './problem.js'
 import type { Shared } from './route.js'
 
@@ -21,6 +18,9 @@ const OF_DATA: Headers = {
 
 /** Bytes that are written at once. A reader has to take so many within `stallMs`. */
 export const SLICE_BYTES = 64 * 1024
+
+/** So many chunks of a body are joined. Each costs more memory than a few bytes do. */
+const JOINED_CHUNKS = 1024
 
 /** The status in metrics of a request whose caller left before its answer. */
 const ABANDONED = 499
@@ -37,15 +37,17 @@ export class Exchange {
   readonly #request: IncomingMessage
   readonly #response: ServerResponse
   readonly #stream: ServerHttp2Stream | undefined
+  readonly #connection: Connection
   readonly #shared: Shared
+  readonly #reservation: Reservation
   #abandoned: AbortController | undefined
-  #bodyBytes = 0
   #awaitsContinue: boolean
   #lastWait: NodeJS.Timeout | undefined
 
   constructor(
     request: IncomingMessage | Http2ServerRequest,
     response: ServerResponse | Http2ServerResponse,
+    connection: Connection,
     shared: Shared,
   ) {
     this.method = request.method ?? ''
@@ -55,7 +57,9 @@ export class Exchange {
     this.isHttp2 = this.#stream !== undefined
     this.#request = request as IncomingMessage
     this.#response = response as ServerResponse
+    this.#connection = connection
     this.#shared = shared
+    this.#reservation = new Reservation(shared.memory)
     this.#awaitsContinue = request.headers.expect?.toLowerCase() === '100-continue'
   }
 
@@ -90,7 +94,7 @@ export class Exchange {
 
   /** Reads the whole body. It counts against the limit of all bodies until `releaseBody()`. */
   async body(limit = this.#shared.limits.bodyBytes): Promise<Buffer> {
-    const { limits, load, metrics } = this.#shared
+    const { limits, memory, metrics } = this.#shared
     const { signal } = this
     const request = this.#request
     const tooLarge = (actual: number): Refusal => {
@@ -108,23 +112,21 @@ export class Exchange {
     this.#awaitsContinue = false
     return new Promise((resolve, reject) => {
       const chunks: Buffer[] = []
-      let before = 0
-      const pace = setInterval(() => {
-        const grown = this.#bodyBytes - before
-        before = this.#bodyBytes
-        if (grown >= limits.sendBytes) return
+      let joined = 0
+      let length = 0
+      const pace = watchSender(this.#connection, limits, (detail) => {
         metrics.refused('slow_sender')
-        const detail = `The body came too slowly, with less than ${limits.sendBytes} bytes in ${limits.sendMs / 1000} seconds: send it again.`
         fail(new Refusal(408, 'ERR_TIMEOUT', detail))
-      }, limits.sendMs)
+      })
       const take = (chunk: Buffer): void => {
-        chunks.push(chunk)
-        this.#bodyBytes += chunk.length
-        load.bodyBytes += chunk.length
-        if (this.#bodyBytes > limit) fail(tooLarge(this.#bodyBytes))
-        else if (load.bodyBytes > limits.allBodyBytes) {
+        length += chunk.length
+        if (chunks.push(chunk) - joined === JOINED_CHUNKS) {
+          chunks.push(Buffer.concat(chunks.splice(joined++)))
+        }
+        if (length > limit) fail(tooLarge(length))
+        else if (!this.#reservation.growTo(length)) {
           metrics.refused('bodies')
-          fail(tooMany(`${limits.allBodyBytes} bytes in bodies`, limits.allBodyBytes))
+          fail(tooMany(`${memory.limit} bytes in bodies`, memory.limit))
         }
       }
       const stop = (): void => {
@@ -149,8 +151,7 @@ export class Exchange {
   }
 
   releaseBody(): void {
-    this.#shared.load.bodyBytes -= this.#bodyBytes
-    this.#bodyBytes = 0
+    this.#reservation.release()
   }
 
   json(status: number, value: unknown, headers?: Headers): void {
@@ -198,6 +199,8 @@ export class Exchange {
   /** Begins an answer that is written in parts. */
   begin(status: number, headers: Headers): void {
     this.status = status
+    // A body that nobody reads would fill the window of its stream.
+    if (this.#stream?.endAfterHeaders === false) this.#request.resume()
     const isLast = this.#shared.stopping.aborted && !this.isHttp2
     this.#response.writeHead(status, {
       'x-content-type-options': 'nosniff',

@@ -26,6 +26,7 @@ const REFUSALS = [
   'connections',
   'requests',
   'streams',
+  'anonymous',
   'body',
   'bodies',
   'slow_sender',

@@ -1,4 +1,5 @@
 // Parameters of requests. Unknown ones are refused: a mistyped filter would match everything.
+import type { IncomingHttpHeaders } from 'node:http'
 import { describe } from '../../arguments/describe.js'
 import { integer } from '../../arguments/options.js'
 import { suggest } from '../../arguments/suggestion.js'
@@ -28,6 +29,19 @@ export function readParameters(
   }
   for (const [name, value] of Object.entries(inPath)) given.set(name, decoded(value, name))
   return given
+}
+
+const PRECONDITIONS = ['If-Match', 'If-None-Match', 'If-Unmodified-Since']
+
+/** Refuses conditions in headers, which their sender relies on. Caches add `If-None-Match` to reads, where it only saves bytes. */
+export function refusePreconditions({ id, method }: Route, headers: IncomingHttpHeaders): void {
+  for (const name of PRECONDITIONS) {
+    if (headers[name.toLowerCase()] === undefined || id === undefined) continue
+    if (method === 'GET' && name === 'If-None-Match') continue
+    const problem =
+      'is not supported: leave it out. An append takes its condition as ?expect=VERSION'
+    throw invalidArgument(name, problem)
+  }
 }
 
 function decoded(text: string, argument: string): string {

@@ -40,6 +40,9 @@ const STATUS: { readonly [C in ErrorCode]?: number } = {
   ERR_DISK_FULL: 507,
 }
 
+/** A message may quote a name from the request, which can have any length. */
+const clipped = (text: string): string => (text.length > 2000 ? `${text.slice(0, 2000)}…` : text)
+
 export class Refusal extends Error {
   readonly status: number
   readonly code: Code
@@ -47,7 +50,7 @@ export class Refusal extends Error {
   readonly #fields: object
 
   constructor(status: number, code: Code, detail: string, fields: object = {}) {
-    super(detail)
+    super(clipped(detail))
     this.status = status
     this.code = code
     this.#fields = fields
@@ -72,6 +75,9 @@ export function tooMany(what: string, limit: number): Refusal {
   return new Refusal(503, 'ERR_OVERLOADED', detail, { limit })
 }
 
+/** Words in the store's messages that mean nothing in JSON. */
+const IN_JAVASCRIPT = /, or give undefined|(?<=a )plain (?=object)|(?<=together with )options\./g
+
 export function refusalOf(error: unknown, method: string): Refusal {
   if (error instanceof Refusal) return error
   if (!(error instanceof TetralogError)) {
@@ -83,11 +89,12 @@ export function refusalOf(error: unknown, method: string): Refusal {
   }
   const { code, path: _, ...fields } = error as TetralogError & { path?: string }
   // Callers over HTTP have no object of options, but parameters and members of the same names.
-  const plain = (text: string): string => text.replace(/^(?:options|filter)\./, '')
+  const plain = (text: string): string =>
+    text.replace(/^(?:options|filter)\./, '').replace(IN_JAVASCRIPT, '')
   const status = code === 'ERR_LIMIT_EXCEEDED' && method !== 'POST' ? 400 : (STATUS[code] ?? 500)
   return new Refusal(status, code, plain(error.message), {
     ...fields,
-    ...('argument' in error && { argument: plain(error.argument) }),
+    ...('argument' in error && { argument: clipped(plain(error.argument)) }),
     retryable: error.retryable || code === 'ERR_CLOSED',
   })
 }

@@ -11,12 +11,31 @@ import { pump, type Source } from './pump.js'
 import type { Call } from './route.js'
 
 export const NDJSON = 'application/x-ndjson'
+export const JSON_TYPE = 'application/json'
 export const EVENT_STREAM = 'text/event-stream'
 
 type Place = number | Checkpoint
 
 export function wantsStream({ headers }: Exchange): boolean {
   return headers.accept?.toLowerCase().includes(EVENT_STREAM) ?? false
+}
+
+/** Returns the weight that `Accept` has for a type by its name: -1 if it is not named. */
+function weightOf(accept: string, type: string): number {
+  const entry = accept.split(',').find((one) => one.split(';')[0]?.trim() === type)
+  return entry === undefined ? -1 : Number(/;\s*q=([\d.]+)/.exec(entry)?.[1] ?? 1)
+}
+
+/** Answers with all items of a source: one on each line, or in a JSON list for a caller that prefers that. */
+async function sendItems<T>(exchange: Exchange, items: Source<T>, more?: object): Promise<void> {
+  const accept = exchange.headers.accept?.toLowerCase() ?? ''
+  const isList = weightOf(accept, JSON_TYPE) > Math.max(weightOf(accept, NDJSON), 0)
+  let count = 0
+  const textOf = (item: T): string =>
+    isList ? `${count++ === 0 ? '[' : ','}\n${items.textOf(item)}` : `${items.textOf(item)}\n`
+  const headers = { 'content-type': isList ? JSON_TYPE : NDJSON, vary: 'accept', ...more }
+  await pump(exchange, { read: items.read, textOf }, () => exchange.begin(200, headers))
+  exchange.end(isList ? `${count === 0 ? '[' : '\n'}]\n` : '')
 }
 
 function filterOf(parameters: URLSearchParams): Filter {
@@ -47,12 +66,10 @@ export async function readEvents({ store, exchange, parameters }: Call): Promise
     textOf(event) {
       after = event.position
       if (limit !== undefined) limit--
-      return `${writeLine(event)}\n`
+      return writeLine(event)
     },
   }
-  const headers = { 'content-type': NDJSON, 'tetralog-head': asOf, vary: 'accept' }
-  await pump(exchange, source, () => exchange.begin(200, headers))
-  exchange.end()
+  await sendItems(exchange, source, { 'tetralog-head': asOf })
 }
 
 export async function followEvents(call: Call): Promise<void> {
@@ -126,7 +143,7 @@ export async function readEvent({ store, exchange, parameters }: Call): Promise<
   const length = Buffer.byteLength(body)
   if (exchange.isAbandoned) return
   // In parts, so that a large event may take long while its reader goes on.
-  exchange.begin(200, { 'content-type': 'application/json', 'content-length': length })
+  exchange.begin(200, { 'content-type': JSON_TYPE, 'content-length': length })
   if (exchange.method !== 'HEAD') await exchange.write(body)
   exchange.end()
 }
@@ -143,9 +160,8 @@ export async function readNames(list: keyof typeof NAMES, call: Call): Promise<v
     textOf(row) {
       after = (row as Record<string, string>)[NAMES[list]]
       if (limit !== undefined) limit--
-      return `${stringifyJson(row)}\n`
+      return stringifyJson(row)
     },
   }
-  await pump(exchange, source, () => exchange.begin(200, { 'content-type': NDJSON }))
-  exchange.end()
+  await sendItems(exchange, source)
 }

@@ -1,4 +1,5 @@
 // What a route is, and what its answer is given.
+import type { MemoryBudget } from '../../loop/memory-budget.js'
 import type { Store } from '../../store.js'
 import type { Access } from '../access.js'
 import type { Limits } from '../limits.js'
@@ -49,7 +50,7 @@ export interface Route {
 export interface Load {
   requests: number
   streams: number
-  bodyBytes: number
+  anonymous: number
 }
 
 /** What all calls of a server have in common. */
@@ -58,6 +59,7 @@ export interface Shared {
   readonly access: Access
   readonly limits: Limits
   readonly load: Load
+  readonly memory: MemoryBudget
   readonly metrics: Metrics
   readonly stopping: AbortSignal
   readonly followers: Followers

@@ -13,6 +13,7 @@ import { Refusal, stopping } from './problem.js'
 import {
   EVENT_STREAM,
   followEvents,
+  JSON_TYPE,
   NAMES,
   NDJSON,
   readEvent,
@@ -23,8 +24,6 @@ import {
 import type { Answer, Call, Parameter, Route, Schema } from './route.js'
 import { COUNT, FLAG, listOf, nameOf, objectOf, onlyOf, ref, TEXT } from './schemas.js'
 import { beginSession, endSession, showSession } from './session.js'
-
-const JSON_TYPE = 'application/json'
 
 const json = (description: string, schema: Schema): Answer => ({
   description,
@@ -92,7 +91,7 @@ export const ROUTES: readonly Route[] = [
       },
     },
     problems: {
-      409: 'A version or condition does not hold, ids are stored in part, or the store is read-only.',
+      409: 'A version or condition does not hold, ids are stored in part or for other events, or the store is read-only.',
       422: 'The Idempotency-Key was used for other events.',
       503: 'The server is at a limit or is stopping, or its node cannot write to the journal.',
       507: 'The disk is full.',
@@ -119,8 +118,12 @@ export const ROUTES: readonly Route[] = [
     answers: {
       200: {
         description:
-          'An event on each line, or in the data of each message, with its checkpoint as id.',
-        content: { [NDJSON]: listOf(ref('Event')), [EVENT_STREAM]: TEXT },
+          'With Accept: application/json a list. Otherwise an event on each line, or in the data of each message, with its checkpoint as id.',
+        content: {
+          [JSON_TYPE]: listOf(ref('Event')),
+          [NDJSON]: listOf(ref('Event')),
+          [EVENT_STREAM]: TEXT,
+        },
         headers: { 'Tetralog-Head': 'The position up to which the log is read. Not for streams.' },
       },
     },
@@ -321,8 +324,8 @@ function namesRoute(list: keyof typeof NAMES, row: string): Route {
     ],
     answers: {
       200: {
-        description: `One ${NAMES[list]} on each line.`,
-        content: { [NDJSON]: listOf(ref(row)) },
+        description: `With Accept: application/json a list. Otherwise one ${NAMES[list]} on each line.`,
+        content: { [JSON_TYPE]: listOf(ref(row)), [NDJSON]: listOf(ref(row)) },
       },
     },
     answer: (call) => readNames(list, call),

@@ -29,6 +29,7 @@ const UUID: Schema = { type: 'string', format: 'uuid' }
 const HEX: Schema = { type: 'string', pattern: '^([0-9a-f]{2})*$' }
 export const nameOf = (maxLength: number): Schema => ({ type: 'string', minLength: 1, maxLength })
 const orNull = (schema: Schema): Schema => ({ ...schema, type: [schema.type, 'null'] })
+const NULL: Schema = { type: 'null' }
 const PATTERN: Schema = { anyOf: [TEXT, onlyOf({ exact: TEXT }), onlyOf({ prefix: TEXT })] }
 const IGNORED: Schema = { description: 'Ignored, so that events which were read can be sent.' }
 const PAYLOAD: Schema = {
@@ -46,12 +47,13 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
       'tags?': orNull(listOf(nameOf(256))),
       'id?': {
         type: ['string', 'integer', 'null'],
-        description: 'A UUID, or a text of which one is made. The same ids are stored once.',
+        description:
+          'A UUID, or a text of which one is made. The same ids are stored once. The nil UUID is no id.',
       },
       'occurredAt?': about(orNull(TIME), 'When it happened. Default: now.'),
       'clock?': about(orNull(TEXT), 'The same as a time, or as bytes in hexadecimal.'),
       'contentType?': orNull({ ...TEXT, maxLength: 256 }),
-      'expect?': ref('ExpectedVersion'),
+      'expect?': { anyOf: [ref('ExpectedVersion'), NULL] },
       'payloadIs?': { description: "'bytes' if the payload is bytes despite its content type." },
       'metadataIs?': { description: "'json' if metadata only looks like bytes." },
       ...Object.fromEntries(
@@ -76,7 +78,7 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
     'metadata?': { type: 'object', minProperties: 1, description: 'Members that it must have.' },
   }),
   Condition: about(
-    onlyOf({ match: oneOrMore(ref('Filter')), 'after?': POSITION }),
+    onlyOf({ match: oneOrMore(ref('Filter')), 'after?': orNull(POSITION) }),
     'Makes the append fail if an event after this position matches.',
   ),
   Append: onlyOf({
@@ -85,9 +87,10 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
       anyOf: [
         ref('ExpectedVersion'),
         { type: 'object', additionalProperties: ref('ExpectedVersion') },
+        NULL,
       ],
     },
-    'unless?': oneOrMore(ref('Condition')),
+    'unless?': { anyOf: [ref('Condition'), listOf(ref('Condition')), NULL] },
   }),
   Receipt: objectOf({
     position: POSITION,

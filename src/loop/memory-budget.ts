@@ -1,0 +1,39 @@
+// One limit for the bytes that all callers of a server hold together, whichever protocol they speak.
+
+/** A call of up to this size is never refused, so that a few large ones cannot lock out all others. */
+export const SMALL_CALL_BYTES = 64 * 1024
+
+export class MemoryBudget {
+  readonly limit: number
+  /** The bytes of all reservations. Only they change it. */
+  used = 0
+
+  constructor(limit: number) {
+    this.limit = limit
+  }
+}
+
+/** The share of one call in a budget. */
+export class Reservation {
+  readonly #budget: MemoryBudget
+  #bytes = 0
+
+  constructor(budget: MemoryBudget) {
+    this.#budget = budget
+  }
+
+  /** Raises it to the bytes that the call holds now. Returns false, and changes nothing, if the budget has no room. */
+  growTo(bytes: number): boolean {
+    if (bytes <= SMALL_CALL_BYTES || bytes <= this.#bytes) return true
+    const used = this.#budget.used + bytes - this.#bytes
+    if (used > this.#budget.limit) return false
+    this.#budget.used = used
+    this.#bytes = bytes
+    return true
+  }
+
+  release(): void {
+    this.#budget.used -= this.#bytes
+    this.#bytes = 0
+  }
+}

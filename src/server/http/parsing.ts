@@ -1,0 +1,74 @@
+// One JSON value of a body, parsed at a cost that depends on its size and not on its shape.
+import { isRecord } from '../../arguments/describe.js'
+import { answering } from '../../loop/turn-budget.js'
+import { parseJson } from '../../platform.js'
+import { findMistake, JsonScanner, type Member } from '../../transfer/json-scanner.js'
+import { inOneLine, memberTexts } from '../../transfer/json-text.js'
+import type { Piece } from '../../transfer/pieces.js'
+import { SLICE_BYTES } from './exchange.js'
+import { Refusal } from './problem.js'
+
+/** Members that are needed as text. */
+const TEXT_MEMBERS = ['payload', 'metadata', 'events']
+/** The values of `{"base64":"…"}`, the only object in a payload whose member is needed. */
+const BYTES_VALUES = 2
+const MAX_MEMBERS = 64
+const MAX_NAME_BYTES = 1024
+/** Values in the other members. That is room for an expected version for each of 65,536 events, and as much again. */
+const MAX_VALUES = 131_072
+
+export interface Parsed {
+  readonly value: unknown
+  readonly texts: ReadonlyMap<string, string>
+}
+
+export function parseSmall(piece: Piece): Parsed {
+  const json = piece.bytes.toString()
+  let value: unknown
+  try {
+    value = parseJson(json)
+  } catch {
+    throw piece.locate(findMistake(piece.bytes))
+  }
+  return { value, texts: isRecord(value) ? memberTexts(json, TEXT_MEMBERS) : new Map() }
+}
+
+/** Takes several turns of the event loop. In `value`, the lists and objects of `TEXT_MEMBERS` are left empty. */
+export async function parseLarge(piece: Piece): Promise<Parsed> {
+  const { bytes } = piece
+  const members: Member[] = []
+  const scanner = new JsonScanner(bytes, (member) => {
+    if (members.push(member) > MAX_MEMBERS) throw tooMany('members', MAX_MEMBERS)
+  })
+  let isJson: boolean | undefined
+  while (isJson === undefined) {
+    isJson = scanner.scan(SLICE_BYTES)
+    if (answering.isSpent()) await answering.nextTurn()
+  }
+  if (!isJson) throw piece.locate(scanner.mistake())
+  if (members.length === 0) return parseSmall(piece)
+
+  const entries: [string, unknown][] = []
+  const texts = new Map<string, string>()
+  let parsedValues = 0
+  for (const { nameStart, nameEnd, start, end, values } of members) {
+    if (nameEnd - nameStart > MAX_NAME_BYTES) throw tooMany('bytes in a name', MAX_NAME_BYTES)
+    const name = parseJson(bytes.toString('utf8', nameStart, nameEnd)) as string
+    let json = bytes.toString('utf8', start, end)
+    if (TEXT_MEMBERS.includes(name)) {
+      texts.set(name, name === 'events' ? json : inOneLine(json))
+      if (values > BYTES_VALUES) json = json.startsWith('[') ? '[]' : '{}'
+    } else {
+      parsedValues += values
+      if (parsedValues > MAX_VALUES) throw tooMany('values outside of payloads', MAX_VALUES)
+    }
+    entries.push([name, parseJson(json)])
+    if (answering.isSpent()) await answering.nextTurn()
+  }
+  return { value: Object.fromEntries(entries), texts }
+}
+
+function tooMany(what: string, limit: number): Refusal {
+  const detail = `An object in the body has more than ${limit} ${what}: send less at once.`
+  return new Refusal(413, 'ERR_LIMIT_EXCEEDED', detail, { argument: 'body', limit })
+}
