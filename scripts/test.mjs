@@ -1,7 +1,7 @@
 // Builds, runs every test of the project and ends with the line "N passed, N failed".
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { delimiter, dirname, join } from 'node:path'
 import { build } from './build.mjs'
 import { localCommand, root, run } from './run.mjs'
 import { Totals } from './totals.mjs'
@@ -20,15 +20,26 @@ async function testRust() {
 }
 
 /** With a way, the tests reach their stores over the link. */
-async function testTypeScript(way) {
+function testTypeScript(way) {
   heading(way === undefined ? 'TypeScript tests' : `TypeScript tests, with ${way} stores`)
+  return runVitest(localCommand('vitest'), ['run'], { TETRALOG_WAY: way })
+}
+
+/** The server depends on node:http and node:http2, which change between versions. */
+function testServerWith(node) {
+  heading(`The server's tests, with ${node}`)
+  const args = [`${root}node_modules/vitest/vitest.mjs`, 'run', '__test__/server']
+  return runVitest(node, args, { PATH: `${dirname(node)}${delimiter}${process.env.PATH}` })
+}
+
+async function runVitest(command, args, env) {
   const folder = mkdtempSync(join(tmpdir(), 'tetralog-report-'))
   const report = join(folder, 'report.json')
   const totals = new Totals()
   const code = await run(
-    localCommand('vitest'),
-    [...['run', '--reporter=default', '--reporter=json', `--outputFile.json=${report}`]],
-    { env: { TETRALOG_WAY: way } },
+    command,
+    [...args, '--reporter=default', '--reporter=json', `--outputFile.json=${report}`],
+    { env },
   )
   try {
     totals.addVitestReport(JSON.parse(readFileSync(report, 'utf8')))
@@ -81,6 +92,8 @@ async function test() {
   if (await build()) {
     totals.add(await testRust())
     for (const way of [undefined, 'shared', 'connected']) totals.add(await testTypeScript(way))
+    const newestNode = process.env.TETRALOG_NEWEST_NODE
+    if (newestNode) totals.add(await testServerWith(newestNode))
     for (const runner of [runDrill, testTypes]) totals.add(await runner())
   } else {
     totals.failed += 1
