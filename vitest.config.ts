@@ -1,4 +1,5 @@
 import { defineConfig } from 'vitest/config'
+import { SCALE } from './__test__/helpers/seeded.js'
 
 const ALL = [
   '__test__/**/*.test.ts',
@@ -27,6 +28,6 @@ export default defineConfig({
     exclude: process.env.TETRALOG_PACKAGE === 'full' ? [] : ['__test__/package/full/**'],
     // A crash in the addon must not take the whole run with it.
     pool: 'forks',
-    testTimeout: 30_000,
+    testTimeout: 30_000 * SCALE,
   },
 })

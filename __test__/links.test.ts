@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type EventJson, verifyLinks } from '../index.js'
+import { cases } from './helpers/seeded.js'
 import { memoryStore } from './helpers/stores.js'
 
 async function exported(): Promise<EventJson[]> {
@@ -95,7 +96,7 @@ test('any JSON payload and metadata verify after a round trip', async () => {
       const event = await store.event(position)
       return (await verifyLinks([JSON.parse(JSON.stringify(event))])).ok
     }),
-    { numRuns: 300 },
+    cases(300),
   )
 })
 

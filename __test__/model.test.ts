@@ -3,6 +3,7 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { type NewEvent, Store, TetralogError } from '../index.js'
 import { matchesJson } from './helpers/json-match.js'
+import { cases, SCALE } from './helpers/seeded.js'
 import { temporaryFolder } from './helpers/stores.js'
 
 interface Modelled {
@@ -232,20 +233,28 @@ async function follow(commands: Command[], open: () => Promise<Store>, reopens: 
 describe('a random program has the results of the model', () => {
   const commands = fc.array(command, { maxLength: 30 })
 
-  test('in memory', async () => {
-    await fc.assert(
-      fc.asyncProperty(commands, (list) => follow(list, () => Store.memory(), false)),
-      { numRuns: 100 },
-    )
-  }, 120_000)
+  test(
+    'in memory',
+    async () => {
+      await fc.assert(
+        fc.asyncProperty(commands, (list) => follow(list, () => Store.memory(), false)),
+        cases(100),
+      )
+    },
+    120_000 * SCALE,
+  )
 
-  test('on disk, reopened at random', async () => {
-    await fc.assert(
-      fc.asyncProperty(commands, async (list) => {
-        const folder = temporaryFolder()
-        await follow(list, () => Store.open(folder, { durability: 'none' }), true)
-      }),
-      { numRuns: 40 },
-    )
-  }, 120_000)
+  test(
+    'on disk, reopened at random',
+    async () => {
+      await fc.assert(
+        fc.asyncProperty(commands, async (list) => {
+          const folder = temporaryFolder()
+          await follow(list, () => Store.open(folder, { durability: 'none' }), true)
+        }),
+        cases(40),
+      )
+    },
+    120_000 * SCALE,
+  )
 })

@@ -4,6 +4,7 @@ import fc from 'fast-check'
 import { describe, expect, test, vi } from 'vitest'
 import { fromNativeText } from '../../src/engine/errors.js'
 import { CALLS } from '../../src/server/grpc/calls.js'
+import { cases } from '../helpers/seeded.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import {
   ALL,
@@ -84,7 +85,7 @@ describe('Append', () => {
           expect(events.map(hex)).toEqual(given.map(hex))
         },
       ),
-      { numRuns: 50 },
+      cases(50),
     )
   })
 

@@ -9,6 +9,7 @@ import { timeoutOf } from '../../src/server/grpc/headers.js'
 import { PIECE_BYTES } from '../../src/server/grpc/limits.js'
 import { appendRequest, plainRequest } from '../../src/server/grpc/requests.js'
 import { Refusal } from '../../src/server/grpc/status.js'
+import { cases } from '../helpers/seeded.js'
 import { eventsOf } from '../helpers/stores.js'
 import {
   ALL,
@@ -65,7 +66,7 @@ describe('bytes of strangers', () => {
           if (!(error instanceof Refusal)) throw error
         }
       }),
-      { numRuns: 10_000 },
+      cases(10_000),
     )
   })
 
@@ -95,7 +96,7 @@ describe('bytes of strangers', () => {
           count: safe(count),
         })
       }),
-      { numRuns: 1000 },
+      cases(1000),
     )
   })
 
@@ -138,7 +139,7 @@ describe('bytes of strangers', () => {
           expect(headers['grpc-message'] ?? '').not.toContain('The server has failed')
         },
       ),
-      { numRuns: 400 },
+      cases(400),
     )
     await soon(() => streams.size).toBe(0)
   })
@@ -293,7 +294,7 @@ describe('callers that do not read', () => {
           await outcome()
         },
       ),
-      { numRuns: 200 },
+      cases(200),
     )
     await soon(() => streams.size).toBe(0)
     process.off('warning', warn)

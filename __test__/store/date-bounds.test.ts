@@ -3,6 +3,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type ClockRange, clock, type Store } from '../../index.js'
 import { refusedArgument, rejectedArgument } from '../helpers/refusals.js'
+import { cases } from '../helpers/seeded.js'
 import { memoryStore } from '../helpers/stores.js'
 
 const NOON = Date.UTC(2026, 0, 1, 12)
@@ -56,7 +57,7 @@ test('two ranges that meet at a date share no event and miss none', async () => 
         expect(await within({ to: date(ms - 1) })).toBe(!later)
       },
     ),
-    { numRuns: 100 },
+    cases(100),
   )
 })
 

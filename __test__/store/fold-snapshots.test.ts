@@ -3,6 +3,7 @@ import fc from 'fast-check'
 import { beforeEach, describe, expect, test } from 'vitest'
 import type { Fold, RecordedEvent, Store } from '../../index.js'
 import { rejectedArgument } from '../helpers/refusals.js'
+import { cases } from '../helpers/seeded.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { warningsOf } from '../helpers/warnings.js'
 
@@ -164,7 +165,7 @@ test('with and without snapshots, every state is the same', async () => {
       } else await reopen({ durability: 'none' })
     }
   }
-  await fc.assert(fc.asyncProperty(fc.array(step, { maxLength: 30 }), run), { numRuns: 20 })
+  await fc.assert(fc.asyncProperty(fc.array(step, { maxLength: 30 }), run), cases(20))
 })
 
 describe('a state of another revision', () => {

@@ -2,6 +2,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Filter, NewEvent, RecordedEvent, Store, Subscription } from '../../index.js'
+import { cases, SCALE } from '../helpers/seeded.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 
 /** An event as the model knows it. */
@@ -97,49 +98,53 @@ class Follower {
   }
 }
 
-test('every subscriber gets exactly the events that match, in order, once, by whole appends', async () => {
-  await fc.assert(
-    fc.asyncProperty(fc.array(step, { minLength: 1, maxLength: 30 }), async (steps) => {
-      const folder = temporaryFolder()
-      const known: Known[] = []
-      let store = await openStore(folder, { durability: 'none' })
-      const followers = filters.flatMap(({ filter }) => [
-        new Follower(filter, true, -1),
-        new Follower(filter, false, -1),
-      ])
-      for (const follower of followers) follower.follow(store)
-      for (const step of steps) {
-        if (step === 'wait') {
-          await Promise.all(followers.map((follower) => follower.reach(known.length - 1)))
-        } else if (step === 'restart') {
-          await store.close()
-          await Promise.all(followers.map((follower) => follower.ended()))
-          store = await openStore(folder, { durability: 'none' })
-          for (const follower of followers) follower.follow(store)
-        } else {
-          const payload = step.payloadBytes > 0 ? 'x'.repeat(step.payloadBytes) : undefined
-          const events = Array.from({ length: step.count }, (_, nth) => ({
-            ...(step.sample[nth % step.sample.length] as NewEvent),
-            payload,
-          }))
-          const end = known.length + events.length - 1
-          const isLarge = step.count > 512 || step.count * (step.payloadBytes + 200) > 1 << 20
-          known.push(...events.map((event) => ({ event, end, isLarge })))
-          await store.append(events)
+test(
+  'every subscriber gets exactly the events that match, in order, once, by whole appends',
+  async () => {
+    await fc.assert(
+      fc.asyncProperty(fc.array(step, { minLength: 1, maxLength: 30 }), async (steps) => {
+        const folder = temporaryFolder()
+        const known: Known[] = []
+        let store = await openStore(folder, { durability: 'none' })
+        const followers = filters.flatMap(({ filter }) => [
+          new Follower(filter, true, -1),
+          new Follower(filter, false, -1),
+        ])
+        for (const follower of followers) follower.follow(store)
+        for (const step of steps) {
+          if (step === 'wait') {
+            await Promise.all(followers.map((follower) => follower.reach(known.length - 1)))
+          } else if (step === 'restart') {
+            await store.close()
+            await Promise.all(followers.map((follower) => follower.ended()))
+            store = await openStore(folder, { durability: 'none' })
+            for (const follower of followers) follower.follow(store)
+          } else {
+            const payload = step.payloadBytes > 0 ? 'x'.repeat(step.payloadBytes) : undefined
+            const events = Array.from({ length: step.count }, (_, nth) => ({
+              ...(step.sample[nth % step.sample.length] as NewEvent),
+              payload,
+            }))
+            const end = known.length + events.length - 1
+            const isLarge = step.count > 512 || step.count * (step.payloadBytes + 200) > 1 << 20
+            known.push(...events.map((event) => ({ event, end, isLarge })))
+            await store.append(events)
+          }
         }
-      }
-      await Promise.all(followers.map((follower) => follower.reach(known.length - 1)))
-      await store.close()
-      for (const [nth, { got, ends }] of followers.entries()) {
-        const { wants } = filters[nth >> 1] as (typeof filters)[number]
-        const expected = known.flatMap(({ event }, position) => (wants(event) ? [position] : []))
-        expect(got.map(({ position }) => position)).toEqual(expected)
-        for (const position of ends) {
-          const last = known[position]
-          expect(last === undefined || last.end === position || last.isLarge).toBe(true)
+        await Promise.all(followers.map((follower) => follower.reach(known.length - 1)))
+        await store.close()
+        for (const [nth, { got, ends }] of followers.entries()) {
+          const { wants } = filters[nth >> 1] as (typeof filters)[number]
+          const expected = known.flatMap(({ event }, position) => (wants(event) ? [position] : []))
+          expect(got.map(({ position }) => position)).toEqual(expected)
+          for (const position of ends) {
+            const last = known[position]
+            expect(last === undefined || last.end === position || last.isLarge).toBe(true)
+          }
         }
-      }
-    }),
-    { numRuns: 25 },
-  )
-}, 120_000)
+      }),
+      cases(25),
+    )
+  },
+  120_000 * SCALE,
+)

@@ -5,6 +5,7 @@ import { describe, expect, test } from 'vitest'
 import type { Filter, JsonMatch, NewEvent, Store } from '../../index.js'
 import { matchesJson } from '../helpers/json-match.js'
 import { rejected } from '../helpers/refusals.js'
+import { cases } from '../helpers/seeded.js'
 import { memoryStore, onEachBackend, positions } from '../helpers/stores.js'
 
 const JSON_TYPE = 'application/json'
@@ -114,7 +115,7 @@ describe('a filter on payloads agrees with JSON.parse', () => {
         }
       },
     )
-    await fc.assert(property, { numRuns: 300 })
+    await fc.assert(property, cases(300))
   })
 
   test('for numbers of any length', async () => {
@@ -129,7 +130,7 @@ describe('a filter on payloads agrees with JSON.parse', () => {
         )
       }
     })
-    await fc.assert(property, { numRuns: 50 })
+    await fc.assert(property, cases(50))
   })
 
   test('for bytes that are not UTF-8, a byte-order mark, and values nested as deep as they may be', async () => {

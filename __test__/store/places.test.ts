@@ -3,6 +3,7 @@ import fc from 'fast-check'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { type Consumer, type Fold, type Projection, Store, type Subscription } from '../../index.js'
 import { answering } from '../../src/loop/turn-budget.js'
+import { cases, SCALE } from '../helpers/seeded.js'
 import { eventsOf, memoryStore, positions, temporaryFolder } from '../helpers/stores.js'
 
 const turn = () => new Promise(setImmediate)
@@ -242,17 +243,21 @@ async function follow(steps: readonly (typeof step extends fc.Arbitrary<infer S>
   for (const { got } of followers) expect(got).toEqual(all)
 }
 
-test('nothing is skipped or comes twice, however followers are closed while events come', async () => {
-  await fc.assert(
-    fc.asyncProperty(fc.array(step, { minLength: 5, maxLength: 30 }), fc.nat(), (steps, seed) => {
-      vi.restoreAllMocks()
-      let random = seed
-      pauseIf(() => {
-        random = (random * 48_271 + 11) % 0x7fff_ffff
-        return random % 3 === 0
-      })
-      return follow(steps)
-    }),
-    { numRuns: 20 },
-  )
-}, 120_000)
+test(
+  'nothing is skipped or comes twice, however followers are closed while events come',
+  async () => {
+    await fc.assert(
+      fc.asyncProperty(fc.array(step, { minLength: 5, maxLength: 30 }), fc.nat(), (steps, seed) => {
+        vi.restoreAllMocks()
+        let random = seed
+        pauseIf(() => {
+          random = (random * 48_271 + 11) % 0x7fff_ffff
+          return random % 3 === 0
+        })
+        return follow(steps)
+      }),
+      cases(20),
+    )
+  },
+  120_000 * SCALE,
+)

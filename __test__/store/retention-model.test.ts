@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Fold, RecordedEvent, Store } from '../../index.js'
+import { cases, SCALE } from '../helpers/seeded.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 
 const ENTITIES = ['a', 'b']
@@ -120,7 +121,11 @@ async function run(steps: readonly Step[]): Promise<void> {
   await store.close()
 }
 
-test('read models have the whole history, and no call fails that worked before', async () => {
-  const steps = fc.array(step, { minLength: 5, maxLength: 30 })
-  await fc.assert(fc.asyncProperty(steps, run), { numRuns: 12 })
-}, 120_000)
+test(
+  'read models have the whole history, and no call fails that worked before',
+  async () => {
+    const steps = fc.array(step, { minLength: 5, maxLength: 30 })
+    await fc.assert(fc.asyncProperty(steps, run), cases(12))
+  },
+  120_000 * SCALE,
+)

@@ -10,6 +10,7 @@ import fc from 'fast-check'
 import { describe, expect, test, vi } from 'vitest'
 import { type EventJson, type RecordedEvent, type Store, verifyLinks } from '../../index.js'
 import { storeOfFixture } from '../helpers/fixtures.js'
+import { cases } from '../helpers/seeded.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
 
 const FORMATS = ['ndjson', 'cloudevents'] as const
@@ -82,7 +83,7 @@ describe.each(FORMATS)('in %s', (format) => {
         expect(await all(to)).toEqual(await all(from))
         await Promise.all([from.close(), to.close()])
       }),
-      { numRuns: 40 },
+      cases(40),
     )
   })
 

@@ -2,6 +2,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { clock } from '../../src/values/clock.js'
 import { refusedArgument } from '../helpers/refusals.js'
+import { cases } from '../helpers/seeded.js'
 
 test('dates, milliseconds and nanoseconds give the same clock', () => {
   const ms = Date.UTC(2026, 10, 21)
@@ -18,6 +19,7 @@ test('clocks keep nanoseconds, and order as their numbers do', () => {
       expect(clock.toNs(clock.fromNs(a))).toBe(a)
       expect(clock.compare(clock.fromNs(a), clock.fromNs(b))).toBe(a < b ? -1 : a > b ? 1 : 0)
     }),
+    cases(100),
   )
 })
 

@@ -7,6 +7,7 @@ import { TetralogError } from '../../src/engine/errors.js'
 import { JsonWriter } from '../../src/values/json.js'
 import { Packer } from '../../src/values/packer.js'
 import { refusedArgument } from '../helpers/refusals.js'
+import { cases } from '../helpers/seeded.js'
 
 function write(value: unknown): string {
   const packer = new Packer()
@@ -178,7 +179,7 @@ describe('is stored as JSON.stringify gives it:', () => {
         expect(text).toBe(JSON.stringify(value))
         whole++
       }),
-      { numRuns: 1000 },
+      cases(1000),
     )
     expect(whole).toBeGreaterThan(200)
   })

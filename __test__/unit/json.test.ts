@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { JsonWriter } from '../../src/values/json.js'
 import { Packer } from '../../src/values/packer.js'
 import { refusedArgument } from '../helpers/refusals.js'
+import { cases } from '../helpers/seeded.js'
 
 function write(value: unknown): string {
   const packer = new Packer()
@@ -16,7 +17,7 @@ describe('JSON', () => {
       fc.property(fc.jsonValue({ maxDepth: 5, stringUnit: 'binary' }), (value) => {
         expect(write(value)).toBe(JSON.stringify(value))
       }),
-      { numRuns: 500 },
+      cases(500),
     )
   })
 
@@ -27,7 +28,7 @@ describe('JSON', () => {
         const text = String.fromCharCode(...codes)
         expect(write({ [text]: text })).toBe(JSON.stringify({ [text]: text }))
       }),
-      { numRuns: 500 },
+      cases(500),
     )
   })
 
@@ -45,6 +46,7 @@ describe('JSON', () => {
       fc.property(fc.double({ noNaN: true, noDefaultInfinity: true }), (number) => {
         expect(write([number])).toBe(JSON.stringify([number]))
       }),
+      cases(100),
     )
   })
 

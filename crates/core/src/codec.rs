@@ -199,6 +199,8 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
+        #![proptest_config(crate::seeded::cases(256))]
+
         #[test]
         fn a_varint_reads_back_as_written_whatever_follows_it(
             value: u64,

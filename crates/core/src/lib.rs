@@ -49,6 +49,9 @@ mod progress;
 mod query;
 mod recovery;
 mod repair;
+#[cfg(test)]
+#[path = "../tests/common/seeded.rs"]
+mod seeded;
 mod segment;
 mod state;
 mod store;

@@ -218,6 +218,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::seeded::cases(256))]
+
         #[test]
         fn a_set_answers_as_a_sorted_set_does(one in rows(), two in rows(), at in 0..210_000_u64) {
             let (a, b) = (model(&one), model(&two));

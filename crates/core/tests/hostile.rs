@@ -91,7 +91,7 @@ fn every_cut_of_a_submission_is_survived() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
+    #![proptest_config(common::seeded::cases(64))]
 
     #[test]
     fn random_submissions_are_survived(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {

@@ -174,7 +174,7 @@ fn spoil(path: &Path, numbers: &mut Numbers) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 6, ..ProptestConfig::default() })]
+    #![proptest_config(common::seeded::cases(6))]
 
     #[test]
     fn the_indexes_answer_like_a_list_whatever_becomes_of_their_files(seed: u64) {

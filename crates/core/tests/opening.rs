@@ -348,7 +348,7 @@ fn check(store: &Store, events: &[BatchEvent]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(12))]
+    #![proptest_config(common::seeded::cases(12))]
 
     #[test]
     fn the_log_is_the_same_whatever_became_of_the_catalog(

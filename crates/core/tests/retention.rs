@@ -249,6 +249,8 @@ const ENTITIES: [&str; 3] = ["a", "b", "c"];
 const FACTS: [&str; 2] = ["even", "odd"];
 
 proptest! {
+    #![proptest_config(common::seeded::cases(256))]
+
     #[test]
     fn any_rule_keeps_what_a_simple_model_keeps(
         rows in vec((0..3_usize, 0..2_usize, 0..40_u64), 1..40),

@@ -157,7 +157,7 @@ fn a_scan_without_a_mapping_gives_the_same() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 16, ..ProptestConfig::default() })]
+    #![proptest_config(common::seeded::cases(16))]
 
     #[test]
     fn a_window_of_a_scan_has_exactly_its_events(

@@ -228,7 +228,7 @@ fn run(steps: &[Step]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 32, ..ProptestConfig::default() })]
+    #![proptest_config(common::seeded::cases(32))]
 
     #[test]
     fn each_value_is_the_one_that_was_set_last_or_told_to_be_lost(

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use tetralog_proof::disk::{Disk, Effect, Entry, Node, Pending};
 use tetralog_proof::power_cut::{Report, SHORT, WORKLOADS, prove};
 
-/// Cuts the power of a workload. `TETRALOG_PROOF_SEED` selects another seed than the usual one.
+/// Cuts the power of a workload. `TETRALOG_SEED` selects another seed than the usual one.
 fn holds(name: &str) {
-    let seed = std::env::var("TETRALOG_PROOF_SEED").ok().and_then(|seed| seed.parse().ok());
+    let seed = std::env::var("TETRALOG_SEED").ok().and_then(|seed| seed.parse().ok());
     let mut report = Report::default();
     let workload = WORKLOADS.iter().find(|workload| workload.name == name).unwrap();
     prove(workload, seed.unwrap_or(1), SHORT, &mut report);

@@ -90,9 +90,9 @@ fn claims() -> Result<Totals> {
     Ok(totals)
 }
 
-/// Runs the program. `TETRALOG_PROOF_SEED` selects another seed than the usual one.
+/// Runs the program. `TETRALOG_SEED` selects another seed than the usual one.
 fn tried(arguments: &[&str]) -> Result<Output> {
-    let seed = std::env::var("TETRALOG_PROOF_SEED").unwrap_or_else(|_| "1".to_owned());
+    let seed = std::env::var("TETRALOG_SEED").unwrap_or_else(|_| "1".to_owned());
     let mut program = Command::new(env!("CARGO_BIN_EXE_tetralog-proof"));
     program.args(arguments).args(["--seed", &seed]).output()
 }

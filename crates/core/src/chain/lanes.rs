@@ -219,6 +219,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::seeded::cases(256))]
+
         #[test]
         fn hashes_side_by_side_equal_those_of_single_inputs(inputs in inputs()) {
             let lanes = Lanes::default();

@@ -519,6 +519,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::seeded::cases(256))]
+
         #[test]
         fn any_flipped_bit_of_a_frame_is_noticed(
             body in proptest::collection::vec(any::<u8>(), 0..200),

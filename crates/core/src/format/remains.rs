@@ -351,6 +351,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::seeded::cases(256))]
+
         #[test]
         fn a_block_reads_back_as_written_event_by_event_and_as_a_whole(events in remnants()) {
             let mut block = encode(3, &events);

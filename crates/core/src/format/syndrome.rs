@@ -73,6 +73,8 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
+        #![proptest_config(crate::seeded::cases(256))]
+
         #[test]
         fn a_changed_byte_is_found(
             bytes in proptest::collection::vec(any::<u8>(), 1..500),

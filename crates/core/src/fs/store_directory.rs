@@ -80,12 +80,16 @@ impl StoreDirectory {
         self.kept.iter().any(|kept| Path::new(kept) == name)
     }
 
-    /// Returns the identity of an opened file, and remembers it if only this process may replace the
-    /// file.
+    /// Returns the identity of an opened file. If only this process may replace the file, the first one
+    /// is remembered. After that only [`StoreDirectory::replace`] changes it: another thread may have
+    /// replaced the file since it was opened.
     pub(super) fn hold(&self, name: &Path, file: &fs::File) -> io::Result<Identity> {
         let identity = Identity::of(file)?;
         if self.is_kept(name) {
-            remember(&mut self.held.lock(), name, identity);
+            let mut held = self.held.lock();
+            if held.iter().all(|(other, _)| other != name) {
+                held.push((name.to_owned(), identity));
+            }
         }
         Ok(identity)
     }
@@ -109,7 +113,8 @@ impl StoreDirectory {
         let mut held = self.held.lock();
         let identity = self.folder.identity(from)?;
         self.rename((&self.folder, from), (&self.folder, to))?;
-        remember(&mut held, to, identity);
+        held.retain(|(other, _)| other != to);
+        held.push((to.to_owned(), identity));
         Ok(())
     }
 
@@ -142,11 +147,6 @@ impl StoreDirectory {
     }
 }
 
-fn remember(held: &mut Vec<(PathBuf, Identity)>, name: &Path, identity: Identity) {
-    held.retain(|(other, _)| other != name);
-    held.push((name.to_owned(), identity));
-}
-
 /// Fails if a path in a folder leads to another file or directory, or to none. Other errors are
 /// ignored, because they tell neither.
 fn check_identity(
@@ -172,4 +172,44 @@ fn gone(name: &str) -> io::Error {
              open it again"
         ),
     )
+}
+
+#[cfg(test)]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a test plays the part of other threads and programs"
+)]
+mod tests {
+    use super::*;
+
+    const NAME: &str = "MANIFEST";
+
+    /// A held directory, and its kept file, which was opened once.
+    fn example(root: &Path) -> (StoreDirectory, fs::File) {
+        fs::write(root.join(NAME), "old").unwrap();
+        fs::write(root.join("next"), "new").unwrap();
+        let directory = StoreDirectory::new(root, &[NAME], None).unwrap();
+        let file = fs::File::open(root.join(NAME)).unwrap();
+        directory.hold(Path::new(NAME), &file).unwrap();
+        (directory, file)
+    }
+
+    #[test]
+    fn a_file_that_is_replaced_while_another_thread_opens_it_is_still_in_place() {
+        let root = tempfile::tempdir().unwrap();
+        let (directory, opened_before) = example(root.path());
+        directory.replace(Path::new("next"), Path::new(NAME)).unwrap();
+        directory.hold(Path::new(NAME), &opened_before).unwrap();
+        directory.look().unwrap();
+    }
+
+    #[test]
+    fn reading_a_file_that_another_program_has_replaced_does_not_hide_that() {
+        let root = tempfile::tempdir().unwrap();
+        let (directory, _old) = example(root.path());
+        fs::rename(root.path().join("next"), root.path().join(NAME)).unwrap();
+        let foreign = fs::File::open(root.path().join(NAME)).unwrap();
+        directory.hold(Path::new(NAME), &foreign).unwrap();
+        assert!(directory.look().unwrap_err().to_string().contains("MANIFEST was renamed"));
+    }
 }

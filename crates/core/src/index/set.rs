@@ -271,7 +271,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(64))]
+        #![proptest_config(crate::seeded::cases(64))]
 
         #[test]
         fn stored_sets_intersect_like_those_in_memory(

@@ -316,6 +316,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::seeded::cases(256))]
+
         #[test]
         fn no_bytes_make_it_panic(stored in "[{}\\[\\]\",:a1\\\\u -]{0,40}") {
             matches(r#"{"a":{"a":1}}"#, &stored);

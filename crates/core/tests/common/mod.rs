@@ -2,6 +2,7 @@
 #![allow(dead_code, reason = "each test uses some of them")]
 
 pub(crate) mod images;
+pub(crate) mod seeded;
 pub(crate) mod stopping;
 pub(crate) mod watched;
 

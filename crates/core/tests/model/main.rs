@@ -403,11 +403,8 @@ fn do_redact(store: &Store, model: &mut Model, ask: &Ask, members: &[usize]) {
         return;
     }
     let stored = model.events.clone();
-    let matches = |event: &Known| {
-        let stored = &stored[event.position as usize];
-        let has = members.is_empty() || stored.payload.has(members) || stored.metadata.has(members);
-        has && ask.matches(event)
-    };
+    let matches =
+        |event: &Known| stored[event.position as usize].has(members) && ask.matches(event);
     add_removal(store, model, Hides::Content(members.to_vec()), &result.unwrap(), &matches);
 }
 
@@ -512,7 +509,7 @@ fn check_read(store: &Store, model: &Model, ask: &Ask, window: &Window) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
+    #![proptest_config(common::seeded::cases(48))]
 
     #[test]
     fn a_store_on_disk_answers_like_the_model(ops in proptest::collection::vec(op(), 1..60)) {

@@ -121,7 +121,11 @@ impl Model {
     /// Events of which somebody hides something that was to be seen before.
     pub(crate) fn newly_hidden(&self, hides: &Hides, covered: &BTreeSet<u64>) -> Vec<Known> {
         let is_new = |event: &Known| {
-            covered.contains(&event.position) && !self.covers(hides, event.position)
+            let loses = match hides {
+                Hides::Content(members) => event.has(members),
+                _ => true,
+            };
+            loses && covered.contains(&event.position)
         };
         self.visible().filter(is_new).collect()
     }
@@ -138,15 +142,25 @@ impl Model {
         let own: BTreeSet<u64> = covered.difference(&elsewhere).copied().collect();
         let (gone, left): (BTreeSet<u64>, BTreeSet<u64>) =
             own.iter().partition(|position| self.has_lost(&hides, **position));
+        // Snapshots may have what a rule has hidden, so its deletion can be taken back after a compaction too.
+        let is_expired = |at: &u64| self.covers(&Hides::Expired, *at);
         if left.is_empty() {
             // Another one may have found the remains of these events.
             let is_certain = !gone.is_empty() && gone.is_subset(&self.gone) && others.is_empty();
-            return if is_certain { Undoing::Refused } else { Undoing::Either };
+            if !is_certain {
+                return Undoing::Either;
+            }
+            if !gone.iter().all(is_expired) {
+                return Undoing::Refused;
+            }
         }
+        let gone = gone.into_iter().filter(|at| !is_expired(at)).collect();
         self.removals[nth].is_undone = true;
         self.removals[nth].covered = gone;
-        let is_seen = |at: &&u64| match hides {
-            Hides::Content(_) => !self.is_hidden(**at),
+        let is_seen = |at: &&u64| match &hides {
+            Hides::Content(members) => {
+                !self.is_hidden(**at) && self.seen(&self.events[**at as usize]).has(members)
+            }
             _ => !self.covers(&Hides::Expired, **at),
         };
         Undoing::Shows(left.iter().filter(is_seen).count() as u64)
@@ -156,9 +170,7 @@ impl Model {
     fn has_lost(&self, hides: &Hides, position: u64) -> bool {
         let event = &self.events[position as usize];
         let is_cut = match hides {
-            Hides::Content(members) => {
-                event.is_cut && !event.payload.has(members) && !event.metadata.has(members)
-            }
+            Hides::Content(members) => event.is_cut && !event.has(members),
             _ => false,
         };
         is_cut || self.perhaps_gone.contains(&position)

@@ -135,6 +135,13 @@ pub(crate) struct Window {
     pub(crate) limit: Option<u64>,
 }
 
+impl Known {
+    /// Whether a redaction of these members finds anything in payload or metadata.
+    pub(crate) fn has(&self, members: &[usize]) -> bool {
+        self.payload.has(members) || self.metadata.has(members)
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Known {
     pub(crate) position: u64,
