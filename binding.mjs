@@ -1,5 +1,6 @@
 // Loads the native addon: the one beside this file, or else that of the package for this platform.
-import { isAbsolute } from 'node:path'
+import { dirname, isAbsolute, join } from 'node:path'
+import { fileURLToPath } from 'node:url'
 
 /** Has to be the addon's too: the two speak a language that only they know. */
 const VERSION = '0.1.0'
@@ -56,6 +57,21 @@ function load() {
       'install tetralog on this machine, with optional dependencies; a bundle needs it installed too, or the ' +
       'addon (tetralog.*.node) beside it. From a clone of the repository, run "npm run build".',
   )
+}
+
+/** Nothing calls this. It shows tools that trace the files of a deployment, as Next.js does, those that are found at run time. */
+export function runtimeFiles(ending) {
+  const folder = dirname(fileURLToPath(import.meta.url))
+  return [
+    join(folder, `tetralog.${ending}.node`),
+    join(folder, `../tetralog-${process.platform}-${process.arch}${ending}/package.json`),
+    join(
+      folder,
+      `../tetralog-${process.platform}-${process.arch}${ending}/tetralog.${ending}.node`,
+    ),
+    join(folder, 'dist/src/link/threads'),
+    join(folder, 'console'),
+  ]
 }
 
 const addon = load()

@@ -3,6 +3,8 @@
 //
 // The addon is built quickly, without the last tenth of its speed. `--release` builds it as for packages and benchmarks,
 // and `--symbols` does that with the names of functions, for a profiler.
+//
+// `npm ci` and an install from git run this as `postprepare`. With `prepare`, npm would ask users of a package file to approve it.
 import { copyFileSync, existsSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
@@ -103,6 +105,10 @@ if (isMain(import.meta.url)) {
   const { values } = parseArgs({
     options: { release: { type: 'boolean' }, symbols: { type: 'boolean' } },
   })
-  const profile = values.symbols ? 'symbols' : values.release ? 'release' : 'quick'
+  // npm sets this variable while it builds a package that is installed from git.
+  const isForUse =
+    process.env._PACOTE_NO_PREPARE_ !== undefined &&
+    !existsSync(`${root}${addonOf({ name: ownPlatform() })}`)
+  const profile = values.symbols ? 'symbols' : values.release || isForUse ? 'release' : 'quick'
   process.exitCode = (await build(profile)) ? 0 : 1
 }

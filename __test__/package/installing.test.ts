@@ -9,6 +9,7 @@ import {
   symlinkSync,
   writeFileSync,
 } from 'node:fs'
+import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import {
@@ -63,6 +64,34 @@ test("the manual's Dockerfile installs a packed file that lies in the project", 
     else if (rest.startsWith('npm')) await run(image, 'sh', '-c', `${rest} --cache ./cache`)
   }
   expect(await run(image, process.execPath, 'example.mjs')).toBe(printed)
+})
+
+test('the packed file has no script that npm would ask to approve', () => {
+  const { scripts } = JSON.parse(
+    readFileSync(join(packed, 'node_modules/tetralog/package.json'), 'utf8'),
+  )
+  expect(
+    Object.keys(scripts).filter((name) => /^(?:(?:pre|post)?install|prepare)$/.test(name)),
+  ).toEqual([])
+})
+
+test('the files that a deployment traces are enough for every way to open a store', async () => {
+  const tracer = await tool('@vercel/nft', '0.30', 'out/index.js')
+  const { nodeFileTrace } = createRequire(import.meta.url)(tracer)
+  writeFileSync(
+    join(packed, 'route.mjs'),
+    `import { Store } from 'tetralog'
+    const store = await Store.open('traced', { shared: true })
+    const { url } = await store.serve({ port: 0 })
+    const client = await Store.connect(url)
+    console.log(await client.head(), (await fetch(url + '/console/main.js')).status)
+    await client.close()
+    await store.close()`,
+  )
+  const deployed = project()
+  const { fileList } = await nodeFileTrace([join(packed, 'route.mjs')], { base: packed })
+  for (const file of fileList) cpSync(join(packed, file), join(deployed, file))
+  expect(await run(deployed, process.execPath, 'route.mjs')).toBe('-1 200\n')
 })
 
 test('the packed file brings the command tetralog', async () => {
