@@ -1,6 +1,6 @@
 // The lines for jq on docs/guide-old-events.md, each with rows as the other program gives them.
 import { spawnSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 import { Readable } from 'node:stream'
 import { fileURLToPath } from 'node:url'
 import { Store } from 'tetralog'
@@ -49,10 +49,10 @@ const rows: [name: string, input: unknown, expected: object][] = [
       entries: [
         { eventId: uuid.replace('f', 'a'), eventType: 'paid', streamId: 'order-1', updated: time },
         {
-          ...{ eventId: uuid, eventType: 'placed', streamId: 'order-1', isJson: true },
+          ...{ eventId: uuid, eventType: 'placed', streamId: 'order-1' },
           ...{ data: '{\n  "total": 30\n}', metaData: '{\n  "by": "ada"\n}' },
         },
-      ].map((entry) => ({ ...entry, updated: `${time}Z` })),
+      ].map((entry) => ({ ...entry, isJson: true, updated: `${time}Z` })),
     },
     { ...placed, metadata: { by: 'ada' } },
   ],
@@ -66,6 +66,24 @@ test.skipIf(!hasJq)('the line that renames a member leaves all others as they ar
   const input = lines.map((line) => `${JSON.stringify(line)}\n`).join('')
   const { stdout } = spawnSync('jq', ['-c', filters[0] ?? ''], { input, encoding: 'utf8' })
   expect(stdout).toBe(input)
+})
+
+test.skipIf(!hasJq)('the line for KurrentDB stops at an event whose payload is left out', () => {
+  const input = JSON.stringify({ entries: [{ eventId: uuid, isJson: false }] })
+  const { status, stderr } = spawnSync('jq', ['-c', filters.at(-1) ?? ''], { input })
+  expect([status === 0, String(stderr)]).toEqual([false, expect.stringContaining(uuid)])
+})
+
+test('every recipe that pipes into an import fails when a step does', () => {
+  const docs = new URL('../docs/', import.meta.url)
+  const recipes = readdirSync(docs)
+    .filter((name) => name.endsWith('.md'))
+    .flatMap(
+      (name) => readFileSync(new URL(name, docs), 'utf8').match(/^```(?:ba)?sh\n[^`]*/gm) ?? [],
+    )
+    .filter((recipe) => /\|\s*npx tetralog/.test(recipe))
+  expect(recipes.length).toBeGreaterThan(filters.length)
+  for (const recipe of recipes) expect(recipe).toContain('set -o pipefail\n')
 })
 
 test.skipIf(!hasJq).each(rows.map((each, nth) => [...each, filters[nth]] as const))(

@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { expect, onTestFinished, test } from 'vitest'
 import { ROUTES } from '../../src/server/http/routes.js'
-import { temporaryFolder } from '../helpers/stores.js'
+import { memoryStore, temporaryFolder } from '../helpers/stores.js'
 import {
   bearer,
   certificate,
@@ -70,19 +70,26 @@ test.skipIf(!isInstalled('curl')).each(['', '--http2', '--http2-prior-knowledge'
 )
 
 test.skipIf(!isInstalled('python3'))(
-  'the Python program appends, and follows over a break',
+  'the Python program appends, follows over a break, and ends at another log',
   async () => {
     const program = blocks('guide.md', 'python')
     expect(program.trimEnd().split('\n').length).toBeLessThanOrEqual(20)
     const tokens = tokensFile()
     const { url, store, close, port } = await served({ tokens })
     const given = { ...env, TETRALOG_URL: url, TETRALOG_TOKEN: TOKENS.append }
-    const got = collected(untilTestEnds(spawn('python3', ['-c', program], { env: given })).stdout)
+    const python = untilTestEnds(spawn('python3', ['-c', program], { env: given }))
+    const got = collected(python.stdout)
     await eventually(() => expect(got()).toBe('order:7\n'))
     await close()
-    await eventually(() => served({ tokens, store, port }))
+    const second = await eventually(() => served({ tokens, store, port }))
     await store.append([{ entity: 'user:1', fact: 'registered' }, PLACED])
     await eventually(() => expect(got().match(/^order.*/gm)).toEqual(['order:7', 'order:1']))
+    const exited = once(python, 'close')
+    const complaint = collected(python.stderr)
+    await second.close()
+    const restored = await memoryStore()
+    await eventually(() => served({ tokens, store: restored, port }))
+    expect([(await exited)[0], complaint()]).toEqual([1, expect.stringContaining('"status":409')])
   },
 )
 
