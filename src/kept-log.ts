@@ -1,4 +1,6 @@
 // The methods that keep, move and forget events. They check their arguments, and leave the work to the folders beside it.
+
+import { strictMethods } from './arguments/arity.js'
 import { directoryOf, fileOrStream } from './arguments/directory.js'
 import {
   backupOptions,
@@ -181,7 +183,7 @@ export class KeptLog<Events extends EventType> extends EventLog<Events> {
 
   /** Rules that hide events by their age or number, for good. */
   get retention(): Retention<Events> {
-    this.#retention ??= retentionOf(partsOf(this, 'retention'))
+    this.#retention ??= strictMethods(retentionOf(partsOf(this, 'retention')))
     return this.#retention
   }
 

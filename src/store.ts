@@ -8,6 +8,7 @@
 // Store extends KeptLog, which extends EventLog.
 
 import { inspect } from 'node:util'
+import { strictMethods } from './arguments/arity.js'
 import { connectOptions } from './arguments/connect-options.js'
 import { directoryOf } from './arguments/directory.js'
 import { serveOptions } from './arguments/serve-options.js'
@@ -15,7 +16,7 @@ import { memoryOptions, repairOptions, storeOptions } from './arguments/store-op
 import { consume } from './consume/consume.js'
 import { consumersOf } from './consume/consumers.js'
 import { invalidArgument } from './engine/errors.js'
-import { partsOf } from './event-log.js'
+import { EventLog, partsOf } from './event-log.js'
 import { executeOn } from './folds/execute.js'
 import { load } from './folds/load.js'
 import { project } from './folds/projection.js'
@@ -105,8 +106,8 @@ export class Store<Events extends EventType = AnyEvents>
       throw invalidArgument('new Store()', 'is not how stores are made: use Store.open(path)')
     }
     super(open)
-    this.meta = metaOf(open.state)
-    this.snapshots = snapshotsOf(open)
+    this.meta = strictMethods(metaOf(open.state))
+    this.snapshots = strictMethods(snapshotsOf(open))
   }
 
   /**
@@ -512,7 +513,7 @@ export class Store<Events extends EventType = AnyEvents>
 
   /** The consumers of the store, running or not: their places, and what is parked. */
   get consumers(): Consumers {
-    return consumersOf(partsOf(this, 'consumers'))
+    return strictMethods(consumersOf(partsOf(this, 'consumers')))
   }
 
   /**
@@ -523,7 +524,8 @@ export class Store<Events extends EventType = AnyEvents>
    * @throws {TetralogError} ERR_IO if a file cannot be read; ERR_INVALID_ARGUMENT, also if the port is taken.
    */
   async serve(options?: ServeOptions): Promise<Serving> {
-    return (await serve(partsOf(this, 'serve'), serveOptions(options))).serving
+    const { serving } = await serve(partsOf(this, 'serve'), serveOptions(options))
+    return strictMethods(serving)
   }
 
   /**
@@ -558,3 +560,6 @@ export class Store<Events extends EventType = AnyEvents>
     return shown('Store', fieldsOf, inspecting)
   }
 }
+
+for (const target of [Store, Store.prototype, KeptLog.prototype, EventLog.prototype])
+  strictMethods(target)

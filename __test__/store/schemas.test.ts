@@ -145,6 +145,25 @@ test('an import is checked, and names the line', async () => {
   expect(await store.head()).toBe(0)
 })
 
+describe.each(['ndjson', 'cloudevents'] as const)('an export in %s', (format) => {
+  const euros = z.object({ amount: z.number().transform((amount) => amount * 100) })
+
+  test.each([euros, euros.refine(async () => true)])('comes back unchanged (%#)', async (paid) => {
+    const file = `${temporaryFolder()}/events`
+    await using first: Store = await Store.memory({ schemas: { paid } })
+    for (const entity of ['a', 'b'])
+      await first.append({ entity, fact: 'paid', payload: { amount: 2 } })
+    await first.redact('a')
+    await first.export(file, { format })
+    await using second: Store = await Store.memory({ schemas: { paid } })
+    await second.import(file, { format })
+    const payloads = (await second.all().toArray()).map(({ payload }) => payload)
+    expect(payloads).toEqual([(await first.event(0))?.payload, { amount: 200 }])
+    await using other: Store = await Store.memory({ schemas: { paid: z.string() } })
+    await rejected(() => other.import(file, { format }), 'ERR_IMPORT', { line: 2 })
+  })
+})
+
 test('what a handler, a command and a deletion append is checked', async () => {
   await using store: Store = await Store.memory({ schemas })
   await store.append({ ...placed, payload: { total: 1 } })
@@ -234,10 +253,48 @@ describe('a schema that answers with a promise', () => {
     )
   })
 
-  test('leaves nothing behind if the store closes meanwhile', async () => {
-    const store: Store = await Store.memory({ schemas: later })
-    const append = store.append({ ...placed, fact: 'counted', payload: 1 })
-    await Promise.all([rejected(() => append, 'ERR_CLOSED'), store.close()])
+  test('is waited for by close(), in an append of any size', async () => {
+    const paid = Array.from({ length: 5000 }, () => ({ ...placed, fact: 'paid' }))
+    const counted = { ...placed, fact: 'counted', payload: 1 }
+    for (const events of [[counted], [...paid, counted]]) {
+      const store: Store = await Store.memory({ schemas: later })
+      const [{ count }] = await Promise.all([store.append(events), store.close()])
+      expect(count).toBe(events.length)
+    }
+  })
+
+  test('may read the store while that closes', async () => {
+    const unique = z.string().refine(async (name) => {
+      await wait(5)
+      return !(await store.exists(name))
+    })
+    const store: Store = await Store.memory({ schemas: { placed: unique } })
+    const [{ count }] = await Promise.all([
+      store.append({ ...placed, payload: 'a' }),
+      store.close(),
+    ])
+    expect(count).toBe(1)
+  })
+
+  test('may be of any library, but must answer with a value or issues', async () => {
+    const answering = (answer: unknown) => ({
+      '~standard': {
+        version: 1,
+        // biome-ignore lint/suspicious/noThenProperty: it stands for the promise of another library
+        validate: () => ({ then: (take?: (one: unknown) => void) => take?.(answer) }),
+      },
+    })
+    const given = {
+      good: answering({ value: 2 }),
+      bad: answering({ issues: [{ message: 'no' }] }),
+      odd: answering({}),
+    }
+    await using store: Store = await Store.memory({ schemas: given as never })
+    const append = (fact: string) => () => store.append({ ...placed, fact, payload: 1 })
+    await append('good')()
+    await rejectedArgument(append('bad'), 'events[0].payload')
+    await rejectedArgument(append('odd'), 'options.schemas.odd')
+    expect((await store.all().toArray()).map(({ payload }) => payload)).toEqual([2])
   })
 })
 

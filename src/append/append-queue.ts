@@ -49,7 +49,7 @@ const pendingQueues = new Set<AppendQueue>()
 export class AppendQueue {
   readonly #maxPayloadBytes: number
   readonly #path: string | undefined
-  readonly #schemas: PayloadSchemas | undefined
+  readonly schemas: PayloadSchemas | undefined
   #submission: Submission
   // Submissions to use again, which saves a tenth of the time of large appends.
   readonly #spares: Submission[] = []
@@ -134,7 +134,7 @@ export class AppendQueue {
   /** `path` is the store's, if it is on disk. */
   constructor(maxPayloadBytes: number, path?: string, schemas?: PayloadSchemas) {
     this.#path = path
-    this.#schemas = schemas
+    this.schemas = schemas
     this.#maxPayloadBytes = Number.isNaN(maxPayloadBytes)
       ? DEFAULT_MAX_PAYLOAD_BYTES
       : maxPayloadBytes
@@ -142,7 +142,7 @@ export class AppendQueue {
   }
 
   #newSubmission(): Submission {
-    return new Submission(this.#maxPayloadBytes, this.#schemas)
+    return new Submission(this.#maxPayloadBytes, this.schemas)
   }
 
   /** `wakeUps` is notified whenever events may have been published. */
@@ -170,8 +170,8 @@ export class AppendQueue {
   }
 
   #check(events: unknown, options: unknown, purpose: Uint8Array | undefined): Promise<Receipt> {
-    if (this.#schemas === undefined) return this.#append(events, options, purpose)
-    return this.#schemas.append(events, (checked) => this.#append(checked, options, purpose))
+    if (this.schemas === undefined) return this.#append(events, options, purpose)
+    return this.schemas.append(events, (checked) => this.#append(checked, options, purpose))
   }
 
   #trace(events: unknown): AppendTrace {

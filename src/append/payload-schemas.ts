@@ -12,6 +12,7 @@ import { parseJson } from '../platform.js'
 import type { Receipt, Schemas, StandardSchemaResult, StandardSchemaV1 } from '../types.js'
 import { isRawJson, memberPath } from '../values/json.js'
 import { kindOf } from '../values/payload.js'
+import { isThenable } from '../values/thenable.js'
 
 /** The fact that the store appends by itself, when the effects of a consumer are to be made again. It has no payload. */
 export const AGAIN = '$again'
@@ -25,11 +26,31 @@ class Answer {
   }
 }
 
+/** The payload of an exported event. It is what a schema has returned once, so it is stored unchanged. */
+export class Exported {
+  readonly payload: unknown
+  /** What a redaction has left fits no schema, and is not checked. */
+  readonly isRedacted: boolean
+
+  constructor(payload: unknown, isRedacted: boolean) {
+    this.payload = payload
+    this.isRedacted = isRedacted
+  }
+}
+
+/** Appends that were called between two calls of `settled()`. */
+interface Unsettled {
+  count: number
+  onNone?: () => void
+}
+
 /** Errors of payloads whose schema answers with a promise. */
 const late = new WeakSet<object>()
 
 export class PayloadSchemas {
   readonly #byFact: ReadonlyMap<string, StandardSchemaV1>
+  #hasAnsweredLate = false
+  #unsettled: Unsettled = { count: 0 }
 
   constructor(schemas: unknown) {
     if (!isRecord(schemas)) {
@@ -52,19 +73,21 @@ export class PayloadSchemas {
     if (given instanceof Answer) return given.payload
     const schema = this.#byFact.get(fact)
     if (schema === undefined) {
-      if (fact === AGAIN) return given
+      if (fact === AGAIN) return plain(given)
       throw invalidArgument(
         `${event}.fact`,
         `is ${describe(fact)}, for which options.schemas has no schema`,
         suggest(fact, [...this.#byFact.keys()]),
       )
     }
+    if (given instanceof Exported && given.isRedacted) return given.payload
     const argument = `${event}.payload`
-    const value = readable(given, contentType, argument)
+    const value = readable(plain(given), contentType, argument)
     const result = validate(schema, value, argument)
-    if (!(result instanceof Promise)) return outcome(result, value, given, fact, argument)
+    if (!isThenable(result)) return outcome(result, value, given, fact, argument)
     // Nobody waits for it: append() asks again.
-    result.catch(() => {})
+    result.then(undefined, () => {})
+    this.#hasAnsweredLate = true
     const error = invalidArgument(
       memberPath('options.schemas', [fact]),
       'answers with a promise, which only append() waits for: use a schema without asynchronous checks here',
@@ -93,18 +116,32 @@ export class PayloadSchemas {
     events: unknown,
     append: (events: unknown) => Promise<Receipt>,
   ): Promise<Receipt> {
+    const unsettled = this.#unsettled
+    unsettled.count++
     try {
       return await receipt
     } catch (error) {
       if (!late.has(error as object)) throw error
+      if (!Array.isArray(events)) return await append(await this.#answered(events, 0))
+      const answered: unknown[] = []
+      for (const [index, event] of events.entries()) {
+        answered.push(await this.#answered(event, index))
+        if (packing.isSpentSampled()) await packing.nextTurn()
+      }
+      return await append(answered)
+    } finally {
+      if (--unsettled.count === 0) unsettled.onNone?.()
     }
-    if (!Array.isArray(events)) return append(await this.#answered(events, 0))
-    const answered: unknown[] = []
-    for (const [index, event] of events.entries()) {
-      answered.push(await this.#answered(event, index))
-      if (packing.isSpentSampled()) await packing.nextTurn()
-    }
-    return append(answered)
+  }
+
+  /** Resolves when the appends so far have settled. Returns undefined if none of them can be waiting for a schema. */
+  settled(): Promise<void> | undefined {
+    const unsettled = this.#unsettled
+    if (!this.#hasAnsweredLate || unsettled.count === 0) return undefined
+    this.#unsettled = { count: 0 }
+    return new Promise((resolve) => {
+      unsettled.onNone = resolve
+    })
   }
 
   /** Gives an event with the answer in place of its payload. An event that is wrong is refused when it is packed. */
@@ -112,9 +149,9 @@ export class PayloadSchemas {
     if (!isRecord(event)) return event
     const { fact, payload, contentType } = event as { [member: string]: unknown }
     const schema = this.#byFact.get(fact as string)
-    if (schema === undefined) return event
+    if (schema === undefined || (payload instanceof Exported && payload.isRedacted)) return event
     const argument = `events[${index}].payload`
-    const value = readable(payload, contentType, argument)
+    const value = readable(plain(payload), contentType, argument)
     try {
       const result = await validate(schema, value, argument)
       const answer = outcome(result, value, payload, fact as string, argument)
@@ -124,6 +161,8 @@ export class PayloadSchemas {
     }
   }
 }
+
+const plain = (given: unknown): unknown => (given instanceof Exported ? given.payload : given)
 
 type Result = StandardSchemaResult<unknown>
 
@@ -147,6 +186,10 @@ function outcome(
   fact: string,
   argument: string,
 ): unknown {
+  if (typeof result !== 'object' || result === null || !(result.issues || 'value' in result)) {
+    const problem = `has answered with ${describe(result)}, but a schema must return a value or issues`
+    throw invalidArgument(memberPath('options.schemas', [fact]), problem)
+  }
   if (result.issues) {
     const issues = result.issues.map(({ message, path = [] }) => ({
       message,
@@ -154,6 +197,7 @@ function outcome(
     }))
     throw payloadRefused(memberPath(argument, issues[0]?.path ?? []), fact, issues)
   }
+  if (given instanceof Exported) return given.payload
   // JSON that came as text keeps its digits and spaces, unless the schema has changed something.
   return value !== given && isDeepStrictEqual(result.value, value) ? given : result.value
 }

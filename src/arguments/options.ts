@@ -2,6 +2,7 @@
 // refused.
 import { invalidArgument, wrapThrown } from '../engine/errors.js'
 import { inPresentContext } from '../loop/context.js'
+import { isThenable } from '../values/thenable.js'
 import { describe, isRecord } from './describe.js'
 import { suggest } from './suggestion.js'
 
@@ -132,9 +133,9 @@ export function optionalFunction<F>(value: unknown, argument: string): F | undef
 
 /** Gives what a function of the caller has returned. Refuses a promise, because the value is needed at once. */
 export function syncResult<T>(result: T, argument: string): T {
-  if (!(result instanceof Promise)) return result
+  if (!isThenable(result)) return result
   // Nobody else waits for it, so its error would end the process.
-  result.catch(() => {})
+  result.then(undefined, () => {})
   throw invalidArgument(
     argument,
     'gave a promise, but its result is needed at once: it must not be async',

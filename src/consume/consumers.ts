@@ -64,7 +64,7 @@ export function consumersOf(open: OpenStore): Consumers {
       }
       const isAgain = boolean(again, 'options.again')
       const present = presentStart(session, startOf({ from }))
-      const start = present instanceof Promise ? await present : present
+      const start = await present
       const since = crypto.randomUUID()
       return writer().call(RESET_CONSUMER, { name: stopped(name), start, isAgain, since })
     },

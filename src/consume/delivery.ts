@@ -2,7 +2,8 @@
 import { inspect } from 'node:util'
 import { APPEND_OPTIONS } from '../append/append-options.js'
 import { appendOnce } from '../append/once.js'
-import { describe } from '../arguments/describe.js'
+import { refuseExtraArguments } from '../arguments/arity.js'
+import { describe, isRecord } from '../arguments/describe.js'
 import { refuseUnknownKeys } from '../arguments/options.js'
 import { invalidArgument } from '../engine/errors.js'
 import { executeOn } from '../folds/execute.js'
@@ -87,7 +88,12 @@ export class EventDelivery implements Delivery {
 
   // Getters, so that the functions can be taken off the delivery.
   get append(): Delivery['append'] {
-    return async (events, options) => {
+    return async (...args) => {
+      refuseExtraArguments('append', args, 2)
+      const [events, options] = args
+      if (options != null && !isRecord(options)) {
+        throw invalidArgument('options', `must be a plain object, not ${describe(options)}`)
+      }
       const { step = '', ...rest } = options ?? {}
       refuseUnknownKeys(rest, 'options', ['step', ...APPEND_OPTIONS])
       if (typeof step !== 'string') {
@@ -105,11 +111,18 @@ export class EventDelivery implements Delivery {
       over: unknown,
       decide: unknown,
       options?: { readonly id?: unknown },
+      ...extra: unknown[]
     ): Promise<unknown> => {
       // Decisions on several entities need no ids of their own.
       const step = ['execute', options?.id ?? null, typeof over === 'string' ? over : null]
       return this.#take('options.id', step, (purpose) =>
-        (executeOn(this.#origin.open, () => purpose) as typeof call)(fold, over, decide, options),
+        (executeOn(this.#origin.open, () => purpose) as typeof call)(
+          fold,
+          over,
+          decide,
+          options,
+          ...extra,
+        ),
       )
     }
     return call as Execute

@@ -1,6 +1,7 @@
 // A consumer as programs have it: it runs while this process holds its name, and stands by while another one does.
 
 import { inspect } from 'node:util'
+import { strictMethods } from '../arguments/arity.js'
 import { integer, readFields } from '../arguments/options.js'
 import { closed, consumerClosed, hasCode, isWriterAway } from '../engine/errors.js'
 import { withCallerStack } from '../engine/rejection.js'
@@ -281,3 +282,5 @@ export class HeldConsumer implements Consumer {
     return shown('Consumer', fieldsOf, inspecting)
   }
 }
+
+strictMethods(HeldConsumer.prototype, ['upTo', 'ref', 'unref', 'close'])

@@ -1,5 +1,6 @@
 // Decisions that rest on a state: load it, decide, and append only if nothing has changed meanwhile.
 import { appendOnce, receiptFor } from '../append/once.js'
+import { extraArgumentError } from '../arguments/arity.js'
 import { describe, isRecord } from '../arguments/describe.js'
 import { boolean, integer, optionalSignal, readFields } from '../arguments/options.js'
 import { afterAppend, invalidArgument, TetralogError } from '../engine/errors.js'
@@ -48,7 +49,12 @@ export function executeOn<Events extends EventType>(
     over: unknown,
     decide: Decide<unknown>,
     options: unknown,
-  ): Promise<unknown> => execute(open, purposeOf, fold, over, decide, options)
+    ...extra: unknown[]
+  ): Promise<unknown> => {
+    const error =
+      extra.length > 0 && extraArgumentError('execute', [fold, over, decide, options, ...extra], 4)
+    return error ? Promise.reject(error) : execute(open, purposeOf, fold, over, decide, options)
+  }
   return call as Execute<Events>
 }
 

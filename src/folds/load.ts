@@ -2,6 +2,7 @@
 import { boolean, integer, readFields } from '../arguments/options.js'
 import type { OpenStore } from '../lifecycle/parts.js'
 import type { EventType, Fold, Loaded, LoadedOver } from '../types.js'
+import { isThenable } from '../values/thenable.js'
 import { applyRead, checkFold } from './fold.js'
 import { type Bounds, EntityInput, type FoldInput, inputOf, type Placed } from './input.js'
 import { keepState, type Made, newestSnapshot, savedSnapshot } from './snapshots.js'
@@ -62,10 +63,10 @@ export async function goOn<S, E extends EventType>(
 ): Promise<Made<S>> {
   const reading = input.read(place, bounds)
   // Awaiting what is there already would take time in each call.
-  const cursor = reading instanceof Promise ? await reading : reading
+  const cursor = isThenable(reading) ? await reading : reading
   const { last, state: next, count } = await applyRead(fold, state, cursor)
   const after = input.placeAfter(place, cursor, last)
-  const reached = after instanceof Promise ? await after : after
+  const reached = isThenable(after) ? await after : after
   return { state: next, count, place: reached.place, position: reached.position }
 }
 

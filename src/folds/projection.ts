@@ -1,5 +1,6 @@
 // States that follow the log in this process.
 import { inspect } from 'node:util'
+import { strictMethods } from '../arguments/arity.js'
 import {
   boolean,
   integer,
@@ -223,3 +224,5 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
     this.#waiting.clear()
   }
 }
+
+strictMethods(FoldProjection.prototype, ['upTo', 'close'])

@@ -11,6 +11,7 @@ import type { Session } from '../read/session.js'
 import { allSpec, querySpec } from '../read/spec.js'
 import type { Checkpoint, EventType, RecordedEvent } from '../types.js'
 import { positionOf } from '../values/checkpoint.js'
+import { isThenable } from '../values/thenable.js'
 import { type Gap, Missed } from './missed.js'
 import type { Waiting } from './wake-ups.js'
 
@@ -98,8 +99,8 @@ export class Follower<E extends EventType> implements Waiting {
     this.filters = filters
     this.#session = session
     this.#signal = signal
-    const start = given instanceof Promise ? session.native.newest() : given
-    this.#starting = given instanceof Promise ? given : undefined
+    const start = isThenable(given) ? session.native.newest() : given
+    this.#starting = isThenable(given) ? given : undefined
     this.#first = typeof start === 'object' ? start : undefined
     this.#place = placeBefore(start)
     const isEverything = filters.some((filter) => Object.keys(filter).length === 0)

@@ -1,6 +1,7 @@
 // A subscription: hands out what a follower reads, as events or in batches, and knows its place.
 import { EventEmitter } from 'node:events'
 import { inspect } from 'node:util'
+import { strictMethods } from '../arguments/arity.js'
 import { followedFilters, subscribeOptions } from '../arguments/subscription.js'
 import { invalidArgument, subscriptionClosed } from '../engine/errors.js'
 import { type Inspecting, shown, shownFilters } from '../inspection.js'
@@ -14,6 +15,7 @@ import type {
   Subscription,
   SubscriptionTrace,
 } from '../types.js'
+import { isThenable } from '../values/thenable.js'
 import { type FollowedBatch, Follower, placeBefore, presentStart } from './follower.js'
 
 type Happening = 'caughtUp' | 'fellBehind'
@@ -38,7 +40,7 @@ export function subscribe<E extends EventType>(
   return new LogSubscription(
     follower,
     session,
-    present instanceof Promise ? undefined : placeBefore(present),
+    isThenable(present) ? undefined : placeBefore(present),
   )
 }
 
@@ -248,3 +250,5 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     return shown('Subscription', fieldsOf, inspecting)
   }
 }
+
+strictMethods(LogSubscription.prototype)

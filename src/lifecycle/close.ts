@@ -28,11 +28,15 @@ async function closeParts(open: OpenStore): Promise<void> {
   // Without anything to wait for, the store refuses calls at once.
   const ended = open.shutdown.close()
   if (ended !== undefined) await ended
+  // A schema may read the store while it checks an append.
+  const checked = queue.schemas?.settled()
+  if (checked !== undefined) await checked
   // Properties of a closed store show its last state.
   info.refresh()
   const handedOver = queue.handedOver()
   const native = session.close()
   await handedOver
+  await queue.schemas?.settled()
   await open.shutdown.last?.()
   await state.settled()
   if (writer.isLinked) await queue.drained()

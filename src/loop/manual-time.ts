@@ -1,4 +1,6 @@
 // A time that only a test moves, for stores in memory.
+
+import { refuseExtraArguments, strictMethods } from '../arguments/arity.js'
 import { isDateValue, MAX_MS, nsOfMs } from '../arguments/clock.js'
 import { describe } from '../arguments/describe.js'
 import { integer } from '../arguments/options.js'
@@ -152,17 +154,22 @@ const movedTimes = new WeakMap<object, MovedTime>()
  * ```
  * @throws {TetralogError} ERR_INVALID_ARGUMENT if the date is invalid or lies outside 1970 to 2554.
  */
-export function manualTime(start?: Date): ManualTime {
+export function manualTime(start?: Date): ManualTime
+export function manualTime(...args: [Date?]): ManualTime {
+  refuseExtraArguments('manualTime', args, 1)
+  const [start] = args
   const startMs = start === undefined ? dateNow() : msOf(start)
   const moved = new MovedTime(startMs)
-  const time: ManualTime = Object.freeze({
-    get now() {
-      return new Date(moved.shown)
-    },
-    advance(ms: number) {
-      return moved.advance(integer(ms, 'ms', 0, MAX_MS - moved.shown))
-    },
-  })
+  const time: ManualTime = Object.freeze(
+    strictMethods({
+      get now() {
+        return new Date(moved.shown)
+      },
+      advance(ms: number) {
+        return moved.advance(integer(ms, 'ms', 0, MAX_MS - moved.shown))
+      },
+    }),
+  )
   movedTimes.set(time, moved)
   return time
 }

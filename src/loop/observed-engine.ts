@@ -1,4 +1,6 @@
 // Objects of the engine whose work a manual time waits for.
+
+import { isThenable } from '../values/thenable.js'
 import type { MovedTime } from './manual-time.js'
 
 type Method = (...args: readonly unknown[]) => unknown
@@ -18,7 +20,7 @@ export function observed<T>(object: T, time: MovedTime): T {
         if (name === 'ref') time.begin()
         if (name === 'unref') time.end()
         const answer = (member as Method).apply(target, args.map(originalOf))
-        if (!(answer instanceof Promise)) return observed(answer, time)
+        if (!isThenable(answer)) return observed(answer, time)
         time.during(answer)
         return answer.then((value: unknown) => observed(value, time))
       }

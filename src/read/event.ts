@@ -1,5 +1,6 @@
 // Events as light views over their batch. A field is decoded when it is read.
 import { type InspectOptions, inspect } from 'node:util'
+import { strictMethods } from '../arguments/arity.js'
 import { nsOfClock } from '../arguments/clock.js'
 import { syncResult } from '../arguments/options.js'
 import { isoTime, NS_PER_MS } from '../arguments/time.js'
@@ -307,6 +308,8 @@ class LogEvent implements EventView<string, unknown, unknown> {
     return `Event ${inner(this.#toObject(payload, metadata, previousLink), options)}`
   }
 }
+
+strictMethods(LogEvent.prototype, ['bytes', 'text', 'json', 'detach'])
 
 /** Calls `upcast`. Its error says at which event it has failed. */
 function upcastOf(event: RecordedEvent, upcast: Upcast): unknown {

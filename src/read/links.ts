@@ -1,4 +1,6 @@
 // Verification of exported events without their store. Exported events have every field that their links cover.
+
+import { refuseExtraArguments } from '../arguments/arity.js'
 import { isUint8 } from '../arguments/bytes.js'
 import { describe } from '../arguments/describe.js'
 import { type Exported, exportedEvent, exportedEvents } from '../arguments/exported-event.js'
@@ -45,9 +47,12 @@ interface LastEvent {
  * ```
  * @throws {TetralogError} ERR_INVALID_ARGUMENT if an item is no event.
  */
-export async function verifyLinks(
+export function verifyLinks(
   events: Iterable<Exported> | AsyncIterable<Exported>,
-): Promise<LinkReport> {
+): Promise<LinkReport>
+export async function verifyLinks(...args: [unknown]): Promise<LinkReport> {
+  refuseExtraArguments('verifyLinks', args, 1)
+  const [events] = args
   const last = new Map<string, LastEvent>()
   const broken: BrokenLink[] = []
   let count = 0

@@ -1,5 +1,6 @@
 // Readings of what is not in the log, as values of the state log or infos of consumers. They come in pages.
 import { inspect } from 'node:util'
+import { strictMethods } from '../arguments/arity.js'
 import { type Inspecting, shown } from '../inspection.js'
 import type { Apply, Reading } from '../types.js'
 import { NotAwaited } from '../values/not-awaited.js'
@@ -52,3 +53,5 @@ export class Listing<T> extends NotAwaited implements Reading<T> {
     return count
   }
 }
+
+strictMethods(Listing.prototype)

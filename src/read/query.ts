@@ -1,5 +1,6 @@
 // The query builder. Queries are immutable, so each method gives a new one.
 import { inspect } from 'node:util'
+import { strictMethods } from '../arguments/arity.js'
 import { clockBound } from '../arguments/clock.js'
 import {
   type CheckedFilter,
@@ -208,6 +209,20 @@ export class LogQuery<E extends EventType = EventType>
     return parseJson(text) as { plan: string; recordsTouched: number }
   }
 }
+
+strictMethods(LogQuery.prototype, [
+  'since',
+  'until',
+  'from',
+  'after',
+  'asOf',
+  'limit',
+  'backwards',
+  'orderBy',
+  'signal',
+  'boundary',
+  'explain',
+])
 
 function givenTwice(name: string): Error {
   return invalidArgument(name, 'is given already: each coordinate can be given once')

@@ -1,6 +1,7 @@
 // Readings and cursors. A reading describes a read, and each use of it makes a cursor, which is one read, bounded by
 // the head at its beginning. Iterators are classes, because an async generator costs more than decoding an event.
 import { inspect } from 'node:util'
+import { strictMethods } from '../arguments/arity.js'
 import type { NativeRead } from '../engine/binding.js'
 import { closed, fromNative, invalidArgument } from '../engine/errors.js'
 import { rejectTraced } from '../engine/rejection.js'
@@ -495,6 +496,8 @@ export abstract class BaseReading<T> extends NotAwaited implements Reading<T> {
     return new Cursor(this.request()).count()
   }
 }
+
+strictMethods(BaseReading.prototype)
 
 /** Reads all items that a cursor has left. */
 export async function readAll<T>(cursor: Cursor<T>): Promise<T[]> {

@@ -38,7 +38,16 @@ const COMMON = [
   'data_base64',
 ]
 /** Attributes of an export, which its sequence tells from those of other producers. */
-const OWN = ['scope', 'clock', 'tags', 'metadata', 'metadatabase64', 'sequence', 'recordedtime']
+const OWN = [
+  'scope',
+  'clock',
+  'tags',
+  'metadata',
+  'metadatabase64',
+  'sequence',
+  'recordedtime',
+  'redacted',
+]
 
 /**
  * Forms of events that came before CloudEvents, or beside them, each with a member by which it is known, and the names of its
@@ -97,6 +106,7 @@ export function writeCloudEvent(event: RecordedEvent): string {
       : metadataAttribute(metadata, metadataKind)),
     sequence: event.checkpoint,
     recordedtime: recordedAt,
+    ...(event.redacted ? { redacted: 'true' } : undefined),
   }
   const line = stringifyJson(attributes).slice(0, -1)
   return kind === PAYLOAD_KIND.none
@@ -199,7 +209,7 @@ function readCloudEvent(value: object, json: string): Incoming {
     event: incoming,
     names: subject === '' ? { ...NAMES, entity: nameOf('source') } : NAMES,
     ...(sequence !== undefined
-      ? ofExport(sequence, incoming)
+      ? ofExport(sequence, incoming, own.redacted)
       : isUuid && { scope, secondId: () => both }),
   }
 }

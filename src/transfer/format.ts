@@ -21,6 +21,8 @@ export interface Incoming {
   readonly event: NewEvent & { readonly id: string }
   /** The event's checkpoint in the store that it was exported from. */
   readonly checkpoint?: string | undefined
+  /** Whether it was redacted there. */
+  readonly isRedacted?: boolean | undefined
   /** Its scope or fact, if an event with the same id and another one is another event. */
   readonly scope?: string | undefined
   readonly fact?: string | undefined
@@ -31,9 +33,18 @@ export interface Incoming {
 }
 
 /** Gives what an import knows of an event that a store has exported. */
-export function ofExport(checkpoint: string, { fact }: NewEvent): Partial<Incoming> {
+export function ofExport(
+  checkpoint: string,
+  { fact }: NewEvent,
+  redacted: unknown,
+): Partial<Incoming> {
   // Stores of older versions may have two events of an entity with one id. They are of different facts then.
-  return { checkpoint, fact, secondId: () => uuidFrom(checkpoint) }
+  return {
+    checkpoint,
+    isRedacted: String(redacted) === 'true',
+    fact,
+    secondId: () => uuidFrom(checkpoint),
+  }
 }
 
 /** Gives stored JSON in one line; undefined if the bytes are no JSON. */

@@ -1,4 +1,6 @@
 // The appends of an import, one after the other. The next one is prepared while the store writes.
+
+import { Exported } from '../append/payload-schemas.js'
 import { fromNative, TetralogError } from '../engine/errors.js'
 import type { OpenStore } from '../lifecycle/parts.js'
 import { clearTimeout, now, setTimeout, wait } from '../platform.js'
@@ -129,8 +131,11 @@ export class Importer {
     const items = this.#looks ? await this.#newOf(batch) : batch
     if (items.length === 0) return
     try {
-      const events = items.map(({ incoming }) => incoming.event)
-      const { duplicate } = await this.#store.queue.append(events, undefined)
+      const { queue } = this.#store
+      const events = items.map(({ incoming }) =>
+        queue.schemas ? forSchemas(incoming) : incoming.event,
+      )
+      const { duplicate } = await queue.append(events, undefined)
       if (!duplicate) {
         this.events += items.length
         return
@@ -203,6 +208,11 @@ export class Importer {
     const problem = error.message.slice(start.length).replace(/\.$/, '')
     return item.origin.locate(new Mistake(`${name}${problem}`.trimStart(), name))
   }
+}
+
+function forSchemas({ event, checkpoint, isRedacted = false }: Incoming): object {
+  if (checkpoint === undefined) return event
+  return { ...event, payload: new Exported(event.payload, isRedacted) }
 }
 
 interface Identity extends Pick<Incoming, 'event' | 'scope' | 'fact'> {

@@ -107,7 +107,8 @@ export function lineReader(): (value: object, json?: string) => Incoming {
     return {
       event: event as Incoming['event'],
       secondId: identity.secondId,
-      ...(checkpoint !== undefined && ofExport(checkpoint, event as Incoming['event'])),
+      ...(checkpoint !== undefined &&
+        ofExport(checkpoint, event as Incoming['event'], line.redacted)),
     }
   }
 }

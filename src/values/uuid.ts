@@ -1,6 +1,7 @@
 // Ids of events: a UUID of upper or lower case becomes 16 bytes, and 16 bytes become a UUID of lower case. Any other text
 // becomes a UUID by its hash.
 import { hash } from 'node:crypto'
+import { refuseExtraArguments } from '../arguments/arity.js'
 import { describe } from '../arguments/describe.js'
 import { wellFormed } from '../arguments/text.js'
 import { invalidArgument } from '../engine/errors.js'
@@ -97,7 +98,10 @@ const NAMESPACE = Buffer.from('6f0b8f2c5a3d4e0c9b1f7d2a4c6e8135', 'hex')
  *
  * @throws {TetralogError} ERR_INVALID_ARGUMENT if it is no text, or an empty one.
  */
-export function uuidFrom(text: string): string {
+export function uuidFrom(text: string): string
+export function uuidFrom(...args: [string]): string {
+  refuseExtraArguments('uuidFrom', args, 1)
+  const [text] = args
   if (wellFormed(text, 'text') === '') {
     throw invalidArgument('text', 'is empty: it would give everybody without one the same UUID')
   }
