@@ -52,6 +52,7 @@ export type {
   Fold,
   ImportSource,
   Journal,
+  JournalCallOptions,
   JournalItem,
   JournalReason,
   JournalTrace,

@@ -29,7 +29,9 @@ const postgresProgram = find(
   versions.map((version) => join(DEBIAN, version, 'bin')),
 )
 const natsProgram = find('nats-server', ['/usr/sbin'])
+const poolerProgram = find('pgbouncer', ['/usr/sbin'])
 
+export const hasPooler = poolerProgram !== undefined
 export const hasPostgres = postgresProgram !== undefined
 export const hasNats = natsProgram !== undefined
 
@@ -213,6 +215,9 @@ export interface Postgres {
   stop(): Promise<void>
 }
 
+/** PostgreSQL and PgBouncer refuse to run as root. */
+const nobody = process.getuid?.() === 0 ? { uid: 65534, gid: 65534 } : undefined
+
 const postgresUrl = (...ports: number[]) =>
   `postgres://${USER}:${PASSWORD}@${ports.map((port) => `127.0.0.1:${port}`).join(',')}/postgres`
 
@@ -236,8 +241,6 @@ export async function startPostgres({
   settings = {} as Record<string, string>,
 } = {}): Promise<Postgres> {
   if (postgresProgram === undefined) throw new Error('PostgreSQL is not installed.')
-  // PostgreSQL refuses to run as root.
-  const nobody = process.getuid?.() === 0 ? { uid: 65534, gid: 65534 } : undefined
   const all = {
     listen_addresses: '127.0.0.1',
     unix_socket_directories: '',
@@ -277,8 +280,14 @@ export async function startPostgres({
     const query = (text: string, values?: unknown[]) => queryAt(port, text, values)
     let standby: Server | undefined
     if (hasStandby) {
-      standby = await add('pg_basebackup', '-d', postgresUrl(port), '-R', '--checkpoint=fast')
-      await query("ALTER SYSTEM SET synchronous_standby_names = '*'")
+      standby = await add(
+        'pg_basebackup',
+        '-d',
+        `${postgresUrl(port)}?application_name=standby`,
+        '-R',
+        '--checkpoint=fast',
+      )
+      await query("ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (standby)'")
       await query('SELECT pg_reload_conf()')
       await eventually(async () => {
         const rows = await query("SELECT 1 FROM pg_stat_replication WHERE sync_state = 'sync'")
@@ -298,6 +307,46 @@ export async function startPostgres({
   }
 }
 
+export interface Pooler {
+  readonly connectionString: string
+  readonly server: Server
+  query: Postgres['query']
+}
+
+/** Starts PgBouncer in transaction mode, with `size` connections to the primary, which it hands out in turn. */
+export async function startPooler({ primary }: Postgres, size: number): Promise<Pooler> {
+  if (poolerProgram === undefined) throw new Error('PgBouncer is not installed.')
+  const port = await freePort()
+  const query: Pooler['query'] = (text, values) => queryAt(port, text, values)
+  const server = new Server(
+    port,
+    () => [poolerProgram, 'pooler.ini'],
+    () => query('SELECT 1'),
+    nobody,
+  )
+  const lines = [
+    '[databases]',
+    `postgres = host=127.0.0.1 port=${primary.port}`,
+    '[pgbouncer]',
+    'listen_addr = 127.0.0.1',
+    `listen_port = ${port}`,
+    'unix_socket_dir =',
+    'auth_type = scram-sha-256',
+    'auth_file = users',
+    'pool_mode = transaction',
+    `default_pool_size = ${size}`,
+    'server_round_robin = 1',
+  ]
+  fs.writeFileSync(join(server.folder, 'pooler.ini'), lines.join('\n'), { mode: 0o644 })
+  fs.writeFileSync(join(server.folder, 'users'), `"${USER}" "${PASSWORD}"\n`, { mode: 0o644 })
+  if (nobody) fs.chownSync(server.folder, nobody.uid, nobody.gid)
+  await server.start().catch(async (error) => {
+    await server.stop()
+    throw error
+  })
+  return { connectionString: postgresUrl(port), server, query }
+}
+
 export interface Nats {
   /** The addresses, with a user and its password. */
   readonly servers: string[]
@@ -310,25 +359,41 @@ export interface Nats {
   stop(): Promise<void>
 }
 
-/** Starts one NATS server with JetStream, or a cluster. `config` is added to the configuration of each. */
-export async function startNats({ count = 1, config = '' } = {}): Promise<Nats> {
+/**
+ * Starts one NATS server with JetStream, or a cluster. `config` is added to the configuration of each. `routeOf` returns the port
+ * through which one server reaches the cluster port of another.
+ */
+export async function startNats({
+  count = 1,
+  config = '',
+  routeOf = async (port: number, _from: number, _to: number) => port,
+} = {}): Promise<Nats> {
   if (natsProgram === undefined) throw new Error('nats-server is not installed.')
   const free = new Set<number>()
   while (free.size < 2 * count) free.add(await freePort())
   const ports = [...free].slice(0, count)
-  const routes = [...free].slice(count).map((port) => `127.0.0.1:${port}`)
+  const clusterPorts = [...free].slice(count)
+  const routes = await Promise.all(
+    ports.map((_, from) =>
+      Promise.all(clusterPorts.map((port, to) => (from === to ? port : routeOf(port, from, to)))),
+    ),
+  )
+  // Servers would otherwise learn the direct way from each other.
+  const isDirect = routes.flat().every((port) => clusterPorts.includes(port))
+  const advertised = isDirect ? '' : `advertise: "127.0.0.1:${await freePort()}", `
   const connectTo = (...to: number[]) =>
     connect({
       servers: to.map((port) => `127.0.0.1:${port}`),
       user: USER,
       pass: PASSWORD,
       reconnect: false,
+      tls: null,
       timeout: 2000,
     })
   const nodes = ports.map((port, index) => {
     const probe = async () => (await connectTo(port)).close()
     const server = new Server(port, () => [natsProgram, '-c', 'nats.conf'], probe)
-    const cluster = `cluster { name: tests, listen: "${routes[index]}", routes: [${routes.map((route) => `"nats://${route}"`)}] }`
+    const cluster = `cluster { name: tests, listen: "127.0.0.1:${clusterPorts[index]}", ${advertised}routes: [${routes[index]?.map((route) => `"nats://127.0.0.1:${route}"`)}] }`
     const lines = [
       `server_name: n${index}`,
       `listen: "127.0.0.1:${port}"`,

@@ -2,14 +2,17 @@
 import { createHash, randomBytes } from 'node:crypto'
 import { inspect } from 'node:util'
 import { afterEach, expect, test, vi } from 'vitest'
-import { type Journal, TetralogError } from '../../index.js'
+import { type Journal, type JournalCallOptions, TetralogError } from '../../index.js'
+import { within } from '../../src/loop/time.js'
 import { eventually, PASSWORD, type Server } from '../helpers/journal-servers.js'
 
 export const NOTHING = new Uint8Array()
 export const hash = (item: Uint8Array) => createHash('sha256').update(item).digest()
 export const itemOf = (n: number) => Buffer.from(`item ${n}`)
-export const putNext = (journal: Journal, n: number) =>
-  journal.put(n, itemOf(n), n === 1 ? NOTHING : hash(itemOf(n - 1)))
+/** With this timeout a connection is replaced after a second of silence. */
+export const HASTY: JournalCallOptions = { timeoutMs: 2000 }
+export const putNext = (journal: Journal, n: number, options?: JournalCallOptions) =>
+  journal.put(n, itemOf(n), n === 1 ? NOTHING : hash(itemOf(n - 1)), options)
 export const numbers = async (journal: Journal, after = 0) =>
   (await journal.read(after)).map(({ n }) => n)
 
@@ -119,6 +122,14 @@ export function contract({ open, server, empty, remove }: Subject): void {
     )
   })
 
+  test('a read keeps near the bytes that are wanted, and always has the first item', async () => {
+    const journal = await fresh()
+    const item = randomBytes(10_000)
+    for (let n = 1; n <= 12; n++) await journal.put(n, item, n === 1 ? NOTHING : hash(item))
+    expect(await journal.read(3, { maxBytes: 0 })).toEqual([{ n: 4, item }])
+    expect(await journal.read(0, { maxBytes: 55_000 })).toHaveLength(5)
+  })
+
   test('two names are two journals', async () => {
     const [one, other] = [await fresh(3), await fresh(2)]
     await one.prune(3)
@@ -134,8 +145,15 @@ export function contract({ open, server, empty, remove }: Subject): void {
     const stop = watching.watch?.(wake)
     await vi.waitFor(() => expect(wake).toHaveBeenCalled(), 20_000)
     await watching.last()
-    await fill(writing, 50)
-    await vi.waitFor(() => expect(wake.mock.calls.length).toBeGreaterThan(50), 20_000)
+    const seeing = async () => {
+      for (let n = 1; n <= 25; n++)
+        await Promise.all([
+          new Promise((woken) => wake.mockImplementation(woken)),
+          putNext(writing, n),
+        ])
+      return 'all'
+    }
+    expect(await within(20_000, seeing(), 'some')).toBe('all')
     stop?.()
     expect(ended).not.toHaveBeenCalled()
   })
@@ -211,11 +229,11 @@ export function contract({ open, server, empty, remove }: Subject): void {
       else server().freeze()
       try {
         const calls = [
-          putNext(journal, 3),
-          journal.read(0),
-          journal.last(),
-          journal.prune(1),
-          open(name).last(),
+          putNext(journal, 3, HASTY),
+          journal.read(0, HASTY),
+          journal.last(HASTY),
+          journal.prune(1, HASTY),
+          open(name).last(HASTY),
         ]
         await Promise.all(calls.map((call) => expect(call).rejects.toMatchObject(away)))
       } finally {

@@ -9,7 +9,9 @@ import {
   startNats,
   USER,
 } from '../helpers/journal-servers.js'
+import { temporaryFolder } from '../helpers/stores.js'
 import { warningsOf } from '../helpers/warnings.js'
+import { certificateFor, hasOpenssl } from './certificate.js'
 import {
   contract,
   expectRefusal,
@@ -96,6 +98,23 @@ describe.skipIf(!hasNats)('a journal in NATS (needs nats-server)', () => {
     expect(warnings.filter((text) => !text.includes('sync_interval'))).toEqual([
       expect.stringContaining('max_age'),
     ])
+  })
+
+  test.skipIf(!hasOpenssl).each([
+    ['IP:127.0.0.1', true],
+    ['DNS:localhost', false],
+  ])('at an IP address, a certificate for %s is accepted: %s', async (names, isAccepted) => {
+    const { cert, key } = certificateFor(names, temporaryFolder())
+    const secure = await startNats({
+      config: `tls { cert_file: "${cert}", key_file: "${key}" }\nallow_non_tls: true`,
+    })
+    onTestFinished(() => secure.stop(), 60_000)
+    const servers = secure.servers.map((url) => url.replace('nats:', 'tls:'))
+    const last = kept(
+      natsJournal({ servers, name: newName(), options: { tls: { caFile: cert } } }),
+    ).last()
+    if (isAccepted) expect(await last).toBe(0)
+    else await expect(last).rejects.toThrow('127.0.0.1 is not in the cert')
   })
 
   test('a dead server is passed over, options reach the client, and tls:// takes no plain server', async () => {

@@ -24,7 +24,9 @@ export function checkedJournal(journal: unknown, argument: string): Journal {
     (name) => typeof (journal as Partial<Journal> | null)?.[name] !== 'function',
   )
   if (missing === undefined) {
-    const { label } = journal as Journal
+    const { label, maxItemBytes } = journal as Journal
+    if (maxItemBytes !== undefined)
+      integer(maxItemBytes, `${argument}.maxItemBytes`, 16_384, 1_000_000)
     if (label === undefined || typeof label === 'string') return journal as Journal
     throw invalidArgument(`${argument}.label`, `must be a string, not ${describe(label)}`)
   }

@@ -4,7 +4,7 @@ import { resolve } from 'node:path'
 import { env } from 'node:process'
 import { pathToFileURL } from 'node:url'
 import { checkedJournal } from '../arguments/node-options.js'
-import { isAway } from '../cluster/errors.js'
+import { isAway, withAdvice } from '../cluster/errors.js'
 import type { Journal } from '../types.js'
 import { type Options, UsageError, type Values } from './command.js'
 import { shellWord } from './text.js'
@@ -105,7 +105,7 @@ async function journalIn(path: string, source: string): Promise<Journal> {
 export function ofCommand(error: unknown): unknown {
   if (!isAway(error)) return error
   const advice = 'Check its address, and run this again when it is back.'
-  return new Error((error as Error).message.replace(/Reads go on;.*$/, advice), { cause: error })
+  return new Error(withAdvice(error, advice).message, { cause: error })
 }
 
 /** Gives the options that name the journal in another command, or with `isNew` one that may follow it. */

@@ -7,7 +7,8 @@ import { dateNow, now, parseJson, stringifyJson, wait } from '../platform.js'
 import type { Journal } from '../types.js'
 import { writeUuid } from '../values/uuid.js'
 import { type Beginning, beginningOf, type Place } from './chain.js'
-import { away, behind, isAway, nameOf, ofAnother, pruned } from './errors.js'
+import { away, behind, isAway, nameOf, ofAnother, pruned, withAdvice } from './errors.js'
+import { FIRST_ITEM } from './guarded-journal.js'
 import { encodeItem, randomId } from './items.js'
 
 const PAUSE_MS = 100
@@ -44,14 +45,16 @@ export async function patiently<T>(
       return await step()
     } catch (error) {
       signal?.throwIfAborted()
-      if (!isAway(error) || now() >= until) throw error
+      if (!isAway(error)) throw error
+      if (now() >= until)
+        throw withAdvice(error, 'Check its address and credentials, and that its server runs.')
     }
   }
 }
 
 /** Gives undefined if the journal is empty. */
 async function readFirst(journal: Journal): Promise<First | undefined> {
-  const [first] = await journal.read(0)
+  const [first] = await journal.read(0, FIRST_ITEM)
   if (first === undefined) return undefined
   if (first.n > 1) throw pruned(journal, 1, first.n)
   return beginningOf(journal, first.item)
@@ -159,7 +162,7 @@ export async function restoredPlace(
   { journal, native, store }: Joining,
   own: Place,
 ): Promise<Place | undefined> {
-  const [item] = await journal.read(0)
+  const [item] = await journal.read(0, FIRST_ITEM)
   if (item?.n !== 1) return undefined
   const { beginning, place } = beginningOf(journal, item.item)
   if (place.journal === own.journal) return undefined

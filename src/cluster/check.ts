@@ -4,6 +4,7 @@ import { wait } from '../platform.js'
 import type { Journal, JournalItem, Progress } from '../types.js'
 import { type Beginning, beginningOf, type Chain, chainAt, follow, type Place } from './chain.js'
 import { away, type JournalError } from './errors.js'
+import { FIRST_ITEM } from './guarded-journal.js'
 import { decodeItem, hashOf } from './items.js'
 
 /** Reads in a row that may bring nothing although the journal has more, as those of a replica that lags. */
@@ -92,7 +93,7 @@ async function isOvertaken(
   [next]: readonly JournalItem[],
 ): Promise<boolean> {
   if (n === 0 || next === undefined || next.n === n + 1) return false
-  const [first] = await journal.read(0)
+  const [first] = await journal.read(0, FIRST_ITEM)
   return first !== undefined && first.n > n
 }
 

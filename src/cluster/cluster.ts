@@ -59,6 +59,7 @@ export class Cluster {
     this.replica = new Replica(own, saved, {
       beforeExpiry: () => this.#unlessClosed(() => open.models.reachEnd()),
       applied: (changes, values) => this.#unlessClosed(() => this.#applied(changes, values)),
+      part: () => members.forgive(),
     })
     this.claims = new Claims({
       state,
@@ -101,7 +102,10 @@ export class Cluster {
     session.wakeUps.notify(false)
     if (changes.some(({ expires }) => expires)) retention.noteExpiry()
     if (values.some(([kind]) => kind === 'retention' || kind === 'snapshot')) retention.noteChange()
-    const isFresh = this.node.hasCaughtUp && now() - this.replica.currentAt < FRESH_MS
+    const { currentAt, partAt } = this.replica
+    // A report that has waited for a large change is old, however soon it comes here.
+    const isFresh =
+      this.node.hasCaughtUp && now() - currentAt < FRESH_MS && now() - partAt > FRESH_MS
     for (const name of new Set(
       values.filter(([kind]) => kind === 'node').map(([, name]) => name),
     )) {
@@ -133,6 +137,9 @@ export class Cluster {
   #tick(): void {
     const everyMs = this.claims.hasAny ? REPORT_MS.claiming : REPORT_MS.usual
     if (this.node.failure !== undefined || now() - this.#reportedAt < everyMs - TICK_MS / 2) return
+    // The time in a report would be old when the node has caught up.
+    const { known, place, progress } = this.replica
+    if (known > place.n && now() - progress.readAt < TICK_MS) return
     // A task that fails is done again with the next tick.
     this.report().then(
       () => this.#tend(),

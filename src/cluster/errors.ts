@@ -8,6 +8,7 @@ export type JournalError = TetralogError<'ERR_JOURNAL'>
 
 const MEND =
   "Nothing is written until that is mended: 'tetralog journal check' says which copy is furthest, and 'tetralog journal restore' begins a new journal from it."
+const RETRY = 'Reads go on; write again when it is back.'
 const CLONE =
   "Make this node anew in an empty directory with 'tetralog clone', from a node that runs or from a recent backup."
 
@@ -23,10 +24,12 @@ function journalError(reason: JournalReason, message: string, item?: number): Jo
 export function away(journal: Journal, cause: unknown): JournalError {
   const code = isNativeError(cause) ? (cause as NodeJS.ErrnoException).code : undefined
   const why = String(messageOf(cause) || code || 'it has failed').replace(/\.$/, '')
-  return journalError(
-    'away',
-    `${nameOf(journal)} is away: ${why}. Reads go on; write again when it is back.`,
-  )
+  return journalError('away', `${nameOf(journal)} is away: ${why}. ${RETRY}`)
+}
+
+/** Returns the error of an unavailable journal for a caller that has no store to read from. */
+export function withAdvice(error: unknown, advice: string): JournalError {
+  return journalError('away', (error as Error).message.replace(RETRY, advice))
 }
 
 export function shortened(journal: Journal, last: number, item: number): JournalError {

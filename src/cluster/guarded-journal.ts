@@ -1,13 +1,18 @@
-// A journal whose calls end in time, and fail with ERR_JOURNAL. Its code may be anybody's.
+// A journal whose calls end when they make no progress, and fail with ERR_JOURNAL. Its code may be anybody's.
 import { isUint8Array } from 'node:util/types'
 import { closed } from '../engine/errors.js'
-import { clearTimeout, setTimeout } from '../platform.js'
-import type { Journal, JournalItem } from '../types.js'
+import { clearTimeout, now, setTimeout } from '../platform.js'
+import type { Journal, JournalCallOptions, JournalItem } from '../types.js'
+import { BatchSize } from './batch-size.js'
 import { away } from './errors.js'
 
 /** The least time that a call gets. One that is given up is made again, and then waits for the same server. */
 const LEAST_MS = 10_000
 const CLOSING_MS = 1000
+const READ_BYTES = { first: 256 * 1024, most: 16 * 1024 * 1024 } as const
+
+/** For a read of which only the first item is used. */
+export const FIRST_ITEM: JournalCallOptions = { maxBytes: 0 }
 
 const isCount = (value: unknown): boolean => Number.isSafeInteger(value) && (value as number) >= 0
 
@@ -34,39 +39,70 @@ export function tryWatch(journal: Journal, wake: () => void): (() => void) | und
 
 export class GuardedJournal implements Journal {
   readonly label: string | undefined
+  readonly maxItemBytes: number | undefined
+  /** Whether a call has succeeded or made progress. */
+  hasAnswered = false
+  /** Is called while the bytes of a slow read arrive. */
+  onReading: (() => void) | undefined
   readonly #journal: Journal
-  readonly #limitMs: number
+  readonly #timeoutMs: number
+  readonly #readSize = new BatchSize(READ_BYTES.first, READ_BYTES.most)
   readonly #calls = new Set<(error: unknown) => void>()
   #isClosed = false
 
   constructor(journal: Journal, timeoutMs: number) {
     this.label = journal.label
+    this.maxItemBytes = journal.maxItemBytes
     this.#journal = journal
-    this.#limitMs = Math.max(timeoutMs, LEAST_MS)
+    this.#timeoutMs = timeoutMs
   }
 
-  put(n: number, item: Uint8Array, hashBefore: Uint8Array): Promise<boolean> {
+  put(
+    n: number,
+    item: Uint8Array,
+    hashBefore: Uint8Array,
+    { onProgress }: JournalCallOptions = {},
+  ): Promise<boolean> {
     const isAnswer = (value: unknown): boolean => typeof value === 'boolean'
-    return this.#call('put', () => this.#journal.put(n, item, hashBefore), isAnswer)
+    return this.#call(
+      'put',
+      (options) => this.#journal.put(n, item, hashBefore, ...this.#optional(options)),
+      isAnswer,
+      onProgress,
+    )
   }
 
-  /** Leaves out what the caller has had. */
-  async read(after: number): Promise<readonly JournalItem[]> {
+  /** Leaves out what the caller has had. Without `maxBytes` it asks for what the line carries in a moment. */
+  async read(
+    after: number,
+    { maxBytes = this.#readSize.bytes }: JournalCallOptions = {},
+  ): Promise<readonly JournalItem[]> {
     const isAnswer = (value: unknown): boolean => Array.isArray(value) && value.every(isItem)
-    const items = await this.#call('read', () => this.#journal.read(after), isAnswer)
+    const read = (options: JournalCallOptions) =>
+      this.#journal.read(after, ...this.#optional({ ...options, maxBytes }))
+    const beganAt = now()
+    const items = await this.#call('read', read, isAnswer, this.onReading).catch((error) => {
+      this.#readSize.shrink()
+      throw error
+    })
     const fresh: JournalItem[] = []
-    for (const one of items) if (one.n > (fresh.at(-1)?.n ?? after)) fresh.push(one)
+    let bytes = 0
+    for (const one of items) {
+      bytes += one.item.length
+      if (one.n > (fresh.at(-1)?.n ?? after)) fresh.push(one)
+    }
+    this.#readSize.record(bytes, now() - beganAt)
     return fresh
   }
 
   last(): Promise<number> {
-    return this.#call('last', () => this.#journal.last(), isCount)
+    return this.#call('last', (options) => this.#journal.last(...this.#optional(options)), isCount)
   }
 
   prune(below: number): Promise<void> {
     return this.#call(
       'prune',
-      () => this.#journal.prune(below),
+      (options) => this.#journal.prune(below, ...this.#optional(options)),
       () => true,
     )
   }
@@ -84,17 +120,24 @@ export class GuardedJournal implements Journal {
       'close',
       () => this.#journal.close(),
       () => true,
+      undefined,
       CLOSING_MS,
     )
     this.#isClosed = true
     await ended.catch(() => {})
   }
 
+  /** Returns the last arguments of a call. A journal that expects none may send its arguments to another process. */
+  #optional(options: JournalCallOptions): [JournalCallOptions?] {
+    return this.#journal.acceptsOptions === true ? [options] : []
+  }
+
   #call<T>(
     name: string,
-    call: () => Promise<T>,
+    call: (options: JournalCallOptions) => Promise<T>,
     isAnswer: (value: unknown) => boolean,
-    limitMs = this.#limitMs,
+    onMove?: () => void,
+    limitMs = Math.max(this.#timeoutMs, LEAST_MS),
   ): Promise<T> {
     if (this.#isClosed) return Promise.reject(closed())
     return new Promise<T>((resolve, reject) => {
@@ -104,14 +147,24 @@ export class GuardedJournal implements Journal {
         reject(error)
       }
       const timer = setTimeout(() => fail(away(this, 'it does not answer')), limitMs)
+      const onProgress = (): void => {
+        if (!this.#calls.has(fail)) return
+        this.hasAnswered = true
+        timer.refresh()
+        onMove?.()
+      }
       const take = (value: T): void => {
+        this.hasAnswered = true
         if (isAnswer(value)) resolve(value)
         else reject(away(this, `its ${name}() has given something else than the type Journal says`))
         clearTimeout(timer)
         this.#calls.delete(fail)
       }
       this.#calls.add(fail)
-      new Promise<T>((answer) => answer(call())).then(take, (error) => fail(away(this, error)))
+      const options = { timeoutMs: this.#timeoutMs, onProgress }
+      new Promise<T>((answer) => answer(call(options))).then(take, (error) =>
+        fail(away(this, error)),
+      )
     })
   }
 }

@@ -11,10 +11,10 @@ const [RANDOM_AT, CHAIN_AT, HEADER_BYTES] = [56, 72, 104]
 const KINDS = ['beginning', 'change', 'part'] as const
 const FLAGS = { hasAppends: 1, expires: 2 } as const
 
-/** NATS takes a message of this size as it is installed. */
-const BODY_BYTES = 1_000_000 - HEADER_BYTES
+export const ITEM_MAX_BYTES = 1_000_000
 /** The first of several parts is small, because it races with the items of other nodes. Those wait for the rest. */
 const FIRST_PART_BYTES = 4096
+const MOST_PARTS = 2 ** 16
 
 export interface Item {
   /** A `change` is whole with the `part`s right before it. */
@@ -75,12 +75,9 @@ export function decodeItem(item: Uint8Array): Item | 'stray' | 'newer' | 'damage
   }
 }
 
-/** Divides a change into the bodies of its items. */
-export function bodiesOf(change: Uint8Array): Uint8Array[] {
-  if (change.length <= BODY_BYTES) return [change]
-  const bodies = [change.subarray(0, FIRST_PART_BYTES)]
-  for (let at = FIRST_PART_BYTES; at < change.length; at += BODY_BYTES) {
-    bodies.push(change.subarray(at, at + BODY_BYTES))
-  }
-  return bodies
+/** Returns the body of the item that has a change from `offset` on, and at most `itemBytes`. */
+export function bodyAt(change: Uint8Array, offset: number, itemBytes: number): Uint8Array {
+  const room = Math.max(itemBytes - HEADER_BYTES, Math.ceil(change.length / (MOST_PARTS - 1)))
+  const length = offset === 0 && change.length > room ? FIRST_PART_BYTES : room
+  return change.subarray(offset, offset + length)
 }

@@ -3,19 +3,29 @@ import { isUint8Array } from 'node:util/types'
 import { MessageChannel, type MessagePort } from 'node:worker_threads'
 import { messageOf } from '../arguments/describe.js'
 import type { NodeSettings } from '../arguments/node-options.js'
-import type { Journal, JournalItem } from '../types.js'
+import type { Journal, JournalCallOptions, JournalItem } from '../types.js'
 import { tryWatch } from './guarded-journal.js'
 
 type Method = 'put' | 'read' | 'last' | 'prune' | 'close'
+type Limits = Omit<JournalCallOptions, 'onProgress'>
 type Request =
-  | { readonly id: number; readonly method: Method; readonly given: unknown[] }
+  | {
+      readonly id: number
+      readonly method: Method
+      readonly given: unknown[]
+      readonly options: Limits
+    }
   | { readonly watches: boolean }
-type Reply = { readonly id: number; readonly value?: unknown; readonly failure?: string } | 'wake'
+type Reply =
+  | { readonly id: number; readonly value?: unknown; readonly failure?: string }
+  | { readonly progressOf: number }
+  | 'wake'
 
 /** The settings of a node as they cross to a thread. The port has to be transferred. */
 export interface LentSettings {
   readonly port: MessagePort
   readonly label: string | undefined
+  readonly maxItemBytes: number | undefined
   readonly canWatch: boolean
   readonly timeoutMs: number
   readonly link:
@@ -45,8 +55,10 @@ export function lend({ journal, timeoutMs, link }: NodeSettings): LentSettings {
       unwatch = request.watches ? tryWatch(journal, () => reply('wake')) : undefined
       return
     }
-    const { id, method, given } = request
-    run(method, given)
+    const { id, method, given, options } = request
+    const onProgress = (): void => reply({ progressOf: id })
+    const hasOptions = journal.acceptsOptions === true && method !== 'close'
+    run(method, hasOptions ? [...given, { ...options, onProgress }] : given)
       .then((value) => reply({ id, value }))
       .catch((error: NodeJS.ErrnoException) =>
         reply({ id, failure: messageOf(error) || messageOf(error?.code ?? error) }),
@@ -57,26 +69,46 @@ export function lend({ journal, timeoutMs, link }: NodeSettings): LentSettings {
   return {
     port,
     label: journal.label,
+    maxItemBytes: journal.maxItemBytes,
     canWatch,
     timeoutMs,
     link: link && { ...link, url: link.url.href },
   }
 }
 
-export function borrow({ port, label, canWatch, timeoutMs, link }: LentSettings): NodeSettings {
-  const calls = new Map<number, { resolve(value: never): void; reject(error: Error): void }>()
+export function borrow({
+  port,
+  label,
+  maxItemBytes,
+  canWatch,
+  timeoutMs,
+  link,
+}: LentSettings): NodeSettings {
+  const calls = new Map<
+    number,
+    {
+      resolve(value: never): void
+      reject(error: Error): void
+      onProgress: (() => void) | undefined
+    }
+  >()
   let [lastId, onWake] = [0, (): void => {}]
   port.on('message', (reply: Reply) => {
     if (reply === 'wake') return onWake()
+    if ('progressOf' in reply) return calls.get(reply.progressOf)?.onProgress?.()
     const call = calls.get(reply.id)
     calls.delete(reply.id)
     if (reply.failure === undefined) call?.resolve(reply.value as never)
     else call?.reject(new Error(reply.failure))
   })
-  const call = (method: Method, ...given: unknown[]): Promise<never> =>
+  const call = (
+    method: Method,
+    given: unknown[],
+    { onProgress, ...options }: JournalCallOptions = {},
+  ): Promise<never> =>
     new Promise((resolve, reject) => {
-      calls.set(++lastId, { resolve, reject })
-      port.postMessage({ id: lastId, method, given } satisfies Request)
+      calls.set(++lastId, { resolve, reject, onProgress })
+      port.postMessage({ id: lastId, method, given, options } satisfies Request)
     })
   const watch = (wake: () => void): (() => void) => {
     onWake = wake
@@ -85,11 +117,13 @@ export function borrow({ port, label, canWatch, timeoutMs, link }: LentSettings)
   }
   const journal: Journal = {
     label,
-    put: (n, item, hashBefore) => call('put', n, own(item), own(hashBefore)),
-    read: (after) => call('read', after),
-    last: () => call('last'),
-    prune: (below) => call('prune', below),
-    close: () => call('close'),
+    acceptsOptions: true,
+    maxItemBytes,
+    put: (n, item, hashBefore, options) => call('put', [n, own(item), own(hashBefore)], options),
+    read: (after, options) => call('read', [after], options),
+    last: (options) => call('last', [], options),
+    prune: (below, options) => call('prune', [below], options),
+    close: () => call('close', []),
     ...(canWatch && { watch }),
   }
   return { journal, timeoutMs, link: link && { ...link, url: new URL(link.url) } }

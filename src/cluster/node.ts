@@ -36,6 +36,7 @@ const WRITER_MS = 1000
 /** Others wait this long for the next part of a large change. */
 const PART_MS = 2000
 const TICK_MS = 50
+const NEVER_MS = 2 ** 32 - 1
 
 export interface NodeParts extends Joining {
   readonly journal: GuardedJournal
@@ -85,7 +86,8 @@ export class Node {
     this.#parts = parts
     this.#native = native
     this.#replica = replica
-    this.#putting = new Putting(parts, replica)
+    this.#putting = new Putting(parts, replica, replica.progress)
+    journal.onReading = replica.progress.read
     this.#forwarding = link && new Forwarding(native, link, (item) => this.catchUp(item))
     this.#unwatch = journal.tryWatch(() => {
       this.#hasNews = true
@@ -217,7 +219,13 @@ export class Node {
   }
 
   async #put(withAppends: boolean): Promise<void> {
-    if (!(await this.#putting.putNext(withAppends))) return this.#gaps.used()
+    if (!(await this.#putting.putNext(withAppends))) {
+      this.#gaps.used()
+      if (now() < this.#checkAt) return
+      // A node that is far behind would otherwise send its change again after each read.
+      this.#replica.progress.setBack('reads')
+      return this.#check()
+    }
     this.#progressAt = now()
     const gapMs = this.#gaps.after(this.#putting.putMs)
     // The callers that have got their outcomes append again meanwhile, and share the next item.
@@ -314,17 +322,22 @@ export class Node {
     )
   }
 
-  /** Fails the work and the callers that have waited too long, and all of them if waiting is of no use. */
+  /** Fails the work and the callers that have waited too long without progress, and all of them if waiting is of no use. */
   #giveUp(): void {
     if (this.#isStopped) return
     const { journal, timeoutMs } = this.#parts
     const { failure } = this
+    const { progress } = this.#replica
     const isOverdue = now() - Math.max(this.#closingAt, this.#progressAt) >= timeoutMs
-    const afterMs = isOverdue || (failure !== undefined && !isAway(failure)) ? 0 : timeoutMs
+    const afterMs = (progressAt: number): number => {
+      if (failure !== undefined && !isAway(failure)) return 0
+      return now() - progressAt < timeoutMs ? NEVER_MS : isOverdue ? 0 : timeoutMs
+    }
     const [, , all = 0] = this.#native.waiting()
     if (all === 0 && this.#waiters.size === 0) {
       clearInterval(this.#ticker)
       this.#ticker = undefined
+      progress.reset()
       return
     }
     const lag = this.#replica.known - this.#replica.place.n
@@ -339,12 +352,12 @@ export class Node {
       message: `${error.message} Whether this call is stored is unknown: repeat it with the same ids.`,
     }
     this.#native.giveUp(
-      afterMs,
+      afterMs(progress.forWriters),
       stringifyJson({ ...error, written: false }),
       stringifyJson(unknown),
     )
     for (const waiter of this.#waiters) {
-      if (now() - waiter.since >= afterMs && this.#waiters.delete(waiter))
+      if (now() - waiter.since >= afterMs(progress.forReaders) && this.#waiters.delete(waiter))
         waiter.reject(fromData({ ...error, written: false }))
     }
   }

@@ -20,6 +20,7 @@ import { emitWarning, now, parseJson, wait } from '../platform.js'
 import type { Journal } from '../types.js'
 import { beginAnew, describe, findPlace, type Joining, originOf, patiently } from './beginning.js'
 import { Cluster } from './cluster.js'
+import { isAway } from './errors.js'
 import { GuardedJournal } from './guarded-journal.js'
 import { Members } from './members.js'
 import { NODE_FILE, nodeIdOf } from './node-id.js'
@@ -100,7 +101,7 @@ export async function joinCluster(
   open.holders.among(cluster)
   open.retention.isFit = () => cluster.isFit()
   open.shutdown.add('node', () => cluster.leave())
-  await caughtUp(cluster, open.addon, watching)
+  await caughtUp(cluster, journal, given.timeoutMs, open.addon, watching)
 }
 
 /** Lets a damaged node be read, like any damaged store, and says that it stands still. */
@@ -123,25 +124,35 @@ function leaveDamaged(open: WritingStore, directory: string, { label = '' }: Jou
 /** Waits for the node's first report, which it puts when it has all items, as long as it comes further. */
 async function caughtUp(
   cluster: Cluster,
+  journal: GuardedJournal,
+  timeoutMs: number,
   engine: NativeStore,
   { signal, onProgress }: Watching,
 ): Promise<void> {
   const { node, replica } = cluster
   const [first, head] = [replica.place.n, engine.newest()]
   let [item, movedAt, toldAt, hasReported] = [first, now(), now(), false]
+  let reporting: Promise<void> | undefined
   // One that fails is made again by the node.
-  cluster.report().then(
-    () => {
-      hasReported = true
-    },
-    () => {},
-  )
-  for (
-    ;
-    !hasReported && node.failure === undefined && now() - movedAt < FIRST_ANSWER_MS;
-    await wait(LOOK_MS)
-  ) {
+  const report = (): Promise<void> =>
+    cluster.report().then(
+      () => {
+        hasReported = true
+      },
+      () => {},
+    )
+  const isWorthWaiting = (): boolean => {
+    const { failure, hasCaughtUp } = node
+    // A journal that has answered is there, however slow it is, and a lost connection is made again.
+    if (journal.hasAnswered && !hasCaughtUp && (failure === undefined || isAway(failure)))
+      return (
+        now() - Math.max(movedAt, replica.progress.readAt) < Math.max(timeoutMs, FIRST_ANSWER_MS)
+      )
+    return failure === undefined && now() - movedAt < FIRST_ANSWER_MS
+  }
+  for (; !hasReported && isWorthWaiting(); await wait(LOOK_MS)) {
     signal?.throwIfAborted()
+    if (node.hasCaughtUp && reporting === undefined) [reporting, movedAt] = [report(), now()]
     if (replica.place.n === item) continue
     item = replica.place.n
     // A writer that is busy moves the end too.

@@ -4,23 +4,31 @@ import { fromNative, hasCode } from '../engine/errors.js'
 import { now, wait } from '../platform.js'
 import { channels, traced } from '../telemetry.js'
 import type { Journal, JournalItem } from '../types.js'
+import { BatchSize } from './batch-size.js'
 import type { Joining } from './beginning.js'
 import { away, shorterThanLog } from './errors.js'
-import { bodiesOf, encodeItem } from './items.js'
+import { bodyAt, encodeItem, ITEM_MAX_BYTES } from './items.js'
+import type { Progress } from './progress.js'
 import type { Replica } from './replica.js'
 
 const ALL = 0xffff_ffff
 /** Times that a put is made again when the journal says no, and has nothing in that place. */
 const MOST_REFUSALS = 3
+/** A refusal that comes sooner says nothing about the speed of the line. */
+const REFUSAL_MS = 1000
+/** The largest item until the speed of the line is known. */
+const FIRST_ITEM_BYTES = 65_536
 
 /** A change of which an item may be in the journal. */
 interface UnderWay {
   readonly proposal: NativeProposal
-  readonly bodies: readonly Uint8Array[]
-  readonly since: number
+  /** When the change began, or its last part was stored. */
+  since: number
   part: number
-  /** The item that is being put. It stays the same until it is settled. */
-  item?: JournalItem | undefined
+  /** The number of the change's bytes that are stored. */
+  offset: number
+  /** The item that is being put, and where its body ends in the change. It stays the same until it is settled. */
+  next?: { readonly item: JournalItem; readonly end: number } | undefined
 }
 
 export class Putting {
@@ -30,13 +38,17 @@ export class Putting {
   readonly #journal: Journal
   readonly #native: NativeNode
   readonly #replica: Replica
+  readonly #progress: Progress
+  readonly #itemSize: BatchSize
   #underWay: UnderWay | undefined
   /** The last item whose put has given true. It confirms all before it. */
   #confirmed = ''
   /** Whether outcomes wait for that, because their item was only found by reading. */
   #isOwing = false
 
-  constructor(own: Joining, replica: Replica) {
+  constructor(own: Joining, replica: Replica, progress: Progress) {
+    this.#progress = progress
+    this.#itemSize = new BatchSize(FIRST_ITEM_BYTES, own.journal.maxItemBytes ?? ITEM_MAX_BYTES)
     this.#own = own
     this.#journal = own.journal
     this.#native = own.native
@@ -48,13 +60,14 @@ export class Putting {
     return this.#underWay !== undefined || this.#isOwing
   }
 
-  /** When the change was begun of which nobody knows yet whether the journal has it. */
+  /** Since when nobody knows whether the journal has the item under way. */
   get unsettledSince(): number | undefined {
     return this.#underWay?.since
   }
 
   /** Gives up the change under way, whose callers have had their errors. If it is stored, it comes like any other. */
   drop(): void {
+    if (this.#underWay?.part) this.#progress.setBack('uploads')
     this.#underWay = undefined
     this.#native.lose()
   }
@@ -64,24 +77,36 @@ export class Putting {
     if (this.#underWay === undefined) {
       const proposal = await this.#judge(withAppends)
       if (proposal === undefined) return true
-      this.#underWay = { proposal, bodies: bodiesOf(proposal.change), since: now(), part: 0 }
+      this.#underWay = { proposal, since: now(), part: 0, offset: 0 }
     }
     const underWay = this.#underWay
-    for (; underWay.part < underWay.bodies.length; underWay.part++) {
-      underWay.item ??= this.#encode(underWay)
-      const found = await this.#settle(underWay.item)
+    for (;;) {
+      // The bytes of an item that is sent again bring nobody further.
+      const onProgress = underWay.next === undefined ? this.#progress.uploaded : undefined
+      underWay.next ??= this.#encode(underWay)
+      const { item, end } = underWay.next
+      const found = await this.#settle(item, onProgress)
       if (typeof found !== 'boolean') {
         this.drop()
         await this.#replica.take(found)
         return false
       }
-      await this.#replica.takeOwn(underWay.item, found)
-      underWay.item = undefined
+      await this.#replica.takeOwn(item, found)
       if (found) this.#confirmed = this.#replica.place.hash
-      if (underWay.part === underWay.bodies.length - 1) this.#isOwing = !found
+      if (end === underWay.proposal.change.length) {
+        this.#isOwing = !found
+        this.#underWay = undefined
+        this.#progress.reset()
+        return true
+      }
+      Object.assign(underWay, {
+        next: undefined,
+        part: underWay.part + 1,
+        offset: end,
+        since: now(),
+      })
+      this.#progress.uploaded()
     }
-    this.#underWay = undefined
-    return true
   }
 
   /** Throws if the log has more than the items that were applied. */
@@ -119,20 +144,22 @@ export class Putting {
     }
   }
 
-  #encode({ proposal: { hasAppends, expires }, bodies, part }: UnderWay): JournalItem {
+  #encode({ proposal: { change, hasAppends, expires }, part, offset }: UnderWay) {
     const { journal, chain, n: before } = this.#replica.place
-    const kind = part === bodies.length - 1 ? 'change' : 'part'
-    const [n, author, body] = [before + 1, this.#own.id, bodies[part] as Uint8Array]
-    return {
-      n,
-      item: encodeItem({ kind, part, n, journal, author, chain, hasAppends, expires, body }),
-    }
+    const body = bodyAt(change, offset, this.#itemSize.bytes)
+    const [n, author, end] = [before + 1, this.#own.id, offset + body.length]
+    const kind = end === change.length ? 'change' : 'part'
+    const item = encodeItem({ kind, part, n, journal, author, chain, hasAppends, expires, body })
+    return { item: { n, item }, end }
   }
 
   /** Gives true if the journal has confirmed the item, false if it was found there, and otherwise the items in its place. */
-  async #settle({ n, item }: JournalItem): Promise<boolean | readonly JournalItem[]> {
+  async #settle(
+    { n, item }: JournalItem,
+    onProgress: (() => void) | undefined,
+  ): Promise<boolean | readonly JournalItem[]> {
     for (let refusals = 1; ; refusals++) {
-      if (await this.#put(n, item)) return true
+      if (await this.#put(n, item, onProgress)) return true
       const items = await this.#journal.read(n - 1)
       const [first] = items
       if (first !== undefined)
@@ -143,15 +170,20 @@ export class Putting {
     }
   }
 
-  async #put(n: number, item: Uint8Array): Promise<boolean> {
+  async #put(n: number, item: Uint8Array, onProgress: (() => void) | undefined): Promise<boolean> {
     const put = (): Promise<boolean> =>
-      this.#journal.put(n, item, Buffer.from(this.#replica.place.hash, 'hex'))
+      this.#journal.put(n, item, Buffer.from(this.#replica.place.hash, 'hex'), { onProgress })
     const beganAt = now()
     const trace = { path: this.#own.directory, item: n, bytes: item.length }
     const isStored = await (channels.journal.hasSubscribers
       ? traced(channels.journal, trace, put)
-      : put())
+      : put()
+    ).catch((error) => {
+      this.#itemSize.shrink()
+      throw error
+    })
     this.putMs = now() - beganAt
+    if (isStored || this.putMs > REFUSAL_MS) this.#itemSize.record(item.length, this.putMs)
     return isStored
   }
 }

@@ -7,7 +7,9 @@ import type { Journal, JournalItem } from '../types.js'
 import { type Joining, restoredPlace } from './beginning.js'
 import { type Chain, type Change, chainAt, follow, type Place } from './chain.js'
 import { away, changed, isAway, pruned, shortened } from './errors.js'
+import { FIRST_ITEM } from './guarded-journal.js'
 import { decodeItem, hashOf } from './items.js'
+import { Progress } from './progress.js'
 
 /** Reads in a row that may bring nothing although the journal has more, as those of a replica that lags. */
 const MOST_EMPTY_READS = 20
@@ -22,6 +24,8 @@ export interface Hearing {
   /** Resolves when what reads the log has had the events that another node's rule is about to hide. */
   beforeExpiry(): Promise<void>
   applied(changes: readonly Change[], values: ChangedValues): Promise<void>
+  /** A part of a large change has come. No node can put anything else until the change is whole. */
+  part(): void
 }
 
 /** A node's place as it is saved, with its last compaction. */
@@ -48,6 +52,7 @@ export class Replica {
   writer: { readonly id: string; readonly at: number } | undefined
   /** Bytes of the changes that were applied since the opening. */
   bytes = 0
+  readonly progress = new Progress()
   #chain: Chain
   #compared = { n: 0, at: 0 }
   readonly #own: Joining
@@ -119,7 +124,7 @@ export class Replica {
   async compare(isDue: boolean): Promise<boolean> {
     const { n, hash } = this.place
     if (!isDue && this.#compared.n === n && now() - this.#compared.at < COMPARE_MS) return true
-    const [first] = await this.#journal.read(n - 1)
+    const [first] = await this.#journal.read(n - 1, FIRST_ITEM)
     if (first !== undefined && first.n > n + 1) throw pruned(this.#journal, n + 1, first.n)
     if (first?.n === n && hashOf(first.item) !== hash) {
       throw changed(this.#journal, n, 'it has another item there than this node has applied')
@@ -158,6 +163,7 @@ export class Replica {
     } finally {
       await this.#apply(steps)
     }
+    if (items.length > 0 && (this.isWithinChange || this.place.n < this.known)) this.progress.read()
   }
 
   /** A stray message does not say which item it follows, so the last one has to be seen again. */
@@ -196,6 +202,7 @@ export class Replica {
       return
     }
     this.#chain = chain
+    if (this.isWithinChange) this.#hearing.part()
     for (const change of changes) this.bytes += change.bytes.length
     if (values.length > 0) this.saved = chain.settled.n
     const author = changes.findLast(({ hasAppends }) => hasAppends)?.author

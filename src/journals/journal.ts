@@ -4,8 +4,9 @@ import { isUint8Array } from 'node:util/types'
 import { describe } from '../arguments/describe.js'
 import { integer } from '../arguments/options.js'
 import { CodedError, invalidArgument } from '../engine/errors.js'
-import { clearInterval, emitWarning, setInterval } from '../platform.js'
-import type { Journal, JournalItem } from '../types/cluster.js'
+import { within } from '../loop/time.js'
+import { clearTimeout, emitWarning, now, setTimeout, wait } from '../platform.js'
+import type { Journal, JournalCallOptions, JournalItem } from '../types/cluster.js'
 import { checked, exported } from './arguments.js'
 import { Line, type Session } from './line.js'
 
@@ -13,14 +14,29 @@ export const ITEM_MAX_BYTES = 1_000_000
 export const READ_MAX_BYTES = 16 * 1024 * 1024
 /** How often a watched journal asks for its last item. That finds lost hints and lost connections. */
 const LOOK_MS = 1000
+/** The same on a connection that cannot listen for hints. */
+const POLL_MS = 100
+/** The least time between two hints. One stands for all puts before it. */
+const HINT_MS = 2
+/** How long closing waits for the last hint. */
+const LAST_HINT_MS = 250
+/** The timeout until a caller names one, and the least one that is applied to connections. */
+const TIMEOUT_MS = { usual: 10_000, least: 2000 } as const
+const LEAST_CONNECT_MS = 4000
 
 export const hashOf = (item: Uint8Array): Buffer => createHash('sha256').update(item).digest()
 
 /** The calls of a journal on one connection. */
 export interface Connection {
   put(n: number, item: Uint8Array, hashBefore: Uint8Array): Promise<boolean>
-  read(after: number): Promise<JournalItem[]>
+  read(after: number, maxBytes: number): Promise<JournalItem[]>
   last(): Promise<number>
+  /** Like `last()`, but cheap: the number may be stale. */
+  peek(): Promise<number>
+  /** Whether hints can arrive here. */
+  readonly canListen: boolean
+  /** Notifies other nodes of puts, unless `put()` does that itself. */
+  hint?(): Promise<unknown>
   /** Removes some of the oldest items below a number. Gives whether more may be left. */
   prune(below: number): Promise<boolean>
 }
@@ -29,7 +45,7 @@ export interface Opening {
   readonly session: Session
   /** Is given to the one connection that listens for hints. */
   readonly wake: (() => void) | undefined
-  /** Warns of a setting with which items can be lost, once. */
+  /** Warns of a setting with which items can be lost or exposed, once. */
   warn(problem: string): void
   /** Ends the other connections. */
   endOthers(reason: Error): void
@@ -57,13 +73,21 @@ function bytes(value: unknown, argument: string, max: number): void {
 const number = (value: unknown, argument: string, min: number) =>
   checked(() => integer(value, argument, min, Number.MAX_SAFE_INTEGER))
 
-export function journalOver(
-  label: string,
-  open: (opening: Opening) => Promise<Connection>,
-): Journal {
+export interface Driver {
+  readonly label: string
+  readonly maxItemBytes: number
+  /** The connect timeout among the options of the client, if the user has set one. */
+  readonly connectMs: unknown
+  open(opening: Opening): Promise<Connection>
+}
+
+export function journalOver({ label, maxItemBytes, connectMs, open }: Driver): Journal {
   const warned = new Set<string>()
   const watchers = new Set<() => void>()
-  let looking: NodeJS.Timeout | undefined
+  let stopLooking: (() => void) | undefined
+  let timeoutMs: number = TIMEOUT_MS.usual
+  let hinting: Promise<void> | undefined
+  let [needsHint, hintedAt, closings] = [false, 0, 0]
 
   const warn = (problem: string) => {
     if (warned.has(problem)) return
@@ -77,28 +101,41 @@ export function journalOver(
     for (const wake of [...watchers]) wake()
   }
   const endAll = (reason: Error, except?: Line<Connection>) => {
-    for (const each of [putting, reading, asking]) if (each !== except) each.end(reason)
+    for (const each of lines) if (each !== except) each.end(reason)
   }
   const line = (wake?: () => void) => {
-    const made: Line<Connection> = new Line(
-      (session) => open({ session, wake, warn, endOthers: (reason) => endAll(reason, made) }),
-      endAll,
-    )
+    const made: Line<Connection> = new Line({
+      open: (session) => open({ session, wake, warn, endOthers: (reason) => endAll(reason, made) }),
+      timeoutMs: () => timeoutMs,
+      connectMs: () => Math.max(timeoutMs, LEAST_CONNECT_MS, Number(connectMs) || 0),
+      // The others have the same way to the server. So the look once a second is also the probe for an upload, which its
+      // sender cannot see move.
+      onSilence(reason) {
+        for (const each of lines) if (!each.isReceiving) each.replace(reason)
+      },
+      // A node would otherwise wait for one after the other.
+      onSlowConnect() {
+        for (const each of lines) each.connect()
+      },
+    })
     return made
   }
   // A long read holds up neither a put nor a hint.
   const putting = line()
   const reading = line()
   const asking = line(wakeAll)
+  const lines = [putting, reading, asking]
 
   async function call<T>(
     on: Line<Connection>,
+    options: JournalCallOptions | undefined,
     work: (connection: Connection) => Promise<T>,
   ): Promise<T> {
-    if (looking === undefined && watchers.size > 0) startLooking()
+    if (options?.timeoutMs) timeoutMs = Math.max(options.timeoutMs, TIMEOUT_MS.least)
+    if (watchers.size > 0) stopLooking ??= startLooking()
     try {
-      return await on.run(work).catch((error) => {
-        if (error instanceof Gone) return on.run(work)
+      return await on.run(work, options?.onProgress).catch((error) => {
+        if (error instanceof Gone) return on.run(work, options?.onProgress)
         throw error
       })
     } catch (error) {
@@ -110,45 +147,76 @@ export function journalOver(
     }
   }
 
-  function startLooking(): void {
+  /** Returns the function that stops it. */
+  function startLooking(): () => void {
     let seen: number | undefined
-    let isUnderWay = false
+    let timer: NodeJS.Timeout | undefined
+    let [isStopped, pauseMs] = [false, LOOK_MS]
     const look = async () => {
-      if (isUnderWay) return
-      isUnderWay = true
-      const last = await asking.run((connection) => connection.last()).catch(() => undefined)
-      isUnderWay = false
+      const peek = (connection: Connection) => {
+        pauseMs = connection.canListen ? LOOK_MS : POLL_MS
+        return connection.peek()
+      }
+      // A call under way is a probe already. An answer beside it would hide that it is lost.
+      const last = asking.isBusy ? seen : await asking.run(peek).catch(() => undefined)
+      if (isStopped) return
+      timer = setTimeout(look, pauseMs)
       const isNew = last !== undefined && last !== seen
       seen = last
       if (isNew) wakeAll()
     }
-    looking = setInterval(look, LOOK_MS)
     void look()
+    return () => {
+      isStopped = true
+      clearTimeout(timer)
+      stopLooking = undefined
+    }
   }
 
-  function stopLooking(): void {
-    clearInterval(looking)
-    looking = undefined
+  /** A hint that fails is not repeated: the next look finds the item. */
+  async function sendHints(): Promise<void> {
+    const before = closings
+    do {
+      if (now() - hintedAt < HINT_MS) await wait(HINT_MS)
+      needsHint = false
+      hintedAt = now()
+      if (closings === before)
+        await asking.run(async (connection) => connection.hint?.()).catch(() => {})
+    } while (needsHint)
+    hinting = undefined
   }
 
   return {
     label,
-    async put(n, item, hashBefore) {
+    acceptsOptions: true,
+    maxItemBytes,
+    async put(n, item, hashBefore, options) {
       number(n, 'n', 1)
       checked(() => {
         bytes(item, 'item', ITEM_MAX_BYTES)
         bytes(hashBefore, 'hashBefore', 32)
       })
-      return call(putting, (connection) => connection.put(n, item, hashBefore))
+      return call(putting, options, async (connection) => {
+        const before = closings
+        const isStored = await connection.put(n, item, hashBefore)
+        if (isStored && connection.hint !== undefined && closings === before) {
+          needsHint = true
+          hinting ??= sendHints()
+        }
+        return isStored
+      })
     },
-    async read(after) {
+    async read(after, options) {
       number(after, 'after', 0)
-      return call(reading, (connection) => connection.read(after))
+      const wanted = number(options?.maxBytes ?? READ_MAX_BYTES, 'options.maxBytes', 0)
+      const maxBytes = Math.min(wanted, READ_MAX_BYTES)
+      return call(reading, options, (connection) => connection.read(after, maxBytes))
     },
-    last: () => call(asking, (connection) => connection.last()),
-    async prune(below) {
+    last: (options) => call(asking, options, (connection) => connection.last()),
+    async prune(below, options) {
       number(below, 'below', 0)
-      while (await call(reading, (connection) => connection.prune(below)));
+      while (await call(reading, options, (connection) => connection.prune(below)))
+        options?.onProgress?.()
     },
     watch(wake) {
       if (typeof wake !== 'function') {
@@ -156,14 +224,16 @@ export function journalOver(
       }
       const watcher = () => wake()
       watchers.add(watcher)
-      if (looking === undefined) startLooking()
+      stopLooking ??= startLooking()
       return () => {
         watchers.delete(watcher)
-        if (watchers.size === 0) stopLooking()
+        if (watchers.size === 0) stopLooking?.()
       }
     },
     async close() {
-      stopLooking()
+      if (hinting !== undefined) await within(LAST_HINT_MS, hinting, undefined)
+      closings++
+      stopLooking?.()
       endAll(new Error('the journal was closed during the call'))
     },
   }

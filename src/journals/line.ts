@@ -1,9 +1,9 @@
-// A connection that is made when it is needed, and given up when its server is silent.
-import { clearInterval, setInterval } from '../platform.js'
+// A connection that is opened when it is needed, and replaced when it is silent.
+import { Liveness, silenceLimitOf, type Traffic, tickOf } from '../loop/liveness.js'
+import { clearInterval, clearTimeout, now, setInterval, setTimeout } from '../platform.js'
 
-/** Silence is counted in ticks, so that a process which was busy itself does not blame the server. */
-const TICK_MS = 500
-export const SILENCE_MS = 4000
+/** How long a late answer raises the silence limit. */
+const SLOW_MS = 60_000
 
 /** The life of one connection. */
 export interface Session {
@@ -11,80 +11,191 @@ export interface Session {
   readonly signal: AbortSignal
   /** Ends the connection. Its calls reject with the reason. */
   end(reason: unknown): void
-  /** Gives a number that changes while the server sends something. */
-  received: () => number
+  traffic: () => Traffic
 }
 
-interface Current<C> {
-  readonly session: Session
-  readonly opened: Promise<C>
-  /** Rejects each call that has not ended. */
-  readonly calls: Set<(reason: unknown) => void>
-  timer?: NodeJS.Timeout
+export interface LineParts<C> {
+  open(session: Session): Promise<C>
+  /** How long callers wait without progress. */
+  timeoutMs(): number
+  /** How long connecting may take. */
+  connectMs(): number
+  /** The open connection was silent for too long. */
+  onSilence(reason: Error): void
+  /** Connecting takes long. */
+  onSlowConnect(): void
 }
+
+interface Call<C> {
+  start(connection: C): void
+  reject(reason: unknown): void
+  readonly onProgress: (() => void) | undefined
+}
+
+const noAnswer = (ms: number) => new Error(`no answer within ${Math.round(ms / 100) / 10} seconds`)
 
 export class Line<C> {
-  readonly #open: (session: Session) => Promise<C>
-  readonly #onSilence: (reason: Error) => void
-  #current: Current<C> | undefined
+  readonly #parts: LineParts<C>
+  readonly #calls = new Set<Call<C>>()
+  #open: { readonly session: Session; readonly connection: C } | undefined
+  /** Attempts to connect, oldest first. */
+  #attempts: Session[] = []
+  /** Replaced connections, with the time at which each fell silent. A late answer shows that the server is slow, not dead. */
+  readonly #retired = new Map<Session, number>()
+  #slow = { limitMs: 0, until: 0 }
+  #timer: NodeJS.Timeout | undefined
   #silentMs = 0
+  #isReceiving = false
 
-  constructor(open: (session: Session) => Promise<C>, onSilence: (reason: Error) => void) {
-    this.#open = open
-    this.#onSilence = onSilence
+  constructor(parts: LineParts<C>) {
+    this.#parts = parts
   }
 
-  run<T>(work: (connection: C) => Promise<T>): Promise<T> {
-    this.#current ??= this.#begin()
-    const current = this.#current
+  get isBusy(): boolean {
+    return this.#calls.size > 0
+  }
+
+  /** Whether bytes of an answer are arriving. */
+  get isReceiving(): boolean {
+    return this.#isReceiving && this.isBusy
+  }
+
+  run<T>(work: (connection: C) => Promise<T>, onProgress?: () => void): Promise<T> {
     return new Promise((resolve, reject) => {
-      if (current.calls.size === 0) current.timer = this.#listen(current.session)
-      current.calls.add(reject)
-      const leave = () => {
-        current.calls.delete(reject)
-        if (current.calls.size === 0) clearInterval(current.timer)
+      const start = (connection: C) => {
+        const session = this.#open?.session as Session
+        work(connection).then(
+          (result) => {
+            this.#answered(session)
+            this.#leave(call)
+            resolve(result)
+          },
+          (error) => {
+            this.#leave(call)
+            reject(error)
+          },
+        )
       }
-      current.opened.then(work).then(
-        (result) => {
-          this.#silentMs = 0
-          leave()
-          resolve(result)
-        },
-        (error) => {
-          leave()
-          reject(error)
-        },
-      )
+      const call = { start, reject, onProgress }
+      this.#calls.add(call)
+      if (this.#open === undefined) return this.connect()
+      if (this.#calls.size === 1) this.#watch(this.#open.session)
+      start(this.#open.connection)
     })
   }
 
-  end(reason: unknown): void {
-    this.#current?.session.end(reason)
+  /** Starts to connect, unless there is a connection or an attempt. */
+  connect(): void {
+    if (this.#open !== undefined || this.#attempts.length > 0) return
+    const tickMs = tickOf(this.#parts.timeoutMs())
+    let [totalMs, newestMs] = [0, 0]
+    this.#timer = setInterval(() => {
+      totalMs += tickMs
+      newestMs += tickMs
+      if (totalMs >= this.#parts.connectMs()) return this.end(noAnswer(totalMs))
+      if (totalMs === 2 * tickMs) this.#parts.onSlowConnect()
+      if (newestMs < this.#limitMs) return
+      // The first attempt may be slow or lost, so it goes on beside a new one.
+      const replaced = this.#attempts[1]
+      newestMs = 0
+      this.#attempt()
+      replaced?.end(noAnswer(this.#limitMs))
+    }, tickMs)
+    this.#attempt()
   }
 
-  #begin(): Current<C> {
+  /** Rejects the calls, and ends all connections. */
+  end(reason: unknown): void {
+    for (const session of [...this.#detach(reason), ...this.#retired.keys()]) session.end(reason)
+  }
+
+  /** Rejects the calls of the open connection. The next call gets a new one. */
+  replace(reason: unknown): void {
+    if (this.#open === undefined) return
+    const { session } = this.#open
+    const isWaiting = this.#calls.size > 0
+    this.#detach(reason)
+    if (!isWaiting) {
+      session.end(reason)
+      return
+    }
+    for (const earlier of this.#retired.keys()) earlier.end(reason)
+    this.#retired.set(session, now() - this.#silentMs)
+    const leftMs = Math.max(this.#parts.timeoutMs() - this.#silentMs, 1)
+    const timer = setTimeout(() => session.end(reason), leftMs)
+    session.signal.addEventListener('abort', () => clearTimeout(timer))
+  }
+
+  get #limitMs(): number {
+    const usualMs = silenceLimitOf(this.#parts.timeoutMs())
+    return now() < this.#slow.until ? Math.max(usualMs, this.#slow.limitMs) : usualMs
+  }
+
+  #detach(reason: unknown): Session[] {
+    const sessions = this.#open ? [this.#open.session] : this.#attempts
+    this.#open = undefined
+    this.#attempts = []
+    clearInterval(this.#timer)
+    for (const call of this.#calls) call.reject(reason)
+    this.#calls.clear()
+    return sessions
+  }
+
+  #attempt(): void {
     const ending = new AbortController()
     const end = (reason: unknown) => {
       if (ending.signal.aborted) return
-      this.#current = undefined
-      clearInterval(current.timer)
-      for (const reject of current.calls) reject(reason)
+      const isInUse = session === (this.#open?.session ?? this.#attempts.at(-1))
+      const others = isInUse ? this.#detach(reason) : []
+      this.#attempts = this.#attempts.filter((other) => other !== session)
+      this.#retired.delete(session)
       ending.abort(reason)
+      for (const other of others) other.end(reason)
     }
-    const session = { signal: ending.signal, end, received: () => 0 }
-    const current: Current<C> = { session, opened: this.#open(session), calls: new Set() }
-    current.opened.catch(end)
-    return current
+    const session = { signal: ending.signal, end, traffic: () => ({ received: 0, sent: 0 }) }
+    this.#attempts.push(session)
+    this.#parts.open(session).then((connection) => {
+      if (ending.signal.aborted) return
+      this.#open = { session, connection }
+      for (const other of this.#attempts.splice(0))
+        if (other !== session) other.end(new Error('another connection was faster'))
+      clearInterval(this.#timer)
+      if (this.#calls.size > 0) this.#watch(session)
+      for (const call of [...this.#calls]) call.start(connection)
+    }, end)
   }
 
-  #listen(session: Session): NodeJS.Timeout {
-    let received = session.received()
+  #watch(session: Session): void {
+    const tickMs = tickOf(this.#parts.timeoutMs())
+    const [liveness, first] = [new Liveness(), session.traffic()]
+    let before = first.received
     this.#silentMs = 0
-    return setInterval(() => {
-      this.#silentMs = session.received() === received ? this.#silentMs + TICK_MS : 0
-      received = session.received()
-      if (this.#silentMs < SILENCE_MS) return
-      this.#onSilence(new Error(`no answer within ${SILENCE_MS / 1000} seconds`))
-    }, TICK_MS)
+    this.#isReceiving = false
+    this.#timer = setInterval(() => {
+      const { received, sent } = session.traffic()
+      this.#isReceiving = received !== before
+      before = received
+      if (liveness.tick({ received: received - first.received, sent: sent - first.sent }, tickMs)) {
+        this.#silentMs = 0
+        for (const call of this.#calls) call.onProgress?.()
+        return
+      }
+      this.#silentMs += tickMs
+      if (this.#silentMs >= this.#limitMs) this.#parts.onSilence(noAnswer(this.#silentMs))
+    }, tickMs)
+  }
+
+  #answered(session: Session): void {
+    const since = this.#retired.get(session)
+    const timeoutMs = this.#parts.timeoutMs()
+    const silentMs = since === undefined ? this.#silentMs : now() - since
+    if (silentMs >= silenceLimitOf(timeoutMs))
+      this.#slow = { limitMs: Math.min(1.5 * silentMs, timeoutMs), until: now() + SLOW_MS }
+    if (since === undefined) this.#silentMs = 0
+    else session.end(new Error('the connection was replaced'))
+  }
+
+  #leave(call: Call<C>): void {
+    if (this.#calls.delete(call) && this.#calls.size === 0) clearInterval(this.#timer)
   }
 }

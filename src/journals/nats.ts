@@ -1,7 +1,12 @@
 // The entry 'tetralog/nats': a journal in a stream of NATS JetStream. The number of an item is its sequence in the stream.
-import { createConnection } from 'node:net'
+import { createConnection, type Socket } from 'node:net'
 import { type JetStreamManager, jetstreamManager, type StreamInfo } from '@nats-io/jetstream'
-import { type ConnectionOptions, connect, type NatsConnection } from '@nats-io/transport-node'
+import {
+  type ConnectionOptions,
+  connect,
+  type NatsConnection,
+  type TlsOptions,
+} from '@nats-io/transport-node'
 import { readFields } from '../arguments/options.js'
 import { invalidArgument } from '../engine/errors.js'
 import { pause, stringifyJson } from '../platform.js'
@@ -24,7 +29,6 @@ import {
   READ_MAX_BYTES,
   reasonOf,
 } from './journal.js'
-import { SILENCE_MS } from './line.js'
 
 export interface NatsJournalSettings {
   /** All servers, as in `nats://user:password@host:4222` or `nats://token@host`. With `tls://`, TLS is required. */
@@ -44,11 +48,18 @@ const NO_CLUSTER = 10074
 
 /** An item with its headers. */
 const MESSAGE_MAX_BYTES = ITEM_MAX_BYTES + 1024
+/**
+ * The largest item that nodes put. It is read in base64, which has to fit the default max_payload at a leaf node or gateway,
+ * and to pass a line of 100 kB/s within the server's write_deadline of 10 seconds.
+ */
+const PUT_MAX_BYTES = 500_000
 const READ_MAX_ITEMS = 1024
 /** How long a server may take before the next one is tried beside it. */
 const HEAD_START_MS = 250
-/** The time of one request. It is long, because a silent server is noticed earlier, and a slow one may go on. */
-const REQUEST_MS = 4 * SILENCE_MS
+/** Ends a handshake that hangs after the greeting, which cannot be aborted. */
+const CONNECT_MS = 20_000
+/** The client demands a timeout for each request. The liveness rule ends requests, so it is never reached. */
+const NEVER_MS = 2 ** 31 - 1
 
 const codeOf = (error: unknown) => (error as { code?: number }).code ?? 0
 const namesOf = (name: string) => ({
@@ -62,17 +73,29 @@ interface Server {
   readonly options: ConnectionOptions
 }
 
+const hostnameOf = (host: string) => new URL(`nats://${host}`).hostname.replace(/[[\]]/g, '')
+
+/** The client names no host for an IP address, so Node.js would check the certificate against `localhost`. */
+function optionsOf({ host, options }: Server, offersTls: boolean): ConnectionOptions {
+  if (!options.tls && !(offersTls && options.tls !== null)) return options
+  return { ...options, tls: { host: hostnameOf(host), ...options.tls } as TlsOptions }
+}
+
 /**
- * Resolves when a server has sent its greeting. The client cannot end a connection that still waits for one: with a frozen
+ * Resolves with whether a server's greeting offers TLS. The client cannot end a connection that still waits for one: with a frozen
  * server each attempt would leave a socket, and the process could not exit.
  */
-function greeting({ host, options }: Server, signal: AbortSignal): Promise<unknown> {
-  if (options.tls?.handshakeFirst) return Promise.resolve()
-  const { hostname, port } = new URL(`nats://${host}`)
-  const socket = createConnection(Number(port || 4222), hostname.replace(/[[\]]/g, ''))
+function greeting({ host, options }: Server, signal: AbortSignal): Promise<boolean> {
+  if (options.tls?.handshakeFirst) return Promise.resolve(true)
+  const socket = createConnection(Number(new URL(`nats://${host}`).port || 4222), hostnameOf(host))
   signal.addEventListener('abort', () => socket.destroy())
-  return new Promise((resolve, reject) => {
-    socket.on('data', resolve).on('error', reject)
+  let text = ''
+  return new Promise<boolean>((resolve, reject) => {
+    socket.on('error', reject).on('data', (bytes) => {
+      text += bytes
+      if (text.includes('\n') || !'INFO'.startsWith(text.slice(0, 4)))
+        resolve(/"tls_(required|available)": *true/.test(text))
+    })
     socket.on('close', () => reject(new Error('the connection has ended without a greeting')))
   }).finally(() => socket.destroy())
 }
@@ -87,7 +110,7 @@ async function dial(
   for (const server of servers) {
     if (isDone || signal.aborted) break
     const attempt = greeting(server, signal)
-      .then(() => connect(server.options))
+      .then((offersTls) => connect(optionsOf(server, offersTls)))
       .then(
         (client): [Server, NatsConnection] => {
           if (isDone || signal.aborted) {
@@ -162,6 +185,10 @@ function problemsOf({ info: server }: NatsConnection, { config, state }: StreamI
       'does not outlast the loss of a server: give its stream 3 replicas',
     ],
     [
+      config.deny_purge && config.num_replicas > 1,
+      'cannot be pruned, and sync() may miss items at a leader that is cut off: its stream must not have deny_purge',
+    ],
+    [
       isOld && config.num_replicas > 1,
       'can lose items or stall when a server fails while nodes put at once: do not use a cluster of NATS 2.9 or older',
     ],
@@ -191,16 +218,21 @@ async function connectionOf(
   { session, wake, warn }: Opening,
 ): Promise<Connection> {
   const { stream, subject, hint } = namesOf(name)
+  // The client's own figures count whole messages only, so they stand still during a large one.
+  const socket = (client as { protocol?: { transport?: { socket?: Socket } } }).protocol?.transport
+    ?.socket
   // Hints do not count: they may come although the stream does not answer.
-  let answers = 0
-  session.received = () => (wake === undefined ? client.stats().inBytes : answers)
+  session.traffic = () => ({
+    received: wake === undefined ? (socket?.bytesRead ?? client.stats().inBytes) : 0,
+    sent: client.stats().outBytes,
+  })
   void client
     .closed()
     .then((error) => session.end(error ?? new Error('the server has ended the connection')))
-  const manager = await jetstreamManager(client, { checkAPI: false, timeout: REQUEST_MS })
+  const manager = await jetstreamManager(client, { checkAPI: false, timeout: NEVER_MS })
   const publisher = manager.jetstream()
-  problemsOf(client, await makeStream(manager, name)).forEach(warn)
-  answers++
+  let info = await makeStream(manager, name)
+  problemsOf(client, info).forEach(warn)
   if (wake !== undefined) client.subscribe(hint, { callback: () => wake() })
 
   /** Asks the leader: a direct get may be answered by a replica that lags. The client's own call decodes byte by byte. */
@@ -208,7 +240,7 @@ async function connectionOf(
     const answer = await client.request(
       `$JS.API.STREAM.MSG.GET.${stream}`,
       stringifyJson(request),
-      { timeout: REQUEST_MS },
+      { timeout: NEVER_MS },
     )
     const { message, error } = answer.json<Got>()
     if (message) return { n: message.seq, item: Buffer.from(message.data ?? '', 'base64') }
@@ -217,7 +249,8 @@ async function connectionOf(
   }
 
   async function state(): Promise<StreamInfo['state']> {
-    const { config, cluster, state } = await manager.streams.info(stream)
+    info = await manager.streams.info(stream)
+    const { config, cluster, state } = info
     // A replica answers for a stream that has no leader, with what it happens to have.
     if (config.num_replicas > 1 && !cluster?.leader) throw new Error('the stream has no leader')
     return state
@@ -234,7 +267,7 @@ async function connectionOf(
     // Older servers take an expected sequence of 0 for none, except that of a subject.
     const expect = { lastSequence: n - 1, ...(n === 1 && { lastSubjectSequence: 0 }) }
     try {
-      const { seq } = await publisher.publish(subject, item, { expect, timeout: REQUEST_MS })
+      const { seq } = await publisher.publish(subject, item, { expect, timeout: NEVER_MS })
       if (seq !== n) throw new Error(`the stream has stored item ${n} as ${seq}`)
     } catch (error) {
       if (WRONG_SEQUENCE.includes(codeOf(error))) return false
@@ -244,36 +277,52 @@ async function connectionOf(
     return true
   }
 
-  /** Asks for several items at once, and for no more than would fit if all were of the largest size. */
-  async function read(after: number): Promise<JournalItem[]> {
+  /** The size of the largest item of the last batch, by which the next ones are estimated. */
+  let largest = 1
+
+  /** Asks for several items at once: as many as fit `maxBytes` by the estimate, and 16 MiB whatever their size. */
+  async function read(after: number, maxBytes: number): Promise<JournalItem[]> {
     const items: JournalItem[] = []
-    let room = READ_MAX_BYTES
-    let next = after + 1
-    for (let count = 2; count > 0 && items.length < READ_MAX_ITEMS; ) {
+    let [total, next] = [0, after + 1]
+    const fitting = () =>
+      Math.floor(Math.min((maxBytes - total) / largest, (READ_MAX_BYTES - total) / ITEM_MAX_BYTES))
+    for (let count = fitting() > 1 ? 2 : 1; count > 0 && items.length < READ_MAX_ITEMS; ) {
       const asked = Array.from({ length: count }, (_, index) =>
         get({ seq: next + index, ...(items.length + index === 0 && { next_by_subj: subject }) }),
       )
-      for (const got of await Promise.all(asked)) {
-        if (got === undefined || got.item.length > room) return items
+      const batch = await Promise.all(asked)
+      if (batch[0] !== undefined) largest = Math.max(...batch.map((got) => got?.item.length || 1))
+      for (const got of batch) {
+        if (got === undefined || total + got.item.length > READ_MAX_BYTES) return items
         items.push(got)
-        room -= got.item.length
+        total += got.item.length
         const isAfterPruned = got.n !== next
         next = got.n + 1
         if (isAfterPruned) break
       }
-      count = Math.min(4 * count, Math.floor(room / ITEM_MAX_BYTES))
+      count = Math.min(4 * count, fitting())
     }
     return items
   }
 
+  /**
+   * A leader that is cut off answers questions for up to 20 seconds. Only a write proves that it still leads, and a purge that
+   * keeps everything is one that changes nothing.
+   */
   async function last(): Promise<number> {
+    if (info.config.num_replicas > 1 && !info.config.deny_purge)
+      await manager.streams.purge(stream, { keep: Number.MAX_SAFE_INTEGER })
+    return peek()
+  }
+
+  async function peek(): Promise<number> {
     // A stream that was emptied keeps its sequence.
     const { messages, last_seq } = await state()
     return messages === 0 ? 0 : last_seq
   }
 
   async function prune(below: number): Promise<boolean> {
-    const seq = Math.min(below, await last())
+    const seq = Math.min(below, await peek())
     // A purge up to 0 or 1 is one of everything.
     if (seq > 1) await manager.streams.purge(stream, { seq })
     return false
@@ -287,7 +336,14 @@ async function connectionOf(
         session.end(codeOf(error) === NO_STREAM ? new Gone(reasonOf(error)) : error)
         throw error
       })
-  return { put: ending(put), read: ending(read), last: ending(last), prune: ending(prune) }
+  return {
+    canListen: true,
+    put: ending(put),
+    read: ending(read),
+    last: ending(last),
+    peek: ending(peek),
+    prune: ending(prune),
+  }
 }
 
 function serversOf(value: unknown, options: object): Server[] {
@@ -321,7 +377,7 @@ function serversOf(value: unknown, options: object): Server[] {
     const tls = address.scheme === 'tls' && { tls: (options as ConnectionOptions).tls || {} }
     const common = {
       name: 'tetralog',
-      timeout: SILENCE_MS,
+      timeout: CONNECT_MS,
       noAsyncTraces: true,
       ...options,
       ...login,
@@ -339,25 +395,32 @@ function serversOf(value: unknown, options: object): Server[] {
  * it is closed.
  */
 export function natsJournal(settings: NatsJournalSettings): Journal {
-  const { name, servers } = checked(() => {
+  const { name, servers, connectMs } = checked(() => {
     const fields = readFields(plainObject(settings, 'settings'), 'settings', [
       'servers',
       'name',
       'options',
     ])
     const options = clientOptions(fields.options, ['servers', 'port'], 'servers')
-    return { servers: serversOf(fields.servers, options), name: journalName(fields.name) }
+    const servers = serversOf(fields.servers, options)
+    return { servers, name: journalName(fields.name), connectMs: options.timeout }
   })
   const label = `'${name}' at nats://${servers.map(({ host }) => host).join(',')}`
   let order = servers
-  return journalOver(label, async (opening) => {
+  const open = async (opening: Opening) => {
     const { signal } = opening.session
     const [server, client] = await dial(order, signal)
     signal.throwIfAborted()
-    // A server with which a connection has ended is tried last.
-    signal.addEventListener('abort', () => {
-      order = [...order.filter((other) => other !== server), server]
-    })
-    return connectionOf(client, name, opening)
-  })
+    const others = () => order.filter((other) => other !== server)
+    // A server is tried last while it has not answered for the stream, and after a connection with it has ended.
+    const demote = () => {
+      order = [...others(), server]
+    }
+    demote()
+    signal.addEventListener('abort', demote)
+    const connection = await connectionOf(client, name, opening)
+    order = [server, ...others()]
+    return connection
+  }
+  return journalOver({ label, maxItemBytes: PUT_MAX_BYTES, connectMs, open })
 }

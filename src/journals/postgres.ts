@@ -1,6 +1,7 @@
 // The entry 'tetralog/postgres': a journal in a table of PostgreSQL.
 import type { Socket } from 'node:net'
 import pg from 'pg'
+import { isRecord } from '../arguments/describe.js'
 import { readFields } from '../arguments/options.js'
 import { invalidArgument } from '../engine/errors.js'
 import { clearTimeout, setTimeout } from '../platform.js'
@@ -17,70 +18,61 @@ import {
   type Connection,
   Gone,
   hashOf,
+  ITEM_MAX_BYTES,
   journalOver,
   type Opening,
-  READ_MAX_BYTES,
   reasonOf,
 } from './journal.js'
+import { sessionOf, type Value } from './postgres-session.js'
+import { prepareTable } from './postgres-table.js'
 
 export interface PostgresJournalSettings {
-  /** As in `postgres://user:password@host:5432/database?sslmode=verify-full`. Of several hosts, `one:5432,two:5432`, the primary is used. */
-  readonly connectionString: string
+  /** As in `postgres://user:password@host:5432/database?sslmode=verify-full`. Of several hosts, `one:5432,two:5432`, the primary is used. `undefined`, as from a variable that is not set, is refused. */
+  readonly connectionString: string | undefined
   /** Tells the stores in one database apart: 1 to 64 letters from a to z, digits, `-` or `_`. */
   readonly name: string
   /** Is passed to each `Client` of `pg`, as in `{ ssl: { ca } }` or `{ password }`. What the URL says comes first. */
   readonly options?: object | undefined
 }
 
-/** Items are compressed already, so the server need not try. */
-const CREATE = `
-  CREATE TABLE tetralog_journal (
-    name text NOT NULL, n bigint NOT NULL, hash bytea NOT NULL, item bytea NOT NULL, PRIMARY KEY (name, n));
-  ALTER TABLE tetralog_journal ALTER item SET STORAGE EXTERNAL`
-
-/**
- * The lock timeout ends puts that wait behind one whose standby is away: each would keep a process of the server. Plans are
- * made once, perhaps while the table is empty, and have to use the index all the same.
- */
-const SETTINGS = `
-  SET lock_timeout = 3000; SET client_min_messages = warning; SET bytea_output = hex;
-  SET default_transaction_isolation = 'read committed';
-  SET enable_seqscan = off; SET enable_bitmapscan = off; SET jit = off;
-  SELECT set_config('synchronous_commit', CASE current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, false)`
-
-/** A standby has no timeline here. Each promotion begins a higher one. */
 const ROLE = `
-  SELECT CASE WHEN NOT pg_is_in_recovery() THEN left(pg_walfile_name(pg_current_wal_lsn()), 8) END AS timeline,
-    current_setting('fsync') AS fsync`
+  SELECT pg_is_in_recovery() AS "isStandby", pg_backend_pid() AS backend, current_setting('fsync') AS fsync,
+    current_setting('synchronous_standby_names') AS standbys`
+
+/** Each promotion begins a higher one. Some hosted services refuse these functions. */
+const TIMELINE = 'SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8) AS timeline'
 
 const PRUNE_ROWS = 200
 
 const STATEMENTS = {
-  exists: `SELECT 1 WHERE to_regclass('tetralog_journal') IS NOT NULL`,
   // Row 0 stands for "nothing yet". Beside other rows it would let item 1 in again after pruning.
   begin: `
     INSERT INTO tetralog_journal (name, n, hash, item) SELECT $1::text, 0, '', ''
     WHERE NOT EXISTS (SELECT FROM tetralog_journal WHERE name = $1) ON CONFLICT DO NOTHING`,
   put: `
-    WITH before AS (SELECT FROM tetralog_journal WHERE name = $1 AND n = $2::bigint - 1 AND hash = $3 FOR KEY SHARE),
-      added AS (
-        INSERT INTO tetralog_journal (name, n, hash, item) SELECT $1, $2::bigint, $4::bytea, $5::bytea FROM before
-        ON CONFLICT DO NOTHING RETURNING n)
-    SELECT pg_notify('tetralog', $1) FROM added`,
-  // The length of an item is known without loading it.
+    WITH before AS (SELECT FROM tetralog_journal WHERE name = $1 AND n = $2::bigint - 1 AND hash = $3 FOR KEY SHARE)
+    INSERT INTO tetralog_journal (name, n, hash, item) SELECT $1, $2::bigint, $4::bytea, $5::bytea FROM before
+    ON CONFLICT DO NOTHING RETURNING n`,
+  // A commit with a notification holds a lock of the whole server. One that has written nothing waits for no disk or standby.
+  hint: `SELECT pg_notify('tetralog', $1)`,
+  // The length of an item is known without loading it. The client returns bytes only as text.
   read: `
-    SELECT n, item FROM (
-      SELECT n, item, sum(octet_length(item)) OVER (ORDER BY n ROWS UNBOUNDED PRECEDING) AS total
-      FROM tetralog_journal WHERE name = $1 AND n > $2::bigint ORDER BY n LIMIT 4096) AS first
-    WHERE total <= ${READ_MAX_BYTES} ORDER BY n`,
+    SELECT n, encode(item, 'base64') FROM (
+      SELECT n, item, sum(octet_length(item)) OVER upto AS total, row_number() OVER upto AS nth
+      FROM tetralog_journal WHERE name = $1 AND n > $2::bigint
+      WINDOW upto AS (ORDER BY n ROWS UNBOUNDED PRECEDING) ORDER BY n LIMIT 4096) AS first
+    WHERE total <= $3::bigint OR nth = 1 ORDER BY n`,
   last: 'SELECT max(n) AS n FROM tetralog_journal WHERE name = $1',
   prune: `
     DELETE FROM tetralog_journal WHERE name = $1 AND n < (
-      SELECT least($2::bigint, max(n), min(n) + ${PRUNE_ROWS}) FROM tetralog_journal WHERE name = $1)`,
+      SELECT least($2::bigint, max(n), min(n) + ${PRUNE_ROWS}) FROM tetralog_journal WHERE name = $1)
+    RETURNING n`,
 }
 
 /** Values stay text, whatever parsers the program has given to `pg`. */
 const AS_TEXT = { getTypeParser: () => (text: string) => text } as pg.CustomTypesConfig
+/** The bytes of a notification beside its channel and payload. */
+const HINT_HEADER_BYTES = 11
 const NO_TABLE = '42P01'
 /** How long the other hosts may take after a primary has answered. */
 const GRACE_MS = 300
@@ -94,8 +86,11 @@ interface Host {
 interface Primary {
   readonly host: Host
   readonly client: pg.Client
-  readonly timeline: string
+  /** 0 if it is unknown. */
+  readonly timeline: number
+  readonly backend: string
   readonly fsync: string
+  readonly standbys: string
 }
 
 const socketOf = (client: pg.Client) => client.connection.stream as Socket
@@ -105,6 +100,12 @@ function drop(client: pg.Client): void {
   client.end().catch(() => {})
   socketOf(client).destroy()
 }
+
+const timelineOf = (client: pg.Client): Promise<number> =>
+  client.query(TIMELINE).then(
+    ({ rows }) => Number.parseInt(rows[0].timeline, 16),
+    () => 0,
+  )
 
 /** Asks all hosts at once. If a replaced primary runs again, the one that was promoted last is taken. */
 async function findPrimary(hosts: readonly Host[], signal: AbortSignal): Promise<Primary> {
@@ -120,8 +121,9 @@ async function findPrimary(hosts: readonly Host[], signal: AbortSignal): Promise
         clients.push(client)
         await client.connect()
         const [role] = (await client.query(ROLE)).rows
-        if (role.timeline === null) throw new Error('it is a standby')
-        found.push({ host, client, ...role })
+        if (role.isStandby === 't') throw new Error('it is a standby')
+        const timeline = hosts.length > 1 ? await timelineOf(client) : 0
+        found.push({ host, client, timeline, ...role })
         timer ??= setTimeout(resolve, GRACE_MS)
       } catch (error) {
         problems.push(`${host.label}: ${reasonOf(error)}`)
@@ -131,39 +133,46 @@ async function findPrimary(hosts: readonly Host[], signal: AbortSignal): Promise
   })
   clearTimeout(timer)
   signal.throwIfAborted()
-  const [primary] = found.sort(
-    (a, b) => Number.parseInt(b.timeline, 16) - Number.parseInt(a.timeline, 16),
-  )
+  const [primary] = found.sort((a, b) => b.timeline - a.timeline)
   if (primary === undefined) throw new Error(problems.join('; '))
   for (const client of clients) if (client !== primary.client) drop(client)
   return primary
 }
 
-async function makeTable(client: pg.Client): Promise<void> {
-  const exists = async () => (await client.query(STATEMENTS.exists)).rowCount === 1
-  if (await exists()) return
-  try {
-    await client.query(CREATE)
-  } catch (error) {
-    // Another node may have been first.
-    if (await exists()) return
-    throw new Error(
-      `the table tetralog_journal is missing, and could not be made: ${reasonOf(error)}`,
-    )
-  }
+/** Returns what is unsafe, as far as a client can see it. */
+function problemsOf({ fsync, standbys }: Primary, hosts: number): string[] {
+  const advice = "name the standby in synchronous_standby_names, as in 'FIRST 1 (standby)'"
+  const checks: [boolean, string][] = [
+    [fsync === 'off', 'loses items in a power cut: set fsync = on in PostgreSQL'],
+    [
+      hosts > 1 && standbys.trim() === '',
+      `can lose items in a failover, because no standby is synchronous: ${advice}`,
+    ],
+    [
+      standbys.includes('*'),
+      `can lose items in a failover, because '*' takes any replication client for a standby: ${advice}`,
+    ],
+  ]
+  return checks.filter(([isSo]) => isSo).map(([, problem]) => problem)
 }
 
 async function connectionOf(
-  client: pg.Client,
+  { client, backend }: Primary,
   name: string,
-  { session, wake }: Opening,
+  { session, wake, warn }: Opening,
 ): Promise<Connection> {
-  session.received = () => socketOf(client).bytesRead
+  const socket = socketOf(client)
+  // Hints do not count: they may come although statements do not arrive.
+  let hintBytes = 0
+  session.traffic = () => ({ received: socket.bytesRead - hintBytes, sent: socket.bytesWritten })
   client.on('error', session.end)
-  await client.query(SETTINGS)
-  await makeTable(client)
-  if (wake !== undefined) {
-    client.on('notification', ({ payload }) => payload === name && wake())
+  const sql = await sessionOf(client, backend)
+  await prepareTable(sql, warn)
+  if (wake !== undefined && !sql.isPooled) {
+    client.on('notification', ({ channel, payload = '' }) => {
+      hintBytes += HINT_HEADER_BYTES + channel.length + Buffer.byteLength(payload)
+      if (payload === name) wake()
+    })
     await client.query('LISTEN tetralog')
   }
 
@@ -172,14 +181,11 @@ async function connectionOf(
     warning = message
   })
   let turn: Promise<unknown> = Promise.resolve()
-  const run = (statement: keyof typeof STATEMENTS, ...values: unknown[]) => {
+  const run = (statement: keyof typeof STATEMENTS, ...values: Value[]) => {
     const result = turn.then(async () => {
       warning = undefined
-      const answer = await client.query({
-        name: `tetralog_${statement}`,
-        text: STATEMENTS[statement],
-        values: [name, ...values],
-      })
+      const text = STATEMENTS[statement]
+      const answer = await sql.run({ name: `tetralog_${statement}`, text }, [name, ...values])
       // A commit whose wait for the standby was cancelled succeeds, with a warning.
       if (statement === 'put' && warning !== undefined)
         throw new Error(`the server has warned: ${warning}`)
@@ -191,22 +197,44 @@ async function connectionOf(
     return result
   }
 
+  const last = async () => Number((await run('last'))[0]?.[0])
   return {
+    canListen: !sql.isPooled,
     async put(n, item, hashBefore) {
       if (n === 1) await run('begin')
       const values = [hashBefore, hashOf(item), item].map((bytes) =>
         Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length),
       )
-      return (await run('put', n, ...values)).rowCount === 1
+      return (await run('put', `${n}`, ...values)).length === 1
     },
-    async read(after) {
-      // The client takes bytes in binary, but gives them only as text.
-      const { rows } = await run('read', after)
-      return rows.map(({ n, item }) => ({ n: Number(n), item: Buffer.from(item.slice(2), 'hex') }))
+    hint: () => run('hint'),
+    async read(after, maxBytes) {
+      const rows = await run('read', `${after}`, `${maxBytes}`)
+      return rows.map(([n, item]) => ({ n: Number(n), item: Buffer.from(item ?? '', 'base64') }))
     },
-    last: async () => Number((await run('last')).rows[0].n),
-    prune: async (below) => (await run('prune', below)).rowCount !== 0,
+    last,
+    peek: last,
+    prune: async (below) => (await run('prune', `${below}`)).length > 0,
   }
+}
+
+/**
+ * The client drops the option `ssl` if the URL says anything about TLS, and checks the certificate of an IP address against
+ * `localhost`.
+ */
+function completeTls(client: pg.Client, given: unknown, rest: string): void {
+  if (!client.ssl) return
+  // The client hides `key` from enumeration.
+  const fieldsOf = (ssl: unknown): Record<string, unknown> =>
+    isRecord(ssl) ? { ...ssl, ...('key' in ssl && { key: ssl.key }) } : {}
+  const isVerified = /[?&]sslmode=verify-/.test(rest)
+  const ssl = {
+    host: client.host,
+    ...fieldsOf(given),
+    ...(isVerified && { rejectUnauthorized: true }),
+    ...fieldsOf(client.ssl),
+  }
+  Object.assign(client.connection, { ssl })
 }
 
 function readSettings(settings: unknown) {
@@ -215,6 +243,12 @@ function readSettings(settings: unknown) {
     'name',
     'options',
   ])
+  if (fields.connectionString === undefined) {
+    throw invalidArgument(
+      'settings.connectionString',
+      'is undefined: if it comes from an environment variable, set that',
+    )
+  }
   const address =
     typeof fields.connectionString === 'string' ? addressOf(fields.connectionString) : undefined
   if (address === undefined || !/^postgres(ql)?$/.test(address.scheme)) {
@@ -236,7 +270,6 @@ function readSettings(settings: unknown) {
     client() {
       const connectionString = `postgres://${credentials && `${credentials}@`}${host}${rest}`
       const client = new pg.Client({
-        fallback_application_name: 'tetralog',
         ...options,
         connectionString,
         types: AS_TEXT,
@@ -244,12 +277,14 @@ function readSettings(settings: unknown) {
       // The client lets a URL without a password override the option.
       if (!hasPassword && options.password !== undefined)
         Object.assign(client, { password: options.password })
+      completeTls(client, options.ssl, rest)
       return client
     },
   }))
   return {
     name,
     hosts,
+    connectMs: options.connectionTimeoutMillis,
     label: `'${name}' at postgres://${address.hosts.join(',')}${rest.split('?')[0]}`,
   }
 }
@@ -259,14 +294,16 @@ function readSettings(settings: unknown) {
  * it is first used, with up to three connections, and keeps the process alive until it is closed.
  */
 export function postgresJournal(settings: PostgresJournalSettings): Journal {
-  const { name, hosts, label } = checked(() => readSettings(settings))
+  const { name, hosts, label, connectMs } = checked(() => readSettings(settings))
   let used: Host | undefined
-  return journalOver(label, async (opening) => {
-    const { host, client, fsync } = await findPrimary(hosts, opening.session.signal)
+  const open = async (opening: Opening) => {
+    const primary = await findPrimary(hosts, opening.session.signal)
+    const { host } = primary
     if (used !== undefined && used !== host)
       opening.endOthers(new Error(`${host.label} has become the primary`))
     used = host
-    if (fsync === 'off') opening.warn('loses items in a power cut: set fsync = on in PostgreSQL')
-    return connectionOf(client, name, opening)
-  })
+    problemsOf(primary, hosts.length).forEach(opening.warn)
+    return connectionOf(primary, name, opening)
+  }
+  return journalOver({ label, maxItemBytes: ITEM_MAX_BYTES, connectMs, open })
 }

@@ -6,6 +6,16 @@ export interface JournalItem {
   readonly item: Uint8Array
 }
 
+/** What a node passes to the calls of a journal that has `acceptsOptions`. */
+export interface JournalCallOptions {
+  /** How long the node waits without progress. Replace a silent connection well before that. */
+  readonly timeoutMs?: number | undefined
+  /** Call it while bytes of this call are moving. Each time, the timeout starts again. */
+  readonly onProgress?: (() => void) | undefined
+  /** For `read()`: the node wants no more bytes than this, but always the first item. */
+  readonly maxBytes?: number | undefined
+}
+
 /**
  * An ordered list that somebody else keeps safe, and through which the nodes of a store agree. `tetralog/postgres` and
  * `tetralog/nats` have one each. Calls may overlap, and one that throws is made again.
@@ -13,19 +23,28 @@ export interface JournalItem {
 export interface Journal {
   /** Names it in messages and figures. It has no password. */
   readonly label?: string | undefined
+  /** Whether nodes pass `options` to its calls. */
+  readonly acceptsOptions?: boolean | undefined
+  /** Nodes put no larger items than this, from 16,384 to 1,000,000 bytes, which is the default. */
+  readonly maxItemBytes?: number | undefined
   /**
    * Puts item `n` after item `n - 1`, which must be there and have this SHA-256. Items begin at 1, and `hashBefore` of the first
    * is empty. An item has at most 1,000,000 bytes.
    *
    * Gives true if it is stored for good, and false if `n` is taken, or `n - 1` is missing or another one. Throws if that is unknown.
    */
-  put(n: number, item: Uint8Array, hashBefore: Uint8Array): Promise<boolean>
+  put(
+    n: number,
+    item: Uint8Array,
+    hashBefore: Uint8Array,
+    options?: JournalCallOptions,
+  ): Promise<boolean>
   /** Gives the first items that are there after item `after`, in order, 16 MiB at most; none if there are none yet. */
-  read(after: number): Promise<readonly JournalItem[]>
+  read(after: number, options?: JournalCallOptions): Promise<readonly JournalItem[]>
   /** Gives the number of the last item, 0 for none. It is at least that of every put which has given true before the call. */
-  last(): Promise<number>
+  last(options?: JournalCallOptions): Promise<number>
   /** Removes the items below a number. The last item is never among them. */
-  prune(below: number): Promise<void>
+  prune(below: number, options?: JournalCallOptions): Promise<void>
   /** Calls back when an item may have come, until the function that this gives is called. Without it, nodes read every 100 ms. */
   watch?(wake: () => void): () => void
   /** Ends its connections. A later call of another method makes them again. */

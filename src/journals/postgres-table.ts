@@ -1,0 +1,59 @@
+// Creates the journal's table, and hides it from the roles through which a service publishes tables over HTTP.
+import { reasonOf } from './journal.js'
+import type { PostgresSession, Row } from './postgres-session.js'
+
+/** Items are compressed already, so the server need not try. */
+const CREATE = [
+  `CREATE TABLE tetralog_journal (
+    name text NOT NULL, n bigint NOT NULL, hash bytea NOT NULL, item bytea NOT NULL, PRIMARY KEY (name, n))`,
+  'ALTER TABLE tetralog_journal ALTER item SET STORAGE EXTERNAL',
+]
+
+const EXISTS = `SELECT 1 WHERE to_regclass('tetralog_journal') IS NOT NULL`
+
+/**
+ * The roles of PostgREST, Supabase and Neon that can use the table. Row security would be no way to keep them out: it would show
+ * an empty journal to every node whose role does not own the table.
+ */
+const EXPOSED = `
+  SELECT quote_ident(rolname) FROM pg_roles AS candidate
+  WHERE (rolname ~ '(^|_)(anon|anonymous|authenticated)$' OR oid IN (
+      SELECT roleid FROM pg_auth_members JOIN pg_roles AS switching ON switching.oid = member
+      WHERE switching.rolname = 'authenticator' AND NOT candidate.rolcanlogin AND NOT candidate.rolbypassrls))
+    AND rolname <> current_user
+    AND has_table_privilege(oid, to_regclass('tetralog_journal'), 'SELECT, INSERT, UPDATE, DELETE, TRUNCATE')
+  ORDER BY 1`
+
+const MAY_REVOKE = `SELECT 1 FROM pg_class WHERE oid = to_regclass('tetralog_journal') AND pg_has_role(relowner, 'USAGE')`
+
+type Run = (text: string) => Promise<Row[]>
+
+async function create(run: Run): Promise<void> {
+  if ((await run(EXISTS)).length > 0) return
+  try {
+    for (const text of CREATE) await run(text)
+  } catch (error) {
+    // Another node may have been first.
+    if ((await run(EXISTS)).length > 0) return
+    throw new Error(
+      `the table tetralog_journal is missing, and could not be made: ${reasonOf(error)}`,
+    )
+  }
+}
+
+export async function prepareTable(
+  session: PostgresSession,
+  warn: (problem: string) => void,
+): Promise<void> {
+  const run: Run = (text) => session.run({ name: '', text }, [])
+  const exposed = async () => (await run(EXPOSED)).join(', ')
+  const revoke = (roles: string) => `REVOKE ALL ON tetralog_journal FROM PUBLIC, ${roles}`
+  await create(run)
+  let roles = await exposed()
+  if (roles !== '' && (await run(MAY_REVOKE)).length > 0) {
+    // It fails if another node does the same at this moment.
+    await run(revoke(roles)).catch(() => {})
+    roles = await exposed()
+  }
+  if (roles !== '') warn(`can be read or changed by ${roles}: as its owner, run ${revoke(roles)}`)
+}
