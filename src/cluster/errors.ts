@@ -32,6 +32,13 @@ export function withAdvice(error: unknown, advice: string): JournalError {
   return journalError('away', (error as Error).message.replace(RETRY, advice))
 }
 
+export function staleCopy(reason: NodeProblem['reason']): JournalError {
+  return journalError(
+    reason === 'local' ? 'behind' : reason,
+    'This node lacks what the request has seen, and does not follow its journal now: try again, or another node.',
+  )
+}
+
 export function shortened(journal: Journal, last: number, item: number): JournalError {
   return journalError(
     'shortened',

@@ -27,6 +27,7 @@ import { findRoute, LINK } from './http/routes.js'
 import type { Limits } from './limits.js'
 import type { Answerer } from './port.js'
 import { demand, RIGHTS, type Right } from './rights.js'
+import { SESSION_HEADER, SessionReads } from './session-reads.js'
 
 const GRPC_UNAVAILABLE = 14
 
@@ -44,6 +45,7 @@ export class Dispatcher implements Answerer {
   readonly #grpc: GrpcService
   readonly #link: LinkService
   readonly #gate: AcceptGate
+  readonly #sessions: SessionReads | undefined
   readonly #granted = new Set<Granted>()
   readonly #stop = new AbortController()
 
@@ -56,7 +58,9 @@ export class Dispatcher implements Answerer {
   ) {
     const memory = new MemoryBudget(limits.allBodyBytes)
     this.#gate = gate
-    this.#grpc = new GrpcService(store, { limits: GRPC_LIMITS, memory, gate })
+    const sessions = SessionReads.of(store)
+    this.#sessions = sessions
+    this.#grpc = new GrpcService(store, { limits: GRPC_LIMITS, memory, gate, sessions })
     this.#link = new LinkService(store, gate)
     const load = { requests: 0, streams: 0, anonymous: 0 }
     const metrics = new Metrics(load, connections)
@@ -163,6 +167,8 @@ export class Dispatcher implements Answerer {
         release = this.#admit(connection, pool, exchange, held, () => exchange.cut())
         if (this.#gate.isClosed && connection.isReused) await this.#gate.opened()
       }
+      if (route.right !== null)
+        exchange.session = this.#sessions?.begin(exchange.headers[SESSION_HEADER])
       refusePreconditions(route, exchange.headers)
       const parameters = readParameters(route, inPath, search)
       if (!exchange.isAbandoned)

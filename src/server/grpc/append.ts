@@ -39,6 +39,7 @@ export async function append(store: Store, request: Buffer, exchange: Exchange):
       )
     : earlierReceipt(store, entity, expected, events, fault))
 
+  exchange.session?.saw(receipt.lastPosition)
   const writer = new Writer()
   const start = writer.beginMessage()
   writer.uint64(1, receipt.version)

@@ -4,6 +4,7 @@ import { overloaded } from '../../engine/errors.js'
 import type { AcceptGate } from '../../loop/accept-gate.js'
 import { type MemoryBudget, Reservation } from '../../loop/memory-budget.js'
 import { clearTimeout, setImmediate, setTimeout } from '../../platform.js'
+import type { SessionReads, SessionRequest } from '../session-reads.js'
 import { watchSender } from '../slow-sender.js'
 import { type Limits, PIECE_BYTES } from './limits.js'
 import { PREFIX_BYTES, Writer } from './protobuf.js'
@@ -24,6 +25,8 @@ export interface Shared {
   readonly limits: Limits
   readonly memory: MemoryBudget
   readonly gate: AcceptGate
+  /** Is set on a node. */
+  readonly sessions?: SessionReads | undefined
   isStopping: boolean
 }
 
@@ -31,6 +34,8 @@ export class Exchange {
   readonly shared: Shared
   /** Resolves when the stream is closed. */
   readonly closed: Promise<void>
+  /** Is set on a node, for callers with a right. */
+  session: SessionRequest | undefined
   readonly #stream: ServerHttp2Stream
   readonly #reservation: Reservation
   #onStop: (() => void) | undefined
@@ -160,7 +165,7 @@ export class Exchange {
     this.#awaitCaller()
     const stream = this.#stream
     if (stream.headersSent) stream.end()
-    else this.#endWithHeaders({ ...HEADERS, ...this.#trailers })
+    else this.#endWithHeaders({ ...HEADERS, ...this.session?.headers(), ...this.#trailers })
   }
 
   /** Ends a request that is no call with a status of HTTP. */
@@ -199,7 +204,9 @@ export class Exchange {
   #respond(): void {
     const stream = this.#stream
     if (stream.headersSent) return
-    stream.respond(HEADERS, { waitForTrailers: true })
+    stream.respond(this.session ? { ...HEADERS, ...this.session.headers() } : HEADERS, {
+      waitForTrailers: true,
+    })
     stream.on('wantTrailers', () => {
       if (!this.#isGone) stream.sendTrailers(this.#trailers)
     })

@@ -1,6 +1,7 @@
 // The calls ReadStream, ReadAll and ListStreams. Each answers with one message, which is whole or refused: clients take
 // what they get for all there is.
 import type { Store } from '../../store.js'
+import type { SessionRequest } from '../session-reads.js'
 import { writeEvent } from './events.js'
 import type { Exchange } from './exchange.js'
 import { delimitedSize, PREFIX_BYTES, uint64Size, Writer } from './protobuf.js'
@@ -10,9 +11,21 @@ import { isStream, UUID_LENGTH, usualUuid } from './uuids.js'
 
 const READ_LESS = 'read in parts, with a smaller max_count'
 
+/** A caller that reads a stream from a version has seen the one before. */
+export async function beforeStreamRead(
+  store: Store,
+  session: SessionRequest,
+  entity: string,
+  from: number,
+): Promise<void> {
+  await session.beforeRead()
+  if (session.isStale) session.refuseIfStale((await store.version(entity)) < from - 1)
+}
+
 export async function readStream(store: Store, request: Buffer, exchange: Exchange): Promise<void> {
   const { name, from, count } = plainRequest(request, 'name', 'from', 'count')
   const entity = usualUuid(name, 'stream_id')
+  if (exchange.session) await beforeStreamRead(store, exchange.session, entity, from)
   const answer = new Answer(exchange, READ_LESS)
   for await (const events of store.stream(entity, { from, limit: count }).batches()) {
     if (exchange.isOver) return
@@ -27,6 +40,7 @@ export async function readStream(store: Store, request: Buffer, exchange: Exchan
 
 export async function readAll(store: Store, request: Buffer, exchange: Exchange): Promise<void> {
   const { from, count } = plainRequest(request, 'from', 'count')
+  await exchange.session?.beforeRead(from - 1)
   const answer = new Answer(exchange, READ_LESS)
   let left = count
   /** Gives the number of events that it has looked at, and the position after them. */
@@ -58,6 +72,7 @@ export async function listStreams(
   exchange: Exchange,
 ): Promise<void> {
   plainRequest(request)
+  await exchange.session?.beforeRead()
   const answer = new Answer(exchange, 'page through GET /entities of the HTTP API')
   const { writer } = answer
   for await (const rows of store.entities().batches()) {

@@ -5,6 +5,7 @@ import { forbidden } from '../../engine/errors.js'
 import { answering } from '../../loop/turn-budget.js'
 import type { Store } from '../../store.js'
 import { demand, type Right } from '../rights.js'
+import { SESSION_HEADER } from '../session-reads.js'
 import { CALLS } from './calls.js'
 import { Exchange, type Shared } from './exchange.js'
 import { httpRefusal, refuseCompression, timeoutOf } from './headers.js'
@@ -81,11 +82,12 @@ export class GrpcService {
       const message = `There is no call ${describe(path)}: the services are eventfold.EventStore and grpc.health.v1.Health.`
       throw new Refusal('UNIMPLEMENTED', message)
     }
-    const { limits, gate, isStopping } = this.#shared
+    const { limits, gate, sessions, isStopping } = this.#shared
     const { needs, run } = call
     if (needs !== 'nothing') {
       admit(right, needs, path.slice(1))
       if (isStopping) throw stopping()
+      exchange.session = sessions?.begin(headers[SESSION_HEADER])
     }
     refuseCompression(headers)
     exchange.endAfter(timeoutOf(headers))

@@ -7,6 +7,7 @@ import { writeEvent } from './events.js'
 import type { Exchange } from './exchange.js'
 import { PIECE_BYTES } from './limits.js'
 import { Writer } from './protobuf.js'
+import { beforeStreamRead } from './reads.js'
 import { plainRequest } from './requests.js'
 import { stopping } from './status.js'
 import { isStream, usualUuid } from './uuids.js'
@@ -18,6 +19,7 @@ export async function subscribeAll(
 ): Promise<void> {
   const { from } = plainRequest(request, 'from')
   exchange.whenStopping(() => exchange.fail(stopping()))
+  await exchange.session?.beforeRead(from - 1)
   // The store refuses a place that the log has not reached. These clients wait for it.
   const start = Math.min(from, (await store.head()) + 1)
   const isWanted = (event: RecordedEvent) => event.position >= from && isStream(event.entity)
@@ -32,6 +34,7 @@ export async function subscribeStream(
   const { name, from } = plainRequest(request, 'name', 'from')
   const entity = usualUuid(name, 'stream_id')
   exchange.whenStopping(() => exchange.fail(stopping()))
+  if (exchange.session) await beforeStreamRead(store, exchange.session, entity, from)
   const start = await positionOf(store, entity, from)
   await new Feed(store, exchange, { entity }, (event) => event.version >= from, start).run()
 }

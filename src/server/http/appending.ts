@@ -28,6 +28,7 @@ export async function appendEvents({ store, exchange, parameters, metrics }: Cal
   const receipt = await (key === undefined
     ? store.append(events, options as AppendOptions)
     : appendWithKey(store, key, events, options))
+  exchange.session?.saw(receipt.lastPosition)
   if (receipt.duplicate && key === undefined) await refuseUnsetId(store, events, receipt)
   if (receipt.duplicate || receipt.count === 0) return exchange.json(200, receipt)
   metrics.appended += receipt.count

@@ -7,6 +7,7 @@ import { Refusal } from './problem.js'
 import type { Call } from './route.js'
 
 export async function listConsumers({ store, exchange }: Call): Promise<void> {
+  await exchange.session?.beforeStateRead()
   const consumers = await store.consumers.list().toArray()
   const body = stringifyJson(consumers, (_, value: unknown) =>
     value instanceof Uint8Array ? Buffer.from(value).toString('hex') : value,
@@ -14,7 +15,8 @@ export async function listConsumers({ store, exchange }: Call): Promise<void> {
   exchange.send(200, `${body}\n`, { 'content-type': 'application/json' })
 }
 
-async function nameOf({ store, parameters }: Call): Promise<string> {
+async function nameOf({ store, exchange, parameters }: Call): Promise<string> {
+  await exchange.session?.beforeStateRead()
   const name = parameters.get('name') as string
   if ((await store.consumers.get(name)) !== undefined) return name
   const detail = `No consumer is called ${describe(name)}: GET /consumers lists them.`

@@ -4,6 +4,7 @@ import type { Http2ServerRequest, Http2ServerResponse, ServerHttp2Stream } from 
 import { Reservation } from '../../loop/memory-budget.js'
 import { clearInterval, clearTimeout, setTimeout, stringifyJson } from '../../platform.js'
 import type { Connection } from '../connection.js'
+import type { SessionRequest } from '../session-reads.js'
 import { watchSender } from '../slow-sender.js'
 import { LINGER_MS, Refusal, tooMany } from './problem.js'
 import type { Shared } from './route.js'
@@ -33,6 +34,8 @@ export class Exchange {
   status = ABANDONED
   /** Whether nobody takes the answer any more. */
   isAbandoned = false
+  /** Is set on a node, for callers with a right. */
+  session: SessionRequest | undefined
   // Node.js gives the classes of HTTP/2 the methods of these, as far as they are used here.
   readonly #request: IncomingMessage
   readonly #response: ServerResponse
@@ -205,6 +208,7 @@ export class Exchange {
     this.#response.writeHead(status, {
       'x-content-type-options': 'nosniff',
       ...OF_DATA,
+      ...this.session?.headers(),
       ...headers,
       ...(isLast && { connection: 'close' }),
     })

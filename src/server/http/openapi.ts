@@ -1,8 +1,15 @@
 // The OpenAPI document, made of the table of routes.
 import { version } from '../../engine/binding.js'
 import { PROBLEM_TYPE } from './problem.js'
-import type { Answer, Route, Schema } from './route.js'
+import type { Answer, Parameter, Route, Schema } from './route.js'
 import { ref, SCHEMAS, TEXT } from './schemas.js'
+
+const SESSION: Parameter = {
+  name: 'Tetralog-Session',
+  in: 'header',
+  description: "This header of a node's last response. No node answers with older state then.",
+  schema: { type: 'string', pattern: '^[0-9]{1,16}\\.[0-9]{1,16}$' },
+}
 
 export function openApiOf(routes: readonly Route[]): object {
   const paths: Record<string, Record<string, object>> = {}
@@ -39,7 +46,10 @@ function operationOf(route: Route): object {
     summary,
     description: right === null ? 'Needs no token.' : `Needs the right \`${right}\`.`,
     security: right === null ? [] : [{ token: [right] }],
-    parameters: parameters.map((one) => ({ ...one, required: one.in === 'path' })),
+    parameters: [...parameters, ...(right === null ? [] : [SESSION])].map((one) => ({
+      ...one,
+      required: one.in === 'path',
+    })),
     ...(body && { requestBody: { required: body.required, content: contentOf(body.content) } }),
     responses: Object.fromEntries([...successes, ...problems]),
   }
@@ -59,7 +69,7 @@ function problemsOf({ right, method, body, problems }: Route): Record<number, st
     }),
     431: 'The address and the headers are too large.',
     500: 'The store cannot be read or written.',
-    503: 'The server is at a limit, or is stopping.',
+    503: 'The server is at a limit or is stopping, or its node lacks what the request has seen.',
     ...problems,
   }
 }

@@ -4,6 +4,7 @@ import { invalidArgument } from '../../engine/errors.js'
 import { clearInterval, setInterval, stringifyJson } from '../../platform.js'
 import { writeLine } from '../../transfer/ndjson.js'
 import type { Checkpoint, Filter, RecordedEvent } from '../../types.js'
+import { positionOf } from '../../values/checkpoint.js'
 import type { Exchange } from './exchange.js'
 import { countOf, flagOf, numberOrText } from './parameters.js'
 import { Refusal, refusalOf, stopping } from './problem.js'
@@ -51,14 +52,20 @@ function placeOf(text: string | null, argument: string): Place | 'now' | undefin
   return text === 'now' ? text : checkWindow.after(numberOrText(text), argument)
 }
 
+const seenAt = (place: Place | 'now' | undefined): number =>
+  place === undefined || place === 'now' || place === '' ? -1 : positionOf(place)
+
 export async function readEvents({ store, exchange, parameters }: Call): Promise<void> {
   const filter = filterOf(parameters)
   const start = placeOf(parameters.get('after'), 'after')
   const before = countOf(parameters, 'before') ?? Number.POSITIVE_INFINITY
   const backwards = flagOf(parameters, 'backwards')
   let limit = countOf(parameters, 'limit')
+  const end = countOf(parameters, 'asOf')
+  // Backwards, `after` is a bound, which callers set beyond the log to mean its end.
+  await exchange.session?.beforeRead(Math.max(end ?? -1, backwards ? -1 : seenAt(start)))
   const head = await store.head()
-  const asOf = Math.min(head, before - 1)
+  const asOf = Math.min(end ?? head, before - 1)
   let after = start === 'now' ? head : start
   const { signal } = exchange
   const source: Source<RecordedEvent> = {
@@ -74,7 +81,7 @@ export async function readEvents({ store, exchange, parameters }: Call): Promise
 
 export async function followEvents(call: Call): Promise<void> {
   const { store, exchange, parameters, limits, followers } = call
-  for (const name of ['before', 'backwards']) {
+  for (const name of ['before', 'asOf', 'backwards']) {
     if (parameters.has(name)) throw invalidArgument(name, 'does not go with a stream: leave it out')
   }
   const filter = filterOf(parameters)
@@ -82,6 +89,9 @@ export async function followEvents(call: Call): Promise<void> {
   const resumed = placeOf(String(exchange.headers['last-event-id'] ?? '') || null, 'Last-Event-ID')
   let after = resumed ?? placeOf(parameters.get('after'), 'after') ?? -1
   let left = countOf(parameters, 'limit') ?? Number.POSITIVE_INFINITY
+  await exchange.session?.beforeRead(seenAt(after))
+  if (call.stopping.aborted) throw stopping()
+  if (exchange.isAbandoned) return
 
   const end = new AbortController()
   const { signal } = end
@@ -134,6 +144,7 @@ export async function followEvents(call: Call): Promise<void> {
 
 export async function readEvent({ store, exchange, parameters }: Call): Promise<void> {
   const position = countOf(parameters, 'position') as number
+  await exchange.session?.beforeRead(position)
   const event = await store.event(position)
   if (event === undefined) {
     const detail = `There is no event at position ${position}: it was not appended yet, or is deleted.`
@@ -155,6 +166,7 @@ export async function readNames(list: keyof typeof NAMES, call: Call): Promise<v
   const prefix = parameters.get('prefix') ?? undefined
   let after = parameters.get('after') ?? undefined
   let limit = countOf(parameters, 'limit')
+  await exchange.session?.beforeRead()
   const source: Source<object> = {
     read: () => store[list]({ prefix, after, limit, signal: exchange.signal }).batches(),
     textOf(row) {

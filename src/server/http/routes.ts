@@ -2,6 +2,7 @@
 // of it. The link and gRPC judge each of their calls again.
 import { describe } from '../../arguments/describe.js'
 import { suggest } from '../../arguments/suggestion.js'
+import { within } from '../../loop/time.js'
 import { consoleFile } from '../console/page.js'
 import { troubleOf } from '../readiness.js'
 import { appendEvents, MAX_KEY_LENGTH } from './appending.js'
@@ -24,6 +25,8 @@ import {
 import type { Answer, Call, Parameter, Route, Schema } from './route.js'
 import { COUNT, FLAG, listOf, nameOf, objectOf, onlyOf, ref, TEXT } from './schemas.js'
 import { beginSession, endSession, showSession } from './session.js'
+
+const STATS_WAIT_MS = 2000
 
 const json = (description: string, schema: Schema): Answer => ({
   description,
@@ -111,6 +114,7 @@ export const ROUTES: readonly Route[] = [
       query('tag', listOf(TEXT), 'All of these tags.'),
       query('after', PLACE, 'The last position or checkpoint that was read before, or now.'),
       query('before', COUNT, 'Only smaller positions. Not for streams.'),
+      query('asOf', COUNT, 'Up to this position, which the log must have. Not for streams.'),
       LIMIT,
       query('backwards', FLAG, 'The newest first. Not for streams.'),
       header('Last-Event-ID', TEXT, 'For streams: counts in the place of after.'),
@@ -154,6 +158,12 @@ export const ROUTES: readonly Route[] = [
     summary: 'Gives counts and sizes',
     answers: { 200: json('The figures.', ref('Stats')) },
     async answer({ store, exchange }) {
+      // These figures say why a node is behind, so they are never refused for that.
+      await within(
+        STATS_WAIT_MS,
+        exchange.session?.beforeRead().catch(() => {}),
+        undefined,
+      )
       const stats = await store.stats()
       exchange.json(200, { id: store.id, ...stats, readOnly: store.readOnly, damage: store.damage })
     },
