@@ -173,7 +173,9 @@ export class Node {
 
   /** Goes on with a put that has thrown. Nothing else may be applied before. */
   async #settle(): Promise<void> {
-    const since = this.#putting.unsettledSince ?? 0
+    const { progress } = this.#replica
+    // A change may be dropped only when its callers have their errors. Otherwise it could be stored twice.
+    const since = Math.max(this.#putting.unsettledSince ?? 0, progress.forWriters)
     if (
       this.failure !== undefined &&
       !(isAway(this.failure) && now() - since < this.#parts.timeoutMs)
@@ -181,6 +183,7 @@ export class Node {
       this.#giveUp()
       return this.#putting.drop()
     }
+    progress.setBack('reads')
     // The put cannot tell a journal that has lost its place from one that is slow.
     await this.#replica.lastOfJournal()
     await this.#replica.compare(true)

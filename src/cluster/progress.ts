@@ -9,7 +9,7 @@ export class Progress {
   readAt = Number.NEGATIVE_INFINITY
   #uploadAt = Number.NEGATIVE_INFINITY
   #usefulReadAt = Number.NEGATIVE_INFINITY
-  /** Times that the node has caught up and was behind again at once, and times that an upload has begun again. */
+  /** Times that a put has not succeeded after the node had caught up, and times that an upload has begun again. */
   #setbacks = { reads: 0, uploads: 0 }
 
   /** The last progress for callers that wait until the node has caught up. */
