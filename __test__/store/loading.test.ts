@@ -118,3 +118,32 @@ test('a method that was taken off its store says so, and a closed store too', as
   await rejected(() => store.load(facts, [{ fact: 'f0' }]), 'ERR_CLOSED')
   refused(() => store.query(), 'ERR_CLOSED')
 })
+
+test('an error of a fold stays the same object, and its stack names the event', async () => {
+  const store = await memoryStore()
+  await store.append(['a', 'b', 'c'].map((entity) => ({ entity, fact: 'booked' })))
+  const error = new TypeError('no seats')
+  const failingAt = (entity: string) => ({
+    initial: () => 0,
+    apply(count: number, event: { entity: string }) {
+      if (event.entity === entity) throw error
+      return count + 1
+    },
+  })
+  const projected = () => {
+    const model = store.project(failingAt('b'))
+    model.stopped.catch(() => {})
+    return model.upTo()
+  }
+  const calls: [string, () => Promise<unknown>][] = [
+    ["0 (entity 'a'", () => store.load(failingAt('a'), 'a')],
+    ["1 (entity 'b'", projected],
+    ["2 (entity 'c'", () => store.execute(failingAt('c'), [{ fact: 'booked' }], () => undefined)],
+    ["1 (entity 'b'", () => store.query().reduce(failingAt('b').apply, 0)],
+  ]
+  for (const [named, call] of calls) {
+    await expect(call()).rejects.toBe(error)
+    expect(error.stack?.match(/event at position .*/g)).toEqual([expect.stringContaining(named)])
+  }
+  expect(error.message).toBe('no seats')
+})
