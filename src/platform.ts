@@ -8,6 +8,7 @@ import { scheduler } from 'node:timers/promises'
 export const { parse: parseJson, stringify: stringifyJson } = JSON
 export const { clearInterval, clearTimeout, setInterval, setTimeout } = timers
 export const now: () => number = performance.now.bind(performance)
+export const { timeOrigin } = performance
 export const { now: dateNow } = Date
 export const { pid, platform } = process
 export const getBuiltinModule: typeof process.getBuiltinModule = process.getBuiltinModule

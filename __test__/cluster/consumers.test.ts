@@ -6,7 +6,7 @@ import { eventsOf, temporaryFolder } from '../helpers/stores.js'
 import { eventually } from '../server/servers.js'
 import { childNode } from './children.js'
 import { MemoryJournal } from './memory-journal.js'
-import { EVENT, gate, hold, nodeOf, twoNodes } from './nodes.js'
+import { EVENT, filesWith, gate, hold, nodeOf, twoNodes } from './nodes.js'
 
 const active = (consumer: Consumer) => eventually(() => expect(consumer.active).toBe(true))
 
@@ -133,4 +133,101 @@ test('it goes on by itself after the journal was away for longer than calls wait
   a.way.isCut = false
   await eventually(async () => expect(await b.store.stream('effects').count()).toBe(1))
   await active(consumer)
+})
+
+test('a slow handler that succeeds after its node has lost the consumer is not run a third time', async () => {
+  const { a, b } = await twoNodes({ journalTimeoutMs: 60_000 })
+  const [entered, goOn] = [gate(), gate()]
+  const calls: string[] = []
+  const first = await a.store.consume('work', EVENT, () => {
+    calls.push('a')
+    entered.resolve()
+    return goOn.promise
+  })
+  await a.store.append(EVENT)
+  await entered.promise
+  const release = hold(a.way)
+  const second = await b.store.consume('work', EVENT, () => new Promise(() => calls.push('b')))
+  await expect.poll(() => calls, { timeout: 50_000 }).toEqual(['a', 'b'])
+  goOn.resolve()
+  release()
+  await eventually(() => expect(first.active).toBe(false))
+  await second.close({ timeoutMs: 0 })
+  await active(first)
+  await first.upTo()
+  expect(calls).toEqual(['a', 'b'])
+}, 90_000)
+
+test('it stands by at once on a node that has opened without its journal', async () => {
+  const journal = new MemoryJournal()
+  const { store, folder } = await nodeOf(journal)
+  await store.close()
+  const way = Object.assign(journal.way(), { isCut: true })
+  const again = await nodeOf(journal, { folder, way, journalTimeoutMs: 600_000 })
+  const { consumer } = await noting(again.store)
+  expect(consumer.active).toBe(false)
+  way.isCut = false
+  await active(consumer)
+})
+
+test('two releases on nodes each handle what the other has passed', async () => {
+  const { journal, a, b } = await twoNodes()
+  const c = await nodeOf(journal)
+  const handled: string[] = []
+  const release = (store: Store, fact: string) =>
+    store.consume('work', { fact: [fact, 'both'] }, (event) => void handled.push(event.fact))
+  const events = ['old', 'new', 'both'].map((fact) => ({ ...EVENT, fact }))
+  const first = await release(a.store, 'old')
+  await c.store.sync()
+  const [next, last] = [await release(b.store, 'new'), await release(c.store, 'old')]
+  await first.upTo((await b.store.append(events)).lastPosition)
+  const heal = hold(c.way)
+  await a.store.close()
+  await active(next)
+  await next.upTo()
+  await next.upTo((await b.store.append(events)).lastPosition)
+  await b.store.close()
+  heal()
+  await active(last)
+  await last.upTo()
+  expect(handled).toEqual(['old', 'both', 'new', 'new', 'both', 'old'])
+})
+
+test('erasing on one node reaches errors, keys and saved states on the other', async () => {
+  const { a, b } = await twoNodes()
+  const people = ['redacted', 'deleted', 'kept'].map((name) => ({
+    entity: `person:${name}`,
+    fact: 'joined',
+    payload: { email: `${name}@example.org` },
+  }))
+  await a.store.append(people)
+  const bounce = ({ payload }: RecordedEvent): never => {
+    throw new Error(`${(payload as { email: string }).email} bounces`)
+  }
+  const consumer = await a.store.consume('mails', {}, bounce, { attempts: 1, onRetry() {} })
+  await consumer.upTo()
+  const emails = {
+    name: 'emails',
+    snapshotEvery: 1,
+    initial: (): unknown[] => [],
+    apply: (all: unknown[], { payload }: RecordedEvent) => [...all, payload],
+  }
+  for (const { entity } of people) await a.store.load(emails, entity)
+  await a.store.load(emails, [{ fact: 'joined' }])
+  await b.store.consumers.parked('mails').count()
+
+  await b.store.redact({ entity: 'person:redacted' }, { members: ['email'] })
+  await b.store.delete('person:deleted')
+  await b.store.compact()
+  for (const { store, folder } of [a, b]) {
+    const traces = () =>
+      ['redacted@example.org', 'deleted@example.org', 'person:deleted'].flatMap((text) =>
+        filesWith(folder, text),
+      )
+    await eventually(() => expect(traces()).toEqual([]))
+    expect(await store.consumers.parked('mails').toArray()).toMatchObject([
+      { key: 'person:kept', error: 'kept@example.org bounces' },
+      { key: 'person:redacted', error: expect.stringContaining('erased') },
+    ])
+  }
 })

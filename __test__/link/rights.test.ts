@@ -9,7 +9,15 @@ import { RIGHTS, type Right } from '../../src/server/rights.js'
 import { WRITER_CALLS } from '../../src/writer/handlers.js'
 import { rejected } from '../helpers/refusals.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
-import { eventually, PLACED, replaceFile, served, TOKENS, tokensFile } from '../server/servers.js'
+import {
+  bearer,
+  eventually,
+  PLACED,
+  replaceFile,
+  served,
+  TOKENS,
+  tokensFile,
+} from '../server/servers.js'
 import { connected } from './processes.js'
 import { rawClient } from './raw-client.js'
 
@@ -20,7 +28,7 @@ const TABLE: Record<Right, string> = {
     hasExpiredBy linkStart stats stateGet stateList count explain read next verify end follow
     catchUp cluster savedPlace unsettled wouldForget refuseLostState awaitConsumer getConsumer listParked`,
   append: `append sync setValues turn saveState deleteSnapshots runModel beginModel saveModel touchModel
-    holdConsumer saveConsumer saveConsumers`,
+    holdConsumer saveConsumer saveConsumers noteHandover`,
   admin: `forward noteBackup forget unforget compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer`,
 }
 const ROWS = RIGHTS.flatMap((needed) =>
@@ -127,4 +135,34 @@ test('a dry run deletes nothing, whatever its caller sends along', async () => {
   const removal = { spec, members: null, append: new Uint8Array(0), id: new Uint8Array(16) }
   expect(await client.call('wouldForget', removal)).toMatchObject({ value: { events: 1 } })
   expect(await store.all().count()).toBe(1)
+})
+
+test('an entity that the store writes itself needs admin, over HTTP and RPC', async () => {
+  const server = await served({ tokens: tokensFile() })
+  const reserved = { entity: '$consumer/mails', fact: '$again' }
+  const mention = { entity: '$own', fact: '$consumer/', tags: ['$consumer/'], payload: reserved }
+  const post = (token: string, json: object) =>
+    server.call('/events', {
+      method: 'POST',
+      headers: { ...bearer(token), 'content-type': 'application/json' },
+      body: JSON.stringify(json),
+    })
+  expect((await post(TOKENS.append, [PLACED, reserved])).json).toMatchObject({
+    code: 'ERR_FORBIDDEN',
+    needed: 'admin',
+  })
+  expect((await post(TOKENS.append, mention)).status).toBe(201)
+  expect((await post(TOKENS.admin, reserved)).status).toBe(201)
+
+  const client = await connected(server.url, { token: TOKENS.append })
+  const unless = { match: { entity: reserved.entity, fact: 'none' } }
+  for (const events of [[reserved], [mention, reserved, mention]])
+    await expect(client.append(events, { unless })).rejects.toMatchObject({
+      code: 'ERR_FORBIDDEN',
+      needed: 'admin',
+      written: false,
+    })
+  await client.append([mention, mention], { unless })
+  await (await connected(server.url, { token: TOKENS.admin })).append(reserved)
+  expect(await server.store.stream(reserved.entity).count()).toBe(2)
 })

@@ -118,3 +118,30 @@ testWithFiles(
     }
   },
 )
+
+test.each(['runs', 'is closed', 'still has the event'])(
+  'a compaction erases the error of a redacted event while its consumer %s',
+  async (state) => {
+    const store = await memoryStore()
+    await store.append({
+      entity: 'booking:1',
+      fact: 'booked',
+      payload: { email: 'ada@example.org' },
+    })
+    const erase = async () => {
+      await store.redact({ entity: 'booking:1' }, { members: ['email'] })
+      await store.compact()
+    }
+    const bounce = async ({ payload }: { payload: unknown }) => {
+      if (state === 'still has the event') await erase()
+      throw new Error(`${JSON.stringify(payload)} bounces`)
+    }
+    const consumer = await store.consume('mails', {}, bounce, { attempts: 1, onRetry() {} })
+    await consumer.upTo()
+    if (state === 'is closed') await consumer.close()
+    if (state !== 'still has the event') await erase()
+    const error = expect.stringContaining('was erased')
+    expect(await store.consumers.parked('mails').toArray()).toMatchObject([{ position: 0, error }])
+    expect(await store.consumers.get('mails')).toMatchObject({ parked: 1, error })
+  },
+)

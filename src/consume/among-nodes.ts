@@ -3,12 +3,15 @@ import type { Claim } from '../cluster/claims.js'
 import type { Cluster } from '../cluster/cluster.js'
 import { consumerRunning, hasCode } from '../engine/errors.js'
 import { aborted } from '../loop/abort.js'
+import { within } from '../loop/time.js'
 import type { Guard } from '../state/state-log.js'
 import type { HolderAnswer, HolderCall, HolderQuestion } from './holders.js'
 
 const PREFIX = 'consumer/'
 /** Times that a change waits for a name which another node has. */
 const LOOKS = 3
+/** A holder stands by if the journal takes longer than this to give it the name. */
+const TAKING_MS = 2000
 
 type Question = Extract<HolderQuestion, { readonly given: unknown }>
 
@@ -41,7 +44,7 @@ export class AmongNodes {
   }
 
   /** Lets a holder run whenever this node has the name, and stand by otherwise, until the call is stopped. */
-  async run(name: string, call: HolderCall): Promise<void> {
+  async run(name: string, call: HolderCall, begin: () => Promise<void>): Promise<void> {
     const { signal } = call
     let standsBy = false
     const standBy = async (): Promise<void> => {
@@ -49,9 +52,11 @@ export class AmongNodes {
       standsBy = true
     }
     // One that comes back has to read its place again, because another node may have run it meanwhile.
-    if (call.isRepeated || this.#cluster.node.failure !== undefined) await standBy()
+    if (call.isRepeated || !this.#cluster.node.hasCaughtUp) await standBy()
     while (!signal?.aborted) {
-      const claim = await this.#take(name)
+      const taking = this.#take(name)
+      if ((await within(TAKING_MS, taking, 'late')) === 'late') await standBy().catch(() => {})
+      const claim = await taking
       if (claim === undefined) {
         await standBy()
         await this.#cluster.claims.change(PREFIX + name, signal)
@@ -59,7 +64,7 @@ export class AmongNodes {
       }
       try {
         standsBy = false
-        if (!signal?.aborted) await call.ask?.({ to: 'run' })
+        await begin()
         await aborted(signal ? AbortSignal.any([signal, claim.lost]) : claim.lost)
       } finally {
         void claim.release()

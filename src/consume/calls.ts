@@ -2,6 +2,7 @@
 import type { FollowStart } from '../follow/follower.js'
 import type { ConsumerInfo, Parked } from '../types.js'
 import type { CallDeclaration } from '../writer/writer.js'
+import type { Noted } from './handover.js'
 import type { HolderCall } from './holders.js'
 import type { Holder } from './records.js'
 
@@ -34,6 +35,14 @@ export interface SavedBy extends Saved {
 
 export const SAVE_CONSUMER: CallDeclaration<SavedBy, void> = {
   name: 'saveConsumer',
+  action: 'consume()',
+  right: 'append',
+  writes: 'checkpoint',
+}
+
+/** Leaves a note for the next owner of a consumer. */
+export const NOTE_HANDOVER: CallDeclaration<Noted, void> = {
+  name: 'noteHandover',
   action: 'consume()',
   right: 'append',
   writes: 'checkpoint',

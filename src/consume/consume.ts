@@ -6,7 +6,7 @@ import { closed, consumerRunning, readOnly } from '../engine/errors.js'
 import { presentStart } from '../follow/follower.js'
 import type { OpenStore } from '../lifecycle/parts.js'
 import { inPresentContext } from '../loop/context.js'
-import { pid } from '../platform.js'
+import { pid, timeOrigin } from '../platform.js'
 import { refuseInvalid } from '../read/query.js'
 import { channels, traced } from '../telemetry.js'
 import type { Consumer } from '../types.js'
@@ -38,7 +38,12 @@ export async function consume(
   const onEnd = (): void => void ownConsumers.delete(name)
   try {
     const start = await present
-    const holder = { holding: crypto.randomUUID(), host: hostname(), pid }
+    const holder = {
+      holding: crypto.randomUUID(),
+      host: hostname(),
+      pid,
+      startedAt: timeOrigin,
+    }
     return await HeldConsumer.begin({ open, name, filters, handler, options, start, holder }, onEnd)
   } catch (error) {
     onEnd()

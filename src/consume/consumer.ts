@@ -1,13 +1,17 @@
 // A running consumer: takes events from the log, and knows up to where they are done.
-import { consumerClosed } from '../engine/errors.js'
+
+import { consumerClosed, hasCode } from '../engine/errors.js'
 import { rejectTraced } from '../engine/rejection.js'
 import { Follower } from '../follow/follower.js'
+import { syncStore } from '../lifecycle/close.js'
 import { nextTick } from '../platform.js'
 import { publishChange } from '../telemetry.js'
 import type { EventType, RecordedEvent } from '../types.js'
 import type { Saved } from './calls.js'
 import { type EventDelivery, presentDelivery } from './delivery.js'
+import { withoutDeleted } from './forgotten.js'
 import { Handling, type HandlingParts } from './handling.js'
+import { sendNote } from './handover.js'
 import type { Progress, Running } from './holders.js'
 import { keyOf, OpenKeys } from './key.js'
 import { warnOfLongWait } from './long-wait.js'
@@ -18,7 +22,10 @@ import { Timers } from './timers.js'
 export const CLOSING_MS = 5000
 
 export interface ConsumerParts
-  extends Pick<HandlingParts, 'origin' | 'filters' | 'handler' | 'options' | 'schedule'> {
+  extends Pick<
+    HandlingParts,
+    'origin' | 'filters' | 'handler' | 'options' | 'schedule' | 'crashes' | 'finished'
+  > {
   readonly record: ConsumerRecord
   /** Rejects with ERR_CONSUMER_RUNNING if the name has gone to another process. */
   readonly save: (saved: Saved) => Promise<void>
@@ -70,12 +77,14 @@ export class LogConsumer implements Running {
       record,
       schedule,
       save,
+      marker: () => parts.crashes.marker,
       missed: this.#follower.missed,
       fail: this.#onFailure,
     })
     this.#handling = new Handling({
       ...parts,
       timers: this.#timers,
+      saveNow: () => this.#place.save(),
       onChange: this.#onChange,
       onFailure: this.#onFailure,
     })
@@ -139,6 +148,7 @@ export class LogConsumer implements Running {
     } finally {
       warning.cancel()
     }
+    await this.#handling.saving
   }
 
   #settleWaiters(): void {
@@ -169,11 +179,12 @@ export class LogConsumer implements Running {
     return keys.length
   }
 
-  /** Saves a key anew, because its next event was deleted. A parked one goes on behind it. */
+  /** Saves a key anew, because its events were deleted or redacted. A parked one goes on if its event is gone. */
   async passDeleted(name: string): Promise<void> {
-    const { schedule } = this.#parts
+    const { schedule, origin, record } = this.#parts
     const key = schedule.get(name)
-    if (key?.state === 'parked') schedule.resume(key)
+    const left = key && (await withoutDeleted(origin.open, record, name, key.record))
+    if (key?.state === 'parked' && left?.position !== key.position) schedule.resume(key)
     else if (key !== undefined) schedule.changedAgain([key])
     await this.saved()
     this.#onChange()
@@ -220,6 +231,7 @@ export class LogConsumer implements Running {
     try {
       for (;;) {
         while (!schedule.hasRoom) await this.#room()
+        if (this.live) this.#handling.noteEpoch()
         const batch = await this.#follower.next()
         if (this.#ending !== undefined) return
         if (batch === undefined) return void this.end()
@@ -240,6 +252,21 @@ export class LogConsumer implements Running {
     })
   }
 
+  /** A handler that blocks its process loses the consumer. Without this note each next owner would do the same. */
+  async #handOver(): Promise<void> {
+    const {
+      origin: { open, name },
+      record,
+    } = this.#parts
+    const finished = this.#handling.slowEvents
+    if (finished.length === 0) return
+    const isSynced = await syncStore(open).then(
+      () => true,
+      () => false,
+    )
+    if (isSynced) await sendNote(open, name, record.since, { finished })
+  }
+
   /** Hands out no more events, waits for the handlers that run, and saves the place. */
   async #end(limitMs: number, failure: { readonly error: unknown } | undefined): Promise<void> {
     const closed = consumerClosed(this.name)
@@ -249,7 +276,10 @@ export class LogConsumer implements Running {
     // The error that stopped the consumer tells more than those that follow from it.
     const end = await this.#place.close().then(
       () => failure,
-      (error: unknown) => failure ?? { error },
+      async (error: unknown) => {
+        if (hasCode(error, 'ERR_CONSUMER_RUNNING')) await this.#handOver()
+        return failure ?? { error }
+      },
     )
     const { path } = this.#parts.origin.open
     const { name, position } = this

@@ -1,8 +1,13 @@
-// Records of keys, without what is in them of events that were deleted: names of entities, and messages of errors.
+// Records of keys, without what is in them of events that were deleted or redacted: names of entities, and messages of errors.
+import { isOutdated } from '../forget/outdated.js'
 import type { OpenStore, WritingStore } from '../lifecycle/parts.js'
 import { LogQuery } from '../read/query.js'
 import { filtersOf, type KeyRecord, triedAnew } from './key.js'
 import { type ConsumerRecord, encodeKey, keyRecordName, listKeys, listRecords } from './records.js'
+
+/** Replaces the message of an error, which may quote any event of the entity. */
+export const ERASED =
+  'The message was erased, because events of the entity were deleted or redacted.'
 
 /** Gives what is left of a key's record. Undefined if the key has no event that can be seen from there on. */
 export async function withoutDeleted(
@@ -16,10 +21,13 @@ export async function withoutDeleted(
   const window = { after: position - 1, limit: 1 }
   const [next] = await new LogQuery(session, filtersOf(filters, order, key), window).toArray()
   if (next === undefined) return undefined
-  return next.position === position ? record : triedAnew(record, next.position)
+  if (next.position !== position) return triedAnew(record, next.position)
+  if (record.error === '' || record.error === ERASED) return record
+  const read = { forgettings: record.errorEpoch ?? 0, version: next.version }
+  return (await isOutdated(session, read, next.entity)) ? { ...record, error: ERASED } : record
 }
 
-/** Lets consumers go on behind deleted events, and removes the records of keys that have no others. */
+/** Lets consumers go on behind deleted events, erases messages, and removes the records of keys that have no others. */
 export async function passDeletedEvents(open: WritingStore): Promise<void> {
   const { state } = open
   for await (const page of listRecords(state)) {

@@ -9,7 +9,8 @@ import { emitWarning, queueMicrotask } from '../platform.js'
 import { asStored } from '../read/event.js'
 import { LogQuery } from '../read/query.js'
 import { publishChange } from '../telemetry.js'
-import type { ConsumerChange, Delivery, Failure, RecordedEvent } from '../types.js'
+import type { Checkpoint, ConsumerChange, Delivery, Failure, RecordedEvent } from '../types.js'
+import type { Crashes } from './crashes.js'
 import { EventDelivery, type Origin } from './delivery.js'
 import { filtersOf, type Key } from './key.js'
 import { Outage, pauseAfter } from './outage.js'
@@ -20,6 +21,7 @@ import type { Timers } from './timers.js'
 const PATIENCE_MS = 1000
 /** Events of a key that are read again at once. */
 const READ_AGAIN = 64
+const MOST_SLOW_EVENTS = 64
 
 export type Handler = (event: RecordedEvent, delivery: Delivery) => unknown
 type EventKey = Key<RecordedEvent>
@@ -32,6 +34,11 @@ export interface HandlingParts {
   readonly options: CheckedConsumerOptions
   readonly schedule: Schedule<RecordedEvent>
   readonly timers: Timers
+  readonly crashes: Crashes<RecordedEvent>
+  /** Events that an earlier owner has done, although the record says otherwise. */
+  readonly finished: readonly Checkpoint[]
+  /** Saves everything that has changed by now. */
+  readonly saveNow: () => Promise<void>
   /** Called when something was done, has failed or is due. The consumer then calls `run`. */
   readonly onChange: () => void
   /** Called with what stops the consumer. */
@@ -49,6 +56,10 @@ interface Probe {
 }
 
 export class Handling {
+  /** The last events whose handlers took long and succeeded, if another process can take the consumer. */
+  readonly slowEvents: Checkpoint[] = []
+  /** The save that the next event waits for. */
+  saving: Promise<void> | undefined
   readonly #parts: HandlingParts
   readonly #outage = new Outage()
   /** Undefined while there is no outage. */
@@ -57,6 +68,12 @@ export class Handling {
   readonly #alone = new Set<EventKey>()
   /** Handlers that have not ended, and what they were given. */
   readonly #running = new Map<EventKey, EventDelivery>()
+  /** Undefined unless the run before has crashed. */
+  readonly #crashes: Crashes<RecordedEvent> | undefined
+  readonly #finished: Set<Checkpoint>
+  readonly #hasRivals: boolean
+  /** No event in memory was read before this number of deletions was known. */
+  #epoch = 0
   #isWatching = false
   #waitsForTurn = false
   #isStopped = false
@@ -64,7 +81,15 @@ export class Handling {
   #onIdle: (() => void) | undefined
 
   constructor(parts: HandlingParts) {
+    const { origin, crashes, timers } = parts
     this.#parts = parts
+    this.#finished = new Set(parts.finished)
+    this.#hasRivals = origin.open.info.isNode || origin.open.writer.isLinked
+    this.noteEpoch()
+    if (crashes.searchMs !== undefined) {
+      this.#crashes = crashes
+      timers.after(crashes.searchMs, () => this.#endSearch())
+    }
     const [, longest] = parts.options.retryDelayMs
     for (const key of parts.schedule.keys) {
       if (key.failedInOutage) this.#alone.add(key)
@@ -78,9 +103,15 @@ export class Handling {
     return this.#outage.isOn
   }
 
+  /** Says that no event is in memory, so that later ones have all deletions so far. */
+  noteEpoch(): void {
+    this.#epoch = this.#parts.origin.open.session.native.forgettings
+  }
+
   /** Hands out the events whose turn it is, as long as this turn of the event loop has time. */
   run(): void {
     while (!this.#isStopped && !this.#waitsForTurn) {
+      if (this.#crashes !== undefined && this.#isHeldBack(this.#crashes)) return
       if (answering.isSpentSampled()) {
         this.#waitsForTurn = true
         const goOn = (): void => {
@@ -126,6 +157,31 @@ export class Handling {
     })
   }
 
+  #isHeldBack(crashes: Crashes<RecordedEvent>): boolean {
+    if (crashes.isSearching && crashes.hasPassed) this.#endSearch()
+    return this.saving !== undefined || crashes.mustWait
+  }
+
+  #endSearch(): void {
+    if (!this.#crashes?.isSearching) return
+    this.#crashes.endSearch()
+    this.#afterSaving(() => {})
+  }
+
+  /** A save that fails is repeated with the next change, and stops the consumer then if it has to. */
+  #afterSaving(next: () => void): void {
+    const { saveNow, timers, onChange } = this.#parts
+    const goOn = (): void => {
+      if (this.saving === saving) this.saving = undefined
+      if (this.#isStopped) return
+      next()
+      onChange()
+    }
+    const saving = saveNow().then(goOn, goOn)
+    this.saving = saving
+    timers.during(saving)
+  }
+
   #next(): EventKey | undefined {
     const { schedule, timers } = this.#parts
     const probe = this.#probe
@@ -139,14 +195,41 @@ export class Handling {
   }
 
   #handle(key: EventKey): void {
-    const { origin, handler, timers } = this.#parts
+    const { timers } = this.#parts
     const event = key.events[0]?.event
     if (event === undefined) {
       timers.during(this.#readAgain(key))
       return
     }
     key.begunAt ??= timers.now()
-    const delivery = new EventDelivery(origin, event, key.attempts + 1)
+    if (this.#finished.size > 0 && this.#finished.delete(event.checkpoint))
+      this.#succeeded(key, event)
+    else if (this.#crashes === undefined) this.#deliver(key, event, key.attempts + 1)
+    else this.#handleAfterCrash(this.#crashes, key, event)
+  }
+
+  #handleAfterCrash(crashes: Crashes<RecordedEvent>, key: EventKey, event: RecordedEvent): void {
+    const { options } = this.#parts
+    const { position } = event
+    const count = crashes.countOf(position)
+    if (!crashes.isExhausted(position, options.attempts - key.countedAttempts)) {
+      const deliver = (): void => this.#deliver(key, event, key.attempts + count + 1)
+      if (crashes.begin(position)) this.#afterSaving(deliver)
+      else deliver()
+      return
+    }
+    crashes.forget(position)
+    key.attempts += count - 1
+    key.countedAttempts += count - 1
+    const error = new Error(
+      `The process has ended ${count} times while the handler had this event, and no other one.`,
+    )
+    this.#failedAlone(key, this.#noteFailure(key, event, error))
+  }
+
+  #deliver(key: EventKey, event: RecordedEvent, attempt: number): void {
+    const { origin, handler } = this.#parts
+    const delivery = new EventDelivery(origin, event, attempt)
     let result: unknown
     try {
       result = delivery.handTo(handler)
@@ -155,7 +238,7 @@ export class Handling {
       return
     }
     if (isThenable(result)) this.#await(result, key, event, delivery)
-    else this.#succeeded(key)
+    else this.#succeeded(key, event)
   }
 
   #await(
@@ -176,7 +259,7 @@ export class Handling {
       this.#parts.onChange()
     }
     Promise.resolve(result).then(
-      () => end(() => this.#succeeded(key)),
+      () => end(() => this.#succeeded(key, event)),
       (error: unknown) => end(() => this.#failed(key, event, error)),
     )
   }
@@ -186,6 +269,7 @@ export class Handling {
     const { origin, filters, options, schedule, onChange, onFailure } = this.#parts
     const { seen } = key
     try {
+      key.readEpoch = origin.open.session.native.forgettings
       const own = filtersOf(filters, options.order, key.name)
       const window = { after: key.position - 1, limit: READ_AGAIN }
       const found = await new LogQuery(origin.open.session, own, window).toArray()
@@ -194,7 +278,7 @@ export class Handling {
       const events = found.filter((event) => event.position <= seen)
       const isAll = events.length < READ_AGAIN
       const readTo = isAll ? seen : (events.at(-1)?.position ?? seen)
-      if (schedule.load(key, events, readTo)) this.#handle(key)
+      if (schedule.load(key, key.openOf(events), readTo)) this.#handle(key)
       onChange()
     } catch (error) {
       onFailure(error)
@@ -215,8 +299,12 @@ export class Handling {
     })
   }
 
-  #succeeded(key: EventKey): void {
-    const { schedule } = this.#parts
+  #succeeded(key: EventKey, event: RecordedEvent): void {
+    const { schedule, timers } = this.#parts
+    if (this.#hasRivals && timers.now() - (key.begunAt ?? 0) >= PATIENCE_MS) {
+      if (this.slowEvents.push(event.checkpoint) > MOST_SLOW_EVENTS) this.slowEvents.shift()
+    }
+    this.#crashes?.end()
     schedule.done(key)
     this.#outage.succeeded()
     if (this.#probe !== undefined) this.#publish('resume', { position: schedule.place })
@@ -231,18 +319,25 @@ export class Handling {
     this.#alone.clear()
   }
 
-  #failed(key: EventKey, event: RecordedEvent, error: unknown): void {
+  #noteFailure(key: EventKey, event: RecordedEvent, error: unknown): Failure {
     key.attempts++
     key.error = textOf(error)
+    key.errorEpoch = key.readEpoch ?? this.#epoch
     key.failedAt = this.#parts.timers.now()
+    const failure: Failure = { event, attempt: key.attempts, error }
+    this.#warn(failure, key.error)
+    return failure
+  }
+
+  #failed(key: EventKey, event: RecordedEvent, error: unknown): void {
+    const failure = this.#noteFailure(key, event, error)
+    this.#crashes?.end()
     if (key.attempts === 1 && !key.retriedAfterOutage) {
       key.failedInOutage = true
       this.#alone.add(key)
     }
     this.#outage.failed(key.name)
     this.#watch(PATIENCE_MS)
-    const failure: Failure = { event, attempt: key.attempts, error }
-    this.#warn(failure, key.error)
     if (this.#outage.isOn) this.#failedInOutage(key, failure)
     else this.#failedAlone(key, failure)
   }

@@ -9,9 +9,11 @@ import { type Inspecting, shown, shownFilters } from '../inspection.js'
 import { offAbort, onAbort } from '../loop/abort.js'
 import { KeepAlive } from '../loop/alive.js'
 import { inPresentContext } from '../loop/context.js'
+import { within } from '../loop/time.js'
 import { pause, wait } from '../platform.js'
 import { readHead } from '../read/single-events.js'
 import type { Consumer } from '../types.js'
+import { beginStandby, type Standby } from './backfill.js'
 import { AWAIT_CONSUMER, HOLD_CONSUMER } from './calls.js'
 import { CLOSING_MS, LogConsumer } from './consumer.js'
 import type { HolderAnswer, HolderQuestion } from './holders.js'
@@ -19,6 +21,8 @@ import { type Job, prepare } from './start.js'
 
 /** The pause before the writer is asked again for a consumer that nobody runs at the moment. */
 const PAUSE_MS = 20
+/** How long consume() waits until other processes can know of a standby's filters. The journal may be down. */
+const NOTING_MS = 500
 
 /** Whether an error ends a run, and not the consumer. Events after the saved place come again, here or elsewhere. */
 const isInterruption = (error: unknown): boolean =>
@@ -39,6 +43,7 @@ export class HeldConsumer implements Consumer {
   #running: LogConsumer | undefined
   /** The place at which it has stopped running. */
   #position = -1
+  #standby: Standby | undefined
   /** Starts and stops, one after the other. */
   #changing: Promise<void> = Promise.resolve()
   #ending: Promise<void> | undefined
@@ -138,7 +143,8 @@ export class HeldConsumer implements Consumer {
 
   async #run(): Promise<void> {
     if (this.#running !== undefined || this.#ending !== undefined) return
-    const parts = await prepare(this.#job)
+    const parts = await prepare(this.#job, this.#standby)
+    this.#standby = undefined
     if (this.#ending !== undefined) return
     this.#noteBegun()
     const running = new LogConsumer({
@@ -160,11 +166,14 @@ export class HeldConsumer implements Consumer {
   async #standBy(): Promise<void> {
     const running = this.#running
     if (this.#ending !== undefined) return
-    this.#noteBegun()
     this.#position = this.position
     this.#running = undefined
     this.#applyKeepsAlive()
-    await running?.end()
+    const ended = running?.end()
+    this.#standby ??= await beginStandby(this.#job, this.#position < 0 ? undefined : this.#position)
+    if (this.#begun !== undefined) await within(NOTING_MS, this.#standby.noted, undefined)
+    if (this.#ending === undefined) this.#noteBegun()
+    await ended
   }
 
   /** Lets `consume()` resolve. From here on the consumer ends with the store and the signal. */

@@ -65,6 +65,7 @@ export class Holders {
   readonly #beganAt = now()
   readonly #onFree = new Set<() => void>()
   #nodes: AmongNodes | undefined
+  #lastChange: Promise<unknown> = Promise.resolve()
 
   constructor(state: StateLog) {
     this.#state = state
@@ -115,10 +116,13 @@ export class Holders {
     const release = (): void => this.#release(name, own)
     onAbort(call.signal, release)
     try {
-      // The new holder must read all that the one before has saved.
-      await this.#state.settled()
-      if (this.#nodes !== undefined) return await this.#nodes.run(name, call)
-      if (!call.signal?.aborted) await call.ask?.({ to: 'run' })
+      const begin = async (): Promise<void> => {
+        // The new holder must read all that the one before has saved.
+        await this.#state.settled()
+        if (!call.signal?.aborted) await call.ask?.({ to: 'run' })
+      }
+      if (this.#nodes !== undefined) return await this.#nodes.run(name, call, begin)
+      await begin()
       await aborted(call.signal)
     } finally {
       release()
@@ -164,6 +168,13 @@ export class Holders {
     await save(this.#state.guarded(this.#nodes?.guardOf(name))).catch((error: unknown) => {
       throw isOutdatedDecision(error) ? consumerRunning(name, undefined, 'node') : error
     })
+  }
+
+  /** Runs changes one after the other, for a value that several processes read and write. */
+  inOrder(change: () => Promise<void>): Promise<void> {
+    const changed = this.#lastChange.then(change)
+    this.#lastChange = changed.catch(() => {})
+    return changed
   }
 
   /** Changes a consumer that does not run, and keeps it from starting meanwhile. */

@@ -24,6 +24,12 @@ export interface HeldEvent<E extends Positioned> {
   isOpen: boolean
 }
 
+/** Of the key's events before a position, only these are open. The others were done under other filters. */
+export interface Backfill {
+  readonly positions: readonly number[]
+  readonly before: number
+}
+
 /** The record of a key that was set aside, which outlives the process. */
 export interface KeyRecord {
   /** No event of the key before this position is open. */
@@ -31,6 +37,9 @@ export interface KeyRecord {
   readonly attempts: number
   readonly countedAttempts: number
   readonly error: string
+  /** The number of deletions that were known when the event of the error was read. */
+  readonly errorEpoch?: number | undefined
+  readonly backfill?: Backfill | undefined
   /** Time of the last failed attempt at the next event; undefined if none has failed. */
   readonly failedAt: number | undefined
   /** Time of the next attempt. */
@@ -44,7 +53,7 @@ export interface KeyRecord {
 
 /** The record of a key that is tried anew from a position on. */
 export function triedAnew(
-  { failedInOutage, retriedAfterOutage }: KeyRecord,
+  { failedInOutage, retriedAfterOutage, backfill }: KeyRecord,
   position: number,
 ): KeyRecord {
   const attempts = { attempts: 0, countedAttempts: 0, error: '', failedAt: undefined }
@@ -55,6 +64,7 @@ export function triedAnew(
     parkedAt: undefined,
     failedInOutage,
     retriedAfterOutage,
+    backfill,
   }
 }
 
@@ -69,6 +79,7 @@ export class Key<E extends Positioned> {
   attempts = 0
   countedAttempts = 0
   error = ''
+  errorEpoch: number | undefined
   failedAt: number | undefined
   dueAt = 0
   parkedAt: number | undefined
@@ -83,6 +94,9 @@ export class Key<E extends Positioned> {
   seen = -1
   /** Everything of it up to here was read into `events`. */
   readTo = -1
+  /** The number of deletions that were known when they were read. */
+  readEpoch: number | undefined
+  backfill: Backfill | undefined
   /** Whether the state log has a record of it. */
   isSaved = false
 
@@ -110,12 +124,31 @@ export class Key<E extends Positioned> {
       attempts,
       countedAttempts,
       error,
+      errorEpoch: this.errorEpoch,
+      backfill: this.#backfillLeft,
       failedAt,
       dueAt,
       parkedAt,
       failedInOutage,
       retriedAfterOutage,
     }
+  }
+
+  get #backfillLeft(): Backfill | undefined {
+    const { backfill, position } = this
+    if (backfill === undefined || position >= backfill.before) return undefined
+    return { ...backfill, positions: backfill.positions.filter((other) => other >= position) }
+  }
+
+  /** Leaves out the events that were done under other filters. */
+  openOf(events: readonly E[]): readonly E[] {
+    const { backfill } = this
+    if (backfill === undefined) return events
+    const last = events.at(-1)?.position ?? -1
+    const open = new Set(
+      backfill.positions.filter((position) => position >= this.position && position <= last),
+    )
+    return events.filter(({ position }) => position >= backfill.before || open.has(position))
   }
 
   /** Forgets the attempts at an event. */

@@ -17,6 +17,7 @@ import type { ConsumerInfo, Parked } from '../types.js'
 import { positionOf } from '../values/checkpoint.js'
 import type { Call } from '../writer/writer.js'
 import type { AwaitedPosition, Hold, ParkedKey, Reset, SavedBy } from './calls.js'
+import { removeHandover } from './handover.js'
 import type { HolderCall, Progress } from './holders.js'
 import { filtersOf, type KeyRecord, OpenKeys, triedAnew } from './key.js'
 import {
@@ -250,6 +251,7 @@ async function changeParked(
 
 /** Removes the records of keys that do not belong to the consumer as it is. */
 async function removeKeys({ state }: WritingStore, name: string, since: string): Promise<void> {
+  await removeHandover(state, name)
   for await (const page of listKeys(state, name, since)) {
     const old = page.filter(([, record]) => record === undefined)
     await Promise.all(

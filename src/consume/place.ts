@@ -3,11 +3,12 @@ import type { Missed } from '../follow/missed.js'
 import { syncStore } from '../lifecycle/close.js'
 import type { OpenStore } from '../lifecycle/parts.js'
 import type { Timer } from '../loop/time.js'
-import { emitWarning } from '../platform.js'
+import { emitWarning, stringifyJson } from '../platform.js'
 import { readEvent, readHead } from '../read/single-events.js'
 import { encodeRecord } from '../state/records.js'
 import type { Saved } from './calls.js'
-import { withoutDeleted } from './forgotten.js'
+import type { RunMarker } from './crashes.js'
+import { ERASED, withoutDeleted } from './forgotten.js'
 import type { Key, KeyRecord, Positioned } from './key.js'
 import { type ConsumerRecord, encodeKey } from './records.js'
 import type { Schedule } from './schedule.js'
@@ -24,6 +25,7 @@ export interface PlaceParts<E extends Positioned> {
   readonly record: ConsumerRecord
   readonly schedule: Schedule<E>
   readonly save: (saved: Saved) => Promise<void>
+  readonly marker: () => RunMarker | undefined
   /** The events that the follower has missed. */
   readonly missed: Missed
   /** Called if the place cannot be saved. */
@@ -35,6 +37,7 @@ export class Place<E extends Positioned> {
   readonly #name: string
   readonly #schedule: Schedule<E>
   readonly #write: (saved: Saved) => Promise<void>
+  readonly #marker: () => RunMarker | undefined
   readonly #missed: Missed
   /** Number of events that were missed before this consumer has started. */
   readonly #missedBefore: number
@@ -53,8 +56,9 @@ export class Place<E extends Positioned> {
   #saving: Promise<void> | undefined
   #isClosed = false
 
-  constructor({ open, name, record, schedule, save, missed, fail }: PlaceParts<E>) {
+  constructor({ open, name, record, schedule, save, marker, missed, fail }: PlaceParts<E>) {
     this.#write = save
+    this.#marker = marker
     this.#open = open
     this.#name = name
     this.#record = record
@@ -136,7 +140,9 @@ export class Place<E extends Positioned> {
     const keys = this.#schedule.takeChanged()
     const isNews = doneCount !== this.#doneCount
     const hasMoved = place - this.#position >= (isNews || this.#isClosed ? 1 : PASSED_EVENTS)
-    const isOutdated = hasMoved || (isNews && ahead.length > 0)
+    const run = this.#isClosed ? undefined : this.#marker()
+    const hasOtherMarker = stringifyJson(run) !== stringifyJson(this.#record.run)
+    const isOutdated = hasMoved || hasOtherMarker || (isNews && ahead.length > 0)
     if (!isOutdated && keys.length === 0) return
     const records = keys.map((key) => (key.state === 'done' ? undefined : key.record))
     let restsOn: number
@@ -153,8 +159,9 @@ export class Place<E extends Positioned> {
     let { after } = this.#record
     // A deleted event has no checkpoint.
     if (place > this.#position) after = (await readEvent(session, place))?.checkpoint ?? place
-    this.#record = { ...this.#record, after, ahead, missed, hasCaughtUp }
-    await this.#write({ record: encodeRecord(this.#record), restsOn })
+    const record = { ...this.#record, after, ahead, missed, hasCaughtUp, run }
+    await this.#write({ record: encodeRecord(record), restsOn })
+    this.#record = record
     this.#position = place
     this.#doneCount = doneCount
   }
@@ -167,6 +174,7 @@ export class Place<E extends Positioned> {
     const encode = async (key: Key<E>, nth: number) => {
       const [{ seen }, record] = [key, records[nth]]
       const left = record && (await withoutDeleted(this.#open, this.#record, key.name, record))
+      if (left?.error === ERASED && key.error === record?.error) key.error = ERASED
       return { key, seen, value: left && encodeKey(left, this.#record.since) }
     }
     const encoded = await Promise.all(keys.map(encode))

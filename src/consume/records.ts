@@ -5,6 +5,7 @@ import type { CheckedFilter } from '../arguments/filter.js'
 import { decodeRecord, encodeRecord } from '../state/records.js'
 import type { StateEntry, StateLog } from '../state/state-log.js'
 import type { Checkpoint } from '../types.js'
+import type { RunMarker } from './crashes.js'
 import type { KeyRecord } from './key.js'
 
 export interface ConsumerRecord {
@@ -22,6 +23,8 @@ export interface ConsumerRecord {
   readonly since: string
   /** Who runs it from another process, until that closes it. The next writer leaves it to that one. */
   readonly holder?: Holder | undefined
+  /** Is there while a crash of the run may be the fault of an event. */
+  readonly run?: RunMarker | undefined
 }
 
 /** One call of `consume()`. */
@@ -30,6 +33,8 @@ export interface Holder {
   readonly holding: string
   readonly host: string
   readonly pid: number
+  /** When its process began. Together with `pid`, it identifies that. */
+  readonly startedAt?: number | undefined
 }
 
 /** A key's record as the state log has it, with names that stores have had from the beginning. */

@@ -66,6 +66,25 @@ export class Schedule<E extends Positioned> {
     return next === undefined ? this.#upTo : next.event.position - 1
   }
 
+  /** No event before this position is open, but for those of parked keys. */
+  get firstOpen(): number {
+    let first = this.place + 1
+    if (this.#keysSetAside === 0) return first
+    for (const key of this.#keys.values())
+      if (key.isAside && key.state !== 'parked') first = Math.min(first, key.position)
+    return first
+  }
+
+  /** Number of keys that are aside and not parked. */
+  get keysSetAside(): number {
+    return this.#keysSetAside
+  }
+
+  /** Whether any key is running. */
+  get isRunning(): boolean {
+    return this.#running + this.#retriesRunning > 0
+  }
+
   /** Positions after the place that are done. */
   get ahead(): readonly number[] {
     const { place } = this
@@ -83,10 +102,6 @@ export class Schedule<E extends Positioned> {
       held.splice(0, this.#first)
       this.#first = 0
     }
-  }
-
-  get hasKeys(): boolean {
-    return this.#keys.size > 0
   }
 
   get keys(): IterableIterator<Key<E>> {

@@ -5,15 +5,20 @@ import type { CheckedFilter } from '../arguments/filter.js'
 import { invalidArgument } from '../engine/errors.js'
 import { Follower, type FollowStart, placeBefore } from '../follow/follower.js'
 import type { OpenStore } from '../lifecycle/parts.js'
-import { readEvent, readVersion } from '../read/single-events.js'
+import { readEvent, readHead, readVersion } from '../read/single-events.js'
 import { encodeRecord } from '../state/records.js'
 import type { Checkpoint, RecordedEvent } from '../types.js'
 import { positionOf } from '../values/checkpoint.js'
+import { RESERVED_PREFIX } from '../writer/reserved.js'
+import { backfilledKeys, periodOf, type Standby } from './backfill.js'
 import type { Saved } from './calls.js'
 import { SAVE_CONSUMER } from './calls.js'
 import type { ConsumerParts } from './consumer.js'
+import { Crashes } from './crashes.js'
 import type { Handler } from './handling.js'
-import { type ConsumerRecord, type Holder, listKeys, readRecord } from './records.js'
+import { idOf, readHandover, sendNote } from './handover.js'
+import type { KeyRecord } from './key.js'
+import { type ConsumerRecord, encodeKey, type Holder, listKeys, readRecord } from './records.js'
 import { Schedule } from './schedule.js'
 
 /** A call of `consume()`, checked. */
@@ -30,19 +35,12 @@ export interface Job {
 
 /** The entity whose events count how often a consumer's appends were to be made anew. */
 export function resetsOf(consumer: string): string {
-  return `$consumer/${consumer}`
+  return RESERVED_PREFIX + consumer
 }
 
 /** Reads where the consumer of this name has stopped, and notes that this one goes on. */
-export async function prepare({
-  open,
-  name,
-  filters,
-  handler,
-  options,
-  start,
-  holder,
-}: Job): Promise<ConsumerParts> {
+export async function prepare(job: Job, standby: Standby | undefined): Promise<ConsumerParts> {
+  const { open, name, filters, handler, options, start, holder } = job
   const { session, state, writer } = open
   const stored = await readRecord(state, name)
   const after = stored?.after ?? (await placeOf(open, start))
@@ -53,19 +51,11 @@ export async function prepare({
   const hasCaughtUp = stored ? stored.hasCaughtUp !== false : place >= session.native.newest()
   const missed = stored?.missed
   const progress = { after, ahead, missed, hasCaughtUp }
-  const record: ConsumerRecord = {
-    ...progress,
-    order: options.order,
-    filters,
-    since,
-    holder: writer.isLinked ? holder : undefined,
-  }
-  const isOneKey = options.order === 'log'
-  const schedule = new Schedule<RecordedEvent>(options.concurrency, isOneKey, place, ahead)
+  const keys = new Map<string, KeyRecord>()
   for await (const page of listKeys(state, name, since)) {
-    for (const [key, waiting] of page) if (waiting !== undefined) schedule.restore(key, waiting)
+    for (const [key, waiting] of page) if (waiting !== undefined) keys.set(key, waiting)
   }
-  if (stored !== undefined && stored.order !== options.order && schedule.hasKeys) {
+  if (stored !== undefined && stored.order !== options.order && keys.size > 0) {
     throw invalidArgument(
       'options.order',
       `is '${options.order}', but events of '${name}' still wait in the order '${stored.order}': let it finish them in that order, or use consumers.skip() or reset()`,
@@ -73,10 +63,44 @@ export async function prepare({
   }
   const generation = (await readVersion(session, resetsOf(name))) + 1
   await checkStart(open, stored?.after ?? start)
+  const handover = await readHandover(state, name, since)
+  const other = stored && idOf(stored.filters) !== idOf(filters) ? stored : undefined
+  const backfilled = other ? [...(await backfilledKeys(job, other, keys, handover, standby))] : []
+
+  const { concurrency } = options
+  const schedule = new Schedule<RecordedEvent>(concurrency, options.order === 'log', place, ahead)
+  const oldestFirst = [...new Map([...keys, ...backfilled])].sort(
+    ([, a], [, b]) => a.position - b.position,
+  )
+  for (const [key, waiting] of oldestFirst) schedule.restore(key, waiting)
+  const head = await readHead(session)
+  const crashes = new Crashes(schedule, {
+    marker: stored?.run,
+    holding: holder.holding,
+    head,
+    concurrency,
+  })
+  const record: ConsumerRecord = {
+    ...progress,
+    order: options.order,
+    filters,
+    since,
+    holder: writer.isLinked ? holder : undefined,
+    run: crashes.marker,
+  }
   const save = (saved: Saved): Promise<void> =>
     writer.call(SAVE_CONSUMER, { ...saved, name, holding: holder.holding })
-  await save({ record: encodeRecord(record), restsOn: place })
-  return { origin: { open, name, generation }, filters, handler, options, record, schedule, save }
+  await save({
+    keys: backfilled.map(([key, waiting]) => [key, encodeKey(waiting, since)]),
+    record: encodeRecord(record),
+    restsOn: place,
+  })
+  if (other)
+    await sendNote(open, name, since, { begins: idOf(filters), ended: periodOf(other, keys) })
+  const { firstOpen } = schedule
+  const finished = handover.finished.filter((checkpoint) => positionOf(checkpoint) >= firstOpen)
+  const origin = { open, name, generation }
+  return { origin, filters, handler, options, record, schedule, crashes, finished, save }
 }
 
 /** Throws if the log does not have the place where to begin. */

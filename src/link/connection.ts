@@ -10,6 +10,7 @@ import { demand, type Right } from '../server/rights.js'
 import { APPEND_CALL } from '../writer/calls.js'
 import { WRITER_CALLS } from '../writer/handlers.js'
 import { type AppendSettings, restamp } from '../writer/packed.js'
+import { APPENDING_RESERVED, hasReserved } from '../writer/reserved.js'
 import type { Call, CallDeclaration } from '../writer/writer.js'
 import type { Channel, Receiver } from './channel.js'
 import { type ErrorData, fromData, toData, unknownCall } from './errors.js'
@@ -262,6 +263,9 @@ export class Connection implements Receiver {
     if (append !== undefined) restamp(append, call.isRepeated, settings)
     if (declared !== APPEND_CALL) return open.writer.call(declared, given as never, call as never)
     restamp(given as Uint8Array, call.isRepeated, settings)
+    const { right } = this.#terms
+    if (right !== 'admin' && hasReserved(given as Uint8Array))
+      demand(right, 'admin', APPENDING_RESERVED)
     // An append is never stopped.
     return open.writer.call(APPEND_CALL, given as Uint8Array)
   }

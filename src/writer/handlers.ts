@@ -5,6 +5,7 @@ import { retentionRule } from '../arguments/retention.js'
 import { FORWARD } from '../cluster/calls.js'
 import type { Cluster } from '../cluster/cluster.js'
 import * as consumerCalls from '../consume/calls.js'
+import { noteHandover } from '../consume/handover.js'
 import * as consumers from '../consume/managing.js'
 import { fromNative, invalidArgument } from '../engine/errors.js'
 import * as foldCalls from '../folds/calls.js'
@@ -94,6 +95,7 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
 
   handle(consumerCalls.HOLD_CONSUMER, consumers.hold),
   handle(consumerCalls.SAVE_CONSUMER, consumers.save),
+  handle(consumerCalls.NOTE_HANDOVER, noteHandover),
   handle(consumerCalls.SAVE_CONSUMERS, consumers.saveAll),
   handle(consumerCalls.AWAIT_CONSUMER, consumers.awaitPosition),
   handle(consumerCalls.GET_CONSUMER, consumers.get),

@@ -6,7 +6,9 @@ import { partsOf } from '../../event-log.js'
 import { stringifyJson } from '../../platform.js'
 import type { Store } from '../../store.js'
 import type { AppendOptions, NewEvent, Receipt } from '../../types.js'
+import { APPENDING_RESERVED, isReserved } from '../../writer/reserved.js'
 import { indexOfUnsetId, isRepetition } from '../repetition.js'
+import { demand } from '../rights.js'
 import { readPosted } from './bodies.js'
 import { refuseCostlyConditions } from './conditions.js'
 import { numberOrText } from './parameters.js'
@@ -16,9 +18,16 @@ import type { Call } from './route.js'
 const KEY = 'Idempotency-Key'
 export const MAX_KEY_LENGTH = 255
 
-export async function appendEvents({ store, exchange, parameters, metrics }: Call): Promise<void> {
+export async function appendEvents({
+  store,
+  exchange,
+  parameters,
+  metrics,
+  right,
+}: Call): Promise<void> {
   const key = keyOf(exchange.headers['idempotency-key'])
   const { events, expect, unless } = await readPosted(await exchange.body())
+  if (events.some((event) => isReserved(event?.entity))) demand(right, 'admin', APPENDING_RESERVED)
   const inQuery = parameters.get('expect')
   if (inQuery !== null && expect !== undefined) {
     throw invalidArgument('expect', 'is given in the address and in the body: leave one out')

@@ -1,0 +1,65 @@
+// Handlers that end their process.
+import { describe, expect, test } from 'vitest'
+import { run } from '../helpers/child.js'
+import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
+
+const KILL = "process.kill(process.pid, 'SIGKILL')"
+
+/** Starts the consumer again until it gets through. Returns the number of its deaths, and what it has parked. */
+async function supervised(folder: string, handler: string, options: object, most: number) {
+  const program = `
+    const [folder, deaths] = [process.argv[1], Number(process.argv[2])]
+    const store = await Store.open(folder)
+    const consumer = await store.consume('work', {}, ${handler}, { ...${JSON.stringify(options)}, onRetry() {} })
+    await consumer.upTo()
+    await store.close()`
+  for (let deaths = 0; deaths <= most; deaths++) {
+    const { code, signal, stderr } = await run(program, [folder, `${deaths}`])
+    if (signal === 'SIGKILL') continue
+    expect([code, stderr]).toEqual([0, ''])
+    const { consumers } = await openStore(folder)
+    expect((await consumers.get('work'))?.lag).toBe(0)
+    return { deaths, parked: await consumers.parked('work').toArray() }
+  }
+  return expect.fail(`it has died more than ${most} times`)
+}
+
+async function folderWith(entities: number): Promise<string> {
+  const folder = temporaryFolder()
+  const store = await openStore(folder)
+  await store.append(Array.from({ length: entities }, (_, nth) => eventsOf(`e${nth}`, 1)).flat())
+  await store.close()
+  return folder
+}
+
+describe.skipIf(process.platform === 'win32')('a consumer whose process is killed', () => {
+  test('parks the event that does it after its attempts, and none that ran beside it', async () => {
+    const handler = `async ({ entity }) => {
+      await new Promise((resolve) => setTimeout(resolve, entity === 'e2' ? 1 : 20))
+      if (entity === 'e2') ${KILL}
+    }`
+    const { parked } = await supervised(
+      await folderWith(6),
+      handler,
+      { attempts: 3, concurrency: 6 },
+      6,
+    )
+    expect(parked).toMatchObject([
+      { key: 'e2', attempts: 3, error: expect.stringContaining('ended 3 times') },
+    ])
+  }, 120_000)
+
+  test('finds it among thousands that are handled between two saves', async () => {
+    const handler = `({ entity }) => { if (entity === 'e4000') ${KILL} }`
+    const { parked } = await supervised(await folderWith(5000), handler, { attempts: 1 }, 8)
+    expect(parked.map(({ key }) => key)).toEqual(['e4000'])
+  }, 120_000)
+
+  test('parks nothing when each kill hits another event', async () => {
+    const handler = `({ position }) => { if (deaths < 4 && position === deaths) ${KILL} }`
+    expect(await supervised(await folderWith(5), handler, { attempts: 1 }, 4)).toEqual({
+      deaths: 4,
+      parked: [],
+    })
+  }, 120_000)
+})
