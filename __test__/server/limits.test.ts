@@ -74,8 +74,10 @@ describe.each([1, 2] as const)('over HTTP/%i', (http) => {
     const { open, close, store } = await served({ http, limits: { stopMs: 50 } })
     await fill(store)
     const { body } = await open('/events')
+    const failed = once(body, 'error')
     await close()
-    await expect(text(body)).rejects.toThrow()
+    body.resume()
+    expect((await failed)[0].code).toMatch(/^(?:ECONNRESET|ERR_HTTP2_STREAM_ERROR)$/)
   })
 
   test('a stop ends streams, and closes idle connections', async () => {

@@ -72,7 +72,7 @@ export class Connection {
 
   cut(): void {
     // After an orderly end, some clients take half a response for a whole one.
-    if (this.isBusy && !this.#raw.destroyed) this.#raw.resetAndDestroy()
+    if (this.isBusy && (this.http1 ?? this.#raw).writable) this.#raw.resetAndDestroy()
     this.http2?.destroy()
     this.http1?.destroy()
     this.#raw.destroy()

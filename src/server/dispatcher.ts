@@ -125,6 +125,10 @@ export class Dispatcher implements Answerer {
     }
   }
 
+  resetStreams(): void {
+    for (const { asking, cut } of this.#granted) if (asking.isHttp2) cut()
+  }
+
   /** Refuses further calls, and ends streams. */
   async close(): Promise<void> {
     this.#stop.abort()
@@ -185,7 +189,7 @@ export class Dispatcher implements Answerer {
     const asking = { method: 'POST', headers, isHttp2: true }
     const { right } = this.#shared.access.callerOf(asking)
     try {
-      const cut = (): void => void stream.destroy(new Error('The token was taken back.'))
+      const cut = (): void => void stream.destroy(new Error('The call was cut.'))
       const held = CALLS.get(headers[':path'] ?? '')?.needs === 'nothing' ? undefined : right
       const release = this.#admit(connection, 'streams', asking, held, cut)
       stream.once('close', connection.begin(ignore))

@@ -28,16 +28,21 @@ export interface Answerer {
     headers: IncomingHttpHeaders,
     rawHeaders: string[],
   ): void
+  /** Ends all calls over HTTP/2 with an error. */
+  resetStreams(): void
 }
 
 const HTTP2_PREFACE = Buffer.from('PRI * HTTP/2.0')
 const TLS_HANDSHAKE = 0x16
 /** Room for a thousand subscribers who come back at once. */
 const BACKLOG = 4096
+/** Time for the resets of streams to leave before their connection is cut. */
+const RESETS_MS = 1000
 
 const ignore = (): void => {}
 
 export class Port {
+  readonly #answerer: Answerer
   readonly #limits: Limits
   readonly #gate: AcceptGate
   readonly #tls: TlsServer | undefined
@@ -51,6 +56,7 @@ export class Port {
   #onEmpty = ignore
 
   constructor(answerer: Answerer, limits: Limits, gate: AcceptGate, tls: TlsServer | undefined) {
+    this.#answerer = answerer
     this.#limits = limits
     this.#gate = gate
     this.#tls = tls
@@ -141,8 +147,16 @@ export class Port {
   async close(): Promise<void> {
     for (const listener of this.#listeners.splice(0)) listener.close()
     if (this.#connections.size === 0) return
-    const timer = setTimeout(() => {
-      for (const connection of this.#connections.values()) connection.cut()
+    const cutAll = (sparesHttp2: boolean): void => {
+      for (const connection of this.#connections.values()) {
+        if (!sparesHttp2 || connection.http2 === undefined) connection.cut()
+      }
+    }
+    let timer = setTimeout(() => {
+      // After a GOAWAY, clients take the end of the connection for the end of its responses.
+      this.#answerer.resetStreams()
+      cutAll(true)
+      timer = setTimeout(cutAll, RESETS_MS, false)
     }, this.#limits.stopMs)
     await new Promise<void>((resolve) => {
       this.#onEmpty = resolve
