@@ -18,6 +18,8 @@ export type {
   Compacted,
   CompactionTrace,
   CompactOptions,
+  Connection,
+  ConnectionState,
   ConnectOptions,
   Consumer,
   ConsumerChange,

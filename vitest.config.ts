@@ -9,7 +9,7 @@ const ALL = [
 ]
 
 /** The tests of the store that run again over the link. The others are about files, opening, or parts of one process. */
-const OF_WRITING = `checkpoints compacting consumer-effects consumer-restarts consumer-signs consuming executing forgetting
+const OF_WRITING = `call-order checkpoints compacting consumer-effects consumer-restarts consumer-signs consuming executing forgetting
   loading meta missed own-consumer projecting read-models retention snapshots subscribing turns`
 const OVER_LINK = {
   shared: `${OF_WRITING} erasing waking`,

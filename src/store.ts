@@ -34,6 +34,7 @@ import { metaOf } from './state/meta.js'
 import { snapshotsOf } from './state/snapshots.js'
 import type {
   AnyEvents,
+  Connection,
   ConnectOptions,
   Consumer,
   ConsumerOptions,
@@ -106,7 +107,7 @@ export class Store<Events extends EventType = AnyEvents>
       throw invalidArgument('new Store()', 'is not how stores are made: use Store.open(path)')
     }
     super(open)
-    this.meta = strictMethods(metaOf(open.state))
+    this.meta = strictMethods(metaOf(open))
     this.snapshots = strictMethods(snapshotsOf(open))
   }
 
@@ -509,6 +510,11 @@ export class Store<Events extends EventType = AnyEvents>
     options?: ConsumerOptions,
   ): Promise<Consumer> {
     return await consume(partsOf(this, 'consume'), name, match, handler, options)
+  }
+
+  /** The state of the connection, for a store of `Store.connect()`. Undefined for all others. */
+  get connection(): Connection | undefined {
+    return partsOf(this, 'connection').connection?.()
   }
 
   /** The consumers of the store, running or not: their places, and what is parked. */

@@ -6,7 +6,7 @@ import type { Store, StoreOptions } from '../../index.js'
 import type { Cluster } from '../../src/cluster/cluster.js'
 import { openStore, temporaryFolder, writingPartsOf } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
-import { TOKENS, tokensFile } from '../server/servers.js'
+import { served, TOKENS, tokensFile } from '../server/servers.js'
 import { MemoryJournal, type Way } from './memory-journal.js'
 
 export const EVENT = { entity: 'e', fact: 'f' }
@@ -38,6 +38,14 @@ export async function linkedNode(journal: MemoryJournal, options: NodeOptions = 
   const node = await nodeOf(journal, { link: { url: proxy.url, token: TOKENS.admin }, ...options })
   const { url } = await node.store.serve({ host: '127.0.0.1', port: 0, tokens: tokensFile() })
   proxy.target = Number(new URL(url).port)
+  return { ...node, proxy }
+}
+
+/** Like `linkedNode`, with the server in the thread of the test, which saves starting one. */
+export async function servedNode(journal: MemoryJournal) {
+  const proxy = await relayTo(undefined)
+  const node = await nodeOf(journal, { link: { url: proxy.url, token: TOKENS.admin } })
+  proxy.target = (await served({ store: node.store, host: '127.0.0.1', tokens: tokensFile() })).port
   return { ...node, proxy }
 }
 

@@ -121,6 +121,15 @@ export class Passage {
     return lane.held
   }
 
+  /** Ends `hold()`: passes on what was kept back, and all that follows. */
+  release(direction: Direction): void {
+    const lane = this.#lanes[direction]
+    const held = lane.held ?? []
+    lane.held = undefined
+    this.onBytes = undefined
+    for (const bytes of held) lane.push(bytes)
+  }
+
   /** Passes nothing more in either direction, as a firewall that has forgotten the connection. */
   silence(): void {
     this.#isAbandoned = true
@@ -178,16 +187,19 @@ export class Relay {
     up: cleanLine(),
     down: cleanLine(),
   }
+  /** Called with each new connection. */
+  onPassage: ((passage: Passage) => void) | undefined
   readonly #listener = createServer()
 
   static async to(target?: number, onPassage?: (passage: Passage) => void): Promise<Relay> {
     const relay = new Relay()
     relay.target = target
+    relay.onPassage = onPassage
     relay.#listener.on('connection', (client) => {
       if (relay.target === undefined) return void client.destroy()
       const passage = new Passage(client, connect(relay.target, '127.0.0.1'), relay)
       relay.passages.push(passage)
-      onPassage?.(passage)
+      relay.onPassage?.(passage)
     })
     await once(relay.#listener.listen(0, '127.0.0.1'), 'listening')
     return relay

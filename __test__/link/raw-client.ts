@@ -9,7 +9,7 @@ export interface RawClient {
   readonly socket: WebSocket
   readonly closed: Promise<unknown>
   /** Gives the first message about a call, which may be a question; undefined if the connection ends before. */
-  call(name: string, given: unknown): Promise<Message | undefined>
+  call(name: string, given: unknown, header?: object): Promise<Message | undefined>
   greet(version?: number): Promise<Welcome>
 }
 
@@ -30,10 +30,10 @@ export async function rawClient(url: string, token: string): Promise<RawClient> 
       waiting.get(id)?.(message)
     }),
   )
-  const call: RawClient['call'] = (name, given) => {
+  const call: RawClient['call'] = (name, given, header) => {
     const id = waiting.size + 1
     const answer = new Promise<Message>((resolve) => waiting.set(id, resolve))
-    socket.send(encode(KIND.call, id, [name, given]))
+    socket.send(encode(KIND.call, id, [name, given, header]))
     return Promise.race([answer, closed])
   }
   const greet: RawClient['greet'] = async (version = VERSION) =>

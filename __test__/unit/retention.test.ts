@@ -1,4 +1,5 @@
 // The order in which retention rules are changed and applied.
+
 import { setTimeout } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { type Readers, RetentionRules } from '../../src/forget/retention.js'
@@ -7,7 +8,8 @@ import { MovedTime } from '../../src/loop/manual-time.js'
 import { systemTime } from '../../src/loop/time.js'
 import type { Session } from '../../src/read/session.js'
 import { encodeRecord } from '../../src/state/records.js'
-import type { StateLog } from '../../src/state/state-log.js'
+import type { NewValue, StateLog } from '../../src/state/state-log.js'
+import type { Effect } from '../../src/writer/writer.js'
 
 const readers: Readers = { hide: async () => 1 }
 
@@ -22,9 +24,6 @@ test('a rule that is removed while it is applied hides nothing more', async () =
   let rule: Uint8Array | undefined = encodeRecord({ name: 'last', match: [{}], maxCount: 1 })
   const state = {
     get: async () => rule,
-    set: async (_kind: string, _name: string, value: Uint8Array | undefined) => {
-      rule = value
-    },
     listAll: async function* () {
       yield rule === undefined ? [] : [{ name: 'last', value: rule }]
     },
@@ -38,7 +37,10 @@ test('a rule that is removed while it is applied hides nothing more', async () =
   )
   rules.begin(0)
   await expect.poll(() => steps.length).toBe(1)
-  const removed = rules.delete('last')
+  const commit = async ([changed]: readonly NewValue[]) => {
+    rule = changed?.value
+  }
+  const removed = rules.delete('last', { commit } as Effect)
   steps[0]?.(null)
   expect(await removed).toBe(true)
   await setTimeout(20)

@@ -3,27 +3,32 @@ import { expect, test } from 'vitest'
 import type { CheckedRule } from '../../src/arguments/retention.js'
 import { RuleRecords } from '../../src/forget/rule-records.js'
 import { encodeRecord } from '../../src/state/records.js'
-import type { StateLog } from '../../src/state/state-log.js'
+import type { NewValue, StateLog } from '../../src/state/state-log.js'
 
 const rule = (match: object[], more = {}) =>
   ({ name: 'old', match, maxCount: 1, ...more }) as unknown as CheckedRule
 
 /** Records of a store in which an older version has saved a rule and applied it. */
-function recordsWith(saved: object): RuleRecords {
+function recordsWith(saved: object) {
   const values = new Map([['old', encodeRecord(saved)]])
   const list = async function* () {
     yield [...values].map(([name, value]) => ({ name, value }))
   }
   const state = {
     get: async (_: string, name: string) => values.get(name),
-    set: async (_: string, name: string, value: Uint8Array | undefined) => {
-      if (value === undefined) values.delete(name)
-      else values.set(name, value)
-    },
     list,
     listAll: list,
   }
-  return new RuleRecords(state as unknown as StateLog, (name) => name === 'old')
+  const effect = {
+    async commit(changed: readonly NewValue[]) {
+      for (const { name, value } of changed) {
+        if (value === undefined) values.delete(name)
+        else values.set(name, value)
+      }
+    },
+  }
+  const records = new RuleRecords(state as unknown as StateLog, (name) => name === 'old')
+  return Object.assign(records, { effect })
 }
 
 test('what a rule took stays known when it is changed and removed', async () => {
@@ -31,9 +36,9 @@ test('what a rule took stays known when it is changed and removed', async () => 
   const records = recordsWith({ ...measured, isOnly: true })
   const changes = [
     async () => {},
-    () => records.set(rule([{}])),
-    () => records.delete('old'),
-    () => records.set(rule([{ fact: ['other'] }])),
+    () => records.set(rule([{}]), records.effect),
+    () => records.delete('old', records.effect),
+    () => records.set(rule([{ fact: ['other'] }]), records.effect),
   ]
   for (const change of changes) {
     await change()
@@ -42,8 +47,8 @@ test('what a rule took stays known when it is changed and removed', async () => 
     expect(await records.unrelatedTo({ facts: ['measured'] })).toEqual([])
   }
   for await (const listed of records.list()) expect(listed).toEqual([rule([{ fact: ['other'] }])])
-  expect(await records.delete('old')).toBe(true)
-  expect(await records.delete('old')).toBe(false)
+  expect(await records.delete('old', records.effect)).toBe(true)
+  expect(await records.delete('old', records.effect)).toBe(false)
 })
 
 test('a rule is related to every state if it took whole histories, or nobody knows', async () => {

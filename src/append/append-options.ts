@@ -7,29 +7,44 @@ import {
   NO_EXPECTATION,
   refuseNoMap,
 } from '../arguments/expectation.js'
-import { type Fields, hasMoreKeys, refuseUnknownKeys } from '../arguments/options.js'
+import {
+  type Fields,
+  hasMoreKeys,
+  optionalSignal,
+  refuseUnknownKeys,
+} from '../arguments/options.js'
 import { durabilityNumber } from '../arguments/store-options.js'
-import { invalidArgument } from '../engine/errors.js'
+import { appendAborted, invalidArgument } from '../engine/errors.js'
 import { APPEND, EXPECT } from '../engine/layouts.js'
 import { stringifyJson } from '../platform.js'
 import type { Packer } from '../values/packer.js'
 import { writeConditions } from './conditions.js'
 
-export const APPEND_OPTIONS = ['expect', 'unless', 'durability'] as const
+export const APPEND_OPTIONS = ['expect', 'unless', 'durability', 'signal'] as const
 
-/** Writes the options into the header of an append and after it. Gives whether `expect` is among them. */
-export function writeOptions(packer: Packer, header: number, options: unknown): boolean {
+/** Writes the options into the header of an append and after it. Gives whether `expect` is among them. The signal goes to `append`. */
+export function writeOptions(
+  packer: Packer,
+  header: number,
+  options: unknown,
+  append: { signal?: AbortSignal | undefined },
+): boolean {
   if (!isRecord(options)) {
     const isVersion = kindOfExpectation(options) !== NO_EXPECTATION
     const advice = isVersion ? `: give { expect: ${describe(options)} }` : ''
     throw invalidArgument('options', `must be a plain object, not ${describe(options)}${advice}`)
   }
-  const { expect, unless, durability } = options as Fields<(typeof APPEND_OPTIONS)[number]>
+  const { expect, unless, durability, signal } = options as Fields<(typeof APPEND_OPTIONS)[number]>
   const read =
     (expect === undefined ? 0 : 1) +
     (unless === undefined ? 0 : 1) +
-    (durability === undefined ? 0 : 1)
+    (durability === undefined ? 0 : 1) +
+    (signal === undefined ? 0 : 1)
   if (hasMoreKeys(options, read)) refuseUnknownKeys(options, 'options', APPEND_OPTIONS)
+  if (signal !== undefined) {
+    append.signal = optionalSignal(signal)
+    if (append.signal?.aborted) throw appendAborted(append.signal.reason, false)
+  }
   packer.bytes[header + APPEND.durability] = durabilityNumber(durability, 'options.durability')
   if (typeof expect === 'object' && expect !== null) {
     const entities = writeExpectMap(packer, expect)

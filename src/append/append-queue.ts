@@ -1,11 +1,15 @@
 // The queue of appends on their way to the engine. Appends of the same tick go over together, in few native calls.
+
 import type { NativeStore } from '../engine/binding.js'
-import { closed, fromNative, invalidArgument } from '../engine/errors.js'
+import { appendAborted, closed, fromNative, invalidArgument } from '../engine/errors.js'
 import type { WakeUps } from '../follow/wake-ups.js'
+import { offAbort, onAbort } from '../loop/abort.js'
 import { packing, type TurnBudget } from '../loop/turn-budget.js'
 import { nextTick, queueMicrotask, setImmediate } from '../platform.js'
 import { channels, traced, tracedSync } from '../telemetry.js'
 import type { AppendTrace, Receipt } from '../types.js'
+import { isAtOrAfter, withdrawFrom } from '../writer/packed.js'
+import { type Barrier, HeldAppends } from './held-appends.js'
 import { LargeAppend } from './large-append.js'
 import type { PayloadSchemas } from './payload-schemas.js'
 import { PendingAppend, PendingAppends } from './pending-appends.js'
@@ -30,6 +34,7 @@ const OUTCOME_BYTES = 64
 interface Paused {
   readonly large: LargeAppend
   readonly pending: PendingAppend
+  isWithdrawn?: true
 }
 
 /** Where packed appends go: to the addon, or over the link. */
@@ -40,6 +45,8 @@ export interface Appending
   > {
   /** Makes a submission ready for the link. */
   stamp?(submission: Uint8Array): Uint8Array
+  /** Keeps an append from being stored if it has not been sent, and returns whether it has not. */
+  withdraw?(sequence: number): boolean
 }
 
 // Queues with appends that have not settled. They are kept here, because a program may hold only the promise of an
@@ -53,9 +60,11 @@ export class AppendQueue {
   #submission: Submission
   // Submissions to use again, which saves a tenth of the time of large appends.
   readonly #spares: Submission[] = []
-  #native: Appending | undefined
+  #native: HeldAppends | undefined
   #wakeUps: WakeUps | undefined
   #sequence = 0
+  /** The sequence number after the last `appendSync()`. */
+  passedSequence = 0
   // Sequence number of the first append that the engine does not have yet.
   #unsent = 0
   // Appends that have paused. The first one is being packed. The others wait for it, and so do those in #submission.
@@ -124,6 +133,10 @@ export class AppendQueue {
   receive(bytes: Uint8Array): void {
     const outcomes = new Outcomes(bytes)
     checkRecordedTime(outcomes.secondsAhead, this.#path)
+    if (this.#native?.hasBarriers) {
+      for (const each = new Outcomes(bytes); !each.atEnd; each.next())
+        this.#native.notePosition(each)
+    }
     this.#appends.receive(outcomes)
     this.#wakeUps?.notify(false)
     this.#isAwaited = true
@@ -147,7 +160,7 @@ export class AppendQueue {
 
   /** `wakeUps` is notified whenever events may have been published. */
   attach(native: Appending, wakeUps?: WakeUps): void {
-    this.#native = native
+    this.#native = new HeldAppends(native)
     this.#wakeUps = wakeUps
     if (wakeUps !== undefined) this.#followers.wakeUps = new WeakRef(wakeUps)
   }
@@ -202,7 +215,57 @@ export class AppendQueue {
     if (!isPacked) this.#pause(new LargeAppend(submission, before), pending)
     else if (submission.packer.at >= PART_BYTES) this.#submit(true)
     this.#schedule()
-    return promise
+    return pending.signal === undefined
+      ? promise
+      : this.#abortable(pending, pending.signal, promise)
+  }
+
+  #abortable(
+    pending: PendingAppend,
+    signal: AbortSignal,
+    stored: Promise<Receipt>,
+  ): Promise<Receipt> {
+    return new Promise((resolve, reject) => {
+      const abort = (): void => {
+        offAbort(signal, abort)
+        reject(appendAborted(signal.reason, this.#withdraw(pending) ? false : 'unknown'))
+      }
+      stored.then(resolve, reject).then(() => offAbort(signal, abort))
+      if (signal.aborted) abort()
+      else onAbort(signal, abort)
+    })
+  }
+
+  /** Keeps an append from being stored if it has not left this store, and returns whether it has not. */
+  #withdraw(pending: PendingAppend): boolean {
+    const paused = this.#paused.find((one) => one.pending === pending)
+    if (paused !== undefined) paused.isWithdrawn = true
+    const { packer, busy } = this.#submission
+    return (
+      paused !== undefined ||
+      (!busy && withdrawFrom(packer.written(), pending.sequence)) ||
+      this.#native?.withdraw(pending.sequence) === true
+    )
+  }
+
+  /** The sequence number of the next append. */
+  get sequence(): number {
+    return this.#sequence
+  }
+
+  /** Holds back all further appends until `releaseBarrier()`. Barriers are released in their order. */
+  addBarrier(): Barrier {
+    if (this.#native === undefined) throw closed()
+    return this.#native.addBarrier(this.#sequence)
+  }
+
+  releaseBarrier(): void {
+    this.#native?.release()
+  }
+
+  /** Resolves when every append before a sequence number has settled. */
+  settledBefore(sequence: number): Promise<void> {
+    return this.#appends.settledBefore(sequence)
   }
 
   /** Packs one append for a call that hands it over itself. */
@@ -210,7 +273,7 @@ export class AppendQueue {
     const submission = this.#newSubmission()
     submission.append({ entities: '' }, 0, events, options)
     const packed = submission.packer.written()
-    return this.#native?.stamp?.(packed) ?? packed
+    return this.#native?.stamp(packed) ?? packed
   }
 
   /** Number of appends that have not settled. */
@@ -234,10 +297,12 @@ export class AppendQueue {
     this.#submission.append(pending, this.#sequence, events, options)
     this.#sequence = (this.#sequence + 1) >>> 0
     this.#unsent = this.#sequence
+    this.passedSequence = this.#sequence
+    const native = this.#native as HeldAppends
     const { packer } = this.#submission
     let long: Uint8Array | null
     try {
-      long = (this.#native as Appending).appendSync(packer.written(), this.#outcomeBytes)
+      long = native.appendSync(packer.written(), this.#outcomeBytes)
     } catch (error) {
       throw fromNative(error)
     } finally {
@@ -245,6 +310,7 @@ export class AppendQueue {
     }
     const outcomes = long === null ? this.#outcome : new Outcomes(long)
     if (outcomes.failed) throw outcomes.error()
+    if (native.hasBarriers) native.notePosition(outcomes)
     this.#wakeUps?.notify(false)
     checkRecordedTime(outcomes.secondsAhead, this.#path)
     return outcomes.receipt(pending.entities)
@@ -267,7 +333,7 @@ export class AppendQueue {
   /** Notes that every append before a sequence number was handed over or rejected. */
   #handedOverTo(sequence: number): void {
     this.#unsent = sequence
-    const isDone = (each: { readonly sequence: number }) => ((sequence - each.sequence) | 0) >= 0
+    const isDone = (each: { readonly sequence: number }) => isAtOrAfter(sequence, each.sequence)
     while (this.#handingOver[0] !== undefined && isDone(this.#handingOver[0])) {
       this.#handingOver.shift()?.resolve()
     }
@@ -330,6 +396,7 @@ export class AppendQueue {
     if (first === undefined || this.#native === undefined) return
     const more = this.#paused.length > 1
     try {
+      if (first.isWithdrawn) throw appendAborted(undefined, false)
       if (!first.large.proceed(this.#native, more, budget)) return
       this.#isAwaited = more
     } catch (error) {
@@ -338,7 +405,8 @@ export class AppendQueue {
     }
     this.#handedOverTo((first.pending.sequence + 1) >>> 0)
     this.#paused.shift()
-    this.#spare(first.large.submission)
+    // One that was withdrawn is left in the middle of its events.
+    if (!first.isWithdrawn) this.#spare(first.large.submission)
     if (this.#paused.length > 0) this.#begin()
     else this.#resumeOthers()
   }

@@ -1,7 +1,7 @@
 // Appends that are made once for a purpose, like a command or a step of a job. The ids of their events are derived from
 // the purpose. The first append for a purpose stands, whatever a later one contains.
 import { deriveIds } from '../engine/binding.js'
-import { fromNative } from '../engine/errors.js'
+import { afterAppend, fromNative } from '../engine/errors.js'
 import { parseJson } from '../platform.js'
 import type { Session } from '../read/session.js'
 import type { Receipt } from '../types.js'
@@ -45,5 +45,9 @@ export async function appendOnce(
   if (first !== undefined) return first
   const receipt = await queue.append(events, options, purpose)
   // The engine's receipt has the versions of the first append, but not its entities.
-  return (receipt.duplicate ? await receiptFor(session, purpose) : undefined) ?? receipt
+  if (!receipt.duplicate) return receipt
+  const found = await receiptFor(session, purpose).catch((error: unknown) => {
+    throw afterAppend(error)
+  })
+  return found ?? receipt
 }

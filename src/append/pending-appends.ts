@@ -4,6 +4,7 @@ import { rejectTraced } from '../engine/rejection.js'
 import { answering } from '../loop/turn-budget.js'
 import { queueMicrotask, setImmediate } from '../platform.js'
 import type { Receipt } from '../types.js'
+import { isAtOrAfter } from '../writer/packed.js'
 import type { Outcomes } from './receipt.js'
 import type { AppendedEntities } from './submission.js'
 
@@ -26,6 +27,7 @@ export class PendingAppend implements AppendedEntities {
   resolve!: Resolve
   /** Whether it was refused before the engine has seen it, so that there will be no outcome. */
   isRefused = false
+  signal: AbortSignal | undefined
 
   constructor(sequence: number) {
     this.sequence = sequence
@@ -51,6 +53,7 @@ export class PendingAppends {
   readonly #outcomes: Outcomes[] = []
   readonly #onEmpty: () => void
   #onDrained: (() => void) | undefined
+  #waiters: { readonly sequence: number; readonly resolve: () => void }[] = []
 
   /** `onEmpty` is called whenever the last append has settled. */
   constructor(onEmpty: () => void) {
@@ -70,6 +73,23 @@ export class PendingAppends {
     if (this.size === 0) return Promise.resolve()
     return new Promise((resolve) => {
       this.#onDrained = resolve
+    })
+  }
+
+  /** Resolves when every append before a sequence number has settled. */
+  settledBefore(sequence: number): Promise<void> {
+    return new Promise((resolve) => {
+      this.#waiters.push({ sequence, resolve })
+      this.#notifyWaiters()
+    })
+  }
+
+  #notifyWaiters(): void {
+    const first = this.#pending[this.#first]
+    this.#waiters = this.#waiters.filter(({ sequence, resolve }) => {
+      const isDone = first === undefined || isAtOrAfter(first.sequence, sequence)
+      if (isDone) resolve()
+      return !isDone
     })
   }
 
@@ -136,14 +156,13 @@ export class PendingAppends {
   /** Rejects the appends from a sequence number on, each with an error of its own. */
   rejectFrom(sequence: number, error: () => unknown): void {
     for (const append of this.#pending.slice(this.#first)) {
-      // Compares by distance, because sequence numbers start over after 2^32.
-      const isFrom = ((append.sequence - sequence) | 0) >= 0
-      if (isFrom && !append.isRefused) this.refuse(append, error())
+      if (isAtOrAfter(append.sequence, sequence) && !append.isRefused) this.refuse(append, error())
     }
   }
 
   #afterSettling(): void {
     while (this.#pending[this.#first]?.isRefused === true) this.#pending[this.#first++] = SETTLED
+    if (this.#waiters.length > 0) this.#notifyWaiters()
     if (this.#first === this.#pending.length) {
       this.#pending.length = 0
       this.#first = 0

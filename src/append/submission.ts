@@ -22,6 +22,8 @@ const NO_EVENTS: readonly unknown[] = []
 /** The entity of all events of an append, or that of each. Its receipt needs them. */
 export interface AppendedEntities {
   entities: string | string[]
+  /** The option `signal`, which is read with the others. */
+  signal?: AbortSignal | undefined
 }
 
 export class Submission {
@@ -76,7 +78,7 @@ export class Submission {
     this.#busy = true
     this.#readsOptions = true
     try {
-      const hasCommonExpect = this.#writeHeader(sequence, options)
+      const hasCommonExpect = this.#writeHeader(appended, sequence, options)
       this.#readsOptions = false
       return this.#begin(appended, events, hasCommonExpect, budgetOf, purpose)
     } catch (error) {
@@ -121,14 +123,14 @@ export class Submission {
   }
 
   /** Writes the header with the options, and gives whether they have an expected version. */
-  #writeHeader(sequence: number, options: unknown): boolean {
+  #writeHeader(appended: AppendedEntities, sequence: number, options: unknown): boolean {
     const { packer } = this
     const start = this.#start
     packer.reserve(APPEND.bytes)
     packer.zeros(start, APPEND.bytes)
     packer.at += APPEND.bytes
     packer.view.setUint32(start + APPEND.sequence, sequence, true)
-    return options !== undefined && writeOptions(packer, start, options)
+    return options !== undefined && writeOptions(packer, start, options, appended)
   }
 
   #begin(

@@ -1,5 +1,7 @@
 // The address of a server and what it takes to connect to it, checked.
+
 import { invalidArgument } from '../engine/errors.js'
+import { getBuiltinModule } from '../platform.js'
 import { isUint8 } from './bytes.js'
 import { describe } from './describe.js'
 import type { Fields } from './options.js'
@@ -8,7 +10,8 @@ export interface Address {
   /** The server's address, without anything after its path. */
   readonly url: URL
   readonly token: string | undefined
-  readonly ca: string | Uint8Array | undefined
+  /** In PEM. */
+  readonly ca: string | undefined
 }
 
 /** Whether a word is the address of a server, and no path. */
@@ -33,22 +36,38 @@ export function checkedAddress(address: unknown, argument: string, options: stri
   return url
 }
 
+export function checkedToken(token: unknown, argument: string): string | undefined {
+  if (token === undefined || (typeof token === 'string' && /^[!-~]+$/.test(token))) return token
+  // The message must not show it.
+  throw invalidArgument(argument, 'must be a string without spaces or line breaks, and not empty')
+}
+
+/** Returns certificates in PEM. Node.js ignores all other forms without an error. */
+function checkedAuthority(ca: unknown, argument: string): string | undefined {
+  if (ca === undefined) return undefined
+  const bytes = isUint8(ca) ? Buffer.from(ca) : undefined
+  const text = bytes?.toString(bytes[0] === 0xff && bytes[1] === 0xfe ? 'utf16le' : 'utf8') ?? ca
+  const pem =
+    typeof text === 'string' && text.includes('-----BEGIN')
+      ? text.replace(/^\ufeff/, '')
+      : undefined
+  try {
+    const first = new (getBuiltinModule('node:crypto').X509Certificate)(pem ?? (bytes as Buffer))
+    return pem ?? first.toString()
+  } catch {
+    throw invalidArgument(
+      argument,
+      'must be a certificate, as text in PEM or as bytes in PEM or DER: read its file first',
+    )
+  }
+}
+
 export function checkedCredentials(
   { token, ca }: Fields<'token' | 'ca'>,
   options: string,
 ): Omit<Address, 'url'> {
-  // The message must not show it.
-  if (token !== undefined && (typeof token !== 'string' || !/^[!-~]+$/.test(token))) {
-    throw invalidArgument(
-      `${options}.token`,
-      'must be a string without spaces or line breaks, and not empty',
-    )
+  return {
+    token: checkedToken(token, `${options}.token`),
+    ca: checkedAuthority(ca, `${options}.ca`),
   }
-  if (ca !== undefined && !isUint8(ca) && !(typeof ca === 'string' && ca.includes('-----BEGIN'))) {
-    throw invalidArgument(
-      `${options}.ca`,
-      'must be a certificate in PEM, as text or bytes: read its file first',
-    )
-  }
-  return { token, ca }
 }

@@ -1,10 +1,16 @@
 // The arguments of Store.connect(), checked.
+
 import { invalidArgument, wrapThrown } from '../engine/errors.js'
+import type { ConnectOptions } from '../types.js'
 import { type Address, checkedAddress, checkedCredentials } from './address.js'
-import { optionalSignal, readFields } from './options.js'
+import { describe } from './describe.js'
+import { integer, optionalSignal, readFields } from './options.js'
 import { type Settings, settings } from './store-options.js'
 
-export interface Connecting extends Pick<Settings, 'upcast' | 'schemas'>, Omit<Address, 'url'> {
+export interface Connecting
+  extends Pick<Settings, 'upcast' | 'schemas'>,
+    Pick<Address, 'ca'>,
+    Pick<ConnectOptions, 'token' | 'timeoutMs' | 'connectTimeoutMs' | 'onConnectionChange'> {
   /** One server, or some nodes of a cluster. */
   readonly urls: readonly URL[]
   readonly signal: AbortSignal | undefined
@@ -20,17 +26,42 @@ function checkedAddresses(value: unknown): URL[] {
   }
 }
 
+const KEYS = [
+  'token',
+  'ca',
+  'timeoutMs',
+  'connectTimeoutMs',
+  'onConnectionChange',
+  'signal',
+  'upcast',
+  'schemas',
+] as const
+
+const optionalTimeout = (value: unknown, argument: string): number | undefined =>
+  value === undefined ? undefined : integer(value, argument, 1, 2 ** 31 - 1)
+
 export function connectOptions(address: unknown, options: unknown): Connecting {
   const urls = checkedAddresses(address)
   if (urls.length === 0) throw invalidArgument('url', 'is an empty list: name at least one server')
-  const { token, ca, signal, ...own } = readFields(options ?? {}, 'options', [
-    'token',
-    'ca',
-    'signal',
-    'upcast',
-    'schemas',
-  ])
-  const credentials = checkedCredentials({ token, ca }, 'options')
+  const { token, ca, signal, timeoutMs, connectTimeoutMs, onConnectionChange, ...own } = readFields(
+    options ?? {},
+    'options',
+    KEYS,
+  )
+  const isAsked = typeof token === 'function'
+  if (onConnectionChange !== undefined && typeof onConnectionChange !== 'function') {
+    throw invalidArgument(
+      'options.onConnectionChange',
+      `must be a function, not ${describe(onConnectionChange)}`,
+    )
+  }
   const { upcast, schemas } = settings(own)
-  return { urls, ...credentials, signal: optionalSignal(signal), upcast, schemas }
+  return {
+    ...{ urls, upcast, schemas, signal: optionalSignal(signal) },
+    ...checkedCredentials({ token: isAsked ? undefined : token, ca }, 'options'),
+    ...(isAsked && { token: token as () => string }),
+    timeoutMs: optionalTimeout(timeoutMs, 'options.timeoutMs'),
+    connectTimeoutMs: optionalTimeout(connectTimeoutMs, 'options.connectTimeoutMs'),
+    onConnectionChange: onConnectionChange as Connecting['onConnectionChange'],
+  }
 }

@@ -3,6 +3,7 @@
 
 import { isOutdatedDecision } from '../engine/errors.js'
 import { aborted } from '../loop/abort.js'
+import { Locks } from '../loop/locks.js'
 import { within } from '../loop/time.js'
 import { decodeRecord, encodeRecord } from '../state/records.js'
 import type { Guard, StateLog } from '../state/state-log.js'
@@ -48,8 +49,7 @@ export interface ClaimsParts {
 export class Claims {
   readonly #parts: ClaimsParts
   readonly #held = new Map<string, Held>()
-  /** The last step with each name. They come one after the other. */
-  readonly #steps = new Map<string, Promise<unknown>>()
+  readonly #locks = new Locks()
   readonly #listeners = new Set<(name: string) => void>()
 
   constructor(parts: ClaimsParts) {
@@ -79,11 +79,11 @@ export class Claims {
 
   /** Takes a name. Gives undefined if another node has it. */
   take(name: string): Promise<Claim | undefined> {
-    return this.#inTurn(name, async () => {
+    return this.#locks.run(name, async () => {
       const held = this.#held.get(name) ?? (await this.#claim(name))
       if (held === undefined) return undefined
       held.users++
-      const release = (): Promise<void> => this.#inTurn(name, () => this.#release(name, held))
+      const release = (): Promise<void> => this.#locks.run(name, () => this.#release(name, held))
       return { guard: held.guard, lost: held.lost.signal, release }
     })
   }
@@ -183,20 +183,11 @@ export class Claims {
         if (
           (decodeRecord(value) as Stored).node !== members.id ||
           this.#held.has(own) ||
-          this.#steps.has(own)
+          this.#locks.isLocked(own)
         )
           continue
         await this.#remove({ kind: 'node', name, value })
       }
     }
-  }
-
-  #inTurn<T>(name: string, step: () => Promise<T>): Promise<T> {
-    const done = (this.#steps.get(name) ?? Promise.resolve()).then(step)
-    const ended: Promise<unknown> = done
-      .catch(() => {})
-      .then(() => this.#steps.get(name) === ended && this.#steps.delete(name))
-    this.#steps.set(name, ended)
-    return done
   }
 }

@@ -1,6 +1,8 @@
 // A store as a node: joins its work with the journal to the parts above the log.
+
 import type { NodeSettings } from '../arguments/node-options.js'
 import { invalidArgument } from '../engine/errors.js'
+import { Turns } from '../folds/turns.js'
 import { compactFinal } from '../forget/compact.js'
 import type { WritingStore } from '../lifecycle/parts.js'
 import { within } from '../loop/time.js'
@@ -17,6 +19,7 @@ import { Node } from './node.js'
 import { noteBackup, prune } from './pruning.js'
 import { QUESTIONS, Questions } from './questions.js'
 import { type ChangedValues, Replica, type Saved } from './replica.js'
+import { TICKETS, Tickets } from './tickets.js'
 
 const TICK_MS = 1000
 /** A node reports this often, and more often while others wait for it to fall silent. */
@@ -35,8 +38,13 @@ export class Cluster {
   readonly members: Members
   readonly claims: Claims
   readonly questions: Questions
+  readonly tickets: Tickets
+  /** The turns of all callers of this node. Those of its own program have taken one in their store before. */
+  readonly turns = new Turns()
   readonly #open: WritingStore
   readonly #journal: GuardedJournal
+  /** The lag from which on the node counts as not following its journal, even without an error. */
+  readonly #stalledMs: number
   #ticker: NodeJS.Timeout | undefined
   #reporting: Promise<void> | undefined
   #reportedAt = Number.NEGATIVE_INFINITY
@@ -72,11 +80,23 @@ export class Cluster {
           : this.report(),
     })
     this.questions = new Questions(state, this.claims, own.id)
+    this.tickets = new Tickets(state)
     const urlOf = (id: string): string | undefined => members.urlOf(id)
     this.node = new Node(
-      { ...own, link, timeoutMs, urlOf, onRecovery: () => members.forgive() },
+      {
+        ...own,
+        link,
+        timeoutMs,
+        urlOf,
+        onRecovery: () => {
+          members.forgive()
+          this.#updateHealth()
+        },
+      },
       this.replica,
     )
+    this.#stalledMs = Math.max(timeoutMs, FRESH_MS)
+    open.session.health.node = own.id
     this.#ticker = setInterval(() => this.#tick(), TICK_MS)
   }
 
@@ -112,6 +132,7 @@ export class Cluster {
       if (name.startsWith(REPORTS)) await this.members.changed(name, isFresh)
       else if (name.startsWith(CLAIMS)) await this.claims.changed(name)
       else if (name.startsWith(QUESTIONS)) await this.questions.changed(name)
+      else if (name.startsWith(TICKETS)) await this.tickets.changed(name)
       else if (name === FINAL) void this.#compact()
     }
   }
@@ -134,7 +155,17 @@ export class Cluster {
     return { journal: this.replica.place.journal, n: this.replica.saved }
   }
 
+  /** Clients leave a node that has a problem, if they find another. */
+  #updateHealth(): void {
+    const { failure } = this.node
+    const isStalled = now() - this.replica.currentAt >= this.#stalledMs
+    const stalled = isStalled ? `It has not caught up for ${this.#stalledMs} ms.` : undefined
+    const why = failure === undefined ? stalled : problemOf(failure).message
+    this.#open.session.health.problem = why && `The node does not follow its journal. ${why}`
+  }
+
   #tick(): void {
+    this.#updateHealth()
     const everyMs = this.claims.hasAny ? REPORT_MS.claiming : REPORT_MS.usual
     if (this.node.failure !== undefined || now() - this.#reportedAt < everyMs - TICK_MS / 2) return
     // The time in a report would be old when the node has caught up.
@@ -154,6 +185,7 @@ export class Cluster {
     try {
       await this.claims.sweep()
       await this.questions.sweep()
+      await this.tickets.sweep()
       if (now() < this.#pruneAt || this.members.isClockOff) return
       this.#pruneAt = now() + PRUNE_MS.later
       await this.prune(dateNow())

@@ -7,6 +7,7 @@ import type { NativeNode } from '../engine/binding.js'
 import type { TetralogError } from '../engine/errors.js'
 import { linkTo } from '../link/connect.js'
 import type { Link } from '../link/link.js'
+import { isWriterFailure } from '../link/written.js'
 import { within } from '../loop/time.js'
 import { emitWarning, now } from '../platform.js'
 import { FORWARD } from './calls.js'
@@ -17,12 +18,6 @@ const ANSWER_MS = 2000
 /** A node that has failed is left alone for this long. */
 const AVOID_MS = 5000
 const NOTHING = new Uint8Array()
-
-/** Errors that say something of the other node, and nothing of the append. */
-const OF_THE_NODE: ReadonlySet<string> = new Set([
-  ...['ERR_JOURNAL', 'ERR_OVERLOADED', 'ERR_CLOSED', 'ERR_READ_ONLY'],
-  ...['ERR_DISK_FULL', 'ERR_IO', 'ERR_POISONED', 'ERR_CORRUPT'],
-])
 
 export class Forwarding {
   /** Whether appends are with another node. Later ones wait for them. */
@@ -106,7 +101,7 @@ function verdictsOf(bytes: Uint8Array): Uint8Array {
   const outcomes = new Outcomes(bytes)
   while (
     !outcomes.atEnd &&
-    !(outcomes.failed && OF_THE_NODE.has((outcomes.error() as TetralogError).code))
+    !(outcomes.failed && isWriterFailure(outcomes.error() as TetralogError))
   )
     outcomes.next()
   return bytes.subarray(0, outcomes.offset)

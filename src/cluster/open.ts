@@ -108,6 +108,7 @@ export async function joinCluster(
 function leaveDamaged(open: WritingStore, directory: string, { label = '' }: Journal): void {
   const message = `The copy in ${directory} is damaged, so it gets no new events: make this node anew with 'tetralog clone', or try Store.repair().`
   const problem = { reason: 'local', message } as const
+  open.session.health.problem = message
   open.damagedNode = {
     node: '',
     journal: label,

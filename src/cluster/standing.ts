@@ -3,7 +3,8 @@
 import { connect } from 'node:net'
 import { partsOf } from '../event-log.js'
 import { Channel, LOCAL_MAX_BYTES, overSocket } from '../link/channel.js'
-import { fromData, writerSilent } from '../link/errors.js'
+import { singleConnection } from '../link/dialer.js'
+import { writerSilent } from '../link/errors.js'
 import { greet } from '../link/greeting.js'
 import { Link } from '../link/link.js'
 import { addressOf, identityOf, readLinkFile } from '../link/link-file.js'
@@ -60,14 +61,8 @@ export async function askWriter<T>(
       const greeted = await greet(channel, greeting, AbortSignal.timeout(PATIENCE_MS))
       if (greeted?.welcome.proof !== found.proof) return undefined
       const silence = () => writerSilent(directory, found.pid)
-      const dial = () => Promise.reject(fromData(silence()))
-      const once = {
-        isNetwork: false,
-        canTakeOver: false,
-        patienceMs: PATIENCE_MS,
-        close: async () => {},
-      }
-      const writer = linkedWriter(new Link({ ...once, silence, dial }, greeted))
+      const dialer = singleConnection({ timeoutMs: PATIENCE_MS, isNetwork: false, silence })
+      const writer = linkedWriter(new Link(dialer, greeted))
       return await ask(writer).finally(() => writer.close())
     } finally {
       channel.destroy()

@@ -5,7 +5,7 @@ import { consumerRunning, hasCode } from '../engine/errors.js'
 import { aborted } from '../loop/abort.js'
 import { within } from '../loop/time.js'
 import type { Guard } from '../state/state-log.js'
-import type { HolderAnswer, HolderCall, HolderQuestion } from './holders.js'
+import type { HolderAnswer, HolderCall, RunningQuestion } from './holders.js'
 
 const PREFIX = 'consumer/'
 /** Times that a change waits for a name which another node has. */
@@ -13,19 +13,17 @@ const LOOKS = 3
 /** A holder stands by if the journal takes longer than this to give it the name. */
 const TAKING_MS = 2000
 
-type Question = Extract<HolderQuestion, { readonly given: unknown }>
-
 export class AmongNodes {
   readonly #cluster: Cluster
 
   /** `askHere` calls a consumer that runs on this node. */
   constructor(
     cluster: Cluster,
-    askHere: (name: string, question: Question) => Promise<HolderAnswer>,
+    askHere: (name: string, question: RunningQuestion) => Promise<HolderAnswer>,
   ) {
     this.#cluster = cluster
     cluster.questions.onQuestion = async (claimed, given) => {
-      const [name, question] = [claimed.slice(PREFIX.length), given as Question]
+      const [name, question] = [claimed.slice(PREFIX.length), given as RunningQuestion]
       const answer = await askHere(name, question)
       // Who has asked sees of the consumer only what is saved.
       if (answer !== undefined && question.to !== 'saved')
@@ -102,7 +100,7 @@ export class AmongNodes {
   }
 
   /** Calls a consumer that runs on another node. Gives undefined if it does not, or does not answer in time. */
-  ask(name: string, question: Question, limitMs: number | undefined): Promise<HolderAnswer> {
+  ask(name: string, question: RunningQuestion, limitMs: number | undefined): Promise<HolderAnswer> {
     const signal = limitMs === undefined ? undefined : AbortSignal.timeout(limitMs)
     return this.#cluster.questions.ask(PREFIX + name, question, signal)
   }

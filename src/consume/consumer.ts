@@ -13,7 +13,7 @@ import { withoutDeleted } from './forgotten.js'
 import { Handling, type HandlingParts } from './handling.js'
 import { sendNote } from './handover.js'
 import type { Progress, Running } from './holders.js'
-import { keyOf, OpenKeys } from './key.js'
+import { isSelected, type Key, keyOf, OpenKeys, type ParkedSelection } from './key.js'
 import { warnOfLongWait } from './long-wait.js'
 import { Place } from './place.js'
 import type { ConsumerRecord } from './records.js'
@@ -112,7 +112,7 @@ export class LogConsumer implements Running {
   }
 
   get live(): boolean {
-    return this.#isLive && this.#parts.schedule.isIdle
+    return this.#isLive && this.#parts.schedule.isIdle && this.#follower.isConnected
   }
 
   progress(): Progress {
@@ -168,10 +168,10 @@ export class LogConsumer implements Running {
   }
 
   /** Takes up parked keys again, one or all. Gives their number. */
-  async retry(name?: string): Promise<number> {
+  async retry(name?: string, only?: ParkedSelection): Promise<number> {
     const { schedule } = this.#parts
-    const isMeant = (key: { readonly name: string }): boolean =>
-      name === undefined || key.name === name
+    const isMeant = (key: Key<RecordedEvent>): boolean =>
+      (name === undefined || key.name === name) && isSelected(key, only)
     const keys = [...schedule.keys].filter((key) => key.state === 'parked' && isMeant(key))
     for (const key of keys) schedule.resume(key)
     await this.saved()
@@ -191,10 +191,10 @@ export class LogConsumer implements Running {
   }
 
   /** Gives up the event that a parked key has failed with. Gives whether there is one. */
-  async skip(name: string): Promise<boolean> {
+  async skip(name: string, only?: ParkedSelection): Promise<boolean> {
     const { schedule } = this.#parts
     const key = schedule.get(name)
-    if (key?.state !== 'parked') return false
+    if (key?.state !== 'parked' || !isSelected(key, only)) return false
     schedule.resume(key, true)
     await this.saved()
     this.#onChange()

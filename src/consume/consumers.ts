@@ -5,7 +5,6 @@ import { boolean, readFields } from '../arguments/options.js'
 import { startOf } from '../arguments/subscription.js'
 import { wellFormed } from '../arguments/text.js'
 import { consumerRunning, invalidArgument } from '../engine/errors.js'
-import { presentStart } from '../follow/follower.js'
 import type { OpenStore } from '../lifecycle/parts.js'
 import { pid } from '../platform.js'
 import { Listing } from '../read/listing.js'
@@ -22,7 +21,7 @@ import {
 import { listAllRecords } from './records.js'
 
 export function consumersOf(open: OpenStore): Consumers {
-  const { session, state, ownConsumers } = open
+  const { session, state, order, ownConsumers } = open
   const writer = (): Writer => {
     session.refuseIfClosed()
     return open.writer
@@ -47,14 +46,15 @@ export function consumersOf(open: OpenStore): Consumers {
       })
     },
     async retry(given, key) {
-      const name = consumerName(given)
-      return writer().call(RETRY_PARKED, {
-        name,
+      const parked = {
+        name: consumerName(given),
         key: key === undefined ? undefined : wellFormed(key, 'key'),
-      })
+      }
+      return order.run(() => writer().call(RETRY_PARKED, parked))
     },
     async skip(given, key) {
-      return writer().call(SKIP_PARKED, { name: consumerName(given), key: wellFormed(key, 'key') })
+      const parked = { name: consumerName(given), key: wellFormed(key, 'key') }
+      return order.run(() => writer().call(SKIP_PARKED, parked))
     },
     async reset(given, options) {
       const name = consumerName(given)
@@ -63,11 +63,18 @@ export function consumersOf(open: OpenStore): Consumers {
         throw invalidArgument('options.from', "is missing: 'start', 'now' or a position")
       }
       const isAgain = boolean(again, 'options.again')
-      const present = presentStart(session, startOf({ from }))
-      const start = await present
-      const since = crypto.randomUUID()
-      return writer().call(RESET_CONSUMER, { name: stopped(name), start, isAgain, since })
+      const start = startOf({ from })
+      const reset = { name: stopped(name), isAgain, since: crypto.randomUUID() }
+      return order.run(async (slot) =>
+        writer().call(RESET_CONSUMER, {
+          ...reset,
+          start: start === 'now' ? await slot.position() : start,
+        }),
+      )
     },
-    delete: async (name) => writer().call(DELETE_CONSUMER, stopped(consumerName(name))),
+    async delete(given) {
+      const name = stopped(consumerName(given))
+      return order.run(() => writer().call(DELETE_CONSUMER, name))
+    },
   }
 }

@@ -108,7 +108,9 @@ export class HeldConsumer implements Consumer {
   async #answer(question: HolderQuestion): Promise<HolderAnswer> {
     if ('given' in question) {
       const running = this.#running
-      return running && { value: await running[question.to](question.given as never) }
+      return (
+        running && { value: await running[question.to](question.given as never, question.only) }
+      )
     }
     this.#holds = question.to === 'run'
     await this.#change()

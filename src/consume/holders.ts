@@ -1,4 +1,5 @@
 // Who runs which consumer, as the writer knows it. A name has one holder at a time, in whatever process; the others stand by.
+
 import { hostname } from 'node:os'
 import type { Cluster } from '../cluster/cluster.js'
 import { consumerRunning, isOutdatedDecision } from '../engine/errors.js'
@@ -8,6 +9,7 @@ import { isAlive, now, setTimeout } from '../platform.js'
 import type { Setting, StateLog } from '../state/state-log.js'
 import type { Call } from '../writer/writer.js'
 import { AmongNodes } from './among-nodes.js'
+import type { ParkedSelection } from './key.js'
 import { type Holder, readRecord } from './records.js'
 
 /** A holder that has lost its connection, or its writer, has this long to come back, unless its process is seen to be gone. */
@@ -34,15 +36,19 @@ export interface Running {
   progress(): Progress
   /** Saves everything that has changed by now. */
   saved(): Promise<void>
-  retry(key: string | undefined): Promise<number>
-  skip(key: string): Promise<boolean>
+  retry(key: string | undefined, only?: ParkedSelection): Promise<number>
+  skip(key: string, only?: ParkedSelection): Promise<boolean>
   passDeleted(key: string): Promise<void>
   upTo(position: number): Promise<void>
 }
 
-export type HolderQuestion =
-  | { readonly to: 'standBy' | 'run' }
-  | { readonly to: keyof Running; readonly given: unknown }
+export type HolderQuestion = { readonly to: 'standBy' | 'run' } | RunningQuestion
+
+export interface RunningQuestion {
+  readonly to: keyof Running
+  readonly given: unknown
+  readonly only?: ParkedSelection | undefined
+}
 
 /** The answer to a question for a consumer; undefined if it does not run any more. */
 export type HolderAnswer = { readonly value: unknown } | undefined
@@ -73,7 +79,7 @@ export class Holders {
 
   /** Lets a holder run only while this node has the name among all nodes. */
   among(cluster: Cluster): void {
-    this.#nodes = new AmongNodes(cluster, (name, { to, given }) => this.#askHere(name, to, given))
+    this.#nodes = new AmongNodes(cluster, (name, question) => this.#askHere(name, question))
   }
 
   /** Whether a consumer runs on another node. */
@@ -198,29 +204,27 @@ export class Holders {
     name: string,
     to: N,
     given?: Parameters<Running[N]>[0],
+    only?: ParkedSelection,
   ): Promise<{ readonly value: Awaited<ReturnType<Running[N]>> } | undefined> {
-    if (this.#isHere(name)) return (await this.#askHere(name, to, given)) as never
+    const question = { to, given, only }
+    if (this.#isHere(name)) return (await this.#askHere(name, question)) as never
     // Figures are asked for often, and the saved ones are at most a second old.
     if (to === 'progress') return undefined
-    return (await this.#nodes?.ask(
-      name,
-      { to, given },
-      to === 'upTo' ? undefined : ANSWER_MS,
-    )) as never
+    return (await this.#nodes?.ask(name, question, to === 'upTo' ? undefined : ANSWER_MS)) as never
   }
 
   #isHere(name: string): boolean {
     return this.#nodes === undefined || this.#nodes.guardOf(name) !== undefined
   }
 
-  async #askHere(name: string, to: keyof Running, given: unknown): Promise<HolderAnswer> {
+  async #askHere(name: string, question: RunningQuestion): Promise<HolderAnswer> {
     const call = this.#taken.get(name)?.call
     if (call === undefined) return undefined
-    const answer = Promise.resolve(call.ask?.({ to, given })).catch((error: unknown) => {
+    const answer = Promise.resolve(call.ask?.(question)).catch((error: unknown) => {
       if (!call.signal?.aborted) throw error
       return undefined
     })
-    return to === 'upTo' || !call.isLinked ? answer : within(ANSWER_MS, answer, undefined)
+    return question.to === 'upTo' || !call.isLinked ? answer : within(ANSWER_MS, answer, undefined)
   }
 
   #running(name: string): Error {

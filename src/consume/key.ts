@@ -51,6 +51,23 @@ export interface KeyRecord {
   readonly retriedAfterOutage: boolean
 }
 
+/** The parked events that a call of `retry()` or `skip()` has found, so that a retry of the call affects no later ones. */
+export interface ParkedSelection {
+  readonly count: number
+  /** The newest `parkedAt` among them. */
+  readonly parkedUpTo: number
+  /** The position of the event, for a single key. */
+  readonly position?: number | undefined
+}
+
+export function isSelected(
+  { parkedAt, position }: Pick<KeyRecord, 'parkedAt' | 'position'>,
+  only: ParkedSelection | undefined,
+): boolean {
+  if (only === undefined) return true
+  return (parkedAt ?? 0) <= only.parkedUpTo && position === (only.position ?? position)
+}
+
 /** The record of a key that is tried anew from a position on. */
 export function triedAnew(
   { failedInOutage, retriedAfterOutage, backfill }: KeyRecord,

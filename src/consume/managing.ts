@@ -13,13 +13,22 @@ import type { Session } from '../read/session.js'
 import { readHead } from '../read/single-events.js'
 import { querySpec } from '../read/spec.js'
 import { encodeRecord } from '../state/records.js'
+import type { NewValue } from '../state/state-log.js'
 import type { ConsumerInfo, Parked } from '../types.js'
 import { positionOf } from '../values/checkpoint.js'
-import type { Call } from '../writer/writer.js'
+import { appendHere } from '../writer/own-append.js'
+import type { Call, Effect } from '../writer/writer.js'
 import type { AwaitedPosition, Hold, ParkedKey, Reset, SavedBy } from './calls.js'
 import { removeHandover } from './handover.js'
 import type { HolderCall, Progress } from './holders.js'
-import { filtersOf, type KeyRecord, OpenKeys, triedAnew } from './key.js'
+import {
+  filtersOf,
+  isSelected,
+  type KeyRecord,
+  OpenKeys,
+  type ParkedSelection,
+  triedAnew,
+} from './key.js'
 import {
   type ConsumerRecord,
   encodeKey,
@@ -112,49 +121,66 @@ export async function parked(open: WritingStore, name: string): Promise<Parked[]
 
 export async function retry(
   open: WritingStore,
-  { name, key }: ParkedKey<string | undefined>,
+  parked: ParkedKey<string | undefined>,
+  effect: Effect,
+  { isRepeated }: Call,
 ): Promise<number> {
-  const running = await open.holders.ask(name, 'retry', key)
-  return running?.value ?? changeParked(open, name, key, (record) => record.position)
+  const only = await effect.plan(() => selectParked(open, parked))
+  const running = await open.holders.ask(parked.name, 'retry', parked.key, only)
+  const count = running?.value ?? (await changeParked(open, parked, only, effect, 0))
+  return isRepeated ? (only?.count ?? count) : count
 }
 
 export async function skip(
   open: WritingStore,
-  { name, key }: ParkedKey,
+  parked: ParkedKey,
+  effect: Effect,
   { isRepeated }: Call,
 ): Promise<void> {
-  const running = await open.holders.ask(name, 'skip', key)
-  const isSkipped =
-    running?.value ?? (await changeParked(open, name, key, (record) => record.position + 1)) > 0
-  if (isSkipped || isRepeated) return
+  const { name, key } = parked
+  const only = await effect.plan(() => selectParked(open, parked))
+  const running = await open.holders.ask(name, 'skip', key, only)
+  const isSkipped = running?.value ?? (await changeParked(open, parked, only, effect, 1)) > 0
+  if (isSkipped || (isRepeated && only?.count !== 0)) return
   throw invalidArgument(
     'key',
     `is ${describe(key)}, which has no parked event in the consumer '${name}'`,
   )
 }
 
-export function reset(open: WritingStore, { name, start, isAgain, since }: Reset): Promise<void> {
+export function reset(
+  open: WritingStore,
+  { name, start, isAgain, since }: Reset,
+  effect: Effect,
+): Promise<void> {
   return open.holders.whileStopped(name, async () => {
     const old = await readRecord(open.state, name).catch(nullIfLost)
     if (old === undefined) throw await noConsumer(open, name)
-    // It was sent before.
+    // A client without a retry header has sent it before.
     if (old?.since === since) return
     await checkStart(open, start)
     const after = await placeOf(open, start)
-    if (isAgain) await open.queue.append({ entity: resetsOf(name), fact: AGAIN }, undefined)
+    // With this id, a retry stores no second event.
+    if (isAgain) await appendHere(open, { entity: resetsOf(name), fact: AGAIN, id: since })
     const { order = 'entity', filters = [] } = old ?? {}
     // Records of keys belong to the consumer as it was before, so they no longer count.
     const hasCaughtUp = positionOf(after) >= open.session.native.newest()
-    const record: ConsumerRecord = { after, hasCaughtUp, order, filters, since }
-    await open.state.set('consumer', name, encodeRecord(record), await readHead(open.session))
+    const value = encodeRecord({
+      after,
+      hasCaughtUp,
+      order,
+      filters,
+      since,
+    } satisfies ConsumerRecord)
+    await effect.commit([{ kind: 'consumer', name, value, restsOn: await readHead(open.session) }])
     await removeKeys(open, name, since)
   })
 }
 
-export function remove(open: WritingStore, name: string): Promise<boolean> {
+export function remove(open: WritingStore, name: string, effect: Effect): Promise<boolean> {
   return open.holders.whileStopped(name, async () => {
     if ((await readRecord(open.state, name).catch(nullIfLost)) === undefined) return false
-    await open.state.set('consumer', name, undefined, -1)
+    await effect.commit([{ kind: 'consumer', name, value: undefined, restsOn: -1 }], true)
     await removeKeys(open, name, '')
     return true
   })
@@ -228,23 +254,41 @@ async function* parkedKeys(
   }
 }
 
-/** Takes up parked keys of a consumer that does not run, from the position that `next` gives. Gives their number. */
+/** Finds the parked events of one key, or of all. */
+async function selectParked(
+  open: WritingStore,
+  { name, key: one }: ParkedKey<string | undefined>,
+): Promise<ParkedSelection> {
+  await open.holders.ask(name, 'saved')
+  const since = (await readRecord(open.state, name))?.since
+  if (since === undefined) throw await noConsumer(open, name)
+  let selection: ParkedSelection = { count: 0, parkedUpTo: Number.MIN_SAFE_INTEGER }
+  for await (const [key, { position, parkedAt = 0 }] of parkedKeys(open, name, since)) {
+    if (one !== undefined && key !== one) continue
+    const parkedUpTo = Math.max(selection.parkedUpTo, parkedAt)
+    selection = { count: selection.count + 1, parkedUpTo, ...(key === one && { position }) }
+  }
+  return selection
+}
+
+/** Takes up parked keys of a consumer that does not run, and skips so many events of each. Gives their number. */
 async function changeParked(
   open: WritingStore,
-  name: string,
-  one: string | undefined,
-  next: (record: KeyRecord) => number,
+  { name, key: one }: ParkedKey<string | undefined>,
+  only: ParkedSelection | undefined,
+  effect: Effect,
+  skipped: 0 | 1,
 ): Promise<number> {
   return open.holders.whileStopped(name, async () => {
     const since = (await readRecord(open.state, name))?.since
     if (since === undefined) throw await noConsumer(open, name)
-    const changes: Promise<void>[] = []
+    const changes: NewValue[] = []
     for await (const [key, record] of parkedKeys(open, name, since)) {
-      if (one !== undefined && key !== one) continue
-      const again = triedAnew(record, next(record))
-      changes.push(open.state.set('waiting', keyRecordName(name, key), encodeKey(again, since), -1))
+      if ((one !== undefined && key !== one) || !isSelected(record, only)) continue
+      const value = encodeKey(triedAnew(record, record.position + skipped), since)
+      changes.push({ kind: 'waiting', name: keyRecordName(name, key), value, restsOn: -1 })
     }
-    await Promise.all(changes)
+    if (changes.length > 0) await effect.commit(changes, changes.length)
     return changes.length
   })
 }

@@ -103,6 +103,7 @@ export interface NativeStore {
     members: string[] | null,
     append: Uint8Array | null,
     id: Uint8Array,
+    guards: readonly NativeGuard[],
   ): Promise<string>
   /** Gives the result of the deletion with an id, or of taking it back, as JSON; null if that is not stored. */
   decision(id: Uint8Array, isUndone: boolean): Promise<string | null>
@@ -145,7 +146,7 @@ export interface NativeStore {
    */
   mayHaveExpired(query: Uint8Array): Promise<boolean>
   /** Takes the deletion or redaction with an id of 16 bytes back. Gives the result as JSON. */
-  unforget(id: Uint8Array): Promise<string>
+  unforget(id: Uint8Array, guards: readonly NativeGuard[]): Promise<string>
   statsNow(): string | null
   stats(): Promise<string>
   sync(): Promise<void>

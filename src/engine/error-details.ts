@@ -79,6 +79,10 @@ export interface ErrorDetails {
   ERR_FORBIDDEN: { needed: 'read' | 'append' | 'admin' }
   /** The server does not answer. */
   ERR_UNREACHABLE: { url: string }
+  /** The `signal` of an append was aborted, with the reason in `cause`. `written` says whether the append may be stored. */
+  ERR_ABORTED: Record<never, never>
+  /** A call was retried for more than an hour, and is too old to be deduplicated. The writer knows no calls up to `horizon`. */
+  ERR_CALL_EXPIRED: { horizon: number | undefined }
   /** A node cannot write, because of its journal. `item` is the first one that is missing or wrong, if there is one. */
   ERR_JOURNAL: { reason: JournalReason; item: number | undefined }
   /** The store is closed. */

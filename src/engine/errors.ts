@@ -270,7 +270,27 @@ export function stillClosing(path: string): TetralogError {
   return new CodedError(error, { path, pid: process.pid }) as unknown as TetralogError
 }
 
-/** Gives an error of a read after its call has appended. It says that the events are stored. */
+/** Makes the error of an append whose signal was aborted. */
+export function appendAborted(reason: unknown, written: false | 'unknown'): TetralogError {
+  const message =
+    written === false
+      ? 'The append was aborted before it was sent, and is not stored.'
+      : 'The append was aborted after it was sent, and may be stored: repeat it with the same ids.'
+  const fields = { code: 'ERR_ABORTED', message, written, retryable: true }
+  return new CodedError(fields, {}, { cause: reason }) as unknown as TetralogError
+}
+
+/** Makes the error for a call that is too old to be deduplicated. A new call needs a time after the `horizon`. */
+export function callExpired(horizon: number | undefined): TetralogError {
+  const message =
+    'The call was retried for so long that the writer cannot tell whether it has taken effect, so it was not run again: read whether it has.'
+  return coded('ERR_CALL_EXPIRED', message, { horizon })
+}
+
+export const mayBeWritten = (error: unknown): boolean =>
+  error instanceof CodedError && error.written !== false
+
+/** Gives an error of a step after its call has taken effect. It says so. */
 export function afterAppend(error: unknown): unknown {
   return error instanceof CodedError ? Object.assign(error, { written: true }) : error
 }

@@ -4,8 +4,10 @@ import type { CopiedState, StateKey } from '../state/saved-states.js'
 import type { Call, CallDeclaration } from '../writer/writer.js'
 import type { ModelAnswer, ModelQuestion } from './running-model.js'
 
-/** Locks what `execute()` decides on. The lock is held from the callback until its reply. */
-export const TURN: CallDeclaration<string, void, Call<'go', void>> = {
+export type TurnCall = Call<'go', 'conflict' | undefined>
+
+/** Locks what `execute()` decides on, from a callback until its reply. After the reply `conflict` a node calls back once more. */
+export const TURN: CallDeclaration<string, void, TurnCall> = {
   name: 'turn',
   action: 'execute()',
   right: 'append',

@@ -22,7 +22,7 @@ import { checkFold, checkFunction } from './fold.js'
 import { EntityInput, type FoldInput, inputOf, type Placed } from './input.js'
 import { goOn, loadState } from './load.js'
 import { decideAs, presentDecision, refuseNested } from './nesting.js'
-import { turnAmongAll } from './turns.js'
+import { SharedTurn } from './turns.js'
 
 const ATTEMPTS = 10
 
@@ -72,12 +72,15 @@ async function execute<S, E extends EventType>(
   checkFunction(decide, 'decide')
   const entity = input instanceof EntityInput ? input.entity : undefined
   const given = executeOptions(options, entity, purposeOf)
+  // It decides on what the calls before it have left.
+  const earlier = open.order.settled()
   const endTurn = await open.turns.begin(input.key, given.signal)
-  let endLinkedTurn: (() => void) | undefined
+  let turn: SharedTurn | undefined
   try {
     refuseNested(within, open.turns, input.key)
-    if (open.writer.isLinked)
-      endLinkedTurn = await turnAmongAll(open.writer, input.key, given.signal)
+    if (earlier !== undefined) await unlessAborted(earlier, given.signal)
+    if (open.writer.isLinked || open.info.isNode)
+      turn = await SharedTurn.begin(open.writer, input.key, given.signal)
     let isAgain = false
     const decideInContext = inPresentContext(decide)
     const decideOnce: Decide<S> = (state, place) => {
@@ -91,12 +94,13 @@ async function execute<S, E extends EventType>(
       input,
       decideOnce,
       given,
+      open.info.isNode ? turn : undefined,
     )
     return entity !== undefined
       ? { state, version: place, receipt }
       : { state, head: place, receipt }
   } finally {
-    endLinkedTurn?.()
+    turn?.end()
     endTurn()
   }
 }
@@ -107,6 +111,7 @@ async function decideUntilStored<S, E extends EventType>(
   input: FoldInput<E>,
   decide: Decide<S>,
   { purpose, attempts, signal, partial, append }: CheckedOptions,
+  amongNodes: SharedTurn | undefined,
 ): Promise<Placed<S> & { readonly receipt: Receipt | undefined }> {
   const bounds = signal === undefined ? {} : { signal }
   const entity = input instanceof EntityInput ? input.entity : undefined
@@ -146,12 +151,11 @@ async function decideUntilStored<S, E extends EventType>(
       const receipt = await (purpose === undefined
         ? open.queue.append(events, conditions)
         : appendOnce(open, purpose, events, conditions))
-      // Another caller was faster with the same command.
-      if (receipt.duplicate)
-        return { ...(await loadState(open, fold, input, {}, partial)), receipt }
-      // Not stopped by the signal, because the events are stored.
-      const bounds = { asOf: receipt.lastPosition }
-      const next = await goOn(fold, input, loaded, bounds).catch((error: unknown) => {
+      // A duplicate says that another caller was faster with the same command. The signal stops neither read, because the events are stored.
+      const loading = receipt.duplicate
+        ? loadState(open, fold, input, {}, partial)
+        : goOn(fold, input, loaded, { asOf: receipt.lastPosition })
+      const next = await loading.catch((error: unknown) => {
         throw afterAppend(error)
       })
       return { ...next, receipt }
@@ -161,6 +165,7 @@ async function decideUntilStored<S, E extends EventType>(
     } finally {
       end()
     }
+    await amongNodes?.queueUp()
   }
 }
 

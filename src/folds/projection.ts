@@ -103,7 +103,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
   }
 
   get live(): boolean {
-    return this.#isLive
+    return this.#isLive && this.#follower?.isConnected === true
   }
 
   async upTo(position?: number): Promise<S> {

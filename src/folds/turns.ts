@@ -2,20 +2,34 @@
 
 import { aborted, unlessAborted } from '../loop/abort.js'
 import { systemTime } from '../loop/time.js'
-import type { Call, Writer } from '../writer/writer.js'
-import { TURN } from './calls.js'
+import type { Writer } from '../writer/writer.js'
+import { TURN, type TurnCall } from './calls.js'
 
 /** The longest time for which others wait for a caller. It goes on beside the next one then. */
 const TURN_MS = 1000
+
+/** The turns of the nodes of a cluster. */
+export interface NodeTurns {
+  isContended(key: string): boolean
+  /** Waits for the turn of this node, and returns the function that ends it. */
+  take(key: string, signal: AbortSignal | undefined): Promise<() => void>
+}
 
 export class Turns {
   /** The end of the last turn, by what is decided on. */
   readonly #ends = new Map<string, Promise<void>>()
 
-  /** Tells a caller in another process when it is its turn, which lasts until it answers. */
-  async hold(key: string, call: Call<'go', void>): Promise<void> {
-    const end = await this.begin(key, call.signal)
-    await Promise.race([aborted(call.signal), call.ask?.('go')]).finally(end)
+  /** Tells a caller of the writer when it is its turn, which lasts until it replies. On a node, `nodes` makes that fair. */
+  async hold(key: string, call: TurnCall, nodes?: NodeTurns): Promise<void> {
+    const { signal } = call
+    const go = () => Promise.race([aborted(signal), call.ask?.('go')])
+    const end = await this.begin(key, signal)
+    try {
+      if (!nodes?.isContended(key) && (await go()) !== 'conflict') return
+      if (nodes !== undefined) await nodes.take(key, signal).then((give) => go().finally(give))
+    } finally {
+      end()
+    }
   }
 
   /** Waits for a turn, and gives the function that ends it. Rejects on an abort. */
@@ -46,20 +60,59 @@ export class Turns {
   }
 }
 
-/** Waits for a turn among the processes of a store, and gives the function that ends it. */
-export function turnAmongAll(
-  writer: Writer,
-  key: string,
-  signal: AbortSignal | undefined,
-): Promise<() => void> {
-  return new Promise((resolve, reject) => {
-    let hasBegun = false
+/** A turn among all processes and nodes of a store. */
+export class SharedTurn {
+  /** Settles with the writer's call. */
+  readonly #ended: Promise<void>
+  #onGo: (() => void) | undefined
+  #reply: ((reply: 'conflict' | undefined) => void) | undefined
+  #hasTicket = false
+
+  /** Waits for the turn. */
+  static async begin(
+    writer: Writer,
+    key: string,
+    signal: AbortSignal | undefined,
+  ): Promise<SharedTurn> {
+    const turn = new SharedTurn(writer, key, signal)
+    await turn.#next()
+    return turn
+  }
+
+  private constructor(writer: Writer, key: string, signal: AbortSignal | undefined) {
     // A call that is repeated after its turn has begun is answered at once.
-    const ask = (): Promise<void> | undefined => {
-      if (hasBegun) return undefined
-      hasBegun = true
-      return new Promise((end) => resolve(end))
+    const ask = (): Promise<'conflict' | undefined> | undefined => {
+      const onGo = this.#onGo
+      this.#onGo = undefined
+      if (onGo === undefined) return undefined
+      return new Promise((reply) => {
+        this.#reply = reply
+        onGo()
+      })
     }
-    writer.call(TURN, key, { signal, ask }).then(() => reject(signal?.reason), reject)
-  })
+    // The writer may call back before `#next()` listens.
+    this.#ended = Promise.resolve()
+      .then(() => writer.call(TURN, key, { signal, ask }))
+      .then(() => signal?.throwIfAborted())
+  }
+
+  #next(): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.#onGo = resolve
+      this.#ended.then(resolve, reject)
+    })
+  }
+
+  /** After a conflict on a node, waits until the other nodes let this caller go first. */
+  async queueUp(): Promise<void> {
+    if (this.#hasTicket) return
+    this.#hasTicket = true
+    const next = this.#next()
+    this.#reply?.('conflict')
+    await next
+  }
+
+  end(): void {
+    this.#reply?.(undefined)
+  }
 }

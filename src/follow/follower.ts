@@ -127,6 +127,11 @@ export class Follower<E extends EventType> implements Waiting {
   }
 
   /** Whether next() has an end or an error to tell, although nobody has called it. */
+  /** Whether the store receives what others write. */
+  get isConnected(): boolean {
+    return this.#session.health.problem === undefined
+  }
+
   get isStopped(): boolean {
     return this.#isClosed || this.#session.closed || this.#signal?.aborted === true
   }

@@ -208,7 +208,12 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
   }
 
   get live(): boolean {
-    return this.#batch.live && this.#isHandedOut() && !this.#follower.isStopped
+    return (
+      this.#batch.live &&
+      this.#isHandedOut() &&
+      !this.#follower.isStopped &&
+      this.#follower.isConnected
+    )
   }
 
   on(event: Happening, listener: Listener): this {

@@ -19,6 +19,7 @@ export const DELETE: CallDeclaration<Removal, Deleted> = {
   ...ADMIN_WRITE,
   name: 'forget',
   action: 'delete() or redact()',
+  appendsOf: ({ append }) => append,
   decides: true,
   hides: true,
 }
@@ -44,7 +45,16 @@ export const COMPACT: CallDeclaration<boolean, Compacted, Call<Progress>> = {
   ...ADMIN_WRITE,
   name: 'compact',
   action: 'compact()',
+  runsBeside: true,
   decides: true,
+}
+
+/** The same call with `true`, which the client need not deduplicate. */
+export const COMPACT_DRY_RUN: typeof COMPACT = {
+  name: COMPACT.name,
+  action: COMPACT.action,
+  right: COMPACT.right,
+  lasts: 'long',
 }
 
 export const SET_RULE: CallDeclaration<CheckedRule, void> = {

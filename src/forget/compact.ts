@@ -19,7 +19,7 @@ import {
 import { channels, traced } from '../telemetry.js'
 import type { Compacted, Progress } from '../types.js'
 import type { Call } from '../writer/writer.js'
-import { COMPACT } from './calls.js'
+import { COMPACT, COMPACT_DRY_RUN } from './calls.js'
 import { isOutdated } from './outdated.js'
 import { renewStates } from './renewal.js'
 
@@ -35,7 +35,7 @@ export async function compactStore(open: OpenStore, options: unknown): Promise<C
   const onProgress = progressListener<Progress>(fields.onProgress)
   open.session.refuseIfClosed()
   signal?.throwIfAborted()
-  const { session, writer, recentStates } = open
+  const { session, writer, order, recentStates } = open
   // The engine stops if the listener throws.
   const stop = new AbortController()
   const abort = (): void => stop.abort(signal?.reason)
@@ -48,7 +48,12 @@ export async function compactStore(open: OpenStore, options: unknown): Promise<C
     }
   }
   const compact = async (): Promise<Compacted> => {
-    const compacted = await writer.call(COMPACT, dryRun, { signal: stop.signal, ask })
+    // It begins after the calls before it, and may take long, so later ones do not wait.
+    await order.run(async () => {}, { signal })
+    const compacted = await writer.call(dryRun ? COMPACT_DRY_RUN : COMPACT, dryRun, {
+      signal: stop.signal,
+      ask,
+    })
     stop.signal.throwIfAborted()
     if (compacted.filesLeft !== undefined) warnOfFilesLeft(compacted.filesLeft)
     return compacted

@@ -6,18 +6,17 @@ import { directoryOf } from '../arguments/directory.js'
 import { entityName } from '../arguments/entity-name.js'
 import { checkStrings } from '../arguments/filter.js'
 import { boolean, type Fields, integer, optionalSignal, readFields } from '../arguments/options.js'
-import { fromNative, invalidArgument } from '../engine/errors.js'
-import { syncStore } from '../lifecycle/close.js'
+import { afterAppend, fromNative, invalidArgument } from '../engine/errors.js'
 import type { OpenStore, WritingStore } from '../lifecycle/parts.js'
 import { offAbort, onAbort } from '../loop/abort.js'
 import { parseJson } from '../platform.js'
-import { readHead } from '../read/single-events.js'
 import { querySpec, streamSpec } from '../read/spec.js'
 import { channels, traced } from '../telemetry.js'
 import { exportEvents } from '../transfer/export.js'
 import type { Deleted } from '../types.js'
 import { writeUuid } from '../values/uuid.js'
-import type { Call } from '../writer/writer.js'
+import type { Slot } from '../writer/call-order.js'
+import type { Call, Effect } from '../writer/writer.js'
 import { DELETE, DELETE_DRY_RUN, type Removal, UNDELETE } from './calls.js'
 import { modelsAtRisk, withLostModels } from './lost-models.js'
 import { type DeletedWithRisk, withLostStates } from './lost-states.js'
@@ -65,7 +64,7 @@ async function forget(
   fields: Fields<(typeof KEYS)[number]>,
   members: string[] | null,
 ): Promise<Deleted> {
-  const { session, queue, writer } = open
+  const { session, queue, order, writer } = open
   const upTo = optionalInteger(fields.upTo, 'options.upTo')
   const archive =
     fields.archive === undefined ? undefined : directoryOf(fields.archive, 'options.archive')
@@ -89,18 +88,9 @@ async function forget(
     entity === undefined || expect === undefined ? {} : { expect: { [entity]: expect } },
   )
   signal?.throwIfAborted()
-  try {
-    // Appends that were called before belong to the log that is searched.
-    if (queue.size > 0) {
-      await syncStore(open)
-    }
-    // The same events are archived and hidden, whatever is appended meanwhile.
-    const asOf = upTo ?? (archive === undefined ? undefined : await readHead(session))
-    if (archive !== undefined && !dryRun) {
-      await refuseExisting(archive)
-      const ndjson = { format: 'ndjson', filters, signal, onProgress: undefined } as const
-      await exportEvents(open, archive, ndjson, asOf)
-    }
+  // The position is fixed before the call is sent, so neither a retry nor a late original hides later events.
+  const positionOf = async (slot: Slot): Promise<number> => upTo ?? slot.position()
+  const remove = (asOf: number | undefined): Promise<Deleted> => {
     const window = asOf === undefined ? {} : { asOf }
     const spec =
       entity === undefined
@@ -109,7 +99,18 @@ async function forget(
     const id = uuidBytes(crypto.randomUUID())
     const removal = { spec: new Uint8Array(spec), members, append: dryRun ? null : append, id }
     session.refuseIfClosed()
-    return await writer.call(dryRun ? DELETE_DRY_RUN : DELETE, removal, { signal })
+    return writer.call(dryRun ? DELETE_DRY_RUN : DELETE, removal, { signal })
+  }
+  try {
+    if (dryRun) return await remove(await order.run(async () => upTo, { signal }))
+    if (archive === undefined)
+      return await order.run(async (slot) => remove(await positionOf(slot)), { signal })
+    // An archive may take long, so later calls go on meanwhile. The same events are archived and hidden.
+    const asOf = await order.run(positionOf, { signal })
+    await refuseExisting(archive)
+    const ndjson = { format: 'ndjson', filters, signal, onProgress: undefined } as const
+    await exportEvents(open, archive, ndjson, asOf)
+    return await order.run(() => remove(asOf), { signal })
   } catch (error) {
     signal?.throwIfAborted()
     throw fromNative(error)
@@ -119,6 +120,7 @@ async function forget(
 export async function forgetHere(
   open: WritingStore,
   { spec, members, append, id }: Removal,
+  { guards }: Pick<Effect, 'guards'>,
   { signal, isRepeated = false }: Call,
 ): Promise<Deleted> {
   const { addon, wakeUps } = open.session
@@ -131,14 +133,14 @@ export async function forgetHere(
   try {
     const models = addon.hasExpired ? await modelsAtRisk(open) : []
     const told =
-      stored ?? (await addon.forget(read, members, append, id).finally(() => wakeUps.notify(false)))
-    const deleted = await withLostStates(open, parseJson(told) as DeletedWithRisk, dryRun)
+      stored ??
+      (await addon.forget(read, members, append, id, guards).finally(() => wakeUps.notify(false)))
     const wouldChange = (queries: Uint8Array[]) => {
       signal?.throwIfAborted()
       read = addon.read(spec)
       return addon.wouldChange(read, members, queries)
     }
-    return await withLostModels(open, deleted, models, dryRun ? wouldChange : undefined)
+    return await resultOf(open, told, models, dryRun ? wouldChange : undefined)
   } finally {
     offAbort(signal, stop)
   }
@@ -146,26 +148,42 @@ export async function forgetHere(
 
 /** Takes a deletion or redaction back. */
 export async function undeleteEvents(
-  { path, session, writer }: OpenStore,
+  { path, order, writer }: OpenStore,
   id: unknown,
 ): Promise<Deleted> {
   const bytes = uuidBytes(id)
-  return traced(channels.deletion, { path, kind: 'undelete' }, async () => {
-    session.refuseIfClosed()
-    return writer.call(UNDELETE, bytes)
-  })
+  return traced(channels.deletion, { path, kind: 'undelete' }, () =>
+    order.run(() => writer.call(UNDELETE, bytes)),
+  )
 }
 
 export async function unforgetHere(
   open: WritingStore,
   id: Uint8Array,
+  { guards }: Effect,
   { isRepeated }: Call,
 ): Promise<Deleted> {
   const { addon } = open.session
   const models = addon.hasExpired ? await modelsAtRisk(open) : []
-  const told = (isRepeated && (await addon.decision(id, true))) || (await addon.unforget(id))
-  const undone = await withLostStates(open, parseJson(told) as DeletedWithRisk, false)
-  return withLostModels(open, undone, models)
+  const told =
+    (isRepeated && (await addon.decision(id, true))) || (await addon.unforget(id, guards))
+  return resultOf(open, told, models)
+}
+
+/** Adds to the engine's result the states that are lost. `wouldChange` is given for a dry run. */
+async function resultOf(
+  open: WritingStore,
+  text: string,
+  models: Parameters<typeof withLostModels>[2],
+  wouldChange?: Parameters<typeof withLostModels>[3],
+): Promise<Deleted> {
+  const dryRun = wouldChange !== undefined
+  try {
+    const deleted = await withLostStates(open, parseJson(text) as DeletedWithRisk, dryRun)
+    return await withLostModels(open, deleted, models, wouldChange)
+  } catch (error) {
+    throw dryRun ? error : afterAppend(fromNative(error))
+  }
 }
 
 function uuidBytes(id: unknown): Uint8Array {

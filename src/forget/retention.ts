@@ -14,6 +14,7 @@ import { querySpec } from '../read/spec.js'
 import type { StateLog } from '../state/state-log.js'
 import { channels, traced } from '../telemetry.js'
 import type { Retention } from '../types.js'
+import type { Effect } from '../writer/writer.js'
 import { DELETE_RULE, SET_RULE } from './calls.js'
 import { ExpiredSpace } from './expired-space.js'
 import { type RuleRecords, ruleRecords } from './rule-records.js'
@@ -34,18 +35,19 @@ export interface Readers {
   hide(rule: string, expiry: NativeExpiry): Promise<number>
 }
 
-export function retentionOf({ session, state, writer, ownModels }: OpenStore): Retention {
+export function retentionOf({ session, state, writer, order, ownModels }: OpenStore): Retention {
   return {
     async set(rule) {
       const checked = retentionRule(rule)
       refuseInvalid(session, checked.match)
       // The rule must know of read models that are about to begin.
-      await Promise.allSettled([...ownModels].map(({ begun }) => begun))
-      await writer.call(SET_RULE, checked)
+      const begun = Promise.allSettled([...ownModels].map(({ begun }) => begun))
+      return order.run(() => begun.then(() => writer.call(SET_RULE, checked)))
     },
     list: () => new Listing('retention rules', () => ruleRecords(session, state).list()),
     async delete(name) {
-      return writer.call(DELETE_RULE, ruleName(name, 'name'))
+      const checked = ruleName(name, 'name')
+      return order.run(() => writer.call(DELETE_RULE, checked))
     },
   }
 }
@@ -80,17 +82,28 @@ export class RetentionRules {
     inUse.set(session, this)
   }
 
-  set(checked: CheckedRule): Promise<void> {
+  set(checked: CheckedRule, effect: Effect): Promise<void> {
     refuseInvalid(this.#session, checked.match)
     return this.whileAtRest(async () => {
-      if (!(await this.#records.set(checked))) return
-      this.begin()
-      if (this.isFit === undefined || (await this.isFit())) await this.#apply(checked)
+      if (await this.#records.set(checked, effect)) await this.#applyNew(checked)
     })
   }
 
-  delete(name: string): Promise<boolean> {
-    return this.whileAtRest(() => this.#records.delete(name))
+  /** Applies the rule of a name, if there is one. An earlier attempt to set it may have ended before that was done. */
+  apply(name: string): Promise<void> {
+    return this.whileAtRest(async () => {
+      const rule = await this.#records.get(name)
+      if (rule !== undefined) await this.#applyNew(rule)
+    })
+  }
+
+  async #applyNew(rule: CheckedRule): Promise<void> {
+    this.begin()
+    if (this.isFit === undefined || (await this.isFit())) await this.#apply(rule)
+  }
+
+  delete(name: string, effect: Effect): Promise<boolean> {
+    return this.whileAtRest(() => this.#records.delete(name, effect))
   }
 
   /** Applies all rules after a delay, if that is not to happen earlier, and then from time to time. */

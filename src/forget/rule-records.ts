@@ -1,13 +1,16 @@
 // Retention rules as the state log has them. The log itself says what a rule has hidden, and whose states need that. Events
 // that older versions have hidden name only their rule, so what rules of that name took stays noted here.
+
 import type { CheckedFilter } from '../arguments/filter.js'
 import type { CheckedRule } from '../arguments/retention.js'
 import { isStateLost } from '../engine/errors.js'
 import type { Session } from '../read/session.js'
 import { decodeRecord, encodeRecord } from '../state/records.js'
 import type { StateEntry, StateLog } from '../state/state-log.js'
+import type { Effect } from '../writer/writer.js'
 import type { Needing } from './expired.js'
 
+type Committing = Pick<Effect, 'commit'>
 type Taking = Pick<CheckedRule, 'match' | 'behindSnapshot'>
 
 interface SavedRule extends CheckedRule {
@@ -23,6 +26,8 @@ const decode = (bytes: Uint8Array): SavedRule => decodeRecord(bytes) as SavedRul
 /** What rules of a name took in older versions; undefined if nobody knows. */
 const takingOf = (rule: SavedRule): Taking | undefined =>
   rule.taking ?? (rule.isOnly ? rule : undefined)
+
+const withoutNotes = ({ isOnly: _, taking: __, ...rule }: SavedRule): CheckedRule => rule
 
 export const ruleRecords = (session: Session, state: StateLog): RuleRecords =>
   new RuleRecords(state, (name) => session.native.hasExpiredBy(name))
@@ -41,28 +46,33 @@ export class RuleRecords {
   async *list(): AsyncGenerator<readonly CheckedRule[], void> {
     for await (const page of decoded(this.#state.listAll('retention', ''))) {
       const present = page.filter(({ isDeleted }) => isDeleted === undefined)
-      yield present.map(({ isOnly: _, taking: __, ...rule }) => rule)
+      yield present.map(withoutNotes)
     }
   }
 
+  async get(name: string): Promise<CheckedRule | undefined> {
+    const rule = await this.#get(name)
+    return rule && !rule.isDeleted ? withoutNotes(rule) : undefined
+  }
+
   /** Saves a rule. Gives false if it is there as it is. */
-  async set(rule: CheckedRule): Promise<boolean> {
+  async set(rule: CheckedRule, effect: Committing): Promise<boolean> {
     const before = (await this.#get(rule.name)) ?? undefined
     const record = encodeRecord({ ...rule, ...(await this.#notes(before)) })
     const isSame = before !== undefined && Buffer.compare(encodeRecord(before), record) === 0
     // Setting a rule ends the doubt about others whose names nobody knows.
     if (isSame && !(await this.#lacksNames())) return false
-    await this.#state.set('retention', rule.name, record, -1)
+    await effect.commit([{ kind: 'retention', name: rule.name, value: record, restsOn: -1 }])
     return true
   }
 
   /** Removes a rule, and gives whether it was there, or may have been. */
-  async delete(name: string): Promise<boolean> {
+  async delete(name: string, effect: Committing): Promise<boolean> {
     const before = await this.#get(name)
     if (before === undefined || before?.isDeleted) return false
     const notes = await this.#notes(before ?? undefined)
     const rest = notes && encodeRecord({ ...before, ...notes, isDeleted: true })
-    await this.#state.set('retention', name, rest, -1)
+    await effect.commit([{ kind: 'retention', name, value: rest, restsOn: -1 }], true)
     return true
   }
 

@@ -7,9 +7,11 @@ import { SYNC } from '../writer/calls.js'
 import { noteClosing } from './closing.js'
 import type { OpenStore } from './parts.js'
 
-export async function syncStore({ session, queue, writer }: OpenStore): Promise<void> {
+export async function syncStore({ session, queue, order, writer }: OpenStore): Promise<void> {
   session.refuseIfClosed()
-  await queue.handedOver()
+  const handedOver = queue.handedOver()
+  await order.settled()
+  await handedOver
   await writer.call(SYNC, undefined)
 }
 

@@ -23,13 +23,15 @@ import { Session } from '../read/session.js'
 import { StateLog } from '../state/state-log.js'
 import { intoEngine } from '../state/values.js'
 import { channels, traced } from '../telemetry.js'
+import { CallOrder } from '../writer/call-order.js'
 import { CATCH_UP } from '../writer/calls.js'
+import { Deduplication } from '../writer/deduplication.js'
 import { ownWriter } from '../writer/handlers.js'
 import { Submissions } from '../writer/submissions.js'
 import { closeStore } from './close.js'
 import { explainClosing } from './closing.js'
 import { StoreInfo } from './info.js'
-import type { OpenStore, WritingStore } from './parts.js'
+import type { OpenStore, OwnModel, WritingStore } from './parts.js'
 import { ShutdownSteps } from './shutdown-steps.js'
 import { watched } from './watch.js'
 
@@ -101,14 +103,16 @@ export function openEngine(
 }
 
 /** Makes the parts that begin empty. */
-export function newParts() {
+export function newParts(session: Session, queue: AppendQueue) {
+  const shutdown = new ShutdownSteps()
   return {
     turns: new Turns(),
     recentStates: new RecentStates(),
-    shutdown: new ShutdownSteps(),
-    ownModels: new Set(),
-    ownConsumers: new Set(),
-  } as Pick<OpenStore, 'turns' | 'recentStates' | 'shutdown' | 'ownModels' | 'ownConsumers'>
+    shutdown,
+    order: new CallOrder(session, queue, shutdown),
+    ownModels: new Set<OwnModel>(),
+    ownConsumers: new Set<string>(),
+  }
 }
 
 export async function openOwn(
@@ -129,9 +133,19 @@ export async function openOwn(
   // A store in memory begins without rules.
   if (path !== undefined) retention.begin()
   const parts: WritingStore = {
-    ...{ session, queue, info, time, state, path, mayAppend: !readOnly, ...newParts() },
+    ...{
+      session,
+      queue,
+      info,
+      time,
+      state,
+      path,
+      mayAppend: !readOnly,
+      ...newParts(session, queue),
+    },
     ...{ addon: native, retention, models, holders: new Holders(state) },
     submissions: new Submissions(() => native.key()),
+    deduplication: new Deduplication(state),
     writer: ownWriter(() => parts),
   }
   if (info.isNode) session.catchUp = () => parts.writer.call(CATCH_UP, undefined)

@@ -1,4 +1,5 @@
 // The parts of an open store.
+
 import type { AppendQueue } from '../append/append-queue.js'
 import type { NodeSettings } from '../arguments/node-options.js'
 import type { Cluster } from '../cluster/cluster.js'
@@ -12,7 +13,9 @@ import type { Time } from '../loop/time.js'
 import type { Session } from '../read/session.js'
 import type { StateKey } from '../state/saved-states.js'
 import type { StateLog } from '../state/state-log.js'
-import type { ClusterStats } from '../types.js'
+import type { ClusterStats, Connection } from '../types.js'
+import type { CallOrder } from '../writer/call-order.js'
+import type { Deduplication } from '../writer/deduplication.js'
 import type { Submissions } from '../writer/submissions.js'
 import type { Writer } from '../writer/writer.js'
 import type { StoreInfo } from './info.js'
@@ -32,6 +35,8 @@ export interface OpenStore {
   readonly session: Session
   readonly queue: AppendQueue
   readonly writer: Writer
+  /** Keeps the order of the program's writing calls. */
+  readonly order: CallOrder
   readonly info: StoreInfo
   /** The clock and timers of everything above the log. */
   readonly time: Time
@@ -48,6 +53,8 @@ export interface OpenStore {
   readonly mayAppend: boolean
   /** The directory; undefined for a store in memory or on a server. */
   readonly path: string | undefined
+  /** Set for a store on a server. */
+  readonly connection?: () => Connection
   /** Its options, if it shares its directory with other processes. */
   readonly shared?: NativeOptions & {
     readonly directory: string
@@ -64,6 +71,7 @@ export interface WritingStore extends OpenStore {
   readonly models: ReadModels
   readonly holders: Holders
   readonly submissions: Submissions
+  readonly deduplication: Deduplication
   /** Set if the store is a node. */
   cluster?: Cluster
   /** The figures of a node that was damaged when it was opened, and so has no `cluster`. */

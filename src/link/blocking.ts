@@ -14,7 +14,7 @@ import { startThread } from './threads.js'
 export interface Blocking {
   readonly directory: string
   readonly options: NativeOptions
-  readonly patienceMs: number
+  readonly timeoutMs: number
   readonly port: MessagePort
   /** Its only number is that of the last call that was answered. */
   readonly answered: Int32Array
@@ -64,7 +64,7 @@ export class BlockingAppends {
         if ('error' in answer) throw fromData(answer.error)
         return answer.outcome
       }
-      const waitMs = 2 * this.#where.patienceMs + MARGIN_MS
+      const waitMs = 2 * this.#where.timeoutMs + MARGIN_MS
       if (answer === undefined && Atomics.wait(this.#answered, 0, seen, waitMs) === 'timed-out') {
         throw fromData({ ...this.#link.silence, written: 'unknown' })
       }

@@ -17,6 +17,8 @@ export interface Transport {
   /** Calls back when the bytes have left this process. */
   write(bytes: Buffer, done: () => void): void
   listen(onBytes: (bytes: Buffer) => void, onEnd: () => void): void
+  /** Returns the bytes that have arrived, if `listen` gets them only in larger parts. */
+  bytesRead?(): number
   /** Stops taking bytes, or goes on. */
   pause(isPaused: boolean): void
   /** Ends it after what was written. */
@@ -35,13 +37,15 @@ export interface Receiver {
 }
 
 export class Channel {
-  /** Whether bytes have come since somebody cleared this. */
-  hasHeard = false
+  /** All bytes that were sent. */
+  sentBytes = 0
   receiver: Receiver | undefined
   readonly #transport: Transport
   readonly #splitter: Splitter
   #waiting: Buffer[] = []
   #unsent = 0
+  #received = 0
+  readonly #pausedFor = { calls: false, memory: false }
   #isOpen = true
 
   constructor(transport: Transport, maxBytes: number) {
@@ -70,8 +74,17 @@ export class Channel {
     return this.#unsent
   }
 
+  get receivedBytes(): number {
+    return this.#transport.bytesRead?.() ?? this.#received
+  }
+
+  /** The bytes of a message that is not whole yet. */
+  get partialBytes(): number {
+    return this.#splitter.partialBytes
+  }
+
   #take(bytes: Buffer): void {
-    this.hasHeard = true
+    this.#received += bytes.length
     try {
       this.#splitter.add(bytes, (one) => this.#isOpen && this.receiver?.receive(decode(one)))
     } catch {
@@ -83,6 +96,7 @@ export class Channel {
   send(message: Buffer): void {
     if (!this.#isOpen) return
     this.#unsent += message.length
+    this.sentBytes += message.length
     if (this.#waiting.push(message) === 1) nextTick(this.#flush)
   }
 
@@ -115,8 +129,15 @@ export class Channel {
     })
   }
 
-  pause(isPaused: boolean): void {
-    this.#transport.pause(isPaused)
+  get isPaused(): boolean {
+    return this.#pausedFor.calls || this.#pausedFor.memory
+  }
+
+  /** Takes no bytes while there is a reason: the connection's own calls and answers, or the memory of all. */
+  pause(reason: 'calls' | 'memory', isDue: boolean): void {
+    if (this.#pausedFor[reason] === isDue) return
+    this.#pausedFor[reason] = isDue
+    this.#transport.pause(this.isPaused)
   }
 
   /** Ends it after the messages so far. */

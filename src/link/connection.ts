@@ -1,22 +1,21 @@
 // The server's side of one connection of the link: runs its calls, as far as its right allows.
 
-import { closed, fromNative, hasCode, overloaded } from '../engine/errors.js'
-import { DELETE } from '../forget/calls.js'
+import { closed, fromNative, hasCode, isWriterAway, overloaded } from '../engine/errors.js'
 import type { OpenStore } from '../lifecycle/parts.js'
+import { type MemoryBudget, Reservation } from '../loop/memory-budget.js'
 import { within } from '../loop/time.js'
 import { clearTimeout, setTimeout } from '../platform.js'
-import type { Session } from '../read/session.js'
 import { demand, type Right } from '../server/rights.js'
 import { APPEND_CALL } from '../writer/calls.js'
 import { WRITER_CALLS } from '../writer/handlers.js'
 import { type AppendSettings, restamp } from '../writer/packed.js'
-import { APPENDING_RESERVED, hasReserved } from '../writer/reserved.js'
 import type { Call, CallDeclaration } from '../writer/writer.js'
 import type { Channel, Receiver } from './channel.js'
 import { type ErrorData, fromData, toData, unknownCall } from './errors.js'
 import type { Greeting, Status, Welcome } from './greeting.js'
 import { encode, KIND, type Message, VERSION } from './messages.js'
 import { READING_CALLS, type ReadingCall, Reads } from './reading-calls.js'
+import { hashAt, reachSeen } from './seen.js'
 import { borrow } from './spare-buffers.js'
 
 /** The most bytes of a greeting, and the time for it. */
@@ -29,6 +28,8 @@ const MOST_READING = 4
 const FULL_BYTES = 2 << 20
 /** Unsent bytes, and bytes of calls under way, from which on nothing more is taken from a connection. */
 const PAUSE_BYTES = 64 << 20
+/** What a connection may hold in answers and filters without a share of the server's memory. */
+const UNCOUNTED_BYTES = 8 << 20
 /** The time that a connection has to take its last answers. */
 const LAST_MS = 2000
 
@@ -40,6 +41,8 @@ export interface Terms {
   readonly maxBytes: number
   /** Set for clients on the network: these count for their appends, whatever they say. They read here too. */
   readonly settings?: AppendSettings
+  /** The memory of all clients of a server. Large answers are reserved in it. */
+  readonly memory?: MemoryBudget
   /** Throws if a greeting is not that of a process of this directory. Gives what proves the same in return. */
   admit?(greeting: Greeting): Pick<Welcome, 'proof' | 'key'>
   /** Gives up the lock of a shared directory. */
@@ -51,6 +54,7 @@ export interface Terms {
 class ServedCall implements Call<unknown> {
   readonly isLinked = true
   readonly isRepeated: boolean
+  retry: RetryHeader | undefined
   readonly ask: (question: unknown) => Promise<unknown>
   /** Whether it may last for ever. */
   readonly mayLast: boolean
@@ -74,19 +78,12 @@ class ServedCall implements Call<unknown> {
   }
 }
 
+type CallMessage = [name: string, args: unknown, retry?: RetryHeader]
+
 interface Question {
   readonly of: number
   resolve(answer: unknown): void
   reject(error: unknown): void
-}
-
-/** Gives undefined for an event that is damaged, or whose link a compaction has not kept. */
-function hashAt({ addon }: Session, position: number): string | undefined {
-  try {
-    return position < 0 ? undefined : Buffer.from(addon.linkStart(position)).toString('hex')
-  } catch {
-    return undefined
-  }
 }
 
 export class Connection implements Receiver {
@@ -98,7 +95,7 @@ export class Connection implements Receiver {
   readonly #calls = new Map<number, ServedCall>()
   readonly #questions = new Map<number, Question>()
   #lastQuestion = 0
-  #isGreeted = false
+  isGreeted = false
   #isClosing = false
   #info = ''
   #newest: Pick<Status, 'newest' | 'hash'> = { newest: -1 }
@@ -106,13 +103,16 @@ export class Connection implements Receiver {
   readonly #waitingForRoom: (() => void)[] = []
   /** Bytes of the calls under way. A pause frees only those that pass. */
   readonly #callBytes = { passing: 0, standing: 0 }
-  #isPaused = false
+  /** Holds the large answers that have not left, and the filters of standing calls. */
+  readonly #reservation: Reservation | undefined
+  #unwatch: (() => void) | undefined
   #onDone!: () => void
 
   constructor(channel: Channel, terms: Terms) {
     this.#channel = channel
     this.#terms = terms
     this.#reads = new Reads(terms.open.session, (work) => this.#whenRoom(work))
+    this.#reservation = terms.memory && new Reservation(terms.memory)
     this.done = new Promise((resolve) => {
       this.#onDone = resolve
     })
@@ -123,16 +123,22 @@ export class Connection implements Receiver {
   static #endUnlessGreeted(own: WeakRef<Connection>): void {
     setTimeout(() => {
       const connection = own.deref()
-      if (connection !== undefined && !connection.#isGreeted) connection.#channel.destroy()
+      if (connection !== undefined && !connection.isGreeted) connection.#channel.destroy()
     }, GREETING_MS).unref()
+  }
+
+  /** The bytes of its calls that will end by themselves. */
+  get callBytes(): number {
+    return this.#callBytes.passing
   }
 
   receive({ kind, id, value, bytes }: Message): void {
     if (kind === KIND.call || kind === KIND.repeat) {
-      const [name, given] = value as [string, unknown]
-      if (!this.#isGreeted) void this.#welcome(id, name, given as Greeting)
+      const [name, given] = value as CallMessage
+      if (!this.isGreeted) void this.#welcome(id, name, given as Greeting)
       // What a closing server does not answer is sent to the next one, in order.
-      else if (!this.#isClosing) void this.#run(id, name, given, kind === KIND.repeat, bytes)
+      else if (!this.#isClosing)
+        void this.#run(id, value as CallMessage, kind === KIND.repeat, bytes)
     } else if (kind === KIND.stop) this.#stop(id, typeof value === 'string' ? value : undefined)
     else if (kind === KIND.ping) this.#send(KIND.pong, 0, null)
     else if (kind === KIND.answer || kind === KIND.refusal) {
@@ -152,35 +158,30 @@ export class Connection implements Receiver {
     try {
       const proofs = admit?.(greeting)
       if (typeof greeting.client === 'string') await replace?.(greeting.client)
-      const hasDiverged = await this.#lacks(greeting.seen)
+      const { session } = this.#terms.open
+      const hasDiverged = greeting.seen !== undefined && !(await reachSeen(session, greeting.seen))
       const version = Math.min(greeting.version, VERSION)
       const welcome = {
         version,
         right,
         status: this.#status(),
+        node: session.health.node,
         canResign: resign !== undefined,
         hasDiverged,
         ...proofs,
       }
       this.#send(KIND.result, id, welcome)
-      this.#isGreeted = true
+      this.isGreeted = true
       this.#channel.maxBytes = maxBytes
-    } catch {
-      // A listener of another store, or one that closes. The client looks for the right one.
-      this.#channel.destroy()
+      if (this.#channel.isOpen && session.health.node !== undefined)
+        this.#unwatch ??= session.health.watch(() => this.#sendStatus())
+    } catch (error) {
+      // A node that is behind says so. Else it is a listener of another store, or one that closes. The client goes on to the next.
+      if (!isWriterAway(error) || greeting.seen?.hasValues === undefined)
+        return this.#channel.destroy()
+      this.#send(KIND.error, id, toData(error))
+      this.#channel.end()
     }
-  }
-
-  async #lacks(seen: Greeting['seen']): Promise<boolean> {
-    if (seen === undefined) return false
-    const { session } = this.#terms.open
-    // The client may come from another node. If this one cannot catch up, it tries the next.
-    if (seen.newest > session.native.newest()) await session.catchUp?.()
-    // A reader of a shared directory catches up with this.
-    await session.native.head()
-    if (seen.newest > session.native.newest()) return true
-    const hash = hashAt(session, seen.newest)
-    return hash !== undefined && seen.hash !== undefined && hash !== seen.hash
   }
 
   #status(): Status {
@@ -188,6 +189,7 @@ export class Connection implements Receiver {
     const { native } = session
     native.catchUpNow()
     const { forgettings, expiries, hasExpired } = native
+    const { problem } = session.health
     const info = known.text
     const isNews = info !== this.#info
     this.#info = info
@@ -198,20 +200,26 @@ export class Connection implements Receiver {
       forgettings,
       expiries,
       hasExpired,
-      info: isNews ? info : undefined,
+      ...(isNews && { info }),
+      ...(problem !== undefined && { problem }),
     }
+  }
+
+  #sendStatus(): void {
+    // Over the network, the status goes before any message.
+    if (this.#terms.settings !== undefined) this.#send(KIND.pong, 0, null)
+    else if (!this.#terms.open.session.closed) this.#send(KIND.status, 0, this.#status())
   }
 
   first(): Buffer | undefined {
     const { open, settings } = this.#terms
-    const isNeeded = settings !== undefined && this.#isGreeted && !open.session.closed
+    const isNeeded = settings !== undefined && this.isGreeted && !open.session.closed
     return isNeeded ? encode(KIND.status, 0, this.#status()) : undefined
   }
 
   async #run(
     id: number,
-    name: string,
-    given: unknown,
+    [name, given, retry]: CallMessage,
     isRepeated: boolean,
     bytes: number,
   ): Promise<void> {
@@ -225,6 +233,7 @@ export class Connection implements Receiver {
       return this.#send(KIND.error, id, unknownCall(String(name).slice(0, 100)))
     if (this.#calls.has(id)) return this.#channel.destroy()
     const call = new ServedCall(isRepeated, 'lasts' in kind, (question) => this.#ask(id, question))
+    call.retry = retry ?? undefined
     const span = 'lasts' in kind && kind.lasts === 'standing' ? 'standing' : 'passing'
     this.#calls.set(id, call)
     this.#callBytes[span] += bytes
@@ -235,12 +244,15 @@ export class Connection implements Receiver {
         )
       }
       demand(this.#terms.right, row?.right ?? 'read', row?.action ?? 'Reading')
+      if (span === 'standing') this.#reserve(0)
       this.#pauseIfFull()
       const result =
         row === undefined
           ? reading?.run(this.#reads, given as never, call)
           : this.#write(row, given, call)
-      this.#send(KIND.result, id, await result)
+      const value = await result
+      if (value instanceof Uint8Array && reading !== undefined) this.#reserve(value.length)
+      this.#send(KIND.result, id, value)
     } catch (error) {
       this.#refuse(id, fromNative(error), call)
     } finally {
@@ -252,17 +264,31 @@ export class Connection implements Receiver {
     }
   }
 
+  /** Refuses a large answer, or a standing call with large filters, for which the server has no memory. */
+  #reserve(answerBytes: number): void {
+    if (this.#reservation?.growTo(this.#heldBytes(answerBytes)) !== false) return
+    const { limit, used } = this.#terms.memory as MemoryBudget
+    throw overloaded(
+      `The clients of the server hold its ${limit} bytes for large calls and answers: try again later.`,
+      used,
+    )
+  }
+
+  /** Ordinary batches and filters are not counted, so they are never refused. */
+  #heldBytes(answerBytes = 0): number {
+    const bytes = this.#channel.unsentBytes + this.#callBytes.standing + answerBytes
+    return this.#channel.isOpen && bytes > UNCOUNTED_BYTES ? bytes : 0
+  }
+
   #write(
     declared: CallDeclaration<never, unknown, never>,
     given: unknown,
     call: ServedCall,
   ): Promise<unknown> {
     const { open, settings } = this.#terms
-    const append =
-      declared === DELETE ? (given as { readonly append: Uint8Array }).append : undefined
-    if (append !== undefined) restamp(append, call.isRepeated, settings)
+    const appends = declared.appendsOf?.(given as never)
+    if (appends !== undefined) restamp(appends as Uint8Array, call.isRepeated, settings)
     if (declared !== APPEND_CALL) return open.writer.call(declared, given as never, call as never)
-    restamp(given as Uint8Array, call.isRepeated, settings)
     const { right } = this.#terms
     if (right !== 'admin' && hasReserved(given as Uint8Array))
       demand(right, 'admin', APPENDING_RESERVED)
@@ -343,11 +369,13 @@ export class Connection implements Receiver {
 
   #pauseIfFull(): void {
     const isFull = this.#channel.unsentBytes > PAUSE_BYTES || this.#callBytes.passing > PAUSE_BYTES
-    if (isFull !== this.#isPaused) this.#channel.pause(isFull)
-    this.#isPaused = isFull
+    this.#channel.pause('calls', isFull)
+    this.#reservation?.setTo(this.#heldBytes())
   }
 
   ended(): void {
+    this.#unwatch?.()
+    this.#reservation?.release()
     for (const id of this.#calls.keys()) this.#stop(id)
     this.#makeRoom()
     this.#endIfDone()
@@ -385,7 +413,7 @@ export class Connections {
   /** The newest one of each client. */
   readonly #ofClients = new Map<string, Connection>()
 
-  add(channel: Channel, terms: Terms): void {
+  add(channel: Channel, terms: Terms): Connection {
     let own: string | undefined
     // Bytes of a connection that its client has given up may still come. They must not be run after those of the next one.
     const replace = async (client: string): Promise<void> => {
@@ -401,6 +429,7 @@ export class Connections {
       this.#all.delete(connection)
       if (own !== undefined && this.#ofClients.get(own) === connection) this.#ofClients.delete(own)
     })
+    return connection
   }
 
   async close(): Promise<void> {

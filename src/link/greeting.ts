@@ -11,8 +11,21 @@ export interface Greeting {
   readonly directory?: string
   /** Over the network: a random word that is the same for all connections of a client. */
   readonly client?: string
-  /** From the last status that a client has had over the network. */
-  readonly seen?: Pick<Status, 'newest' | 'hash'> | undefined
+  readonly seen?: Seen | undefined
+}
+
+/** What a client has seen over its last connection. A client of version 1 names only the event. */
+export interface Seen extends Pick<Status, 'newest' | 'hash'> {
+  readonly forgettings?: number
+  readonly expiries?: number
+  readonly node?: string | undefined
+  /** Whether it has read or written values. */
+  readonly hasValues?: boolean
+}
+
+export function seenOf(status: Status, { node }: Welcome, hasValues: boolean): Seen {
+  const { newest, hash, forgettings, expiries } = status
+  return { newest, hash, forgettings, expiries, node, hasValues }
 }
 
 /** What a client has to know at once of a server's engine. It comes before all answers that are as new. */
@@ -25,6 +38,8 @@ export interface Status {
   readonly hasExpired: boolean
   /** The store's id and state as JSON, if that has changed. */
   readonly info?: string | undefined
+  /** Set while a node does not follow its journal. */
+  readonly problem?: string
 }
 
 export interface Welcome {
@@ -34,6 +49,8 @@ export interface Welcome {
   /** Between processes of a directory: the proof from `LINK`, and the key for threads of the writer's own process. */
   readonly proof?: string | undefined
   readonly key?: string | undefined
+  /** The id of the node, if the store is one. */
+  readonly node?: string | undefined
   /** Whether it gives up the lock when it is asked for it. */
   readonly canResign?: boolean
   /** Whether the log lacks the event that the client has seen last, as after a restore. */

@@ -1,8 +1,10 @@
 // The first connection to the writer of a shared directory.
+
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Watching } from '../arguments/store-options.js'
 import { offAbort, onAbort } from '../loop/abort.js'
+import { KeepAlive } from '../loop/alive.js'
 import { now, wait } from '../platform.js'
 import { fromData } from './errors.js'
 import { Link } from './link.js'
@@ -24,8 +26,8 @@ export async function joinDirectory(
   joinsAny: boolean,
 ): Promise<Link> {
   signal?.throwIfAborted()
-  const patienceMs = lockTimeoutMs || PATIENCE_MS
-  const dialer = new LocalDialer(directory, options, patienceMs, joinsAny)
+  const timeoutMs = lockTimeoutMs || PATIENCE_MS
+  const dialer = new LocalDialer(directory, options, timeoutMs, joinsAny)
   const stop = new AbortController()
   const abort = (): void => stop.abort(signal?.reason)
   dialer.onProgress = (progress) => {
@@ -36,7 +38,9 @@ export async function joinDirectory(
     }
   }
   let isOver = false
-  // This keeps the process alive too.
+  // Nothing else does while the dialer pauses, also after it was told to give up.
+  const alive = new KeepAlive()
+  alive.set(true)
   void (async () => {
     const hasWaitedEnough = patienceOf(dialer, directory, lockTimeoutMs, joinsAny)
     while (!isOver && !hasWaitedEnough()) await wait(LOOK_MS)
@@ -51,6 +55,7 @@ export async function joinDirectory(
   } finally {
     dialer.onProgress = undefined
     isOver = true
+    alive.set(false)
     offAbort(signal, abort)
   }
 }
@@ -66,7 +71,7 @@ function patienceOf(
   let waitsSince = beganAt
   let lockedAt: number | undefined
   return () => {
-    const { found, locked, hasLock, patienceMs } = dialer
+    const { found, locked, hasLock, timeoutMs } = dialer
     // The recovery of a store takes as long as it takes.
     if (hasLock || (locked === undefined && found === undefined)) return false
     // The `LINK` of an earlier writer says nothing of this one.
@@ -75,7 +80,7 @@ function patienceOf(
       lockedAt = undefined
       const isOpening = link?.isOpening && locked !== undefined && lockTimeoutMs === undefined
       if (isOpening && now() - beganAt < OPENING_MS) waitsSince = now()
-      return now() - waitsSince >= Math.max(patienceMs, PLAIN_MS)
+      return now() - waitsSince >= Math.max(timeoutMs, PLAIN_MS)
     }
     lockedAt ??= now()
     const leastMs = link === undefined && !joinsAny ? UNKNOWN_MS : PLAIN_MS

@@ -1,68 +1,32 @@
-// The client's side of the link. It keeps each call until it is answered, and sends it again over the next connection.
+// The RPC client. It keeps each call until it is answered, and sends it again over the next connection.
 import { hasError } from '../append/receipt.js'
 import { closed, hasCode, limitExceeded } from '../engine/errors.js'
 import { offAbort, onAbort } from '../loop/abort.js'
+import { silenceLimitOf, tickOf } from '../loop/liveness.js'
 import { clearInterval, pause, setInterval } from '../platform.js'
+import type { ConnectionState } from '../types.js'
 import { APPEND_CALL } from '../writer/calls.js'
 import { restamp } from '../writer/packed.js'
 import { Submissions } from '../writer/submissions.js'
-import type { Call, CallDeclaration } from '../writer/writer.js'
+import type { Dialer } from './dialer.js'
 import { diverged, type ErrorData, fromData, toData } from './errors.js'
-import type { Greeted, Status, Welcome } from './greeting.js'
-import { asRepeat, decode, encode, KIND, type Message } from './messages.js'
+import { type Greeted, type Status, seenOf, type Welcome } from './greeting.js'
+import { Heartbeat } from './heartbeat.js'
+import { encode, KIND, type Message } from './messages.js'
+import { PendingCall, type RemoteCall, type RemoteOptions } from './pending-call.js'
+import { RetryHeaders } from './retry-headers.js'
+import { afterRetry, outcomesAfterRetry } from './written.js'
 
 /** Calls that are under way at a time, without those that last. The others wait here, so that the server need not refuse them. */
 const MOST_UNDER_WAY = 1024
-/** A silent connection is asked for a sign of life after this long, if only standing calls wait. */
-const PING_MS = 20_000
-const TICK_MS = 1000
-/** The patience of a store that closes. */
+/** The timeout of calls while their store closes. */
 const CLOSING_MS = 5000
-
-/** Finds the other side. */
-export interface Dialer {
-  /** Makes a connection, and tries until it has one or the signal is aborted. Rejects if trying again is of no use. */
-  dial(signal: AbortSignal, last: Status): Promise<Greeted>
-  /** How long calls wait while nobody answers. */
-  readonly patienceMs: number
-  /** The error of calls that have waited so long. */
-  silence(): ErrorData
-  /** Whether a silent connection may be dead. Between processes of one machine the system says when it is. */
-  readonly isNetwork: boolean
-  /** Set if there are other servers to go to: the silence after which a connection is given up for them. */
-  readonly leaveAfterMs?: number | undefined
-  /** Whether another process can take the writer's place. */
-  readonly canTakeOver: boolean
-  close(): Promise<void>
-}
-
-/** What the client needs of a declaration. */
-export type RemoteCall<Args = unknown, Result = unknown> = Pick<
-  CallDeclaration<Args, Result, never>,
-  'name' | 'lasts' | 'timesOutAtFirst' | 'writes' | 'signature'
->
-
-export interface LinkCall extends Call<never> {
-  /** Whether it waits for the other side however long that is away. A standing call does. */
-  readonly isPatient?: boolean
-}
-
-interface Pending {
-  readonly id: number
-  readonly declared: RemoteCall<never>
-  message: Buffer
-  readonly call: LinkCall
-  /** Whether it was sent over the present connection, and over any. */
-  isSent: boolean
-  wasSent: boolean
-  /** Milliseconds for which it has waited while nobody answered. */
-  waited: number
-  /** Whether it waits for the other side however long that is away. */
-  isPatient: boolean
-  readonly stop: () => void
-  resolve(value: unknown): void
-  reject(error: unknown): void
-}
+/** The pause after a writer could not open the store for lack of space. */
+const REDIAL_MS = 1000
+/** A node on this machine counts as stalled after this much silence. */
+const STALLED_MS = 10_000
+/** Failures after which another node may be able to write. */
+const OF_A_NODE = ['ERR_JOURNAL', 'ERR_DISK_FULL', 'ERR_POISONED', 'ERR_READ_ONLY'] as const
 
 export class Link {
   /** What the other side has said at the last connection, and since. */
@@ -71,71 +35,97 @@ export class Link {
   info!: string
   /** Called when the log behind the link is no longer the one that this side has seen. */
   onDiverged: (() => void) | undefined
+  /** Whether this side has read or written values, of which the status has no count. */
+  hasUsedValues = false
   readonly #dialer: Dialer
   readonly #closing = new AbortController()
-  #patienceMs: number
+  readonly #headers = new RetryHeaders()
+  readonly #listeners: (() => void)[] = []
+  #timeoutMs: number
   #greeted: Greeted | undefined
+  #heartbeat: Heartbeat | undefined
   /** The way past the connection, if the writer is a thread of this process. */
   #direct: Submissions | undefined
   #dialing: Promise<void> | undefined
+  /** Why the last dialing was given up. */
+  #refusal: ErrorData | undefined
+  /** Ends the search for a node that follows its journal. */
+  #search: AbortController | undefined
   /** In the order of the calls. */
-  readonly #pending = new Map<number, Pending>()
-  readonly #unsent = new Set<Pending>()
+  readonly #pending = new Map<number, PendingCall>()
+  readonly #unsent = new Set<PendingCall>()
   #lastId = 0
   #underWay = 0
   /** Number of calls that keep the process alive. */
   #alive = 0
   #ticker: NodeJS.Timeout | undefined
-  #silentMs = 0
 
   constructor(dialer: Dialer, first: Greeted) {
     this.#dialer = dialer
-    this.#patienceMs = dialer.patienceMs
+    this.#timeoutMs = dialer.timeoutMs
     this.#use(first)
+  }
+
+  get state(): ConnectionState {
+    if (this.#closing.signal.aborted) return 'closed'
+    if (this.#greeted !== undefined) return this.problem === undefined ? 'connected' : 'degraded'
+    return this.#dialing === undefined ? 'disconnected' : 'reconnecting'
+  }
+
+  /** Why this side may not receive what others write. */
+  get problem(): string | undefined {
+    if (this.#closing.signal.aborted) return closed().message
+    if (this.#greeted === undefined) return (this.#refusal ?? this.silence).message
+    const isStalled = !this.#dialer.isNetwork && (this.#heartbeat?.silentMs ?? 0) >= STALLED_MS
+    return isStalled ? 'The process of the node is busy or stopped.' : this.status.problem
+  }
+
+  /** Calls back whenever `state` or `problem` may have changed. */
+  watch(listener: () => void): void {
+    this.#listeners.push(listener)
+  }
+
+  /** Whether calls or followers wait. */
+  get isNeeded(): boolean {
+    return this.#pending.size > 0
   }
 
   call<Args, Result>(
     declared: RemoteCall<Args, Result>,
-    given: NoInfer<Args>,
-    call: LinkCall = {},
+    args: NoInfer<Args>,
+    options: RemoteOptions = {},
   ): Promise<Result> {
-    const { name, lasts, timesOutAtFirst } = declared
     return new Promise((resolve, reject) => {
       if (this.#closing.signal.aborted) throw closed()
-      const { signal, isRepeated = false } = call
+      const { signal } = options
       signal?.throwIfAborted()
-      this.#lastId = (this.#lastId % 0xffff_ffff) + 1
-      const id = this.#lastId
-      const message = encode(isRepeated ? KIND.repeat : KIND.call, id, [name, given])
-      const stop = (): void => this.#stop(pending)
-      const pending = {
-        id,
-        declared,
-        message,
-        call,
-        isSent: false,
-        wasSent: isRepeated,
-        waited: 0,
-        isPatient: call.isPatient ?? (lasts === 'standing' && !timesOutAtFirst),
-        stop,
-        resolve,
-        reject,
-      }
-      this.#pending.set(id, pending)
+      const pending = new PendingCall(this.#nextId(), declared, args, options)
+      pending.resolve = resolve
+      pending.reject = reject
+      if (declared.writes === 'once' && !options.isLinked)
+        pending.ownHeader = this.#headers.next(declared.runsBeside === true)
+      this.#pending.set(pending.id, pending)
       this.#unsent.add(pending)
-      onAbort(signal, stop)
-      this.#ticker ??= setInterval(() => this.#tick(), this.#tickMs()).unref()
-      if (lasts !== 'standing' && this.#alive++ === 0) this.#ticker.ref()
+      if (signal !== undefined) {
+        pending.onAbort = () => this.#stop(pending)
+        onAbort(signal, pending.onAbort)
+      }
+      const ticker = this.#startTicker()
+      if (declared.lasts !== 'standing' && this.#alive++ === 0) ticker.ref()
       if (this.#greeted === undefined) this.#redial()
-      else if (lasts === undefined) this.#sendSome()
+      else if (declared.lasts === undefined) this.#sendSome()
       else this.#send(pending)
     })
   }
 
   /** Makes a call that matters only to the present connection, and whose answer nobody needs. */
   tell(name: string, given?: unknown): void {
+    this.#greeted?.channel.send(encode(KIND.call, this.#nextId(), [name, given]))
+  }
+
+  #nextId(): number {
     this.#lastId = (this.#lastId % 0xffff_ffff) + 1
-    this.#greeted?.channel.send(encode(KIND.call, this.#lastId, [name, given]))
+    return this.#lastId
   }
 
   /** The error of a call that nobody has answered. */
@@ -146,8 +136,11 @@ export class Link {
   /** Gives the appends that have no outcomes yet, for another link to send. So they count as sent. */
   lendAppends(): Uint8Array[] {
     const appends = [...this.#pending.values()].filter(({ declared }) => declared === APPEND_CALL)
-    for (const pending of appends) pending.wasSent = true
-    return appends.map(({ message }) => givenOf(message) as Uint8Array)
+    for (const pending of appends) {
+      pending.attempts++
+      pending.options.onSend?.()
+    }
+    return appends.map(({ args }) => args as Uint8Array)
   }
 
   /** The writer's engine, if it is in this process and has all appends so far. */
@@ -164,9 +157,9 @@ export class Link {
         this.#fail(pending, diverged(this.status.newest))
     }
     this.#greeted = greeted
+    this.#heartbeat = new Heartbeat(channel)
     this.welcome = welcome
     this.#takeStatus(welcome.status)
-    this.#silentMs = 0
     const { key } = welcome
     const direct = key === undefined ? undefined : new Submissions(() => key)
     this.#direct = direct?.native === null ? undefined : direct
@@ -184,6 +177,8 @@ export class Link {
       if (pending.declared.lasts !== undefined || this.#underWay < MOST_UNDER_WAY)
         this.#send(pending)
     }
+    if (this.#isWatched) this.#startTicker()
+    this.#changed()
   }
 
   #takeStatus(status: Status): void {
@@ -191,25 +186,47 @@ export class Link {
     this.info = status.info ?? this.info
   }
 
+  /** Looks for another node while this one does not follow its journal. */
+  #changed(): void {
+    const greeted = this.#greeted
+    if (greeted === undefined || this.status.problem === undefined) {
+      this.#search?.abort()
+      this.#search = undefined
+    } else if (this.#search === undefined) {
+      this.#search = new AbortController()
+      const { signal } = this.#search
+      this.#dialer.findHealthy?.(signal).then(
+        () => signal.aborted || greeted.channel.destroy(),
+        () => {},
+      )
+    }
+    for (const listener of this.#listeners) listener()
+  }
+
   #lose(greeted: Greeted): void {
     if (this.#greeted !== greeted) return
     this.#greeted = undefined
+    this.#heartbeat = undefined
     this.#direct?.close()
     this.#direct = undefined
     this.#underWay = 0
     this.#unsent.clear()
     for (const pending of this.#pending.values()) {
       pending.isSent = false
-      if (pending.call.signal?.aborted) this.#stop(pending)
+      if (pending.options.signal?.aborted) this.#stop(pending)
       else this.#unsent.add(pending)
     }
-    if (this.#dialer.canTakeOver || this.#pending.size > 0) this.#redial()
+    const { canTakeOver, isNetwork } = this.#dialer
+    if (canTakeOver || isNetwork || this.#pending.size > 0) this.#redial()
+    this.#changed()
   }
 
   #redial(): void {
     const { signal } = this.#closing
-    if (signal.aborted) return
-    this.#dialing ??= this.#dialer.dial(signal, this.status).then(
+    if (signal.aborted || this.#dialing !== undefined) return
+    this.#refusal = undefined
+    const seen = seenOf(this.status, this.welcome, this.hasUsedValues)
+    this.#dialing = this.#dialer.dial(signal, seen).then(
       (greeted) => {
         this.#dialing = undefined
         if (signal.aborted) greeted.channel.destroy()
@@ -218,13 +235,17 @@ export class Link {
       (error: unknown) => {
         // The next call tries again.
         this.#dialing = undefined
+        this.#refusal = toData(error)
         const mayPass = hasCode(error, 'ERR_DISK_FULL')
         for (const pending of this.#pending.values()) {
           if (!mayPass || !pending.isPatient) this.#fail(pending, toData(error))
         }
-        if (this.#pending.size > 0) void pause(TICK_MS).then(() => this.#greeted ?? this.#redial())
+        if (this.#pending.size > 0)
+          void pause(REDIAL_MS).then(() => this.#greeted ?? this.#redial())
+        this.#changed()
       },
     )
+    this.#changed()
   }
 
   #sendSome(): void {
@@ -234,32 +255,31 @@ export class Link {
     }
   }
 
-  #send(pending: Pending): void {
+  #send(pending: PendingCall): void {
     const greeted = this.#greeted
     if (greeted === undefined) return
+    const isAppend = pending.declared === APPEND_CALL
+    const direct = isAppend ? this.#direct : undefined
+    const bytes = direct === undefined ? pending.encode() : (pending.args as Uint8Array)
     const { maxBytes } = greeted.channel
-    if (pending.message.length > maxBytes) {
-      const argument = pending.declared === APPEND_CALL ? 'events' : 'value'
-      this.#settle(pending).reject(
-        limitExceeded(argument, 'bytes', maxBytes, pending.message.length),
-      )
+    if (bytes.length > maxBytes) {
+      const argument = isAppend ? 'events' : 'value'
+      this.#settle(pending).reject(limitExceeded(argument, 'bytes', maxBytes, bytes.length))
       return
     }
-    const { wasSent } = pending
-    if (wasSent) pending.message = asRepeat(pending.message)
     this.#unsent.delete(pending)
     pending.isSent = true
-    pending.wasSent = true
+    const isRepeated = pending.attempts++ > 0
+    pending.options.onSend?.()
     if (pending.declared.lasts === undefined) this.#underWay++
-    if (pending.declared !== APPEND_CALL || this.#direct === undefined) {
-      greeted.channel.send(pending.message)
+    if (direct === undefined) {
+      greeted.channel.send(bytes as Buffer)
       return
     }
-    const submission = givenOf(pending.message) as Uint8Array
-    if (wasSent) restamp(submission, true)
+    if (isRepeated) restamp(bytes, true)
     const answer = (kind: number, value: unknown): void =>
       this.#receive({ kind, id: pending.id, value }, greeted)
-    this.#direct.append(submission).then(
+    direct.append(bytes).then(
       (outcomes) => answer(KIND.result, outcomes),
       // A writer that closes ends the connection too.
       (error: unknown) => toData(error).code !== 'ERR_CLOSED' && answer(KIND.error, toData(error)),
@@ -268,37 +288,50 @@ export class Link {
 
   #receive({ kind, id, value }: Omit<Message, 'bytes'>, greeted: Greeted): void {
     if (this.#greeted !== greeted) return
-    if (kind === KIND.status) this.#takeStatus(value as Status)
-    else if (kind === KIND.question) void this.#answer(id, value as [number, never], greeted)
-    else this.#take(kind, id, value)
+    if (kind === KIND.status) {
+      const { problem } = this.status
+      this.#takeStatus(value as Status)
+      if (this.status.problem !== problem) this.#changed()
+    } else if (kind === KIND.question) void this.#answer(id, value as [number, never], greeted)
+    else {
+      const pending = this.#pending.get(id)
+      if (pending !== undefined && kind === KIND.result) this.#takeResult(pending, value)
+      else if (pending !== undefined && kind === KIND.error)
+        this.#takeError(pending, value as ErrorData)
+      this.#sendSome()
+    }
   }
 
-  /** Takes the outcome of a call. */
-  #take(kind: number, id: number, value: unknown): void {
-    const pending = this.#pending.get(id)
-    if (pending === undefined || (kind !== KIND.result && kind !== KIND.error)) return
-    const canResign = this.welcome.canResign === true
-    if (kind === KIND.result) {
-      this.#settle(pending).resolve(value)
-      if (
-        canResign &&
-        pending.declared === APPEND_CALL &&
-        hasError(value as Uint8Array, 'ERR_POISONED')
-      ) {
-        this.#leavePoisoned()
-      } else if (this.#dialer.leaveAfterMs !== undefined && pending.declared === APPEND_CALL) {
-        // Another node may be able to write.
-        if (OF_A_NODE.some((code) => hasError(value as Uint8Array, code)))
-          this.#greeted?.channel.destroy()
-      }
-    } else if (canResign && (value as ErrorData).isUnknownCall === true) {
-      this.tell('resign')
+  #takeResult(pending: PendingCall, result: unknown): void {
+    if (pending.ownHeader !== undefined) this.#headers.settle(pending.ownHeader, 'done')
+    if (pending.declared !== APPEND_CALL) {
+      this.#settle(pending).resolve(result as never)
       return
-    } else {
-      const { signal } = pending.call
-      this.#settle(pending).reject(signal?.aborted ? signal.reason : fromData(value as ErrorData))
     }
-    this.#sendSome()
+    const outcomes = result as Uint8Array
+    this.#settle(pending).resolve(
+      (pending.attempts > 1 ? outcomesAfterRetry(outcomes) : outcomes) as never,
+    )
+    if (this.welcome.canResign && hasError(outcomes, 'ERR_POISONED')) this.#leavePoisoned()
+    else if (this.#dialer.hasAlternatives && OF_A_NODE.some((code) => hasError(outcomes, code)))
+      this.#greeted?.channel.destroy()
+  }
+
+  #takeError(pending: PendingCall, error: ErrorData): void {
+    const { ownHeader, attempts, declared, options } = pending
+    if (this.welcome.canResign && error.isUnknownCall === true) this.tell('resign')
+    else if (ownHeader !== undefined && attempts === 1 && typeof error.horizon === 'number') {
+      // It has not run, and no other attempt exists.
+      pending.ownHeader = this.#headers.after(error.horizon, ownHeader)
+      pending.attempts = 0
+      if (declared.lasts === undefined) this.#underWay--
+      this.#send(pending)
+    } else {
+      const known = attempts > 1 && declared.writes !== undefined ? afterRetry(error) : error
+      this.#reject(pending, known, options.signal?.aborted)
+      const isOfNode = declared.writes !== undefined && OF_A_NODE.includes(error.code as never)
+      if (isOfNode && this.#dialer.hasAlternatives) this.#greeted?.channel.destroy()
+    }
   }
 
   /** A writer that is poisoned writes nothing more. The next one recovers the log, and gets all further calls. */
@@ -313,76 +346,85 @@ export class Link {
     const pending = this.#pending.get(of)
     if (pending?.declared.lasts === 'standing') pending.isPatient = true
     try {
-      channel.send(encode(KIND.answer, id, await pending?.call.ask?.(question)))
+      channel.send(encode(KIND.answer, id, await pending?.options.ask?.(question)))
     } catch (error) {
       channel.send(encode(KIND.refusal, id, toData(error)))
     }
   }
 
   /** Stops a call. One that is under way may be done all the same, so its answer is waited for. */
-  #stop(pending: Pending): void {
-    const { signal, isPatient } = pending.call
-    const { lasts } = pending.declared
+  #stop(pending: PendingCall): void {
+    const { signal, isPatient } = pending.options
     const reason: unknown = signal?.reason
     if (pending.isSent) {
       this.#greeted?.channel.send(
         encode(KIND.stop, pending.id, typeof reason === 'string' ? reason : undefined),
       )
     }
-    if (lasts === 'standing') this.#settle(pending).resolve(undefined)
-    else if (!pending.isSent || isPatient) this.#settle(pending).reject(reason)
+    if (pending.declared.lasts === 'standing') this.#settle(pending).resolve(undefined as never)
+    else if (!pending.isSent || isPatient) this.#fail(pending, toData(closed()), true)
   }
 
-  #settle(pending: Pending): Pending {
+  #settle(pending: PendingCall): PendingCall {
     if (!this.#pending.delete(pending.id)) return pending
     this.#unsent.delete(pending)
-    offAbort(pending.call.signal, pending.stop)
+    if (pending.onAbort !== undefined) offAbort(pending.options.signal, pending.onAbort)
     if (pending.isSent && pending.declared.lasts === undefined) this.#underWay--
     if (pending.declared.lasts !== 'standing' && --this.#alive === 0) this.#ticker?.unref()
     return pending
   }
 
-  #fail(pending: Pending, error: ErrorData): void {
-    const mayBeWritten = pending.wasSent && pending.declared.writes !== undefined
-    this.#settle(pending).reject(fromData({ ...error, written: mayBeWritten && 'unknown' }))
+  /** Rejects a call that has no answer. */
+  #fail(pending: PendingCall, error: ErrorData, isAborted = false): void {
+    this.#reject(pending, { ...error, written: pending.mayBeWritten && 'unknown' }, isAborted)
   }
 
-  #tickMs(): number {
-    return Math.max(Math.min(TICK_MS, this.#dialer.patienceMs / 4), 1)
+  #reject(pending: PendingCall, error: ErrorData, isAborted = false): void {
+    if (pending.ownHeader !== undefined)
+      this.#headers.settle(pending.ownHeader, error.written === 'unknown' ? 'unknown' : 'refused')
+    this.#settle(pending).reject(isAborted ? pending.options.signal?.reason : fromData(error))
   }
 
-  /** Counts ticks and not the time, because this thread may have been too busy to hear. */
+  /** Whether the connection is pinged also while no call waits, so that `state` is true. */
+  get #isWatched(): boolean {
+    return this.#greeted !== undefined && (this.#dialer.isNetwork || !!this.welcome.node)
+  }
+
+  #startTicker(): NodeJS.Timeout {
+    this.#ticker ??= setInterval(() => this.#tick(), tickOf(this.#dialer.timeoutMs)).unref()
+    return this.#ticker
+  }
+
   #tick(): void {
-    const tickMs = this.#tickMs()
-    const channel = this.#greeted?.channel
-    if (this.#pending.size === 0) {
+    if (this.#pending.size === 0 && !this.#isWatched) {
       clearInterval(this.#ticker)
       this.#ticker = undefined
-      this.#silentMs = 0
       return
     }
-    const hasHeard = channel?.hasHeard === true
-    if (channel !== undefined) channel.hasHeard = false
-    this.#silentMs = hasHeard ? 0 : this.#silentMs + tickMs
-    const { leaveAfterMs, patienceMs, isNetwork } = this.#dialer
-    if (
-      this.#alive > 0 ||
-      leaveAfterMs !== undefined ||
-      this.#silentMs >= Math.min(PING_MS, this.#patienceMs / 2)
-    )
-      channel?.send(encode(KIND.ping, 0, null))
+    const { timeoutMs, isNetwork, hasAlternatives } = this.#dialer
+    const [tickMs, channel, heartbeat] = [
+      tickOf(timeoutMs),
+      this.#greeted?.channel,
+      this.#heartbeat,
+    ]
+    const load = this.#alive > 0 ? 'calls' : this.#pending.size > 0 ? 'followers' : 'nothing'
+    const hasProgressed = heartbeat?.tick(tickMs, load) === true
     for (const pending of this.#pending.values()) {
-      pending.waited = hasHeard ? 0 : pending.waited + tickMs
-      if (pending.waited < this.#patienceMs || pending.isPatient) continue
+      pending.waitedMs = hasProgressed ? 0 : pending.waitedMs + tickMs
+      if (pending.waitedMs < this.#timeoutMs || pending.isPatient) continue
       if (pending.isSent) channel?.send(encode(KIND.stop, pending.id, undefined))
       this.#fail(pending, this.#dialer.silence())
     }
-    if (isNetwork && this.#silentMs >= (leaveAfterMs ?? patienceMs)) channel?.destroy()
+    // A server of version 1 does not acknowledge uploads, so it seems silent for as long as they take.
+    const isReplaceable = this.welcome.version > 1 || hasAlternatives
+    const limitMs = isReplaceable ? silenceLimitOf(timeoutMs) : timeoutMs
+    if (isNetwork && (heartbeat?.silentMs ?? 0) >= limitMs) channel?.destroy()
+    this.#changed()
   }
 
   /** Lets calls wait less long from now on. */
   hurry(): void {
-    this.#patienceMs = Math.min(this.#patienceMs, CLOSING_MS)
+    this.#timeoutMs = Math.min(this.#timeoutMs, CLOSING_MS)
   }
 
   /** Ends all calls with ERR_CLOSED, and the connection. */
@@ -393,10 +435,7 @@ export class Link {
     this.#direct?.close()
     this.#greeted?.channel.end()
     this.#greeted = undefined
+    this.#changed()
     await this.#dialer.close()
   }
 }
-
-const OF_A_NODE = ['ERR_JOURNAL', 'ERR_DISK_FULL', 'ERR_POISONED', 'ERR_READ_ONLY'] as const
-
-const givenOf = (message: Buffer): unknown => (decode(message).value as [string, unknown])[1]

@@ -4,9 +4,14 @@ import type { Appending } from '../append/append-queue.js'
 import { failedOutcomes, Outcomes } from '../append/receipt.js'
 import type { OnOutcomes } from '../engine/binding.js'
 import { overloaded } from '../engine/errors.js'
-import { APPEND } from '../engine/layouts.js'
 import { APPEND_CALL } from '../writer/calls.js'
-import { type AppendSettings, sequencesOf, stamped, viewOf } from '../writer/packed.js'
+import {
+  type AppendSettings,
+  joinStaged,
+  sequencesOf,
+  stamped,
+  withdrawFrom,
+} from '../writer/packed.js'
 import { toData } from './errors.js'
 import type { Link } from './link.js'
 
@@ -24,10 +29,16 @@ export interface LinkedAppendsParts {
 /** The most bytes of appends that wait for further ones of their tick. */
 const GATHERED_BYTES = 256 << 10
 
+interface Submitted {
+  /** The packed appends, until they leave this thread. */
+  unsent: Uint8Array | undefined
+  outcomes: Uint8Array | undefined
+}
+
 export class LinkedAppends implements Appending {
   readonly #parts: LinkedAppendsParts
   /** The submissions whose outcomes were not handed on, in order. */
-  readonly #sent: { outcomes: Uint8Array | undefined }[] = []
+  readonly #sent: Submitted[] = []
   #bytes = 0
   /** A position of a recent receipt. A process that only appends knows no other, and the search for a repetition ends there. */
   #stored = -1
@@ -70,8 +81,12 @@ export class LinkedAppends implements Appending {
     this.#gatheredBytes = 0
     const { link, maxInFlightBytes, onOutcomes } = this.#parts
     const sequences = sequencesOf(packed)
-    const own: { outcomes: Uint8Array | undefined } = { outcomes: undefined }
+    const own: Submitted = { unsent: packed, outcomes: undefined }
+    const onSend = (): void => {
+      own.unsent = undefined
+    }
     const settle = (outcomes: unknown): void => {
+      own.unsent = undefined
       own.outcomes = outcomes as Uint8Array
       this.#bytes -= length
       const first = new Outcomes(own.outcomes)
@@ -84,10 +99,15 @@ export class LinkedAppends implements Appending {
       'wait for the writer, which is more than maxInFlightBytes: try again when earlier appends have settled.'
     const answer = isTooMuch
       ? Promise.reject(overloaded(`${this.#bytes} bytes ${problem}`, this.#bytes))
-      : link.call(APPEND_CALL, packed)
+      : link.call(APPEND_CALL, packed, { onSend })
     this.#bytes += length
     this.#sent.push(own)
     answer.then(settle, (error: unknown) => settle(failedOutcomes(sequences, toData(error))))
+  }
+
+  withdraw(sequence: number): boolean {
+    const unsent = [...this.#gathered, ...this.#sent.flatMap(({ unsent }) => unsent ?? [])]
+    return unsent.some((packed) => withdrawFrom(packed, sequence))
   }
 
   stage(part: Uint8Array): void {
@@ -95,9 +115,8 @@ export class LinkedAppends implements Appending {
   }
 
   submitStaged(): void {
-    const append = Buffer.concat(this.#staged)
+    const append = joinStaged(this.#staged)
     this.#staged = []
-    viewOf(append).setUint32(APPEND.length, append.length, true)
     this.submit(append, false)
   }
 

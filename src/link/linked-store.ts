@@ -23,8 +23,9 @@ export function linkedWriter(link: Link): Writer {
     call(declared, args, call) {
       const own = (call ?? {}) as Call<never>
       const ask = own.ask && ((question: never) => own.ask?.(question))
-      const { signal, isRepeated } = own
-      return link.call(declared, args, { signal, isRepeated, ...(ask && { ask }) })
+      const { signal, isRepeated, isLinked, retry } = own
+      if (declared.writes === 'once') link.hasUsedValues = true
+      return link.call(declared, args, { signal, isRepeated, isLinked, retry, ...(ask && { ask }) })
     },
     beginClosing: () => link.hurry(),
     close: () => link.close(),
@@ -42,16 +43,25 @@ export function linkedParts(
   const onOutcomes = (outcomes: Uint8Array): void => queue.receive(outcomes)
   const linked = new LinkedAppends({ ...appends, newest: () => native.newest(), onOutcomes })
   queue.attach(linked, session.wakeUps)
-  const parts = newParts()
+  const parts = newParts(session, queue)
   link.onDiverged = () => {
     parts.recentStates.clear()
     linked.forgetReceipts()
   }
   const info = session.isRemote ? new StoreInfo(session) : new StoreInfo(session, ofWriter(link))
   if (info.isNode) session.catchUp = () => writer.call(CATCH_UP, undefined)
+  // Without its writer, a shared store that is no node still reads all that is stored.
+  if (session.isRemote || info.isNode) {
+    const update = (): void => {
+      session.health.node = link.welcome.node
+      session.health.problem = link.problem
+    }
+    update()
+    link.watch(update)
+  }
   return {
     ...{ session, queue, writer, path, info, time: systemTime, ...parts },
-    state: new StateLog(session, overLink(native, writer)),
+    state: new StateLog(session, overLink(writer)),
     mayAppend: link.welcome.right !== 'read',
   }
 }

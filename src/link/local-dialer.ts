@@ -8,9 +8,9 @@ import { fromSystem } from '../engine/errors.js'
 import { now, pause } from '../platform.js'
 import type { OpenProgress } from '../types.js'
 import { Channel, LOCAL_MAX_BYTES, overSocket } from './channel.js'
+import type { Dialer } from './dialer.js'
 import { type ErrorData, fromData, toData, writerSilent } from './errors.js'
 import { type Greeted, greet } from './greeting.js'
-import type { Dialer } from './link.js'
 import { addressOf, identityOf, type LinkFile, readLinkFile } from './link-file.js'
 import type { Candidacy, WriterNews } from './threads/writer.js'
 import { startThread } from './threads.js'
@@ -37,7 +37,7 @@ interface Candidate {
 
 export class LocalDialer implements Dialer {
   readonly isNetwork = false
-  readonly patienceMs: number
+  readonly timeoutMs: number
   readonly canTakeOver = true
   /** What the lock has said last, while this process has not got it. */
   locked: ErrorData | undefined
@@ -58,10 +58,10 @@ export class LocalDialer implements Dialer {
   #identity: string | undefined
 
   /** With `joinsAny` it also joins a writer that has not opened the store as shared. */
-  constructor(directory: string, options: WritingOptions, patienceMs: number, joinsAny: boolean) {
+  constructor(directory: string, options: WritingOptions, timeoutMs: number, joinsAny: boolean) {
     this.#directory = directory
     this.#options = options
-    this.patienceMs = patienceMs
+    this.timeoutMs = timeoutMs
     this.#joinsAny = joinsAny
   }
 

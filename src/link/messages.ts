@@ -3,7 +3,7 @@ import { isDate, isUint8Array } from 'node:util/types'
 import { parseJson, stringifyJson } from '../platform.js'
 
 /** The newest version of the link. Both sides name theirs, and use the smaller one. */
-export const VERSION = 1
+export const VERSION = 2
 
 export const KIND = {
   call: 1,
@@ -126,6 +126,11 @@ export class Splitter {
 
   constructor(limit: number) {
     this.limit = limit
+  }
+
+  /** The bytes of a message that is not whole yet. */
+  get partialBytes(): number {
+    return this.#bytes
   }
 
   /** Adds bytes, and calls back with each message that is whole by now. Throws if one is malformed or too long. */

@@ -11,6 +11,12 @@ export function remoteEngine(link: Link): Engine {
     (name: ReadingCall) =>
     (...given: unknown[]): Promise<never> =>
       link.call({ name }, given) as Promise<never>
+  const ofValues =
+    (name: ReadingCall) =>
+    (...given: unknown[]): Promise<never> => {
+      link.hasUsedValues = true
+      return remote(name)(...given)
+    }
   return {
     head: remote('head'),
     askNewest: remote('newest'),
@@ -25,8 +31,8 @@ export function remoteEngine(link: Link): Engine {
     hasExpiredBy: remote('hasExpiredBy'),
     linkStart: remote('linkStart'),
     stats: remote('stats'),
-    stateGet: remote('stateGet'),
-    stateList: remote('stateList'),
+    stateGet: ofValues('stateGet'),
+    stateList: ofValues('stateList'),
     info: () => link.info,
     newest: () => link.status.newest,
     catchUpNow: () => false,

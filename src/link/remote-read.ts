@@ -1,11 +1,15 @@
 // A read of a server's store. It goes on after its last batch if the server has lost it.
+
 import type { NativeRead } from '../engine/binding.js'
-import { closed } from '../engine/errors.js'
+import { closed, hasCode } from '../engine/errors.js'
+import { wait } from '../platform.js'
 import { isLast, readUpTo } from '../read/batch.js'
 import { continued, isFollowing, orderOf } from '../read/spec.js'
 import { fromData } from './errors.js'
 import type { Link } from './link.js'
 import { NOT_OPEN } from './reading-calls.js'
+
+const OVERLOADED_MS = 500
 
 let lastId = 0
 
@@ -29,7 +33,7 @@ export class RemoteRead implements NativeRead {
   }
 
   async next(): Promise<Uint8Array | null> {
-    const bytes = this.#first ?? (await this.#ask())
+    const bytes = this.#first ?? (await this.#ask().catch((error) => this.#askAgain(error)))
     this.#first = undefined
     if (bytes === null || isLast(bytes)) this.#isOpen = false
     else if (this.#rest !== undefined) {
@@ -37,6 +41,15 @@ export class RemoteRead implements NativeRead {
       this.#rest = order && continued(this.#rest, readUpTo(bytes, order))
     }
     return bytes
+  }
+
+  /** A follower waits until the server has memory for a large batch. */
+  async #askAgain(error: unknown): Promise<Uint8Array | null> {
+    const rest = this.#rest
+    if (!hasCode(error, 'ERR_OVERLOADED') || rest === undefined || !isFollowing(rest)) throw error
+    this.#isOpen = false
+    await wait(OVERLOADED_MS)
+    return this.#ask().catch((next) => this.#askAgain(next))
   }
 
   async #ask(): Promise<Uint8Array | null> {

@@ -57,7 +57,7 @@ export async function openShared(
     const blocking = new BlockingAppends(link, {
       directory,
       options,
-      patienceMs: lockTimeoutMs || PATIENCE_MS,
+      timeoutMs: lockTimeoutMs || PATIENCE_MS,
     })
     const linked = linkedWriter(link)
     const writer: Writer = {

@@ -1,4 +1,5 @@
 // The link over the network: a WebSocket, which proxies pass on.
+import type { Socket } from 'node:net'
 import type { WebSocket } from 'ws'
 import type { Transport } from './channel.js'
 import { requireInstalled } from './installed.js'
@@ -12,8 +13,10 @@ export function loadWebSocket(): typeof WebSocket {
   return requireInstalled('connect()', "needs the package 'ws', which is not in a bundle")('ws')
 }
 
-export function overWebSocket(socket: WebSocket): Transport {
+export function overWebSocket(socket: WebSocket, raw: Socket): Transport {
   return {
+    // On a slow line a frame takes long.
+    bytesRead: () => raw.bytesRead,
     write(bytes, done) {
       for (let at = 0; at < bytes.length; at += FRAME_BYTES) {
         socket.send(

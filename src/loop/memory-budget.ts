@@ -32,8 +32,14 @@ export class Reservation {
     return true
   }
 
+  /** Sets it to bytes that are held already, even beyond the limit. Their holder has to stop taking more then. */
+  setTo(bytes: number): void {
+    const counted = bytes > SMALL_CALL_BYTES ? bytes : 0
+    this.#budget.used += counted - this.#bytes
+    this.#bytes = counted
+  }
+
   release(): void {
-    this.#budget.used -= this.#bytes
-    this.#bytes = 0
+    this.setTo(0)
   }
 }

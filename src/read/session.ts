@@ -1,4 +1,5 @@
 // The part of an open store that its reads share: the native handle, memory for answers, and whether it is closed.
+
 import { lendSlab, type NativeStore } from '../engine/binding.js'
 import type { Engine } from '../engine/engine.js'
 import { closed, fromNative, hasCode } from '../engine/errors.js'
@@ -7,6 +8,7 @@ import { platform } from '../platform.js'
 import type { Checkpoint, Upcast } from '../types.js'
 import { checkpointOf } from '../values/checkpoint.js'
 import type { BatchSource } from './batch.js'
+import { Health } from './health.js'
 import { PointReads } from './point-reads.js'
 import { SharedSource, wholeSource } from './source.js'
 
@@ -30,6 +32,7 @@ export class Session {
   readonly hasWholeBatches: boolean
   /** Set on a node. Resolves when its copy has all that the journal has at the call. */
   catchUp: (() => Promise<void>) | undefined
+  readonly health = new Health()
   readonly #native: Engine
   readonly #addon: NativeStore | undefined
   readonly #wholeSource: BatchSource | undefined
@@ -197,4 +200,13 @@ export function mayComeYet({ catchUp }: Session, thrown: unknown): boolean {
   if (catchUp === undefined) return false
   const error = fromNative(thrown)
   return hasCode(error, 'ERR_POSITION_AHEAD') || hasCode(error, 'ERR_CHECKPOINT_DIVERGED')
+}
+
+/** Returns the newest position of the store, with all that any process or node has stored before the call. */
+export async function newestPosition(session: Session): Promise<number> {
+  await session.catchUp?.()
+  const { native } = session
+  if (native.askNewest !== undefined) return native.askNewest()
+  if (!native.catchUpNow()) await native.head()
+  return native.newest()
 }

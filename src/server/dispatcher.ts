@@ -61,9 +61,9 @@ export class Dispatcher implements Answerer {
     const sessions = SessionReads.of(store)
     this.#sessions = sessions
     this.#grpc = new GrpcService(store, { limits: GRPC_LIMITS, memory, gate, sessions })
-    this.#link = new LinkService(store, gate)
+    this.#link = new LinkService(store, gate, memory)
     const load = { requests: 0, streams: 0, anonymous: 0 }
-    const metrics = new Metrics(load, connections)
+    const metrics = new Metrics(load, memory, connections)
     const { signal: stopping } = this.#stop
     this.#shared = {
       store,

@@ -3,7 +3,7 @@ import type { CallDeclaration } from '../writer/writer.js'
 import type { NewValue } from './state-log.js'
 
 export interface SentValue extends NewValue {
-  /** The value of `meta` before the call; null if there was none, and undefined if nobody knows. */
+  /** Only in protocol version 1: the value of `meta` before the call, or null if there was none. */
   readonly before?: Uint8Array | null | undefined
 }
 

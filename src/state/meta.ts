@@ -1,14 +1,15 @@
 // store.meta: small values of the application, as JSON.
+
 import { readFields } from '../arguments/options.js'
 import { wellFormed } from '../arguments/text.js'
+import type { OpenStore } from '../lifecycle/parts.js'
 import { parseJson } from '../platform.js'
 import { Listing } from '../read/listing.js'
 import type { Meta } from '../types.js'
 import { JsonWriter } from '../values/json.js'
 import { Packer } from '../values/packer.js'
-import type { StateLog } from './state-log.js'
 
-export function metaOf(state: StateLog): Meta {
+export function metaOf({ state, order }: OpenStore): Meta {
   const encode = encoder()
   return {
     async get<T>(name: string): Promise<T | undefined> {
@@ -17,7 +18,8 @@ export function metaOf(state: StateLog): Meta {
     },
     async set(name, value) {
       const bytes = value === undefined ? undefined : encode(value)
-      return state.set('meta', wellFormed(name, 'name'), bytes, -1)
+      const checked = wellFormed(name, 'name')
+      return order.run(() => state.set('meta', checked, bytes, -1), { batch: 'meta' })
     },
     list(options) {
       const { prefix = '' } =

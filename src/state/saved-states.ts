@@ -59,6 +59,12 @@ export const statesOf = (entity: string): string => `${STATES_OF_ENTITIES}${enti
 export const keyOfEntity = (entity: string, fold: string): StateKey =>
   `${statesOf(entity)}${fold}\0` as StateKey
 
+/** Whether a name is that of a newest state, and not of a kept one or a part. */
+export const isKeyOfNewest = (name: string): boolean => name.endsWith('\0')
+
+export const hasHigherVersion = (state: Uint8Array, other: Uint8Array): boolean =>
+  (decodeHead(state)?.version ?? -1) > (decodeHead(other)?.version ?? -1)
+
 /** The beginning of the names of all states over filters. */
 export const STATES_OF_QUERIES = 'filters\0'
 
@@ -70,7 +76,7 @@ const partName = (key: StateKey, set: number, nth: number): string => `${key}${s
 
 /** Gives the key of the state that a part is of; undefined for the name of a state. */
 export function keyOfPart(name: string): StateKey | undefined {
-  if (!name.startsWith(STATES_OF_QUERIES) || name.endsWith('\0')) return undefined
+  if (!name.startsWith(STATES_OF_QUERIES) || isKeyOfNewest(name)) return undefined
   return name.slice(0, name.lastIndexOf('\0') + 1) as StateKey
 }
 

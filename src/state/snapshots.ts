@@ -4,24 +4,21 @@ import { describe, isRecord } from '../arguments/describe.js'
 import { entityName } from '../arguments/entity-name.js'
 import { integer, readFields, refuseUnknownKeys } from '../arguments/options.js'
 import { snapshotName } from '../arguments/text.js'
-import {
-  invalidArgument,
-  isOutdatedDecision,
-  snapshotNeeded,
-  stateLost,
-  wrapThrown,
-} from '../engine/errors.js'
+import { invalidArgument, snapshotNeeded, stateLost, wrapThrown } from '../engine/errors.js'
 import { newestNeeded } from '../forget/expired.js'
 import { isOutdated } from '../forget/outdated.js'
 import type { OpenStore, WritingStore } from '../lifecycle/parts.js'
 import { Listing } from '../read/listing.js'
 import { streamReading } from '../read/plain-readings.js'
+import type { Session } from '../read/session.js'
 import type { NewSnapshot, Snapshot, Snapshots } from '../types.js'
+import type { Effect } from '../writer/writer.js'
 import { DELETE_SNAPSHOTS, type SnapshotSelection } from './calls.js'
 import {
   decodeHead,
   decodeState,
   encodeState,
+  hasHigherVersion,
   keptName,
   keyOfEntity,
   type SavedHead,
@@ -30,12 +27,14 @@ import {
   saveEncoded,
   statesOf,
 } from './saved-states.js'
-import type { StateEntry, StateLog } from './state-log.js'
+import type { Guard, StateEntry, StateLog } from './state-log.js'
 
 const MAX = Number.MAX_SAFE_INTEGER
 
 export function snapshotsOf(open: OpenStore): Snapshots {
-  const { session, state: log, recentStates, time } = open
+  const { session, state: log, recentStates, order, time } = open
+  /** Settles when the saves so far have found their events. They are stored in the order of their calls. */
+  let found: Promise<unknown> = Promise.resolve()
 
   return {
     async save(entity, snapshot) {
@@ -47,21 +46,21 @@ export function snapshotsOf(open: OpenStore): Snapshots {
         madeBy: 'program' as const,
       }
       const bytes = encodeSnapshot(saved)
-      const read = () => streamReading(session, of, { from: saved.version, limit: 1 }).first()
-      const event = (await read()) ?? (await session.catchUp?.().then(read))
-      if (event === undefined) {
-        const problem = `is ${saved.version}, but '${of}' has no event of this version`
-        throw invalidArgument('snapshot.version', problem)
+      const save = async (): Promise<void> => {
+        const finding = positionOfVersion(session, of, saved.version)
+        found = Promise.allSettled([found, finding]).then(() => {})
+        await found
+        const position = await finding
+        recentStates.clear()
+        const key = keyOfEntity(of, saved.name)
+        const isNewer = async (present: Uint8Array) => hasHigherVersion(present, bytes)
+        await Promise.all([
+          saveEncoded(open, keptName(key, saved.version), bytes, position),
+          // Folds look only at their newest state.
+          log.set('snapshot', key, bytes, position, isNewer),
+        ])
       }
-      recentStates.clear()
-      const key = keyOfEntity(of, saved.name)
-      const isNewer = async (present: Uint8Array) =>
-        (decodeHead(present)?.version ?? -1) > saved.version
-      await Promise.all([
-        saveEncoded(open, keptName(key, saved.version), bytes, event.position),
-        // Folds look only at their newest state.
-        log.set('snapshot', key, bytes, event.position, isNewer),
-      ])
+      return order.run(save, { batch: 'snapshots' })
     },
 
     async load<S>(entity: string, options?: { atMost?: number; name?: string }) {
@@ -93,11 +92,25 @@ export function snapshotsOf(open: OpenStore): Snapshots {
       const of = entityName(entity, 'snapshots')
       const { version, name } = which(options, 'version')
       recentStates.clear()
-      return open.writer
-        .call(DELETE_SNAPSHOTS, { entity: of, version, name })
+      return order
+        .run(() => open.writer.call(DELETE_SNAPSHOTS, { entity: of, version, name }))
         .finally(() => recentStates.clear())
     },
   }
+}
+
+async function positionOfVersion(
+  session: Session,
+  entity: string,
+  version: number,
+): Promise<number> {
+  const read = () => streamReading(session, entity, { from: version, limit: 1 }).first()
+  const event = (await read()) ?? (await session.catchUp?.().then(read))
+  if (event !== undefined) return event.position
+  throw invalidArgument(
+    'snapshot.version',
+    `is ${version}, but '${entity}' has no event of this version`,
+  )
 }
 
 /** The saved states of an entity, those of a name or all: by name, the newest first. Throws at one that is lost. */
@@ -124,31 +137,28 @@ async function* entries(
 const EXPIRY = 'expiry'
 
 /** Deletes snapshots where the store is written, because retention rules rest on them. Gives their number. */
-export function deleteSnapshots(open: WritingStore, which: SnapshotSelection): Promise<number> {
-  return open.retention.whileAtRest(async () => {
-    for (;;) {
-      try {
-        return await deleteUnlessNeeded(open, which)
-      } catch (error) {
-        if (!isOutdatedDecision(error)) throw error
-      }
-    }
-  })
+export function deleteSnapshots(
+  open: WritingStore,
+  which: SnapshotSelection,
+  effect: Effect,
+): Promise<number> {
+  return open.retention.whileAtRest(() => deleteUnlessNeeded(open, which, effect))
 }
 
 /** Rejects with an outdated decision if the rule of another node has hidden events meanwhile. */
 async function deleteUnlessNeeded(
   open: WritingStore,
   { entity: of, version, name }: SnapshotSelection,
+  effect: Effect,
 ): Promise<number> {
   const { session, state: log, recentStates } = open
   const deleted = new Set<string>()
   const keys: string[] = []
   // Folds save theirs in the background.
   await log.settled()
-  const removing = log.hasRivals
-    ? log.guarded({ kind: 'node', name: EXPIRY, value: await log.get('node', EXPIRY) })
-    : log
+  const guards: Guard[] = log.hasRivals
+    ? [{ kind: 'node', name: EXPIRY, value: await log.get('node', EXPIRY) }]
+    : []
   const removeLost = (key: string): void => {
     if (version === undefined || key.endsWith(keptName('' as StateKey, version))) keys.push(key)
   }
@@ -164,7 +174,10 @@ async function deleteUnlessNeeded(
     keys.push(key)
   }
   recentStates.clear()
-  await Promise.all(keys.map((key) => removing.set('snapshot', key, undefined, -1)))
+  const removals = keys.map(
+    (name) => ({ kind: 'snapshot', name, value: undefined, restsOn: -1 }) as const,
+  )
+  if (removals.length > 0) await effect.commit(removals, deleted.size, guards)
   return deleted.size
 }
 

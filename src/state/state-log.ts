@@ -6,6 +6,7 @@ import {
   isOutdatedDecision,
   isStateLost,
   isWriterAway,
+  mayBeWritten,
   stateLost,
 } from '../engine/errors.js'
 import { rejectTraced } from '../engine/rejection.js'
@@ -38,7 +39,6 @@ export interface NewValue {
   readonly name: string
   readonly value: Uint8Array | undefined
   readonly restsOn: number
-  readonly guard?: Guard | undefined
 }
 
 /** A value that has to be as it was read, when it is the turn of a set on a node. Elsewhere nobody else sets values. */
@@ -52,14 +52,17 @@ export interface Guard {
 export type Setting = Pick<StateLog, 'set'>
 
 /** Sets values, all or none. */
-export type SetValues = (values: readonly NewValue[]) => Promise<void>
+export type SetValues = (values: readonly NewValue[], guards: readonly Guard[]) => Promise<void>
 
 /** Says, when it is the turn of a set, whether the value that is there stays. */
 export type Unless = (present: Uint8Array) => Promise<boolean>
 
-/** A set that waits for the ones before it. */
-interface Write extends NewValue {
-  readonly unless: Unless | undefined
+/** Values that are set together, and wait for the ones before them. */
+interface Write {
+  readonly values: readonly NewValue[]
+  readonly guards: readonly Guard[]
+  /** Only for a single value. */
+  readonly unless?: Unless | undefined
   resolve(value?: PromiseLike<never>): void
 }
 
@@ -112,15 +115,20 @@ export class StateLog {
     restsOn: number,
     unless?: Unless,
   ): Promise<void> {
-    return this.#queue({ kind, name, value, restsOn, unless })
+    return this.#queue({ values: [{ kind, name, value, restsOn }], guards: [], unless })
+  }
+
+  /** Sets values like `set`, all or none. A node rejects with an outdated decision if one of the guards does not hold. */
+  commit(values: readonly NewValue[], guards: readonly Guard[]): Promise<void> {
+    if (values.length === 0) return Promise.resolve()
+    return this.#queue({ values, guards: this.hasRivals ? guards : [] })
   }
 
   /** Gives a `set` that rejects with an outdated decision if another node has changed a value. */
   guarded(guard: Guard | undefined): Setting {
     if (guard === undefined || !this.hasRivals) return this
     return {
-      set: (kind, name, value, restsOn) =>
-        this.#queue({ kind, name, value, restsOn, guard, unless: undefined }),
+      set: (kind, name, value, restsOn) => this.commit([{ kind, name, value, restsOn }], [guard]),
     }
   }
 
@@ -160,7 +168,8 @@ export class StateLog {
   #queue(write: Omit<Write, 'resolve'>): Promise<void> {
     return new Promise((resolve) => {
       this.#session.refuseIfClosed()
-      for (const one of this.#replacing) if (one.name === write.name) this.#replacing.delete(one)
+      for (const one of this.#replacing)
+        if (write.values.some(({ name }) => name === one.name)) this.#replacing.delete(one)
       this.#waiting.push({ ...write, resolve })
       this.#writing ??= this.#writeAll()
     })
@@ -242,8 +251,8 @@ export class StateLog {
   /** Takes the writes that go together. */
   #take(): readonly Write[] {
     let bytes = 0
-    const end = this.#waiting.findIndex(({ value }, nth) => {
-      bytes += value?.length ?? 0
+    const end = this.#waiting.findIndex(({ values }, nth) => {
+      for (const { value } of values) bytes += value?.length ?? 0
       return nth > 0 && bytes > TOGETHER_BYTES
     })
     return this.#waiting.splice(0, end < 0 ? this.#waiting.length : end)
@@ -252,16 +261,17 @@ export class StateLog {
   /** Settles the writes whose values are not wanted, and gives the others. */
   async #withoutNeedless(writes: readonly Write[]): Promise<Write[]> {
     const due: Write[] = []
-    const newest = new Map<string, Write>()
+    const newest = new Map<string, NewValue>()
     // Gives undefined if the present value stays.
     const decide = async (write: Write): Promise<Write | undefined> => {
-      const { kind, name, unless } = write
+      const { values, unless } = write
       if (unless === undefined) return write
+      const { kind, name } = values[0] as NewValue
       const before = newest.get(`${kind} ${name}`)
       const value = before ? before.value : ((await this.#native.stateGet(kind, name)) ?? undefined)
       if (value !== undefined && (await unless(value))) return undefined
       return this.hasRivals && before === undefined
-        ? { ...write, guard: { kind, name, value } }
+        ? { ...write, guards: [{ kind, name, value }] }
         : write
     }
     for (const write of writes) {
@@ -270,7 +280,7 @@ export class StateLog {
       if (decided === undefined) write.resolve()
       else {
         due.push(decided)
-        newest.set(`${write.kind} ${write.name}`, write)
+        for (const one of write.values) newest.set(`${one.kind} ${one.name}`, one)
       }
     }
     return due
@@ -279,19 +289,14 @@ export class StateLog {
   async #write(writes: readonly Write[]): Promise<void> {
     try {
       await this.#setValues(
-        writes.map(({ kind, name, value, restsOn, guard }) => ({
-          kind,
-          name,
-          value,
-          restsOn,
-          ...(guard && { guard }),
-        })),
+        writes.flatMap(({ values }) => values),
+        writes.flatMap(({ guards }) => guards),
       )
       for (const { resolve } of writes) resolve()
     } catch (thrown) {
       const error = fromNative(thrown)
-      // Each gets its own outcome. Writing a value twice does no harm.
-      const isOwn = !isWriterAway(error) && !hasCode(error, 'ERR_JOURNAL')
+      // Each gets its own outcome, if none of them is stored.
+      const isOwn = !isWriterAway(error) && !hasCode(error, 'ERR_JOURNAL') && !mayBeWritten(error)
       const isDecidedAgain = writes[0]?.unless !== undefined && isOutdatedDecision(error)
       if (writes.length > 1 ? isOwn : isDecidedAgain) {
         // Each is decided on what those before it have left.

@@ -1,60 +1,73 @@
-// The ways of values into the state log: straight to the engine, or over the link.
+// The ways of values into the state log: straight to the engine, or over RPC.
 
 import type { NativeStore } from '../engine/binding.js'
-import type { Engine } from '../engine/engine.js'
 import { invalidArgument } from '../engine/errors.js'
 import type { WritingStore } from '../lifecycle/parts.js'
-import type { Call, Writer } from '../writer/writer.js'
+import type { Call, Effect, Writer } from '../writer/writer.js'
 import { SET_VALUES, type SentValue } from './calls.js'
-import type { NewValue, SetValues } from './state-log.js'
+import { hasHigherVersion, isKeyOfNewest } from './saved-states.js'
+import type { Guard, NewValue, SetValues, StateLog } from './state-log.js'
 
 export function intoEngine(native: NativeStore): SetValues {
-  return (values) =>
+  return (values, guards) =>
     native.stateSet(
       values.map(({ kind }) => kind),
       values.map(({ name }) => name),
       values.map(({ value }) => value),
       values.map(({ restsOn }) => restsOn),
-      values.flatMap(({ guard }) => guard ?? []),
+      guards,
     )
 }
 
-export function overLink(engine: Engine, writer: Writer): SetValues {
-  const withBefore = async (one: NewValue): Promise<SentValue> =>
-    one.kind === 'meta' ? { ...one, before: await present(engine, one.name) } : one
-  return async (values) => writer.call(SET_VALUES, await Promise.all(values.map(withBefore)))
-}
+export const overLink =
+  (writer: Writer): SetValues =>
+  (values) =>
+    writer.call(SET_VALUES, values)
 
-/**
- * Sets values for another process. A value of `meta` that is sent again counts as overwritten if its name has another value
- * than before the call: it may have been stored, read by others, and replaced.
- */
+/** Sets values for another process. */
 export async function setValues(
-  { session, state }: WritingStore,
+  { state }: WritingStore,
   values: readonly SentValue[],
-  call: Call,
+  effect: Effect,
+  { isRepeated }: Call,
 ): Promise<void> {
   // The other kinds have calls of their own, with their rights.
   if (!values.every(({ kind }) => kind === 'meta' || kind === 'snapshot')) {
     throw invalidArgument('kind', 'is of values that only the writer sets')
   }
-  const isDue = async ({ name, before }: SentValue): Promise<boolean> => {
-    if (before === undefined) return true
-    const now = await present(session.native, name)
-    return now === undefined || (now && before ? Buffer.compare(now, before) === 0 : now === before)
-  }
-  let due = values
-  if (call.isRepeated) {
-    await state.settled()
-    const found = await Promise.all(values.map(isDue))
-    due = values.filter((_, nth) => found[nth])
-  }
-  await Promise.all(
-    due.map(({ kind, name, value, restsOn }) => state.set(kind, name, value, restsOn)),
-  )
+  const due = isRepeated ? await withoutReplaced(state, values) : values
+  const { kept, guards } = await withoutOlderSnapshots(state, due)
+  await effect.commit(kept, undefined, guards)
 }
 
-/** Gives undefined for a value that cannot be read. Setting it is the way to mend that. */
-function present(engine: Engine, name: string): Promise<Uint8Array | null | undefined> {
-  return engine.stateGet('meta', name).catch(() => undefined)
+/** The newest snapshot of an entity stays, also if another client has saved it since this one has looked. */
+async function withoutOlderSnapshots(state: StateLog, values: readonly NewValue[]) {
+  const [kept, guards] = [[] as NewValue[], [] as Guard[]]
+  for (const { kind, name, value, restsOn } of values) {
+    if (kind === 'snapshot' && value !== undefined && isKeyOfNewest(name)) {
+      const present = await state.get(kind, name)
+      guards.push({ kind, name, value: present })
+      if (present !== undefined && hasHigherVersion(present, value)) continue
+    }
+    kept.push({ kind, name, value, restsOn })
+  }
+  return { kept, guards }
+}
+
+/** A client of protocol version 1 has no retry header. Its retry is left out if the name has another value than before the call. */
+async function withoutReplaced(
+  state: StateLog,
+  values: readonly SentValue[],
+): Promise<readonly SentValue[]> {
+  const isDue = async ({ name, before }: SentValue): Promise<boolean> => {
+    if (before === undefined) return true
+    await state.settled()
+    return state.get('meta', name).then(
+      (now) => (now && before ? Buffer.compare(now, before) === 0 : (now ?? null) === before),
+      // Setting a value is the way to replace one that cannot be read.
+      () => true,
+    )
+  }
+  const found = await Promise.all(values.map(isDue))
+  return values.filter((_, nth) => found[nth])
 }

@@ -28,6 +28,8 @@ export interface AppendOptions {
   readonly unless?: OneOrMore<AppendCondition> | undefined
   /** A stricter durability than the store's, for this append. A weaker one is refused. */
   readonly durability?: Durability | undefined
+  /** Rejects the append at once on an abort, with ERR_ABORTED. Its `written` is false if it was not sent, and else `'unknown'`. */
+  readonly signal?: AbortSignal | undefined
 }
 
 /** The result of an append. For an empty batch, count is 0 and the other numbers are -1. */

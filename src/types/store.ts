@@ -84,11 +84,38 @@ export interface StoreOptions extends Omit<MemoryOptions, 'time'> {
   readonly onProgress?: ((progress: OpenProgress) => void) | undefined
 }
 
+/**
+ * - `connected`: calls are answered, and followers receive new events.
+ * - `degraded`: the node answers, but does not follow its journal. Reads may be stale, and the client looks for another node.
+ * - `reconnecting`: the connection is lost, and the client tries to make another. Calls wait.
+ * - `disconnected`: the server has refused the client, as for its token. The next call tries again.
+ * - `closed`: the store is closed.
+ */
+export type ConnectionState = 'connected' | 'degraded' | 'reconnecting' | 'disconnected' | 'closed'
+
+/** The connection of a store to its server, at one moment. */
+export interface Connection {
+  readonly state: ConnectionState
+  /** The server that it is connected to, or has tried last. */
+  readonly url: string
+  /** Why the state is not `connected`. */
+  readonly problem: string | undefined
+}
+
 export interface ConnectOptions extends Pick<MemoryOptions, 'upcast' | 'schemas'> {
-  /** Gives a right on the server. On its own machine, reading and appending may need none. */
-  readonly token?: string | undefined
-  /** The certificate that the server's is signed with, in PEM. Default: those that Node.js trusts. */
+  /**
+   * Gives a right on the server. On its own machine, reading and appending may need none. A function is called for each
+   * connection, so it can return a token that has been renewed.
+   */
+  readonly token?: string | (() => string | PromiseLike<string>) | undefined
+  /** The certificate that the server's is signed with, in PEM or DER. Default: those that Node.js trusts. */
   readonly ca?: string | Uint8Array | undefined
+  /** How long a call waits while nothing comes from the server. A transfer that makes progress never times out. Default: 30000. */
+  readonly timeoutMs?: number | undefined
+  /** The time for one try to connect to one address. Default: 10000, or 4000 with several addresses, and at most `timeoutMs`. */
+  readonly connectTimeoutMs?: number | undefined
+  /** Called whenever the state of `store.connection` changes. Without it, a long outage is a warning. */
+  readonly onConnectionChange?: ((connection: Connection) => void) | undefined
   /** Stops the first connecting on an abort, and rejects it with `signal.reason`. */
   readonly signal?: AbortSignal | undefined
 }

@@ -8,6 +8,7 @@ export const APPEND_CALL: CallDeclaration<Uint8Array, Uint8Array> = {
   action: 'append()',
   right: 'append',
   writes: 'append',
+  appendsOf: (submission) => submission,
 }
 
 export const SYNC: CallDeclaration<undefined, void> = {

@@ -1,5 +1,5 @@
 // Binds each declared call to its handler. A call runs as a whole where the store is written, because the locks are there.
-import { Outcomes } from '../append/receipt.js'
+
 import { checkFilters } from '../arguments/filter.js'
 import { retentionRule } from '../arguments/retention.js'
 import { FORWARD } from '../cluster/calls.js'
@@ -21,7 +21,8 @@ import { deleteSnapshots } from '../state/snapshots.js'
 import { setValues } from '../state/values.js'
 import type { StoreStats } from '../types.js'
 import * as logCalls from './calls.js'
-import type { CallDeclaration, Writer } from './writer.js'
+import { appendHere } from './own-append.js'
+import type { Call, CallDeclaration, Effect, Writer } from './writer.js'
 
 interface Handler {
   readonly declared: CallDeclaration<never, unknown, never>
@@ -33,18 +34,33 @@ const handle = <Args, Result, C>(
   run: (open: WritingStore, args: NoInfer<Args>, call: NoInfer<C>) => Promise<NoInfer<Result>>,
 ): readonly [string, Handler] => [declared.name, { declared, run }]
 
+/** Binds a call that takes effect once. `finish` ends the work after the effect, if the first attempt may not have. */
+const handleOnce = <Args, Result, C extends Call<never>>(
+  declared: CallDeclaration<Args, Result, C>,
+  run: (open: WritingStore, args: Args, effect: Effect, call: C) => Promise<NoInfer<Result>>,
+  finish?: (open: WritingStore, args: Args) => Promise<void>,
+): readonly [string, Handler] =>
+  handle(declared, async (open, args, call) => {
+    const result = await open.deduplication.run(call.retry, (effect) =>
+      run(open, args, effect, call).catch((error: unknown) => Promise.reject(fromNative(error))),
+    )
+    if (call.isRepeated) await finish?.(open, args)
+    return result
+  })
+
 function clusterOf({ cluster }: WritingStore): Cluster {
   if (cluster === undefined) throw invalidArgument('store', 'is no node of a cluster')
   return cluster
 }
 
-async function sync({ addon, cluster, queue, submissions }: WritingStore): Promise<void> {
-  if (cluster !== undefined) {
+async function sync(open: WritingStore): Promise<void> {
+  if (open.cluster !== undefined) {
     // An append of nothing has its outcome after all before it, when the copy has what the journal has.
-    const outcomes = new Outcomes(await submissions.append(queue.pack([], {})))
-    if (outcomes.failed) throw Object.assign(outcomes.error(), { written: false })
+    await appendHere(open, []).catch((error: Error) => {
+      throw Object.assign(error, { written: false })
+    })
   }
-  await addon.sync()
+  await open.addon.sync()
 }
 
 /** All calls of a writer, by their names. */
@@ -64,23 +80,36 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   }),
   handle(FORWARD, (open, forwarded) => clusterOf(open).judge(forwarded)),
 
-  handle(SET_VALUES, setValues),
-  handle(DELETE_SNAPSHOTS, deleteSnapshots),
+  handleOnce(SET_VALUES, setValues),
+  handleOnce(DELETE_SNAPSHOTS, deleteSnapshots),
 
-  handle(deletionCalls.DELETE, forgetHere),
+  handleOnce(deletionCalls.DELETE, forgetHere),
   handle(deletionCalls.DELETE_DRY_RUN, (open, removal, call) =>
-    forgetHere(open, { ...removal, append: null }, call),
+    forgetHere(open, { ...removal, append: null }, { guards: [] }, call),
   ),
-  handle(deletionCalls.UNDELETE, unforgetHere),
-  handle(deletionCalls.COMPACT, compactHere),
-  handle(deletionCalls.SET_RULE, async ({ retention, cluster }, rule) => {
-    // Programs set their rules at each start, also while the journal is away. A rule that is there as it is needs none.
-    if (cluster?.node.failure === undefined) await cluster?.node.catchUp()
-    await retention.set(retentionRule(rule))
+  handleOnce(deletionCalls.UNDELETE, unforgetHere),
+  handleOnce(deletionCalls.COMPACT, async (open, dryRun, effect, call) => {
+    const compacted = await compactHere(open, dryRun, call)
+    // Without the record, as on a full disk, a retry compacts once more.
+    await effect.commit([], compacted).catch(() => {})
+    return compacted
   }),
-  handle(deletionCalls.DELETE_RULE, ({ retention }, name) => retention.delete(name)),
+  handleOnce(
+    deletionCalls.SET_RULE,
+    async ({ retention, cluster }, rule, effect) => {
+      // Programs set their rules at each start, also while the journal is away. A rule that is there as it is needs none.
+      if (cluster?.node.failure === undefined) await cluster?.node.catchUp()
+      await retention.set(retentionRule(rule), effect)
+    },
+    ({ retention }, { name }) => retention.apply(name),
+  ),
+  handleOnce(deletionCalls.DELETE_RULE, ({ retention }, name, effect) =>
+    retention.delete(name, effect),
+  ),
 
-  handle(foldCalls.TURN, ({ turns }, key, call) => turns.hold(key, call)),
+  handle(foldCalls.TURN, ({ turns, cluster }, key, call) =>
+    (cluster?.turns ?? turns).hold(key, call, cluster?.tickets),
+  ),
   handle(foldCalls.SAVE_STATE, saveState),
   handle(foldCalls.RUN_MODEL, runModel),
   handle(foldCalls.BEGIN_MODEL, ({ models }, { key, name, filters, position, partial }) =>
@@ -100,10 +129,10 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handle(consumerCalls.AWAIT_CONSUMER, consumers.awaitPosition),
   handle(consumerCalls.GET_CONSUMER, consumers.get),
   handle(consumerCalls.LIST_PARKED, consumers.parked),
-  handle(consumerCalls.RETRY_PARKED, consumers.retry),
-  handle(consumerCalls.SKIP_PARKED, consumers.skip),
-  handle(consumerCalls.RESET_CONSUMER, consumers.reset),
-  handle(consumerCalls.DELETE_CONSUMER, consumers.remove),
+  handleOnce(consumerCalls.RETRY_PARKED, consumers.retry),
+  handleOnce(consumerCalls.SKIP_PARKED, consumers.skip),
+  handleOnce(consumerCalls.RESET_CONSUMER, consumers.reset),
+  handleOnce(consumerCalls.DELETE_CONSUMER, consumers.remove),
 ])
 
 /** Gives the writer of a store that is written in this thread, or only read. */

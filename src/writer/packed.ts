@@ -93,3 +93,31 @@ export function sequencesOf(submission: Uint8Array): number[] {
   const starts = [0, ...endsOf(submission)].slice(0, -1)
   return starts.map((start) => view.getUint32(start + APPEND.sequence, true))
 }
+
+/** Compares sequence numbers by distance, because they start over after 2^32. */
+export const isAtOrAfter = (sequence: number, other: number): boolean =>
+  ((sequence - other) | 0) >= 0
+
+/** Joins the parts of a large append. Its header was packed before its length was known. */
+export function joinStaged(parts: readonly Uint8Array[]): Uint8Array {
+  const append = Buffer.concat(parts)
+  viewOf(append).setUint32(APPEND.length, append.length, true)
+  return append
+}
+
+/** No durability has this number, so the engine of every version refuses an append with it. */
+const WITHDRAWN = 0xff
+
+/**
+ * Keeps an append from being stored, if a submission has it, and returns whether it does. The append stays in its place, so that
+ * outcomes keep their order.
+ */
+export function withdrawFrom(submission: Uint8Array, sequence: number): boolean {
+  const view = viewOf(submission)
+  for (let at = 0; at < submission.length; at += view.getUint32(at + APPEND.length, true)) {
+    if (view.getUint32(at + APPEND.sequence, true) !== sequence) continue
+    view.setUint8(at + APPEND.durability, WITHDRAWN)
+    return true
+  }
+  return false
+}

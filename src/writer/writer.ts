@@ -1,5 +1,32 @@
 // The writer of a store, as everything above the log calls it: in this thread, or over RPC.
+
 import type { Right } from '../server/rights.js'
+import type { Guard, NewValue } from '../state/state-log.js'
+
+/** Identifies one attempt of a call that has to take effect once. */
+export interface RetryHeader {
+  /** A random id of the `Store` that makes the call. */
+  readonly client: string
+  /** Counts the calls of that client. */
+  readonly sequence: number
+  /** Above 0 if an earlier attempt, or an earlier call whose outcome is unknown, may still be in flight. */
+  readonly attempt: number
+  /** The client's clock at the call. It never goes back. */
+  readonly time: number
+}
+
+/** How the handler of a `once` call changes the store. */
+export interface Effect {
+  /** They fail once a later attempt has begun. A change that does not go through `commit()` has to be guarded by them. */
+  readonly guards: readonly Guard[]
+  /** Sets values, and records the result for retries, in one commit. The result must not have data of the application. */
+  commit(values: readonly NewValue[], result?: unknown, guards?: readonly Guard[]): Promise<void>
+  /**
+   * For an effect that takes place elsewhere: records what `decide` returns, and returns the same to every retry. The effect has
+   * to be idempotent for that plan. Returns undefined for a call that cannot be retried.
+   */
+  plan<T>(decide: () => Promise<T>): Promise<T | undefined>
+}
 
 /** One call, as its caller has made it. */
 export interface Call<Question = never, Answer = unknown> {
@@ -9,6 +36,8 @@ export interface Call<Question = never, Answer = unknown> {
   readonly isRepeated?: boolean | undefined
   /** Whether it came over the link, from one of several processes. */
   readonly isLinked?: boolean | undefined
+  /** Set if a client has sent it with one. */
+  readonly retry?: RetryHeader | undefined
   /** Tells or asks the caller something while the call goes on. */
   ask?(question: Question): Answer | Promise<Answer>
 }
@@ -32,6 +61,10 @@ export interface CallDeclaration<Args = never, Result = unknown, C = Call> {
    * - `checkpoint`: it saves what can be computed again, and the handler keeps a newer one.
    */
   readonly writes?: 'append' | 'once' | 'checkpoint'
+  /** Whether later calls of its `Store` run beside it. It has a client id of its own then. */
+  readonly runsBeside?: true
+  /** Returns the packed appends among its arguments, which a server stamps with its own settings. */
+  readonly appendsOf?: (args: Args) => Uint8Array | null
   /** Whether it decides on what it reads, so that a node has to catch up with its journal first. */
   readonly decides?: true
   /** Whether it may hide events, or show them again. */

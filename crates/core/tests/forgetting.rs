@@ -393,7 +393,7 @@ fn a_deletion_is_found_by_its_id_so_that_nobody_has_to_repeat_it() {
     let forget = |store: &Store| {
         let read = store.read(ReadSpec::new(entity("a"))).unwrap();
         let append = packed(std::slice::from_ref(&note), &AppendOptions::default());
-        store.forget_as(id, &read, &Removal::Delete, append).unwrap()
+        store.forget_as(id, &read, &Removal::Delete, append, &[]).unwrap()
     };
     let deleted = forget(&store);
     assert_eq!((deleted.id, deleted.events), (id, 2));

@@ -15,6 +15,7 @@ use tetralog_core::{
 use crate::convert::to_js;
 use crate::lent::Lent;
 use crate::read::NativeRead;
+use crate::state::{NativeGuard, guards_of};
 use crate::store::{NativeStore, to_u64};
 use crate::work::{Work, Writing, writing};
 
@@ -224,14 +225,15 @@ impl NativeStore {
         members: Option<Vec<String>>,
         append: Option<&[u8]>,
         id: &[u8],
+        guards: Vec<NativeGuard>,
     ) -> Writing<'env, String, String> {
-        let (store, read) = (self.engine(), read.engine());
+        let (store, read, guards) = (self.engine(), read.engine(), guards_of(guards));
         let (append, id) =
             (append.map(<[u8]>::to_vec), id.first_chunk().copied().unwrap_or_default());
         let removal = members.map_or(Removal::Delete, Removal::Redact);
         let forget = move || {
             let deleted = match append {
-                Some(append) => store?.forget_as(id, &*read?, &removal, append),
+                Some(append) => store?.forget_as(id, &*read?, &removal, append, &guards?),
                 None => store?.would_forget(&*read?, &removal),
             };
             deleted.map(|deleted| deleted_json(&deleted))
@@ -304,10 +306,15 @@ impl NativeStore {
 
     /// Takes the deletion or redaction with an id of 16 bytes back.
     #[napi(catch_unwind)]
-    pub fn unforget<'env>(&self, env: &'env Env, id: &[u8]) -> Writing<'env, String, String> {
-        let store = self.engine();
+    pub fn unforget<'env>(
+        &self,
+        env: &'env Env,
+        id: &[u8],
+        guards: Vec<NativeGuard>,
+    ) -> Writing<'env, String, String> {
+        let (store, guards) = (self.engine(), guards_of(guards));
         let id = id.first_chunk().copied().unwrap_or_default();
-        let unforget = move || store?.unforget(id).map(|undone| deleted_json(&undone));
+        let unforget = move || store?.unforget_if(id, &guards?).map(|undone| deleted_json(&undone));
         writing(env, self.is_node(), unforget, |text| text)
     }
 }

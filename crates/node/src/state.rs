@@ -35,6 +35,13 @@ fn kind_of(name: &str) -> tetralog_core::Result<StateKind> {
     })
 }
 
+pub(crate) fn guards_of(guards: Vec<NativeGuard>) -> tetralog_core::Result<Vec<Guard>> {
+    let guard = |NativeGuard { kind, name, value }| {
+        Ok(Guard { kind: kind_of(&kind)?, name, value: value.map(|value| value.to_vec()) })
+    };
+    guards.into_iter().map(guard).collect()
+}
+
 fn page(page: StatePage) -> NativeStatePage {
     let (names, values) =
         page.values.into_iter().map(|(name, value)| (name, value.map(Uint8Array::from))).unzip();
@@ -75,10 +82,7 @@ impl NativeStore {
         rests_on: Vec<f64>,
         guards: Vec<NativeGuard>,
     ) -> Writing<'env, (), ()> {
-        let guard = |NativeGuard { kind, name, value }| {
-            Ok(Guard { kind: kind_of(&kind)?, name, value: value.map(|value| value.to_vec()) })
-        };
-        let guards: tetralog_core::Result<Vec<_>> = guards.into_iter().map(guard).collect();
+        let guards = guards_of(guards);
         let kinds =
             kinds.iter().map(|kind| kind_of(kind)).collect::<tetralog_core::Result<Vec<_>>>();
         let kinds = kinds.map_err(|error| to_js(&error))?;

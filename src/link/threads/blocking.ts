@@ -8,7 +8,7 @@ import { joinDirectory } from '../joining.js'
 import type { Link } from '../link.js'
 import { end, toldToEnd } from './parent.js'
 
-const { directory, options, patienceMs, port, answered } = workerData as Blocking
+const { directory, options, timeoutMs, port, answered } = workerData as Blocking
 let link: Link | undefined
 
 async function append({ id, earlier, submission }: BlockingCall): Promise<BlockingAnswer> {
@@ -16,7 +16,7 @@ async function append({ id, earlier, submission }: BlockingCall): Promise<Blocki
     link ??= await joinDirectory(
       directory,
       { ...options, create: false },
-      { lockTimeoutMs: patienceMs },
+      { lockTimeoutMs: timeoutMs },
       false,
     )
     // Their outcomes reach the program over its own link.

@@ -5,31 +5,29 @@ import { AppendQueue } from '../../append/append-queue.js'
 import { borrow } from '../../cluster/lent-journal.js'
 import { attach } from '../../engine/binding.js'
 import { closed } from '../../engine/errors.js'
-import { TURN } from '../../folds/calls.js'
+import { TURN, type TurnCall } from '../../folds/calls.js'
 import { Turns } from '../../folds/turns.js'
 import type { OpenStore } from '../../lifecycle/parts.js'
 import { Session } from '../../read/session.js'
 import { listen } from '../../server/listen.js'
 import { storeOf } from '../../store.js'
-import type { Call, Writer } from '../../writer/writer.js'
+import type { Writer } from '../../writer/writer.js'
 import { Channel, LOCAL_MAX_BYTES, overPort } from '../channel.js'
+import { singleConnection } from '../dialer.js'
 import { toData } from '../errors.js'
 import { greet } from '../greeting.js'
-import { type Dialer, Link } from '../link.js'
+import { Link } from '../link.js'
 import { DEFAULT_IN_FLIGHT_BYTES, linkedParts, linkedWriter } from '../linked-store.js'
 import type { Served, ServerNews } from '../serve.js'
 import { openShared } from '../shared.js'
 import { end, parent, toldToEnd } from './parent.js'
 
 /** The program's thread answers in the end, however busy it is, and no other one can. */
-const PROGRAM: Dialer = {
-  dial: () => Promise.reject(closed()),
-  patienceMs: Number.POSITIVE_INFINITY,
-  silence: () => toData(closed()),
+const PROGRAM = singleConnection({
+  timeoutMs: Number.POSITIVE_INFINITY,
   isNetwork: false,
-  canTakeOver: false,
-  async close() {},
-}
+  silence: () => toData(closed()),
+})
 
 /** Reads and appends through the program's engine. What else changes the store is done by the program's thread. */
 async function attachTo(
@@ -54,8 +52,9 @@ async function attachTo(
   const writer: Writer = {
     ...program,
     call: (declared, args, call) =>
-      declared.name === TURN.name
-        ? (turns.hold(args as string, call as Call<'go', void>) as never)
+      // Among nodes the lock is taken through the journal, which the program's thread has.
+      declared.name === TURN.name && greeted.welcome.node === undefined
+        ? (turns.hold(args as string, call as TurnCall) as never)
         : program.call(declared, args, call),
   }
   return linkedParts(new Session(native, undefined, path), queue, writer, {

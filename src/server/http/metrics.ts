@@ -1,5 +1,7 @@
 // Figures of a server and its store, in the text format of Prometheus.
+
 import { memoryUsage } from 'node:process'
+import type { MemoryBudget } from '../../loop/memory-budget.js'
 import type { Store } from '../../store.js'
 import type { ClusterStats, ConsumerInfo } from '../../types.js'
 import { NODE_PROBLEMS } from '../readiness.js'
@@ -39,12 +41,14 @@ export class Metrics {
   /** Events that came by POST. */
   appended = 0
   readonly #load: Load
+  readonly #memory: MemoryBudget
   readonly #connections: () => number
   readonly #answers = new Map<string, number>()
   readonly #times = new Map<string, { seconds: number; readonly counts: number[] }>()
   readonly #refusals = new Map(REFUSALS.map((limit) => [limit, 0]))
 
-  constructor(load: Load, connections: () => number) {
+  constructor(load: Load, memory: MemoryBudget, connections: () => number) {
+    this.#memory = memory
     this.#load = load
     this.#connections = connections
   }
@@ -90,6 +94,11 @@ export class Metrics {
       gauge('connections', 'Open connections.', this.#connections()),
       gauge('requests_under_way', 'Requests under way, without streams.', this.#load.requests),
       gauge('streams', 'Followers, links and calls of gRPC.', this.#load.streams),
+      gauge(
+        'reserved_memory_bytes',
+        'Memory that large calls and answers hold.',
+        this.#memory.used,
+      ),
       gauge('resident_memory_bytes', 'Memory of the process.', memoryUsage.rss()),
       family('counter', 'refusals_total', 'Calls that a limit has refused or cut.', refusals),
       family('counter', 'http_appended_events_total', 'Events that came by POST.', this.appended),

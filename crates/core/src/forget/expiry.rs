@@ -149,7 +149,7 @@ impl Expiry {
         })?;
         let events = forgetting.events;
         if events > 0 {
-            store.commit(nothing(), forgetting, self.basis)?;
+            store.commit(nothing(), forgetting, self.basis, &[])?;
             self.basis.forgettings += 1;
         }
         Ok(events)

@@ -60,7 +60,7 @@ pub(crate) enum Decision {
     /// Values that are set together.
     Values { values: Vec<OwnedValue>, guards: Vec<Guard>, basis: Option<Basis> },
     /// A forgetting, with the packed append of the same commit.
-    Forget { forgetting: Forgetting, append: Vec<u8>, basis: Basis },
+    Forget { forgetting: Forgetting, append: Vec<u8>, guards: Vec<Guard>, basis: Basis },
 }
 
 impl Decision {

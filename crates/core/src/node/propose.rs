@@ -60,8 +60,9 @@ impl Node<'_> {
                 }
                 // Values of the same change may be what it rests on.
                 Task::Decision(Decision::Forget { .. }) if !values.is_empty() => break,
-                Task::Decision(Decision::Forget { forgetting, append, basis }) => {
-                    let append = self.check(Some(*basis)).map(|()| append.as_slice());
+                Task::Decision(Decision::Forget { forgetting, append, guards, basis }) => {
+                    let holds = self.check(Some(*basis)).and_then(|()| self.check_all(guards, &[]));
+                    let append = holds.map(|()| append.as_slice());
                     forgets = Some((*serial, append, forgetting));
                     break;
                 }
@@ -108,7 +109,7 @@ impl Node<'_> {
     }
 
     /// Fails unless all guards hold, after the values that the change has so far.
-    fn check_all(self, guards: &[Guard], before: &[StateValue<'_>]) -> Result<()> {
+    pub(crate) fn check_all(self, guards: &[Guard], before: &[StateValue<'_>]) -> Result<()> {
         for Guard { kind, name, value } in guards {
             let holds = match before.iter().rfind(|one| one.kind == *kind && one.name == name) {
                 Some(newer) => newer.value == value.as_deref(),

@@ -6,7 +6,8 @@ use crate::error::{Argument, Error, Result};
 use crate::limits::{FRAME_MAX_BYTES, PAYLOAD_HARD_MAX_BYTES};
 use crate::node::{Decision, Guard, OwnedValue, bytes_of};
 
-/// Bytes of values that a node sets together. They are fewer than an append may have events.
+/// Bytes of the values that a node sets together with the largest one. They are fewer than an append may have
+/// events, and fit into its frame.
 const SEVERAL_MAX_BYTES: u64 = 15 << 20;
 
 impl StateValue<'_> {
@@ -41,7 +42,8 @@ impl StateLog<'_> {
         }
         // Values that could not be applied must not become an item.
         let actual = bytes_of(values.iter().copied()) as u64;
-        let limit = if values.len() > 1 { SEVERAL_MAX_BYTES } else { FRAME_MAX_BYTES };
+        let largest = values.iter().map(|one| bytes_of([*one])).max().unwrap_or(0) as u64;
+        let limit = (largest + SEVERAL_MAX_BYTES).min(FRAME_MAX_BYTES);
         if actual > limit {
             return Err(Error::LimitExceeded {
                 argument: Argument::Value,

@@ -7,7 +7,7 @@ use crate::filter::Filter;
 use crate::forget::{self, AtRisk, Expiry, Pace, Retention, StateNeeds};
 use crate::format::forgetting::{Forgetting, Removal};
 use crate::host::random_uuid;
-use crate::node::{Basis, Node};
+use crate::node::{Basis, Guard, Node};
 use crate::query::{Read, ReadSpec, Subject};
 use crate::state::{StateKind, snapshots_of};
 
@@ -31,17 +31,19 @@ impl Store {
     /// Events that are hidden already belong to the removal too, so that they stay hidden when the
     /// earlier one is taken back.
     pub fn forget(&self, read: &Read, removal: &Removal, append: Vec<u8>) -> Result<Deleted> {
-        self.forget_as(random_uuid(&*self.core.shared.host), read, removal, append)
+        self.forget_as(random_uuid(&*self.core.shared.host), read, removal, append, &[])
     }
 
     /// Like [`Store::forget`], with an id that the caller has made, so that it can ask with
-    /// [`Store::decision`] whether the removal was stored.
+    /// [`Store::decision`] whether the removal was stored. A node fails with [`Error::Outdated`] if one of the
+    /// guards does not hold at its turn.
     pub fn forget_as(
         &self,
         id: [u8; 16],
         read: &Read,
         removal: &Removal,
         append: Vec<u8>,
+        guards: &[Guard],
     ) -> Result<Deleted> {
         let _one_at_a_time = self.core.turn_to_forget();
         let subject = Some(read.subject());
@@ -53,8 +55,8 @@ impl Store {
             if forgetting.positions.is_empty() {
                 return self.append_packed(append).map(|_| deleted);
             }
-            match self.core.commit(append.clone(), forgetting, basis) {
-                Err(Error::Outdated) => {}
+            match self.core.commit(append.clone(), forgetting, basis, guards) {
+                Err(Error::Outdated) => self.check_guards(guards)?,
                 receipt => break (receipt?, deleted),
             }
         };
@@ -113,6 +115,11 @@ impl Store {
 
     /// Takes a removal back. What another one covers stays removed.
     pub fn unforget(&self, id: [u8; 16]) -> Result<Deleted> {
+        self.unforget_if(id, &[])
+    }
+
+    /// Like [`Store::unforget`], with guards as for [`Store::forget_as`].
+    pub fn unforget_if(&self, id: [u8; 16], guards: &[Guard]) -> Result<Deleted> {
         let _one_at_a_time = self.core.turn_to_forget();
         loop {
             let basis = self.core.basis();
@@ -120,11 +127,16 @@ impl Store {
             let forgetting =
                 self.core.with_view(|view| forget::undo(view, id, finals, &|| Ok(())))?;
             let undone = self.deleted(&forgetting, false, None, &|| Ok(()))?;
-            match self.core.commit(nothing(), forgetting, basis) {
-                Err(Error::Outdated) => {}
+            match self.core.commit(nothing(), forgetting, basis, guards) {
+                Err(Error::Outdated) => self.check_guards(guards)?,
                 result => return result.map(|_| undone),
             }
         }
+    }
+
+    /// Deciding again is of no use once a guard has failed.
+    fn check_guards(&self, guards: &[Guard]) -> Result<()> {
+        self.node()?.check_all(guards, &[])
     }
 
     /// Number of commits so far that hid events or showed them again, without those of retention rules.

@@ -17,7 +17,7 @@ use crate::format::forgetting::Forgetting;
 use crate::index::Part;
 use crate::log::{DeletionCopy, Reached, Shared, View};
 use crate::node::change::Commit;
-use crate::node::{Basis, Decision, NodePart};
+use crate::node::{Basis, Decision, Guard, NodePart};
 use crate::progress::OpenProgress;
 use crate::query::{Read, ReadSpec, Source, Subject, Verification};
 use crate::recovery::{Lock, Recovery};
@@ -223,15 +223,17 @@ impl Core {
     }
 
     /// Commits a decision about what readers see, together with a packed append.
-    /// A node fails with [`Error::Outdated`] if its copy is no longer as `basis` says.
+    /// A node fails with [`Error::Outdated`] if its copy is no longer as `basis` and `guards` say.
     pub(crate) fn commit(
         &self,
         append: Vec<u8>,
         forgetting: Forgetting,
         basis: Basis,
+        guards: &[Guard],
     ) -> Result<Receipt> {
         if self.is_node() {
-            return self.decide(Decision::Forget { forgetting, append, basis });
+            let guards = guards.to_vec();
+            return self.decide(Decision::Forget { forgetting, append, guards, basis });
         }
         let waiter = self.waiter();
         let sink = Arc::clone(&waiter) as Arc<dyn OutcomeSink>;

@@ -1,0 +1,135 @@
+// Clients of several nodes: they never read older state, leave a node that falls behind, and all get their turn.
+import { describe, expect, test, vi } from 'vitest'
+import type { Store } from '../../index.js'
+import { connected } from '../link/processes.js'
+import { eventually, TOKENS } from '../server/servers.js'
+import { MemoryJournal } from './memory-journal.js'
+import { clusterOf, EVENT, expectEqual, linkedNode, nodeOf, servedNode, twoNodes } from './nodes.js'
+
+vi.setConfig({ testTimeout: 120_000 })
+
+const count = { initial: () => 0, apply: (n: number) => n + 1 }
+
+async function clientOfTwo(start: typeof servedNode = servedNode) {
+  const journal = new MemoryJournal()
+  const [a, b] = [await start(journal), await start(journal)]
+  const urls = [a.proxy.url, b.proxy.url] as never
+  const client = await connected(urls, { token: TOKENS.admin, onConnectionChange() {} })
+  const loseFirst = (): void => {
+    a.proxy.target = undefined
+    a.proxy.reset()
+  }
+  return { a, b, urls, client, loseFirst }
+}
+
+type Use = (client: Store, node: Store) => Promise<unknown>
+
+describe('after a failover to a node that is behind, a client waits for', () => {
+  test.each<[string, Use, Use, unknown]>([
+    ['its deletion', (client) => client.delete('e'), (client) => client.exists('e'), false],
+    ['its value', (client) => client.meta.set('n', 2), (client) => client.meta.get('n'), 2],
+    [
+      'a value that it has only read',
+      (client, node) => node.meta.set('n', 3).then(() => client.meta.get('n')),
+      (client) => client.meta.get('n'),
+      3,
+    ],
+  ])('%s', async (_, write, read, due) => {
+    const { a, b, client, loseFirst } = await clientOfTwo()
+    await Promise.all([a.store.append(EVENT), a.store.meta.set('n', 1)])
+    await b.store.sync()
+    b.way.isCut = true
+    await write(client, a.store)
+    loseFirst()
+    const reading = read(client, b.store)
+    await eventually(() =>
+      expect(client.connection?.problem).toMatch(/may lack what the client has seen/),
+    )
+    b.way.isCut = false
+    expect(await reading).toBe(due)
+  })
+})
+
+test('without the journal, reads go on at a node that has all that the client has seen', async () => {
+  const { a, b, client, loseFirst } = await clientOfTwo()
+  await client.append(EVENT)
+  await b.store.sync()
+  for (const { way } of [a, b]) way.isCut = true
+  await eventually(() => expect(client.connection?.state).toBe('degraded'))
+  loseFirst()
+  await eventually(() =>
+    expect(client.connection).toMatchObject({ state: 'degraded', url: `${b.proxy.url}/` }),
+  )
+  expect(await client.head()).toBe(0)
+  for (const { way } of [a, b]) way.isCut = false
+  await eventually(() => expect(client.connection?.state).toBe('connected'))
+})
+
+test('a client that only follows leaves a node that has lost its journal', async () => {
+  // The news has to pass from the node's thread to the server's.
+  const { a, b, urls, client } = await clientOfTwo(linkedNode)
+  const [model, own] = [client.project(count), a.store.project(count)]
+  await eventually(() => expect([model.live, own.live]).toEqual([true, true]))
+  a.way.isCut = true
+  await b.store.append(EVENT)
+  expect(await model.upTo(0)).toBe(1)
+  expect([client.connection?.url, own.live]).toEqual([`${b.proxy.url}/`, false])
+  const late = await connected(urls, { token: TOKENS.admin })
+  expect(late.connection).toMatchObject({ state: 'connected', url: `${b.proxy.url}/` })
+  a.way.isCut = false
+})
+
+test('so it does behind a load balancer', async () => {
+  const { a, b } = await clientOfTwo()
+  const client = await connected(a.proxy.url, { token: TOKENS.admin })
+  const model = client.project(count)
+  a.proxy.target = b.proxy.target
+  a.way.isCut = true
+  await b.store.meta.set('n', 1)
+  await b.store.append(EVENT)
+  expect(await model.upTo(0)).toBe(1)
+  a.way.isCut = false
+})
+
+describe('execute() among nodes', () => {
+  test.each(['linked', 'not linked'])(
+    'gives all 64 callers of three nodes that are %s their turn',
+    async (how) => {
+      const journal = new MemoryJournal()
+      const stores: Store[] = []
+      for (const _ of [1, 2, 3])
+        stores.push((await (how === 'linked' ? servedNode : nodeOf)(journal)).store)
+      const caller = async (nth: number): Promise<void> => {
+        for (const _ of [1, 2, 3])
+          await stores[nth % 3]?.execute(count, 'e', () => ({ fact: 'f', payload: nth % 3 }))
+      }
+      await Promise.all(Array.from({ length: 64 }, (_, nth) => caller(nth)))
+      await expectEqual(...stores)
+      const nodes = (await (stores[0] as Store).stream('e').toArray()).map(({ payload }) => payload)
+      expect(nodes).toHaveLength(192)
+      // No node has to wait until the others are done.
+      expect(new Set(nodes.slice(0, 60)).size).toBe(3)
+    },
+  )
+
+  test('goes on when the node whose turn it is has gone', async () => {
+    const { a, b } = await twoNodes()
+    await a.store.append(EVENT)
+    const { tickets } = clusterOf(a.store)
+    const take = vi.spyOn(tickets, 'take')
+    let decisions = 0
+    const stuck = a.store.execute(
+      count,
+      'e',
+      async () => {
+        if (++decisions === 1) await b.store.append(EVENT)
+        else await b.store.execute(count, 'e', () => ({ fact: 'other' }))
+        return decisions === 1 ? { fact: 'f' } : undefined
+      },
+      { attempts: 2 },
+    )
+    await eventually(async () => expect((await b.store.latest('e'))?.fact).toBe('other'))
+    await stuck
+    expect(take).toHaveBeenCalledTimes(1)
+  })
+})

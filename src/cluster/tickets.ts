@@ -1,0 +1,107 @@
+// Fair turns for `execute()` among nodes: a ticket lock whose tickets are values, in the order of the journal.
+//
+// Nobody takes a ticket until there is a conflict, so decisions without contention cost nothing. While a key has tickets, all its
+// callers take one. Safety never depends on tickets, because every append is still judged by its conditions.
+import { mayBeWritten } from '../engine/errors.js'
+import { unlessAborted } from '../loop/abort.js'
+import { within } from '../loop/time.js'
+import { getBuiltinModule, now } from '../platform.js'
+import type { StateLog } from '../state/state-log.js'
+import { randomId } from './items.js'
+
+export const TICKETS = 'ticket/'
+/** The others go on after a ticket has been first for this long, because its node may be gone. */
+const TURN_MS = 3000
+const PRESENT = new Uint8Array(1)
+
+/** The tickets of one key. */
+interface Queue {
+  /** Their names, the oldest first. */
+  readonly tickets: Set<string>
+  /** When the first one has become the first. */
+  firstSince: number
+  readonly onChange: Set<() => void>
+}
+
+/** A hash, because a key has the name of an entity, which may have to be erased. */
+const prefixOf = (key: string): string =>
+  `${TICKETS}${getBuiltinModule('node:crypto').createHash('sha256').update(key).digest('hex').slice(0, 32)}/`
+
+export class Tickets {
+  readonly #state: StateLog
+  /** By prefix. */
+  readonly #queues = new Map<string, Queue>()
+
+  constructor(state: StateLog) {
+    this.#state = state
+  }
+
+  /** Whether callers of any node wait for a key. */
+  isContended(key: string): boolean {
+    return this.#queues.size > 0 && this.#queues.has(prefixOf(key))
+  }
+
+  /** Takes a ticket and waits until it is the first. Returns the function that gives it back. */
+  async take(key: string, signal: AbortSignal | undefined): Promise<() => void> {
+    const prefix = prefixOf(key)
+    const own = prefix + randomId()
+    try {
+      await unlessAborted(this.#state.set('node', own, PRESENT, -1), signal)
+      await this.changed(own)
+      for (let queue = this.#queues.get(prefix); queue?.tickets.has(own); ) {
+        const [first = own] = queue.tickets
+        if (first === own) break
+        const leftMs = queue.firstSince + TURN_MS - now()
+        const { onChange } = queue
+        if (leftMs <= 0) this.#remove(first)
+        else
+          await unlessAborted(
+            within(leftMs, new Promise<void>((go) => onChange.add(go)), 0),
+            signal,
+          )
+      }
+      return () => this.#remove(own)
+    } catch (error) {
+      this.#remove(own)
+      // Whatever became of the ticket, the caller's events are not written.
+      throw mayBeWritten(error) ? Object.assign(error as Error, { written: false }) : error
+    }
+  }
+
+  #remove(name: string): void {
+    this.#note(name, false)
+    // A failure here is left to `sweep()`.
+    this.#state.set('node', name, undefined, -1).catch(() => {})
+  }
+
+  /** Looks at a ticket that a node has taken or given back. */
+  async changed(name: string): Promise<void> {
+    this.#note(name, (await this.#state.get('node', name)) !== undefined)
+  }
+
+  #note(name: string, isPresent: boolean): void {
+    const prefix = name.slice(0, name.lastIndexOf('/') + 1)
+    const queue = this.#queues.get(prefix)
+    if (isPresent && queue !== undefined) queue.tickets.add(name)
+    else if (isPresent)
+      this.#queues.set(prefix, { tickets: new Set([name]), firstSince: now(), onChange: new Set() })
+    else if (queue !== undefined) {
+      const [first] = queue.tickets
+      if (first === name) queue.firstSince = now()
+      queue.tickets.delete(name)
+      if (queue.tickets.size === 0) this.#queues.delete(prefix)
+      for (const notify of queue.onChange) notify()
+      queue.onChange.clear()
+    }
+  }
+
+  /** Removes the tickets that nodes have left behind. */
+  async sweep(): Promise<void> {
+    for (const { tickets, firstSince } of [...this.#queues.values()]) {
+      if (now() - firstSince >= 2 * TURN_MS) for (const name of [...tickets]) this.#remove(name)
+    }
+    // Those from before this node was opened are removed by the next sweep.
+    for await (const page of this.#state.list('node', TICKETS))
+      for (const { name } of page) await this.changed(name)
+  }
+}

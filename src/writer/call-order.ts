@@ -1,0 +1,140 @@
+// The writing calls of one `Store` take effect in the order in which they were made.
+//
+// Appends keep their order in their queue. Every other writing call begins when all calls before it have settled, and later calls
+// wait until it has settled. So a client has at most one of them in flight, which deduplication relies on.
+import type { AppendQueue } from '../append/append-queue.js'
+import type { Barrier } from '../append/held-appends.js'
+import { CodedError, isWriterAway } from '../engine/errors.js'
+import type { ShutdownSteps } from '../lifecycle/shutdown-steps.js'
+import { unlessAborted } from '../loop/abort.js'
+import { newestPosition, type Session } from '../read/session.js'
+
+/** A call whose predecessors have settled. */
+export interface Slot {
+  /** Returns the position that "everything up to now" means for the call. */
+  position(): Promise<number>
+}
+
+export interface OrderOptions {
+  /** Calls of one batch that follow each other run together. Their work has to keep their order itself. */
+  readonly batch?: 'meta' | 'snapshots'
+  readonly signal?: AbortSignal | undefined
+}
+
+/** Calls that run together. */
+interface Step {
+  readonly batch: OrderOptions['batch']
+  readonly barrier: Barrier
+  calls: number
+  /** Settles when its predecessors have. */
+  readonly begun: Promise<void>
+  readonly begin: () => void
+  /** Rejects its calls, unless it has begun. */
+  readonly fail: (error: unknown) => void
+  hasFailed: boolean
+  readonly onSettled: (() => void)[]
+  /** Called when its last call has settled. */
+  end?: () => void
+}
+
+export class CallOrder {
+  readonly #session: Session
+  readonly #queue: AppendQueue
+  readonly #shutdown: ShutdownSteps
+  /** The first one runs, or waits for appends. */
+  readonly #steps: Step[] = []
+
+  constructor(session: Session, queue: AppendQueue, shutdown: ShutdownSteps) {
+    this.#session = session
+    this.#queue = queue
+    this.#shutdown = shutdown
+  }
+
+  /** Runs a writing call after all before it. `close()` waits for it. */
+  async run<T>(work: (slot: Slot) => Promise<T>, { batch, signal }: OrderOptions = {}): Promise<T> {
+    this.#session.refuseIfClosed()
+    const ended = this.#shutdown.begin('commands')
+    const step = this.#stepFor(batch)
+    step.calls++
+    try {
+      await unlessAborted(step.begun, signal)
+      return await work({ position: () => this.#positionOf(step.barrier) })
+    } catch (error) {
+      if (isWriterAway(error) && step === this.#steps[0]) this.#failWaiting(error as CodedError)
+      throw error
+    } finally {
+      if (--step.calls === 0) step.end?.()
+      ended()
+    }
+  }
+
+  /** Resolves when all calls so far have settled, except for appends. Returns undefined if there are none. */
+  settled(): Promise<void> | undefined {
+    const last = this.#steps.at(-1)
+    return last && new Promise((resolve) => last.onSettled.push(resolve))
+  }
+
+  #stepFor(batch: OrderOptions['batch']): Step {
+    const last = this.#steps.at(-1)
+    const isOpen = last !== undefined && last.calls > 0 && !last.hasFailed
+    if (
+      isOpen &&
+      last.onSettled.length === 0 &&
+      batch &&
+      last.batch === batch &&
+      last.barrier.sequence === this.#queue.sequence
+    )
+      return last
+    let [begin, fail]: [Step['begin'], Step['fail']] = [() => {}, () => {}]
+    const begun = new Promise<void>((resolve, reject) => {
+      ;[begin, fail] = [resolve, reject]
+    })
+    // Its calls may all have been aborted.
+    begun.catch(() => {})
+    const barrier = this.#queue.addBarrier()
+    const step: Step = {
+      batch,
+      barrier,
+      calls: 0,
+      begun,
+      begin,
+      fail,
+      hasFailed: false,
+      onSettled: [],
+    }
+    if (this.#steps.push(step) === 1) void this.#runSteps()
+    return step
+  }
+
+  async #runSteps(): Promise<void> {
+    for (let step = this.#steps[0]; step !== undefined; step = this.#steps[0]) {
+      await this.#queue.settledBefore(step.barrier.sequence)
+      step.begin()
+      const running = step
+      if (step.calls > 0) {
+        await new Promise<void>((resolve) => {
+          running.end = resolve
+        })
+      }
+      this.#steps.shift()
+      this.#queue.releaseBarrier()
+      for (const resolve of step.onSettled) resolve()
+    }
+  }
+
+  /** Otherwise each of the calls that wait would take a whole timeout, one after the other. */
+  #failWaiting(error: CodedError): void {
+    const { code, written: _, ...details } = error
+    for (const step of this.#steps.slice(1)) {
+      step.hasFailed = true
+      step.fail(new CodedError({ code, message: error.message, retryable: true }, details))
+    }
+  }
+
+  async #positionOf(barrier: Barrier): Promise<number> {
+    const newest = await newestPosition(this.#session)
+    if (!barrier.isPassed) return newest
+    await this.#queue.settledBefore(this.#queue.passedSequence)
+    return Math.min(newest, barrier.passedAt - 1)
+  }
+}
