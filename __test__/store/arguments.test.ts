@@ -44,7 +44,7 @@ test('every method refuses an argument after its last one', async () => {
     expect(names).not.toHaveLength(0)
     for (const name of names.filter((name) => !VARIADIC.includes(name))) {
       const method = (object as Calls)[name] as Calls[string]
-      const args = [...Array(method.length), { dryRun: true }]
+      const args = [...Array(method.length || 2), { dryRun: true }]
       expect(await argumentOf(() => method.apply(object, args))).toBe(`${name}()`)
     }
   }

@@ -49,16 +49,14 @@ function isCallback(args: readonly unknown[], arity: number): boolean {
 }
 
 /** Returns a function that refuses more arguments than `method` declares. */
-function strict<M extends Method>(method: M): M {
-  const { name, length: arity } = method
-  const rejects = isAsyncFunction(method) || PROMISING.has(name)
-  function checked(this: unknown, ...args: never[]): unknown {
+function strict(name: string, method: Method): Method {
+  const arity = method.length
+  return function (this: unknown, ...args) {
     const error = args.length > arity ? extraArgumentError(name, args, arity) : undefined
     if (error === undefined) return method.apply(this, args)
-    if (rejects) return Promise.reject(error)
+    if (isAsyncFunction(method) || PROMISING.has(name)) return Promise.reject(error)
     throw error
   }
-  return Object.defineProperties(checked, { name: { value: name }, length: { value: arity } }) as M
 }
 
 /** Makes methods of an object, a class or a prototype strict; by default all. They must have no default or rest parameters. */
@@ -66,10 +64,16 @@ export function strictMethods<T extends object>(
   target: T,
   names: readonly (keyof T & string)[] = Object.getOwnPropertyNames(target) as (keyof T & string)[],
 ): T {
+  const isOfClass = typeof target === 'function' || Object.hasOwn(target, 'constructor')
   for (const name of names) {
     const value: unknown = Object.getOwnPropertyDescriptor(target, name)?.value
     if (typeof value !== 'function' || name === 'constructor') continue
-    target[name] = strict(value as Method) as T[typeof name]
+    const checked = strict(name, value as Method)
+    // For the objects that each store makes, this would slow down opening by a twentieth.
+    if (isOfClass) {
+      Object.defineProperties(checked, { name: { value: name }, length: { value: value.length } })
+    }
+    target[name] = checked as T[typeof name]
   }
   return target
 }

@@ -2,7 +2,6 @@
 // refused.
 import { invalidArgument, wrapThrown } from '../engine/errors.js'
 import { inPresentContext } from '../loop/context.js'
-import { isThenable } from '../values/thenable.js'
 import { describe, isRecord } from './describe.js'
 import { suggest } from './suggestion.js'
 
@@ -133,9 +132,11 @@ export function optionalFunction<F>(value: unknown, argument: string): F | undef
 
 /** Gives what a function of the caller has returned. Refuses a promise, because the value is needed at once. */
 export function syncResult<T>(result: T, argument: string): T {
-  if (!isThenable(result)) return result
+  // Not isThenable(): this runs for each event of a fold, and is fast only while it sees few kinds of objects.
+  const promise = result as Partial<Promise<unknown>> | null | undefined
+  if (typeof promise?.then !== 'function') return result
   // Nobody else waits for it, so its error would end the process.
-  result.then(undefined, () => {})
+  promise.then(undefined, () => {})
   throw invalidArgument(
     argument,
     'gave a promise, but its result is needed at once: it must not be async',

@@ -4,6 +4,7 @@ import { isUtf8 } from 'node:buffer'
 import { clockBytes, clockOfNs, isDateValue, MAX_NS } from '../arguments/clock.js'
 import { describe } from '../arguments/describe.js'
 import { readTime, type TextTime } from '../arguments/time.js'
+import { parseJson } from '../platform.js'
 import type { Bytes, NewEvent, RecordedEvent } from '../types.js'
 import { uuidFrom } from '../values/uuid.js'
 import { isJson } from './json-scanner.js'
@@ -47,9 +48,24 @@ export function ofExport(
   }
 }
 
+/** Up to this size JSON.parse() checks a text. It is faster for long strings, but far slower for many values. */
+const PARSED_BYTES = 64 * 1024
+
 /** Gives stored JSON in one line; undefined if the bytes are no JSON. */
 export function jsonLine(bytes: Bytes): string | undefined {
-  return isUtf8(bytes) && isJson(bufferOf(bytes)) ? inOneLine(textOf(bytes)) : undefined
+  if (!isUtf8(bytes)) return undefined
+  const text = textOf(bytes)
+  const isValid = bytes.length > PARSED_BYTES ? isJson(bufferOf(bytes)) : parses(text)
+  return isValid ? inOneLine(text) : undefined
+}
+
+function parses(text: string): boolean {
+  try {
+    parseJson(text)
+    return true
+  } catch {
+    return false
+  }
 }
 
 export function textOf(bytes: Bytes): string {
