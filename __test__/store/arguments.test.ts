@@ -1,6 +1,8 @@
 // No public call ignores an argument or an option.
 import { expect, test } from 'vitest'
 import { clock, manualTime, Store, uuidFrom, verifyLinks } from '../../index.js'
+import { natsJournal } from '../../src/journals/nats.js'
+import { postgresJournal } from '../../src/journals/postgres.js'
 import { memoryStore, temporaryFolder } from '../helpers/stores.js'
 
 type Calls = Record<string, (...args: unknown[]) => unknown>
@@ -48,7 +50,14 @@ test('every method refuses an argument after its last one', async () => {
       expect(await argumentOf(() => method.apply(object, args))).toBe(`${name}()`)
     }
   }
-  const functions = { uuidFrom, verifyLinks, manualTime, execute: store.execute } as Calls
+  const functions = {
+    uuidFrom,
+    verifyLinks,
+    manualTime,
+    natsJournal,
+    postgresJournal,
+    execute: store.execute,
+  } as Calls
   for (const [name, call] of Object.entries(functions)) {
     expect(await argumentOf(() => call(...Array(4), 'more'))).toBe(`${name}()`)
   }

@@ -10,6 +10,7 @@ import { asStored } from '../read/event.js'
 import { LogQuery } from '../read/query.js'
 import { publishChange } from '../telemetry.js'
 import type { Checkpoint, ConsumerChange, Delivery, Failure, RecordedEvent } from '../types.js'
+import { isThenable } from '../values/thenable.js'
 import type { Crashes } from './crashes.js'
 import { EventDelivery, type Origin } from './delivery.js'
 import { filtersOf, type Key } from './key.js'
@@ -427,10 +428,6 @@ function warnOfOwnClose(consumer: string, position: number): void {
     `A handler of the consumer '${consumer}' has closed it, or the store, and did not end in time, so the event at position ${position} comes again. The store waits for handlers when it closes: do not await that within one.`,
     { type: 'TetralogWarning', code: 'TETRALOG_CLOSED_BY_HANDLER' },
   )
-}
-
-function isThenable(value: unknown): value is PromiseLike<unknown> {
-  return typeof (value as PromiseLike<unknown> | undefined | null)?.then === 'function'
 }
 
 /** Gives the message of what a handler has thrown, cut to a length that every record can have. */

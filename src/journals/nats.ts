@@ -7,6 +7,7 @@ import {
   type NatsConnection,
   type TlsOptions,
 } from '@nats-io/transport-node'
+import { refuseExtraArguments } from '../arguments/arity.js'
 import { readFields } from '../arguments/options.js'
 import { invalidArgument } from '../engine/errors.js'
 import { pause, stringifyJson } from '../platform.js'
@@ -394,7 +395,10 @@ function serversOf(value: unknown, options: object): Server[] {
  * and `@nats-io/jetstream`. It connects when it is first used, with up to three connections, and keeps the process alive until
  * it is closed.
  */
-export function natsJournal(settings: NatsJournalSettings): Journal {
+export function natsJournal(settings: NatsJournalSettings): Journal
+export function natsJournal(...args: [NatsJournalSettings]): Journal {
+  checked(() => refuseExtraArguments('natsJournal', args, 1))
+  const [settings] = args
   const { name, servers, connectMs } = checked(() => {
     const fields = readFields(plainObject(settings, 'settings'), 'settings', [
       'servers',

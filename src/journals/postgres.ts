@@ -1,6 +1,7 @@
 // The entry 'tetralog/postgres': a journal in a table of PostgreSQL.
 import type { Socket } from 'node:net'
 import pg from 'pg'
+import { refuseExtraArguments } from '../arguments/arity.js'
 import { isRecord } from '../arguments/describe.js'
 import { readFields } from '../arguments/options.js'
 import { invalidArgument } from '../engine/errors.js'
@@ -293,7 +294,10 @@ function readSettings(settings: unknown) {
  * Gives a journal in the table `tetralog_journal`, which is made if it is missing. It needs the package `pg`. It connects when
  * it is first used, with up to three connections, and keeps the process alive until it is closed.
  */
-export function postgresJournal(settings: PostgresJournalSettings): Journal {
+export function postgresJournal(settings: PostgresJournalSettings): Journal
+export function postgresJournal(...args: [PostgresJournalSettings]): Journal {
+  checked(() => refuseExtraArguments('postgresJournal', args, 1))
+  const [settings] = args
   const { name, hosts, label, connectMs } = checked(() => readSettings(settings))
   let used: Host | undefined
   const open = async (opening: Opening) => {
