@@ -3,6 +3,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node
 import { tmpdir } from 'node:os'
 import { delimiter, dirname, join } from 'node:path'
 import { build } from './build.mjs'
+import { buildRelease, UPGRADED_FROM } from './build-release.mjs'
 import { localCommand, root, run } from './run.mjs'
 import { Totals } from './totals.mjs'
 
@@ -89,7 +90,7 @@ async function testTypes() {
 
 async function test() {
   const totals = new Totals()
-  if (await build()) {
+  if ((await build()) && (await buildRelease(UPGRADED_FROM))) {
     totals.add(await testRust())
     for (const way of [undefined, 'shared', 'connected']) totals.add(await testTypeScript(way))
     const newestNode = process.env.TETRALOG_NEWEST_NODE

@@ -91,6 +91,19 @@ test('so it does behind a load balancer', async () => {
   a.way.isCut = false
 })
 
+test('a consumer goes on at the next node, although its last one has not seen the connection end', async () => {
+  const { a, b, client } = await clientOfTwo()
+  const consumer = await client.consume('work', {}, () => {})
+  a.proxy.target = undefined
+  for (const passage of a.proxy.passages) {
+    passage.silence()
+    passage.abandon()
+  }
+  await b.store.append(EVENT)
+  // The first node would give up the client after a minute.
+  await eventually(() => expect([consumer.active, consumer.position]).toEqual([true, 0]))
+})
+
 describe('execute() among nodes', () => {
   test.each(['linked', 'not linked'])(
     'gives all 64 callers of three nodes that are %s their turn',

@@ -3,6 +3,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import type { Journal, Store } from '../../index.js'
+import { NOTE_HANDOVER } from '../../src/consume/calls.js'
 import { partsOf } from '../../src/event-log.js'
 import { TOUCH_MODEL } from '../../src/folds/calls.js'
 import { natsJournal } from '../../src/journals/nats.js'
@@ -113,6 +114,11 @@ async function useFolds(client: Store): Promise<number> {
   const { writer, ownModels } = partsOf(client, 'test')
   for (const { key } of ownModels) if (key !== undefined) await writer.call(TOUCH_MODEL, key)
   await model.close()
+  await writer.call(NOTE_HANDOVER, {
+    name: 'lane0/failing',
+    since: 'other',
+    note: { finished: [] },
+  })
   const index = await writer.call(SAVED_INDEX, undefined)
   if (index !== undefined) await writer.call(NOTE_BACKUP, index)
   return 1

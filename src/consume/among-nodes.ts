@@ -13,8 +13,16 @@ const LOOKS = 3
 /** A holder stands by if the journal takes longer than this to give it the name. */
 const TAKING_MS = 2000
 
+/** Asks a node to give up the lease that it has for a holder, which has connected to another node since. */
+interface Moved {
+  readonly to: 'moved'
+  readonly given: string
+}
+
 export class AmongNodes {
   readonly #cluster: Cluster
+  /** Ends the lease of a holder that runs here, by its holding. */
+  readonly #leases = new Map<string, AbortController>()
 
   /** `askHere` calls a consumer that runs on this node. */
   constructor(
@@ -23,7 +31,8 @@ export class AmongNodes {
   ) {
     this.#cluster = cluster
     cluster.questions.onQuestion = async (claimed, given) => {
-      const [name, question] = [claimed.slice(PREFIX.length), given as RunningQuestion]
+      const [name, question] = [claimed.slice(PREFIX.length), given as RunningQuestion | Moved]
+      if (question.to === 'moved') return { value: this.#leases.get(question.given)?.abort() }
       const answer = await askHere(name, question)
       // Who has asked sees of the consumer only what is saved.
       if (answer !== undefined && question.to !== 'saved')
@@ -42,7 +51,12 @@ export class AmongNodes {
   }
 
   /** Lets a holder run whenever this node has the name, and stand by otherwise, until the call is stopped. */
-  async run(name: string, call: HolderCall, begin: () => Promise<void>): Promise<void> {
+  async run(
+    name: string,
+    holding: string,
+    call: HolderCall,
+    begin: () => Promise<void>,
+  ): Promise<void> {
     const { signal } = call
     let standsBy = false
     const standBy = async (): Promise<void> => {
@@ -51,6 +65,8 @@ export class AmongNodes {
     }
     // One that comes back has to read its place again, because another node may have run it meanwhile.
     if (call.isRepeated || !this.#cluster.node.hasCaughtUp) await standBy()
+    // Its last node may take a minute to notice that the connection is dead.
+    if (call.isRepeated) this.ask(name, { to: 'moved', given: holding }, TAKING_MS).catch(() => {})
     while (!signal?.aborted) {
       const taking = this.#take(name)
       if ((await within(TAKING_MS, taking, 'late')) === 'late') await standBy().catch(() => {})
@@ -60,11 +76,17 @@ export class AmongNodes {
         await this.#cluster.claims.change(PREFIX + name, signal)
         continue
       }
+      const lease = new AbortController()
+      this.#leases.set(holding, lease)
       try {
         standsBy = false
-        await begin()
-        await aborted(signal ? AbortSignal.any([signal, claim.lost]) : claim.lost)
+        const ended = aborted(
+          AbortSignal.any([lease.signal, claim.lost, ...(signal ? [signal] : [])]),
+        )
+        await Promise.race([begin(), aborted(lease.signal)])
+        await ended
       } finally {
+        if (this.#leases.get(holding) === lease) this.#leases.delete(holding)
         void claim.release()
       }
       await standBy()
@@ -100,7 +122,11 @@ export class AmongNodes {
   }
 
   /** Calls a consumer that runs on another node. Gives undefined if it does not, or does not answer in time. */
-  ask(name: string, question: RunningQuestion, limitMs: number | undefined): Promise<HolderAnswer> {
+  ask(
+    name: string,
+    question: RunningQuestion | Moved,
+    limitMs: number | undefined,
+  ): Promise<HolderAnswer> {
     const signal = limitMs === undefined ? undefined : AbortSignal.timeout(limitMs)
     return this.#cluster.questions.ask(PREFIX + name, question, signal)
   }

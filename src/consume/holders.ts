@@ -127,7 +127,7 @@ export class Holders {
         await this.#state.settled()
         if (!call.signal?.aborted) await call.ask?.({ to: 'run' })
       }
-      if (this.#nodes !== undefined) return await this.#nodes.run(name, call, begin)
+      if (this.#nodes !== undefined) return await this.#nodes.run(name, holder.holding, call, begin)
       await begin()
       await aborted(call.signal)
     } finally {

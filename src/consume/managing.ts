@@ -5,9 +5,10 @@ import { consumerName } from '../arguments/consumer.js'
 import { describe } from '../arguments/describe.js'
 import type { CheckedFilter } from '../arguments/filter.js'
 import { suggest } from '../arguments/suggestion.js'
-import { fromNative, invalidArgument, isStateLost } from '../engine/errors.js'
+import { fromNative, hasCode, invalidArgument, isStateLost } from '../engine/errors.js'
 import type { WritingStore } from '../lifecycle/parts.js'
 import { unlessAborted } from '../loop/abort.js'
+import { now, wait } from '../platform.js'
 import { LogQuery } from '../read/query.js'
 import type { Session } from '../read/session.js'
 import { readHead } from '../read/single-events.js'
@@ -119,33 +120,50 @@ export async function parked(open: WritingStore, name: string): Promise<Parked[]
   return all
 }
 
-export async function retry(
+export const retry = (
   open: WritingStore,
   parked: ParkedKey<string | undefined>,
   effect: Effect,
-  { isRepeated }: Call,
-): Promise<number> {
-  const only = await effect.plan(() => selectParked(open, parked))
-  const running = await open.holders.ask(parked.name, 'retry', parked.key, only)
-  const count = running?.value ?? (await changeParked(open, parked, only, effect, 0))
-  return isRepeated ? (only?.count ?? count) : count
-}
+): Promise<number> => unpark(open, 'retry', parked, effect)
 
 export async function skip(
   open: WritingStore,
   parked: ParkedKey,
   effect: Effect,
-  { isRepeated }: Call,
+  { isRepeated, retry }: Call,
 ): Promise<void> {
-  const { name, key } = parked
-  const only = await effect.plan(() => selectParked(open, parked))
-  const running = await open.holders.ask(name, 'skip', key, only)
-  const isSkipped = running?.value ?? (await changeParked(open, parked, only, effect, 1)) > 0
-  if (isSkipped || (isRepeated && only?.count !== 0)) return
+  const count = await unpark(open, 'skip', parked, effect)
+  // A client of version 1 cannot be told what its first attempt has done.
+  if (count > 0 || (isRepeated && retry === undefined)) return
   throw invalidArgument(
     'key',
-    `is ${describe(key)}, which has no parked event in the consumer '${name}'`,
+    `is ${describe(parked.key)}, which has no parked event in the consumer '${parked.name}'`,
   )
+}
+
+/** The time for which a consumer that is changing its owner is looked for. */
+const UNPARK_MS = 5000
+
+/** Takes up the events that are parked now, in the consumer where it runs or else in its records. Returns their number. */
+async function unpark(
+  open: WritingStore,
+  how: 'retry' | 'skip',
+  parked: ParkedKey<string | undefined>,
+  effect: Effect,
+): Promise<number> {
+  const only = await effect.plan(() => selectParked(open, parked))
+  for (const until = now() + UNPARK_MS; only.count > 0; await wait(50)) {
+    if ((await open.holders.ask(parked.name, how, parked.key, only)) !== undefined) break
+    try {
+      await changeParked(open, parked, only, effect, how === 'skip' ? 1 : 0)
+      break
+    } catch (error) {
+      if (!hasCode(error, 'ERR_CONSUMER_RUNNING')) throw error
+      // An owner that is stopped may still act on what it was asked.
+      if (now() >= until) throw Object.assign(error as Error, { written: 'unknown' })
+    }
+  }
+  return only.count
 }
 
 export function reset(
@@ -271,14 +289,14 @@ async function selectParked(
   return selection
 }
 
-/** Takes up parked keys of a consumer that does not run, and skips so many events of each. Gives their number. */
+/** Takes up parked keys of a consumer that does not run, and skips so many events of each. */
 async function changeParked(
   open: WritingStore,
   { name, key: one }: ParkedKey<string | undefined>,
-  only: ParkedSelection | undefined,
+  only: ParkedSelection,
   effect: Effect,
   skipped: 0 | 1,
-): Promise<number> {
+): Promise<void> {
   return open.holders.whileStopped(name, async () => {
     const since = (await readRecord(open.state, name))?.since
     if (since === undefined) throw await noConsumer(open, name)
@@ -288,8 +306,7 @@ async function changeParked(
       const value = encodeKey(triedAnew(record, record.position + skipped), since)
       changes.push({ kind: 'waiting', name: keyRecordName(name, key), value, restsOn: -1 })
     }
-    if (changes.length > 0) await effect.commit(changes, changes.length)
-    return changes.length
+    if (changes.length > 0) await effect.commit(changes, only.count)
   })
 }
 

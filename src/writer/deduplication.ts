@@ -63,12 +63,12 @@ class Attempt implements Effect {
     this.isCommitted = true
   }
 
-  async plan<T>(decide: () => Promise<T>): Promise<T | undefined> {
-    if (this.#header !== undefined && this.#plan === undefined) {
+  async plan<T>(decide: () => Promise<T>): Promise<T> {
+    if (this.#plan === undefined) {
       this.#plan = await decide()
       await this.fence()
     }
-    return this.#plan as T | undefined
+    return this.#plan as T
   }
 
   /** Records this attempt, which keeps all earlier ones from taking effect. */

@@ -23,9 +23,9 @@ export interface Effect {
   commit(values: readonly NewValue[], result?: unknown, guards?: readonly Guard[]): Promise<void>
   /**
    * For an effect that takes place elsewhere: records what `decide` returns, and returns the same to every retry. The effect has
-   * to be idempotent for that plan. Returns undefined for a call that cannot be retried.
+   * to be idempotent for that plan.
    */
-  plan<T>(decide: () => Promise<T>): Promise<T | undefined>
+  plan<T>(decide: () => Promise<T>): Promise<T>
 }
 
 /** One call, as its caller has made it. */

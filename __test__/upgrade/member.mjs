@@ -1,0 +1,89 @@
+// A process of one release. It runs the commands that it gets as messages, on one store.
+import assert from 'node:assert/strict'
+import { pathToFileURL } from 'node:url'
+
+const load = (path) => import(pathToFileURL(`${process.argv[2]}/dist/${path}`).href)
+const { Store } = await load('index.js')
+const count = { name: 'count', snapshotEvery: 1, initial: () => 0, apply: (n) => n + 1 }
+let store
+
+async function journalAt({ name, connectionString, servers }) {
+  return connectionString
+    ? (await load('src/journals/postgres.js')).postgresJournal({ name, connectionString })
+    : (await load('src/journals/nats.js')).natsJournal({ name, servers })
+}
+
+const commands = {
+  async open(folder, { journal, ...options } = {}) {
+    store = await Store.open(folder, {
+      ...options,
+      ...(journal && { journal: await journalAt(journal) }),
+    })
+  },
+  async connect(url, token) {
+    store = await Store.connect(url, { token })
+  },
+  serve: async (tokens) => (await store.serve({ host: '127.0.0.1', port: 0, tokens })).url,
+  backup: async (folder) => void (await store.backup(folder)),
+  close: () => store.close(),
+
+  /** Makes every kind of writing call, with names that begin with `by`. */
+  async write(by) {
+    const events = [1, 2, 3].map((payload) => ({ entity: `${by}/kept`, fact: 'f', payload }))
+    await store.append([
+      ...events,
+      { entity: `${by}/gone`, fact: 'f' },
+      { entity: `${by}/blank`, fact: 'f', payload: 1 },
+    ])
+    await store.undelete((await store.delete(`${by}/kept`)).id)
+    await store.delete(`${by}/gone`)
+    await store.redact(`${by}/blank`)
+    for (const value of [1, 2]) await store.meta.set(by, value)
+    await store.snapshots.save(`${by}/kept`, { version: 0, state: 'gone' })
+    assert.equal(await store.snapshots.delete(`${by}/kept`), 1)
+    await store.snapshots.save(`${by}/kept`, { version: 1, state: by })
+    for (const name of [by, `${by}/gone`])
+      await store.retention.set({ name, match: { fact: 'none' }, maxCount: 1 })
+    assert.equal(await store.retention.delete(`${by}/gone`), true)
+    await store.execute(count, 'counter', () => ({ fact: 'counted' }))
+    const fail = () => Promise.reject(new Error('refused'))
+    const consumer = await store.consume(by, { entity: `${by}/kept` }, fail, {
+      attempts: 1,
+      onRetry() {},
+    })
+    await consumer.upTo()
+    await store.consumers.skip(by, `${by}/kept`)
+    while ((await store.consumers.parked(by).first()) === undefined);
+    await consumer.close()
+    await store.compact()
+  },
+
+  /** Throws unless the store has all that `write` has left for each of the names. */
+  async check(names) {
+    await store.sync()
+    const rules = (await store.retention.list().toArray()).map(({ name }) => name)
+    assert.deepEqual(rules, names.toSorted())
+    for (const by of names) {
+      assert.deepEqual(
+        [
+          await store.stream(`${by}/kept`).count(),
+          await store.exists(`${by}/gone`),
+          (await store.latest(`${by}/blank`)).payload,
+          await store.meta.get(by),
+          (await store.snapshots.load(`${by}/kept`)).state,
+          (await store.consumers.parked(by).first()).waiting,
+        ],
+        [3, false, undefined, 2, by, 1],
+      )
+    }
+    assert.equal((await store.load(count, 'counter')).state, names.length)
+    assert.equal((await store.verify()).ok, true)
+  },
+}
+
+process.on('message', ([name, ...args]) =>
+  Promise.resolve(commands[name](...args)).then(
+    (result) => process.send({ result }),
+    (error) => process.send({ error: error.stack }),
+  ),
+)

@@ -1,0 +1,137 @@
+// A rolling upgrade from a real build of an earlier release. `node scripts/build-release.mjs` makes it, and so does `npm test`.
+import { fork } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { describe, onTestFinished, test, vi } from 'vitest'
+import { hasNats, hasPostgres, startNats, startPostgres } from '../helpers/journal-servers.js'
+import { temporaryFolder } from '../helpers/stores.js'
+import { relayTo } from '../helpers/test-relay.js'
+import { atEnd } from '../link/processes.js'
+import { TOKENS, tokensFile } from '../server/servers.js'
+
+vi.setConfig({ testTimeout: 180_000 })
+
+const NEW = fileURLToPath(new URL('../..', import.meta.url))
+const OLD = join(process.env.CARGO_TARGET_DIR ?? join(NEW, 'target'), 'releases/57575247')
+const RELEASES = { old: OLD, new: NEW }
+type Release = keyof typeof RELEASES
+
+/** Starts a process of a release. Returns the function that runs a command of member.mjs there. */
+function member(release: Release) {
+  const child = fork(new URL('member.mjs', import.meta.url), [RELEASES[release]], { execArgv: [] })
+  const exited = once(child, 'exit')
+  atEnd(() => (child.kill('SIGKILL') ? exited : Promise.resolve()))
+  return async (...command: unknown[]): Promise<string> => {
+    child.send(command)
+    const [answer] = await Promise.race([once(child, 'message'), exited])
+    if (answer?.error !== undefined || typeof answer !== 'object' || answer === null)
+      throw new Error(`${release} at ${command[0]}: ${answer?.error ?? 'it has ended'}`)
+    return answer.result
+  }
+}
+
+const portOf = (url: string): number => Number(new URL(url).port)
+const PAIRS: [Release, Release][] = [
+  ['old', 'new'],
+  ['new', 'old'],
+]
+
+describe.runIf(existsSync(join(OLD, 'dist/built-from')))('beside the release 57575247', () => {
+  test('its stores and backups open whole, and it can open them again afterwards', async () => {
+    const [older, newer, folder, backup] = [
+      member('old'),
+      member('new'),
+      temporaryFolder(),
+      temporaryFolder(),
+    ]
+    await older('open', folder)
+    await older('write', 'a')
+    await older('backup', backup)
+    await older('close')
+    for (const path of [folder, backup]) {
+      await newer('open', path, { shared: true })
+      await newer('check', ['a'])
+      await newer('write', 'b')
+      await newer('close')
+      await older('open', path)
+      await older('check', ['a', 'b'])
+      await older('close')
+    }
+  })
+
+  test.each(PAIRS)(
+    'clients of both go on when the %s server gives way to the %s one',
+    async (from, to) => {
+      const [folder, tokens, relay] = [temporaryFolder(), tokensFile(), await relayTo(undefined)]
+      const clients = [member('old'), member('new')]
+      const names: string[] = []
+      for (const release of [from, to]) {
+        const server = member(release)
+        await server('open', folder)
+        relay.target = portOf(await server('serve', tokens))
+        for (const client of clients) {
+          if (release === from) await client('connect', relay.url, TOKENS.admin)
+          names.push(`n${names.length}`)
+          await client('write', names.at(-1))
+        }
+        for (const client of clients) await client('check', names)
+        await server('close')
+      }
+    },
+  )
+
+  test.each(PAIRS)(
+    'processes share a directory whose writer is %s, and then %s',
+    async (from, to) => {
+      const [first, second, folder] = [member(from), member(to), temporaryFolder()]
+      for (const one of [first, second]) await one('open', folder, { shared: true })
+      await first('write', 'a')
+      await second('write', 'b')
+      await first('check', ['a', 'b'])
+      await first('close')
+      await second('check', ['a', 'b'])
+      await first('open', folder, { shared: true })
+      await first('write', 'c')
+      await second('check', ['a', 'b', 'c'])
+    },
+  )
+
+  async function upgradesNodes(journal: object): Promise<void> {
+    const tokens = tokensFile()
+    const start = async (release: Release, folder = temporaryFolder()) => {
+      const [run, relay] = [member(release), await relayTo(undefined)]
+      await run('open', folder, { journal, link: { url: relay.url, token: TOKENS.admin } })
+      relay.target = portOf(await run('serve', tokens))
+      return { run, folder, url: relay.url }
+    }
+    const [first, second] = [await start('old'), await start('old')]
+    const [older, newer] = [member('old'), member('new')]
+    await first.run('write', 'a')
+    await second.run('close')
+    const upgraded = await start('new', second.folder)
+    await older('connect', [upgraded.url, first.url], TOKENS.admin)
+    await newer('connect', [first.url, upgraded.url], TOKENS.admin)
+    const writers = { b: upgraded.run, c: first.run, d: older, e: newer }
+    for (const [name, run] of Object.entries(writers)) await run('write', name)
+    await first.run('check', [...'abcde'])
+    await first.run('close')
+    await newer('write', 'f')
+    // One that has only the journal.
+    for (const run of [upgraded.run, older, (await start('new')).run])
+      await run('check', [...'abcdef'])
+  }
+
+  test.runIf(hasPostgres)('nodes over PostgreSQL are upgraded one at a time', async () => {
+    const postgres = await startPostgres()
+    onTestFinished(() => postgres.stop())
+    await upgradesNodes({ name: 'upgrade', connectionString: postgres.connectionString })
+  })
+
+  test.runIf(hasNats)('nodes over NATS are upgraded one at a time', async () => {
+    const nats = await startNats()
+    onTestFinished(() => nats.stop())
+    await upgradesNodes({ name: 'upgrade', servers: nats.servers })
+  })
+})

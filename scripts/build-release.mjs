@@ -1,0 +1,41 @@
+// @ts-check
+// Builds an earlier release from the history of this clone, for the tests of upgrades. It is built once, without optimisation.
+import { execFileSync, spawnSync } from 'node:child_process'
+import { existsSync, mkdirSync, rmSync, symlinkSync } from 'node:fs'
+import { join } from 'node:path'
+import { isMain, root, run, targetFolder } from './run.mjs'
+
+/** The release whose clients, processes and nodes have to work beside this one's. */
+export const UPGRADED_FROM = '57575247'
+
+/** @param {string} commit */
+export const folderOf = (commit) => join(targetFolder, 'releases', commit)
+
+/** @param {string} commit */
+export const isBuilt = (commit) => existsSync(join(folderOf(commit), 'dist/built-from'))
+
+/**
+ * Resolves with false if the build fails. A clone without the commit builds nothing, and the tests are skipped.
+ *
+ * @param {string} commit
+ */
+export async function buildRelease(commit) {
+  if (isBuilt(commit)) return true
+  if (spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: root }).status !== 0) {
+    console.log(`This clone lacks the release ${commit}, so the tests of upgrades are skipped.`)
+    return true
+  }
+  const folder = folderOf(commit)
+  rmSync(folder, { recursive: true, force: true })
+  mkdirSync(folder, { recursive: true })
+  const files = execFileSync('git', ['archive', commit], { cwd: root, maxBuffer: 1 << 30 })
+  execFileSync('tar', ['-x', '-C', folder], { input: files })
+  symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'), 'junction')
+  const target = join(folder, 'target')
+  const env = { CARGO_TARGET_DIR: target, CARGO_PROFILE_QUICK_OPT_LEVEL: '0' }
+  const code = await run(process.execPath, [join(folder, 'scripts/build.mjs')], { env })
+  rmSync(target, { recursive: true, force: true })
+  return code === 0
+}
+
+if (isMain(import.meta.url)) process.exitCode = (await buildRelease(UPGRADED_FROM)) ? 0 : 1
