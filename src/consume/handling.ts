@@ -85,7 +85,9 @@ export class Handling {
     const { origin, crashes, timers } = parts
     this.#parts = parts
     this.#finished = new Set(parts.finished)
-    this.#hasRivals = origin.open.info.isNode || origin.open.writer.isLinked
+    // In a shared directory, a process keeps its consumers however long it blocks.
+    const { info, writer, path } = origin.open
+    this.#hasRivals = info.isNode || (writer.isLinked && path === undefined)
     this.noteEpoch()
     if (crashes.searchMs !== undefined) {
       this.#crashes = crashes

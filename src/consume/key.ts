@@ -85,6 +85,11 @@ export function triedAnew(
   }
 }
 
+function backfillFrom(position: number, backfill: Backfill | undefined): Backfill | undefined {
+  if (backfill === undefined || position >= backfill.before) return undefined
+  return { ...backfill, positions: backfill.positions.filter((other) => other >= position) }
+}
+
 export class Key<E extends Positioned> {
   readonly name: string
   state: KeyState = 'ready'
@@ -142,19 +147,13 @@ export class Key<E extends Positioned> {
       countedAttempts,
       error,
       errorEpoch: this.errorEpoch,
-      backfill: this.#backfillLeft,
+      backfill: backfillFrom(position, this.backfill),
       failedAt,
       dueAt,
       parkedAt,
       failedInOutage,
       retriedAfterOutage,
     }
-  }
-
-  get #backfillLeft(): Backfill | undefined {
-    const { backfill, position } = this
-    if (backfill === undefined || position >= backfill.before) return undefined
-    return { ...backfill, positions: backfill.positions.filter((other) => other >= position) }
   }
 
   /** Leaves out the events that were done under other filters. */
