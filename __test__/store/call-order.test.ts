@@ -92,6 +92,27 @@ test('rules, snapshots, consumers and compactions keep their order', async () =>
   expect(await store.consumers.get('work')).toMatchObject({ position: 2 })
 })
 
+test('skip() does not hold up appends, for which its consumer may be waiting', async () => {
+  const store = await memoryStore()
+  await store.append([added(1), added(2)])
+  const fail = ({ payload }: { payload: unknown }) =>
+    payload === 1 ? Promise.reject(new Error('no')) : undefined
+  const consumer = await store.consume('work', { fact: 'added' }, fail, {
+    attempts: 1,
+    onRetry() {},
+  })
+  await consumer.upTo()
+  const calls = [
+    store.consumers.skip('work', 'cart'),
+    store.append(added(3)),
+    store.meta.set('a', 1),
+    store.append(added(4)),
+  ]
+  await Promise.all(calls)
+  await consumer.upTo()
+  expect(await store.consumers.get('work')).toMatchObject({ position: 3, parked: 0 })
+})
+
 test('a call that is refused or aborted lets the later ones go on', async () => {
   const store = await memoryStore()
   const stop = new AbortController()

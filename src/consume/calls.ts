@@ -92,12 +92,14 @@ export const RETRY_PARKED: CallDeclaration<ParkedKey<string | undefined>, number
   ...CHANGE,
   name: 'retryParked',
   action: 'consumers.retry()',
+  runsBeside: true,
 }
 
 export const SKIP_PARKED: CallDeclaration<ParkedKey, void> = {
   ...CHANGE,
   name: 'skipParked',
   action: 'consumers.skip()',
+  runsBeside: true,
 }
 
 export interface Reset {

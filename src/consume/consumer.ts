@@ -194,11 +194,12 @@ export class LogConsumer implements Running {
   async skip(name: string, only?: ParkedSelection): Promise<boolean> {
     const { schedule } = this.#parts
     const key = schedule.get(name)
-    if (key?.state !== 'parked' || !isSelected(key, only)) return false
-    schedule.resume(key, true)
+    const isDue = key?.state === 'parked' && isSelected(key, only)
+    if (isDue) schedule.resume(key, true)
+    // Also if it is not due: an earlier attempt of the call may not be saved yet.
     await this.saved()
     this.#onChange()
-    return true
+    return isDue
   }
 
   /** Resolves when the state log has everything that has changed by now. */

@@ -50,11 +50,11 @@ export function consumersOf(open: OpenStore): Consumers {
         name: consumerName(given),
         key: key === undefined ? undefined : wellFormed(key, 'key'),
       }
-      return order.run(() => writer().call(RETRY_PARKED, parked))
+      return order.runBeside(parked.name, () => writer().call(RETRY_PARKED, parked))
     },
     async skip(given, key) {
       const parked = { name: consumerName(given), key: wellFormed(key, 'key') }
-      return order.run(() => writer().call(SKIP_PARKED, parked))
+      return order.runBeside(parked.name, () => writer().call(SKIP_PARKED, parked))
     },
     async reset(given, options) {
       const name = consumerName(given)
@@ -65,16 +65,18 @@ export function consumersOf(open: OpenStore): Consumers {
       const isAgain = boolean(again, 'options.again')
       const start = startOf({ from })
       const reset = { name: stopped(name), isAgain, since: crypto.randomUUID() }
-      return order.run(async (slot) =>
-        writer().call(RESET_CONSUMER, {
-          ...reset,
-          start: start === 'now' ? await slot.position() : start,
-        }),
+      return order.run(
+        async (slot) =>
+          writer().call(RESET_CONSUMER, {
+            ...reset,
+            start: start === 'now' ? await slot.position() : start,
+          }),
+        { subject: name },
       )
     },
     async delete(given) {
       const name = stopped(consumerName(given))
-      return order.run(() => writer().call(DELETE_CONSUMER, name))
+      return order.run(() => writer().call(DELETE_CONSUMER, name), { subject: name })
     },
   }
 }

@@ -2,7 +2,7 @@
 
 import { hostname } from 'node:os'
 import type { Cluster } from '../cluster/cluster.js'
-import { consumerRunning, isOutdatedDecision } from '../engine/errors.js'
+import { consumerRunning, hasCode, isOutdatedDecision } from '../engine/errors.js'
 import { aborted, offAbort, onAbort } from '../loop/abort.js'
 import { within } from '../loop/time.js'
 import { isAlive, now, setTimeout } from '../platform.js'
@@ -220,10 +220,14 @@ export class Holders {
   async #askHere(name: string, question: RunningQuestion): Promise<HolderAnswer> {
     const call = this.#taken.get(name)?.call
     if (call === undefined) return undefined
-    const answer = Promise.resolve(call.ask?.(question)).catch((error: unknown) => {
-      if (!call.signal?.aborted) throw error
-      return undefined
-    })
+    // An owner knows these questions by the member `given`, which is dropped on the way between nodes if it is undefined.
+    const answer = Promise.resolve(call.ask?.({ ...question, given: question.given })).catch(
+      (error: unknown) => {
+        // One that cannot save has lost the name, and does not run any more.
+        if (!call.signal?.aborted && !hasCode(error, 'ERR_CONSUMER_RUNNING')) throw error
+        return undefined
+      },
+    )
     return question.to === 'upTo' || !call.isLinked ? answer : within(ANSWER_MS, answer, undefined)
   }
 

@@ -2,11 +2,13 @@
 //
 // Appends keep their order in their queue. Every other writing call begins when all calls before it have settled, and later calls
 // wait until it has settled. So a client has at most one of them in flight, which deduplication relies on.
+
 import type { AppendQueue } from '../append/append-queue.js'
 import type { Barrier } from '../append/held-appends.js'
 import { CodedError, isWriterAway } from '../engine/errors.js'
 import type { ShutdownSteps } from '../lifecycle/shutdown-steps.js'
 import { unlessAborted } from '../loop/abort.js'
+import { Locks } from '../loop/locks.js'
 import { newestPosition, type Session } from '../read/session.js'
 
 /** A call whose predecessors have settled. */
@@ -19,6 +21,8 @@ export interface OrderOptions {
   /** Calls of one batch that follow each other run together. Their work has to keep their order itself. */
   readonly batch?: 'meta' | 'snapshots'
   readonly signal?: AbortSignal | undefined
+  /** Lets it wait for the calls of `runBeside()` about the same thing too. */
+  readonly subject?: string
 }
 
 /** Calls that run together. */
@@ -43,6 +47,7 @@ export class CallOrder {
   readonly #shutdown: ShutdownSteps
   /** The first one runs, or waits for appends. */
   readonly #steps: Step[] = []
+  readonly #subjects = new Locks()
 
   constructor(session: Session, queue: AppendQueue, shutdown: ShutdownSteps) {
     this.#session = session
@@ -51,14 +56,20 @@ export class CallOrder {
   }
 
   /** Runs a writing call after all before it. `close()` waits for it. */
-  async run<T>(work: (slot: Slot) => Promise<T>, { batch, signal }: OrderOptions = {}): Promise<T> {
+  async run<T>(
+    work: (slot: Slot) => Promise<T>,
+    { batch, signal, subject }: OrderOptions = {},
+  ): Promise<T> {
     this.#session.refuseIfClosed()
     const ended = this.#shutdown.begin('commands')
     const step = this.#stepFor(batch)
     step.calls++
     try {
-      await unlessAborted(step.begun, signal)
-      return await work({ position: () => this.#positionOf(step.barrier) })
+      const begin = async (): Promise<T> => {
+        await unlessAborted(step.begun, signal)
+        return work({ position: () => this.#positionOf(step.barrier) })
+      }
+      return await (subject === undefined ? begin() : this.#subjects.run(subject, begin))
     } catch (error) {
       if (isWriterAway(error) && step === this.#steps[0]) this.#failWaiting(error as CodedError)
       throw error
@@ -66,6 +77,18 @@ export class CallOrder {
       if (--step.calls === 0) step.end?.()
       ended()
     }
+  }
+
+  /**
+   * Runs a call after all before it, while later calls go on, except for those about the same subject. It is for calls that wait
+   * for a consumer, which may be waiting for its own appends.
+   */
+  async runBeside<T>(subject: string, work: () => Promise<T>): Promise<T> {
+    const earlier = this.run(async () => {})
+    // Its error is thrown below, perhaps much later.
+    earlier.catch(() => {})
+    const ended = this.#shutdown.begin('commands')
+    return this.#subjects.run(subject, () => earlier.then(work)).finally(ended)
   }
 
   /** Resolves when all calls so far have settled, except for appends. Returns undefined if there are none. */
