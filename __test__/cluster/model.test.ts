@@ -1,11 +1,12 @@
 // All nodes have the same store, with everything that was acknowledged and nothing that was refused, whatever the journal
 // answers and whichever node ends when. TETRALOG_PROOF=full runs longer; TETRALOG_SEED repeats the choices of a run.
-import { randomInt } from 'node:crypto'
+
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { expect, onTestFailed, test, vi } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
+import { SCALE, SEED } from '../helpers/seeded.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
 import { stop } from '../link/processes.js'
@@ -18,17 +19,11 @@ import { checkEqual, checkNotes, type Note } from './model-check.js'
 import { copyOf, EVENT, logOf, nodeOf, problemOf } from './nodes.js'
 
 const IS_FULL = process.env.TETRALOG_PROOF === 'full'
-const RUN_MS = IS_FULL ? Number(process.env.TETRALOG_PROOF_SECONDS ?? 120) * 1000 : 12_000
+const RUN_MS = IS_FULL ? Number(process.env.TETRALOG_PROOF_SECONDS ?? 120) * 1000 : 12_000 * SCALE
 const WORK = new URL('./model-work.mjs', import.meta.url).href
 const TIMEOUT_MS = 1500
 
 vi.setConfig({ testTimeout: 3 * RUN_MS + 180_000 })
-
-function seeded(): Random {
-  const seed = Number(process.env.TETRALOG_SEED ?? randomInt(2 ** 31))
-  onTestFailed(() => console.error(`TETRALOG_SEED=${seed}`))
-  return randomOf(seed)
-}
 
 interface Member {
   readonly child: Child
@@ -165,7 +160,7 @@ class Model {
 test.runIf(IS_LINUX)(
   'nodes that differ do everything at once, and end with the same store',
   async () => {
-    const random = seeded()
+    const random = randomOf(SEED)
     const model = new Model(random)
     for (let n = IS_FULL ? 3 + random(3) : 3; n > 0; n--) await model.start(temporaryFolder())
     await model.everywhere('')
@@ -212,8 +207,8 @@ test.runIf(IS_LINUX)(
 test.each(['shortened', 'replaced'])(
   'when the end of the journal is %s, a node has the store that the journal has, or says that it has not',
   async (how) => {
-    const random = seeded()
-    for (let round = 0; round < (IS_FULL ? 15 : 2); round++) {
+    const random = randomOf(SEED)
+    for (let round = 0; round < (IS_FULL ? 15 : 2 * SCALE); round++) {
       const journal = new MemoryJournal()
       let [hasFaults, isDamaged, isEnding] = [false, false, false]
       const nodes = []

@@ -1,18 +1,20 @@
 // The model: processes that work on one store, end at random and are replaced. `TETRALOG_PROOF=full` is the long form, and
 // `TETRALOG_SEED` repeats the choices of a run, though not its timing.
+
 import { spawn } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { onTestFailed, vi } from 'vitest'
+import { vi } from 'vitest'
+import { SCALE, SEED } from '../helpers/seeded.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import type { Journals, Note } from './model-check.js'
 import { atEnd, MAIN } from './processes.js'
 import { randomOf } from './random.mjs'
 
 export const IS_FULL = process.env.TETRALOG_PROOF === 'full'
-export const TIMEOUT_MS = IS_FULL ? 900_000 : 240_000
+export const TIMEOUT_MS = IS_FULL ? 900_000 : 240_000 * SCALE
 const PROGRAM = fileURLToPath(new URL('model-process.mjs', import.meta.url))
 const PATIENCE = { timeout: 120_000, interval: 20 }
 
@@ -34,10 +36,8 @@ export class Model {
   readonly #faults: string[] = []
 
   constructor(where: { folder: string } | { url: string; token: string }) {
-    const seed = Number(process.env.TETRALOG_SEED ?? Math.floor(Math.random() * 2 ** 32))
-    this.random = randomOf(seed)
+    this.random = randomOf(SEED)
     this.#where = where
-    onTestFailed(() => console.error(`TETRALOG_SEED=${seed}`))
   }
 
   add(main = MAIN): Member {
@@ -102,7 +102,7 @@ export class Model {
   /** Disturbs the members again and again, each time after some have got on. */
   async run(least: number, forMs: number, disturb: (round: number) => unknown): Promise<void> {
     await this.#until(() => this.members.every(({ isReady }) => isReady))
-    const end = Date.now() + forMs
+    const end = Date.now() + forMs * SCALE
     for (let round = 0; round < least || Date.now() < end; round++) {
       // Now and then the next blow comes while they recover from the last one.
       if (this.random(4) > 0) await this.#progress(this.members.length / 2)
