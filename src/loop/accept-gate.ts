@@ -1,14 +1,14 @@
 // Lets new connections in while old ones keep a server busy. Node.js accepts one connection in each turn of the event loop,
 // and a turn takes as long as the work of all busy connections. So that work waits while connections are being accepted.
-import { now, setImmediate } from '../platform.js'
+import { setImmediate } from '../platform.js'
 
-/** The longest time for which a flood of new connections holds up the old ones. */
-const MAX_CLOSED_MS = 20
+/** In a flood of new connections, the old ones go on after so many. */
+const MAX_ACCEPTS = 64
 
 export class AcceptGate {
   /** Is set while the gate is closed. */
   #waiting: (() => void)[] | undefined
-  #closedAt = 0
+  #accepts = 0
   #hasAccepted = false
 
   get isClosed(): boolean {
@@ -18,9 +18,9 @@ export class AcceptGate {
   /** Closes the gate until a turn passes without a new connection. */
   accepted(): void {
     this.#hasAccepted = true
+    this.#accepts++
     if (this.#waiting !== undefined) return
     this.#waiting = []
-    this.#closedAt = now()
     setImmediate(this.#endTurn)
   }
 
@@ -35,7 +35,7 @@ export class AcceptGate {
   }
 
   readonly #endTurn = (): void => {
-    const staysClosed = this.#hasAccepted && now() - this.#closedAt < MAX_CLOSED_MS
+    const staysClosed = this.#hasAccepted && this.#accepts < MAX_ACCEPTS
     this.#hasAccepted = false
     if (staysClosed) {
       setImmediate(this.#endTurn)
@@ -43,6 +43,7 @@ export class AcceptGate {
     }
     const waiting = this.#waiting ?? []
     this.#waiting = undefined
+    this.#accepts = 0
     for (const work of waiting) work()
   }
 }
