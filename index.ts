@@ -63,6 +63,7 @@ export type {
   Loaded,
   LoadedOver,
   LoadOptions,
+  LostEvents,
   ManualTime,
   Match,
   MemoryOptions,

@@ -23,6 +23,7 @@ FRAME_MAX = 64 << 20
 POSITION_MAX = (1 << 53) - 1
 EVENTS, SEAL = 0x81, 0x82
 REDACTED, REMOVED = 0x40, 0x80
+LOST_LINK = b"TETRLOST".ljust(32, b"\0")
 CONTEXT = "tetralog 2026-11-21 event digest, algorithm 1"
 METADATA_KINDS = ["none", "bytes", "json"]
 
@@ -76,7 +77,7 @@ def read_manifest(directory):
     check(len(data) >= 84 and data[:8] == b"TETRAMAN", "MANIFEST: no magic")
     check(zlib.crc32(data[:-4]) == struct.unpack("<I", data[-4:])[0], "MANIFEST: CRC")
     format_, length, incompatible = struct.unpack_from("<IIQ", data, 8)
-    if format_ != 1 or incompatible & ~15:
+    if format_ != 1 or incompatible & ~31:
         raise Unknown(f"MANIFEST: format {format_}, features {incompatible:#x}")
     store_id, generation, _created, count = struct.unpack_from("<16sQQI", data, 40)
     check(length == len(data) == 84 + 16 * count, "MANIFEST: length")
@@ -100,6 +101,7 @@ class Frame:
     body: bytes
     end: int
     fingerprint: bytes
+    is_estimated: bool
 
 
 class Segment:
@@ -116,7 +118,7 @@ class Segment:
         check(zlib.crc32(page[:-4]) == struct.unpack("<I", page[-4:])[0], f"{self.name}: CRC of the header")
         format_, length, incompatible = struct.unpack_from("<IIQ", page, 8)
         (chain,) = struct.unpack_from("<I", page, 40)
-        if format_ != 1 or length != PAGE or incompatible & ~3 or chain != 1:
+        if format_ != 1 or length != PAGE or incompatible & ~7 or chain != 1:
             raise Unknown(f"{self.name}: format {format_}, features {incompatible:#x}, chain {chain}")
         (own_id, own_number, own_generation, self.base, self.base_log_index, self.salt, _created, first) = (
             struct.unpack_from("<16sQQQQ8sQQ", page, 48)
@@ -160,7 +162,7 @@ class Segment:
         length, kind, flags, zero, base, count, synced, recorded, crc = struct.unpack("<IBBHQIIQI", head)
         check(crc == self.crc(offset, head[:32]), "CRC of a frame's header")
         start = HEADER + (24 if flags & 1 else 0) + (4 if flags & 2 else 0)
-        check(zero == 0 and flags & ~15 == 0, "an unknown flag of a frame")
+        check(zero == 0 and flags & ~31 == 0, "an unknown flag of a frame")
         check(length % 8 == 0 and start + 4 <= length <= FRAME_MAX, "the length of a frame")
         check(offset + length <= len(self.data), "a frame reaches past the file")
         last = offset + length - 4
@@ -201,7 +203,7 @@ class Segment:
         body = self.data[body_start:last]
         fingerprint = head + self.data[last : last + 4]
         synced = 0 if flags & 8 else synced
-        fields = (records, gone, frames, forgetting, body, last + 4, fingerprint)
+        fields = (records, gone, frames, forgetting, body, last + 4, fingerprint, bool(flags & 16))
         return Frame(offset, kind, base, count, synced, recorded, *fields)
 
     def remains(self, frame, at, last, count):
@@ -260,6 +262,7 @@ def parse_record(segment, frame, at, record):
         "metadata": metadata,
         "payload": record[fields.at :],
         "flags": flags,
+        "is_estimated": frame.is_estimated,
         "back": back,
         "link": link,
     }
@@ -300,6 +303,8 @@ class Store:
         # Positions that readers must leave out.
         self.hidden = set()
         self.expired = set()
+        # Positions of stubs. Readers leave them out too.
+        self.lost = set()
         # By position: version, entity and link of events that none of their entity follows yet. Of events without
         # a record only the link is known.
         self.heads = {}
@@ -391,6 +396,7 @@ class Store:
             if position in gone:
                 ends, link = gone[position]
                 self.heads[position] = (None, None, link)
+                self.note_loss(position, link)
                 self.counts["events"] += 1
                 self.counts["appends"] += ends
                 self.next_position += 1
@@ -402,6 +408,11 @@ class Store:
             except Damage as damage:
                 raise Damage(f"{segment.name}, record at {at}: {damage}") from None
         check(ends, f"{segment.name}: a frame ends within an append")
+
+    def note_loss(self, position, link):
+        if link == LOST_LINK:
+            self.lost.add(position)
+            self.counts["lost events"] = len(self.lost)
 
     def forget(self, frame):
         if not frame.forgetting:
@@ -418,17 +429,23 @@ class Store:
             self.expired |= positions
         check(fields.at == len(frame.forgetting), "a forgetting")
         before = len(self.hidden)
+        unseen = len(positions & self.lost)
         check(1 <= kind <= 5, "the kind of a forgetting")
         if kind in (3, 4):
             return
         self.hidden = self.hidden - (positions - self.expired) if kind == 2 else self.hidden | positions
-        check(abs(len(self.hidden) - before) == events, "the number of events of a forgetting")
+        # It counts a lost event only if that was lost later.
+        changed = abs(len(self.hidden) - before)
+        check(changed - unseen <= events <= changed, "the number of events of a forgetting")
         self.counts["hidden events"] = len(self.hidden)
 
     def event(self, event):
         position = self.next_position
         version, back = event["version"], event["back"]
         before = self.heads.pop(position - back, None) if back else (-1, event["entity"], bytes(32))
+        if event["link"] == LOST_LINK:
+            before = (None, None, bytes(32))
+            self.note_loss(position, LOST_LINK)
         check(before is not None, "back leads elsewhere")
         check(before[0] in (None, version - 1), "a version does not follow the one before it")
         names = {before[1] or event["entity"], event["entity"]}
@@ -436,7 +453,7 @@ class Store:
         check(max(position, version) <= POSITION_MAX, "a position or version is too large")
         own = digest(event)
         is_cut = any(before[2]) and not any(before[2][8:])
-        if not event["flags"] & (REDACTED | REMOVED) and not is_cut:
+        if not event["flags"] & (REDACTED | REMOVED) and not is_cut and not event["is_estimated"]:
             check(event["link"] == b3(before[2] + own), "the link does not match")
         self.heads[position] = (version, event["entity"], event["link"])
         self.counts["events"] += 1

@@ -1,5 +1,5 @@
-// The proof by exhaustion that nothing damaged goes unnoticed, that no read ends early without an error, and that no
-// deleted event comes back untold, in full: `npm run proof:damage [-- --json FILE]`.
+// The proof by exhaustion that nothing damaged goes unnoticed, that no read ends early without an error, that no
+// deleted event comes back untold, and that a repair keeps every intact event: `npm run proof:damage [-- --json FILE]`.
 import { writeFileSync } from 'node:fs'
 import { cpus, release } from 'node:os'
 import { parseArgs } from 'node:util'
@@ -24,6 +24,8 @@ const test = [
   'every_byte',
   '--test',
   'deletions',
+  '--test',
+  'salvage',
   '--',
   '--nocapture',
 ]

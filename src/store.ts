@@ -225,12 +225,13 @@ export class Store<Events extends EventType = AnyEvents>
    * Repairs a damaged store that nobody has open. With `dryRun` it only reports what that would do and lose.
    *
    * Bytes that have changed are corrected where checksums prove the original, and a lost manifest or seal is written
-   * again; neither loses anything. Where bytes are gone, the log is cut before them, because positions have no gaps.
+   * again; neither loses anything. Where bytes are gone, every intact event is kept at its position, and stubs stand for
+   * the lost ones. The report names them, and states that need them are refused. A damaged end is cut off.
    * Files that change are kept as they were, in `damaged/` of the store's directory. The result is verified before
    * anything is changed.
    *
    * @param path The directory, as a path or a `file:` URL.
-   * @param options With `dryRun` nothing is changed.
+   * @param options With `dryRun` nothing is changed. With `cut` the log ends at the first damage that cannot be corrected.
    *
    * @example
    * ```ts

@@ -120,7 +120,7 @@ test('a subscription in a read-only store ends with an error when the store is r
   await ended
 })
 
-test('where bytes are gone, repair reports the loss before it cuts the log', async () => {
+test('where bytes are gone, a repair that is to cut reports the loss before it does', async () => {
   const path = await orders()
   const file = join(path, SEGMENT)
   const bytes = readFileSync(file)
@@ -128,10 +128,11 @@ test('where bytes are gone, repair reports the loss before it cuts the log', asy
   bytes.fill(0, at - 30, at + 10)
   writeFileSync(file, bytes)
 
-  const plan = await Store.repair(path, { dryRun: true })
-  expect(plan.lost).toEqual({ events: 3, whole: 2, positions: { from: 2, to: 4 } })
+  const plan = await Store.repair(path, { dryRun: true, cut: true })
+  const cut = { from: 2, to: 4 }
+  expect(plan.lost).toEqual({ events: 3, whole: 2, positions: cut, cut })
   expect(plan.steps.map((step) => step.action)).toEqual(['cut', 'manifest'])
-  const done = await Store.repair(path)
+  const done = await Store.repair(path, { cut: true })
   expect(done.events).toBe(2)
   const store = await openStore(path)
   expect(await store.head()).toBe(1)

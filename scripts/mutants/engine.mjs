@@ -234,13 +234,16 @@ export const engineMutants = [
   },
   {
     name: 'a repair is not verified before it is made',
-    ...core('repair', 'where_bytes_are_gone_the_log_ends_and_what_came_after_is_kept_aside'),
+    ...core(
+      'repair',
+      'where_bytes_are_gone_only_their_events_are_lost_and_the_old_file_is_kept_aside',
+    ),
     edits: [
       [
         'repair/plan.rs',
-        `            self.cut_at(first, &damage)?;
+        `            }
             damage = self.correct(progress)?;`,
-        `            self.cut_at(first, &damage)?;
+        `            }
             return Ok(());`,
       ],
     ],
@@ -252,12 +255,18 @@ export const engineMutants = [
   },
   {
     name: 'a repair keeps no copy of what it changes',
-    ...core('repair', 'where_bytes_are_gone_the_log_ends_and_what_came_after_is_kept_aside'),
+    ...core(
+      'repair',
+      'where_bytes_are_gone_only_their_events_are_lost_and_the_old_file_is_kept_aside',
+    ),
     edits: [['repair/apply.rs', 'self.copy(path, &aside)?;', 'let _ = path;']],
   },
   {
     name: 'a repair leaves HEAD, which says that the log is longer',
-    ...core('repair', 'where_bytes_are_gone_the_log_ends_and_what_came_after_is_kept_aside'),
+    ...core(
+      'repair',
+      'where_bytes_are_gone_only_their_events_are_lost_and_the_old_file_is_kept_aside',
+    ),
     edits: [
       [
         'repair/cut.rs',
@@ -346,7 +355,13 @@ export const engineMutants = [
   {
     name: 'a compaction leaves redacted content in the files',
     ...core('compacting', 'redacted_content_leaves_the_files_and_its_event_stays'),
-    edits: [['compact/rewrite.rs', '(left, true)', '(record.clone(), true)']],
+    edits: [
+      [
+        'compact/rewrite.rs',
+        'let left = match &rest {',
+        'let left = match &rest.as_ref().filter(|_| false) {',
+      ],
+    ],
   },
   {
     name: 'a compaction leaves the old file of a segment',

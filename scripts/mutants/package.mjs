@@ -9,8 +9,8 @@ export const packageMutants = [
     edits: [
       [
         'src/read/links.ts',
-        '  return candidates(event, argument)',
-        '  if (before === undefined) return undefined\n  return candidates(event, argument)',
+        '  if (candidates(event, argument)',
+        '  if (before === undefined) return undefined\n  if (candidates(event, argument)',
       ],
     ],
   },

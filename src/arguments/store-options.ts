@@ -140,12 +140,14 @@ export function settings(fields: Fields<(typeof STORE_KEYS)[number]>): Settings 
 
 export interface CheckedRepairOptions extends Watching {
   readonly dryRun: boolean
+  readonly cut: boolean
 }
 
 export function repairOptions(options: RepairOptions | undefined): CheckedRepairOptions {
-  const given = readFields(options ?? {}, 'options', ['dryRun', 'signal', 'onProgress'])
+  const given = readFields(options ?? {}, 'options', ['dryRun', 'cut', 'signal', 'onProgress'])
   return {
     dryRun: given.dryRun === undefined ? false : boolean(given.dryRun, 'options.dryRun'),
+    cut: given.cut === undefined ? false : boolean(given.cut, 'options.cut'),
     signal: optionalSignal(given.signal),
     onProgress: progressListener(given.onProgress),
   }

@@ -8,7 +8,7 @@ import { type FILTERS, filterOf } from './filters.js'
 import type { SERVER } from './servers.js'
 import { withReader, withWriter } from './stores.js'
 import { writeList } from './table.js'
-import { grouped, type Terminal } from './terminal.js'
+import { counted, eventsOfEntities, type Terminal } from './terminal.js'
 
 type Text = { readonly type: 'string'; readonly help: string }
 type Flag = { readonly type: 'boolean'; readonly help: string }
@@ -21,10 +21,16 @@ export interface Hiding {
   readonly noun: string
   isListed(deletion: Deletion): boolean
   /** What is said after the number of events: of a dry run, of the real one, and when it is taken back. */
-  readonly found: string
-  readonly done: string
-  readonly undone: string
+  readonly found: Predicate
+  readonly done: Predicate
+  readonly undone: Predicate
 }
+
+/** The rest of a sentence about one event, and about any other number of them. */
+type Predicate = readonly [one: string, several: string]
+
+const about = ({ events }: { readonly events: number }, [one, several]: Predicate): string =>
+  events === 1 ? one : several
 
 export async function runHiding(call: Call<HidingOptions>, hiding: Hiding): Promise<undefined> {
   const { values, terminal, signal } = call
@@ -43,14 +49,14 @@ export async function runHiding(call: Call<HidingOptions>, hiding: Hiding): Prom
     const { id: _, ...found } = await withReader(call, (store) =>
       hiding.hide(store, match, { dryRun: true, signal }),
     )
-    const text = `${grouped(found.events)} events ${hiding.found}`
+    const text = `${counted(found.events, 'event', 'events')} ${about(found, hiding.found)}`
     await terminal.tell(text + lostStates(found), found)
     return
   }
   await withWriter(call, false, async (store) => {
     if (undo !== undefined) {
       const restored = await store.undelete(undo)
-      const text = `${grouped(restored.events)} events ${hiding.undone}`
+      const text = `${counted(restored.events, 'event', 'events')} ${about(restored, hiding.undone)}`
       return terminal.tell(text + lostStates(restored), restored)
     }
     const hidden = await hiding.hide(store, match, { archive, signal }).catch(async (error) => {
@@ -60,8 +66,7 @@ export async function runHiding(call: Call<HidingOptions>, hiding: Hiding): Prom
       if (isRefused && archive !== undefined) await rm(archive, { force: true })
       throw error
     })
-    const count = `${grouped(hidden.events)} events of ${grouped(hidden.entities)} entities`
-    const text = `${count} ${hiding.done}. '--undo ${hidden.id}' takes it back`
+    const text = `${eventsOfEntities(hidden)} ${about(hidden, hiding.done)}. '--undo ${hidden.id}' takes it back`
     return terminal.tell(text + lostStates(hidden), hidden)
   })
 }

@@ -1,4 +1,6 @@
 // `journal check`: reads the copies that are named, walks the journal, and says what to run next.
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
 import { isServerUrl } from '../arguments/address.js'
 import { JOURNAL_TIMEOUT_MS } from '../arguments/node-options.js'
 import {
@@ -9,7 +11,8 @@ import {
   type Verdict,
 } from '../cluster/check.js'
 import { GuardedJournal } from '../cluster/guarded-journal.js'
-import { placeOf, runningNode } from '../cluster/standing.js'
+import { NODE_FILE } from '../cluster/node-id.js'
+import { isComplete, placeOf, runningNode } from '../cluster/standing.js'
 import { partsOf } from '../event-log.js'
 import { offAbort, onAbort } from '../loop/abort.js'
 import { stringifyJson } from '../platform.js'
@@ -26,6 +29,12 @@ type Checking = Call<typeof JOURNAL & typeof SERVER>
 interface Found extends Copy {
   readonly name: string
   readonly running: boolean
+  /** Whether no node has ever run in the directory. */
+  readonly isBackup: boolean
+  /** The first damage of its files. */
+  readonly damage: string | undefined
+  /** Whether damage, repaired or not, has taken values or events that other copies may have. */
+  readonly hasLosses: boolean
 }
 
 type Judged = Found & { readonly verdict: Verdict }
@@ -91,7 +100,7 @@ export function check(call: Checking, words: readonly string[]): Promise<number 
         : []),
       ...stepsOf(checked, copies, furthest, values),
     ]
-    const isWhole = fault === undefined && verdicts.every((verdict) => verdict === 'fits')
+    const isWhole = fault === undefined && copies.every(isFit)
     if (terminal.isTable) {
       const name = journal.label === undefined ? 'The journal' : `The journal ${journal.label}`
       const pruned = first > 1 ? '; those before are pruned' : ''
@@ -99,14 +108,17 @@ export function check(call: Checking, words: readonly string[]): Promise<number 
       await terminal.say(
         last === 0
           ? `${name} is empty`
-          : `${name} has the items ${first} to ${last}${whole}${pruned}`,
+          : `${name} has ${first === last ? `item ${last}` : `the items ${first} to ${last}`}${whole}${pruned}`,
       )
       if (fault !== undefined)
         await terminal.say(`${fault.kind === 'newer' ? 'unread' : 'damaged'}: ${fault.message}`)
       for (const copy of copies) {
         const place = `${copy.running ? 'runs' : 'stands'} at item ${copy.item}, with ${counted(copy.events, 'event', 'events')}${copy.forgettings > 0 ? ` and ${counted(copy.forgettings, 'deletion', 'deletions')}` : ''}`
-        const mark = copy === furthest && copies.length > 1 ? '. No copy is further' : ''
-        await terminal.say(`${copy.name} ${place}: ${VERDICTS[copy.verdict]}${mark}`)
+        const mark =
+          copy === furthest && copies.length > 1
+            ? `. No ${copies.every(isIntact) ? '' : 'better '}copy is further`
+            : ''
+        await terminal.say(`${copy.name} ${place}: ${VERDICTS[copy.verdict]}${flawOf(copy)}${mark}`)
       }
       for (const { name, error } of unread) await terminal.say(`${name} cannot be read: ${error}`)
       for (const { step, command } of next) {
@@ -114,14 +126,18 @@ export function check(call: Checking, words: readonly string[]): Promise<number 
         if (command !== undefined) await terminal.say(`  ${command}`)
       }
     } else {
-      const told = copies.map(({ name, running, item, events, forgettings, verdict }) => ({
-        name,
-        running,
-        item,
-        events,
-        deletions: forgettings,
-        verdict,
-      }))
+      const told = copies.map(
+        ({ name, running, item, events, forgettings, verdict, damage, hasLosses }) => ({
+          name,
+          running,
+          item,
+          events,
+          deletions: forgettings,
+          verdict,
+          damage,
+          ...(hasLosses && { hasLosses }),
+        }),
+      )
       const ok = isWhole && unread.length === 0
       const all = { ok, journal: journal.label, store, first, last, fault, copies: told, unread }
       await terminal.line(stringifyJson({ ...all, furthest: furthest?.name, next }))
@@ -138,7 +154,11 @@ function readCopy(call: Checking, name: string): Promise<Found> {
     const place = await placeOf(store)
     if (place === undefined) throw new Error('it is no node of a cluster, and no backup of one')
     const node = await runningNode(store)
-    const [event] = await store.all({ backwards: true, limit: 1 }).toArray()
+    const { ok, damage } = await store.verify({
+      signal: call.signal,
+      onProgress: call.terminal.progress,
+    })
+    const [event] = ok ? await store.all({ backwards: true, limit: 1 }).toArray() : []
     const newest = event && {
       position: event.position,
       link: Buffer.from(event.link).toString('hex', 0, 8),
@@ -146,17 +166,53 @@ function readCopy(call: Checking, name: string): Promise<Found> {
     const [item, events] = [Math.max(place.n, node?.item ?? 0), (await store.head()) + 1]
     const { native } = partsOf(store, 'stats').session
     const extent = { events, forgettings: native.forgettings + native.expiries }
-    return { name, running: node !== undefined, store: store.id, place, item, newest, ...extent }
+    const health = {
+      running: node !== undefined,
+      isBackup: !isServerUrl(name) && !existsSync(join(name, NODE_FILE)),
+      damage:
+        damage[0] && `${damage[0].file ?? `segment ${damage[0].segment}`}: ${damage[0].reason}`,
+      hasLosses: !(await isComplete(store)),
+    }
+    return { name, store: store.id, place, item, newest, ...extent, ...health }
   })
 }
 
-/** A saved place may lag behind the log, so the log counts first. A journal that was replaced has no say. */
+const isIntact = ({ damage, hasLosses }: Found): boolean => damage === undefined && !hasLosses
+
+const isFit = (copy: Judged): boolean => copy.verdict === 'fits' && isIntact(copy)
+
+function flawOf({ damage, hasLosses }: Found): string {
+  if (damage !== undefined) return `, but it is damaged (${damage})`
+  return hasLosses ? ', but it has lost values or events with damage' : ''
+}
+
+/**
+ * A saved place may lag behind the log, so the log counts first. Of copies with the same log an intact one comes first,
+ * although it may lack a few newer values. A journal that was replaced has no say.
+ */
 function furthestOf(copies: readonly Judged[]): Judged | undefined {
   const own = copies.filter(({ verdict }) => verdict !== 'foreign' && verdict !== 'elsewhere')
   return own.sort(
     (one, other) =>
-      other.events - one.events || other.forgettings - one.forgettings || other.item - one.item,
+      other.events - one.events ||
+      other.forgettings - one.forgettings ||
+      Number(isIntact(other)) - Number(isIntact(one)) ||
+      other.item - one.item,
   )[0]
+}
+
+/** Returns the step that replaces a copy which cannot go on. A backup is never replaced: it may be the last good copy. */
+function replacing(copy: Judged, source: string): Step {
+  const { name, running, isBackup } = copy
+  if (isBackup) {
+    return {
+      step: `Keep ${name}, which is a backup, and start no node from it. Make the next backup of a running node in a new directory`,
+    }
+  }
+  return {
+    step: `${running ? `Stop ${name}, move its directory` : `Move ${name}`} away, and make it anew${isServerUrl(name) ? ', on its machine' : ''}`,
+    command: `tetralog clone ${source} ${directoryOf(copy)}`,
+  }
 }
 
 function stepsOf(
@@ -172,16 +228,12 @@ function stepsOf(
       step: `Check the name of the journal, and whether ${name} is the copy that you mean`,
     }))
   const others = copies.filter(({ verdict }) => verdict !== 'foreign')
-  const cloning = (copy: Judged, source: string): Step => ({
-    step: `${copy.running ? `Stop ${copy.name}, move its directory` : `Move ${copy.name}`} away, and make it anew${isServerUrl(copy.name) ? ', on its machine' : ''}`,
-    command: `tetralog clone ${source} ${directoryOf(copy)}`,
-  })
   if (fault === undefined) {
-    const source = furthestOf(others.filter(({ verdict }) => verdict === 'fits'))
-    const stuck = others.filter(({ verdict }) => verdict !== 'fits')
+    const source = furthestOf(others.filter(isFit))
+    const stuck = others.filter((copy) => !isFit(copy))
     return [
       ...steps,
-      ...stuck.map((copy) => cloning(copy, source ? shellWord(source.name) : 'URL_OF_A_NODE')),
+      ...stuck.map((copy) => replacing(copy, source ? shellWord(source.name) : 'URL_OF_A_NODE')),
     ]
   }
   if (furthest === undefined) {
@@ -195,11 +247,24 @@ function stepsOf(
     steps.push({
       step: 'Make sure that the address and the name are those of the nodes: a mistyped journal is empty too',
     })
-  const [directory, journal] = [directoryOf(furthest), journalWords(values, true)]
+  const [own, journal] = [directoryOf(furthest), journalWords(values, true)]
+  const directory = furthest.isBackup ? 'DIR' : own
   const where = isServerUrl(furthest.name) ? ', on its machine' : ''
+  if (furthest.isBackup) {
+    steps.push({
+      step: `Copy ${furthest.name} to the directory of a node, so that the backup stays as it is`,
+      command: isIntact(furthest) ? `tetralog clone ${own} DIR` : `cp -a ${own} DIR`,
+    })
+  }
+  if (furthest.damage !== undefined) {
+    steps.push({
+      step: `${furthest.name} is damaged, and no intact copy is as far. See what a repair would lose, then repair it${where}`,
+      command: `tetralog repair ${directory}`,
+    })
+  }
   steps.push(
     {
-      step: `Stop all nodes. Then begin a new journal from ${furthest.name}${where}`,
+      step: `Stop all nodes. Then begin a new journal from ${furthest.isBackup ? 'that copy' : furthest.name}${where}`,
       command: `tetralog journal restore ${directory} ${journal} --yes`,
     },
     {
@@ -209,13 +274,16 @@ function stepsOf(
   )
   for (const copy of others.filter((copy) => copy !== furthest)) {
     const isSame =
+      !copy.isBackup &&
+      isIntact(copy) &&
+      isIntact(furthest) &&
       copy.place.chain === furthest.place.chain &&
       copy.item === furthest.item &&
       isSameExtent(copy, furthest)
     steps.push(
       isSame
         ? { step: `Start ${copy.name} with the new journal: it stands at the same item` }
-        : cloning(copy, shellWord(furthest.name)),
+        : replacing(copy, furthest.isBackup ? 'URL_OF_A_NODE' : shellWord(furthest.name)),
     )
   }
   return steps

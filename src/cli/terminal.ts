@@ -125,7 +125,7 @@ export class Terminal {
     this.#reportedAt = now()
     this.#hasProgress = true
     const done = share > 0 ? `${Math.floor(share * 100)} %, ` : ''
-    const count = events === undefined ? '' : `${grouped(events)} events, `
+    const count = events === undefined ? '' : `${counted(events, 'event', 'events')}, `
     this.streams.stderr.write(`\r\x1b[K${done}${count}${size(bytes)}`)
   }
 
@@ -146,7 +146,15 @@ export function counted(count: number, one: string, several: string): string {
   return `${grouped(count)} ${count === 1 ? one : several}`
 }
 
+export function eventsOfEntities(count: {
+  readonly events: number
+  readonly entities: number
+}): string {
+  return `${counted(count.events, 'event', 'events')} of ${counted(count.entities, 'entity', 'entities')}`
+}
+
 export function size(bytes: number): string {
+  if (bytes === 1) return '1 byte'
   const units = ['bytes', 'KiB', 'MiB', 'GiB', 'TiB']
   const nth = bytes < 1024 ? 0 : Math.min(units.length - 1, Math.floor(Math.log2(bytes) / 10))
   const value = bytes / 1024 ** nth

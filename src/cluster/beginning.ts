@@ -16,6 +16,8 @@ const PAUSE_MS = 100
 /** The engine's description of its log. */
 export interface Described extends Pick<Beginning, 'events' | 'forgettings' | 'recordedUs'> {
   readonly isMarked: boolean
+  /** Number of events that repairs have replaced by stubs. */
+  readonly stubs: number
 }
 
 /** A store that is open as a node. */
@@ -101,12 +103,14 @@ export async function originOf(journal: Journal): Promise<NativeOrigin> {
 export async function findPlace(own: Joining): Promise<Place> {
   const { journal, native, store, id } = own
   const log = await describe(native)
-  const { beginning, author, place } =
-    (await readFirst(journal)) ?? (await begin(own, log, undefined))
+  const first = await readFirst(journal)
+  const { beginning, author, place } = first ?? (await begin(own, log, undefined))
   const isSame = beginning.events === log.events && beginning.forgettings === log.forgettings
   // A node whose place was lost has a part of what a journal has, if that began with nothing.
   const fits =
     beginning.store === store &&
+    // With stubs for events that other nodes have, it would compute other links than they do.
+    (first === undefined || log.stubs === 0) &&
     (author === id ? isSame || beginning.isEmpty : beginning.isEmpty && log.isMarked)
   if (!fits) {
     await native.mark(log.isMarked)
@@ -179,7 +183,7 @@ export async function restoredPlace(
   ) {
     throw ofAnother(
       journal,
-      `was begun anew from a copy with ${beginning.events} events, which stood elsewhere than this one with ${events}`,
+      `was begun anew from a copy with ${beginning.events} ${beginning.events === 1 ? 'event' : 'events'}, which stood elsewhere than this one with ${events}`,
     )
   }
   await native.begin(events, forgettings, stringifyJson(place), false)

@@ -88,3 +88,10 @@ export function beginningOf(
     throw changed(journal, 1, 'that item does not say how it begins')
   }
 }
+
+/** The engine's part of the saved place. */
+const EXTENT_BYTES = 16
+
+/** Decodes the value that a node saves its place in. */
+export const placeIn = (value: Uint8Array): Place =>
+  parseJson(Buffer.from(value.subarray(EXTENT_BYTES)).toString()) as Place

@@ -67,7 +67,7 @@ export async function checkJournal(
     const items = await journal.read(walk.n)
     empty = items.length === 0 ? empty + 1 : 0
     if (empty >= MOST_EMPTY_READS)
-      throw away(journal, `it has ${last} items, but does not give item ${walk.n + 1}`)
+      throw away(journal, `its last item is ${last}, but it does not give item ${walk.n + 1}`)
     if (empty > 0) await wait(empty)
     if (await isOvertaken(journal, walk.n, items)) {
       walk = new Walk(journal, copies)

@@ -6,7 +6,7 @@ import { isAlive, pid, platform } from '../platform.js'
 import { Store } from '../store.js'
 import type { Progress } from '../types.js'
 import { COPIED } from './copy-stream.js'
-import { placeOf } from './standing.js'
+import { isComplete, placeOf } from './standing.js'
 
 /** Beside this file the engine neither opens nor makes a store, unless there is a manifest. A clone writes its pid into it. */
 const MARKER = 'UNFINISHED'
@@ -108,6 +108,11 @@ async function verified(folder: string, watch: Watch): Promise<Cloned> {
     const place = await placeOf(store)
     if (place === undefined)
       throw new Error('the copy has no place in a journal: clone another node or backup')
+    if (!(await isComplete(store))) {
+      throw new Error(
+        "the source has lost values or events with damage, so a clone of it could not start: clone another node or backup, or begin a new journal from it with 'tetralog journal restore'",
+      )
+    }
     const { events, head, bytes } = await store.stats()
     return { id: store.id, events, head, bytes, item: place.n }
   } finally {

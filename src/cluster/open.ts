@@ -24,6 +24,7 @@ import { isAway } from './errors.js'
 import { GuardedJournal } from './guarded-journal.js'
 import { Members } from './members.js'
 import { NODE_FILE, nodeIdOf } from './node-id.js'
+import { canRefill, prepareRefill } from './refill.js'
 import type { Saved } from './replica.js'
 
 /** An opening waits this long for a sign of life from the journal. Reads need none. */
@@ -53,7 +54,20 @@ export async function openNodeEngine(
   if (isNew) signal?.addEventListener('abort', abort)
   try {
     const origin = isNew ? await patiently(timeoutMs, signal, () => originOf(guarded)) : undefined
-    return await openNative(path, options, opening, onOutcomes, true, origin)
+    const open = () => openNative(path, options, opening, onOutcomes, true, origin)
+    const engine = await open()
+    if (!engine.hasLost) return engine
+    const refills = await patiently(timeoutMs, signal, () => canRefill(engine, guarded)).catch(
+      async (error: unknown) => {
+        await engine.close()
+        await guarded.close()
+        throw error
+      },
+    )
+    if (!refills) return engine
+    await engine.close()
+    await prepareRefill(path, opening)
+    return await open()
   } catch (error) {
     if (isNew) await guarded.close()
     throw error

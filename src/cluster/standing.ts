@@ -9,22 +9,25 @@ import { greet } from '../link/greeting.js'
 import { Link } from '../link/link.js'
 import { addressOf, identityOf, readLinkFile } from '../link/link-file.js'
 import { linkedWriter } from '../link/linked-store.js'
-import { clearInterval, parseJson, setInterval } from '../platform.js'
+import { clearInterval, setInterval } from '../platform.js'
 import type { Store } from '../store.js'
 import type { ClusterStats, NodeInfo } from '../types.js'
 import { CLUSTER_STATS } from '../writer/calls.js'
 import type { Writer } from '../writer/writer.js'
-import type { Place } from './chain.js'
+import { type Place, placeIn } from './chain.js'
 import { Members } from './members.js'
 
-/** The engine's part of the saved place. */
-const EXTENT_BYTES = 16
 const PATIENCE_MS = 5000
 
 /** Gives the place that was saved last, or undefined if the store is no node. The log may have come further. */
 export async function placeOf(store: Store): Promise<Place | undefined> {
   const value = await partsOf(store, 'stats').state.get('node', 'place')
-  return value && (parseJson(Buffer.from(value.subarray(EXTENT_BYTES)).toString()) as Place)
+  return value && placeIn(value)
+}
+
+/** Whether a node can go on from its saved place. It cannot if damage has taken values or events that other nodes have. */
+export async function isComplete(store: Store): Promise<boolean> {
+  return (await partsOf(store, 'stats').state.get('node', 'complete')) !== undefined
 }
 
 /** Gives the nodes as this copy has last heard of them. */

@@ -189,7 +189,7 @@ export class Place<E extends Positioned> {
 
 function warnOfMissed(consumer: string): void {
   emitWarning(
-    `The consumer '${consumer}' misses events, because retention rules have hidden them before it came to them. store.consumers.get() says how many. Let it run more often, or the rules keep events for longer.`,
+    `The consumer '${consumer}' misses events, because retention rules have hidden them before it came to them, or they were lost with damage. store.consumers.get() says how many. Let it run more often, or the rules keep events for longer.`,
     { type: 'TetralogWarning', code: 'TETRALOG_EVENTS_MISSED' },
   )
 }

@@ -117,8 +117,14 @@ export interface NativeStore {
   wouldChange(read: NativeRead, members: string[] | null, queries: Uint8Array[]): Promise<boolean[]>
   /** Begins to apply a retention rule: finds those events of a packed query that the rule does not keep. */
   expire(query: Uint8Array, rule: NativeRule): Promise<NativeExpiry>
-  /** Whether retention rules have hidden any event. */
+  /** Whether retention rules have hidden any event, or one is lost. */
   readonly hasExpired: boolean
+  /** Whether a repair has replaced any event by a stub. */
+  readonly hasLost: boolean
+  /** Returns the newest lost event that a packed query matches. Its entity is empty if that is unknown. */
+  newestLost(
+    query: Uint8Array,
+  ): Promise<{ entity: string; version: number; position: number } | null>
   /** Number of times that retention rules have hidden events. */
   readonly expiries: number
   /**
@@ -351,7 +357,9 @@ interface Tools {
   /** Whether nobody reads the standard output any more. */
   outputIsClosed(): boolean
   /** Gives the report as JSON. */
-  repair(path: string, dryRun: boolean, opening: NativeOpening): Promise<string>
+  repair(path: string, dryRun: boolean, cut: boolean, opening: NativeOpening): Promise<string>
+  /** Empties the log of a node whose journal has all its events. Returns the directory with the old files. */
+  emptyLog(path: string, opening: NativeOpening): Promise<string>
   linkOf(
     previous: Uint8Array,
     version: number,
@@ -369,8 +377,17 @@ interface Tools {
   ): Uint8Array
 }
 
-export const { attach, checkRead, repair, linkOf, lendSlab, deriveIds, version, outputIsClosed } =
-  native as unknown as Tools
+export const {
+  attach,
+  checkRead,
+  repair,
+  emptyLog,
+  linkOf,
+  lendSlab,
+  deriveIds,
+  version,
+  outputIsClosed,
+} = native as unknown as Tools
 export const pointReads: () => PointReads = native.pointReads as () => PointReads
 
 export const NativeOpening = native.NativeOpening as new () => NativeOpening

@@ -13,12 +13,20 @@ export type EngineCall =
   | 'isChangedSince'
   | 'newestExpired'
   | 'mayHaveExpired'
+  | 'newestLost'
   | 'stats'
   | 'stateGet'
   | 'stateList'
 
 /** What an engine knows at once. Behind the link it is as new as the last answer. */
-type Known = 'info' | 'newest' | 'forgettings' | 'expiries' | 'hasExpired' | 'catchUpNow'
+type Known =
+  | 'info'
+  | 'newest'
+  | 'forgettings'
+  | 'expiries'
+  | 'hasExpired'
+  | 'hasLost'
+  | 'catchUpNow'
 
 /** Ways of the addon that answer at once if they can, and so spare the switch to another thread. */
 type FastWay = 'readNow' | 'begun' | 'countNow' | 'statsNow' | 'newestExpiredNow'

@@ -313,6 +313,16 @@ export function historyHidden(entity: string, version: number): TetralogError {
   )
 }
 
+/** Makes the error for a state that needs an event which was lost with damage. An unknown entity is empty. */
+export function historyLost(entity: string, version: number, position: number): TetralogError {
+  const which = entity === '' ? '' : `, version ${version} of '${entity}',`
+  return coded(
+    'ERR_HISTORY_HIDDEN',
+    `The event at position ${position}${which} was lost with damage, and no snapshot of the fold contains it: restore a backup, or use partial: true to make a state from the events that are left.`,
+    { entity, version },
+  )
+}
+
 /** Makes the error for a read model whose saved state is of no use any more, or lacks hidden events. */
 export function modelHistoryHidden(name: string, entity: string, version: number): TetralogError {
   const which = entity === '' ? 'events' : `events, as version ${version} of '${entity}',`

@@ -7,7 +7,7 @@ import type { CheckedFilter } from '../arguments/filter.js'
 import { followedFilters } from '../arguments/subscription.js'
 import type { Window } from '../arguments/window.js'
 import { hasCode, historyHidden, invalidArgument, type TetralogError } from '../engine/errors.js'
-import { newestExpired, newestNeeded } from '../forget/expired.js'
+import { lossAmong, newestExpired, newestNeeded } from '../forget/expired.js'
 import type { OpenStore } from '../lifecycle/parts.js'
 import { stringifyJson } from '../platform.js'
 import { eventRequest } from '../read/event-request.js'
@@ -47,7 +47,7 @@ export interface FoldInput<E extends EventType> {
   ): Reached | Promise<Reached>
   /** Whether the log had reached a place when it ended with a position. */
   isWithin(place: number, asOf: number): boolean | Promise<boolean>
-  /** Gives the error for events after a place that a state needs and only retention rules hide. */
+  /** Gives the error for events after a place that a state needs and that only retention rules hide, or that are lost. */
   hiddenAfter(
     place: number,
     bounds: Bounds,
@@ -112,7 +112,12 @@ export class EntityInput<E extends EventType> implements FoldInput<E> {
   ): Promise<TetralogError | undefined> {
     const state = { name: fold, facts: this.facts }
     const expired = await newestNeeded(this.#open, this.entity, state, version, asOf)
-    return expired < 0 ? undefined : historyHidden(this.entity, expired)
+    if (expired < 0) return undefined
+    const filter = { entity: [{ exact: this.entity }], ...(this.facts && { fact: this.facts }) }
+    const loss = await lossAmong(this.#open.session, [filter], asOf === undefined ? {} : { asOf })
+    return loss?.code === 'ERR_HISTORY_HIDDEN' && loss.version === expired
+      ? loss
+      : historyHidden(this.entity, expired)
   }
 
   stateKey(fold: string): StateKey {
@@ -195,9 +200,13 @@ export class MatchInput<E extends EventType> implements FoldInput<E> {
     { asOf }: Bounds,
     fold: string | undefined,
   ): Promise<TetralogError | undefined> {
-    if (position >= 0 || asOf !== undefined || fold === undefined) return undefined
     const { session, writer } = this.#open
     if (!session.native.hasExpired) return undefined
+    const loss = await lossAmong(session, this.filters, {
+      after: position,
+      ...(asOf !== undefined && { asOf }),
+    })
+    if (loss !== undefined || position >= 0 || asOf !== undefined || fold === undefined) return loss
     try {
       await writer.call(REFUSE_LOST_STATE, { key: this.stateKey(fold), hasState: false })
       return undefined

@@ -2,6 +2,7 @@
 
 import { messageOf } from '../arguments/describe.js'
 import { fromNative, hasCode } from '../engine/errors.js'
+import { lossAmong } from '../forget/expired.js'
 import { isOutdated } from '../forget/outdated.js'
 import type { OpenStore, OwnModel } from '../lifecycle/parts.js'
 import { inPresentContext } from '../loop/context.js'
@@ -162,7 +163,12 @@ export class ModelState<S, E extends EventType> implements OwnModel {
     do {
       this.#isOvertaken = false
       snapshot = await newestSnapshot(this.#open, this.#fold, this.#input, {})
-      if (key !== undefined) await this.#tellWriter(key, snapshot?.place ?? -1, partial)
+      const after = snapshot?.place ?? -1
+      const loss = partial
+        ? undefined
+        : await lossAmong(this.#open.session, this.filters, { after })
+      if (loss !== undefined) throw loss
+      if (key !== undefined) await this.#tellWriter(key, after, partial)
     } while (this.#isOvertaken)
     if (key !== undefined) this.#stayAlive()
     this.#hasBegun = true

@@ -1,8 +1,11 @@
-// Events that retention rules have hidden.
+// Events that retention rules have hidden, or that were lost with damage.
+import type { CheckedFilter } from '../arguments/filter.js'
+import type { Window } from '../arguments/window.js'
 import type { NativeNeeds } from '../engine/binding.js'
-import { fromNative } from '../engine/errors.js'
+import { fromNative, historyLost, type TetralogError } from '../engine/errors.js'
 import type { OpenStore } from '../lifecycle/parts.js'
 import type { Session } from '../read/session.js'
+import { querySpec } from '../read/spec.js'
 import { ruleRecords } from './rule-records.js'
 
 /** A state of an entity, as far as that decides which hidden events it needs. */
@@ -51,4 +54,19 @@ export async function newestNeeded(
   if (version < 0) return version
   const unrelated = await ruleRecords(session, open.state).unrelatedTo(state)
   return unrelated.length === 0 ? version : find(unrelated)
+}
+
+/** Returns the error for the newest lost event in a window that a state over these filters needs. */
+export async function lossAmong(
+  { native }: Session,
+  filters: readonly CheckedFilter[],
+  window: Pick<Window, 'after' | 'asOf'>,
+): Promise<TetralogError | undefined> {
+  if (!native.hasLost) return undefined
+  const lost = await native
+    .newestLost(querySpec(filters, window, undefined))
+    .catch((error: unknown) => {
+      throw fromNative(error)
+    })
+  return lost === null ? undefined : historyLost(lost.entity, lost.version, lost.position)
 }

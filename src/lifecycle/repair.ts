@@ -3,7 +3,7 @@ import type { CheckedRepairOptions } from '../arguments/store-options.js'
 import { repair as nativeRepair } from '../engine/binding.js'
 import { toDamage } from '../engine/errors.js'
 import { parseJson } from '../platform.js'
-import type { LostValue, RepairReport } from '../types.js'
+import type { LostEvents, LostValue, RepairReport } from '../types.js'
 import { warnOfForeignFile } from './close.js'
 import { explainClosing } from './closing.js'
 import { watched } from './watch.js'
@@ -13,9 +13,10 @@ type NativeReport = Omit<RepairReport, 'kept' | 'lost'> & {
   kept: string | null
   foreignFile: string | null
   lost: {
-    events: number
+    replaced: LostEvents
     whole: number
-    positions: { from: number; to: number } | null
+    recordedTimes: number
+    cut: { from: number; to: number } | null
     deletionsSinceUs: number | null
   }
   lostValues: readonly (Pick<LostValue, 'kind'> & { readonly name: string | null })[]
@@ -23,13 +24,13 @@ type NativeReport = Omit<RepairReport, 'kept' | 'lost'> & {
 
 export async function repair(
   directory: string,
-  { dryRun, ...watching }: CheckedRepairOptions,
+  { dryRun, cut, ...watching }: CheckedRepairOptions,
 ): Promise<RepairReport> {
   // Nothing is undone after an abort. The finished part of the repair loses nothing more than the plan says.
   const text = await explainClosing(directory, () =>
     watched(
       watching,
-      (opening) => nativeRepair(directory, dryRun, opening),
+      (opening) => nativeRepair(directory, dryRun, cut, opening),
       async () => {},
     ),
   )
@@ -39,19 +40,36 @@ export async function repair(
   const values = report.lostValues.map(({ kind, name }) =>
     Object.freeze(name === null ? { kind } : { kind, name: readableName(kind, name) }),
   )
-  const { positions, deletionsSinceUs, ...counts } = lost
+  const { deletionsSinceUs } = lost
   return {
     dryRun,
     damage: Object.freeze(damage.map(toDamage)),
     steps: Object.freeze(steps.map((step) => Object.freeze(step))),
     events,
     lost: Object.freeze({
-      ...counts,
-      ...(positions !== null && { positions }),
+      ...lostEvents(lost),
       ...(deletionsSinceUs !== null && { deletionsSince: new Date(deletionsSinceUs / 1000) }),
       ...(values.length > 0 && { values: Object.freeze(values) }),
     }),
     kept: kept ?? undefined,
+  }
+}
+
+/** Sums up the events that are replaced by stubs and those that are cut off. */
+function lostEvents({
+  replaced,
+  cut,
+  whole,
+  recordedTimes,
+}: NativeReport['lost']): RepairReport['lost'] {
+  const [first, last] = [replaced.ranges[0] ?? cut, cut ?? replaced.ranges.at(-1)]
+  return {
+    events: replaced.events + (cut === null ? 0 : cut.to - cut.from + 1),
+    whole,
+    ...(first && last && { positions: { from: first.from, to: last.to } }),
+    ...(replaced.events > 0 && { replaced }),
+    ...(cut !== null && { cut }),
+    ...(recordedTimes > 0 && { recordedTimes }),
   }
 }
 

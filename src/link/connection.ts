@@ -201,6 +201,7 @@ export class Connection implements Receiver {
       forgettings,
       expiries,
       hasExpired,
+      hasLost: hasExpired && native.hasLost,
       ...(isNews && { info }),
       ...(problem !== undefined && { problem }),
     }

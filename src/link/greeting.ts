@@ -36,6 +36,8 @@ export interface Status {
   readonly forgettings: number
   readonly expiries: number
   readonly hasExpired: boolean
+  /** Older servers leave it out. */
+  readonly hasLost?: boolean | undefined
   /** The store's id and state as JSON, if that has changed. */
   readonly info?: string | undefined
   /** Set while a node does not follow its journal. */

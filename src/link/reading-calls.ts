@@ -169,6 +169,7 @@ export const READING_CALLS = {
   isChangedSince: ofEngine('isChangedSince'),
   newestExpired: ofEngine('newestExpired'),
   mayHaveExpired: ofEngine('mayHaveExpired'),
+  newestLost: ofEngine('newestLost'),
   hasExpiredBy: ofEngine('hasExpiredBy'),
   linkStart: ofEngine('linkStart'),
   stats: ofEngine('stats'),

@@ -28,6 +28,7 @@ export function remoteEngine(link: Link): Engine {
     isChangedSince: remote('isChangedSince'),
     newestExpired: remote('newestExpired'),
     mayHaveExpired: remote('mayHaveExpired'),
+    newestLost: remote('newestLost'),
     hasExpiredBy: remote('hasExpiredBy'),
     linkStart: remote('linkStart'),
     stats: remote('stats'),
@@ -44,6 +45,9 @@ export function remoteEngine(link: Link): Engine {
     },
     get hasExpired() {
       return link.status.hasExpired
+    },
+    get hasLost() {
+      return link.status.hasLost === true
     },
     read: (spec) => new RemoteRead(link, spec),
     verify(entity) {

@@ -15,6 +15,8 @@ import { writeUuid } from '../values/uuid.js'
 
 const NO_BYTES = new Uint8Array(0)
 const LINK_DIGITS = 64
+/** The link that a repair gives to the stub of a lost event. */
+const LOST_LINK = Buffer.from('TETRLOST').toString('hex').padEnd(LINK_DIGITS, '0')
 /** Number of broken links that are listed. Further ones only make the report say that it is not `ok`. */
 const LISTED_MAX = 1000
 
@@ -103,8 +105,9 @@ function whyBroken(
   if (event.version === 0 && /[^0]/.test(previous)) return 'a first event is linked to another one'
   // Nobody can tell any more what the link of a redacted event covers.
   if (event.redacted === true) return undefined
-  return candidates(event, argument).includes(hexOf(event.link))
-    ? undefined
+  if (candidates(event, argument).includes(hexOf(event.link))) return undefined
+  return previous === LOST_LINK
+    ? 'the event before it was lost with damage, so its link cannot be checked'
     : 'its link is not that of what it says'
 }
 

@@ -21,8 +21,14 @@ export async function verify(
       const step = await nextStep(session, native, signal)
       onProgress?.({ events: step.events, bytes: step.bytes, share: step.share })
       if (step.done) {
-        const { ok, events, entities, damage } = step.report
-        return { ok, events, entities, damage: Object.freeze(damage.map(toDamage)) }
+        const { ok, events, entities, damage, lost } = step.report
+        return {
+          ok,
+          events,
+          entities,
+          damage: Object.freeze(damage.map(toDamage)),
+          ...(lost !== undefined && lost.events > 0 && { lost }),
+        }
       }
     }
   } finally {

@@ -181,6 +181,8 @@ export interface LinkReport {
 export interface RepairOptions {
   /** Only reports the steps and losses, and changes nothing. */
   readonly dryRun?: boolean | undefined
+  /** Ends the log before the first damage that cannot be corrected, and drops the intact events after it. */
+  readonly cut?: boolean | undefined
   /** Stops the repair on an abort before the first change, and rejects it with `signal.reason`. */
   readonly signal?: AbortSignal | undefined
   /** Called every 100 ms while the store is read and verified. `share` starts from 0 for each reading. */
@@ -195,10 +197,21 @@ export interface LostValue {
   readonly name?: string
 }
 
+/** Events that were lost with damage. Those that were deleted or had expired do not count. */
+export interface LostEvents {
+  readonly events: number
+  /** Their positions, in order. Both ends of a range are lost. */
+  readonly ranges: readonly { readonly from: number; readonly to: number }[]
+  /** Their entities, as far as these are known. */
+  readonly entities: readonly string[]
+  /** Number of those whose entity is unknown. A state can lack them without being refused. */
+  readonly unattributed: number
+}
+
 /** One step of a repair. */
 export interface RepairStep {
   /**
-   * The last two lose events, the others nothing.
+   * The last three can lose events, the others nothing.
    *
    * - `correct`: changed bytes, or the first page of a segment, are put right, as checksums prove.
    * - `seal`, `manifest`: it is written again from the data that is whole.
@@ -206,6 +219,7 @@ export interface RepairStep {
    * - `deletions`: what was deleted, redacted or hidden by a rule would be seen again, so it is hidden again.
    * - `clear`: a damaged record without events is replaced by one that does nothing. It may have been a deletion.
    * - `copy`: the values in `state/` that are whole are copied into new files.
+   * - `salvage`: the segment is written again with its intact events, and with stubs for the lost ones.
    * - `cut`: the log ends here.
    * - `remove`: the file is removed, because it stands after the cut.
    */
@@ -217,6 +231,7 @@ export interface RepairStep {
     | 'deletions'
     | 'clear'
     | 'copy'
+    | 'salvage'
     | 'cut'
     | 'remove'
   /** The name of the file in the store's directory, as it was found. */
@@ -239,10 +254,21 @@ export interface RepairReport {
   /** Number of events in the store after the repair. */
   readonly events: number
   readonly lost: {
+    /** Number of events that this repair replaces by stubs, or cuts off. */
     readonly events: number
-    /** The number of these that are whole, but stand after the cut. The files kept aside have them. */
+    /**
+     * Number of those whose records are intact: they stand after a cut, or their position or one of their names is lost. The
+     * files kept aside have them.
+     */
     readonly whole: number
+    /** The first and the last of them. Events between them may be kept. */
     readonly positions?: { readonly from: number; readonly to: number }
+    /** The events that are replaced by stubs. Their positions are not given again. Only there if there are some. */
+    readonly replaced?: LostEvents
+    /** The positions that are cut off the end of the log. New events get them. Only there if there are some. */
+    readonly cut?: { readonly from: number; readonly to: number }
+    /** Number of kept events whose recorded time is an estimate. Only there if there are some. */
+    readonly recordedTimes?: number
     /**
      * Deletions, redactions and what retention rules have hidden since this time may be lost, so that it is seen again.
      * Only there if any can be.
@@ -260,6 +286,8 @@ export interface VerifyReport {
   readonly events: number
   readonly entities: number
   readonly damage: readonly Damage[]
+  /** The events that repairs have replaced by stubs. They are no damage. Only there if there are some. */
+  readonly lost?: LostEvents
 }
 
 export interface StoreStats {

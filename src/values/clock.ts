@@ -23,7 +23,7 @@ function nsOf(value: unknown): bigint {
   if (value.length !== 8) {
     throw invalidArgument(
       'clock',
-      `has ${value.length} bytes, but only clocks of 8 bytes are nanoseconds since 1970`,
+      `has ${value.length} ${value.length === 1 ? 'byte' : 'bytes'}, but only clocks of 8 bytes are nanoseconds since 1970`,
     )
   }
   return nsOfClock(value)

@@ -76,7 +76,7 @@ pub use format::forgetting::Removal;
 pub use host::{Host, ManualHost, SystemHost};
 pub use index::Coordinate;
 pub use json::JsonMatch;
-pub use log::{Appended, Identity, Known};
+pub use log::{Appended, Identity, Known, Losses};
 pub use node::{ChangedValue, Extent, Guard, Node, Proposal};
 pub use options::StoreOptions;
 pub use progress::{OpenProgress, Progress, Unobserved};
@@ -85,7 +85,7 @@ pub use query::{
     Source, Subject, Verification, VerifyProgress, VerifyReport, unpack_names,
 };
 pub use recovery::Recovery;
-pub use repair::{Action, RepairReport, RepairStep, repair, repair_with};
+pub use repair::{Action, RepairOptions, RepairReport, RepairStep, empty_log, repair, repair_with};
 pub use state::{LostValue, StateDamage, StateKind, StateLog, StatePage, StateReport, StateValue};
 pub use store::{Deleted, Store, StoreStats};
 pub use submission::{AppendOptions, Condition, Durability, SubmissionBuilder, set_length};

@@ -248,7 +248,7 @@ impl TrackerState {
             let forgotten = Forgotten::catch_up(&layout, FrameAddress::default(), &mut damage);
             let forgotten = forgotten.and_then(|found| {
                 let mut forgotten = found.unwrap_or_default();
-                hide_removed(&layout, &mut forgotten)?;
+                hide_removed(&layout, &mut forgotten, true)?;
                 Ok(Some(forgotten).filter(|forgotten| !forgotten.is_empty()))
             });
             let failed = forgotten.is_err() || !damage.is_empty();

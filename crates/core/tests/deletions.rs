@@ -134,7 +134,7 @@ fn check_damaged(files: &Files, example: &Example, what: &str) {
         let was_seen = example.seen.contains(event);
         assert!(was_seen || is_told, "{what}, repaired: {} is back: {report:?}", event.position);
     }
-    let left = example.seen.iter().filter(|event| event.position < report.events);
+    let left = example.seen.iter().filter(|event| !common::is_lost(&report, event.position));
     for event in left {
         // Without a copy, it may be lost that a deletion was taken back.
         let is_there = kept.contains(event) || is_told;

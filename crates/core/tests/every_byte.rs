@@ -96,7 +96,7 @@ fn reads_as(store: &Store, event: &BatchEvent, what: &str) -> bool {
 fn check_repair(files: &Files, whole: &Files, path: &Path, what: &str) {
     let fs = Arc::new(restored(files)) as Arc<dyn Fs>;
     let host = Arc::new(SystemHost) as Arc<dyn Host>;
-    let report = repair_with(&fs, &host, &root(), false, &Unobserved).unwrap();
+    let report = repair_with(&fs, &host, &root(), common::REPAIR, &Unobserved).unwrap();
     assert_eq!(report.lost, None, "{what}");
     let mut after = Files::new();
     snapshot(&*fs, &root(), &mut after);

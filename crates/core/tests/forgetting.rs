@@ -354,11 +354,11 @@ fn a_repair_keeps_deletions_and_what_the_manifest_says_of_them() {
     let damaged = Store::open(root.path(), small()).unwrap();
     assert!(!damaged.damage().is_empty());
     damaged.close().unwrap();
-    let report = tetralog_core::repair(root.path(), false, &Unobserved).unwrap();
+    let report = tetralog_core::repair(root.path(), common::REPAIR, &Unobserved).unwrap();
     assert_eq!((report.events, report.lost), (8, None));
     check_without_a(root.path(), small(), &[1, 3, 5, 7]);
     std::fs::remove_file(&manifest).unwrap();
-    tetralog_core::repair(root.path(), false, &Unobserved).unwrap();
+    tetralog_core::repair(root.path(), common::REPAIR, &Unobserved).unwrap();
     check_without_a(root.path(), small(), &[1, 3, 5, 7]);
     assert_eq!(std::fs::read(&manifest).unwrap()[16], 1, "older versions refuse the store");
 }

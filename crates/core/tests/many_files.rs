@@ -67,7 +67,7 @@ fn a_store_of_hundreds_of_files_is_used_with_few_open() {
 
     common::delete_derived(directory);
     let (fs, host) = (Arc::new(DiskFs) as Arc<dyn Fs>, Arc::new(SystemHost) as Arc<dyn Host>);
-    let report = repair_with(&fs, &host, directory, false, &Unobserved).unwrap();
+    let report = repair_with(&fs, &host, directory, common::REPAIR, &Unobserved).unwrap();
     assert_eq!(report.events, SEGMENTS);
     check("repaired");
 

@@ -35,14 +35,14 @@ fn events_of(files: &Files) -> Vec<BatchEvent> {
     common::all(&open(files).unwrap().0).unwrap()
 }
 
-/// Repairs a store, and checks that it is whole and has the first of these events.
+/// Repairs a store, and checks that it is whole and has these events, but for the lost ones.
 fn check_repair(files: &Files, events: &[BatchEvent], what: &str) -> RepairReport {
     let (plan, _) = repaired(files, true).unwrap();
     let (report, after) = repaired(files, false).unwrap();
     assert_eq!((&plan.steps, plan.lost, plan.events), (&report.steps, report.lost, report.events));
     let (store, _) = open(&after).unwrap();
     assert!(verify(&store).ok, "{what}");
-    assert_eq!(common::all(&store).unwrap(), events[..report.events as usize], "{what}");
+    assert_eq!(common::all(&store).unwrap(), common::kept(events, &report), "{what}");
     append(&store, &[event("next", "f", b"x")]).unwrap();
     report
 }
@@ -142,7 +142,8 @@ fn renaming_that_is_cut_short_anywhere_is_finished_by_the_next_repair() {
         let fs = Arc::new(restored(&mixed));
         let host = Arc::new(SystemHost) as Arc<dyn Host>;
         let stopped =
-            repair_with(&stopping(&fs, changes), &host, &root(), false, &Unobserved).is_err();
+            repair_with(&stopping(&fs, changes), &host, &root(), common::REPAIR, &Unobserved)
+                .is_err();
         let mut between = Files::new();
         snapshot(&*fs, &root(), &mut between);
         let report = check_repair(&between, &events, &format!("after {changes} changes"));
@@ -172,7 +173,7 @@ fn a_segment_that_was_renamed_by_hand_is_found_by_its_header() {
 }
 
 #[test]
-fn a_file_that_was_overwritten_with_another_one_costs_what_it_held_and_no_file_before_it() {
+fn a_file_that_was_overwritten_with_another_one_costs_only_what_it_held() {
     let files = store_of(b'm');
     let events = events_of(&files);
     for lost in 1..=4_usize {
@@ -181,13 +182,9 @@ fn a_file_that_was_overwritten_with_another_one_costs_what_it_held_and_no_file_b
             order[lost - 1] = other as u64;
             let what = format!("{other} over {lost}");
             let report = check_repair(&exchanged(&files, order), &events, &what);
-            assert_eq!(report.events, 6 * (lost as u64 - 1), "{what}");
-            let (report, after) = repaired(&exchanged(&files, order), false).unwrap();
-            let kept = report.kept.unwrap().join("segments");
-            for later in lost as u64 + 1..=4 {
-                let copy = &after[&kept.join(segment(later).file_name().unwrap())];
-                assert!(*copy == files[&segment(later)], "{what}: {later} is kept");
-            }
+            let held = (6 * (lost as u64 - 1), (6 * lost).min(events.len()) as u64 - 1);
+            let named: Vec<_> = report.replaced.ranges.into_iter().chain(report.lost).collect();
+            assert_eq!(named, [held], "{what}");
         }
     }
 }
@@ -213,7 +210,7 @@ fn an_older_copy_of_a_segment_is_damage_and_never_hides_what_is_missing() {
         assert!(!store.damage().is_empty());
     }
     let report = check_repair(&files, &events, "an older copy");
-    assert_eq!(report.events, 5, "those of the first segment, and of the copy");
+    assert_eq!((report.events, report.replaced.ranges), (10, vec![(5, 5)]), "the copy lacks one");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Repair: what checksums prove is put right, and where they cannot, the log ends before the damage. It says
+//! Repair: what checksums prove is put right, and where they cannot, the lost events are named. It says
 //! so before it does it, keeps what it changes, and can be cut short anywhere.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -9,17 +9,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fs, io};
 
-use common::images::{Files, example, open, repaired, restored, root, segment, snapshot};
+use common::images::{
+    Files, example, open, repaired, repaired_with, restored, root, segment, snapshot,
+};
 use common::stopping::stopping;
 use common::watched::{Operation, WatchedFs, Watcher};
 use common::{append, event, small, verify};
 use tetralog_core::fs::Fs;
 use tetralog_core::{
-    Action, BatchEvent, Host, RepairReport, Store, StoreOptions, SystemHost, Unobserved,
-    repair_with,
+    Action, BatchEvent, Host, RepairOptions, RepairReport, Store, StoreOptions, SystemHost,
+    Unobserved, repair_with,
 };
 
-/// Checks that a repair does what the dry run says, and that the store then verifies, holds the first events, and can
+/// Checks that a repair does what the dry run says, and that the store then verifies, holds all events but the lost ones, and can
 /// be written to.
 fn check(files: &Files, events: &[BatchEvent], what: &str) -> RepairReport {
     let mut before = files.clone();
@@ -33,15 +35,11 @@ fn check(files: &Files, events: &[BatchEvent], what: &str) -> RepairReport {
     assert!(verify(&store).ok, "{what}");
     let kept = common::all(&store).unwrap();
     assert_eq!(kept.len() as u64, report.events, "{what}");
-    assert_eq!(kept, events[..kept.len()], "{what}");
-    let lost = events.len() > kept.len();
-    assert_eq!(
-        report.lost.filter(|_| lost),
-        lost.then(|| (kept.len() as u64, events.len() as u64 - 1)),
-        "{what}"
-    );
+    assert!(kept == common::kept(events, &report), "{what}: {report:?}");
+    let next = report.lost.map_or(events.len() as u64, |(from, _)| from);
+    assert!(report.lost.is_none_or(|(_, to)| to + 1 == events.len() as u64), "{what}");
     let receipt = append(&store, &[event("next", "f", b"x")]).unwrap();
-    assert_eq!(receipt.positions, Some((kept.len() as u64, kept.len() as u64)), "{what}");
+    assert_eq!(receipt.positions, Some((next, next)), "{what}");
     store.close().unwrap();
     let (again, _) = repaired(&after, true).unwrap();
     assert!(again.steps.is_empty(), "{what}: nothing is left to repair");
@@ -165,19 +163,23 @@ fn a_lost_seal_is_written_again() {
 }
 
 #[test]
-fn where_bytes_are_gone_the_log_ends_and_what_came_after_is_kept_aside() {
+fn where_bytes_are_gone_only_their_events_are_lost_and_the_old_file_is_kept_aside() {
     let (files, events) = example(200_000);
     let mut zeroed = files.clone();
     zeroed.get_mut(&segment(1)).unwrap()[100_000..104_096].fill(0);
     let report = check(&zeroed, &events, "a zeroed page");
-    assert_eq!(report.lost, Some((0, 11)), "it was in the first frame");
-    assert_eq!(report.lost_whole, 10, "all but the frame of two events");
+    assert_eq!((report.replaced.ranges, report.lost, report.lost_whole), (vec![(1, 1)], None, 0));
+    let cutting = RepairOptions { cut: true, dry_run: false };
+    let (cut, after_cut) = repaired_with(&zeroed, cutting).unwrap();
+    assert_eq!(cut.lost, Some((0, 11)), "it was in the first frame");
+    assert_eq!(cut.lost_whole, 10, "all but the frame of two events");
     let (report, after) = repaired(&zeroed, false).unwrap();
-    let kept = report.kept.unwrap();
-    for number in [1, 2] {
-        let name = segment(number);
-        let name = kept.join(name.strip_prefix(root()).unwrap());
-        assert_eq!(after[&name], zeroed[&segment(number)], "kept as it was");
+    for (report, after, number) in
+        [(&report, &after, 1), (&cut, &after_cut, 1), (&cut, &after_cut, 2)]
+    {
+        let name =
+            report.kept.as_ref().unwrap().join(segment(number).strip_prefix(root()).unwrap());
+        assert!(after[&name] == zeroed[&segment(number)], "kept as it was");
     }
     for lost in [1, 2] {
         let mut without = files.clone();
@@ -190,7 +192,7 @@ fn where_bytes_are_gone_the_log_ends_and_what_came_after_is_kept_aside() {
 }
 
 #[test]
-fn a_store_cut_at_any_length_is_repaired_to_a_beginning_of_itself() {
+fn a_store_cut_at_any_length_is_repaired_to_what_is_left_of_it() {
     let (files, events) = example(40);
     let used = files[&segment(1)].iter().rposition(|b| *b != 0).unwrap() + 1;
     for length in (0..4200).step_by(701).chain((4200..used).step_by(97)) {
@@ -231,7 +233,7 @@ fn a_repair_without_room_leaves_nothing_behind_and_says_what_it_needs() {
         let disk = Arc::new(restored(&damaged));
         let fs = Arc::new(WatchedFs::new(Arc::clone(&disk), Room(AtomicU64::new(writes))));
         let host = Arc::new(SystemHost) as Arc<dyn Host>;
-        let done = repair_with(&(fs as Arc<dyn Fs>), &host, &root(), false, &Unobserved);
+        let done = repair_with(&(fs as Arc<dyn Fs>), &host, &root(), common::REPAIR, &Unobserved);
         let mut after = Files::new();
         snapshot(&*disk, &root(), &mut after);
         after.remove(&root().join("LOCK"));
@@ -254,31 +256,42 @@ fn a_repair_that_is_cut_short_anywhere_is_finished_by_the_next() {
     let (files, events) = example(200_000);
     let mut corrected = files.clone();
     corrected.get_mut(&segment(1)).unwrap()[300_000] ^= 1;
-    let mut cut = files;
-    cut.get_mut(&segment(1)).unwrap()[600_000..604_096].fill(0);
-    for (damaged, all) in [(corrected, true), (cut, false)] {
+    let (mut sealed, mut active) = (files.clone(), files);
+    sealed.get_mut(&segment(1)).unwrap()[600_000..604_096].fill(0);
+    active.get_mut(&segment(2)).unwrap()[100_000..104_096].fill(0);
+    active.get_mut(&segment(1)).unwrap()[300_000] ^= 1;
+    let cut = RepairOptions { cut: true, ..common::REPAIR };
+    let cases = [
+        (&corrected, common::REPAIR, 12),
+        (&sealed, common::REPAIR, 11),
+        (&active, common::REPAIR, 11),
+        (&sealed, cut, 4),
+    ];
+    for (damaged, options, count) in cases {
+        let wanted = common::kept(&events, &repaired_with(damaged, options).unwrap().0);
+        assert_eq!(wanted.len(), count);
         let mut rounds = 0;
         for changes in 0.. {
-            let fs = Arc::new(restored(&damaged));
+            let fs = Arc::new(restored(damaged));
             let stopping = stopping(&fs, changes);
             let host = Arc::new(SystemHost) as Arc<dyn Host>;
-            let stopped = repair_with(&stopping, &host, &root(), false, &Unobserved).is_err();
+            let stopped = repair_with(&stopping, &host, &root(), options, &Unobserved).is_err();
             let mut between = Files::new();
             snapshot(&*fs, &root(), &mut between);
-            let (store, _) = open(&between).unwrap();
-            let whole = store.damage().is_empty();
-            store.close().unwrap();
+            let opened = open(&between).map(|(store, _)| store.damage().is_empty());
+            // A new last segment gets its name before the manifest lists it.
+            let whole = opened.unwrap_or_else(|error| {
+                assert!(error.to_string().contains("Store.repair()"), "{error}");
+                false
+            });
             assert!(
                 whole || stopped,
                 "after {changes} changes it is repaired, or known to be damaged"
             );
-            let (_, after) = repaired(&between, false).unwrap();
+            let (_, after) = repaired_with(&between, options).unwrap();
             let (store, _) = open(&after).unwrap();
             assert!(verify(&store).ok, "after {changes} changes");
-            let kept = common::all(&store).unwrap();
-            assert_eq!(kept, events[..kept.len()], "after {changes} changes");
-            assert_eq!(kept.len() == events.len(), all, "after {changes} changes");
-            assert!(kept.len() >= 4, "what stands before the damage is kept");
+            assert!(common::all(&store).unwrap() == wanted, "after {changes} changes");
             let aside = between.iter().filter(|(path, _)| path.starts_with(root().join("damaged")));
             let is_kept = aside.into_iter().any(|(_, bytes)| *bytes == damaged[&segment(1)]);
             assert!(is_kept || between[&segment(1)] == damaged[&segment(1)], "nothing is gone");
@@ -299,7 +312,7 @@ fn a_manifest_that_is_not_made_again_in_one_go_is_by_the_next_repair() {
         let fs = Arc::new(restored(&files));
         let host = Arc::new(SystemHost) as Arc<dyn Host>;
         let stopping = stopping(&fs, changes);
-        let stopped = repair_with(&stopping, &host, &root(), false, &Unobserved).is_err();
+        let stopped = repair_with(&stopping, &host, &root(), common::REPAIR, &Unobserved).is_err();
         let mut between = Files::new();
         snapshot(&*fs, &root(), &mut between);
         let (_, after) = repaired(&between, false).unwrap();
@@ -351,6 +364,10 @@ fn a_loss_of_which_nothing_is_known_is_not_said_to_be_none() {
     files.remove(&root().join("HEAD"));
     files.get_mut(&segment(1)).unwrap()[..5000].fill(0xee);
     let (report, _) = repaired(&files, true).unwrap();
+    assert_eq!((report.events, report.replaced.ranges), (0, vec![(0, 11)]), "all names are lost");
+    assert!(report.lost_whole > 0, "later records are intact");
+    files.get_mut(&segment(1)).unwrap().fill(0xee);
+    let (report, _) = repaired(&files, true).unwrap();
     assert_eq!((report.events, report.lost), (0, Some((0, 0))));
 }
 
@@ -364,8 +381,8 @@ fn what_is_no_file_any_more_is_repaired_on_a_real_disk_or_refused() {
     store.close().unwrap();
     let segment = path.join("segments/0000000001.seg");
     fs::OpenOptions::new().write(true).open(&segment).unwrap().set_len(0).unwrap();
-    let plan = tetralog_core::repair(&path, true, &Unobserved).unwrap();
-    let done = tetralog_core::repair(&path, false, &Unobserved).unwrap();
+    let plan = tetralog_core::repair(&path, common::DRY_RUN, &Unobserved).unwrap();
+    let done = tetralog_core::repair(&path, common::REPAIR, &Unobserved).unwrap();
     assert_eq!((plan.steps, plan.lost), (done.steps, done.lost));
     assert!(Store::open(&path, small()).unwrap().close().is_ok());
     #[expect(clippy::disallowed_methods, reason = "a test plays the part of the world")]
@@ -398,9 +415,9 @@ fn a_reader_is_told_that_the_store_was_repaired() {
     };
     let before = reader();
     assert!(!before.damage().is_empty());
-    repair_with(&fs, &host, &root(), true, &Unobserved).unwrap();
+    repair_with(&fs, &host, &root(), common::DRY_RUN, &Unobserved).unwrap();
     assert!(before.stats().is_ok(), "a dry run replaces nothing");
-    let report = repair_with(&fs, &host, &root(), false, &Unobserved).unwrap();
+    let report = repair_with(&fs, &host, &root(), common::REPAIR, &Unobserved).unwrap();
     let refused = before.stats().unwrap_err();
     assert_eq!(refused.code(), "ERR_FORMAT");
     assert!(refused.to_string().contains("repaired"), "{refused}");

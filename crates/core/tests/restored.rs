@@ -175,8 +175,9 @@ fn a_backup_of_which_only_some_files_were_copied_opens_whole_or_says_what_to_do(
             let (store, _) = open(&after).unwrap();
             assert!(verify(&store).ok, "{what}");
             let kept = common::all(&store).unwrap();
-            assert_eq!(kept, events[..kept.len()], "{what}");
-            assert!(kept.len() >= own, "{what}: {report:?}");
+            let end = store.head().unwrap().unwrap() as usize + 1;
+            assert!(kept == common::kept(&events[..end], &report), "{what}: {report:?}");
+            assert!(kept.starts_with(&events[..own]), "{what}: {report:?}");
         }
     }
 }
@@ -353,7 +354,7 @@ fn a_repair_of_a_copy_with_hard_links_leaves_the_original_and_its_readers_alone(
     DiskFs.remove(&copy.join("MANIFEST")).unwrap();
     let options = StoreOptions { read_only: true, ..small() };
     let reader = Store::open(&original, options.clone()).unwrap();
-    assert_eq!(repair(&copy, false, &Unobserved).unwrap().steps.len(), 1);
+    assert_eq!(repair(&copy, common::REPAIR, &Unobserved).unwrap().steps.len(), 1);
     assert_eq!(common::all(&reader).unwrap().len(), 1);
     assert_eq!(common::all(&Store::open(&original, options).unwrap()).unwrap().len(), 1);
 }

@@ -63,16 +63,15 @@ fn lost(store: &Store) -> Vec<(u64, u64)> {
     store.damage().iter().filter_map(|damage| damage.positions).collect()
 }
 
-/// Repairs it, and sees that what is left are the first events, that it verifies and is appended to.
+/// Repairs it, and sees that all events are left but the lost ones, that it verifies and is appended to.
 fn check_repair(fs: &Arc<dyn Fs>, events: &[BatchEvent]) -> RepairReport {
-    let plan = repair_with(fs, &host(), &root(), true, &Unobserved).unwrap();
-    let report = repair_with(fs, &host(), &root(), false, &Unobserved).unwrap();
+    let plan = repair_with(fs, &host(), &root(), common::DRY_RUN, &Unobserved).unwrap();
+    let report = repair_with(fs, &host(), &root(), common::REPAIR, &Unobserved).unwrap();
     assert_eq!((&plan.steps, plan.lost), (&report.steps, report.lost));
     let store = open(fs).unwrap();
     assert!(store.damage().is_empty(), "{:?}", store.damage());
     assert!(verify(&store).ok);
-    let kept = all(&store).unwrap();
-    assert_eq!(kept, events[..kept.len()]);
+    assert!(all(&store).unwrap() == common::kept(events, &report), "{report:?}");
     append(&store, &[event("next", "f", b"x")]).unwrap();
     store.close().unwrap();
     report
@@ -93,7 +92,7 @@ fn an_unreadable_page_of_a_sealed_segment_is_named_and_passed_around() {
     assert_eq!(all(&store).unwrap_err().code(), "ERR_CORRUPT");
     drop(store);
     let report = check_repair(&fs, &events);
-    assert!(report.steps.iter().any(|step| step.action == Action::Cut), "{report:?}");
+    assert_eq!((report.steps[0].action, report.replaced.events), (Action::Salvage, 1));
 }
 
 #[test]

@@ -95,7 +95,7 @@ impl NativeNode {
             let ((Extent { events, forgettings }, recorded), marked) =
                 (node.extent(), node.is_marked());
             Ok(
-                json!({ "events": events, "forgettings": forgettings, "recordedUs": recorded, "isMarked": marked }),
+                json!({ "events": events, "forgettings": forgettings, "recordedUs": recorded, "isMarked": marked, "stubs": node.stubs() }),
             )
         };
         self.later(env, describe, |value| value.to_string())

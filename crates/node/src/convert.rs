@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use tetralog_core::{
-    Backup, Damage, Error, Expected, OpenProgress, StateReport, StoreStats, VerifyProgress,
+    Backup, Damage, Error, Expected, Losses, OpenProgress, StateReport, StoreStats, VerifyProgress,
     VerifyReport, Written, format_uuid,
 };
 
@@ -119,6 +119,12 @@ pub fn all_damage_json(damage: &[Damage], state: &StateReport) -> Value {
     damage.iter().map(one_damage_json).chain(state).collect()
 }
 
+pub fn losses_json(losses: &Losses) -> Value {
+    let Losses { events, ranges, entities, unattributed } = losses;
+    let ranges: Value = ranges.iter().map(|(from, to)| json!({ "from": from, "to": to })).collect();
+    json!({ "events": events, "ranges": ranges, "entities": entities, "unattributed": unattributed })
+}
+
 pub fn stats_json(stats: &StoreStats) -> String {
     let mut json = json!({
         "events": stats.events, "entities": stats.entities, "head": position(stats.head),
@@ -156,7 +162,7 @@ pub fn report_json(
     json!({ "done": true, "events": events, "bytes": bytes, "share": 1, "report": {
         "ok": report.ok && state.damage.is_empty(),
         "events": report.events, "entities": report.entities,
-        "damage": all_damage_json(&report.damage, state),
+        "damage": all_damage_json(&report.damage, state), "lost": losses_json(&report.lost),
     } })
     .to_string()
 }

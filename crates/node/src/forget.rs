@@ -201,6 +201,19 @@ impl NativeStore {
         self.engine().and_then(|store| store.without_waiting(find)).map_err(|error| to_js(&error))
     }
 
+    /// Whether a repair has replaced any event by a stub.
+    #[napi(catch_unwind, getter)]
+    pub fn has_lost(&self) -> bool {
+        self.engine().is_ok_and(|store| store.stubs() > 0)
+    }
+
+    /// The newest event that was lost with damage and that a packed query matches.
+    #[napi(catch_unwind)]
+    pub fn newest_lost(&self, query: &[u8]) -> AsyncTask<Work<Option<Found>, Option<NativeFound>>> {
+        let (store, query) = (self.engine(), ReadSpec::decode(query));
+        Work::start(move || store?.newest_lost(&query?), |found| found.map(NativeFound::from))
+    }
+
     /// Whether an older version has hidden events by rules of a name.
     #[napi(catch_unwind)]
     pub fn has_expired_by(&self, rule: String) -> Result<bool> {

@@ -3,9 +3,9 @@
 use napi::bindgen_prelude::AsyncTask;
 use napi_derive::napi;
 use serde_json::json;
-use tetralog_core::{Action, RepairReport};
+use tetralog_core::{Action, RepairOptions, RepairReport};
 
-use crate::convert::all_damage_json;
+use crate::convert::{all_damage_json, losses_json};
 use crate::opening::NativeOpening;
 use crate::work::Work;
 
@@ -15,14 +15,26 @@ use crate::work::Work;
 pub fn repair(
     path: String,
     dry_run: bool,
+    cut: bool,
     opening: &NativeOpening,
 ) -> AsyncTask<Work<String, String>> {
     let watched = opening.watched();
     let repair = move || {
-        let report = tetralog_core::repair(path, dry_run, &*watched)?;
+        let report = tetralog_core::repair(path, RepairOptions { dry_run, cut }, &*watched)?;
         Ok(report_json(&report, dry_run))
     };
     Work::start(repair, |text| text)
+}
+
+/// Empties the log of a node whose journal has all its events. Returns the directory with the old files.
+#[napi(catch_unwind)]
+pub fn empty_log(path: String, opening: &NativeOpening) -> AsyncTask<Work<String, String>> {
+    let watched = opening.watched();
+    let empty = move || {
+        let kept = tetralog_core::empty_log(path, &*watched)?.kept.unwrap_or_default();
+        Ok(kept.to_string_lossy().into_owned())
+    };
+    Work::start(empty, |kept| kept)
 }
 
 fn report_json(report: &RepairReport, dry_run: bool) -> String {
@@ -35,6 +47,7 @@ fn report_json(report: &RepairReport, dry_run: bool) -> String {
             Action::Deletions => "deletions",
             Action::Clear => "clear",
             Action::Copy => "copy",
+            Action::Salvage => "salvage",
             Action::Cut => "cut",
             Action::Remove => "remove",
         };
@@ -45,15 +58,15 @@ fn report_json(report: &RepairReport, dry_run: bool) -> String {
     });
     let lost_values =
         report.state.lost.iter().map(|one| json!({ "kind": one.kind.name(), "name": one.name }));
-    let positions = report.lost.map(|(from, to)| json!({ "from": from, "to": to }));
-    let events = report.lost.map_or(0, |(from, to)| to - from + 1);
+    let cut = report.lost.map(|(from, to)| json!({ "from": from, "to": to }));
     json!({
         "dryRun": dry_run,
         "damage": all_damage_json(&report.damage, &report.state),
         "steps": steps.collect::<Vec<_>>(),
         "events": report.events,
         "lost": {
-            "events": events, "whole": report.lost_whole, "positions": positions,
+            "replaced": losses_json(&report.replaced), "cut": cut, "whole": report.lost_whole,
+            "recordedTimes": report.estimated_times,
             "deletionsSinceUs": report.lost_deletions_since,
         },
         "lostValues": lost_values.collect::<Vec<_>>(),

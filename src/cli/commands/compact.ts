@@ -1,7 +1,7 @@
 import { command, OUTPUT } from '../command.js'
 import { SERVER } from '../servers.js'
 import { withReader, withWriter } from '../stores.js'
-import { grouped, size } from '../terminal.js'
+import { counted, size } from '../terminal.js'
 
 export const compact = command({
   summary: 'remove deleted events from the files',
@@ -24,10 +24,13 @@ What is removed cannot be restored. A service that has the store open goes on me
       : (opening, work) => withWriter(opening, false, work)
     await open(call, async (store) => {
       const compacted = await store.compact({ dryRun, signal, onProgress: terminal.progress })
-      const removed = `${grouped(compacted.events)} events and ${size(compacted.bytes)}`
+      const removed = `${counted(compacted.events, 'event', 'events')} and ${size(compacted.bytes)}`
       const text = `${removed} ${dryRun ? 'would be' : 'were'} removed from the files`
       const { filesLeft } = compacted
-      const left = filesLeft === undefined ? '' : `, but for ${filesLeft} old ones that are in use`
+      const left =
+        filesLeft === undefined
+          ? ''
+          : `, but for ${counted(filesLeft, 'old one that is', 'old ones that are')} in use`
       await terminal.tell(text + left, compacted)
     })
     return undefined

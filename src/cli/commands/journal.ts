@@ -34,8 +34,8 @@ export const journal = command({
     'tetralog journal restore data --journal postgres://db/events --journal-name shop-2 --yes',
     'tetralog journal leave data --yes',
   ],
-  notes: `check [DIR...]  reads the whole journal, compares it with nodes and backups, and says what to run next. The exit
-                code is ${DAMAGED} if an item is missing or changed, or a copy does not fit.
+  notes: `check [DIR...]  reads the whole journal, verifies nodes and backups, compares them with it, and says what to run next.
+                The exit code is ${DAMAGED} if an item is missing or changed, or a copy is damaged or does not fit.
 restore DIR     begins an empty journal with a stopped node or a backup.
 leave DIR       makes a stopped node or a backup an ordinary store, for good.`,
   async run(call) {
@@ -88,6 +88,18 @@ async function tell(terminal: Terminal, lines: readonly string[], result: object
 const confirming = (isRunning: boolean): string =>
   `${isRunning ? 'Stop the node, and run' : 'Run'} this with '--yes' to do it`
 
+/** Every node of a new journal is made from this copy, so all its bytes are verified. */
+async function refuseDamaged(call: Changing, directory: string): Promise<void> {
+  const { signal, terminal } = call
+  const { ok, damage } = await withReader(call, (store) =>
+    store.verify({ signal, onProgress: terminal.progress }),
+  )
+  if (ok) return
+  throw new Error(
+    `${directory} is damaged (${damage[0]?.reason}): restore from another copy, or run 'tetralog repair ${shellWord(directory)}' first`,
+  )
+}
+
 function restore(call: Changing, directory: string): Promise<void> {
   const { values, terminal } = call
   const dryRun = values.yes !== true
@@ -99,6 +111,7 @@ function restore(call: Changing, directory: string): Promise<void> {
         `${name} is not empty, and stays as it is: give one that was never used, as in ${journalWords(values, true)}`,
       )
     }
+    await refuseDamaged(call, directory)
     if (!dryRun) await restoreJournal(directory, journal, JOURNAL_TIMEOUT_MS)
     const stood = item === undefined ? '' : `, as it stood at item ${item} of the old one`
     const lines = [

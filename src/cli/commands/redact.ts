@@ -35,9 +35,12 @@ export const redact = command({
       hide: (store, match, options) => store.redact(match, { ...options, members }),
       noun: 'redaction',
       isListed: ({ kind }) => kind === 'redact',
-      found: `have something to redact. Run this with '--yes' to hide ${what} in them`,
-      done: 'are redacted',
-      undone: 'have back what was hidden',
+      found: [
+        `has something to redact. Run this with '--yes' to hide ${what} in it`,
+        `have something to redact. Run this with '--yes' to hide ${what} in them`,
+      ],
+      done: ['is redacted', 'are redacted'],
+      undone: ['has back what was hidden', 'have back what was hidden'],
     })
   },
 })

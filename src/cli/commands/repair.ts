@@ -1,9 +1,9 @@
 import { stringifyJson } from '../../platform.js'
 import { Store } from '../../store.js'
-import type { LostValue } from '../../types.js'
+import type { LostValue, RepairReport } from '../../types.js'
 import { command, DAMAGED, OUTPUT } from '../command.js'
-import { grouped, type Terminal } from '../terminal.js'
-import { writeDamage } from './verify.js'
+import { counted, grouped, type Terminal } from '../terminal.js'
+import { positionsOf, writeDamage, writeLostEvents } from './verify.js'
 
 export const repair = command({
   summary: 'show what a repair would do, or do it',
@@ -11,26 +11,27 @@ export const repair = command({
   needsFiles: true,
   options: {
     yes: { type: 'boolean', short: 'y', help: 'repair the store, instead of showing how' },
+    cut: {
+      type: 'boolean',
+      help: 'end the log at the first damage, and drop the intact events after it',
+    },
     ...OUTPUT,
   },
   examples: ['tetralog repair data', 'tetralog repair data --yes'],
-  notes: `Nobody may have the store open for writing. Files that change are kept in damaged/. Without --yes the
-exit code is ${DAMAGED} if there is something to repair.`,
+  notes: `Nobody may have the store open for writing. Intact events keep their positions, and stubs stand for the lost ones.
+Files that change are kept in damaged/. Without --yes the exit code is ${DAMAGED} if there is something to repair.`,
   async run({ words, values, terminal, signal }) {
     const dryRun = values.yes !== true
     if (dryRun) terminal.endWithReader()
-    const options = { dryRun, signal, onProgress: terminal.progress }
+    const options = { dryRun, cut: values.cut, signal, onProgress: terminal.progress }
     const report = await Store.repair(words[0] as string, options)
-    const { damage, steps, events, lost, kept } = report
+    const { damage, steps, lost, kept } = report
     if (!terminal.isTable) await terminal.line(stringifyJson(report))
     else if (damage.length === 0 && steps.length === 0) await terminal.line('Nothing is damaged')
     else {
       await writeDamage(terminal, damage)
       for (const { action, file } of steps) await terminal.say(`${action}: ${file}`)
-      const [has, loses] = dryRun ? ['would have', 'would be lost'] : ['has', 'are lost']
-      await terminal.line(
-        `The store ${has} ${grouped(events)} events; ${grouped(lost.events)} ${loses}`,
-      )
+      await writeLosses(terminal, report)
       if (lost.deletionsSince !== undefined) {
         const since = lost.deletionsSince.toISOString()
         await terminal.line(
@@ -44,6 +45,31 @@ exit code is ${DAMAGED} if there is something to repair.`,
     return dryRun && steps.length > 0 ? DAMAGED : undefined
   },
 })
+
+async function writeLosses(
+  terminal: Terminal,
+  { dryRun, events, lost }: RepairReport,
+): Promise<void> {
+  const [has, loses] = dryRun
+    ? ['would have', `${grouped(lost.events)} would be`]
+    : ['has', counted(lost.events, 'is', 'are')]
+  await terminal.line(`The store ${has} ${counted(events, 'event', 'events')}; ${loses} lost`)
+  if (lost.replaced !== undefined) await writeLostEvents(terminal, lost.replaced)
+  if (lost.cut !== undefined) await terminal.line(`cut off: ${positionsOf([lost.cut])}`)
+  if (lost.whole > 0) {
+    const intact = counted(
+      lost.whole,
+      'lost event has an intact record',
+      'lost events have intact records',
+    )
+    await terminal.line(`${intact} in the old files`)
+  }
+  if (lost.recordedTimes !== undefined) {
+    await terminal.line(
+      `The recorded time of ${counted(lost.recordedTimes, 'event', 'events')} is an estimate`,
+    )
+  }
+}
 
 const VALUES: Readonly<Record<LostValue['kind'], string>> = {
   meta: 'value',

@@ -2,16 +2,22 @@
 //! is whole.
 
 use std::io::ErrorKind;
+use std::ops::Range;
 use std::path::Path;
+use std::sync::mpsc;
 
 use super::Part;
-use crate::error::{AtPath, Result};
-use crate::format::frame::SEAL_LEN;
-use crate::fs::{File, Fs, OpenMode, read_exact_at};
+use crate::codec::u32_at;
+use crate::error::{AtPath, Error, Result};
+use crate::format::frame::{CheckedFrame, HEADER_LEN, SEAL_LEN};
+use crate::fs::{File, Fs, OpenMode, UNREADABLE, is_unreadable, read_exact_at};
+use crate::limits::FRAME_MAX_BYTES;
 use crate::progress::WorkCounter;
-use crate::segment::HEADER_PAGE;
+use crate::segment::{HEADER_PAGE, SegmentHeader};
 
 const PIECE: u64 = 1 << 20;
+/// Pieces that are in memory at once.
+const BUFFERS: usize = 3;
 
 /// Whether a file is the copy of a segment up to its part's end. The seal of a sealed one has a hash
 /// over all frames, and the last frame of another one its place in this file.
@@ -36,7 +42,7 @@ fn first_page(file: &dyn File) -> Option<Vec<u8>> {
     Some(page)
 }
 
-/// Copies a segment up to its part's end.
+/// Copies a segment up to its part's end. Every checksum is verified in the bytes that are written.
 pub(super) fn copy_segment(
     fs: &dyn Fs,
     path: &Path,
@@ -45,19 +51,99 @@ pub(super) fn copy_segment(
 ) -> Result<()> {
     write_whole(fs, path, |to| {
         let from = part.source.file()?;
-        let start = if part.is_partial() {
+        let page = if part.is_partial() {
             to.allocate(part.length()).at(path)?;
-            to.write_at(&part.header.encode(), 0).at(path)?;
-            HEADER_PAGE
+            Some(part.header.encode())
         } else {
-            0
+            first_page(&*from)
+                .filter(|page| SegmentHeader::decode_whole(page).as_ref() == Some(&part.header))
         };
-        copy_range(&*from, &part.source.path, to, path, start..part.end, watch)
+        let reason = "the header page does not match its CRC";
+        let page = page.ok_or_else(|| part.source.damaged(0, HEADER_PAGE, reason))?;
+        to.write_at(&page, 0).at(path)?;
+        watch.advance(0, HEADER_PAGE)?;
+        copy_frames(&*from, part, to, path, watch)
     })
 }
 
+/// Copies the frames of a part. A second thread writes one piece while this one reads and verifies the next.
+fn copy_frames(
+    from: &dyn File,
+    part: &Part,
+    to: &dyn File,
+    path: &Path,
+    watch: &WorkCounter<'_>,
+) -> Result<()> {
+    std::thread::scope(|scope| {
+        let (verified, to_write) = mpsc::channel::<(Vec<u8>, usize, u64)>();
+        let (written, unused) = mpsc::channel();
+        let write = move || {
+            for (buffer, length, at) in to_write {
+                let result = to.write_at(buffer.get(..length).unwrap_or_default(), at);
+                let failed = result.is_err();
+                if written.send(result.map(|()| buffer)).is_err() || failed {
+                    return;
+                }
+            }
+        };
+        let thread = std::thread::Builder::new().name("tetralog-backup".into());
+        thread.spawn_scoped(scope, write).at(path)?;
+        let take_written = || unused.recv().map_err(|_| Error::Closed)?.at(path);
+        let (mut at, mut buffers) = (HEADER_PAGE, 0);
+        while at < part.end {
+            let mut buffer = if buffers == BUFFERS { take_written()? } else { Vec::new() };
+            buffers = BUFFERS.min(buffers + 1);
+            let length = read_frames(from, part, at, &mut buffer)?;
+            // If the writer has ended, its error is taken next.
+            let _ = verified.send((buffer, length, at));
+            at += length as u64;
+            watch.advance(0, length as u64)?;
+        }
+        (0..buffers).try_for_each(|_| take_written().map(drop))
+    })
+}
+
+/// Reads whole frames from an offset on, a piece or a little more, and verifies them. Returns their length.
+fn read_frames(from: &dyn File, part: &Part, start: u64, buffer: &mut Vec<u8>) -> Result<usize> {
+    let (segment, left) = (&part.source, (part.end - start) as usize);
+    let read = |buffer: &mut Vec<u8>, range: Range<usize>| {
+        buffer.resize(buffer.len().max(range.end), 0);
+        let (offset, length) = (start + range.start as u64, range.len() as u64);
+        read_exact_at(from, buffer.get_mut(range).unwrap_or_default(), offset).or_else(|error| {
+            match error.kind() {
+                ErrorKind::UnexpectedEof => Err(segment.damaged(
+                    offset,
+                    length,
+                    "the file is shorter than what was written",
+                )),
+                _ if is_unreadable(&error) => Err(segment.damaged(offset, length, UNREADABLE)),
+                _ => Err(error).at(&segment.path),
+            }
+        })
+    };
+    let (mut verified, mut filled) = (0, left.min(PIECE as usize));
+    read(buffer, 0..filled)?;
+    while verified < filled && (verified + HEADER_LEN <= filled || filled == left) {
+        let offset = start + verified as u64;
+        let length = (u64::from(u32_at(buffer, verified)).min(FRAME_MAX_BYTES)) as usize;
+        let end = left.min(verified + length.max(HEADER_LEN));
+        if end > filled {
+            read(buffer, filled..end)?;
+            filled = end;
+        }
+        CheckedFrame::check(
+            buffer.get(verified..end).unwrap_or_default(),
+            &segment.checksum,
+            offset,
+        )
+        .map_err(|reason| segment.damaged(offset, (end - verified) as u64, reason))?;
+        verified = end;
+    }
+    Ok(verified)
+}
+
 /// Copies the index of a sealed segment, if there is one and the copy does not have it yet. Without
-/// it, the first opening reads the segment.
+/// it, the first opening reads the segment. An index has checksums of its own, and a damaged one is built again.
 pub(super) fn copy_index(from: &dyn Fs, source: &Path, fs: &dyn Fs, path: &Path) -> Result<()> {
     if fs.kind(path).at(path)?.is_some() {
         return Ok(());
@@ -66,9 +152,15 @@ pub(super) fn copy_index(from: &dyn Fs, source: &Path, fs: &dyn Fs, path: &Path)
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         index => index.at(source)?,
     };
-    let range = 0..index.length().at(source)?;
+    let length = index.length().at(source)?;
     write_whole(fs, path, |to| {
-        copy_range(&*index, source, to, path, range, &WorkCounter::unobserved())
+        let mut buffer = vec![0; PIECE.min(length) as usize];
+        for at in (0..length).step_by(PIECE as usize) {
+            let piece = buffer.get_mut(..PIECE.min(length - at) as usize).unwrap_or_default();
+            read_exact_at(&*index, piece, at).at(source)?;
+            to.write_at(piece, at).at(path)?;
+        }
+        Ok(())
     })
 }
 
@@ -87,25 +179,4 @@ fn write_whole(
         let _ = fs.remove(&temporary);
     }
     written
-}
-
-fn copy_range(
-    from: &dyn File,
-    source: &Path,
-    to: &dyn File,
-    path: &Path,
-    range: std::ops::Range<u64>,
-    watch: &WorkCounter<'_>,
-) -> Result<()> {
-    let mut buffer = vec![0; PIECE.min(range.end - range.start) as usize];
-    let mut at = range.start;
-    while at < range.end {
-        let length = PIECE.min(range.end - at);
-        let piece = buffer.get_mut(..length as usize).unwrap_or_default();
-        read_exact_at(from, piece, at).at(source)?;
-        to.write_at(piece, at).at(path)?;
-        at += length;
-        watch.advance(0, length)?;
-    }
-    Ok(())
 }

@@ -4,7 +4,7 @@
 //! point at which the backup begins, into a file with a generation of its own.
 //!
 //! Invariant: the manifest of the target is replaced last, in one step. Until then it lists the
-//! files of the backup before, and none of them is touched.
+//! files of the backup before, and none of them is touched. Only verified bytes get a file's name.
 
 mod files;
 mod state;
@@ -139,6 +139,7 @@ impl Copy {
         let header = |part: &Part| (part.header.number, part.header.generation);
         let segments = parts.iter().map(header).collect();
         let manifest = Manifest { generation: target.next_generation(), segments, ..own };
+        target.check_has_none_of(&shared.view().lost(), &parts)?;
         let copied = target.copy(&*shared.fs, &parts, watch)?;
         back_up_deletions(shared, &*target.fs, &target.segments())?;
         Ok(Self { target, manifest, parts, next_position: end.next_position, copied })

@@ -34,21 +34,34 @@ impl StateCopy {
         watch: &WorkCounter<'_>,
     ) -> Result<Option<Self>> {
         let (fs, directory) = (Arc::clone(&target.fs), target.directory.join(state::DIRECTORY));
+        let refusal =
+            |reason: &str| Error::format(&store.directory().join(state::DIRECTORY), reason);
         let Some((from, current)) = values.whole()? else {
             if store.had_state_log()? && fs.kind(&directory).at(&directory)?.is_some() {
                 // The values of the backup before would be taken for those of today.
                 let reason =
                     "is lost, and the backup before has it: copy that, or call Store.repair()";
-                return Err(Error::format(&store.directory().join(state::DIRECTORY), reason));
+                return Err(refusal(reason));
             }
             return Ok(None);
         };
         let copy = |number: u64| {
             let path = state::directory_of(&target.directory, number);
             let inner = Target::open_inner(from.store().shared(), &fs, &path)?;
-            Copy::prepare(from.store(), &from.store().synced_end()?, inner, watch)
+            let copy = Copy::prepare(from.store(), &from.store().synced_end()?, inner, watch);
+            copy.map_err(|error| match from.store().shared().report_error(error) {
+                Error::Corrupt { .. } => {
+                    refusal("is damaged, and a backup would copy that: use Store.repair()")
+                }
+                error => error,
+            })
         };
         let before = Current::read(&*fs, &directory, store.id())?;
+        if before.is_some() && values.has_unreported_loss()? {
+            return Err(refusal(
+                "has lost values with damage, which the backup before may have: copy that, or call Store.repair()",
+            ));
+        }
         let is_same = |number: u64| {
             let path = state::directory_of(&target.directory, number);
             let manifest = Manifest::read(&*fs, &path).ok().flatten();
@@ -60,7 +73,10 @@ impl StateCopy {
         let unused = numbers.max().unwrap_or(0) + 1;
         let (number, copy) = match again.map(|number| (number, copy(number))) {
             // The state log has lost its end since.
-            None | Some((_, Err(Error::Format { .. }))) => (unused, copy(unused)?),
+            Some((_, Err(Error::Format { .. }))) if from.store().damage().is_empty() => {
+                (unused, copy(unused)?)
+            }
+            None => (unused, copy(unused)?),
             Some((number, copy)) => (number, copy?),
         };
         let first = if current.first > 1 { number } else { 1 };

@@ -12,6 +12,7 @@ use crate::format::published::{self, Published, PublishedPage};
 use crate::format::record::{LINK_REMAINS, Record};
 use crate::fs::{Fs, OpenMode};
 use crate::log::Shared;
+use crate::positions::Positions;
 use crate::progress::WorkCounter;
 use crate::recovery::{self, Lock, UNFINISHED, find_foreign};
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, file_name, parse_file_name};
@@ -98,6 +99,29 @@ impl Target {
             let reason = "it has events that the store does not have, because it was written to, or the store was \
                           restored from an older backup: choose another directory";
             return Err(Error::format(&self.directory, reason));
+        }
+        Ok(())
+    }
+
+    /// Fails if the directory has one of the events that the store has lost. It may be their only copy.
+    pub(super) fn check_has_none_of(&self, lost: &Positions, parts: &[Part]) -> Result<()> {
+        let is_new = |part: &&Part| part.header.is_salvaged && !self.has(part);
+        let salvaged: Vec<&Part> = parts.iter().filter(is_new).collect();
+        for (number, generation) in self.listed() {
+            let path = self.segments().join(file_name(*number, *generation));
+            if !salvaged.iter().any(|part| part.header.stands_for(*number))
+                || self.fs.kind(&path).at(&path)?.is_none()
+            {
+                continue;
+            }
+            let Ok(own) = Segment::open(&*self.fs, &path, OpenMode::Read)? else { continue };
+            if let Some(position) = first_among(&Arc::new(own), lost)? {
+                let reason = format!(
+                    "it has events that the store has lost with damage, from position {position} on: keep it, and \
+                     choose another directory"
+                );
+                return Err(Error::format(&self.directory, reason));
+            }
         }
         Ok(())
     }
@@ -238,6 +262,23 @@ fn end_of_whole(segment: &Arc<Segment>) -> Result<u64> {
         }
         if !scanner.resync()? {
             return Ok(end);
+        }
+    }
+}
+
+/// The first of some positions at which a segment has a whole event.
+fn first_among(segment: &Arc<Segment>, positions: &Positions) -> Result<Option<u64>> {
+    let is_event = |bytes: &[u8]| Record::parse(bytes).is_some_and(|record| !record.is_removed());
+    let mut scanner = Scanner::new(segment, HEADER_PAGE, segment.file_length()?);
+    loop {
+        while let Found::Frame(frame) = scanner.next()? {
+            let mut events = frame.events().filter(|(position, ..)| positions.contains(*position));
+            if let Some((position, ..)) = events.find(|(.., bytes)| is_event(bytes)) {
+                return Ok(Some(position));
+            }
+        }
+        if !scanner.resync()? {
+            return Ok(None);
         }
     }
 }

@@ -27,8 +27,8 @@ const TOGETHER: usize = 1024;
 /// Frames of which nothing is left but what remains of removed events. The next frame stands for them.
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
-    /// Position of the first of these events.
-    base: u64,
+    /// Position of the first of these events. `None` if no frame waits.
+    base: Option<u64>,
     frames: u64,
     recorded_us: u64,
     events: Vec<Remnant>,
@@ -106,9 +106,7 @@ impl Output {
         frames: u64,
         events: &[Remnant],
     ) -> Result<()> {
-        if self.waiting.frames == 0 {
-            self.waiting.base = header.base;
-        }
+        self.waiting.base.get_or_insert(header.base);
         self.waiting.frames += frames;
         self.waiting.recorded_us = header.recorded_us;
         self.waiting.events.extend_from_slice(events);
@@ -117,10 +115,7 @@ impl Output {
 
     /// Writes a frame for those that wait.
     pub(super) fn flush(&mut self) -> Result<()> {
-        if self.waiting.frames == 0 {
-            return Ok(());
-        }
-        let Waiting { base, recorded_us, .. } = self.waiting;
+        let Waiting { base: Some(base), recorded_us, .. } = self.waiting else { return Ok(()) };
         let count = self.waiting.count();
         self.push(count, base, recorded_us, 0, &[], None)
     }
@@ -129,10 +124,7 @@ impl Output {
     /// the frame, counted from the first one that waits.
     pub(super) fn keep(&mut self, kept: &KeptFrame<'_>, events: &[Remnant]) -> Result<()> {
         let KeptFrame { header, frames, .. } = *kept;
-        let (base, before) = match self.waiting.frames {
-            0 => (header.base, 0),
-            _ => (self.waiting.base, self.waiting.count()),
-        };
+        let (base, before) = (self.waiting.base.unwrap_or(header.base), self.waiting.count());
         self.push(before + header.count, base, header.recorded_us, frames, events, Some(kept))
     }
 
@@ -149,7 +141,7 @@ impl Output {
         waiting.events.extend_from_slice(events);
         let frames = waiting.frames + frames;
         // A frame without records has nothing else.
-        let has_remains = kept.is_none() || frames > 1 || !waiting.events.is_empty();
+        let has_remains = kept.is_none() || frames != 1 || !waiting.events.is_empty();
         let remains =
             if has_remains { remains::encode(frames, &waiting.events) } else { Vec::new() };
         let parts = FrameParts {
@@ -157,6 +149,7 @@ impl Output {
             count,
             gone: waiting.count(),
             recorded_us,
+            is_estimated: kept.is_some_and(|kept| kept.header.is_estimated()),
             definitions: kept.map_or(&[], |kept| kept.definitions),
             records: kept.map_or(&[], |kept| kept.records),
             remains: &remains,

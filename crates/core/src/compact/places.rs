@@ -13,7 +13,7 @@ use hashbrown::{HashMap, HashSet};
 use roaring::RoaringBitmap;
 
 use crate::error::Result;
-use crate::index::{IndexFile, Part, name_hash};
+use crate::index::{Coordinate, IndexFile, Part, name_hash};
 use crate::log::{View, record_of};
 use crate::positions::Positions;
 
@@ -152,7 +152,7 @@ impl<'a> Groups<'a> {
         }
         let (index, store_id) = (self.index, self.index.segment().header.store_id);
         let places = part.places()?;
-        index.each_fact(|fact, own| {
+        index.each_name(Coordinate::Fact, |fact, own| {
             let hidden = Hidden::expired(store_id, rule, fact);
             self.divide(&(own & (events - &places)), |_| hidden)
         })?;

@@ -60,6 +60,7 @@ pub(super) fn rewrite(
         salt,
         is_compacted: true,
         is_thinned: true,
+        is_salvaged: headers().any(|header| header.is_salvaged),
         ..first.clone()
     };
     let path = shared.segments_directory().join(file_name(header.number, header.generation));
@@ -230,14 +231,11 @@ impl<'a> Rewrite<'a> {
     ) -> Result<()> {
         let rest =
             if is_redacted { redacted(self.view, old, position, bytes, record)? } else { None };
-        let (left, is_cut) = match &rest {
-            Some(rest) => {
-                let left = Record::parse(rest).ok_or_else(|| {
-                    old.damaged(0, bytes.len() as u64, "a redacted record cannot be parsed")
-                })?;
-                (left, true)
-            }
-            None => (record.clone(), record.kept == Kept::Rest),
+        let left = match &rest {
+            Some(rest) => Record::parse(rest).ok_or_else(|| {
+                old.damaged(0, bytes.len() as u64, "a redacted record cannot be parsed")
+            })?,
+            None => record.clone(),
         };
         let (start, frame) = (body.records.len(), self.out.end());
         let entity = self.names.entity(old, left.entity, &mut body.definitions, frame)?;
@@ -252,11 +250,9 @@ impl<'a> Rewrite<'a> {
         }
         .encode(&mut body.records);
         let own = body.records.get_mut(start..).unwrap_or_default();
-        if is_cut {
+        record::copy_marks(own, bytes);
+        if rest.is_some() {
             record::mark_redacted(own);
-        }
-        if record.ends_append {
-            record::mark_end(own);
         }
         body.links.push((start, *record.link));
         Ok(())

@@ -14,6 +14,7 @@ use super::places::{Later, places};
 use super::rewrite::{RemovalPlan, rewrite};
 use super::{Compacted, Compaction, Task};
 use crate::error::{Error, Result};
+use crate::format::record::is_stub;
 use crate::format::remains::REMNANT_BYTES;
 use crate::index::{Extent, IndexFile, Part};
 use crate::log::{Forgotten, View, record_of};
@@ -173,13 +174,14 @@ fn find(view: &View, part: &Part, task: Task<'_>) -> Result<Found> {
     Ok(Found { removed, redacted, rests })
 }
 
-/// Removed events that somebody has deleted since, and that still name their facts.
+/// Removed events that somebody has deleted since, and that still name their facts, or are stubs with all their names.
 fn telling_too_much(view: &View, part: &Part) -> Result<RoaringBitmap> {
     let erased =
         view.forgotten().erased.locals(&(part.base()..part.base() + u64::from(part.count())));
     let mut found = RoaringBitmap::new();
     for local in if erased.is_empty() { erased } else { erased & part.places()? } {
-        if record_of(part, local)?.parse()?.fact != 0 {
+        let record = record_of(part, local)?;
+        if record.parse()?.fact != 0 || is_stub(record.bytes()) {
             found.insert(local);
         }
     }
@@ -292,7 +294,10 @@ fn excess_with(
     after: &After,
 ) -> Result<RemovalPlan> {
     let (count, Found { removed, redacted, .. }) = (found.count(), found);
-    let removed = removed | Part::File(Arc::clone(index)).removed()?;
+    let part = Part::File(Arc::clone(index));
+    // Stubs stay as they are until they are deleted: they show which states lack events.
+    let stubs = view.lost().locals(&(part.base()..part.base() + u64::from(part.count())));
+    let removed = (removed | part.removed()?) - (stubs - part.gone()?);
     let places = places(view, index, &removed, &after.places)?;
     Ok(RemovalPlan { index: Arc::clone(index), removed, places, redacted, count })
 }

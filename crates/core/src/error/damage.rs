@@ -20,6 +20,13 @@ pub struct Damage {
     pub entities: Vec<String>,
 }
 
+impl Damage {
+    /// Whether it is of an intact record that refers to a damaged string. The string's frame is reported too.
+    pub(crate) fn is_of_string(&self) -> bool {
+        self.positions.is_some() && self.reason.starts_with("a string")
+    }
+}
+
 /// Describes the first three damaged stretches, and where reading can go on.
 pub(super) fn describe_damage(damage: &[Damage]) -> String {
     let mut parts: Vec<String> = damage.iter().take(3).map(describe).collect();

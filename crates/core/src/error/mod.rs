@@ -98,10 +98,11 @@ pub enum Error {
     /// Some events of an append are stored already, but not as one earlier append wrote them. Their
     /// entities have events with the same ids.
     #[error(
-        "{} of {} events are stored already{}: their entities have these ids, first that of events[{index}], \
+        "{} of {} events {} stored already{}: their entities have these ids, first that of events[{index}], \
          {} in '{entity}'; nothing was written: append only those that are not, or give new events new ids",
         stored.iter().filter(|stored| **stored).count(),
         stored.len(),
+        if stored.iter().filter(|stored| **stored).count() == 1 { "is" } else { "are" },
         match deleted.iter().filter(|deleted| **deleted).count() {
             0 => String::new(),
             deleted => format!(", {deleted} of them deleted"),

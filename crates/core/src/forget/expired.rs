@@ -1,4 +1,4 @@
-//! Finds events that a state lacks, because a retention rule has hidden them.
+//! Finds events that a state lacks, because a retention rule has hidden them or they are lost.
 
 use std::ops::Range;
 
@@ -23,7 +23,8 @@ pub(crate) fn newest_needed(
 ) -> Result<Option<u64>> {
     let forgotten = view.forgotten();
     let rules = forgotten.expired_by().filter(|(rule, _)| needs.concern(&Hider::parse(rule)));
-    let sets: Vec<&Positions> = rules.map(|(_, events)| events).collect();
+    let stubs = Some(&forgotten.lost).filter(|lost| !lost.is_empty());
+    let sets: Vec<&Positions> = rules.map(|(_, events)| events).chain(stubs).collect();
     if sets.is_empty() {
         return Ok(None);
     }

@@ -4,8 +4,8 @@ use crate::chain::Hash;
 use crate::codec::{put_bytes32, put_u32, u32_at};
 use crate::format::checksum::Checksum;
 use crate::format::frame::{
-    ALIGNMENT, DEFINITIONS_LENGTH_LEN, FLAG_DEFINITIONS, FLAG_FORGETTING, FLAG_REMAINS,
-    FORGETTING_LENGTH_LEN, FrameHeader, FrameKind, HEADER_LEN, TRAILER_LEN,
+    ALIGNMENT, DEFINITIONS_LENGTH_LEN, FLAG_DEFINITIONS, FLAG_ESTIMATED, FLAG_FORGETTING,
+    FLAG_REMAINS, FORGETTING_LENGTH_LEN, FrameHeader, FrameKind, HEADER_LEN, TRAILER_LEN,
 };
 use crate::format::{record, remains};
 
@@ -18,6 +18,7 @@ pub(crate) struct FrameParts<'a> {
     /// Events without a record.
     pub(crate) gone: u32,
     pub(crate) recorded_us: u64,
+    pub(crate) is_estimated: bool,
     pub(crate) definitions: &'a [u8],
     pub(crate) records: &'a [u8],
     /// Encoded [`Remains`](remains::Remains); empty if there are none.
@@ -59,7 +60,8 @@ impl FrameParts<'_> {
             kind: FrameKind::EVENTS,
             flags: if self.definitions.is_empty() { 0 } else { FLAG_DEFINITIONS }
                 | if self.forgetting.is_empty() { 0 } else { FLAG_FORGETTING }
-                | if self.remains.is_empty() { 0 } else { FLAG_REMAINS },
+                | if self.remains.is_empty() { 0 } else { FLAG_REMAINS }
+                | if self.is_estimated { FLAG_ESTIMATED } else { 0 },
             base: self.base,
             count: self.count,
             durable_upto: durable_upto as u32,

@@ -40,8 +40,12 @@ pub(crate) const FLAG_FORGETTING: u8 = 4;
 /// Flag: the records of some events were removed. What remains of these events, and of frames that
 /// this one stands for, follows the other records.
 pub(crate) const FLAG_REMAINS: u8 = 8;
+/// Flag: a repair could not recover the recorded time. It is an estimate, so the links of the frame's events
+/// cannot be checked.
+pub(crate) const FLAG_ESTIMATED: u8 = 16;
 /// All known flags. A frame with any other flag has a newer format.
-const FLAGS_KNOWN: u8 = FLAG_CONSENSUS | FLAG_DEFINITIONS | FLAG_FORGETTING | FLAG_REMAINS;
+const FLAGS_KNOWN: u8 =
+    FLAG_CONSENSUS | FLAG_DEFINITIONS | FLAG_FORGETTING | FLAG_REMAINS | FLAG_ESTIMATED;
 
 /// A bit of the kind. A version that does not know a kind with this bit must refuse the store.
 pub(crate) const KIND_CRITICAL: u8 = 0x80;
@@ -88,6 +92,11 @@ pub(crate) struct FrameHeader {
 }
 
 impl FrameHeader {
+    /// The header of a frame of another kind than events. [`build_plain`] sets its length.
+    pub(crate) fn without_events(kind: FrameKind, base: u64, recorded_us: u64) -> Self {
+        Self { length: 0, kind, flags: 0, base, count: 0, durable_upto: 0, gone: 0, recorded_us }
+    }
+
     pub(crate) fn encode(&self, checksum: &Checksum, offset: u64) -> [u8; HEADER_LEN] {
         let mut out = Vec::with_capacity(HEADER_LEN);
         put_u32(&mut out, self.length);
@@ -170,6 +179,11 @@ impl FrameHeader {
     /// Whether the frame has [`Remains`].
     pub(crate) fn has_remains(&self) -> bool {
         self.flags & FLAG_REMAINS != 0
+    }
+
+    /// Whether the recorded time is an estimate.
+    pub(crate) fn is_estimated(&self) -> bool {
+        self.flags & FLAG_ESTIMATED != 0
     }
 
     /// Number of records in the frame.

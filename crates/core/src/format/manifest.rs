@@ -25,8 +25,10 @@ pub(crate) const EXPIRY: u64 = 2;
 pub(crate) const COMPACTED: u64 = 4;
 /// Feature: segments may be thinned; see [`SegmentHeader`](crate::segment::SegmentHeader).
 pub(crate) const THINNED: u64 = 8;
+/// Feature: a repair has written segments again, which may have stubs of lost events.
+pub(crate) const SALVAGED: u64 = 16;
 /// Features that a version must know to read the store.
-const KNOWN: u64 = FORGETTING | EXPIRY | COMPACTED | THINNED;
+const KNOWN: u64 = FORGETTING | EXPIRY | COMPACTED | THINNED | SALVAGED;
 /// The most segments in a manifest, more than any store can fill.
 pub(crate) const SEGMENTS_MAX: u64 = 1 << 24;
 /// Compatible feature: the store has a state log. Versions that do not know it clear the bit.

@@ -33,6 +33,10 @@ pub(crate) fn is_cut(link: &Hash) -> bool {
     start.iter().any(|byte| *byte != 0) && rest.iter().all(|byte| *byte == 0)
 }
 
+/// The link of an event that was lost with damage. A repair gives it to the event's stub. It is a cut link, so
+/// that of the entity's next event is taken as given.
+pub(crate) const LOST_LINK: Hash = *b"TETRLOST\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0";
+
 /// Bytes that [`preview`] needs: the fixed part and the longest reference.
 pub(crate) const PREVIEW_LEN: usize = FIXED_LEN + 5;
 
@@ -222,6 +226,16 @@ impl<'a> Record<'a> {
         })
     }
 
+    /// Whether only the event's place among those of its entity is left.
+    pub(crate) fn is_removed(&self) -> bool {
+        self.kept == Kept::Place
+    }
+
+    /// Whether the record stands for an event that was lost with damage.
+    pub(crate) fn is_lost(&self) -> bool {
+        self.is_removed() && *self.link == LOST_LINK
+    }
+
     /// References to the tags' definitions.
     pub(crate) fn tags(&self) -> impl Iterator<Item = u32> + use<'a> {
         let mut reader = Reader::new(self.tags);
@@ -327,6 +341,23 @@ pub(crate) fn mark_redacted(record: &mut [u8]) {
 /// Marks an encoded record as what remains of a removed event.
 pub(crate) fn mark_removed(record: &mut [u8]) {
     mark(record, FLAG_REMOVED);
+}
+
+/// Marks an encoded record as the stub of a lost event, which keeps its names until somebody deletes it.
+pub(crate) fn mark_stub(record: &mut [u8]) {
+    mark(record, FLAG_REMOVED | FLAG_REDACTED | FLAG_END);
+}
+
+/// Whether a record has the marks of [`mark_stub`].
+pub(crate) fn is_stub(record: &[u8]) -> bool {
+    let both = FLAG_REMOVED | FLAG_REDACTED;
+    record.get(FLAGS_AT).is_some_and(|flags| flags & both == both)
+}
+
+/// Copies the marks from another record of the same event.
+pub(crate) fn copy_marks(record: &mut [u8], original: &[u8]) {
+    let flags = original.get(FLAGS_AT).copied().unwrap_or_default();
+    mark(record, flags & (FLAG_END | FLAG_REDACTED | FLAG_REMOVED));
 }
 
 fn mark(record: &mut [u8], flag: u8) {

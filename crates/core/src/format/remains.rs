@@ -114,6 +114,11 @@ pub(crate) fn length(bytes: &[u8]) -> u32 {
     u32_at(bytes, LENGTH_AT)
 }
 
+/// The distance from its frame's start to the block that starts with `bytes`.
+pub(crate) fn distance(bytes: &[u8]) -> u32 {
+    u32_at(bytes, DISTANCE_AT)
+}
+
 /// Whether a whole block matches its CRC.
 pub(crate) fn matches_crc(block: &[u8], checksum: &Checksum, offset: u64) -> bool {
     u32_at(block, 0) == checksum.of(offset, block.get(4..).unwrap_or_default())
@@ -134,7 +139,7 @@ impl<'a> Remains<'a> {
         let (hashes, derived_hashes) = (array(&named, HASH)?, array(&derived, HASH)?);
         let versions = reader.rest();
         Some(Self {
-            distance: u32_at(block, DISTANCE_AT),
+            distance: distance(block),
             frames,
             gone,
             ends,

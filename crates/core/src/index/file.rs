@@ -20,7 +20,7 @@ use super::intersect::{AnyOf, Set};
 use super::set::{Locals, local_number};
 use super::table::{self, Entry, Table, TableCursor};
 use super::zones::Zone;
-use super::{ANY_ENTITY, Criterion, EntityEntry, Versions, set};
+use super::{ANY_ENTITY, Coordinate, Criterion, EntityEntry, Versions, set};
 use crate::codec::{Reader, u32_at, u64_at};
 use crate::error::{Error, Result};
 use crate::filter::{ClockRange, Pattern};
@@ -195,12 +195,13 @@ impl IndexFile {
         sections.gone.rank(blocks, local)
     }
 
-    /// Calls `each` with every fact and its events.
-    pub(crate) fn each_fact(
+    /// Calls `each` with every fact, scope or tag, and its events.
+    pub(crate) fn each_name(
         &self,
+        of: Coordinate,
         mut each: impl FnMut(&[u8], RoaringBitmap) -> Result<()>,
     ) -> Result<()> {
-        let mut cursor = self.table(|sections| &sections.facts)?.all();
+        let mut cursor = self.table(|sections| sections.table_of(of))?.all();
         while let Some(entry) = cursor.next()? {
             each(entry.name, set::read(entry.value))?;
         }

@@ -7,7 +7,9 @@ use std::ops::Range;
 use roaring::RoaringBitmap;
 
 use super::hash::is_stand_in;
+use super::header::Sections;
 use super::intersect::{self, AnyOf, Set};
+use super::table::TableRanges;
 use super::tail::Entries;
 use super::{IndexFile, Part, Tail, set};
 use crate::error::Result;
@@ -98,6 +100,17 @@ impl<'a> Counted<'a> {
     }
 }
 
+impl Sections {
+    pub(super) fn table_of(&self, of: Coordinate) -> &TableRanges {
+        match of {
+            Coordinate::Entity => &self.entities,
+            Coordinate::Fact => &self.facts,
+            Coordinate::Scope => &self.scopes,
+            Coordinate::Tag => &self.tags,
+        }
+    }
+}
+
 impl IndexFile {
     pub(super) fn names(
         &self,
@@ -105,12 +118,7 @@ impl IndexFile {
         counted: &Counted<'_>,
     ) -> Result<Vec<CountedName>> {
         let NamePage { of, prefix, after, limit } = *page;
-        let table = self.table(|sections| match of {
-            Coordinate::Entity => &sections.entities,
-            Coordinate::Fact => &sections.facts,
-            Coordinate::Scope => &sections.scopes,
-            Coordinate::Tag => &sections.tags,
-        })?;
+        let table = self.table(|sections| sections.table_of(of))?;
         let start = after.filter(|after| *after > prefix).unwrap_or(prefix);
         let mut cursor = table.from(start.as_bytes())?;
         let mut names = Vec::new();

@@ -483,7 +483,7 @@ impl Entries {
         if let Some(slot) = self.entities.find(keys.entity) {
             return slot;
         }
-        self.new_entities += u64::from(keys.version == 0);
+        self.new_entities += u64::from(keys.previous.is_none());
         let (first_version, previous) = (keys.version, keys.previous);
         let (postings, sparse) = (Locals::new(), None);
         self.entities.insert(keys.entity, TailEntity { first_version, previous, postings, sparse })

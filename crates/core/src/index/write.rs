@@ -201,6 +201,7 @@ mod tests {
             created_us: 0,
             is_compacted: false,
             is_thinned: false,
+            is_salvaged: false,
             read_only: false,
         };
         Arc::new(Segment::lazy(fs, PathBuf::from("/none.seg"), header, 1000, 1 << 20))

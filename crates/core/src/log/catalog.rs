@@ -106,8 +106,7 @@ impl Catalog {
         manifest: &Manifest,
         names: &HashSet<&str>,
     ) -> Option<Self> {
-        let file = fs.open(&path(runs), OpenMode::Read).ok()?;
-        let catalog = Self::decode(&read_all(&*file, MAX_BYTES).ok()?)?;
+        let catalog = Self::load(fs, runs)?;
         let listed = |(sealed, listed): (&Sealed, &(u64, u64))| {
             let (number, generation) = *listed;
             let name = file_name(number, generation);
@@ -120,6 +119,21 @@ impl Catalog {
             && catalog.sealed.len() < manifest.segments.len()
             && catalog.sealed.iter().zip(&manifest.segments).all(listed);
         fits.then_some(catalog)
+    }
+
+    fn load(fs: &dyn Fs, runs: &Path) -> Option<Self> {
+        let file = fs.open(&path(runs), OpenMode::Read).ok()?;
+        Self::decode(&read_all(&*file, MAX_BYTES).ok()?)
+    }
+
+    /// The headers in the catalog of a store, whether it fits the store's files or not.
+    pub(crate) fn headers(fs: &dyn Fs, runs: &Path) -> impl Iterator<Item = SegmentHeader> + use<> {
+        Self::load(fs, runs).unwrap_or_default().sealed.into_iter().map(|sealed| sealed.header)
+    }
+
+    /// The salt of the segment after those in the catalog of a store.
+    pub(crate) fn next_salt(fs: &dyn Fs, runs: &Path) -> Option<[u8; 8]> {
+        Self::load(fs, runs).map(|catalog| catalog.next_salt)
     }
 
     /// Number of segments in the catalog.
@@ -218,7 +232,9 @@ impl Catalog {
         }
         if is_compacted {
             let flags = self.sealed.iter().map(|Sealed { header, .. }| {
-                u32::from(header.is_compacted) | u32::from(header.is_thinned) << 1
+                u32::from(header.is_compacted)
+                    | u32::from(header.is_thinned) << 1
+                    | u32::from(header.is_salvaged) << 2
             });
             flags.for_each(|flags| put_u32(&mut out, flags));
             for Sealed { header, summary } in
@@ -275,6 +291,7 @@ impl Catalog {
                 let flags = reader.u32()?;
                 sealed.header.is_compacted = flags & 1 != 0;
                 sealed.header.is_thinned = flags & 2 != 0;
+                sealed.header.is_salvaged = flags & 4 != 0;
             }
             for sealed in sealed.iter_mut().filter(|sealed| sealed.header.is_thinned) {
                 sealed.header.first_number = reader.u64()?;
@@ -301,6 +318,7 @@ impl Sealed {
             created_us,
             is_compacted: false,
             is_thinned: false,
+            is_salvaged: false,
             read_only: false,
         };
         (summary.extent.start == HEADER_PAGE).then_some(Self { header, summary })

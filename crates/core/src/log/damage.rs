@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 use crate::error::{Damage, Error};
@@ -45,16 +46,15 @@ impl FoundDamage {
     /// Records damage of the log. From then on nothing is appended.
     pub(super) fn report(&self, found: &[Damage]) {
         let mut known = self.known.lock();
+        let place = |one: &Damage| (one.segment, one.offset);
+        let mut places: HashMap<_, _> = known.iter().map(place).zip(0..known.len()).rev().collect();
         for damage in found {
             let named = |known: &Damage| covers(known, damage) || overlap(known, damage);
             if damage.length == 0 && known.iter().any(named) {
                 continue;
             }
-            let placed = damage.length > 0;
-            let same = |known: &&mut Damage| {
-                placed && (known.segment, known.offset) == (damage.segment, damage.offset)
-            };
-            match known.iter_mut().find(same) {
+            let nth = *places.entry(place(damage)).or_insert(known.len());
+            match known.get_mut(nth).filter(|_| damage.length > 0) {
                 Some(known) => {
                     known.positions = known.positions.or(damage.positions);
                     if known.entities.is_empty() {

@@ -15,6 +15,7 @@ use crate::error::{AtPath, Error, Result};
 use crate::format::checksum::Checksum;
 use crate::format::forgetting::Forgetting;
 use crate::format::manifest::{FORGETTING, Manifest};
+use crate::format::record::LOST_LINK;
 use crate::fs::{Fs, OpenMode, borrowing, read_all, replace};
 
 /// The file's name in the directory of segments.
@@ -45,7 +46,10 @@ impl CopiedBlock {
     /// Whether the log has the event before the block; `None` if that one cannot be read.
     fn is_of(&self, log: &View) -> Option<bool> {
         let before = self.base.checked_sub(1).filter(|_| self.link != [0; 8])?;
-        log.link_at(before).ok().map(|link| link.starts_with(&self.link))
+        log.link_at(before)
+            .ok()
+            .filter(|link| *link != LOST_LINK)
+            .map(|link| link.starts_with(&self.link))
     }
 
     fn put(&self, out: &mut Vec<u8>) {
@@ -183,12 +187,21 @@ fn add(shared: &Shared, length: u64, blocks: &[CopiedBlock]) -> io::Result<u64> 
     Ok(length + bytes.len() as u64)
 }
 
-/// Copies the file to the segments of a backup. A log that never hid anything has none.
+/// Copies the file to the segments of a backup, or makes it from the log if it is damaged or missing. A log that
+/// never hid anything has none.
 pub(crate) fn back_up(shared: &Shared, fs: &dyn Fs, segments: &Path) -> Result<()> {
-    let (own, copy) = (path(shared), segments.join(NAME));
-    if shared.fs.kind(&own).at(&own)?.is_some() {
-        let file = shared.fs.open(&own, OpenMode::Read).at(&own)?;
-        let bytes = read_all(&*file, MAX_BYTES).at(&own)?;
+    let (view, copy, store_id) = (shared.view(), segments.join(NAME), &shared.store_id);
+    let frames = view.forgetting_frames();
+    let own = read(&*shared.fs, &path(shared), store_id);
+    let blocks = match own.filter(|own| own.is_whole && own.blocks.len() >= frames.len()) {
+        Some(own) => own.blocks,
+        None => borrowing(|| {
+            frames.iter().map(|place| view.copied_block(*place)).collect::<Result<_>>()
+        })?,
+    };
+    if !blocks.is_empty() {
+        let mut bytes = header(store_id);
+        put_blocks(&mut bytes, 0, store_id, &blocks);
         return replace(fs, &copy, &bytes).at(&copy);
     }
     if fs.kind(&copy).at(&copy)?.is_some() { fs.remove(&copy).at(&copy) } else { Ok(()) }
@@ -222,7 +235,7 @@ pub(crate) fn restore(shared: &Shared) -> Result<()> {
         copied.truncate(nth);
     }
     let mut forgotten = Forgotten::merged(own, copied);
-    borrowing(|| hide_removed(&shared.layout(), &mut forgotten))?;
+    borrowing(|| hide_removed(&shared.layout(), &mut forgotten, true))?;
     shared.publish_forgotten(forgotten.into(), 0);
     Ok(())
 }

@@ -25,9 +25,13 @@ pub(crate) type FrameAddress = (u64, u32);
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Forgotten {
     pub(crate) hidden: Positions,
-    /// Events that retention rules have hidden.
+    /// Events that are hidden for good though nobody has deleted them: by retention rules, or because they are lost.
     pub(crate) expired: Positions,
-    /// The same, by the names of the rules.
+    /// Those of them that were lost with damage.
+    pub(crate) lost: Positions,
+    /// All events that a repair has replaced by stubs, also those that a rule had hidden before.
+    pub(crate) stubs: Positions,
+    /// Those that rules have hidden, by the names of the rules.
     expired_by: BTreeMap<String, Positions>,
     /// Expired events that somebody has deleted too.
     pub(crate) erased: Positions,
@@ -88,7 +92,7 @@ impl Forgotten {
     }
 
     /// The blocks whose frames are lost.
-    pub(crate) fn lost(&self) -> impl Iterator<Item = &CopiedBlock> {
+    pub(crate) fn restored_blocks(&self) -> impl Iterator<Item = &CopiedBlock> {
         self.restored.values()
     }
 
@@ -122,6 +126,17 @@ impl Forgotten {
         }
         self.emptied.add(&block.emptied);
         self.frames.push(frame);
+    }
+
+    /// Adds events that a repair has replaced by stubs. States miss them like those that a rule has hidden.
+    pub(super) fn add_stubs(&mut self, stubs: &Positions) {
+        let mut lost = stubs.clone();
+        lost.remove(&self.expired);
+        self.erased.add(&lost.common(&self.hidden));
+        for set in [&mut self.lost, &mut self.expired, &mut self.hidden] {
+            set.add(&lost);
+        }
+        self.stubs.add(stubs);
     }
 
     /// Whether only a retention rule hides the event at a position.

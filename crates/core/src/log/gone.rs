@@ -1,18 +1,24 @@
 //! Removed events that have no record any more, as the log still knows them.
 
+use roaring::RoaringBitmap;
+
 use super::forgotten::Forgotten;
 use super::found::{FoundRecord, record_of};
 use super::layout::Layout;
 use super::view::View;
 use crate::chain::Hash;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::format::frame::FrameHeader;
-use crate::format::record::Record;
+use crate::format::record::{LOST_LINK, Record};
 use crate::format::remains::{Remains, Remnant};
 use crate::fs::borrowing;
 use crate::index::Part;
 use crate::positions::Positions;
 use crate::segment::Segment;
+
+/// Most hidden events before a stub without a record that count as perhaps the newest of their entity. Each is looked
+/// up when entities are counted.
+const EMPTIED_MAX: u64 = 1 << 16;
 
 /// What remains of an event of a part. `None` if it has a record.
 fn remnant_of(part: &Part, local: u32) -> Result<Option<Remnant>> {
@@ -41,19 +47,73 @@ pub(crate) fn link_of(part: &Part, local: u32) -> Result<Hash> {
     }
 }
 
-/// Hides the events that compactions have removed, if the frames that hide them are lost, or were not read
-/// yet.
-pub(crate) fn hide_removed(layout: &Layout, forgotten: &mut Forgotten) -> Result<()> {
+/// Hides the stubs of lost events, and the events that compactions have removed if the frames that hid them are
+/// lost. Only damage takes such frames, so the indexes of a whole log are read only if `is_suspect`, or if their
+/// counts show it.
+pub(crate) fn hide_removed(
+    layout: &Layout,
+    forgotten: &mut Forgotten,
+    is_suspect: bool,
+) -> Result<()> {
     for part in &layout.parts {
         let positions = part.base()..part.base() + u64::from(part.count());
         let removed = u64::from(part.removed_count().all);
-        if removed > 0 && forgotten.hidden.count(positions.clone()) < removed {
-            let removed = part.removed()?.into_iter();
-            let removed = removed.map(|local| positions.start + u64::from(local));
-            forgotten.hidden.add(&Positions::from_sorted(removed));
+        let is_suspect = is_suspect || part.segment().header.is_salvaged;
+        if removed > 0 && (is_suspect || forgotten.hidden.count(positions) < removed) {
+            match hide_removed_in(part, forgotten) {
+                // Reads of the part report the damage.
+                Err(Error::Corrupt { .. }) => {}
+                hidden => hidden?,
+            }
         }
     }
     Ok(())
+}
+
+fn hide_removed_in(part: &Part, forgotten: &mut Forgotten) -> Result<()> {
+    let range = part.base()..part.base() + u64::from(part.count());
+    let positions = |locals: &RoaringBitmap| {
+        Positions::from_sorted(locals.iter().map(|local| range.start + u64::from(local)))
+    };
+    let unexplained = part.removed()? - forgotten.hidden.locals(&range);
+    let places = part.places()?;
+    forgotten.emptied.add(&positions(&(&unexplained & &places)));
+    if part.segment().header.is_salvaged {
+        let stubs = stubs_in(part)?;
+        if let Some(last) = (&stubs - &places).max() {
+            // Where the newest events of an entity have no record any more, a hidden one may be the newest.
+            let end = range.start + u64::from(last);
+            let hidden = forgotten.hidden.iter().take_while(|position| *position < end);
+            let older = forgotten.hidden.count(0..end).saturating_sub(EMPTIED_MAX);
+            forgotten.emptied.add(&Positions::from_sorted(hidden.skip(older as usize)));
+        }
+        forgotten.emptied.add(&positions(&(&stubs & &places)));
+        forgotten.add_stubs(&positions(&stubs));
+    }
+    forgotten.hidden.add(&positions(&unexplained));
+    Ok(())
+}
+
+/// The events of a part that a repair has replaced by stubs, as far as these can be read.
+fn stubs_in(part: &Part) -> Result<RoaringBitmap> {
+    let mut stubs = RoaringBitmap::new();
+    let unless_damaged = |read: Result<()>| match read {
+        Err(Error::Corrupt { .. }) => Ok(()),
+        read => read,
+    };
+    for local in part.places()? {
+        let link = link_of(part, local);
+        unless_damaged(link.map(|link| stubs.extend((link == LOST_LINK).then_some(local))))?;
+    }
+    for (first, offset) in part.blocks()? {
+        unless_damaged(part.segment().with_remains(offset, |remains| {
+            remains.each(|event| {
+                stubs.extend((event.link == LOST_LINK).then_some(first + event.place));
+            });
+            Some(())
+        }))?;
+    }
+    Ok(stubs)
 }
 
 impl View {

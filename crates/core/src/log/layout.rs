@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::forgotten::Forgotten;
-use crate::format::manifest::{COMPACTED, THINNED};
+use crate::format::manifest::{COMPACTED, SALVAGED, THINNED};
 use crate::index::keys::{Family, KeyIndex};
 use crate::index::{IndexFile, Part};
 use crate::segment::{Segment, SegmentHeader};
@@ -48,6 +48,7 @@ impl Layout {
         self.forgotten.features()
             | of(|header| header.is_compacted, COMPACTED)
             | of(|header| header.is_thinned, THINNED)
+            | of(|header| header.is_salvaged, SALVAGED)
     }
 
     /// Puts a segment that was written again, with its index, in the place of those that it stands for, and

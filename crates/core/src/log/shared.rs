@@ -240,6 +240,11 @@ impl Shared {
 
     /// Path of the run that starts at an offset of a segment.
     pub(crate) fn run_path(&self, segment: u64, start: u64) -> PathBuf {
-        self.runs_directory().join(format!("{segment:010}-{start:010}.run"))
+        self.runs_directory().join(run_name(segment, start))
     }
+}
+
+/// The name of the run of a segment that begins at an offset.
+pub(crate) fn run_name(segment: u64, start: u64) -> String {
+    format!("{segment:010}-{start:010}.run")
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use super::change::{Change, Commit, Extent};
 use super::decision::bytes_of;
-use super::{COMPLETE, FINAL, Node, PLACE};
+use super::{COMPLETE, FINAL, Node, PLACE, complete_value};
 use crate::codec::Reader;
 use crate::error::{Error, JournalFault, Result};
 use crate::state::{StateKind, StateValue};
@@ -66,8 +66,13 @@ impl Node<'_> {
         }
         let mut applied = self.part.applied.lock();
         let saved = saved_place(extent, place);
-        let complete =
-            StateValue { kind: StateKind::Node, name: COMPLETE, value: Some(&[]), rests_on: None };
+        let stubs = complete_value(&self.store.core);
+        let complete = StateValue {
+            kind: StateKind::Node,
+            name: COMPLETE,
+            value: Some(&stubs),
+            rests_on: None,
+        };
         self.write(&[complete, place_value(extent, &saved)])?;
         *applied = extent;
         Ok(())
@@ -99,7 +104,7 @@ impl Node<'_> {
             if commit.start != extent {
                 let (theirs, own) = (commit.start.events, extent.events);
                 return Err(changed(format!(
-                    "it is of another log, with {theirs} events for {own}"
+                    "it is of another log, and begins at position {theirs} instead of {own}"
                 )));
             }
             let own_bytes = bytes_of(own.iter().copied());

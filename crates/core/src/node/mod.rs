@@ -26,6 +26,7 @@ use crate::host::random_uuid;
 use crate::log::Forgotten;
 use crate::state::{StateKind, StateValue};
 use crate::store::Store;
+use crate::store::core::Core;
 use crate::submission::Stamping;
 use crate::writer::{Backlog, Lanes, Outcome, Writer};
 
@@ -39,6 +40,15 @@ const FINAL: &str = "final";
 const EXPIRY: &str = "expiry";
 /// Bytes of work in one change, unless it is a single piece. So a change mostly fits into one item.
 const CHANGE_BYTES: usize = 800_000;
+
+/// The value [`COMPLETE`] of a log: the number of its stubs, if it has any. It counts only with the same number,
+/// because a node that has lost events which the others have would give new events other links than they do.
+pub(crate) fn complete_value(log: &Core) -> Vec<u8> {
+    Some(log.stubs())
+        .filter(|stubs| *stubs > 0)
+        .map(|stubs| stubs.to_le_bytes().to_vec())
+        .unwrap_or_default()
+}
 
 /// The state of a log that is a node, beside its backlog.
 #[derive(Debug, Default)]
@@ -89,6 +99,11 @@ impl Node<'_> {
     /// The extent of the log, and the time below which no later event is recorded.
     pub fn extent(self) -> (Extent, u64) {
         self.writer.extent()
+    }
+
+    /// Number of events that repairs have replaced by stubs.
+    pub fn stubs(self) -> u64 {
+        self.store.stubs()
     }
 
     /// Whether the store is marked as a node.

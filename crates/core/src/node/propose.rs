@@ -33,7 +33,7 @@ impl Node<'_> {
         let (applied, own) = (*self.part.applied.lock(), self.writer.extent().0);
         if applied != own {
             let reason = format!(
-                "it ends after {} events and {} deletions, but this copy has {} and {}",
+                "its counts of events and deletions are {} and {}, but this copy has {} and {}",
                 applied.events, applied.forgettings, own.events, own.forgettings
             );
             return Err(Error::Journal { fault: JournalFault::Shortened, reason });

@@ -3,9 +3,11 @@
 use std::ops::Range;
 
 use super::latest::Entities;
+use crate::chain::Hash;
 use crate::codec::{Reader, f64_at, u8_at};
 use crate::error::{Argument, Error, Result};
 use crate::filter::{Filter, too_many};
+use crate::format::record::LOST_LINK;
 use crate::index::Coordinate;
 use crate::layouts::{coordinate, spec, spec_flag, spec_kind};
 use crate::limits::FILTER_MAX_ITEMS;
@@ -71,7 +73,9 @@ impl Checkpoint {
     pub(crate) fn check(&self, log: &View) -> Result<()> {
         let Self { position, link } = *self;
         let head = log.end().checked_sub(1);
-        if head >= Some(position) && log.link_at(position)?.starts_with(&link) {
+        // The link of a lost event is unknown, and its position has stayed.
+        let is_same = |own: Hash| own.starts_with(&link) || own == LOST_LINK;
+        if head >= Some(position) && is_same(log.link_at(position)?) {
             return Ok(());
         }
         Err(Error::CheckpointDiverged { position, head })

@@ -159,7 +159,7 @@ fn load_forgotten(shared: &Shared) -> Result<()> {
             let layout = shared.layout();
             let found = Forgotten::catch_up(&layout, FrameAddress::default(), &mut damage)?;
             let mut forgotten = found.unwrap_or_default();
-            hide_removed(&layout, &mut forgotten)?;
+            hide_removed(&layout, &mut forgotten, shared.is_damaged() || !damage.is_empty())?;
             Ok(Some(forgotten).filter(|forgotten| !forgotten.is_empty()))
         });
         match found {

@@ -15,7 +15,7 @@ pub(super) enum Change {
     /// The file is removed.
     Remove,
     /// The file is replaced by these bytes.
-    Replace(Vec<u8>),
+    Replace(Arc<[u8]>),
     /// All bytes from an offset on become zeros, and then some are written again.
     Edit(Edit),
 }
@@ -66,6 +66,14 @@ impl Edit {
     pub(super) fn length(&self, length: u64) -> u64 {
         let ends = self.pieces.iter().map(|(at, piece)| at + piece.len() as u64);
         ends.fold(length, u64::max)
+    }
+
+    /// Applies the edit to all bytes of a file.
+    pub(super) fn applied_to(&self, bytes: &[u8]) -> Vec<u8> {
+        let mut bytes = bytes.to_vec();
+        bytes.resize(self.length(bytes.len() as u64) as usize, 0);
+        self.apply(&mut bytes, 0);
+        bytes
     }
 
     /// Whether no piece covers an offset.
@@ -121,7 +129,7 @@ impl Fs for ChangedFs {
             Some(Change::Replace(bytes)) => {
                 return Ok(Arc::new(Changed {
                     file: None,
-                    bytes: bytes.clone(),
+                    bytes: Arc::clone(bytes),
                     edit: Edit::default(),
                 }));
             }
@@ -130,7 +138,7 @@ impl Fs for ChangedFs {
             None => return self.base.open(path, mode),
         };
         let file = Some(self.base.open(path, mode)?);
-        Ok(Arc::new(Changed { file, bytes: Vec::new(), edit }))
+        Ok(Arc::new(Changed { file, bytes: Arc::default(), edit }))
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
@@ -156,7 +164,7 @@ impl Fs for ChangedFs {
 #[derive(Debug)]
 struct Changed {
     file: Option<Arc<dyn File>>,
-    bytes: Vec<u8>,
+    bytes: Arc<[u8]>,
     edit: Edit,
 }
 

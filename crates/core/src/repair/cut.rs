@@ -7,13 +7,23 @@ use super::changed::Change;
 use super::plan::{Plan, edit};
 use super::report::{Action, RepairStep};
 use crate::error::{Damage, Error, MANIFEST, Result};
-use crate::format::manifest::Manifest;
+use crate::format::manifest::{Manifest, SALVAGED};
 use crate::format::published;
 use crate::fs::{Kind, OpenMode};
 use crate::limits::SEGMENT_MIN_BYTES;
+use crate::progress::Progress;
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader, file_name};
 
 impl Plan {
+    /// Plans to end the log before its first event.
+    pub(super) fn empty(&mut self, progress: &dyn Progress) -> Result<()> {
+        let (reason, entities) = (String::new(), Vec::new());
+        let start = Damage { segment: 1, offset: 0, length: 0, reason, positions: None, entities };
+        self.cut_at(&start, &[])?;
+        self.change_manifest(|manifest| manifest.incompatible &= !SALVAGED)?;
+        self.make(true, progress)
+    }
+
     /// Ends the log before a damage that cannot be corrected.
     pub(super) fn cut_at(&mut self, damage: &Damage, all: &[Damage]) -> Result<()> {
         let manifest = match Manifest::read(&*self.changed(), &self.directory) {
@@ -25,7 +35,7 @@ impl Plan {
             return Err(Error::Corrupt { damage: all.to_vec() });
         }
         self.cut = Some(end);
-        self.note_loss(damage)?;
+        self.note_loss(damage.segment, damage.offset)?;
         self.steps.retain(|step| {
             step.action == Action::Rename
                 || step.segment == MANIFEST && step.action != Action::Cut
@@ -51,7 +61,7 @@ impl Plan {
     }
 
     /// Removes everything from an offset of a segment on, and all derived files.
-    fn remove_after(&mut self, manifest: &Manifest, number: u64, offset: u64) {
+    pub(super) fn remove_after(&mut self, manifest: &Manifest, number: u64, offset: u64) {
         for (listed, generation) in &manifest.segments {
             let path = self.segments().join(file_name(*listed, *generation));
             if *listed < number {
@@ -89,17 +99,17 @@ impl Plan {
     }
 
     /// Notes a damage that may take deletions for good, because they have no copy.
-    pub(super) fn note_loss(&mut self, damage: &Damage) -> Result<()> {
+    pub(super) fn note_loss(&mut self, segment: u64, offset: u64) -> Result<()> {
         if self.known.as_ref().is_some_and(|known| known.may_lack) {
-            let time = self.time_before(damage)?;
+            let time = self.time_before((segment, offset))?;
             self.lost_since_us = Some(self.lost_since_us.map_or(time, |other| other.min(time)));
         }
         Ok(())
     }
 
-    /// The recorded time of the last whole frame before a damage.
-    fn time_before(&self, damage: &Damage) -> Result<u64> {
-        for number in (1..=damage.segment).rev() {
+    /// The recorded time of the last whole frame before an offset of a segment.
+    fn time_before(&self, damage: (u64, u64)) -> Result<u64> {
+        for number in (1..=damage.0).rev() {
             let Some((_, path)) = self.file_of(number)? else { continue };
             let Ok(segment) = Segment::open(&*self.changed(), &path, OpenMode::Read)? else {
                 continue;
@@ -108,7 +118,7 @@ impl Plan {
             let mut time = segment.header.created_us;
             let mut scanner = Scanner::new(&segment, HEADER_PAGE, segment.file_length()?);
             while let Found::Frame(frame) = scanner.next()?
-                && (number, frame.offset) < (damage.segment, damage.offset)
+                && (number, frame.offset) < damage
             {
                 time = frame.header.recorded_us;
             }
@@ -119,10 +129,12 @@ impl Plan {
 
     /// Starts an empty log for the same store, because nothing of the old one is left.
     fn start_empty_log(&mut self, manifest: &mut Manifest) {
-        let header = SegmentHeader::first(manifest.store_id, &*self.host);
+        // A node applies the events of its journal again, and their times must not be before this one.
+        let first = SegmentHeader::first(manifest.store_id, &*self.host);
+        let header = SegmentHeader { created_us: manifest.created_us, ..first };
         let mut bytes = header.encode();
         bytes.resize(SEGMENT_MIN_BYTES as usize, 0);
-        self.changes.insert(self.segments().join(file_name(1, 1)), Change::Replace(bytes));
+        self.changes.insert(self.segments().join(file_name(1, 1)), Change::Replace(bytes.into()));
         manifest.segments = vec![(1, 1)];
     }
 

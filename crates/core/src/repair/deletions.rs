@@ -5,6 +5,7 @@
 
 use std::collections::HashSet;
 use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::changed::Change;
@@ -13,13 +14,14 @@ use super::report::{Action, RepairStep};
 use crate::error::Result;
 use crate::format::checksum::Checksum;
 use crate::format::events::FrameParts;
-use crate::format::forgetting::Forgetting;
+use crate::format::forgetting::{Forgetting, Removal};
 use crate::format::frame::{FrameHeader, FrameKind, HEADER_LEN, TRAILER_LEN, build_plain};
-use crate::format::manifest::Manifest;
 use crate::format::published;
+use crate::host::random_uuid;
 use crate::limits::SEGMENT_MIN_BYTES;
-use crate::log::{CopiedBlock, End, Forgotten, FrameAddress};
+use crate::log::{CopiedBlock, End, Forgotten, FrameAddress, hide_removed};
 use crate::positions::Positions;
+use crate::progress::Unobserved;
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader, file_name};
 use crate::store::core::Core;
 
@@ -31,7 +33,9 @@ const SHORTEST: u64 = (HEADER_LEN + TRAILER_LEN) as u64;
 pub(super) struct Blocks {
     all: Vec<CopiedBlock>,
     /// Blocks whose frames are lost.
-    lost: Vec<CopiedBlock>,
+    pub(super) lost: Vec<CopiedBlock>,
+    /// Events that a compaction has removed, and that no block hides any more.
+    unexplained: Positions,
     end: End,
     /// Whether there may have been others.
     pub(super) may_lack: bool,
@@ -41,8 +45,19 @@ impl Blocks {
     pub(super) fn of(store: &Core) -> Result<Option<Self>> {
         let Some(end) = store.end_of_log() else { return Ok(None) };
         let all = store.copied_blocks()?;
-        let lost = store.shared().layout().forgotten.lost().cloned().collect();
-        Ok(Some(Self { all, lost, end, may_lack: store.shared().loses_deletions() }))
+        let lost = store.shared().layout().forgotten.restored_blocks().cloned().collect();
+        let mut by_blocks = Forgotten::default();
+        for one in &all {
+            by_blocks.apply(&one.block, FrameAddress::default());
+        }
+        let unexplained = store.with_view(|view| {
+            let mut found = Forgotten::clone(view.forgotten());
+            hide_removed(&store.shared().layout(), &mut found, true)?;
+            found.hidden.remove(&by_blocks.hidden);
+            found.hidden.remove(&found.stubs);
+            Ok(found.hidden)
+        })?;
+        Ok(Some(Self { all, lost, unexplained, end, may_lack: store.shared().loses_deletions() }))
     }
 
     /// Blocks that make a log of `end` events hide what these do, if it has the blocks `own`.
@@ -140,16 +155,8 @@ impl Gap {
             let length = if nth == 0 { left } else { SHORTEST };
             left = left.checked_sub(length)?;
             let body = vec![0; length.checked_sub(SHORTEST)? as usize];
-            let header = FrameHeader {
-                length: 0,
-                kind: FrameKind::NOTHING,
-                flags: 0,
-                base: self.base,
-                count: 0,
-                gone: 0,
-                durable_upto: 0,
-                recorded_us: self.recorded_us,
-            };
+            let header =
+                FrameHeader::without_events(FrameKind::NOTHING, self.base, self.recorded_us);
             let offset = self.offsets.start + out.len() as u64;
             out.extend(build_plain(header, &body, checksum, offset));
         }
@@ -200,7 +207,10 @@ impl Plan {
     /// anything.
     pub(super) fn restore_deletions(&mut self, repaired: &Blocks) -> Result<bool> {
         let Some(known) = &self.known else { return Ok(false) };
-        let missing = known.missing_in(&repaired.all, repaired.end.next_position());
+        let mut missing = known.missing_in(&repaired.all, repaired.end.next_position());
+        if missing.is_empty() && !repaired.unexplained.is_empty() {
+            missing.push(self.deletion_of(&repaired.unexplained)?);
+        }
         if missing.is_empty() {
             return Ok(false);
         }
@@ -216,21 +226,11 @@ impl Plan {
             out
         };
         let (number, offset, path) = if end.is_sealed() {
-            let before = &segment.header;
-            let header = SegmentHeader {
-                number: before.number + 1,
-                base_position: next_position,
-                base_log_index: before.base_log_index + frames.frames + 1,
-                created_us: frames.recorded_us,
-                ..SegmentHeader::first(before.store_id, &*self.host)
-            };
-            let mut bytes = header.encode();
-            bytes.extend(put(&Checksum::new(header.salt), HEADER_PAGE));
-            bytes.resize(bytes.len().max(SEGMENT_MIN_BYTES as usize), 0);
-            let path = self.segments().join(file_name(header.number, 1));
-            self.changes.insert(path.clone(), Change::Replace(bytes));
-            self.list(header.number)?;
-            (header.number, HEADER_PAGE, path)
+            let log_index = segment.header.base_log_index + frames.frames + 1;
+            let start = (next_position, log_index, frames.recorded_us);
+            let path =
+                self.start_segment(&segment.header, start, |checksum| put(checksum, HEADER_PAGE))?;
+            (segment.header.number + 1, HEADER_PAGE, path)
         } else {
             let frames = put(&segment.checksum, offset);
             edit(&mut self.changes, &segment.path, |edit| {
@@ -246,15 +246,51 @@ impl Plan {
         Ok(true)
     }
 
-    /// Lists a new segment in the manifest.
-    fn list(&mut self, number: u64) -> Result<()> {
-        if let Some(mut manifest) = Manifest::read(&*self.changed(), &self.directory)?
-            && !manifest.lists(number)
-        {
-            manifest.segments.push((number, 1));
-            manifest.generation += 1;
-            self.replace_manifest(Action::Manifest, manifest.encode());
-        }
-        Ok(())
+    /// A deletion of removed events whose own one is lost.
+    fn deletion_of(&self, positions: &Positions) -> Result<Forgetting> {
+        let store = self.open_changed(&Unobserved)?;
+        let emptied = store.with_view(|view| {
+            let mut found = Forgotten::clone(view.forgotten());
+            hide_removed(&store.shared().layout(), &mut found, true)?;
+            Ok(found.emptied.common(positions))
+        })?;
+        Ok(Forgetting {
+            removal: Removal::Delete,
+            is_undone: false,
+            id: random_uuid(&*self.host),
+            events: positions.len(),
+            entities: 0,
+            positions: positions.clone(),
+            emptied,
+        })
+    }
+
+    /// Plans and lists a new segment after a sealed one. `start` has its first position, its log index and its time.
+    pub(super) fn start_segment(
+        &mut self,
+        before: &SegmentHeader,
+        (base_position, base_log_index, created_us): (u64, u64, u64),
+        frames: impl FnOnce(&Checksum) -> Vec<u8>,
+    ) -> Result<PathBuf> {
+        let number = before.number + 1;
+        let header = SegmentHeader {
+            number,
+            first_number: number,
+            base_position,
+            base_log_index,
+            created_us,
+            ..SegmentHeader::first(before.store_id, &*self.host)
+        };
+        let mut bytes = header.encode();
+        bytes.extend(frames(&Checksum::new(header.salt)));
+        bytes.resize(bytes.len().max(SEGMENT_MIN_BYTES as usize), 0);
+        let path = self.segments().join(file_name(number, 1));
+        self.changes.insert(path.clone(), Change::Replace(bytes.into()));
+        self.change_manifest(|manifest| {
+            if !manifest.lists(number) {
+                manifest.segments.push((number, 1));
+            }
+        })?;
+        Ok(path)
     }
 }

@@ -1,19 +1,20 @@
 //! The header page of a segment: corrected where a byte of it changed, or else written again from the
-//! file's name, its first frame and the segment before it.
+//! catalog, or from the file's name, its frames and the segment before it.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use super::plan::Plan;
 use super::report::Action;
+use super::salvage::frame_before;
 use crate::codec::u32_at;
 use crate::error::{AtPath, Result};
 use crate::format::checksum::Checksum;
-use crate::format::frame::{CheckedFrame, FrameHeader, FrameKind, HEADER_LEN};
-use crate::format::manifest::Manifest;
-use crate::format::mend;
+use crate::format::frame::{ALIGNMENT, CheckedFrame, FrameHeader, Seal};
+use crate::format::manifest::{Manifest, SALVAGED};
+use crate::format::{mend, record};
 use crate::fs::{File, Fs, OpenMode, read_around};
-use crate::segment::{Found, HEADER_PAGE, HeaderPage, Scanner, Segment, SegmentHeader};
+use crate::log::Catalog;
+use crate::segment::{Found, HEADER_PAGE, HeaderPage, Scanner, SegmentHeader};
 
 impl Plan {
     /// Plans a whole header page. Returns whether there is a way to get one.
@@ -39,68 +40,154 @@ impl Plan {
         if ways.is_empty()
             && matches!(SegmentHeader::decode(&page), HeaderPage::Zero | HeaderPage::Damaged(_))
         {
-            let header = SegmentHeader {
-                number,
-                generation,
-                // Only a segment that was written again has another generation.
-                is_compacted: generation > 1,
-                is_thinned: generation > 1,
-                ..SegmentHeader::first(manifest.store_id, &*self.host)
+            let bytes = read(&*file, &path, 0, usize::MAX)?;
+            let name = (number, generation);
+            let found = find_salt(&bytes);
+            // Two salts are as good as each other if they give one checksum.
+            let is_same = |one: [u8; 8], other| {
+                Checksum::new(one).of(0, &[]) == Checksum::new(other).of(0, &[])
             };
-            ways.extend(self.header_from_frames(&header, &*file, &path)?);
-            // They are made for the salt that is lost.
-            self.remove_derived(&path);
+            let original = self.catalogued(&manifest, name);
+            match (original.filter(|one| found.is_some_and(|salt| is_same(one.salt, salt))), found)
+            {
+                (Some(original), _) => ways.push(original.encode()),
+                (None, Some(salt)) => {
+                    // The original one finds the segment's runs, which know its lost events.
+                    let next = Catalog::next_salt(&*self.fs, &self.directory.join("runs"));
+                    let salt = next.filter(|next| is_same(*next, salt)).unwrap_or(salt);
+                    ways.extend(self.header_from_frames(&manifest, name, salt, &bytes)?);
+                    // They are made for the page that is lost.
+                    self.remove_derived(&path);
+                }
+                (None, None) => {}
+            }
         }
         Ok(self.plan_correction(Action::Correct, number, 0, path, ways))
     }
 
-    /// Completes a header for the frames of a file. `None` if the first frame is not whole, or the segment before
-    /// it has no seal.
-    fn header_from_frames(
+    /// The header of a segment as the catalog has it.
+    pub(super) fn catalogued(
         &self,
-        header: &SegmentHeader,
-        file: &dyn File,
-        path: &Path,
-    ) -> Result<Option<Vec<u8>>> {
-        let head = read(file, path, HEADER_PAGE, HEADER_LEN)?;
-        let Some(head) = head.first_chunk::<HEADER_LEN>() else { return Ok(None) };
-        let salt = salt_of(head, HEADER_PAGE);
-        let checksum = Checksum::new(salt);
-        let Some(first) = FrameHeader::decode(head, &checksum, HEADER_PAGE) else {
-            return Ok(None);
-        };
-        // The salt follows from the CRC of the frame's header. The frame's other CRCs prove it.
-        let frame = read(file, path, HEADER_PAGE, first.length as usize)?;
-        if CheckedFrame::check(&frame, &checksum, HEADER_PAGE).is_err() {
-            return Ok(None);
-        }
-        let Some(base_log_index) = self.frames_before(header.number)? else { return Ok(None) };
-        let (base_position, created_us) = (first.base, first.recorded_us);
-        let header =
-            SegmentHeader { base_position, base_log_index, salt, created_us, ..header.clone() };
-        Ok(Some(header.encode()))
+        manifest: &Manifest,
+        name: (u64, u64),
+    ) -> Option<SegmentHeader> {
+        let mut headers = Catalog::headers(&*self.fs, &self.directory.join("runs"));
+        headers.find(|header| header.belongs_to(&manifest.store_id, name))
     }
 
-    /// Number of the log's frames before a segment. `None` if the segment before it is not sealed.
-    fn frames_before(&self, number: u64) -> Result<Option<u64>> {
-        if number == 1 {
-            return Ok(Some(0));
-        }
-        let Some((_, path)) = self.file_of(number - 1)? else { return Ok(None) };
-        let Ok(segment) = Segment::open(&*self.changed(), &path, OpenMode::Read)? else {
-            return Ok(None);
+    /// Makes a header page for the frames of a file. `None` if nothing shows its first position.
+    fn header_from_frames(
+        &self,
+        manifest: &Manifest,
+        name: (u64, u64),
+        salt: [u8; 8],
+        bytes: &[u8],
+    ) -> Result<Option<Vec<u8>>> {
+        let (mut header, is_exact) = self.header_after_previous(manifest, name)?;
+        let checksum = Checksum::new(salt);
+        let frame_at = |offset: u64| {
+            let head = bytes
+                .get(offset as usize..)?
+                .first_chunk()
+                .filter(|head| FrameHeader::may_be(head))?;
+            Some((offset, FrameHeader::decode(head, &checksum, offset)?))
         };
-        let segment = Arc::new(segment);
-        let mut frames = segment.header.base_log_index;
-        let mut scanner = Scanner::new(&segment, HEADER_PAGE, segment.file_length()?);
-        while let Found::Frame(frame) = scanner.next()? {
-            frames += frame.stands_for();
-            if frame.header.kind == FrameKind::SEAL {
-                return Ok(Some(frames));
+        match (HEADER_PAGE..bytes.len() as u64).step_by(ALIGNMENT as usize).find_map(frame_at) {
+            Some((offset, first)) if offset == HEADER_PAGE || !is_exact => {
+                (header.base_position, header.created_us) = (first.base, first.recorded_us);
+            }
+            None if !is_exact => return Ok(None),
+            _ => {}
+        }
+        Ok(Some(SegmentHeader { salt, ..header }.encode()))
+    }
+
+    /// A header that continues the segments before it, and whether their end is known. If not, its position and
+    /// log index are as low as they can be.
+    pub(super) fn header_after_previous(
+        &self,
+        manifest: &Manifest,
+        (number, generation): (u64, u64),
+    ) -> Result<(SegmentHeader, bool)> {
+        let earlier =
+            manifest.segments.iter().map(|(listed, _)| *listed).filter(|listed| *listed < number);
+        let is_salvaged = manifest.incompatible & SALVAGED != 0;
+        // Only a segment that was written again has another generation.
+        let is_thinned = generation > 1 || is_salvaged;
+        let mut header = SegmentHeader {
+            number,
+            first_number: if is_thinned {
+                earlier.clone().next_back().unwrap_or(0) + 1
+            } else {
+                number
+            },
+            generation,
+            created_us: manifest.created_us,
+            is_compacted: is_thinned,
+            is_thinned,
+            is_salvaged,
+            ..SegmentHeader::first(manifest.store_id, &*self.host)
+        };
+        for listed in earlier.rev() {
+            // Each segment ends with a seal.
+            header.base_log_index += 1;
+            let Some(segment) = self.open_segment(listed)? else { continue };
+            let is_previous = header.base_log_index == 1;
+            header.base_log_index += segment.header.base_log_index;
+            (header.base_position, header.created_us) =
+                (segment.header.base_position, segment.header.created_us);
+            let mut frames = 0;
+            let mut scanner = Scanner::new(&segment, HEADER_PAGE, segment.file_length()?);
+            loop {
+                while let Found::Frame(frame) = scanner.next()? {
+                    header.base_position = frame.header.base + u64::from(frame.header.count);
+                    header.created_us = frame.header.recorded_us;
+                    if let Some(seal) = Seal::decode(&frame) {
+                        header.base_log_index += seal.frames;
+                        return Ok((header, is_previous));
+                    }
+                    frames += frame.stands_for();
+                }
+                if !scanner.resync()? {
+                    header.base_log_index += frames;
+                    return Ok((header, false));
+                }
             }
         }
-        Ok(None)
+        let is_first = header.base_log_index == 0;
+        Ok((header, is_first))
     }
+}
+
+/// Finds a salt for the bytes of a segment. It follows from the CRC of a frame's header or of a record, and
+/// another CRC proves it.
+fn find_salt(bytes: &[u8]) -> Option<[u8; 8]> {
+    let rest = |offset: u64| bytes.get(offset as usize..).unwrap_or_default();
+    let by_frame = |offset: u64| {
+        let head = rest(offset).first_chunk().filter(|head| FrameHeader::may_be(head))?;
+        let (fields, crc) = head.split_last_chunk()?;
+        let salt = salt_of(offset, fields, u32::from_le_bytes(*crc));
+        let frame = CheckedFrame::check(rest(offset), &Checksum::new(salt), offset).ok()?;
+        // The CRC of a frame without records holds with any salt with which that of its header does.
+        (offset == HEADER_PAGE || frame.over(rest(offset)).header.records() > 0).then_some(salt)
+    };
+    let record_at = |offset: u64| {
+        let found = record::bounded(rest(offset))?;
+        Some((frame_before(offset, record::distance(found), HEADER_PAGE)?, found))
+    };
+    let by_records = |offset: u64| {
+        let (frame, first) = record_at(offset)?;
+        let after = offset + first.len() as u64;
+        let (_, next) = record_at(after).filter(|(other, _)| *other == frame)?;
+        let salt = salt_of(offset, first.get(4..)?, u32_at(first, 0));
+        record::matches_crc(next, &Checksum::new(salt), after).then_some(salt)
+    };
+    let offsets = HEADER_PAGE..bytes.len() as u64;
+    offsets
+        .clone()
+        .step_by(ALIGNMENT as usize)
+        .find_map(by_frame)
+        .or_else(|| offsets.into_iter().find_map(by_records))
 }
 
 fn read(file: &dyn File, path: &Path, offset: u64, length: usize) -> Result<Vec<u8>> {
@@ -111,18 +198,14 @@ fn read(file: &dyn File, path: &Path, offset: u64, length: usize) -> Result<Vec<
     Ok(bytes)
 }
 
-/// Computes a salt with which the header of a frame matches its CRC. No checksum depends on more than 32 bits of
-/// a salt, so this one is as good as the one that was lost.
-fn salt_of(head: &[u8; HEADER_LEN], offset: u64) -> [u8; 8] {
-    let fields = HEADER_LEN - 4;
-    let of = |salt: u32| {
-        let checksum = Checksum::new(u64::from(salt).to_le_bytes());
-        checksum.of(offset, head.get(..fields).unwrap_or_default())
-    };
+/// Computes a salt with which bytes at an offset have a CRC. No checksum depends on more than 32 bits of a salt, so
+/// this one is as good as the one that was lost.
+fn salt_of(offset: u64, bytes: &[u8], crc: u32) -> [u8; 8] {
+    let of = |salt: u32| Checksum::new(u64::from(salt).to_le_bytes()).of(offset, bytes);
     let none = of(0);
     // What each bit of the salt changes in the CRC. Solved for one bit of the CRC after the other.
     let mut changes: Vec<_> = (0..u32::BITS).map(|bit| (of(1 << bit) ^ none, 1 << bit)).collect();
-    let (mut left, mut salt) = (u32_at(head, fields) ^ none, 0_u32);
+    let (mut left, mut salt) = (crc ^ none, 0_u32);
     for bit in 0..u32::BITS {
         let has = |crc: u32| crc >> bit & 1 == 1;
         let Some(nth) = changes.iter().position(|(crc, _)| has(*crc)) else { continue };
@@ -140,7 +223,7 @@ fn salt_of(head: &[u8; HEADER_LEN], offset: u64) -> [u8; 8] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::format::frame::build_plain;
+    use crate::format::frame::{FrameKind, build_plain};
 
     #[test]
     fn a_salt_is_found_that_is_as_good_as_the_lost_one() {
@@ -156,7 +239,7 @@ mod tests {
             recorded_us: 1_234_567,
         };
         let frame = build_plain(header, b"body", &checksum, HEADER_PAGE);
-        let found = Checksum::new(salt_of(frame.first_chunk().unwrap(), HEADER_PAGE));
+        let found = Checksum::new(salt_of(HEADER_PAGE, &frame[..32], u32_at(&frame, 32)));
         assert_eq!(found.of(99, b"anything"), checksum.of(99, b"anything"));
     }
 }

@@ -1,7 +1,7 @@
 //! Plans a repair: verifies the store as it is, plans changes, and verifies the store with the
 //! changes, until no damage is left. Writes nothing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -20,13 +20,14 @@ use crate::fs::{Fs, Kind, OpenMode, read_around};
 use crate::host::Host;
 use crate::limits::FRAME_MAX_BYTES;
 use crate::options::StoreOptions;
+use crate::positions::Positions;
 use crate::progress::Progress;
 use crate::query::VerifyReport;
 use crate::recovery::goes_on_after;
 use crate::segment::{HEADER_PAGE, Segment, SegmentHeader, file_name, parse_file_name};
 use crate::store::core::Core;
 
-/// Most rounds of verifying and changing. Each corrects all that it can, or cuts the log.
+/// Most rounds of verifying and changing. Each corrects all that it can, salvages segments, or cuts the log.
 const ROUNDS_MAX: usize = 64;
 
 /// The plan of a repair: the damage, and the changes that repair it.
@@ -52,7 +53,15 @@ pub(super) struct Plan {
     pub(super) after: u64,
     /// What hides events of the log as it is, and as it will be.
     pub(super) known: Option<Blocks>,
-    planned: Option<Blocks>,
+    pub(super) planned: Option<Blocks>,
+    /// How often each segment was written again.
+    pub(super) salvaged: BTreeMap<u64, u32>,
+    /// Intact records that cannot be kept.
+    pub(super) unusable: u64,
+    /// For each segment, the number of kept events whose recorded time is an estimate.
+    pub(super) estimated: BTreeMap<u64, u64>,
+    /// The stubs that the log had before the repair.
+    pub(super) stubs_before: Option<Positions>,
     /// The time before the first damage that may have taken deletions for good.
     pub(super) lost_since_us: Option<u64>,
 }
@@ -83,20 +92,22 @@ impl Plan {
             after: 0,
             known: None,
             planned: None,
+            salvaged: BTreeMap::new(),
+            unusable: 0,
+            estimated: BTreeMap::new(),
+            stubs_before: None,
             lost_since_us: None,
         }
     }
 
-    pub(super) fn directory(&self) -> &Path {
-        &self.directory
-    }
-
-    /// Plans the whole repair.
-    pub(super) fn make(&mut self, progress: &dyn Progress) -> Result<()> {
+    /// Plans the whole repair. With `cut` the log ends before the first damage that cannot be corrected.
+    pub(super) fn make(&mut self, cut: bool, progress: &dyn Progress) -> Result<()> {
         let mut damage = self.correct_all(progress)?;
         for _ in 0..ROUNDS_MAX {
             let Some(first) = damage.first() else { return Ok(()) };
-            self.cut_at(first, &damage)?;
+            if cut || !self.salvage(&damage, progress)? {
+                self.cut_at(first, &damage)?;
+            }
             damage = self.correct(progress)?;
         }
         Err(self.irreparable())
@@ -118,7 +129,7 @@ impl Plan {
                 }
             };
             let mut mended = false;
-            for one in &damage {
+            for one in damage.iter().filter(|one| !one.is_of_string()) {
                 mended |= self.mend(one)?;
             }
             if !mended {
@@ -128,8 +139,11 @@ impl Plan {
         Err(self.irreparable())
     }
 
-    fn irreparable(&self) -> Error {
-        Error::format(&self.directory, "the damage cannot be repaired: restore a backup")
+    pub(super) fn irreparable(&self) -> Error {
+        Error::format(
+            &self.directory,
+            "the damage cannot be repaired: restore a backup, or let the repair cut the log",
+        )
     }
 
     /// Finds segments under wrong names. From here on they are read under their own.
@@ -209,7 +223,21 @@ impl Plan {
         let (file, length) = (self.name_of(&path), bytes.len() as u64);
         self.steps.retain(|step| step.segment != MANIFEST);
         self.steps.push(RepairStep { action, segment: MANIFEST, offset: 0, length, file });
-        self.changes.insert(path, Change::Replace(bytes));
+        self.changes.insert(path, Change::Replace(bytes.into()));
+    }
+
+    /// Changes the planned manifest.
+    pub(super) fn change_manifest(&mut self, change: impl FnOnce(&mut Manifest)) -> Result<()> {
+        let Some(before) = Manifest::read(&*self.changed(), &self.directory)? else {
+            return Ok(());
+        };
+        let mut manifest = before.clone();
+        change(&mut manifest);
+        if manifest != before {
+            manifest.generation += 1;
+            self.replace_manifest(Action::Manifest, manifest.encode());
+        }
+        Ok(())
     }
 
     /// The store's files with the planned changes.
@@ -217,15 +245,18 @@ impl Plan {
         Arc::new(ChangedFs { base: Arc::clone(&self.fs), changes: self.changes.clone() })
     }
 
+    /// Opens the store with the planned changes.
+    pub(super) fn open_changed(&self, progress: &dyn Progress) -> Result<Core> {
+        let options = StoreOptions { read_only: true, ..StoreOptions::default() };
+        let fs = self.changed() as Arc<dyn Fs>;
+        Core::open_as_is(&fs, &self.host, &self.directory, &options, progress)
+    }
+
     /// Verifies the store with the planned changes. Notes how many events the log had and will have, and
     /// what the first verification reports. Returns the damage that is left, if there is some.
     fn verify_changed(&mut self, progress: &dyn Progress) -> Result<Option<Vec<Damage>>> {
-        let options = StoreOptions { read_only: true, ..StoreOptions::default() };
-        let fs = self.changed() as Arc<dyn Fs>;
-        let report = match Core::open_as_is(&fs, &self.host, &self.directory, &options, progress) {
-            Err(Error::Corrupt { damage }) => {
-                VerifyReport { ok: false, events: 0, entities: 0, damage }
-            }
+        let report = match self.open_changed(progress) {
+            Err(Error::Corrupt { damage }) => VerifyReport { damage, ..VerifyReport::default() },
             Err(error) => return Err(error),
             Ok(store) => {
                 self.after = store.head()?.map_or(0, |head| head + 1);
@@ -233,7 +264,10 @@ impl Plan {
                 if self.known.is_none() {
                     self.known = Blocks::of(&store)?;
                 }
-                verify(&store, progress)?
+                self.stubs_before
+                    .get_or_insert_with(|| store.shared().layout().forgotten.stubs.clone());
+                let report = verify(&store, progress)?;
+                VerifyReport { events: report.events + report.lost.events, ..report }
             }
         };
         let lost = report.damage.iter().filter_map(|damage| damage.positions);
@@ -258,6 +292,9 @@ impl Plan {
     fn mend(&mut self, damage: &Damage) -> Result<bool> {
         if damage.segment == MANIFEST {
             return self.mend_manifest();
+        }
+        if self.salvaged.contains_key(&damage.segment) {
+            return Ok(false);
         }
         if self.try_next_way(damage) {
             return Ok(true);
@@ -295,7 +332,7 @@ impl Plan {
             && let Some((filled, frames)) = self.fill_gap(&segment, damage.offset)?
         {
             if filled == Action::Clear {
-                self.note_loss(damage)?;
+                self.note_loss(damage.segment, damage.offset)?;
             }
             // Indexes know the frames that hide events.
             self.remove_derived(&path);
@@ -323,6 +360,12 @@ impl Plan {
             self.steps.retain(|step| (step.segment, step.offset) != (damage.segment, offset));
         }
         found
+    }
+
+    /// Drops the other ways to correct a segment, because its file is written again.
+    pub(super) fn forget_corrections(&mut self, segment: u64) {
+        self.mended.retain(|one| one.segment != segment);
+        self.steps.retain(|step| step.segment != segment || step.action != Action::Salvage);
     }
 
     /// Plans the first of several ways to correct bytes, and keeps the others.
@@ -362,14 +405,15 @@ impl Plan {
 
     /// Generation and file of a segment that the manifest lists.
     pub(super) fn file_of(&self, number: u64) -> Result<Option<(u64, PathBuf)>> {
-        let manifest = Manifest::read(&*self.changed(), &self.directory)?;
+        let fs = self.changed();
+        let manifest = Manifest::read(&*fs, &self.directory)?;
         let listed =
             manifest.and_then(|one| one.segments.into_iter().find(|(listed, _)| *listed == number));
         let file = listed.map(|(number, generation)| {
             (generation, self.segments().join(file_name(number, generation)))
         });
         match file {
-            Some((_, path)) if self.fs.kind(&path).at(&path)? != Some(Kind::File) => Ok(None),
+            Some((_, path)) if fs.kind(&path).at(&path)? != Some(Kind::File) => Ok(None),
             file => Ok(file),
         }
     }
@@ -378,11 +422,19 @@ impl Plan {
     pub(super) fn next_header(&self, number: u64) -> Result<Option<SegmentHeader>> {
         let manifest = Manifest::read(&*self.changed(), &self.directory)?;
         let next = manifest.and_then(|one| one.next_after(number));
-        let Some((_, path)) = next.map_or(Ok(None), |(next, _)| self.file_of(next))? else {
-            return Ok(None);
+        let segment = next.map_or(Ok(None), |(next, _)| self.open_segment(next))?;
+        Ok(segment.map(|segment| segment.header.clone()))
+    }
+
+    /// Opens a listed segment with the planned changes. `None` if it has no header of its own.
+    pub(super) fn open_segment(&self, number: u64) -> Result<Option<Arc<Segment>>> {
+        let Some((generation, path)) = self.file_of(number)? else { return Ok(None) };
+        let fs = self.changed();
+        let store_id = Manifest::read(&*fs, &self.directory)?.map(|manifest| manifest.store_id);
+        let is_own = |one: &Segment| {
+            store_id.is_some_and(|id| one.header.belongs_to(&id, (number, generation)))
         };
-        let segment = Segment::open(&*self.changed(), &path, OpenMode::Read)?;
-        Ok(segment.ok().map(|segment| segment.header))
+        Ok(Segment::open(&*fs, &path, OpenMode::Read)?.ok().filter(is_own).map(Arc::new))
     }
 
     pub(super) fn segments(&self) -> PathBuf {
@@ -413,6 +465,12 @@ impl Plan {
 pub(super) fn edit(changes: &mut Changes, path: &Path, change: impl FnOnce(&mut Edit)) {
     let mut edit = match changes.remove(path) {
         Some(Change::Edit(edit)) => edit,
+        Some(Change::Replace(bytes)) => {
+            let mut edit = Edit::default();
+            change(&mut edit);
+            changes.insert(path.to_owned(), Change::Replace(edit.applied_to(&bytes).into()));
+            return;
+        }
         _ => Edit::default(),
     };
     change(&mut edit);

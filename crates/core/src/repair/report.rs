@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use crate::error::Damage;
+use crate::log::Losses;
 use crate::state::StateReport;
 
 /// The kind of a step.
@@ -24,6 +25,8 @@ pub enum Action {
     Clear,
     /// The whole values of the state log are copied into a new one. Nothing more is lost.
     Copy,
+    /// The segment is written again with its intact events, and with stubs for the lost ones.
+    Salvage,
     /// The log is cut and ends here from now on.
     Cut,
     /// The file is removed, because it stands after the cut.
@@ -52,13 +55,17 @@ pub struct RepairReport {
     pub damage: Vec<Damage>,
     /// Steps that were done, or would be. Empty if nothing is damaged.
     pub steps: Vec<RepairStep>,
-    /// Events of the repaired store.
+    /// Events of the repaired store, without lost ones.
     pub events: u64,
-    /// First and last position that the repaired store does not have any more.
+    /// First and last position that are cut off the end of the log.
     pub lost: Option<(u64, u64)>,
-    /// Number of lost events that are whole. They can be read in the files that are kept aside, but
-    /// not in the store, because a log has no gaps.
+    /// The events that this repair replaces by stubs.
+    pub replaced: Losses,
+    /// Number of lost events whose records are intact: they stand after a cut, or their position or one of their
+    /// strings is lost. The files that are kept aside have them.
     pub lost_whole: u64,
+    /// Number of kept events whose recorded time is an estimate.
+    pub estimated_times: u64,
     /// Deletions since this time may be lost, in microseconds since 1970. Then deleted events are seen
     /// again.
     pub lost_deletions_since: Option<u64>,

@@ -4,22 +4,17 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::plan::Plan;
 use crate::error::Result;
 use crate::fs::Fs;
 use crate::host::Host;
 use crate::options::StoreOptions;
-use crate::progress::Unobserved;
 use crate::recovery::Lock;
 use crate::state::{StateLog, StateReport, StateSlot, note_if_there};
 use crate::store::core::Core;
 
 /// Verifies the state log of the store as a repair will leave it, because values rest on events.
-pub(super) fn verify(plan: &Plan, host: &Arc<dyn Host>) -> Result<StateReport> {
-    let options = StoreOptions { read_only: true, ..StoreOptions::default() };
-    let fs = plan.changed() as Arc<dyn Fs>;
-    let store = Core::open_as_is(&fs, host, plan.directory(), &options, &Unobserved)?;
-    StateLog::new(&store, &StateSlot::default()).verify()
+pub(super) fn verify(store: &Core) -> Result<StateReport> {
+    StateLog::new(store, &StateSlot::default()).verify()
 }
 
 /// Writes the state log of a repaired store anew.

@@ -15,13 +15,16 @@ const COMPACTED: u64 = 1;
 /// Feature: removed events may have no record, or one that names their facts, and the file may stand for
 /// several segments.
 const THINNED: u64 = 2;
+/// Feature: a repair has written the file, which may have stubs of lost events.
+const SALVAGED: u64 = 4;
 /// Features that this version knows. A reader must know the incompatible ones, and a writer the
 /// read-compatible ones too; the third word of features may be unknown to both.
-const INCOMPATIBLE_KNOWN: u64 = COMPACTED | THINNED;
+const INCOMPATIBLE_KNOWN: u64 = COMPACTED | THINNED | SALVAGED;
 const READ_COMPATIBLE_KNOWN: u64 = 0;
 
 /// The content of a header page.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a feature of its own")]
 pub(crate) struct SegmentHeader {
     pub(crate) store_id: [u8; 16],
     pub(crate) number: u64,
@@ -40,6 +43,8 @@ pub(crate) struct SegmentHeader {
     pub(crate) is_compacted: bool,
     /// Whether removed events may have no record, or one that names their facts.
     pub(crate) is_thinned: bool,
+    /// Whether the file may have stubs of lost events, and frames whose time is an estimate.
+    pub(crate) is_salvaged: bool,
     /// Set for a format of a newer version, which older versions may read but not append to.
     pub(crate) read_only: bool,
 }
@@ -85,6 +90,7 @@ impl SegmentHeader {
             created_us: host.unix_ns() / 1000,
             is_compacted: false,
             is_thinned: false,
+            is_salvaged: false,
             read_only: false,
         }
     }
@@ -110,9 +116,13 @@ impl SegmentHeader {
         out.extend_from_slice(&MAGIC);
         put_u32(&mut out, FORMAT);
         put_u32(&mut out, HEADER_PAGE as u32);
-        let incompatible = [(self.is_compacted, COMPACTED), (self.is_thinned, THINNED)]
-            .into_iter()
-            .fold(0, |all, (is_set, feature)| all | if is_set { feature } else { 0 });
+        let incompatible = [
+            (self.is_compacted, COMPACTED),
+            (self.is_thinned, THINNED),
+            (self.is_salvaged, SALVAGED),
+        ]
+        .into_iter()
+        .fold(0, |all, (is_set, feature)| all | if is_set { feature } else { 0 });
         for features in [incompatible, 0, 0] {
             put_u64(&mut out, features);
         }
@@ -206,6 +216,7 @@ impl SegmentHeader {
             created_us,
             is_compacted: incompatible & COMPACTED != 0,
             is_thinned: incompatible & THINNED != 0,
+            is_salvaged: incompatible & SALVAGED != 0,
             read_only: read_compatible & !READ_COMPATIBLE_KNOWN != 0,
         }))
     }

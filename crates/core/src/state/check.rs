@@ -70,6 +70,11 @@ impl StateLog<'_> {
         }
     }
 
+    /// Whether values were lost with an earlier state log, and no repair has named them yet.
+    pub(crate) fn has_unreported_loss(self) -> Result<bool> {
+        Ok(loss::is_noted(self.store)? && !self.verify()?.damage.is_empty())
+    }
+
     /// Writes a damaged or lost state log anew, with the values that are whole.
     pub(crate) fn renew(self) -> Result<()> {
         // Opening does not read every byte.

@@ -20,6 +20,7 @@ use std::sync::atomic::Ordering;
 use parking_lot::Mutex;
 
 use crate::error::{Error, Result};
+use crate::node::{COMPLETE, complete_value};
 use crate::progress::WorkCounter;
 use crate::query::BatchEvent;
 use crate::store::core::Core;
@@ -190,6 +191,9 @@ impl<'a> StateLog<'a> {
     pub fn get(self, kind: StateKind, name: &str) -> Result<Option<Vec<u8>>> {
         match self.read((Newest::Absent, Newest::Lost), |open| open.newest(kind, name))? {
             Newest::Absent => Ok(None),
+            Newest::Stored(stored) if (kind, name) == (StateKind::Node, COMPLETE) => {
+                Ok(stored.value.filter(|value| *value == complete_value(self.store)))
+            }
             // The log is looked at after the state log, so it has everything that the value rests
             // on.
             Newest::Stored(stored) if self.is_within_log(&stored)? => Ok(stored.value),

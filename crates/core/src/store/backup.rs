@@ -32,7 +32,7 @@ impl Store {
             match run(&self.core, self.state(), fs, directory, &WorkCounter::new(progress)) {
                 // The writer has written a segment again meanwhile. What was copied is not copied again.
                 Err(error) if upkeep::was_replaced(&self.core.shared, &view, &error)? => {}
-                result => return result,
+                result => return result.map_err(|error| self.core.shared.report_error(error)),
             }
         }
     }

@@ -4,7 +4,7 @@ use super::Store;
 use super::core::nothing;
 use crate::error::{Argument, Error, Result};
 use crate::filter::Filter;
-use crate::forget::{self, AtRisk, Expiry, Pace, Retention, StateNeeds};
+use crate::forget::{self, AtRisk, Expiry, Found, Pace, Retention, StateNeeds};
 use crate::format::forgetting::{Forgetting, Removal};
 use crate::host::random_uuid;
 use crate::node::{Basis, Guard, Node};
@@ -231,6 +231,17 @@ impl Store {
         })
     }
 
+    /// The newest event that was lost with damage and that a query matches, within its positions.
+    pub fn newest_lost(&self, query: &ReadSpec) -> Result<Option<Found>> {
+        let Subject::Query(filters) = &query.subject else { return Ok(None) };
+        self.core.with_view(|view| forget::newest_lost(view, filters, &query.positions()))
+    }
+
+    /// Number of events that repairs have replaced by stubs.
+    pub fn stubs(&self) -> u64 {
+        self.core.stubs()
+    }
+
     /// Whether an older version has hidden events by rules of a name. It did not say what the rules took.
     pub fn has_expired_by(&self, rule: &str) -> bool {
         self.core.shared.layout().forgotten.expired_by().any(|(known, _)| known == rule)
@@ -241,7 +252,7 @@ impl Store {
         self.core.expiries()
     }
 
-    /// Whether retention rules have hidden any event.
+    /// Whether retention rules have hidden any event, or one is lost.
     pub fn has_expired(&self) -> bool {
         !self.core.shared.layout().forgotten.expired.is_empty()
     }

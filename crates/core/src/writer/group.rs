@@ -128,6 +128,7 @@ impl Group {
     /// The parts of the frame.
     fn parts(&self) -> FrameParts<'_> {
         FrameParts {
+            is_estimated: false,
             base: self.base,
             count: self.planned.len() as u32,
             gone: 0,

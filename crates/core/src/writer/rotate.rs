@@ -123,6 +123,7 @@ impl Appender {
             created_us: recorded_us,
             is_compacted: false,
             is_thinned: false,
+            is_salvaged: false,
             read_only: false,
         };
         let page = header.encode();

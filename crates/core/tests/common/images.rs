@@ -7,8 +7,8 @@ use std::sync::Arc;
 use super::{append, event, small};
 use tetralog_core::fs::{Fs, Kind, MemoryFs, OpenMode};
 use tetralog_core::{
-    BatchEvent, Host, NewEvent, RepairReport, Result, Store, StoreOptions, SystemHost, Unobserved,
-    repair_with,
+    BatchEvent, Host, NewEvent, RepairOptions, RepairReport, Result, Store, StoreOptions,
+    SystemHost, Unobserved, repair_with,
 };
 
 pub(crate) type Files = BTreeMap<PathBuf, Vec<u8>>;
@@ -60,9 +60,16 @@ pub(crate) fn snapshot(fs: &dyn Fs, directory: &Path, files: &mut Files) {
 
 /// Repairs a copy of the files. Returns the report and the files after it.
 pub(crate) fn repaired(files: &Files, dry_run: bool) -> Result<(RepairReport, Files)> {
+    repaired_with(files, RepairOptions { dry_run, cut: false })
+}
+
+pub(crate) fn repaired_with(
+    files: &Files,
+    options: RepairOptions,
+) -> Result<(RepairReport, Files)> {
     let fs = Arc::new(restored(files)) as Arc<dyn Fs>;
     let host = Arc::new(SystemHost) as Arc<dyn Host>;
-    let report = repair_with(&fs, &host, &root(), dry_run, &Unobserved)?;
+    let report = repair_with(&fs, &host, &root(), options, &Unobserved)?;
     let mut after = Files::new();
     snapshot(&*fs, &root(), &mut after);
     after.remove(&root().join("LOCK"));

@@ -11,9 +11,23 @@ use std::path::{Path, PathBuf};
 
 use tetralog_core::{
     AppendOptions, Batch, BatchEvent, Coordinate, Durability, Expected, Filter, ListedName,
-    NewEvent, ReadSpec, Receipt, Result, Store, StoreOptions, Subject, SubmissionBuilder,
-    unpack_names,
+    NewEvent, ReadSpec, Receipt, RepairOptions, RepairReport, Result, Store, StoreOptions, Subject,
+    SubmissionBuilder, unpack_names,
 };
+
+pub(crate) const REPAIR: RepairOptions = RepairOptions { dry_run: false, cut: false };
+pub(crate) const DRY_RUN: RepairOptions = RepairOptions { dry_run: true, ..REPAIR };
+
+/// Whether the report of a repair names a position as lost.
+pub(crate) fn is_lost(report: &RepairReport, position: u64) -> bool {
+    report.lost.is_some_and(|(from, _)| position >= from)
+        || report.replaced.ranges.iter().any(|(from, to)| (*from..=*to).contains(&position))
+}
+
+/// The events that a repair has to keep, according to its report.
+pub(crate) fn kept(events: &[BatchEvent], report: &RepairReport) -> Vec<BatchEvent> {
+    events.iter().filter(|event| !is_lost(report, event.position)).cloned().collect()
+}
 
 /// Options with small segments, so that little data fills them.
 pub(crate) fn small() -> StoreOptions {

@@ -43,6 +43,7 @@ impl Verification {
         }
         self.view = self.shared.view().unveiled().cut(self.view.end());
         (self.report, self.bytes) = (self.mark.report.clone(), self.mark.bytes);
+        self.places = Default::default();
         match &mut self.target {
             Target::Log { segment, cursor } => {
                 (*segment, *cursor) = (self.mark.next as usize, None);

@@ -50,8 +50,8 @@ impl Verification {
         let checked = record_of(part, hit.local).and_then(|found| {
             let record = found.parse()?;
             self.bytes += record.payload.len() as u64;
-            let time = found.segment.frame_of(found.offset, record.distance)?.recorded_us;
-            check_event(&mut self.digester, &self.shared, found.segment, &record, position, time)
+            let frame = found.segment.frame_of(found.offset, record.distance)?;
+            check_event(&mut self.digester, &self.shared, found.segment, &record, position, &frame)
         });
         match checked {
             Ok(event) => {

@@ -2,6 +2,7 @@
 
 use crate::chain::{Digester, Digestible, GENESIS, Hash, MetadataKind, content_hash, link};
 use crate::error::{Error, Result};
+use crate::format::frame::FrameHeader;
 use crate::format::record::{Kept, Record, is_cut};
 use crate::index::is_same_entity;
 use crate::log::Shared;
@@ -29,14 +30,14 @@ enum Previous {
 
 /// Checks that an event's link matches its digest and the link of the entity's previous event. If
 /// the previous event is lost, everything but the link is checked. The link is taken as given too if
-/// something that it was made of was removed by a compaction.
+/// something that it was made of was removed by a compaction, or lost.
 pub(super) fn check_event(
     digester: &mut Digester,
     shared: &Shared,
     segment: &Segment,
     record: &Record<'_>,
     position: u64,
-    recorded_us: u64,
+    frame: &FrameHeader,
 ) -> Result<CheckedEvent> {
     let entity = segment.string(record.entity)?;
     let broken = |reason: &str| {
@@ -54,7 +55,7 @@ pub(super) fn check_event(
         scope: &segment.string(record.scope)?,
         clock: record.clock,
         id: *record.id,
-        recorded_us,
+        recorded_us: frame.recorded_us,
         tags: &tags,
         content_type: &segment.string(record.content_type)?,
         metadata_kind: record.metadata_kind,
@@ -65,6 +66,8 @@ pub(super) fn check_event(
         payload_hash: content_hash(record.payload),
     });
     let previous = match record.back {
+        // The events before a lost one may be unknown.
+        _ if record.is_lost() => GENESIS,
         0 if record.version == 0 => GENESIS,
         0 => return broken("an event is not the first of its entity, but linked to none"),
         back => match previous_of(shared, position, back, &entity)? {
@@ -77,7 +80,7 @@ pub(super) fn check_event(
             _ => return broken("an event's previous event is not the version before it"),
         },
     };
-    let is_given = record.kept != Kept::All || is_cut(&previous);
+    let is_given = record.kept != Kept::All || is_cut(&previous) || frame.is_estimated();
     if is_given || link(&previous, &digest) == *record.link {
         Ok(CheckedEvent { version: record.version, lost_previous: None })
     } else {

@@ -244,8 +244,7 @@ fn check_frame(
             .ok_or_else(|| segment.damaged(offset, bytes.len() as u64, "a record cannot be parsed"))
             .and_then(|record| {
                 let digester = &mut verification.digester;
-                let time = header.recorded_us;
-                check_event(digester, &verification.shared, segment, &record, position, time)
+                check_event(digester, &verification.shared, segment, &record, position, header)
             });
         match checked {
             Ok(event) => verification.count_event(event),

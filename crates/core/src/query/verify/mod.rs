@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use hashbrown::HashMap;
+
 mod again;
 mod entity;
 mod event;
@@ -19,7 +21,7 @@ use crate::chain::Digester;
 use crate::error::{Damage, Error, Result};
 use crate::format::remains::Remains;
 use crate::fs::borrowing;
-use crate::log::{Shared, View};
+use crate::log::{Losses, Shared, View};
 use crate::segment::HEADER_PAGE;
 use crate::upkeep;
 
@@ -36,6 +38,8 @@ pub struct Verification {
     target: Target,
     digester: Digester,
     report: VerifyReport,
+    /// The entries of the report's damage by segment and offset, and how many of them are entered.
+    places: (HashMap<(u64, u64), usize>, usize),
     mark: Mark,
     bytes: u64,
     total: u64,
@@ -76,9 +80,19 @@ impl Verification {
         };
         // Opening has reported damage that no scan can reach.
         let damage = if entity.is_none() { shared.damage() } else { Vec::new() };
-        let report = VerifyReport { ok: true, events: 0, entities: 0, damage };
+        let report = VerifyReport { ok: true, damage, ..VerifyReport::default() };
         let (digester, mark) = (Digester::default(), Mark::new(&report));
-        Ok(Self { shared, view, target, digester, report, mark, bytes: 0, total })
+        Ok(Self {
+            shared,
+            view,
+            target,
+            digester,
+            report,
+            places: Default::default(),
+            mark,
+            bytes: 0,
+            total,
+        })
     }
 
     /// Does a step of the work. Returns the report when all is done.
@@ -106,7 +120,25 @@ impl Verification {
             later.segment == earlier.segment && later.offset < earlier.offset + earlier.length
         });
         self.report.ok = damage.is_empty();
-        Ok(Some(self.report.clone()))
+        let lost = self.losses()?;
+        let events = self.report.events.saturating_sub(lost.events);
+        Ok(Some(VerifyReport { events, lost, ..self.report.clone() }))
+    }
+
+    /// The lost events among those that were verified.
+    fn losses(&self) -> Result<Losses> {
+        let entity = match &self.target {
+            Target::Entity { spec, .. } => match &spec.subject {
+                Subject::Stream(entity) => Some(entity.as_str()),
+                _ => None,
+            },
+            Target::Log { .. } => None,
+        };
+        match upkeep::with_view(&self.shared, |view| view.losses(&view.lost(), entity)) {
+            // The report has that damage.
+            Err(Error::Corrupt { .. }) => Ok(Losses::default()),
+            losses => losses,
+        }
     }
 
     /// Returns the progress.
@@ -120,14 +152,19 @@ impl Verification {
 
     /// Adds damage to the report, or completes the entry for the same place.
     fn damaged(&mut self, damage: Damage) {
-        let same =
-            |other: &&mut Damage| (other.segment, other.offset) == (damage.segment, damage.offset);
-        match self.report.damage.iter_mut().find(same) {
+        let all = &mut self.report.damage;
+        let place = |one: &Damage| (one.segment, one.offset);
+        // One lost string can damage a million events, so they are not searched one by one.
+        for (nth, one) in all.iter().enumerate().skip(self.places.1) {
+            self.places.0.entry(place(one)).or_insert(nth);
+        }
+        self.places.1 = all.len();
+        match self.places.0.get(&place(&damage)).and_then(|nth| all.get_mut(*nth)) {
             Some(entry) => {
                 entry.positions = damage.positions.or(entry.positions);
                 damage.entities.into_iter().for_each(|name| names::add(&mut entry.entities, name));
             }
-            None => self.report.damage.push(damage),
+            None => all.push(damage),
         }
     }
 
@@ -147,9 +184,14 @@ impl Verification {
         self.report.events += 1;
         self.report.entities += u64::from(event.version == 0);
         let Some((lost, entity)) = event.lost_previous else { return };
-        for damage in &mut self.report.damage {
-            if damage.positions.is_some_and(|(from, to)| (from..=to).contains(&lost)) {
-                names::add(&mut damage.entities, entity.clone());
+        let has_it = |damage: &&mut Damage| {
+            damage.positions.is_some_and(|(from, to)| (from..=to).contains(&lost))
+        };
+        // An event that lacks a string has an entry of its own, near the end. Other entries are few.
+        for damage in self.report.damage.iter_mut().rev().filter(has_it) {
+            names::add(&mut damage.entities, entity.clone());
+            if damage.is_of_string() {
+                break;
             }
         }
     }

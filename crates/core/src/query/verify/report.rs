@@ -1,6 +1,7 @@
 //! Progress and result of a verification.
 
 use crate::error::Damage;
+use crate::log::Losses;
 
 /// The progress of a verification.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -14,7 +15,7 @@ pub struct VerifyProgress {
 }
 
 /// The result of a verification.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct VerifyReport {
     /// Whether nothing is damaged.
     pub ok: bool,
@@ -24,4 +25,6 @@ pub struct VerifyReport {
     pub entities: u64,
     /// Every damaged stretch.
     pub damage: Vec<Damage>,
+    /// Events that earlier damage has taken. They are no damage any more.
+    pub lost: Losses,
 }

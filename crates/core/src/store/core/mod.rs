@@ -218,6 +218,10 @@ impl Core {
         self.shared.layout().forgotten.decision_count() as u64
     }
 
+    pub(crate) fn stubs(&self) -> u64 {
+        self.shared.layout().forgotten.stubs.len()
+    }
+
     pub(crate) fn expiries(&self) -> usize {
         self.shared.layout().forgotten.expiry_count()
     }

@@ -1,0 +1,68 @@
+//! Finds events that the state of a query lacks, because they were lost with damage.
+
+use std::ops::Range;
+
+use super::Found;
+use crate::error::Result;
+use crate::filter::{Filter, Pattern};
+use crate::log::View;
+
+/// The stub of a lost event. The fact is empty if fact, scope and tags are unknown, and the entity if nothing is known.
+#[derive(Debug, Default)]
+struct Stub {
+    entity: String,
+    version: u64,
+    fact: String,
+    scope: String,
+    tags: Vec<String>,
+}
+
+impl Stub {
+    /// Whether the known names match. Clock and content are unknown, so they may match. Where names are unknown, a
+    /// filter has to select the entity, or select by no names at all. Otherwise every state would be refused.
+    fn matches(&self, filter: &Filter) -> bool {
+        let any_of = |patterns: &Option<Vec<Pattern>>, name: &str| {
+            patterns.as_ref().is_none_or(|patterns| patterns.iter().any(|one| one.matches(name)))
+        };
+        let Filter { entity, fact, scope, tags_any, tags_all, .. } = filter;
+        if !any_of(entity, &self.entity) {
+            return false;
+        }
+        if self.fact.is_empty() {
+            let names_nothing =
+                fact.is_none() && scope.is_none() && tags_any.is_none() && tags_all.is_none();
+            return entity.is_some() || names_nothing;
+        }
+        fact.as_ref().is_none_or(|facts| facts.contains(&self.fact))
+            && any_of(scope, &self.scope)
+            && tags_any.as_ref().is_none_or(|tags| tags.iter().any(|tag| self.tags.contains(tag)))
+            && tags_all.iter().flatten().all(|tag| self.tags.contains(tag))
+    }
+}
+
+/// The newest lost event in a range of positions that matches any of the filters, as far as its stub shows.
+pub(crate) fn newest_lost(
+    view: &View,
+    filters: &[Filter],
+    range: &Range<u64>,
+) -> Result<Option<Found>> {
+    let lost = view.lost();
+    let within = lost.iter().filter(|position| range.contains(position) && *position < view.end());
+    for position in within.collect::<Vec<_>>().into_iter().rev() {
+        let stub = view.with_record_left(position, |segment, record| {
+            let text = |reference| segment.string(reference).map(String::from);
+            Ok(Stub {
+                entity: text(record.entity)?,
+                version: record.version,
+                fact: text(record.fact)?,
+                scope: text(record.scope)?,
+                tags: record.tags().map(text).collect::<Result<_>>()?,
+            })
+        })?;
+        let stub = stub.unwrap_or_default();
+        if filters.is_empty() || filters.iter().any(|filter| stub.matches(filter)) {
+            return Ok(Some(Found { position, entity: stub.entity, version: stub.version }));
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,52 @@
+//! Events that were lost with damage. A repair has left stubs in their places.
+
+use std::collections::BTreeSet;
+
+use super::view::View;
+use crate::error::Result;
+use crate::index::is_stand_in;
+use crate::positions::Positions;
+
+/// Lost events, without those that were deleted or had expired.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Losses {
+    /// Their number.
+    pub events: u64,
+    /// First and last position of each stretch of them.
+    pub ranges: Vec<(u64, u64)>,
+    /// Their entities, in order, as far as these are known.
+    pub entities: BTreeSet<String>,
+    /// Number of those whose entity is unknown.
+    pub unattributed: u64,
+}
+
+impl View {
+    /// The lost events that nobody has deleted.
+    pub(crate) fn lost(&self) -> Positions {
+        let mut lost = self.forgotten.lost.clone();
+        lost.remove(&self.forgotten.erased);
+        lost
+    }
+
+    /// Describes some lost events, or those of them that are known to be of an entity.
+    pub(crate) fn losses(&self, lost: &Positions, entity: Option<&str>) -> Result<Losses> {
+        let mut losses = Losses::default();
+        for position in lost.iter().take_while(|position| *position < self.end()) {
+            let name = self.with_record_left(position, |segment, record| {
+                Ok(segment.string(record.entity)?.into_owned())
+            })?;
+            let name = name.filter(|name| !is_stand_in(name.as_bytes()));
+            if entity.is_some() && name.as_deref() != entity {
+                continue;
+            }
+            losses.events += 1;
+            losses.unattributed += u64::from(name.is_none());
+            losses.entities.extend(name);
+            match losses.ranges.last_mut() {
+                Some((_, to)) if *to + 1 == position => *to = position,
+                _ => losses.ranges.push((position, position)),
+            }
+        }
+        Ok(losses)
+    }
+}

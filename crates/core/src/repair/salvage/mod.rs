@@ -1,0 +1,323 @@
+//! Writes damaged segments again with every intact event, and a stub in the place of each lost one.
+//!
+//! Invariant: positions, versions and links of the kept events stay as they are. A string, a position or an
+//! entity is taken only from a checksum, an index, a chain or a link.
+
+mod chains;
+mod gap;
+mod indexed;
+mod search;
+mod source;
+mod survey;
+mod write;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::changed::Change;
+use super::plan::Plan;
+use super::report::{Action, RepairStep};
+use crate::error::{AtPath, Damage, Error, MANIFEST, Result};
+use crate::format::manifest::{COMPACTED, Manifest, SALVAGED, THINNED};
+use crate::format::published;
+use crate::fs::read_around;
+use crate::index::IndexFile;
+use crate::log::{CopiedBlock, run_name};
+use crate::progress::Progress;
+use crate::segment::{HEADER_PAGE, Segment, SegmentHeader, file_name};
+use crate::store::core::Core;
+
+pub(super) use source::frame_before;
+use source::{Source, references};
+use survey::{FrameStart, Limit, Slot, Survey};
+use write::{Heads, write};
+
+/// Most times that one segment is written again. Each verification may find further broken links.
+const ATTEMPTS_MAX: u32 = 4;
+
+/// The damaged segments of a log, in order, and the log as it can be read.
+struct Salvage<'a> {
+    store: &'a Core,
+    surveys: Vec<Survey>,
+}
+
+impl Salvage<'_> {
+    fn survey_at(&self, position: u64) -> Option<&Survey> {
+        self.surveys.iter().find(|survey| survey.slot(position).is_some())
+    }
+}
+
+impl Plan {
+    /// Plans to write the damaged segments again. Returns false if nothing intact follows the damage.
+    pub(super) fn salvage(&mut self, damage: &[Damage], progress: &dyn Progress) -> Result<bool> {
+        if damage.iter().any(|one| one.segment == MANIFEST) {
+            return Ok(false);
+        }
+        let Some(manifest) = Manifest::read(&*self.changed(), &self.directory)? else {
+            return Ok(false);
+        };
+        let store = match self.open_changed(progress) {
+            Err(Error::Corrupt { .. }) => return Ok(false),
+            store => store?,
+        };
+        let mut salvage =
+            Salvage { store: &store, surveys: self.survey_all(&manifest, damage, &store)? };
+        salvage.surveys.iter_mut().try_for_each(|survey| self.restore_blocks(survey))?;
+        salvage.follow_chains()?;
+        salvage.search();
+        let (mut heads, mut any, mut next_log_index) = (Heads::new(), false, None);
+        for mut survey in salvage.surveys {
+            let number = survey.source.header.number;
+            survey.drop_unusable(damage);
+            let next = self.next_header(number)?;
+            let is_last = self.last_with_header(&manifest)? == Some(number);
+            if is_last && survey.is_damaged_only_at_its_end() {
+                break;
+            }
+            let attempts = self.salvaged.entry(number).or_default();
+            *attempts += 1;
+            if *attempts > ATTEMPTS_MAX {
+                return Err(self.irreparable());
+            }
+            let mut header = self.salvaged_header(&survey.source.header);
+            if let Some((before, index)) = next_log_index
+                && header.first_number == before + 1
+            {
+                header.base_log_index = index;
+            }
+            let written =
+                write(&survey, &header, next.map(|next| next.base_log_index), &store, &mut heads)?;
+            next_log_index = Some((number, written.next_log_index));
+            if is_last {
+                let start = (survey.positions().end, written.next_log_index, written.recorded_us);
+                self.end_after_salvage(&manifest, &header, start, damage)?;
+            }
+            self.replace_segment(&survey, written.bytes);
+            any = true;
+        }
+        if any {
+            self.change_manifest(|manifest| {
+                manifest.incompatible |= COMPACTED | THINNED | SALVAGED;
+            })?;
+        }
+        Ok(any)
+    }
+
+    /// Surveys the damaged segments, up to the last one that can be opened.
+    fn survey_all(
+        &self,
+        manifest: &Manifest,
+        damage: &[Damage],
+        store: &Core,
+    ) -> Result<Vec<Survey>> {
+        let mut last_damage = BTreeMap::new();
+        for one in damage {
+            let known = last_damage.entry(one.segment).or_insert(0);
+            *known = one.offset.max(*known);
+        }
+        let last = self.last_with_header(manifest)?.unwrap_or(0);
+        let mut surveys: Vec<Survey> = Vec::new();
+        for (number, generation) in manifest.segments.iter().filter(|(number, _)| *number <= last) {
+            let Some(last_damage) = last_damage.get(number).copied() else { continue };
+            let path = self.segments().join(file_name(*number, *generation));
+            let source = match self.open_segment(*number)? {
+                Some(segment) => Source::new(segment.header.clone(), read_used(&segment)?),
+                None => Source::new(
+                    self.lost_header(manifest, (*number, *generation), surveys.last())?,
+                    Vec::new(),
+                ),
+            };
+            let indexes = self.indexes_of(&source.header, path);
+            let next = self.next_header(*number)?.map(|next| (next.base_position, next.created_us));
+            let limit =
+                Limit { next, last_damage: if *number < last { u64::MAX } else { last_damage } };
+            let mut survey = Survey::of(source, limit).ok_or_else(|| self.irreparable())?;
+            indexed::place_records(&mut survey, &indexes);
+            chains::place_records(&mut survey, store);
+            survey.fill_gaps();
+            indexed::describe(&mut survey, &indexes);
+            surveys.push(survey);
+        }
+        Ok(surveys)
+    }
+
+    /// The number of the last listed segment that can be opened.
+    fn last_with_header(&self, manifest: &Manifest) -> Result<Option<u64>> {
+        for (number, _) in manifest.segments.iter().rev() {
+            if self.open_segment(*number)?.is_some() {
+                return Ok(Some(*number));
+            }
+        }
+        Ok(None)
+    }
+
+    /// A header for a segment of which nothing is left. The original one finds its index.
+    fn lost_header(
+        &self,
+        manifest: &Manifest,
+        name: (u64, u64),
+        surveyed: Option<&Survey>,
+    ) -> Result<SegmentHeader> {
+        let mut header = self.header_after_previous(manifest, name)?.0;
+        if let Some(before) = surveyed.filter(|one| header.follows(&one.source.header)) {
+            header.base_position = before.positions().end;
+        }
+        let original = self.catalogued(manifest, name);
+        Ok(original.filter(|one| one.base_position == header.base_position).unwrap_or(header))
+    }
+
+    /// The index of a segment, or its runs. They count although the segment's bytes have changed.
+    fn indexes_of(&self, header: &SegmentHeader, path: PathBuf) -> Vec<Arc<IndexFile>> {
+        let segment = Arc::new(Segment::lazy(&self.fs, path, header.clone(), 0, HEADER_PAGE));
+        let open =
+            |path: &Path, start| IndexFile::open(&self.fs, path, &segment, start).map(Arc::new);
+        if let Some(index) = open(&segment.index_path(), HEADER_PAGE) {
+            return vec![index];
+        }
+        let run =
+            |start| open(&self.directory.join("runs").join(run_name(header.number, start)), start);
+        let next = |before: &Arc<IndexFile>| {
+            let extent = before.extent();
+            run(extent.end).filter(|_| extent.end > extent.start)
+        };
+        std::iter::successors(run(HEADER_PAGE), next).collect()
+    }
+
+    /// Puts the lost blocks that hide events back into the gaps, from their second copy.
+    fn restore_blocks(&mut self, survey: &mut Survey) -> Result<()> {
+        let mut starts = Vec::new();
+        for gap in &survey.gaps {
+            let stood_here = |one: &mut CopiedBlock| {
+                (gap.positions.start..=gap.positions.end).contains(&one.base)
+                    && one.recorded_us <= gap.times.1
+            };
+            for one in
+                self.planned.iter_mut().flat_map(|blocks| blocks.lost.extract_if(.., stood_here))
+            {
+                let forgetting = one.block.encode();
+                starts
+                    .push(FrameStart { forgetting, ..FrameStart::new(one.base, one.recorded_us) });
+            }
+            if gap.may_hide_events() {
+                self.note_loss(survey.source.header.number, gap.offsets.start)?;
+            }
+        }
+        survey.add_frames(starts);
+        Ok(())
+    }
+
+    fn salvaged_header(&self, old: &SegmentHeader) -> SegmentHeader {
+        let mut salt = [0; 8];
+        self.host.random(&mut salt);
+        SegmentHeader {
+            salt,
+            is_compacted: true,
+            is_thinned: true,
+            is_salvaged: true,
+            ..old.clone()
+        }
+    }
+
+    /// Plans the new file of a segment. It keeps its name, so that one rename replaces it.
+    fn replace_segment(&mut self, survey: &Survey, bytes: Vec<u8>) {
+        let SegmentHeader { number, generation, .. } = survey.source.header;
+        let path = self.segments().join(file_name(number, generation));
+        let (file, length) = (self.name_of(&path), bytes.len() as u64);
+        self.forget_corrections(number);
+        self.steps.push(RepairStep {
+            action: Action::Salvage,
+            segment: number,
+            offset: 0,
+            length,
+            file,
+        });
+        self.remove_derived(&path);
+        self.changes.insert(path, Change::Replace(bytes.into()));
+        self.unusable += survey.unusable;
+        self.estimated.insert(number, survey.estimated());
+    }
+
+    /// Lets the log go on in a new segment after the one that was the last. `start` has its first position, its log
+    /// index and its time.
+    fn end_after_salvage(
+        &mut self,
+        manifest: &Manifest,
+        last: &SegmentHeader,
+        start: (u64, u64, u64),
+        damage: &[Damage],
+    ) -> Result<()> {
+        // It says where the log ended before.
+        self.changes.insert(self.directory.join(published::NAME), Change::Remove);
+        if let Some(later) = damage.iter().find(|one| one.segment > last.number) {
+            self.note_loss(later.segment, 0)?;
+            self.remove_after(manifest, last.number + 1, 0);
+        }
+        self.change_manifest(|manifest| {
+            manifest.segments.retain(|(number, _)| *number <= last.number);
+        })?;
+        self.start_segment(last, start, |_| Vec::new()).map(drop)
+    }
+}
+
+impl Survey {
+    /// The positions of the n-th frame.
+    fn positions_of(&self, frame: usize) -> std::ops::Range<u64> {
+        let base =
+            |nth: usize| self.frames.get(nth).map_or(self.positions().end, |start| start.base);
+        base(frame)..base(frame + 1)
+    }
+
+    /// Makes stubs of the records that lack a string, and of those whose links were reported as broken.
+    fn drop_unusable(&mut self, damage: &[Damage]) {
+        let number = self.source.header.number;
+        let own = damage.iter().filter(|one| one.segment == number && !one.is_of_string());
+        let broken: BTreeMap<u64, u64> =
+            own.filter_map(|one| Some((one.positions?.0, one.offset))).collect();
+        for position in self.positions() {
+            let (Some(Slot::Record(offset)), Some(record)) =
+                (self.slot(position), self.record(position))
+            else {
+                continue;
+            };
+            let is_broken = broken.get(&position) == Some(&u64::from(*offset));
+            if !is_broken && references(&record).all(|one| self.source.text(one).is_some()) {
+                continue;
+            }
+            let stub = self.stub_of(position, &record);
+            self.unusable += u64::from(!is_broken && !record.is_removed());
+            self.stubs.extend(
+                stub.map(|stub| (position, survey::Stub { is_unchecked: is_broken, ..stub })),
+            );
+            self.set(position, Slot::Lost);
+        }
+    }
+
+    /// Whether nothing is kept after the first damage, so that a cut loses no more.
+    fn is_damaged_only_at_its_end(&self) -> bool {
+        let is_empty_end = |gap: &gap::Gap| gap.is_open && gap.positions.is_empty();
+        self.gaps.iter().all(is_empty_end)
+            && !self.positions().any(|position| self.is_lost(position))
+            && (!self.gaps.is_empty() || self.is_sealed)
+    }
+
+    /// Number of kept events whose recorded time is an estimate.
+    fn estimated(&self) -> u64 {
+        let frames = self.frames.iter().enumerate().filter(|(_, start)| start.is_estimated);
+        let records =
+            frames.flat_map(|(nth, _)| self.positions_of(nth)).filter_map(|at| self.record(at));
+        records.filter(|record| !record.is_removed()).count() as u64
+    }
+}
+
+/// Reads a segment without the zeros at its end.
+fn read_used(segment: &Segment) -> Result<Vec<u8>> {
+    let mut bytes = vec![0; segment.file_length()? as usize];
+    let read = read_around(&*segment.file()?, &mut bytes, 0, &mut Vec::new()).at(&segment.path)?;
+    bytes.truncate(read);
+    // The last record may end in zeros, so its frame stays whole.
+    let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+    bytes.truncate(used + crate::limits::FRAME_MAX_BYTES as usize);
+    bytes.shrink_to_fit();
+    Ok(bytes)
+}

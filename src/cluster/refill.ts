@@ -1,0 +1,32 @@
+// A node whose repair has replaced events by stubs gets them back from its journal, if that has the whole log.
+import { emptyLog, type NativeOpening, type NativeStore } from '../engine/binding.js'
+import type { Info } from '../lifecycle/info.js'
+import { emitWarning, parseJson } from '../platform.js'
+import type { Journal } from '../types.js'
+import { beginningOf, placeIn } from './chain.js'
+
+/** Whether a node has lost events since it joined a journal that has all that the node has applied. */
+export async function canRefill(engine: NativeStore, journal: Journal): Promise<boolean> {
+  const [complete, saved] = await Promise.all(
+    ['complete', 'place'].map((name) => engine.stateGet('node', name)),
+  )
+  if (complete || !saved) return false
+  const [first] = await journal.read(0)
+  if (first?.n !== 1) return false
+  const [own, { beginning, place }] = [placeIn(saved), beginningOf(journal, first.item)]
+  return (
+    beginning.isEmpty &&
+    beginning.store === (parseJson(engine.info()) as Info).id &&
+    place.journal === own.journal &&
+    (await journal.last()) >= own.n
+  )
+}
+
+/** Empties the log of a closed node, so that it reads its journal from the start. */
+export async function prepareRefill(path: string, opening: NativeOpening): Promise<void> {
+  const kept = await emptyLog(path, opening)
+  emitWarning(
+    `The node in ${path} has lost events with damage, so it reads its whole journal again. Its old files are in ${kept}.`,
+    { type: 'TetralogWarning', code: 'TETRALOG_JOURNAL' },
+  )
+}
