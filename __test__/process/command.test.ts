@@ -327,7 +327,7 @@ test('redact counts first, hides members with --yes, lists its own, and takes on
     fieldsOf((await tetralog(['read', data, '-f', 'placed'])).stdout, 'payload')
   const before = await payloads()
   const args = ['redact', data, '--fact', 'placed', '--member', 'total', '--member', 'name']
-  expect((await tetralog([...args, '--table'])).stdout).toMatch(/^1 events .* hide 'total', 'name'/)
+  expect((await tetralog([...args, '--table'])).stdout).toMatch(/^1 event .* hide 'total', 'name'/)
   expect((await tetralog(['redact', data, '--member', 'total', '--yes'])).code).toBe(2)
   expect(await payloads()).toEqual(before)
   const archive = join(folder, 'before.ndjson')

@@ -57,6 +57,6 @@ test('a backup that is killed leaves the one before, and the next one is complet
     position: 39,
   })
   expect(await tetralog(['verify', target, '--table'])).toMatchObject({
-    stdout: '40 events of 1 entities are whole\n',
+    stdout: '40 events of 1 entity are whole\n',
   })
 })
