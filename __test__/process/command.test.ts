@@ -378,7 +378,7 @@ test('verify and repair tell damage by their exit codes, and repair changes noth
     stdout: expect.stringMatching(/^damaged: segment 1, byte \d+: /),
   })
   expect(await tetralog(['repair', data])).toMatchObject({ code: 3 })
-  expect(readFileSync(file)).toEqual(bytes)
+  expect(readFileSync(file).equals(bytes)).toBe(true)
   expect(await tetralog(['repair', data, '--yes'])).toMatchObject({ code: 0 })
   expect(await tetralog(['verify', data])).toMatchObject({ code: 0 })
 })

@@ -73,7 +73,7 @@ test.each(['embedded', 'shared', 'connected'])(
     await expect(
       store.execute(counting, 'order:1', () => ({ fact: 'sent' })),
     ).rejects.toMatchObject(lost)
-    await expect(store.load(counting, { tags: { any: ['tag:4'] } })).rejects.toMatchObject(lost)
+    await expect(store.load(counting, [{ tags: { any: ['tag:4'] } }])).rejects.toMatchObject(lost)
     const projection = store.project(counting, { fact: 'paid' })
     await expect(projection.upTo()).rejects.toMatchObject(lost)
     await projection.close().catch(() => {})
@@ -84,7 +84,7 @@ test.each(['embedded', 'shared', 'connected'])(
     expect((await store.load(counting, 'order:1', { asOf: 3 })).state).toBe(1)
     expect((await store.load({ ...counting, facts: ['placed'] }, 'order:1')).state).toBe(1)
     expect((await store.load(counting, 'order:2')).state).toBe(3)
-    expect((await store.load(counting, { tags: { any: ['tag:5'] } })).state).toBe(1)
+    expect((await store.load(counting, [{ tags: { any: ['tag:5'] } }])).state).toBe(1)
   },
 )
 
