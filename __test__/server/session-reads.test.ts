@@ -1,5 +1,6 @@
 // Callers of HTTP and gRPC that a load balancer sends from one node to another.
 import { randomUUID } from 'node:crypto'
+import { text } from 'node:stream/consumers'
 import { expect, test, vi } from 'vitest'
 import { partsOf } from '../../src/event-log.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
@@ -12,7 +13,10 @@ async function twoServers() {
   const journal = new MemoryJournal()
   const first = await nodeOf(journal)
   const { store, way } = await nodeOf(journal, { way: deafWay(journal) })
-  const [one, two] = [await served({ store: first.store }), await served({ store })]
+  const [one, two] = [
+    await served({ store: first.store }),
+    await served({ store, limits: { heartbeatMs: 100 } }),
+  ]
   const cutOff = async (): Promise<void> => {
     await store.sync()
     way.isCut = true
@@ -144,4 +148,14 @@ test('a store that is no node has no sessions', async () => {
     headers: { 'tetralog-session': 'x' },
   })
   expect([status, headers['tetralog-session']]).toEqual([200, undefined])
+})
+
+test('a stream ends at a node that stays cut off, so that its client can try another', async () => {
+  const { one, two, way, cutOff } = await twoServers()
+  await one.store.append(PLACED)
+  const { body } = await two.open('/events', { headers: FOLLOW })
+  const streamed = text(body)
+  await cutOff()
+  expect(positionsIn(await streamed)).toEqual([0])
+  way.isCut = false
 })

@@ -203,8 +203,10 @@ export class LogConsumer implements Running {
   }
 
   /** Resolves when the state log has everything that has changed by now. */
-  saved(): Promise<void> {
-    return this.#place.save()
+  async saved(): Promise<number> {
+    const time = this.#timers.now()
+    await this.#place.save()
+    return time
   }
 
   get isCalledByHandler(): boolean {
@@ -232,7 +234,7 @@ export class LogConsumer implements Running {
     try {
       for (;;) {
         while (!schedule.hasRoom) await this.#room()
-        if (this.live) this.#handling.noteEpoch()
+        if (this.#isLive && schedule.isIdle) this.#handling.noteEpoch()
         const batch = await this.#follower.next()
         if (this.#ending !== undefined) return
         if (batch === undefined) return void this.end()

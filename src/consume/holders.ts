@@ -34,8 +34,8 @@ export interface Progress {
 /** What the writer asks of a consumer that runs, by name. */
 export interface Running {
   progress(): Progress
-  /** Saves everything that has changed by now. */
-  saved(): Promise<void>
+  /** Saves everything that has changed by now. Returns the time of the call on the consumer's clock; an owner of version 1 does not. */
+  saved(): Promise<number | undefined>
   retry(key: string | undefined, only?: ParkedSelection): Promise<number>
   skip(key: string, only?: ParkedSelection): Promise<boolean>
   passDeleted(key: string): Promise<void>

@@ -54,7 +54,7 @@ export interface KeyRecord {
 /** The parked events that a call of `retry()` or `skip()` has found, so that a retry of the call affects no later ones. */
 export interface ParkedSelection {
   readonly count: number
-  /** The newest `parkedAt` among them. */
+  /** No event that was parked later is among them. */
   readonly parkedUpTo: number
   /** The position of the event, for a single key. */
   readonly position?: number | undefined

@@ -152,18 +152,19 @@ async function unpark(
   effect: Effect,
 ): Promise<number> {
   const only = await effect.plan(() => selectParked(open, parked))
-  for (const until = now() + UNPARK_MS; only.count > 0; await wait(50)) {
-    if ((await open.holders.ask(parked.name, how, parked.key, only)) !== undefined) break
+  for (const until = now() + UNPARK_MS; ; await wait(50)) {
+    const running = await open.holders.ask(parked.name, how, parked.key, only)
+    if (running !== undefined || only.count === 0)
+      return Math.max(Number(running?.value ?? 0), only.count)
     try {
       await changeParked(open, parked, only, effect, how === 'skip' ? 1 : 0)
-      break
+      return only.count
     } catch (error) {
       if (!hasCode(error, 'ERR_CONSUMER_RUNNING')) throw error
       // An owner that is stopped may still act on what it was asked.
       if (now() >= until) throw Object.assign(error as Error, { written: 'unknown' })
     }
   }
-  return only.count
 }
 
 export function reset(
@@ -277,10 +278,11 @@ async function selectParked(
   open: WritingStore,
   { name, key: one }: ParkedKey<string | undefined>,
 ): Promise<ParkedSelection> {
-  await open.holders.ask(name, 'saved')
+  // A running consumer also has parked keys without a record, whose events were deleted.
+  const savedAt = (await open.holders.ask(name, 'saved'))?.value ?? Number.MIN_SAFE_INTEGER
   const since = (await readRecord(open.state, name))?.since
   if (since === undefined) throw await noConsumer(open, name)
-  let selection: ParkedSelection = { count: 0, parkedUpTo: Number.MIN_SAFE_INTEGER }
+  let selection: ParkedSelection = { count: 0, parkedUpTo: savedAt }
   for await (const [key, { position, parkedAt = 0 }] of parkedKeys(open, name, since)) {
     if (one !== undefined && key !== one) continue
     const parkedUpTo = Math.max(selection.parkedUpTo, parkedAt)

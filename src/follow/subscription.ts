@@ -208,11 +208,14 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
   }
 
   get live(): boolean {
+    return LogSubscription.isAtEnd(this) && this.#follower.isConnected
+  }
+
+  /** Whether a subscription has handed out all that its store has, even if that store is cut off. */
+  static isAtEnd(subscription: object): boolean {
+    if (!(#batch in subscription)) return false
     return (
-      this.#batch.live &&
-      this.#isHandedOut() &&
-      !this.#follower.isStopped &&
-      this.#follower.isConnected
+      subscription.#batch.live && subscription.#isHandedOut() && !subscription.#follower.isStopped
     )
   }
 
@@ -257,3 +260,5 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
 }
 
 strictMethods(LogSubscription.prototype)
+
+export const { isAtEnd } = LogSubscription

@@ -3,12 +3,15 @@
 //
 // A read first catches up with the journal, which needs nothing from the caller. A node that does not follow its journal reads
 // its own copy, unless the caller shows that it has seen more: by a position, or by the session token of an earlier response.
+
 import { describe } from '../arguments/describe.js'
 import { staleCopy } from '../cluster/errors.js'
 import { invalidArgument } from '../engine/errors.js'
 import { partsOf } from '../event-log.js'
 import type { OpenStore } from '../lifecycle/parts.js'
+import { aborted } from '../loop/abort.js'
 import { within } from '../loop/time.js'
+import { clearInterval, setInterval } from '../platform.js'
 import type { Store } from '../store.js'
 import type { NodeProblem } from '../types.js'
 import { CLUSTER_STATS } from '../writer/calls.js'
@@ -60,6 +63,10 @@ export class SessionReads {
     if (session.closed) return { events: 0, deletions: 0 }
     const { native } = session
     return { events: native.newest() + 1, deletions: native.forgettings + native.expiries }
+  }
+
+  get isFollowing(): boolean {
+    return this.#open.session.health.problem === undefined
   }
 
   /** Resolves when the copy has all that the journal has now, or with the problem that keeps it from that. */
@@ -128,6 +135,16 @@ export class SessionRequest {
   /** Throws if the copy lacks something that the caller has seen, and the journal could not be asked for it. */
   refuseIfStale(lacksSeen: boolean): void {
     if (lacksSeen && this.#reason !== undefined) throw staleCopy(this.#reason)
+  }
+
+  /** Calls back when the node has not followed its journal for `ms`, so that a stream can end and its client try another node. */
+  whenCutOff(ms: number, signal: AbortSignal, end: () => void): void {
+    let wasFollowing = true
+    const timer = setInterval(() => {
+      if (!wasFollowing && !this.#reads.isFollowing) end()
+      wasFollowing = this.#reads.isFollowing
+    }, ms).unref()
+    void aborted(signal).then(() => clearInterval(timer))
   }
 
   get isStale(): boolean {

@@ -21,6 +21,8 @@ export const LIMITS = {
   stoppingMs: 2000,
   /** The time after which a subscriber that takes nothing keeps only its place. */
   stalledMs: 250,
+  /** A subscription ends when its node has not followed the journal for this long. */
+  cutOffMs: SERVER.heartbeatMs,
 }
 
 export type Limits = Readonly<typeof LIMITS>

@@ -71,6 +71,13 @@ export function refusalOf(error: unknown): Refusal {
   return new Refusal('INTERNAL', 'The server has failed: its warnings say why.')
 }
 
+export function cutOff(): Refusal {
+  return new Refusal(
+    'UNAVAILABLE',
+    'This node does not follow its journal: subscribe at another one.',
+  )
+}
+
 export function stopping(): Refusal {
   return new Refusal('UNAVAILABLE', 'The server is stopping: call again after a pause.')
 }

@@ -1,5 +1,7 @@
 // The calls SubscribeAll and SubscribeStream. They never end with OK, after which clients subscribe again without a pause.
+
 import { closed } from '../../engine/errors.js'
+import { isAtEnd } from '../../follow/subscription.js'
 import { clearTimeout, setTimeout } from '../../platform.js'
 import type { Store } from '../../store.js'
 import type { Filter, RecordedEvent } from '../../types.js'
@@ -9,7 +11,7 @@ import { PIECE_BYTES } from './limits.js'
 import { Writer } from './protobuf.js'
 import { beforeStreamRead } from './reads.js'
 import { plainRequest } from './requests.js'
-import { stopping } from './status.js'
+import { cutOff, stopping } from './status.js'
 import { isStream, usualUuid } from './uuids.js'
 
 export async function subscribeAll(
@@ -73,6 +75,8 @@ class Feed {
   }
 
   async run(): Promise<void> {
+    const { session, shared, signal } = this.#exchange
+    session?.whenCutOff(shared.limits.cutOffMs, signal, () => this.#exchange.fail(cutOff()))
     while (!this.#exchange.isOver) {
       await this.#followUntilStalled()
       await this.#sending
@@ -93,7 +97,7 @@ class Feed {
         writer.endMessage(start)
         if (writer.length >= PIECE_BYTES / 2 && !(await this.#isTaken(writer))) return
       }
-      if (subscription.live && !this.#isCaughtUp) {
+      if (isAtEnd(subscription) && !this.#isCaughtUp) {
         this.#isCaughtUp = true
         const start = writer.beginMessage()
         writer.delimited(2, 0)

@@ -126,6 +126,8 @@ export async function followEvents(call: Call): Promise<void> {
     if (isWaiting) void exchange.write(':\n\n')
   }, limits.heartbeatMs)
   followers.add(end)
+  const done = new AbortController()
+  exchange.session?.whenCutOff(limits.heartbeatMs, done.signal, () => end.abort())
   try {
     await pump(exchange, source, () => {
       const headers = { 'content-type': EVENT_STREAM, 'x-accel-buffering': 'no', vary: 'accept' }
@@ -138,6 +140,7 @@ export async function followEvents(call: Call): Promise<void> {
     exchange.end(signal.aborted ? '' : `event: problem\ndata: ${refusalOf(error, 'GET').body}\n`)
   } finally {
     followers.delete(end)
+    done.abort()
     clearInterval(heartbeat)
   }
 }
