@@ -82,6 +82,46 @@ test('calls time out as the option says, and say whether they were sent', async 
   }
 })
 
+test('calls of both kinds that wait for each other time out together', async () => {
+  const { relay, client } = await relayed({ timeoutMs: 1000, connectTimeoutMs: 20_000 })
+  relay.partition()
+  // One timeout after the other would outlast the test.
+  const calls = Array.from({ length: 200 }, (_, n) =>
+    n % 2 === 0 ? client.append(PLACED) : client.meta.set('a', n),
+  )
+  const codes = (await Promise.all(calls.map(failureOf))).map(({ code }) => code)
+  expect(new Set(codes)).toEqual(new Set(['ERR_UNREACHABLE']))
+})
+
+test.each(['goes silent', 'is cut'])(
+  'a call times out if every connection %s in the middle of it',
+  async (how) => {
+    const { relay, client, passage } = await relayed({ timeoutMs: 600, connectTimeoutMs: 20_000 })
+    relay.onPassage = (one) => {
+      one.onBytes = (_, { length }) =>
+        length > 10_000 && (how === 'is cut' ? one.cut() : one.silence())
+    }
+    relay.onPassage(passage)
+    const failure = await failureOf(client.append({ ...PLACED, payload: randomBytes(100_000) }))
+    expect(failure).toMatchObject({ code: 'ERR_UNREACHABLE', written: 'unknown' })
+  },
+)
+
+test('an aborted deletion whose answer is lost says that it may have taken effect', async () => {
+  const { server, client, passage } = await relayed(
+    { token: TOKENS.admin },
+    { tokens: tokensFile() },
+  )
+  await client.append(PLACED)
+  passage.onBytes = (_, bytes) => bytes.includes('"forget"') && void passage.hold('down')
+  const stop = new AbortController()
+  const failure = failureOf(client.delete(PLACED.entity, { signal: stop.signal }))
+  await eventually(async () => expect(await server.store.exists(PLACED.entity)).toBe(false))
+  stop.abort()
+  passage.cut()
+  expect(await failure).toMatchObject({ code: 'ERR_UNREACHABLE', written: 'unknown' })
+})
+
 test('an aborted append says whether it was sent, and one that was not is never stored', async () => {
   const { server, relay, client, passage } = await relayed()
   const [first, second] = [new AbortController(), new AbortController()]

@@ -257,6 +257,21 @@ test('a value within the limit replaces one of the same size', async () => {
   expect((await own.meta.get<string>('large'))?.at(-1)).toBe('b')
 })
 
+test('of the snapshots that two clients save at once, the newer one counts', async () => {
+  const { own, server, client } = await clientOfServer()
+  const other = await connected(server.url, { token })
+  for (let round = 0; round < 10; round++) {
+    const entity = `cart:${round}`
+    await own.append([0, 1].map(() => ({ entity, fact: 'added' })))
+    await Promise.all(
+      [client, other].map((one, nth) =>
+        one.snapshots.save(entity, { version: 1 - nth, state: nth }),
+      ),
+    )
+    expect(await own.snapshots.load(entity)).toMatchObject({ version: 1 })
+  }
+})
+
 describe('when the record of a client is pruned', () => {
   test('its old call is refused, and never run', async () => {
     const { own, server } = await clientOfServer()

@@ -150,6 +150,46 @@ test('close() waits for the calls before it', async () => {
   expect([await cartOf(again), await again.meta.get('a')]).toEqual([['new'], 1])
 })
 
+test('close() also stores the appends behind a call that was aborted', async () => {
+  const store = await memoryStore()
+  const stop = new AbortController()
+  const calls = [
+    store.append(added(1)),
+    store.delete('cart', { signal: stop.signal }).catch(() => {}),
+    store.append(added(2)),
+  ]
+  stop.abort()
+  expect((await Promise.all([...calls, store.close()]))[2]).toMatchObject({ position: 1 })
+})
+
+testWithFiles('a backup has the appends that wait behind another call', async () => {
+  const [store, folder] = [await openStore(temporaryFolder()), temporaryFolder()]
+  await Promise.all([
+    store.append(added(1)),
+    store.meta.set('a', 1),
+    store.append(added(2)),
+    store.backup(folder),
+  ])
+  expect(await cartOf(await openStore(folder))).toEqual([1, 2])
+})
+
+test('consume() begins after a reset that was called before it', async () => {
+  const store = await memoryStore()
+  await store.append(added(1))
+  const handled: unknown[] = []
+  const consume = () => store.consume('work', {}, ({ payload }) => void handled.push(payload))
+  const first = await consume()
+  await first.upTo()
+  await first.close()
+  const [, , second] = await Promise.all([
+    store.append(added(2)),
+    store.consumers.reset('work', { from: 'start' }),
+    consume(),
+  ])
+  await second.upTo()
+  expect(handled).toEqual([1, 1, 2])
+})
+
 describe('the signal of an append', () => {
   test('refuses it if it is aborted already', async () => {
     const store = await memoryStore()

@@ -37,7 +37,8 @@ export async function consume(
   ownConsumers.add(name)
   const onEnd = (): void => void ownConsumers.delete(name)
   try {
-    const start = await present
+    // A reset that was called before needs the consumer stopped.
+    const [start] = await Promise.all([present, open.order.settled()])
     const holder = {
       holding: crypto.randomUUID(),
       host: hostname(),

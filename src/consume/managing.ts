@@ -5,7 +5,13 @@ import { consumerName } from '../arguments/consumer.js'
 import { describe } from '../arguments/describe.js'
 import type { CheckedFilter } from '../arguments/filter.js'
 import { suggest } from '../arguments/suggestion.js'
-import { fromNative, hasCode, invalidArgument, isStateLost } from '../engine/errors.js'
+import {
+  fromNative,
+  hasCode,
+  invalidArgument,
+  isOutdatedDecision,
+  isStateLost,
+} from '../engine/errors.js'
 import type { WritingStore } from '../lifecycle/parts.js'
 import { unlessAborted } from '../loop/abort.js'
 import { now, wait } from '../platform.js'
@@ -153,7 +159,8 @@ async function unpark(
 ): Promise<number> {
   const only = await effect.plan(() => selectParked(open, parked))
   for (const until = now() + UNPARK_MS; ; await wait(50)) {
-    const running = await open.holders.ask(parked.name, how, parked.key, only)
+    // An owner that fails to save has acted all the same, and saves later.
+    const running = await open.holders.ask(parked.name, how, parked.key, only).catch(throwUnknown)
     if (running !== undefined || only.count === 0)
       return Math.max(Number(running?.value ?? 0), only.count)
     try {
@@ -162,7 +169,7 @@ async function unpark(
     } catch (error) {
       if (!hasCode(error, 'ERR_CONSUMER_RUNNING')) throw error
       // An owner that is stopped may still act on what it was asked.
-      if (now() >= until) throw Object.assign(error as Error, { written: 'unknown' })
+      if (now() >= until) throwUnknown(error)
     }
   }
 }
@@ -191,7 +198,11 @@ export function reset(
       filters,
       since,
     } satisfies ConsumerRecord)
-    await effect.commit([{ kind: 'consumer', name, value, restsOn: await readHead(open.session) }])
+    await effect
+      .commit([{ kind: 'consumer', name, value, restsOn: await readHead(open.session) }])
+      .catch((error: unknown) =>
+        isAgain && !isOutdatedDecision(error) ? throwUnknown(error) : Promise.reject(error),
+      )
     await removeKeys(open, name, since)
   })
 }
@@ -203,6 +214,11 @@ export function remove(open: WritingStore, name: string, effect: Effect): Promis
     await removeKeys(open, name, '')
     return true
   })
+}
+
+/** Throws the error of a call that has taken effect in part, or may still. */
+function throwUnknown(error: unknown): never {
+  throw Object.assign(error as Error, { written: 'unknown' })
 }
 
 /** Makes the error for a name that no consumer has ever had. */

@@ -147,7 +147,8 @@ export class Place<E extends Positioned> {
     const records = keys.map((key) => (key.state === 'done' ? undefined : key.record))
     let restsOn: number
     try {
-      // Handlers may have appended without waiting for it.
+      // Handlers may have written without waiting for it.
+      await this.#open.order.settled()
       if (queue.size > 0) await syncStore(this.#open)
       restsOn = await readHead(session)
       if (keys.length > 0) await this.#saveKeys(keys, records, restsOn)

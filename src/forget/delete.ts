@@ -6,7 +6,7 @@ import { directoryOf } from '../arguments/directory.js'
 import { entityName } from '../arguments/entity-name.js'
 import { checkStrings } from '../arguments/filter.js'
 import { boolean, type Fields, integer, optionalSignal, readFields } from '../arguments/options.js'
-import { afterAppend, fromNative, invalidArgument } from '../engine/errors.js'
+import { afterAppend, fromNative, invalidArgument, mayBeWritten } from '../engine/errors.js'
 import type { OpenStore, WritingStore } from '../lifecycle/parts.js'
 import { offAbort, onAbort } from '../loop/abort.js'
 import { parseJson } from '../platform.js'
@@ -112,7 +112,7 @@ async function forget(
     await exportEvents(open, archive, ndjson, asOf)
     return await order.run(() => remove(asOf), { signal })
   } catch (error) {
-    signal?.throwIfAborted()
+    if (!mayBeWritten(error)) signal?.throwIfAborted()
     throw fromNative(error)
   }
 }

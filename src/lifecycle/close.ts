@@ -39,6 +39,7 @@ async function closeParts(open: OpenStore): Promise<void> {
   const native = session.close()
   await handedOver
   await queue.schemas?.settled()
+  await open.order.settled()
   await open.shutdown.last?.()
   await state.settled()
   if (writer.isLinked) await queue.drained()

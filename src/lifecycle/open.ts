@@ -16,6 +16,7 @@ import { ReadModels } from '../folds/read-models.js'
 import { RecentStates } from '../folds/recent-states.js'
 import { Turns } from '../folds/turns.js'
 import { RetentionRules } from '../forget/retention.js'
+import { Locks } from '../loop/locks.js'
 import type { MovedTime } from '../loop/manual-time.js'
 import { observed } from '../loop/observed-engine.js'
 import { systemTime, type Time } from '../loop/time.js'
@@ -145,6 +146,7 @@ export async function openOwn(
     },
     ...{ addon: native, retention, models, holders: new Holders(state) },
     submissions: new Submissions(() => native.key()),
+    snapshotLocks: new Locks(),
     deduplication: new Deduplication(state),
     writer: ownWriter(() => parts),
   }

@@ -9,6 +9,7 @@ import type { ReadModels } from '../folds/read-models.js'
 import type { RecentStates } from '../folds/recent-states.js'
 import type { Turns } from '../folds/turns.js'
 import type { RetentionRules } from '../forget/retention.js'
+import type { Locks } from '../loop/locks.js'
 import type { Time } from '../loop/time.js'
 import type { Session } from '../read/session.js'
 import type { StateKey } from '../state/saved-states.js'
@@ -72,6 +73,8 @@ export interface WritingStore extends OpenStore {
   readonly holders: Holders
   readonly submissions: Submissions
   readonly deduplication: Deduplication
+  /** Held from comparing a client's snapshot with the newest one until it is stored. */
+  readonly snapshotLocks: Locks
   /** Set if the store is a node. */
   cluster?: Cluster
   /** The figures of a node that was damaged when it was opened, and so has no `cluster`. */

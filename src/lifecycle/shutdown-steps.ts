@@ -60,7 +60,7 @@ export class ShutdownSteps {
       this.#ending++
       const steps = [...(this.#byStage.get(stage) ?? [])]
       // Each tells its own owner what has gone wrong. The log closes in any case.
-      await Promise.allSettled(steps.map((close) => close()))
+      if (steps.length > 0) await Promise.allSettled(steps.map((close) => close()))
     }
   }
 }

@@ -19,6 +19,12 @@ import { afterRetry, outcomesAfterRetry } from './written.js'
 
 /** Calls that are under way at a time, without those that last. The others wait here, so that the server need not refuse them. */
 const MOST_UNDER_WAY = 1024
+/**
+ * A network may let connections be made, and never a large call through. After this many attempts, all silence counts towards the
+ * call's timeout, and each further attempt takes a share of it.
+ */
+const FREE_ATTEMPTS = 3
+const MOST_ATTEMPTS = 50
 /** The timeout of calls while their store closes. */
 const CLOSING_MS = 5000
 /** The pause after a writer could not open the store for lack of space. */
@@ -212,6 +218,8 @@ export class Link {
     this.#underWay = 0
     this.#unsent.clear()
     for (const pending of this.#pending.values()) {
+      if (pending.isSent && pending.attempts > FREE_ATTEMPTS)
+        pending.waitedMs += this.#timeoutMs / MOST_ATTEMPTS
       pending.isSent = false
       if (pending.options.signal?.aborted) this.#stop(pending)
       else this.#unsent.add(pending)
@@ -362,7 +370,7 @@ export class Link {
       )
     }
     if (pending.declared.lasts === 'standing') this.#settle(pending).resolve(undefined as never)
-    else if (!pending.isSent || isPatient) this.#fail(pending, toData(closed()), true)
+    else if (!pending.isSent || isPatient) this.#fail(pending, this.silence, true)
   }
 
   #settle(pending: PendingCall): PendingCall {
@@ -382,7 +390,9 @@ export class Link {
   #reject(pending: PendingCall, error: ErrorData, isAborted = false): void {
     if (pending.ownHeader !== undefined)
       this.#headers.settle(pending.ownHeader, error.written === 'unknown' ? 'unknown' : 'refused')
-    this.#settle(pending).reject(isAborted ? pending.options.signal?.reason : fromData(error))
+    // The signal's reason cannot say that events may be hidden.
+    const isReason = isAborted && !(error.written && pending.declared.hides)
+    this.#settle(pending).reject(isReason ? pending.options.signal?.reason : fromData(error))
   }
 
   /** Whether the connection is pinged also while no call waits, so that `state` is true. */
@@ -410,7 +420,8 @@ export class Link {
     const load = this.#alive > 0 ? 'calls' : this.#pending.size > 0 ? 'followers' : 'nothing'
     const hasProgressed = heartbeat?.tick(tickMs, load) === true
     for (const pending of this.#pending.values()) {
-      pending.waitedMs = hasProgressed ? 0 : pending.waitedMs + tickMs
+      if (!hasProgressed) pending.waitedMs += tickMs
+      else if (pending.attempts <= FREE_ATTEMPTS) pending.waitedMs = 0
       if (pending.waitedMs < this.#timeoutMs || pending.isPatient) continue
       if (pending.isSent) channel?.send(encode(KIND.stop, pending.id, undefined))
       this.#fail(pending, this.#dialer.silence())

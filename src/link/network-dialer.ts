@@ -8,7 +8,7 @@ import { messageOf } from '../arguments/describe.js'
 import { forbidden, hasCode, overloaded } from '../engine/errors.js'
 import type { Info } from '../lifecycle/info.js'
 import { offAbort, onAbort, unlessAborted } from '../loop/abort.js'
-import { clearTimeout, parseJson, pause, setTimeout } from '../platform.js'
+import { clearTimeout, now, parseJson, pause, setTimeout } from '../platform.js'
 import { Channel, NETWORK_MAX_BYTES } from './channel.js'
 import type { Dialer } from './dialer.js'
 import { type ErrorData, fromData, otherStore, unreachable } from './errors.js'
@@ -51,6 +51,9 @@ export class NetworkDialer implements Dialer {
   #storeId: string | undefined
   /** The address that is tried first. */
   #next = 0
+  #connectedAt = 0
+  /** The connections in a row that have ended soon. */
+  #shortLived = 0
   /** Why the last try has failed. */
   #failure: ErrorData | undefined
 
@@ -68,6 +71,9 @@ export class NetworkDialer implements Dialer {
   }
 
   async dial(signal: AbortSignal, seen: Seen): Promise<Greeted> {
+    // Connections that keep ending at once are not made again at full speed.
+    this.#shortLived = now() - this.#connectedAt < PAUSES_MS[1] ? this.#shortLived + 1 : 0
+    if (this.#shortLived > 1) await pause(Math.min(this.#shortLived, 10) * PAUSES_MS[0])
     for (const pauses = backoff(PAUSES_MS[0]); ; await pause(pauses.next().value)) {
       try {
         return await this.tryEach(signal, seen)
@@ -107,6 +113,7 @@ export class NetworkDialer implements Dialer {
     const { urls } = this.#to
     this.url = url
     this.#failure = undefined
+    this.#connectedAt = now()
     // When this connection is lost, its server comes last.
     this.#next = (urls.indexOf(url) + 1) % urls.length
     return greeted

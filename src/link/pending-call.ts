@@ -5,7 +5,7 @@ import { asRepeat, encode, KIND } from './messages.js'
 /** What the client needs of a declaration. */
 export type RemoteCall<Args = unknown, Result = unknown> = Pick<
   CallDeclaration<Args, Result, never>,
-  'name' | 'lasts' | 'timesOutAtFirst' | 'writes' | 'runsBeside' | 'signature'
+  'name' | 'lasts' | 'timesOutAtFirst' | 'writes' | 'runsBeside' | 'hides' | 'signature'
 >
 
 export interface RemoteOptions extends Call<never> {

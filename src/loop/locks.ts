@@ -7,12 +7,25 @@ export class Locks {
     return this.#ends.has(name)
   }
 
-  run<T>(name: string, work: () => Promise<T>): Promise<T> {
-    const done = (this.#ends.get(name) ?? Promise.resolve()).then(work)
-    const ended: Promise<unknown> = done
-      .catch(() => {})
-      .then(() => this.#ends.get(name) === ended && this.#ends.delete(name))
-    this.#ends.set(name, ended)
-    return done
+  async run<T>(name: string, work: () => Promise<T>): Promise<T> {
+    const before = this.#ends.get(name)
+    let unlock!: () => void
+    const end = new Promise<void>((resolve) => {
+      unlock = resolve
+    })
+    this.#ends.set(name, end)
+    try {
+      await before
+      return await work()
+    } finally {
+      if (this.#ends.get(name) === end) this.#ends.delete(name)
+      unlock()
+    }
+  }
+
+  /** Runs work under several names. They are locked in one order, so two callers never wait for each other. */
+  runAll<T>(names: readonly string[], work: () => Promise<T>): Promise<T> {
+    const sorted = [...new Set(names)].sort()
+    return sorted.reduceRight((inner, name) => () => this.run(name, inner), work)()
   }
 }

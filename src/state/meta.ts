@@ -19,7 +19,10 @@ export function metaOf({ state, order }: OpenStore): Meta {
     async set(name, value) {
       const bytes = value === undefined ? undefined : encode(value)
       const checked = wellFormed(name, 'name')
-      return order.run(() => state.set('meta', checked, bytes, -1), { batch: 'meta' })
+      return order.run(
+        () => state.setAccepted({ kind: 'meta', name: checked, value: bytes, restsOn: -1 }),
+        { batch: 'meta' },
+      )
     },
     list(options) {
       const { prefix = '' } =

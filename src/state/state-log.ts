@@ -68,6 +68,8 @@ interface Write {
 
 /** Bytes of values that are written together. A larger value goes alone. */
 const TOGETHER_BYTES = 8 << 20
+/** The most writes that go together. A node refuses a commit of many more values. */
+export const COMMIT_VALUES = 4096
 
 const isWhole = (entry: FoundEntry): entry is StateEntry => entry.value !== undefined
 
@@ -118,6 +120,11 @@ export class StateLog {
     return this.#queue({ values: [{ kind, name, value, restsOn }], guards: [], unless })
   }
 
+  /** Like `set`, for a call that was made before the store began to close. */
+  setAccepted(value: NewValue): Promise<void> {
+    return this.#queue({ values: [value], guards: [] }, true)
+  }
+
   /** Sets values like `set`, all or none. A node rejects with an outdated decision if one of the guards does not hold. */
   commit(values: readonly NewValue[], guards: readonly Guard[]): Promise<void> {
     if (values.length === 0) return Promise.resolve()
@@ -165,9 +172,9 @@ export class StateLog {
     }
   }
 
-  #queue(write: Omit<Write, 'resolve'>): Promise<void> {
+  #queue(write: Omit<Write, 'resolve'>, isAccepted = false): Promise<void> {
     return new Promise((resolve) => {
-      this.#session.refuseIfClosed()
+      if (!isAccepted) this.#session.refuseIfClosed()
       for (const one of this.#replacing)
         if (write.values.some(({ name }) => name === one.name)) this.#replacing.delete(one)
       this.#waiting.push({ ...write, resolve })
@@ -253,7 +260,7 @@ export class StateLog {
     let bytes = 0
     const end = this.#waiting.findIndex(({ values }, nth) => {
       for (const { value } of values) bytes += value?.length ?? 0
-      return nth > 0 && bytes > TOGETHER_BYTES
+      return nth > 0 && (bytes > TOGETHER_BYTES || nth === COMMIT_VALUES)
     })
     return this.#waiting.splice(0, end < 0 ? this.#waiting.length : end)
   }

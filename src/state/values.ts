@@ -26,7 +26,7 @@ export const overLink =
 
 /** Sets values for another process. */
 export async function setValues(
-  { state }: WritingStore,
+  { state, snapshotLocks }: WritingStore,
   values: readonly SentValue[],
   effect: Effect,
   { isRepeated }: Call,
@@ -36,15 +36,23 @@ export async function setValues(
     throw invalidArgument('kind', 'is of values that only the writer sets')
   }
   const due = isRepeated ? await withoutReplaced(state, values) : values
-  const { kept, guards } = await withoutOlderSnapshots(state, due)
-  await effect.commit(kept, undefined, guards)
+  await snapshotLocks.runAll(
+    due.filter(isNewestSnapshot).map(({ name }) => name),
+    async () => {
+      const { kept, guards } = await withoutOlderSnapshots(state, due)
+      await effect.commit(kept, undefined, guards)
+    },
+  )
 }
+
+const isNewestSnapshot = ({ kind, name }: NewValue): boolean =>
+  kind === 'snapshot' && isKeyOfNewest(name)
 
 /** The newest snapshot of an entity stays, also if another client has saved it since this one has looked. */
 async function withoutOlderSnapshots(state: StateLog, values: readonly NewValue[]) {
   const [kept, guards] = [[] as NewValue[], [] as Guard[]]
   for (const { kind, name, value, restsOn } of values) {
-    if (kind === 'snapshot' && value !== undefined && isKeyOfNewest(name)) {
+    if (value !== undefined && isNewestSnapshot({ kind, name, value, restsOn })) {
       const present = await state.get(kind, name)
       guards.push({ kind, name, value: present })
       if (present !== undefined && hasHigherVersion(present, value)) continue

@@ -15,7 +15,7 @@ export function backUp(open: OpenStore, target: string, options: CheckedBackup):
 }
 
 async function copy(
-  { session, queue, writer, info }: OpenStore,
+  { session, queue, order, writer, info }: OpenStore,
   target: string,
   { signal, onProgress }: CheckedBackup,
 ): Promise<Backup> {
@@ -27,8 +27,9 @@ async function copy(
     )
   }
   // Without their places, the copy would do again what they have done last. One that cannot save its place tells its owner.
+  const earlier = order.settled()
   await writer.call(SAVE_CONSUMERS, undefined)
-  await queue.handedOver()
+  await Promise.all([earlier, queue.handedOver()])
   const place = info.isNode ? await writer.call(SAVED_INDEX, undefined) : undefined
   // Nothing is undone after an abort. The next backup uses what was copied.
   const text = await watched(

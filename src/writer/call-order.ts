@@ -37,6 +37,8 @@ interface Step {
   readonly fail: (error: unknown) => void
   hasFailed: boolean
   readonly onSettled: (() => void)[]
+  /** Whether somebody waits for it, so that no further calls join it. */
+  isAwaited?: true
   /** Called when its last call has settled. */
   end?: () => void
 }
@@ -61,13 +63,13 @@ export class CallOrder {
     { batch, signal, subject }: OrderOptions = {},
   ): Promise<T> {
     this.#session.refuseIfClosed()
-    const ended = this.#shutdown.begin('commands')
+    // Values read nothing, so a store that has only these to finish refuses further calls at once.
+    const ended = batch === 'meta' ? undefined : this.#shutdown.begin('commands')
     const step = this.#stepFor(batch)
-    step.calls++
     try {
       const begin = async (): Promise<T> => {
         await unlessAborted(step.begun, signal)
-        return work({ position: () => this.#positionOf(step.barrier) })
+        return await work({ position: () => this.#positionOf(step.barrier) })
       }
       return await (subject === undefined ? begin() : this.#subjects.run(subject, begin))
     } catch (error) {
@@ -75,7 +77,7 @@ export class CallOrder {
       throw error
     } finally {
       if (--step.calls === 0) step.end?.()
-      ended()
+      ended?.()
     }
   }
 
@@ -88,26 +90,32 @@ export class CallOrder {
     // Its error is thrown below, perhaps much later.
     earlier.catch(() => {})
     const ended = this.#shutdown.begin('commands')
-    return this.#subjects.run(subject, () => earlier.then(work)).finally(ended)
+    try {
+      return await this.#subjects.run(subject, async () => {
+        await earlier
+        return await work()
+      })
+    } finally {
+      ended()
+    }
   }
 
   /** Resolves when all calls so far have settled, except for appends. Returns undefined if there are none. */
   settled(): Promise<void> | undefined {
     const last = this.#steps.at(-1)
-    return last && new Promise((resolve) => last.onSettled.push(resolve))
+    if (last === undefined) return undefined
+    last.isAwaited = true
+    return new Promise((resolve) => last.onSettled.push(resolve))
   }
 
+  /** Adds a call to the last step, or to a new one. */
   #stepFor(batch: OrderOptions['batch']): Step {
     const last = this.#steps.at(-1)
-    const isOpen = last !== undefined && last.calls > 0 && !last.hasFailed
-    if (
-      isOpen &&
-      last.onSettled.length === 0 &&
-      batch &&
-      last.batch === batch &&
-      last.barrier.sequence === this.#queue.sequence
-    )
+    const isOpen = last !== undefined && last.calls > 0 && !last.hasFailed && !last.isAwaited
+    if (isOpen && batch && last.batch === batch && last.barrier.sequence === this.#queue.sequence) {
+      last.calls++
       return last
+    }
     let [begin, fail]: [Step['begin'], Step['fail']] = [() => {}, () => {}]
     const begun = new Promise<void>((resolve, reject) => {
       ;[begin, fail] = [resolve, reject]
@@ -118,7 +126,7 @@ export class CallOrder {
     const step: Step = {
       batch,
       barrier,
-      calls: 0,
+      calls: 1,
       begun,
       begin,
       fail,
@@ -131,7 +139,8 @@ export class CallOrder {
 
   async #runSteps(): Promise<void> {
     for (let step = this.#steps[0]; step !== undefined; step = this.#steps[0]) {
-      await this.#queue.settledBefore(step.barrier.sequence)
+      // One that has failed holds nothing up, so the appends behind it time out together with those before it.
+      if (step.calls > 0 && !step.hasFailed) await this.#queue.settledBefore(step.barrier.sequence)
       step.begin()
       const running = step
       if (step.calls > 0) {

@@ -9,7 +9,7 @@ import { afterAppend, callExpired, invalidArgument, isOutdatedDecision } from '.
 import { Locks } from '../loop/locks.js'
 import { dateNow, now } from '../platform.js'
 import { decodeRecord, encodeRecord } from '../state/records.js'
-import type { Guard, NewValue, StateLog } from '../state/state-log.js'
+import { COMMIT_VALUES, type Guard, type NewValue, type StateLog } from '../state/state-log.js'
 import type { Effect, RetryHeader } from './writer.js'
 
 const CLIENTS = 'client/'
@@ -18,8 +18,6 @@ const HORIZON = 'clientHorizon'
 /** A record is kept for this long after its call. */
 export const RECORD_MS = 3_600_000
 const PRUNE_MS = 600_000
-/** A node refuses a commit of many more values. */
-const COMMIT_VALUES = 4096
 
 interface ClientRecord extends Omit<RetryHeader, 'client'> {
   /** The writer's clock when it wrote this. */

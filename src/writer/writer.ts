@@ -19,7 +19,10 @@ export interface RetryHeader {
 export interface Effect {
   /** They fail once a later attempt has begun. A change that does not go through `commit()` has to be guarded by them. */
   readonly guards: readonly Guard[]
-  /** Sets values, and records the result for retries, in one commit. The result must not have data of the application. */
+  /**
+   * Sets values, and records the result for retries, in one commit. Values beyond `COMMIT_VALUES` go in commits before it. The
+   * result must not have data of the application.
+   */
   commit(values: readonly NewValue[], result?: unknown, guards?: readonly Guard[]): Promise<void>
   /**
    * For an effect that takes place elsewhere: records what `decide` returns, and returns the same to every retry. The effect has
