@@ -1,3 +1,4 @@
+import { availableParallelism } from 'node:os'
 import { defineConfig } from 'vitest/config'
 import { SCALE } from './__test__/helpers/seeded.js'
 
@@ -28,6 +29,8 @@ export default defineConfig({
     exclude: process.env.TETRALOG_PACKAGE === 'full' ? [] : ['__test__/package/full/**'],
     // A crash in the addon must not take the whole run with it.
     pool: 'forks',
+    // Many tests wait for timers and other processes, so two cores take two files at a time.
+    maxWorkers: Math.max(availableParallelism() - 1, 2),
     testTimeout: 30_000 * SCALE,
   },
 })

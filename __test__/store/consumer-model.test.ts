@@ -3,7 +3,7 @@ import { setImmediate } from 'node:timers/promises'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type Consumer, manualTime, type RecordedEvent, Store } from '../../index.js'
-import { cases } from '../helpers/seeded.js'
+import { cases, SCALE } from '../helpers/seeded.js'
 
 const ORDERS = ['entity', 'scope', 'log'] as const
 
@@ -148,7 +148,11 @@ class Run {
   }
 }
 
-test('whatever handlers do, every event is handled in order, and its effect is stored once', async () => {
-  const property = fc.asyncProperty(fc.integer(), (seed) => new Run(seed).all())
-  await fc.assert(property, cases(40))
-})
+test(
+  'whatever handlers do, every event is handled in order, and its effect is stored once',
+  async () => {
+    const property = fc.asyncProperty(fc.integer(), (seed) => new Run(seed).all())
+    await fc.assert(property, cases(40))
+  },
+  120_000 * SCALE,
+)

@@ -1,6 +1,13 @@
 // The server's side of one connection of the link: runs its calls, as far as its right allows.
 
-import { closed, fromNative, hasCode, isWriterAway, overloaded } from '../engine/errors.js'
+import {
+  closed,
+  fromNative,
+  hasCode,
+  invalidArgument,
+  isWriterAway,
+  overloaded,
+} from '../engine/errors.js'
 import type { OpenStore } from '../lifecycle/parts.js'
 import { type MemoryBudget, Reservation } from '../loop/memory-budget.js'
 import { within } from '../loop/time.js'
@@ -288,8 +295,11 @@ export class Connection implements Receiver {
     call: ServedCall,
   ): Promise<unknown> {
     const { open, settings } = this.#terms
-    const appends = declared.appendsOf?.(given as never)
-    if (appends !== undefined) restamp(appends as Uint8Array, call.isRepeated, settings)
+    if (declared.appendsOf !== undefined) {
+      const appends = declared.appendsOf(given as never)
+      if (!(appends instanceof Uint8Array)) throw invalidArgument('submission', 'is missing')
+      restamp(appends, call.isRepeated, settings)
+    }
     if (declared !== APPEND_CALL) return open.writer.call(declared, given as never, call as never)
     const { right } = this.#terms
     if (right !== 'admin' && hasReserved(given as Uint8Array))

@@ -268,11 +268,15 @@ export class Link {
     if (greeted === undefined) return
     const isAppend = pending.declared === APPEND_CALL
     const direct = isAppend ? this.#direct : undefined
-    const bytes = direct === undefined ? pending.encode() : (pending.args as Uint8Array)
-    const { maxBytes } = greeted.channel
-    if (bytes.length > maxBytes) {
-      const argument = isAppend ? 'events' : 'value'
-      this.#settle(pending).reject(limitExceeded(argument, 'bytes', maxBytes, bytes.length))
+    let bytes: Uint8Array
+    try {
+      bytes = direct === undefined ? pending.encode() : (pending.args as Uint8Array)
+      const { maxBytes } = greeted.channel
+      if (bytes.length > maxBytes)
+        throw limitExceeded(isAppend ? 'events' : 'value', 'bytes', maxBytes, bytes.length)
+    } catch (error) {
+      // What a server passes on for a client may be anything.
+      this.#settle(pending).reject(error)
       return
     }
     this.#unsent.delete(pending)
