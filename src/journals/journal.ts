@@ -35,7 +35,8 @@ export interface Connection {
   peek(): Promise<number>
   /** Whether hints can arrive here. */
   readonly canListen: boolean
-  /** Notifies other nodes of puts, unless `put()` does that itself. */
+  /** Whether the last put has left it to `hint()` of another connection to notify other nodes. */
+  readonly owesHint: boolean
   hint?(): Promise<unknown>
   /** Removes some of the oldest items below a number. Gives whether more may be left. */
   prune(below: number): Promise<boolean>
@@ -177,7 +178,8 @@ export function journalOver({ label, maxItemBytes, connectMs, open }: Driver): J
   async function sendHints(): Promise<void> {
     const before = closings
     do {
-      if (now() - hintedAt < HINT_MS) await wait(HINT_MS)
+      const leftMs = hintedAt + HINT_MS - now()
+      if (leftMs > 0) await wait(Math.ceil(leftMs))
       needsHint = false
       hintedAt = now()
       if (closings === before)
@@ -199,7 +201,7 @@ export function journalOver({ label, maxItemBytes, connectMs, open }: Driver): J
       return call(putting, options, async (connection) => {
         const before = closings
         const isStored = await connection.put(n, item, hashBefore)
-        if (isStored && connection.hint !== undefined && closings === before) {
+        if (isStored && connection.owesHint && closings === before) {
           needsHint = true
           hinting ??= sendHints()
         }

@@ -339,6 +339,7 @@ async function connectionOf(
       })
   return {
     canListen: true,
+    owesHint: false,
     put: ending(put),
     read: ending(read),
     last: ending(last),

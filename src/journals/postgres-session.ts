@@ -5,15 +5,24 @@ export type Row = readonly (string | null)[]
 export type Value = string | Buffer
 
 export interface Statement {
-  readonly name: string
+  /** It is prepared under this name, on a connection of the journal's own. */
+  readonly name?: string
   readonly text: string
+  readonly values?: Value[]
+}
+
+export interface Result {
+  /** The rows of the statement, as text. */
+  readonly rows: Row[]
+  /** Whether it was committed, and the one after it has failed. */
+  readonly hasAfterFailed: boolean
 }
 
 export interface PostgresSession {
   /** Whether a pooler is between, which may run each transaction on another server connection. */
   readonly isPooled: boolean
-  /** Runs a statement in a transaction of its own, and returns its rows as text. Calls must not overlap. */
-  run(statement: Statement, values: Value[]): Promise<Row[]>
+  /** Runs a statement in a transaction of its own, and `after` in the next one, all in one round trip. Calls must not overlap. */
+  run(statement: Statement, after?: Statement): Promise<Result>
 }
 
 /**
@@ -26,48 +35,49 @@ const settings = (isLocal: boolean) => `
     set_config('jit', 'off', ${isLocal}),
     set_config('synchronous_commit', CASE current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, ${isLocal})`
 
-const PREAMBLE = ['BEGIN ISOLATION LEVEL READ COMMITTED', settings(true)]
+const BEGIN = { name: 'tetralog_start', text: 'BEGIN ISOLATION LEVEL READ COMMITTED' }
+const COMMIT = { name: 'tetralog_commit', text: 'COMMIT' }
+const LOCAL_SETTINGS = { text: settings(true) }
 
 /** The name is not sent in the handshake, because PgBouncer would pass it on to clients that have none. */
 const SESSION = `
   SET default_transaction_isolation = 'read committed'; ${settings(false)};
   SELECT set_config('application_name', 'tetralog', false) WHERE current_setting('application_name') = ''`
 
-/** A whole transaction in one round trip, without named statements. `pg` calls these methods, as it does for a cursor. */
-class Transaction implements pg.Submittable {
+/** Several statements in one round trip. `pg` calls these methods, as it does for a cursor. */
+class Batch implements pg.Submittable {
   /** `pg` wraps it for its option `query_timeout`. */
-  callback: (error: Error | undefined, rows?: Row[]) => void
-  readonly #text: string
-  readonly #values: Value[]
-  readonly #rows: Row[] = []
-  #completed = 0
+  callback: (error?: Error) => void = () => {}
+  /** The rows of each statement that has completed, and of the next one. */
+  readonly rows: Row[][] = [[]]
+  readonly #statements: readonly Statement[]
+  readonly #prepared: Set<string> | undefined
 
-  constructor(text: string, values: Value[], callback: Transaction['callback']) {
-    this.#text = text
-    this.#values = values
-    this.callback = callback
+  /** Without `prepared`, no statement gets a name. */
+  constructor(statements: readonly Statement[], prepared: Set<string> | undefined) {
+    this.#statements = statements
+    this.#prepared = prepared
   }
 
   submit(connection: pg.Connection): void {
-    const send = (text: string, values: Value[] = []) => {
-      connection.parse({ name: '', text, types: [] }, true)
-      connection.bind({ values }, true)
+    connection.stream.cork()
+    for (const { name: given = '', text, values = [] } of this.#statements) {
+      const name = this.#prepared === undefined ? '' : given
+      if (!this.#prepared?.has(name)) connection.parse({ name, text, types: [] }, true)
+      if (name !== '') this.#prepared?.add(name)
+      connection.bind({ statement: name, values }, true)
       connection.execute({}, true)
     }
-    connection.stream.cork()
-    for (const text of PREAMBLE) send(text)
-    send(this.#text, this.#values)
-    send('COMMIT')
     connection.sync()
     connection.stream.uncork()
   }
 
   handleDataRow({ fields }: { readonly fields: Row }): void {
-    if (this.#completed === PREAMBLE.length) this.#rows.push(fields)
+    this.rows.at(-1)?.push(fields)
   }
 
   handleCommandComplete(): void {
-    this.#completed++
+    this.rows.push([])
   }
 
   handleError(error: Error): void {
@@ -75,30 +85,31 @@ class Transaction implements pg.Submittable {
   }
 
   handleReadyForQuery(): void {
-    this.callback(undefined, this.#rows)
+    this.callback()
   }
 }
 
 /** `backend` is the result of `pg_backend_pid()`. A pooler announces an id of its own in the handshake. */
 export async function sessionOf(client: pg.Client, backend: string): Promise<PostgresSession> {
-  if (Number(backend) !== (client as { processID?: number }).processID) {
-    const run: PostgresSession['run'] = ({ text }, values) =>
-      new Promise((resolve, reject) => {
-        const settle: Transaction['callback'] = (error, rows = []) => {
-          if (!error) return resolve(rows)
-          // The pooler gets its server connection back when the transaction has ended.
-          const fail = () => reject(error)
-          client.query('ROLLBACK').then(fail, fail)
-        }
-        client.query(new Transaction(text, values, settle))
-      })
-    return { isPooled: true, run }
-  }
-  // The server's session ends with this connection, so settings and plans are made once.
-  await client.query(SESSION)
-  return {
-    isPooled: false,
-    run: async ({ name, text }, values) =>
-      (await client.query({ name, text, values, rowMode: 'array' })).rows,
-  }
+  const isPooled = Number(backend) !== (client as { processID?: number }).processID
+  // Otherwise the server's session ends with this connection, so settings and plans are made once.
+  const prepared = isPooled ? undefined : new Set<string>()
+  if (!isPooled) await client.query(SESSION)
+  const run: PostgresSession['run'] = (statement, after) =>
+    new Promise((resolve, reject) => {
+      const preamble = isPooled ? [BEGIN, LOCAL_SETTINGS] : after ? [BEGIN] : []
+      const own = preamble.length > 0 ? [...preamble, statement, COMMIT] : [statement]
+      const batch = new Batch(after ? [...own, after] : own, prepared)
+      batch.callback = (error) => {
+        const isCommitted = after !== undefined && batch.rows.length > own.length
+        const rows = batch.rows[preamble.length] ?? []
+        if (!error || isCommitted) return resolve({ rows, hasAfterFailed: Boolean(error) })
+        if (!isPooled) return reject(error)
+        // The pooler gets its server connection back when the transaction has ended.
+        const fail = () => reject(error)
+        client.query('ROLLBACK').then(fail, fail)
+      }
+      client.query(batch)
+    })
+  return { isPooled, run }
 }

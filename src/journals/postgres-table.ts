@@ -45,7 +45,7 @@ export async function prepareTable(
   session: PostgresSession,
   warn: (problem: string) => void,
 ): Promise<void> {
-  const run: Run = (text) => session.run({ name: '', text }, [])
+  const run: Run = async (text) => (await session.run({ text })).rows
   const exposed = async () => (await run(EXPOSED)).join(', ')
   const revoke = (roles: string) => `REVOKE ALL ON tetralog_journal FROM PUBLIC, ${roles}`
   await create(run)

@@ -5,7 +5,7 @@ import { refuseExtraArguments } from '../arguments/arity.js'
 import { isRecord } from '../arguments/describe.js'
 import { readFields } from '../arguments/options.js'
 import { invalidArgument } from '../engine/errors.js'
-import { clearTimeout, setTimeout } from '../platform.js'
+import { clearTimeout, now, setTimeout } from '../platform.js'
 import type { Journal } from '../types/cluster.js'
 import {
   addressOf,
@@ -24,7 +24,7 @@ import {
   type Opening,
   reasonOf,
 } from './journal.js'
-import { sessionOf, type Value } from './postgres-session.js'
+import { type Statement, sessionOf, type Value } from './postgres-session.js'
 import { prepareTable } from './postgres-table.js'
 
 export interface PostgresJournalSettings {
@@ -69,6 +69,13 @@ const STATEMENTS = {
       SELECT least($2::bigint, max(n), min(n) + ${PRUNE_ROWS}) FROM tetralog_journal WHERE name = $1)
     RETURNING n`,
 }
+
+/** Follows a put in the same round trip. It gives up if other programs keep the lock. */
+const HINT_AFTER_PUT = `
+  SELECT set_config('lock_timeout', '5', true), pg_notify('tetralog', $1)
+  FROM tetralog_journal WHERE name = $1 AND n = $2::bigint AND hash = $3`
+/** How long hints go over another connection after that. */
+const CONTENDED_MS = 60_000
 
 /** Values stay text, whatever parsers the program has given to `pg`. */
 const AS_TEXT = { getTypeParser: () => (text: string) => text } as pg.CustomTypesConfig
@@ -182,15 +189,22 @@ async function connectionOf(
     warning = message
   })
   let turn: Promise<unknown> = Promise.resolve()
-  const run = (statement: keyof typeof STATEMENTS, ...values: Value[]) => {
+  let contendedUntil = 0
+  const owesHint = () => sql.isPooled || now() < contendedUntil
+  const run = (statement: keyof typeof STATEMENTS, values: Value[] = [], after?: Statement) => {
     const result = turn.then(async () => {
       warning = undefined
-      const text = STATEMENTS[statement]
-      const answer = await sql.run({ name: `tetralog_${statement}`, text }, [name, ...values])
+      const own = {
+        name: `tetralog_${statement}`,
+        text: STATEMENTS[statement],
+        values: [name, ...values],
+      }
+      const { rows, hasAfterFailed } = await sql.run(own, after)
       // A commit whose wait for the standby was cancelled succeeds, with a warning.
       if (statement === 'put' && warning !== undefined)
         throw new Error(`the server has warned: ${warning}`)
-      return answer
+      if (hasAfterFailed) contendedUntil = now() + CONTENDED_MS
+      return rows
     })
     turn = result.catch((error) =>
       session.end(error.code === NO_TABLE ? new Gone(error.message) : error),
@@ -201,21 +215,30 @@ async function connectionOf(
   const last = async () => Number((await run('last'))[0]?.[0])
   return {
     canListen: !sql.isPooled,
+    get owesHint() {
+      return owesHint()
+    },
     async put(n, item, hashBefore) {
       if (n === 1) await run('begin')
-      const values = [hashBefore, hashOf(item), item].map((bytes) =>
-        Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length),
-      )
-      return (await run('put', `${n}`, ...values)).length === 1
+      const bufferOf = (bytes: Uint8Array) =>
+        Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
+      const hash = hashOf(item)
+      const hint = {
+        name: 'tetralog_hint_after',
+        text: HINT_AFTER_PUT,
+        values: [name, `${n}`, hash],
+      }
+      const values = [`${n}`, bufferOf(hashBefore), hash, bufferOf(item)]
+      return (await run('put', values, owesHint() ? undefined : hint)).length === 1
     },
     hint: () => run('hint'),
     async read(after, maxBytes) {
-      const rows = await run('read', `${after}`, `${maxBytes}`)
+      const rows = await run('read', [`${after}`, `${maxBytes}`])
       return rows.map(([n, item]) => ({ n: Number(n), item: Buffer.from(item ?? '', 'base64') }))
     },
     last,
     peek: last,
-    prune: async (below) => (await run('prune', `${below}`)).length > 0,
+    prune: async (below) => (await run('prune', [`${below}`])).length > 0,
   }
 }
 
