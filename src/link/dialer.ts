@@ -6,7 +6,7 @@ export interface Dialer {
   /** Makes a connection, and tries until it has one or the signal is aborted. Rejects if trying again is of no use. */
   dial(signal: AbortSignal, seen: Seen): Promise<Greeted>
   /** Resolves when a node that follows its journal answers, which the next `dial()` then tries first. */
-  findHealthy?(signal: AbortSignal): Promise<void>
+  findHealthy?(signal: AbortSignal, seen: Seen): Promise<void>
   /** How long calls wait while nothing comes. */
   readonly timeoutMs: number
   /** The error of calls that have waited so long. */

@@ -201,7 +201,8 @@ export class Link {
     } else if (this.#search === undefined) {
       this.#search = new AbortController()
       const { signal } = this.#search
-      this.#dialer.findHealthy?.(signal).then(
+      const seen = seenOf(this.status, this.welcome, this.hasUsedValues)
+      this.#dialer.findHealthy?.(signal, seen).then(
         () => signal.aborted || greeted.channel.destroy(),
         () => {},
       )

@@ -71,6 +71,10 @@ export class NetworkDialer implements Dialer {
   }
 
   async dial(signal: AbortSignal, seen: Seen): Promise<Greeted> {
+    this.#failure = unreachable(
+      this.url.href,
+      'the connection has ended, and no new one is made yet',
+    )
     // Connections that keep ending at once are not made again at full speed.
     this.#shortLived = now() - this.#connectedAt < PAUSES_MS[1] ? this.#shortLived + 1 : 0
     if (this.#shortLived > 1) await pause(Math.min(this.#shortLived, 10) * PAUSES_MS[0])
@@ -119,14 +123,14 @@ export class NetworkDialer implements Dialer {
     return greeted
   }
 
-  async findHealthy(signal: AbortSignal): Promise<void> {
+  async findHealthy(signal: AbortSignal, seen: Seen): Promise<void> {
     const { urls } = this.#to
     // A single address may be that of a load balancer.
     const others = urls.filter((url) => url !== this.url || !this.hasAlternatives)
     for (const pauseMs of backoff(PAUSES_MS[1] / 4)) {
       for (const url of others) {
-        // Without the client's id, this replaces no connection.
-        const greeted = await this.#connect(url, signal, {}).catch(() => undefined)
+        // Without the client's id, this replaces no connection. A node answers only when it has caught up.
+        const greeted = await this.#connect(url, signal, { seen }).catch(() => undefined)
         greeted?.channel.destroy()
         signal.throwIfAborted()
         if (greeted === undefined || !isHealthy(greeted)) continue
@@ -266,7 +270,11 @@ function refusalOf(
 ): Error {
   const status = `it answers ${statusCode} ${statusMessage}`
   if (problem === undefined) {
-    const reason = `${status}, and not as a server of Tetralog does. A proxy has to pass on WebSockets`
+    const scheme = href.startsWith('http:') ? ', and a port with TLS needs https://' : ''
+    const reason =
+      statusCode >= 502
+        ? `a proxy answers ${statusCode} ${statusMessage} in its place`
+        : `${status}, and not as a server of Tetralog does. A proxy has to pass on WebSockets${scheme}`
     return fromData(unreachable(href, reason))
   }
   if (statusCode === 401 || statusCode === 403)
