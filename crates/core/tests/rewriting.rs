@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use common::images::{Files, repaired, root, segment, snapshot};
+use common::images::{Files, repaired, repaired_with, root, segment, snapshot};
 use common::watched::{Operation, WatchedFs, Watcher};
 use common::{all, append, event, small, verify};
 use tetralog_core::fs::{Fs, MemoryFs, OpenMode};
 use tetralog_core::{
     Action, AppendOptions, Batch, BatchEvent, Compacted, Compaction, Error, ReadSpec, Removal,
-    Result, Store, StoreOptions, Subject, SubmissionBuilder, SystemHost, Unobserved,
+    RepairOptions, Result, Store, StoreOptions, Subject, SubmissionBuilder, SystemHost, Unobserved,
 };
 
 fn open(fs: &Arc<dyn Fs>) -> Store {
@@ -195,7 +195,8 @@ fn previous_links_are_right_after_a_repair_that_has_cut_off_a_compacted_deletion
     let bytes = harmed.get_mut(&newest).unwrap();
     let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
     bytes[used - 150..=used].fill(0x5a);
-    let (report, after) = repaired(&harmed, false).unwrap();
+    let cut = RepairOptions { cut: true, ..common::REPAIR };
+    let (report, after) = repaired_with(&harmed, cut).unwrap();
     assert_eq!(report.steps.first().map(|step| step.action), Some(Action::Cut));
 
     let store = open(&(Arc::new(common::images::restored(&after)) as Arc<dyn Fs>));

@@ -212,7 +212,10 @@ fn repair(example: &Example, damaged: &Files) -> Repaired {
     assert!(verified.lost.entities.is_subset(&entities), "{:?}", verified.lost);
     assert!(verified.lost.unattributed > 0 || verified.lost.entities == entities);
     let dropped = intact(example, damaged).difference(&positions).count();
-    assert!(dropped as u64 <= report.lost_whole, "{dropped} intact events are dropped in silence");
+    assert!(
+        dropped as u64 <= report.lost_whole,
+        "{dropped} intact events are dropped in silence: {report:?}"
+    );
     check_entities(&store, &kept, &verified.lost.entities);
     Repaired { report, store, fs, missing, dropped }
 }
@@ -437,6 +440,19 @@ fn shape() -> impl Strategy<Value = Shape> {
             compacts,
         },
     )
+}
+
+#[test]
+fn zeros_over_a_frame_header_do_not_end_the_log_when_the_next_segment_has_no_header() {
+    let shape = Shape { events: 200, batch: 200, payload: 20, ..USUAL };
+    let example = example(Shape { entities: 7, deletes: true, compacts: true, ..shape });
+    let mut damaged = without_indexes(&example.files);
+    for (path, start) in segments(&example.files).iter().zip([PAGE, 0]) {
+        damaged.get_mut(path).unwrap()[start..start + 16].fill(0);
+    }
+    let repaired = repair(&example, &damaged);
+    assert_eq!(repaired.dropped, 0);
+    check_life_goes_on(&repaired);
 }
 
 proptest! {

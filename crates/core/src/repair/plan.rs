@@ -15,7 +15,7 @@ use crate::error::{AtPath, Damage, Error, MANIFEST, Result};
 use crate::format::frame::TRAILER_LEN;
 use crate::format::manifest::{self, Manifest};
 use crate::format::mend;
-use crate::format::published::PublishedPage;
+use crate::format::published::{self, PublishedPage};
 use crate::fs::{Fs, Kind, OpenMode, read_around};
 use crate::host::Host;
 use crate::limits::FRAME_MAX_BYTES;
@@ -117,7 +117,18 @@ impl Plan {
     pub(super) fn correct_all(&mut self, progress: &dyn Progress) -> Result<Vec<Damage>> {
         self.find_names()?;
         self.complete_manifest()?;
+        self.remove_outdated_head();
         self.correct(progress)
+    }
+
+    /// Removes a HEAD that points into a salvaged segment. An interrupted repair has left it, and
+    /// its offset is one of the replaced file.
+    fn remove_outdated_head(&mut self) {
+        let head = PublishedPage::open(&*self.fs, &self.directory).and_then(|page| page.read());
+        let segment = head.and_then(|head| self.open_segment(head.segment).ok().flatten());
+        if segment.is_some_and(|segment| segment.header.is_salvaged) {
+            self.changes.insert(self.directory.join(published::NAME), Change::Remove);
+        }
     }
 
     fn correct(&mut self, progress: &dyn Progress) -> Result<Vec<Damage>> {

@@ -4,8 +4,10 @@ use proptest::test_runner::{Config, RngSeed};
 
 /// Runs `count` cases. `TETRALOG_SEED` selects other cases, and `TETRALOG_CASES` multiplies their number.
 pub(crate) fn cases(count: u32) -> Config {
+    let cases = count * number("TETRALOG_CASES");
     Config {
-        cases: count * number("TETRALOG_CASES"),
+        cases,
+        max_global_rejects: cases.max(1024),
         rng_seed: RngSeed::Fixed(number("TETRALOG_SEED").into()),
         // The seed repeats a failure.
         failure_persistence: None,

@@ -117,6 +117,10 @@ impl Plan {
             *known = one.offset.max(*known);
         }
         let last = self.last_with_header(manifest)?.unwrap_or(0);
+        // Without the next header, zeros in the place of a frame look like the end of the log.
+        if last_damage.keys().any(|number| *number > last) {
+            last_damage.insert(last, u64::MAX);
+        }
         let mut surveys: Vec<Survey> = Vec::new();
         for (number, generation) in manifest.segments.iter().filter(|(number, _)| *number <= last) {
             let Some(last_damage) = last_damage.get(number).copied() else { continue };
