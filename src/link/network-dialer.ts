@@ -281,6 +281,5 @@ function refusalOf(
     return forbidden(`Connecting to ${href}`, 'read', undefined)
   if (statusCode === 429 || statusCode === 503)
     return overloaded(`The server at ${href} takes no more connections: try again later.`)
-  const message = `The server at ${href} refuses the connection with ${statusCode}. ${problem.detail}`
-  return fromData({ ...unreachable(href, ''), message })
+  return fromData(unreachable(href, `${status}. ${String(problem.detail).replace(/\.$/, '')}`))
 }
