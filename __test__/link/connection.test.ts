@@ -266,6 +266,20 @@ test('a process ends after close(), although its server is silent', async () => 
   expect(await run(source)).toMatchObject({ code: 0, stderr: '' })
 })
 
+test('a process ends when its appends are aborted, although its server is silent', async () => {
+  const relay = await relayTo((await served()).port, (passage) => {
+    passage.onBytes = (_, bytes) => bytes.includes('[["append"') && void passage.silence()
+  })
+  const source = `
+    const store = await Store.connect('${relay.url}', { timeoutMs: 600_000 })
+    const append = (signal) => store.append({ entity: 'a', fact: 'b' }, { signal }).catch(({ written }) => console.log(written))
+    await append(AbortSignal.timeout(100))
+    const stop = new AbortController()
+    void append(stop.signal)
+    stop.abort()`
+  expect(await run(source, [], [], 60_000)).toMatchObject({ code: 0, stdout: 'unknown\nfalse\n' })
+})
+
 test('a shared opening beside a plain one rejects, and does not end its process', async () => {
   const folder = temporaryFolder()
   await openStore(folder)

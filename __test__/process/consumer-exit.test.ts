@@ -31,3 +31,12 @@ test('a consumer that stops and that nobody looks after is reported', async () =
   expect(ended.code).toBe(1)
   expect(ended.stderr).toContain('boom')
 })
+
+test('a reset that appends keeps its process alive until it has settled', async () => {
+  const source = `
+    const store = await Store.open(process.argv[1])
+    await (await store.consume('work', {}, () => {})).close()
+    for (let n = 0; n < 20; n++) await store.consumers.reset('work', { from: 'start', again: true })
+    console.log('done')`
+  expect(await run(source, [temporaryFolder()])).toMatchObject({ code: 0, stdout: 'done\n' })
+})

@@ -124,6 +124,12 @@ export class Link {
     })
   }
 
+  /** Gives up the call that has these arguments. */
+  drop(args: unknown): void {
+    for (const pending of this.#pending.values())
+      if (pending.args === args) this.#fail(pending, this.silence)
+  }
+
   /** Makes a call that matters only to the present connection, and whose answer nobody needs. */
   tell(name: string, given?: unknown): void {
     this.#greeted?.channel.send(encode(KIND.call, this.#nextId(), [name, given]))

@@ -7,6 +7,8 @@ import { overloaded } from '../engine/errors.js'
 import { APPEND_CALL } from '../writer/calls.js'
 import {
   type AppendSettings,
+  beginsWithdrawn,
+  countWanted,
   joinStaged,
   sequencesOf,
   stamped,
@@ -30,8 +32,12 @@ export interface LinkedAppendsParts {
 const GATHERED_BYTES = 256 << 10
 
 interface Submitted {
-  /** The packed appends, until they leave this thread. */
-  unsent: Uint8Array | undefined
+  readonly packed: Uint8Array
+  readonly sequences: readonly number[]
+  /** Whether it has left this thread. */
+  isSent: boolean
+  /** The number of its appends that were aborted since. */
+  aborted: number
   outcomes: Uint8Array | undefined
 }
 
@@ -81,12 +87,11 @@ export class LinkedAppends implements Appending {
     this.#gatheredBytes = 0
     const { link, maxInFlightBytes, onOutcomes } = this.#parts
     const sequences = sequencesOf(packed)
-    const own: Submitted = { unsent: packed, outcomes: undefined }
+    const own: Submitted = { packed, sequences, isSent: false, aborted: 0, outcomes: undefined }
     const onSend = (): void => {
-      own.unsent = undefined
+      own.isSent = true
     }
     const settle = (outcomes: unknown): void => {
-      own.unsent = undefined
       own.outcomes = outcomes as Uint8Array
       this.#bytes -= length
       const first = new Outcomes(own.outcomes)
@@ -103,11 +108,22 @@ export class LinkedAppends implements Appending {
     this.#bytes += length
     this.#sent.push(own)
     answer.then(settle, (error: unknown) => settle(failedOutcomes(sequences, toData(error))))
+    if (beginsWithdrawn(packed)) this.#dropUnwanted(own)
   }
 
   withdraw(sequence: number): boolean {
-    const unsent = [...this.#gathered, ...this.#sent.flatMap(({ unsent }) => unsent ?? [])]
-    return unsent.some((packed) => withdrawFrom(packed, sequence))
+    if (this.#gathered.some((packed) => withdrawFrom(packed, sequence))) return true
+    const own = this.#sent.find(({ sequences }) => sequences.includes(sequence))
+    if (own === undefined || own.outcomes !== undefined) return false
+    if (own.isSent) own.aborted++
+    else withdrawFrom(own.packed, sequence)
+    this.#dropUnwanted(own)
+    return !own.isSent
+  }
+
+  /** A call for which nobody waits must not keep the process alive, or hold up `close()`. */
+  #dropUnwanted({ packed, aborted }: Submitted): void {
+    if (countWanted(packed) === aborted) this.#parts.link.drop(packed)
   }
 
   stage(part: Uint8Array): void {

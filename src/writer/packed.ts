@@ -121,3 +121,15 @@ export function withdrawFrom(submission: Uint8Array, sequence: number): boolean 
   }
   return false
 }
+
+/** Returns the number of a submission's appends that are not withdrawn. */
+export function countWanted(submission: Uint8Array): number {
+  const view = viewOf(submission)
+  let count = 0
+  for (let at = 0; at < submission.length; at += view.getUint32(at + APPEND.length, true))
+    if (view.getUint8(at + APPEND.durability) !== WITHDRAWN) count++
+  return count
+}
+
+export const beginsWithdrawn = (submission: Uint8Array): boolean =>
+  submission[APPEND.durability] === WITHDRAWN
