@@ -3,7 +3,7 @@
 import { cpSync, readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import fc from 'fast-check'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import type { Fold, RecordedEvent, Store } from '../../index.js'
 import { cases, SCALE } from '../helpers/seeded.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
@@ -56,17 +56,18 @@ async function killed(folder: string): Promise<string> {
       const { size, mtimeMs } = statSync(join(folder, name))
       return [name, size, mtimeMs]
     })
-  const copy = temporaryFolder()
-  await expect
-    .poll(() => {
-      // Files may change while they are copied. A kill takes a moment.
+  // Files may change while they are copied, and a kill takes no time. So each attempt starts with an empty folder.
+  return vi.waitFor(
+    () => {
+      const copy = temporaryFolder()
       const before = listed()
-      cpSync(folder, copy, { recursive: true, force: true })
+      cpSync(folder, copy, { recursive: true })
       expect(listed()).toEqual(before)
-      return readdirSync(copy, { recursive: true }).length === before.length
-    })
-    .toBe(true)
-  return copy
+      expect(readdirSync(copy, { recursive: true })).toHaveLength(before.length)
+      return copy
+    },
+    { timeout: 10_000 },
+  )
 }
 
 async function run(steps: readonly Step[]): Promise<void> {
