@@ -28,7 +28,7 @@ export function temporaryFolder(): string {
 }
 
 /** With `TETRALOG_WAY` the stores of all tests are reached over the link. vitest.config.ts names the files that run so. */
-const WAY = process.env.TETRALOG_WAY as 'shared' | 'connected' | undefined
+export const WAY = process.env.TETRALOG_WAY as 'shared' | 'connected' | undefined
 
 const leftOut = (): void => {}
 /** A test of what only a store with its files can do, such as `backup()` and `appendSync()`. */

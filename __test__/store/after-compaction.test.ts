@@ -6,7 +6,7 @@ import { type Fold, Store, uuidFrom } from '../../index.js'
 import { partsOf } from '../../src/event-log.js'
 import { ExpiredSpace } from '../../src/forget/expired-space.js'
 import { watched } from '../../src/lifecycle/watch.js'
-import { openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
+import { openStore, temporaryFolder, testOfWriter, WAY } from '../helpers/stores.js'
 
 const all: Fold<number> = { initial: () => 0, apply: (count) => count + 1 }
 const ofK: Fold<number> = { ...all, facts: ['k'] }
@@ -159,8 +159,11 @@ test('values that were lost with a state log that was replaced are reported unti
   expect(await store.verify()).toMatchObject({ ok: false, damage })
   await store.compact()
   await store.close()
+  // The state log also has a record of each connected client that has written.
+  const client = { kind: 'node', name: expect.stringMatching(/^client\//) }
+  const clients = WAY === 'connected' ? [client] : []
+  const lost = { values: [{ kind: 'meta', name: 'k' }, ...clients] }
   for (const dryRun of [true, false]) {
-    const lost = { values: [{ kind: 'meta', name: 'k' }] }
     expect(await Store.repair(path, { dryRun })).toMatchObject({ damage, lost })
   }
   await reopen()
