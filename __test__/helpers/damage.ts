@@ -2,7 +2,7 @@
 import { closeSync, openSync, readdirSync, readFileSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 
-/** Zeroes some bytes wherever they stand in the segments below a directory, in place. */
+/** Zeroes some bytes wherever they occur in the segments below a directory, in place. */
 export function overwrite(directory: string, wanted: string | Buffer): void {
   const names = readdirSync(directory, { recursive: true, encoding: 'utf8' })
   const zeros = Buffer.alloc(Buffer.byteLength(wanted))

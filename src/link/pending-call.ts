@@ -9,7 +9,7 @@ export type RemoteCall<Args = unknown, Result = unknown> = Pick<
 >
 
 export interface RemoteOptions extends Call<never> {
-  /** Whether it waits for the other side however long that is away. A standing call does. */
+  /** Whether it waits for the other side however long that is unavailable. A long-lived call does. */
   readonly isPatient?: boolean
   /** Called whenever it leaves this thread. */
   onSend?(): void

@@ -34,7 +34,7 @@ export class Exchange {
   readonly shared: Shared
   /** Resolves when the stream is closed. */
   readonly closed: Promise<void>
-  /** Is set on a node, for callers with a right. */
+  /** Is set on a node, for callers with a permission. */
   session: SessionRequest | undefined
   readonly #stream: ServerHttp2Stream
   readonly #reservation: Reservation
@@ -44,7 +44,7 @@ export class Exchange {
   #aborter: AbortController | undefined
   #deadline: NodeJS.Timeout | undefined
   /** Runs while it is the caller's turn: to send the request, or to take the answer. */
-  #patience: NodeJS.Timeout | undefined
+  #timeout: NodeJS.Timeout | undefined
   /** Ends the wait for the request, or for a write. */
   #wake: (() => void) | undefined
 
@@ -57,7 +57,7 @@ export class Exchange {
     this.closed = new Promise((resolve) => {
       stream.on('close', () => {
         this.#over()
-        clearTimeout(this.#patience)
+        clearTimeout(this.#timeout)
         resolve()
       })
     })
@@ -107,7 +107,7 @@ export class Exchange {
     if (this.isOver) return undefined
     const stream = this.#stream
     const arriving = new ArrivingMessage(maxBytes)
-    this.#patience = watchSender(connection, this.shared.limits, (message) =>
+    this.#timeout = watchSender(connection, this.shared.limits, (message) =>
       this.fail(new Refusal('DEADLINE_EXCEEDED', message)),
     )
     this.#onStop = () => this.fail(stopping())
@@ -125,8 +125,8 @@ export class Exchange {
     })
     if (this.isOver) return undefined
     this.#onStop = undefined
-    clearTimeout(this.#patience)
-    this.#patience = undefined
+    clearTimeout(this.#timeout)
+    this.#timeout = undefined
     return arriving.whole()
   }
 
@@ -141,7 +141,7 @@ export class Exchange {
         this.#wake = resolve
         this.#stream.write(bytes.subarray(at, at + PIECE_BYTES), () => resolve())
       })
-      if (!this.isOver && !this.shared.isStopping) this.#patience?.refresh()
+      if (!this.isOver && !this.shared.isStopping) this.#timeout?.refresh()
     }
   }
 
@@ -190,7 +190,7 @@ export class Exchange {
 
   stop(): void {
     if (this.#onStop !== undefined && !this.isOver) this.#onStop()
-    else if (this.#patience !== undefined) this.#awaitCaller()
+    else if (this.#timeout !== undefined) this.#awaitCaller()
   }
 
   #endWithHeaders(headers: Record<string, string | number>): void {
@@ -214,14 +214,14 @@ export class Exchange {
 
   /** A status cannot overtake messages, so the stream of a caller that does not take them is reset. */
   #awaitCaller(): void {
-    clearTimeout(this.#patience)
-    this.#patience = setTimeout(() => {
+    clearTimeout(this.#timeout)
+    this.#timeout = setTimeout(() => {
       this.#stream.close(constants.NGHTTP2_CANCEL)
       this.#stream.destroy()
-    }, this.#patienceMs)
+    }, this.#timeoutMs)
   }
 
-  get #patienceMs(): number {
+  get #timeoutMs(): number {
     const { limits, isStopping } = this.shared
     return isStopping ? limits.stoppingMs : limits.stallMs
   }
