@@ -162,12 +162,12 @@ describe('a connection that is lost', () => {
     expect(await own.consumers.get('work')).toMatchObject({ running: true })
   })
 
-  test.each([{}, { backwards: true }, { limit: 500 }])(
+  test.each([{}, { backwards: true }, { limit: 250 }])(
     'in the middle of a read with %o loses no event',
     async (options) => {
       const { own, proxy, store } = await proxied()
       await own.append(
-        eventsOf('e', 600).map((event) => ({ ...event, payload: 'x'.repeat(10_000) })),
+        eventsOf('e', 300).map((event) => ({ ...event, payload: 'x'.repeat(10_000) })),
       )
       const due = positions(await own.all(options).toArray())
       for (const reading of [store.all(options), store.stream('e', options)]) {

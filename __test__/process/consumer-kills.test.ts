@@ -2,6 +2,7 @@
 // show. `npm run proof:consumers` is the long form.
 import { expect, test } from 'vitest'
 import { run } from '../helpers/child.js'
+import { SEED } from '../helpers/seeded.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 
 const KILLS = process.env.TETRALOG_PROOF === 'full' ? 250 : 8
@@ -11,7 +12,8 @@ const JOBS = 20
 const PROGRAM = `
 const [, folder, round] = process.argv
 const store = await Store.open(folder)
-const random = (n) => Math.floor(Math.random() * n)
+const { randomOf } = await import('${new URL('../link/random.mjs', import.meta.url)}')
+const random = randomOf(${SEED} * 1000 + Number(round))
 const kill = () => process.kill(process.pid, 'SIGKILL')
 await store.append(Array.from({ length: ${JOBS} }, (_, n) => ({ entity: 'job:' + n % 7, fact: 'asked' })))
 let left = random(${JOBS} * 2)
@@ -26,7 +28,7 @@ const consumer = await store.consume('work', { fact: 'asked' }, async (event, { 
   }))
   const appending = append(effects)
   if (isLast && moment === 1) setImmediate(kill)
-  if (isLast && moment === 2) for (const until = performance.now() + Math.random(); performance.now() < until;);
+  if (isLast && moment === 2) for (const until = performance.now() + random(1000) / 1000; performance.now() < until;);
   if (isLast && moment === 2) kill()
   await appending
   if (isLast) kill()

@@ -2,8 +2,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { isJson, JsonScanner } from '../../src/transfer/json-scanner.js'
 import { withoutSpaces } from '../../src/transfer/json-text.js'
-
-const SEEDED = { seed: 1, numRuns: 3000 }
+import { cases } from '../helpers/seeded.js'
 
 function parses(text: string): boolean {
   try {
@@ -31,7 +30,7 @@ test('the scanner agrees with JSON.parse(), however often it pauses', () => {
       while (verdict === undefined) verdict = scanner.scan(step)
       expect([verdict, isJson(Buffer.from(text))]).toEqual([parses(text), parses(text)])
     }),
-    SEEDED,
+    cases(3000),
   )
 })
 
@@ -57,6 +56,6 @@ test('only spaces outside of strings are removed', () => {
     fc.property(valid, (text) => {
       expect(withoutSpaces(text)).toBe(JSON.stringify(JSON.parse(text)))
     }),
-    { ...SEEDED, numRuns: 300 },
+    cases(300),
   )
 })

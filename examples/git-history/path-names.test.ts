@@ -1,5 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
+import { cases } from '../../__test__/helpers/seeded.js'
 import { entityOf, escapePath, scopeOf, unescapePath } from './path-names.js'
 
 /** Gives a path in the form that git has, with one character for each byte. */
@@ -50,6 +51,7 @@ describe('a path', () => {
           expect(unescapePath(text)).toBe(path)
         },
       ),
+      cases(100),
     )
   })
 })
