@@ -19,9 +19,8 @@ const env = {
 }
 /** Has a millisecond for what takes the checks longer. */
 const tooSlow = 'a_long_answer_begins_at_once_and_goes_on'
-/** Stores on disk: maps, unlinked files, files that are cut; and the unsafe module's own tests. */
-const engine = [
-  'lib',
+/** Stores on disk: maps, unlinked files, files that are cut. */
+const modules = [
   'opening',
   'reading',
   'runs',
@@ -34,10 +33,11 @@ const engine = [
 ]
 
 async function testEngine() {
-  const places = engine.flatMap((name) => (name === 'lib' ? ['--lib'] : ['--test', name]))
-  const options = ['-p', 'tetralog-core', '--target', target, '--no-fail-fast']
-  const args = ['test', ...options, ...places, '--', '--skip', tooSlow]
-  return (await run('cargo', args, { env })) === 0
+  const test = ['test', '-p', 'tetralog-core', '--target', target]
+  const filters = modules.map((name) => `${name}::`)
+  const unit = await run('cargo', [...test, '--lib', '--', '--skip', tooSlow], { env })
+  const args = [...test, '--test', 'engine', '--', ...filters, '--skip', tooSlow]
+  return (await run('cargo', args, { env })) === 0 && unit === 0
 }
 
 /** The sanitizer's runtime for a process that was not built with it. */

@@ -15,20 +15,9 @@ function count(line) {
 }
 
 const started = Date.now()
-const test = [
-  'test',
-  '--release',
-  '-p',
-  'tetralog-core',
-  '--test',
-  'every_byte',
-  '--test',
-  'deletions',
-  '--test',
-  'salvage',
-  '--',
-  '--nocapture',
-]
+const modules = ['every_byte::', 'deletions::', 'salvage::']
+const build = ['--release', '-p', 'tetralog-core', '--test', 'engine']
+const test = ['test', ...build, '--', '--nocapture', ...modules]
 const code = await run('cargo', test, { env: { TETRALOG_PROOF: 'full' }, onLine: count })
 if (json !== undefined) {
   const machine = `Linux ${release()} ${process.arch}, ${cpus().length} processors`

@@ -1,6 +1,9 @@
 // Bugs of the engine, which its own tests have to find.
 
-const core = (target, test) => ({ crate: 'tetralog-core', target, test })
+const core = (module, test) =>
+  module === 'lib'
+    ? { crate: 'tetralog-core', target: 'lib', test }
+    : { crate: 'tetralog-core', target: 'engine', test: `${module}::${test}` }
 
 export const engineMutants = [
   {
@@ -16,6 +19,14 @@ export const engineMutants = [
                 self.durable`,
       ],
     ],
+  },
+  {
+    name: 'a stream ends where a compaction has removed the event before',
+    ...core(
+      'sparse_streams',
+      'a_stream_goes_on_before_a_segment_whose_first_events_of_it_were_removed',
+    ),
+    edits: [['query/stream.rs', 'None if entry.continues() => {}', '']],
   },
   {
     name: 'rot is cut',

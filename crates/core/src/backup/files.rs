@@ -80,6 +80,7 @@ fn copy_frames(
         let write = move || {
             for (buffer, length, at) in to_write {
                 let result = to.write_at(buffer.get(..length).unwrap_or_default(), at);
+                to.start_writeback(at..at + length as u64);
                 let failed = result.is_err();
                 if written.send(result.map(|()| buffer)).is_err() || failed {
                     return;

@@ -91,7 +91,7 @@ pub(super) fn places(
     let store_id = index.segment().header.store_id;
     // The groups of an entity's events, each with its oldest event.
     let mut own: Vec<(u32, u32)> = Vec::new();
-    index.each_history(|name, _, locals, versions| {
+    index.each_history(|name, previous, locals, versions| {
         own.clear();
         let [entity, _] = name_hash(store_id, name);
         for local in locals.iter().rev().copied().filter(|local| removed.contains(*local)) {
@@ -107,7 +107,8 @@ pub(super) fn places(
         }
         let decided = own.iter().filter(|(group, _)| groups.hidden(*group).is_by_people());
         places.extend(decided.map(|(_, oldest)| *oldest));
-        if versions.at(0) == 0 {
+        // The stub of a later version may be the entity's first record.
+        if versions.at(0) == 0 || index.segment().header.is_salvaged && previous.is_none() {
             places.extend(locals.first().filter(|first| removed.contains(**first)));
         }
         Ok(())

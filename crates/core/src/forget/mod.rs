@@ -12,6 +12,7 @@ mod lost;
 mod matching;
 mod missed;
 mod touched;
+mod uncounted;
 
 use hashbrown::HashSet;
 use roaring::RoaringBitmap;
@@ -38,6 +39,7 @@ pub(crate) use lost::newest_lost;
 pub(crate) use matching::may_match;
 pub(crate) use missed::missed;
 pub(crate) use touched::Touched;
+pub(crate) use uncounted::count_uncounted;
 
 /// Events between two calls of the pace.
 const PACE_EVENTS: u64 = 1 << 12;

@@ -176,6 +176,9 @@ pub trait File: Send + Sync + Debug {
     fn sync(&self) -> io::Result<()> {
         refused()
     }
+    /// Starts to write a range to the disk, so that the next `sync` has less to wait for. The range will
+    /// not be read soon.
+    fn start_writeback(&self, _range: Range<u64>) {}
     /// The current length.
     fn length(&self) -> io::Result<u64>;
     /// Extends the file to `length` and reserves its space. The new bytes read as zeros.

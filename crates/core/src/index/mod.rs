@@ -94,11 +94,17 @@ pub(crate) struct EntityEntry {
     pub(crate) count: u32,
     /// Number of versions between these events that have none.
     pub(crate) missing: u64,
-    /// Position of its last event before the part.
+    /// Position of the event before its first record, if that is before the part. After a compaction it may
+    /// be within the part, so `None` does not mean that earlier parts lack the entity.
     pub(crate) previous: Option<u64>,
 }
 
 impl EntityEntry {
+    /// Whether earlier parts may have events of the entity.
+    pub(crate) fn continues(&self) -> bool {
+        self.first_version > 0
+    }
+
     /// Version of its last event in the part.
     pub(crate) fn last_version(&self) -> u64 {
         self.first_version + self.missing + u64::from(self.count) - 1

@@ -330,8 +330,9 @@ impl Tail {
 
     pub(crate) fn entity(&self, name: &str) -> Option<EntityEntry> {
         let entries = self.entries.read();
-        self.slot(&entries, name)
-            .and_then(|slot| entries.entities.get(slot).map(|entity| entity.entry(slot)))
+        let slot = self.slot(&entries, name)?;
+        let entry = entries.entities.get(slot)?.entry(slot);
+        Some(EntityEntry { previous: entry.previous.filter(|at| *at < self.base()), ..entry })
     }
 
     /// The versions of an entity's events.

@@ -73,8 +73,9 @@ impl Postings {
 
 /// Finds the parts with events of an entity, from the newest to the oldest.
 ///
-/// Each such part knows the position of the entity's event before it, so parts between them are not
-/// asked. To find the first one, some parts are asked, and then the key index.
+/// Such a part knows the position of the entity's event before it, so parts between them are not
+/// asked. To find the first one, and where a compaction has removed that event, some parts are asked,
+/// and then the key index.
 #[derive(Debug)]
 struct Holders {
     /// Only parts below this number are still to be asked.
@@ -110,6 +111,7 @@ impl Holders {
             };
             match entry.previous {
                 Some(position) => self.previous = Some(position).filter(|_| may_skip),
+                None if entry.continues() => {}
                 None => self.below = 0,
             }
             return Ok(Some((part, entry)));

@@ -31,7 +31,7 @@ use crate::log::{End, Forgotten, FrameAddress, Shared, hide_removed, restore_del
 use crate::progress::{Unobserved, WorkCounter};
 use crate::segment::{HEADER_PAGE, Segment};
 use crate::upkeep::keeper::Spare;
-use crate::upkeep::{load_key_index, rebuild, remove_unused_files};
+use crate::upkeep::{load_key_index, may_have_lost_events, rebuild, remove_unused_files};
 
 pub(crate) use aside::{DAMAGED, new_directory};
 pub(crate) use creation::{create, make_directory, refuse_network, survey};
@@ -106,7 +106,7 @@ pub(crate) fn recover(
         // Another file takes its place.
         found.spare.take_if(|spare| is_linked(&*spare.file));
     }
-    let leftovers = if is_whole {
+    let mut leftovers = if is_whole {
         leftover::find(shared, manifest, published, &names.segments, &active, found.spare.as_ref())?
     } else {
         Vec::new()
@@ -142,7 +142,10 @@ pub(crate) fn recover(
     }
     load_forgotten(shared)?;
     load_key_index(shared, &names.runs);
-    if !shared.is_damaged() {
+    if is_whole && !shared.is_damaged() {
+        let layout = shared.layout();
+        let found_again = names.segments.iter().filter(|name| may_have_lost_events(name, &layout));
+        leftovers.extend(found_again.map(|name| shared.segments_directory().join(name)));
         leftover::set_aside(shared, &leftovers)?;
     }
     if !shared.options.read_only {

@@ -1,7 +1,7 @@
 //! Opening a store: on a disk, in memory, or through a given file system.
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
@@ -68,6 +68,7 @@ impl Store {
             core: Arc::new(core),
             touched: Mutex::default(),
             emptied: Mutex::default(),
+            uncounted: OnceLock::new(),
             compacting: Compacting::default(),
             state: Arc::default(),
         })

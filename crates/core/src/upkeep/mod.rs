@@ -406,7 +406,7 @@ pub(crate) fn remove_unused_files(shared: &Shared, runs: &[String], segments: &[
         }
     }
     for name in segments {
-        let is_unused = is_replaced(name, &layout)
+        let is_unused = is_replaced(name, &layout) && !may_have_lost_events(name, &layout)
             || name == DELETION_COPY && layout.forgotten.frames().is_empty();
         if is_own_unfinished(name) || !shared.is_damaged() && is_unused {
             let _ = shared.fs.remove(&shared.segments_directory().join(name));
@@ -421,7 +421,10 @@ pub(crate) fn remove_replaced(shared: &Shared) -> Result<u64> {
     let (layout, directory) = (shared.layout(), shared.segments_directory());
     let names = shared.fs.list(&directory).at(&directory)?;
     let old = names.iter().filter(|name| !is_own_unfinished(name) && is_replaced(name, &layout));
-    Ok(old.filter(|name| shared.fs.remove(&directory.join(name)).is_err()).count() as u64)
+    let stays = |name: &&String| {
+        may_have_lost_events(name, &layout) || shared.fs.remove(&directory.join(name)).is_err()
+    };
+    Ok(old.filter(stays).count() as u64)
 }
 
 /// Like [`with_view`], in a store that is open, with all that the writer of another process has published.
@@ -439,11 +442,22 @@ pub(crate) fn with_present_view<T: 'static>(
 /// Whether a name is that of a segment, or of its index, that was written again. A compaction leaves such
 /// a file if it is interrupted.
 fn is_replaced(name: &str, layout: &Layout) -> bool {
+    replacement_of(name, layout).is_some()
+}
+
+/// Whether a name is that of a replaced segment that may have events for which the log has stubs. Somebody
+/// may have found the file after the repair, and copied it back.
+pub(crate) fn may_have_lost_events(name: &str, layout: &Layout) -> bool {
+    parse_file_name(name).is_some()
+        && replacement_of(name, layout).is_some_and(|new| new.header.is_salvaged)
+}
+
+fn replacement_of<'a>(name: &str, layout: &'a Layout) -> Option<&'a Arc<Segment>> {
     let path = Path::new(name).with_extension("seg");
-    let Some((number, _)) = path.to_str().and_then(parse_file_name) else { return false };
+    let (number, _) = parse_file_name(path.to_str()?)?;
     let nth = layout.segments.partition_point(|segment| segment.header.number < number);
     let own = layout.segments.get(nth).filter(|own| own.header.stands_for(number));
-    own.is_some_and(|own| own.path.file_name() != path.file_name())
+    own.filter(|own| own.path.file_name() != path.file_name())
 }
 
 /// Whether a file beside the log is an unfinished one of ours. Copying tools leave files with

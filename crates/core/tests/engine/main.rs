@@ -1,0 +1,47 @@
+//! Tests of the engine as a whole. They are one program, because each program takes about ten seconds to build.
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+#[path = "../common/mod.rs"]
+mod common;
+
+mod backup;
+mod changed_files;
+mod compacting;
+mod damage;
+mod deletions;
+mod every_byte;
+mod fixtures;
+mod following;
+mod forgetting;
+mod hostile;
+mod identity;
+mod key_index;
+mod lost;
+mod marks;
+mod misplaced;
+mod model;
+mod node;
+mod once;
+mod opening;
+mod outdated;
+mod passing;
+mod place;
+mod plans;
+mod reading;
+mod rebuilding;
+mod repair;
+mod reports;
+mod restored;
+mod retention;
+mod rewriting;
+mod runs;
+mod salvage;
+mod scanning;
+mod sparse_streams;
+mod state;
+mod state_damage;
+mod state_model;
+mod thinning;
+mod unreadable;
+mod writer;
+mod zeros;

@@ -1,0 +1,70 @@
+//! Appends that came over a link may be sent again, and are stored once.
+
+use std::sync::Arc;
+use std::sync::mpsc::{Sender, channel};
+
+use tetralog_core::layouts::{self, append_flag, stamp};
+use tetralog_core::{AppendOptions, Expected, Outcome, OutcomeSink, Receipt, Store, set_length};
+
+use crate::common::{append, event, packed, small};
+
+/// An append of two events to a new entity, as a sender stamps it.
+fn stamped(entity: &str, mark: u32, is_repeated: bool) -> Vec<u8> {
+    let options = AppendOptions { expected: Some(Expected::None), ..AppendOptions::default() };
+    let mut bytes = packed(&[event(entity, "made", b""), event(entity, "paid", b"")], &options);
+    let flags = append_flag::STAMPED | if is_repeated { append_flag::REPEATED } else { 0 };
+    bytes[layouts::append::FLAGS] |= flags as u8;
+    let mark = f64::from(mark).to_le_bytes();
+    bytes.extend(layouts::packed::<{ stamp::BYTES }>(&[(stamp::MARK, &mark)]));
+    set_length(&mut bytes);
+    bytes
+}
+
+fn send(store: &Store, entity: &str, mark: u32, is_repeated: bool) -> Receipt {
+    store.append_packed(stamped(entity, mark, is_repeated)).unwrap()
+}
+
+#[test]
+fn an_append_that_is_sent_again_gets_its_receipt_also_from_the_next_writer() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = Store::open(directory.path(), small()).unwrap();
+    append(&store, &[event("before", "made", b"")]).unwrap();
+    let first = send(&store, "a", 7, false);
+    append(&store, &[event("a", "later", b"")]).unwrap();
+    assert_eq!(send(&store, "a", 7, true), first);
+    store.close().unwrap();
+    let store = Store::open(directory.path(), small()).unwrap();
+    assert_eq!(send(&store, "a", 7, true), first);
+    assert_eq!(store.head().unwrap(), Some(3));
+    // The ids of an append count up from its mark, so senders leave room between marks.
+    assert!(store.append_packed(stamped("a", 1 << 20, true)).is_err(), "another one is judged");
+}
+
+#[test]
+fn an_append_that_comes_after_its_repetition_is_not_stored() {
+    let store = Store::memory(small()).unwrap();
+    let repetition = send(&store, "a", 7, true);
+    assert_eq!(send(&store, "a", 7, false), repetition);
+    assert_eq!(store.head().unwrap(), Some(1));
+}
+
+#[derive(Debug)]
+struct Outcomes(Sender<Outcome>);
+
+impl OutcomeSink for Outcomes {
+    fn deliver(&self, outcomes: Vec<(u32, Outcome)>) {
+        for (_, outcome) in outcomes {
+            self.0.send(outcome).unwrap();
+        }
+    }
+}
+
+#[test]
+fn an_append_and_its_repetition_in_one_submission_are_stored_once() {
+    let store = Store::memory(small()).unwrap();
+    let (sender, outcomes) = channel();
+    let both = [stamped("a", 7, false), stamped("a", 7, true)].concat();
+    store.submit(both, Arc::new(Outcomes(sender)), false).unwrap();
+    assert_eq!(outcomes.recv().unwrap().unwrap(), outcomes.recv().unwrap().unwrap());
+    assert_eq!(store.head().unwrap(), Some(1));
+}

@@ -1,0 +1,366 @@
+//! Nodes: what one has decided, all write, and nothing else.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tetralog_core::fs::DiskFs;
+use tetralog_core::{
+    AppendOptions, Compaction, Condition, Error, Expected, Extent, Filter, Guard, JournalFault,
+    Lanes, ManualHost, NewEvent, Outcome, OutcomeSink, Proposal, ReadSpec, Removal, StateKind,
+    StateValue, Store, StoreOptions, Subject, Unobserved,
+};
+
+use crate::common::{self, all, copy_dir, event, packed, small, verify};
+
+const ALL: Lanes = Lanes { appends: usize::MAX, decisions: usize::MAX };
+const SECOND_NS: u64 = 1_000_000_000;
+
+#[derive(Debug, Default)]
+struct Outcomes(Mutex<Vec<Outcome>>);
+
+impl OutcomeSink for Outcomes {
+    fn deliver(&self, outcomes: Vec<(u32, Outcome)>) {
+        self.0.lock().extend(outcomes.into_iter().map(|(_, outcome)| outcome));
+    }
+}
+
+struct Member {
+    store: Store,
+    host: Arc<ManualHost>,
+    outcomes: Arc<Outcomes>,
+    directory: tempfile::TempDir,
+}
+
+fn options() -> StoreOptions {
+    StoreOptions { is_node: true, origin: Some(([7; 16], 1)), ..small() }
+}
+
+impl Member {
+    fn new() -> Self {
+        let own = Self::open(tempfile::tempdir().unwrap());
+        own.store.node().unwrap().begin(Extent::default(), b"begun", true).unwrap();
+        own
+    }
+
+    fn open(directory: tempfile::TempDir) -> Self {
+        let host = Arc::new(ManualHost::default());
+        host.set(1000 * SECOND_NS);
+        let (fs, path) = (Arc::new(DiskFs), directory.path().to_owned());
+        let store = Store::open_with(fs, Arc::clone(&host) as _, path, options()).unwrap();
+        Self { store, host, outcomes: Arc::default(), directory }
+    }
+
+    fn submit(&self, events: &[NewEvent<'_>], options: &AppendOptions) {
+        self.store.submit(packed(events, options), Arc::clone(&self.outcomes) as _, false).unwrap();
+    }
+
+    fn add(&self, entity: &str, payload: &[u8]) {
+        self.submit(&[event(entity, "f", payload)], &AppendOptions::default());
+    }
+
+    fn propose(&self) -> Proposal {
+        self.store.node().unwrap().propose(ALL).unwrap()
+    }
+
+    fn apply(&self, change: &[u8]) -> tetralog_core::Result<()> {
+        self.store.node().unwrap().apply(&[change], false, b"later", false).map(drop)
+    }
+
+    /// Proposes, wins, and lets others apply the change.
+    fn put(&self, others: &[&Self]) -> Vec<u8> {
+        let Proposal { change, .. } = self.propose();
+        for member in others.iter().chain([&self]) {
+            member.apply(&change).unwrap();
+        }
+        self.store.node().unwrap().keep(true);
+        change
+    }
+
+    fn await_decision(&self) {
+        while self.store.node().unwrap().waiting().0.decisions == 0 {
+            std::thread::yield_now();
+        }
+    }
+
+    /// Makes a call that waits for one item.
+    fn decide<T: Send>(&self, others: &[&Self], call: impl FnOnce(&Store) -> T + Send) -> T {
+        std::thread::scope(|scope| {
+            let caller = scope.spawn(|| call(&self.store));
+            self.await_decision();
+            self.put(others);
+            caller.join().unwrap()
+        })
+    }
+
+    fn codes(&self) -> Vec<&'static str> {
+        let outcomes = std::mem::take(&mut *self.outcomes.0.lock());
+        outcomes.iter().map(|outcome| outcome.as_ref().map_or_else(Error::code, |_| "ok")).collect()
+    }
+}
+
+fn delete(store: &Store, entity: &str) -> tetralog_core::Deleted {
+    let read = store.read(ReadSpec::new(Subject::Stream(entity.to_owned()))).unwrap();
+    store.forget(&read, &Removal::Delete, packed(&[], &AppendOptions::default())).unwrap()
+}
+
+fn meta(value: &[u8]) -> StateValue<'_> {
+    StateValue { kind: StateKind::Meta, name: "name", value: Some(value), rests_on: None }
+}
+
+fn assert_equal(one: &Member, other: &Member) {
+    assert_eq!(all(&one.store).unwrap(), all(&other.store).unwrap());
+    assert!(verify(&one.store).damage.is_empty() && verify(&other.store).damage.is_empty());
+}
+
+fn is_fault<T>(result: &tetralog_core::Result<T>, wanted: JournalFault) -> bool {
+    matches!(result, Err(Error::Journal { fault, .. }) if *fault == wanted)
+}
+
+#[test]
+fn a_proposal_shows_nothing_and_answers_nobody() {
+    let one = Member::new();
+    one.add("a", b"1");
+    let proposal = one.propose();
+    assert_eq!((one.store.head().unwrap(), one.codes()), (None, vec![]));
+    one.apply(&proposal.change).unwrap();
+    one.store.node().unwrap().keep(false);
+    assert_eq!((one.store.head().unwrap(), one.codes()), (Some(0), vec![]));
+    one.put(&[]);
+    assert_eq!(one.codes(), ["ok"], "a later put confirms it");
+}
+
+#[test]
+fn a_proposal_that_loses_is_judged_again_with_its_refusals() {
+    let (one, other) = (Member::new(), Member::new());
+    let expecting = |expected| AppendOptions { expected: Some(expected), ..Default::default() };
+    one.submit(&[event("a", "f", b"first")], &expecting(Expected::None));
+    one.submit(&[event("b", "f", b"second")], &expecting(Expected::Exists));
+    one.add("a", b"third");
+    one.propose();
+    one.store.node().unwrap().lose();
+    other.add("a", b"1");
+    other.add("b", b"2");
+    other.put(&[&one]);
+    one.put(&[&other]);
+    assert_eq!(one.codes(), ["ERR_WRONG_EXPECTED_VERSION", "ok", "ok"]);
+    assert_equal(&one, &other);
+}
+
+#[test]
+fn conditions_and_ids_see_the_events_of_the_same_proposal_and_not_those_of_a_lost_one() {
+    let one = Member::new();
+    let filters = vec![Filter { fact: Some(vec!["taken".to_owned()]), ..Filter::default() }];
+    let unless =
+        AppendOptions { unless: vec![Condition { filters, after: None }], ..Default::default() };
+    let named = NewEvent { id: Some([1; 16]), ..event("c", "f", b"") };
+    one.submit(&[event("a", "taken", b"")], &unless);
+    one.submit(&[event("b", "taken", b"")], &unless);
+    for _ in 0..2 {
+        one.submit(std::slice::from_ref(&named), &AppendOptions::default());
+    }
+    one.propose();
+    one.store.node().unwrap().lose();
+    one.put(&[]);
+    assert_eq!(one.codes(), ["ok", "ERR_CONDITION_FAILED", "ok"]);
+    let repeated = one.propose();
+    assert!(repeated.is_empty && repeated.has_receipts);
+    assert_eq!(one.store.head().unwrap(), Some(1));
+}
+
+#[test]
+fn nodes_with_other_clocks_and_segments_write_the_same_events() {
+    let (one, other) = (Member::new(), Member::new());
+    other.host.set(5000 * SECOND_NS);
+    let large = vec![1; 300_000];
+    for round in 0..12 {
+        let (writer, follower) = if round % 3 == 2 { (&other, &one) } else { (&one, &other) };
+        // The follower's own clock leaves no trace, though it has tried a group and sealed a segment.
+        follower.add("lost", &vec![2; 900_000]);
+        follower.propose();
+        let node = follower.store.node().unwrap();
+        node.lose();
+        node.give_up(Duration::ZERO, &Error::Closed, &Error::Cancelled);
+        assert_eq!(follower.codes(), ["ERR_CLOSED"]);
+        writer.add("a", &large);
+        writer.put(&[follower]);
+        assert_eq!(writer.codes(), ["ok"]);
+    }
+    assert_equal(&one, &other);
+}
+
+#[test]
+fn a_change_of_another_history_or_with_a_wrong_byte_is_refused() {
+    let (one, other) = (Member::new(), Member::new());
+    one.add("a", b"1");
+    let first = one.put(&[]);
+    for at in 0..first.len() {
+        let mut damaged = first.clone();
+        damaged[at] ^= 1;
+        assert!(is_fault(&other.apply(&damaged), JournalFault::Changed), "byte {at}");
+    }
+    other.add("a", b"2");
+    other.put(&[]);
+    one.add("a", b"3");
+    let second = one.put(&[]);
+    assert!(is_fault(&other.apply(&first), JournalFault::Changed));
+    assert!(is_fault(&other.apply(&second), JournalFault::Changed));
+    other.add("a", b"4");
+    other.put(&[]);
+    assert_eq!(other.store.head().unwrap(), Some(1));
+    assert!(verify(&other.store).damage.is_empty());
+}
+
+#[test]
+fn after_a_crash_a_node_passes_over_what_its_log_has_and_writes_nothing_before() {
+    let one = Member::new();
+    one.add("a", b"1");
+    let first = one.put(&[]);
+    one.add("b", b"2");
+    let second = one.put(&[]);
+    let directory = tempfile::tempdir().unwrap();
+    copy_dir(one.directory.path(), directory.path());
+    let again = Member::open(directory);
+    let node = again.store.node().unwrap();
+    assert_eq!(node.resume().unwrap().unwrap(), b"begun");
+    assert!(is_fault(&node.propose(ALL), JournalFault::Shortened));
+    node.apply(&[&first, &second], false, b"after", true).unwrap();
+    again.add("a", b"3");
+    again.put(&[&one]);
+    assert_equal(&one, &again);
+    assert_eq!(node.resume().unwrap().unwrap(), b"after");
+}
+
+#[test]
+fn a_value_is_refused_if_another_node_has_changed_its_guard() {
+    let (one, other) = (Member::new(), Member::new());
+    let absent = || vec![Guard { kind: StateKind::Meta, name: "name".to_owned(), value: None }];
+    other.decide(&[&one], |store| store.state().set_if(&[meta(b"1")], absent())).unwrap();
+    let late = one.decide(&[&other], |store| store.state().set_if(&[meta(b"2")], absent()));
+    assert!(matches!(late, Err(Error::Outdated)));
+    assert_eq!(one.store.state().get(StateKind::Meta, "name").unwrap().unwrap(), b"1");
+}
+
+#[test]
+fn a_deletion_is_decided_again_if_another_one_has_come_before_it() {
+    let (one, other) = (Member::new(), Member::new());
+    one.add("a", b"1");
+    one.put(&[&other]);
+    let late = std::thread::scope(|scope| {
+        let late = scope.spawn(|| delete(&one.store, "a"));
+        one.await_decision();
+        assert_eq!(other.decide(&[&one], |store| delete(store, "a")).events, 1);
+        assert!(one.propose().is_empty);
+        one.store.node().unwrap().keep(true);
+        one.await_decision();
+        one.put(&[&other]);
+        late.join().unwrap()
+    });
+    assert_eq!(late.events, 0);
+    assert_eq!((one.store.forgettings(), other.store.forgettings()), (2, 2));
+}
+
+#[test]
+fn a_node_removes_only_what_a_compaction_has_made_final() {
+    let (one, other) = (Member::new(), Member::new());
+    one.add("a", b"1");
+    one.add("b", b"2");
+    one.put(&[&other]);
+    let early = one.decide(&[&other], |store| delete(store, "a"));
+    one.decide(&[&other], |store| store.compact(Compaction::All, false, &Unobserved)).unwrap();
+    let late = one.decide(&[&other], |store| delete(store, "b"));
+    assert_eq!(other.store.unforget(early.id).unwrap_err().code(), "ERR_INVALID_ARGUMENT");
+    assert_eq!(other.store.compact(Compaction::Final, false, &Unobserved).unwrap().events, 1);
+    one.decide(&[&other], |store| store.unforget(late.id)).unwrap();
+    assert_eq!(all(&other.store).unwrap().len(), 1);
+    assert_equal(&one, &other);
+}
+
+#[test]
+fn a_node_compacts_while_it_applies_the_deletions_of_another_one() {
+    let (one, other) = (Member::new(), Member::new());
+    let is_done = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let compacting = scope.spawn(|| {
+            while !is_done.load(Ordering::Acquire) {
+                other.store.compact(Compaction::Final, false, &Unobserved).unwrap();
+            }
+        });
+        let deleting = scope.spawn(|| {
+            for nth in 0..240 {
+                let entity = format!("e{nth}");
+                one.add(&entity, &[1; 200]);
+                one.add("stays", b"2");
+                one.put(&[&other]);
+                one.decide(&[&other], |store| delete(store, &entity));
+                if nth % 8 == 0 {
+                    one.decide(&[&other], |store| {
+                        store.compact(Compaction::All, false, &Unobserved)
+                    })
+                    .unwrap();
+                }
+            }
+        });
+        let deleted = deleting.join();
+        is_done.store(true, Ordering::Release);
+        deleted.and(compacting.join()).unwrap();
+    });
+    assert_equal(&one, &other);
+}
+
+#[test]
+fn an_append_that_was_lent_is_stored_once_by_whichever_node_is_first() {
+    let (one, other) = (Member::new(), Member::new());
+    for is_lender_first in [true, false] {
+        one.add("a", b"1");
+        let lent = one.store.node().unwrap().lend();
+        one.store.node().unwrap().take_back(Vec::new());
+        other.store.submit(lent, Arc::clone(&other.outcomes) as _, false).unwrap();
+        let (first, second) = if is_lender_first { (&one, &other) } else { (&other, &one) };
+        first.put(&[second]);
+        second.put(&[first]);
+        assert_eq!((one.codes(), other.codes()), (vec!["ok"], vec!["ok"]));
+    }
+    assert_eq!(one.store.head().unwrap(), Some(1));
+}
+
+#[test]
+fn an_append_that_its_lender_has_refused_is_not_stored_by_the_other_node() {
+    let (one, other) = (Member::new(), Member::new());
+    let exists = AppendOptions { expected: Some(Expected::Exists), ..AppendOptions::default() };
+    one.submit(&[event("a", "f", b"late")], &exists);
+    let lent = one.store.node().unwrap().lend();
+    one.store.node().unwrap().take_back(Vec::new());
+    one.add("a", b"first");
+    one.put(&[&other]);
+    assert_eq!(one.codes(), ["ERR_WRONG_EXPECTED_VERSION", "ok"]);
+    other.store.submit(lent, Arc::clone(&other.outcomes) as _, false).unwrap();
+    other.put(&[&one]);
+    assert_eq!(one.store.head().unwrap(), Some(0));
+}
+
+#[test]
+fn work_that_is_given_up_is_unknown_only_if_it_was_in_an_item() {
+    let one = Member::new();
+    one.add("a", b"1");
+    one.propose();
+    one.add("a", b"2");
+    one.store.node().unwrap().give_up(Duration::ZERO, &Error::Closed, &Error::Cancelled);
+    assert_eq!(one.codes(), ["ERR_CANCELLED", "ERR_CLOSED"]);
+    assert_eq!(one.store.stats().unwrap().pending_appends, 0);
+}
+
+#[test]
+fn a_node_is_not_written_without_its_journal_until_it_leaves() {
+    let Member { store, directory, .. } = Member::new();
+    store.close().unwrap();
+    assert!(is_fault(&Store::open(directory.path(), small()), JournalFault::Missing));
+    Store::open(directory.path(), StoreOptions { read_only: true, ..small() }).unwrap();
+    let store = Store::open(directory.path(), options()).unwrap();
+    store.node().unwrap().leave().unwrap();
+    store.close().unwrap();
+    let store = Store::open(directory.path(), small()).unwrap();
+    assert!(store.state().list(StateKind::Node, "", None).unwrap().values.is_empty());
+    common::append(&store, &[event("a", "f", b"")]).unwrap();
+}
