@@ -19,7 +19,7 @@ import { type Row, runPair } from './pair.js'
 const usage = `Usage: npm run bench:beside -- --with CLONE [options]
 
   --with CLONE      another clone, after "npm ci && npm run build -- --release" there
-  --program NAME    only this one of compare, follow, keep and engines; the rows of the others stay
+  --program NAME    only this one of compare, follow, keep, link, cluster and engines; the rows of the others stay
   --only TEXT       of compare, only measurements whose names contain it; the other rows stay
   --rounds N        rounds of each measurement (default: 9)
   --results FOLDER  where the results are written (default: benchmark/results)`
@@ -29,6 +29,8 @@ const PROGRAMS = {
   compare: ['--events', '200000', '--entities', '1000000'],
   follow: ['--events', '200000'],
   keep: ['--events', '200000'],
+  link: ['--events', '20000'],
+  cluster: ['--events', '20000'],
   engines: [],
 } as const
 type Name = keyof typeof PROGRAMS
