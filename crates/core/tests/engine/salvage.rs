@@ -474,6 +474,15 @@ fn a_segment_that_is_copied_back_after_its_stubs_were_compacted_is_kept_aside() 
     assert!(matches!(copies[..], [(path, _)] if path.starts_with(root().join("damaged"))));
 }
 
+#[test]
+fn intact_records_that_a_cut_takes_are_counted() {
+    let shape = Shape { events: 200, entities: 1, batch: 40, payload: 20, ..USUAL };
+    let example = example(Shape { gives_ids: true, ..shape });
+    let damaged = zeroed(&without_indexes(&example.files), &segment(1), &[0, 1, 2, 3, 4]);
+    let Repaired { report, dropped, .. } = repair(&example, &damaged);
+    assert_eq!((report.lost_whole, dropped), (38, 38));
+}
+
 proptest! {
     #![proptest_config(common::seeded::cases(12))]
 

@@ -73,6 +73,8 @@ impl Plan {
             let next = self.next_header(number)?;
             let is_last = self.last_with_header(&manifest)? == Some(number);
             if is_last && survey.is_damaged_only_at_its_end() {
+                // The cut follows in the first round that salvages nothing.
+                self.unusable += if any { 0 } else { survey.unusable };
                 break;
             }
             let attempts = self.salvaged.entry(number).or_default();
