@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import type { Consumer, RecordedEvent, Store } from '../../index.js'
-import { eventsOf, temporaryFolder } from '../helpers/stores.js'
+import { eventsOf, temporaryFolder, writingPartsOf } from '../helpers/stores.js'
 import { eventually } from '../server/servers.js'
 import { childNode } from './children.js'
 import { MemoryJournal } from './memory-journal.js'
@@ -110,6 +110,23 @@ test('it is reset or deleted from another node only while it runs on none', asyn
   expect(again.seen).toEqual([0, 1])
   await again.consumer.close()
   expect(await b.store.consumers.delete('work')).toBe(true)
+})
+
+test('a reset waits while the lease is taken for another change, here or on another node', async () => {
+  const { a, b } = await twoNodes()
+  const { consumer } = await noting(a.store)
+  await consumer.upTo((await a.store.append(EVENT)).position)
+  await consumer.close()
+  const entered = gate()
+  const change = writingPartsOf(a.store).holders.whileStopped('work', () => {
+    entered.resolve()
+    return sleep(2500)
+  })
+  await entered.promise
+  await b.store.sync()
+  const resets = [a, b].map(({ store }) => store.consumers.reset('work', { from: 'start' }))
+  await Promise.all([change, ...resets])
+  expect(await b.store.consumers.get('work')).toMatchObject({ position: -1 })
 })
 
 test('it goes on by itself after the journal was away for longer than calls wait', async () => {

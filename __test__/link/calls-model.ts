@@ -56,7 +56,11 @@ export class Lane {
   /** Makes the consumer that does not run anew, if it was deleted. */
   async revive(own: Store): Promise<void> {
     if (this.#stoppedAt !== undefined) return
-    await (await own.consume(`${this.name}/stopped`, { fact: 'none' }, () => {})).close()
+    const consumer = await own.consume(`${this.name}/stopped`, { fact: 'none' }, () => {})
+    // It stands by while the journal is slow, and exists only when it has run.
+    await vi.waitUntil(() => consumer.active, PATIENT)
+    await consumer.upTo()
+    await consumer.close()
     await own.consumers.reset(`${this.name}/stopped`, { from: 'start' })
     this.#stoppedAt = -1
   }

@@ -4,12 +4,16 @@ import type { Cluster } from '../cluster/cluster.js'
 import { consumerRunning, hasCode } from '../engine/errors.js'
 import { aborted } from '../loop/abort.js'
 import { within } from '../loop/time.js'
+import { now } from '../platform.js'
 import type { Guard } from '../state/state-log.js'
 import type { HolderAnswer, HolderCall, RunningQuestion } from './holders.js'
 
 const PREFIX = 'consumer/'
-/** Times that a change waits for a name which another node has. */
-const LOOKS = 3
+/** A change waits this long for a lease before it asks whether a consumer runs, and this long for the answer. */
+const ASK_AFTER_MS = 1500
+const ANSWER_MS = 5000
+/** It waits at most this long for a lease whose node does not say so. */
+const LEASE_WAIT_MS = 30_000
 /** A holder stands by if the journal takes longer than this to give it the name. */
 const TAKING_MS = 2000
 
@@ -106,18 +110,25 @@ export class AmongNodes {
 
   /** Changes a consumer that runs on no node, and keeps it from starting meanwhile. */
   async whileStopped<T>(name: string, change: () => Promise<T>): Promise<T> {
-    const { claims } = this.#cluster
-    let claim = await claims.take(PREFIX + name)
-    // A consumer's close() does not wait for the journal, so its node may be giving the name up.
-    for (let looks = 0; claim === undefined && looks < LOOKS; looks++) {
-      await claims.change(PREFIX + name, undefined)
-      claim = await claims.take(PREFIX + name)
-    }
-    if (claim === undefined) throw consumerRunning(name, undefined, 'node')
+    const claim = await this.#takeUnlessRunning(name)
     try {
       return await change()
     } finally {
       await claim.release()
+    }
+  }
+
+  /** Another node may have the lease for a change of its own, or be releasing it: `close()` does not wait for that. */
+  async #takeUnlessRunning(name: string): Promise<Claim> {
+    const { claims } = this.#cluster
+    const question = { to: 'progress', given: undefined } as const
+    for (const since = now(); ; await claims.change(PREFIX + name, undefined)) {
+      const claim = await claims.take(PREFIX + name)
+      if (claim !== undefined) return claim
+      const waitedMs = now() - since
+      if (waitedMs < ASK_AFTER_MS) continue
+      if (waitedMs > LEASE_WAIT_MS || (await this.ask(name, question, ANSWER_MS)) !== undefined)
+        throw consumerRunning(name, undefined, 'node')
     }
   }
 

@@ -185,7 +185,11 @@ export class Holders {
 
   /** Changes a consumer that does not run, and keeps it from starting meanwhile. */
   async whileStopped<T>(name: string, change: () => Promise<T>): Promise<T> {
-    if (this.#taken.has(name)) throw this.#running(name)
+    for (let taken = this.#taken.get(name); taken !== undefined; taken = this.#taken.get(name)) {
+      if (taken.holder !== undefined) throw this.#running(name)
+      // Another change has the name.
+      await this.#change(false, undefined)
+    }
     const own = {}
     this.#taken.set(name, own)
     this.#last.set(name, '')
