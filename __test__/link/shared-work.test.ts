@@ -90,6 +90,21 @@ describe.each([
     expect(await store.verify()).toMatchObject({ ok: true })
   })
 
+  test('a long read leaves out what another process has deleted since it began', async () => {
+    const place = await placeOf()
+    const store = await place.open()
+    const payload = 'x'.repeat(10_000)
+    await store.append(
+      [...eventsOf('kept', 500), ...eventsOf('gone', 5)].map((event) => ({ ...event, payload })),
+    )
+    const reading = store.all()[Symbol.asyncIterator]()
+    await reading.next()
+    await other(place, `await store.delete('gone')`)
+    let read = 1
+    while (!(await reading.next()).done) read++
+    expect(read).toBe(500)
+  })
+
   test('a read model loses what another process deletes and compacts, and a read under way goes on', async () => {
     const place = await placeOf()
     const store = await place.open()

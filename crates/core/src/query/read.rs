@@ -89,6 +89,13 @@ impl Read {
         let limit = self.batch_bytes.load(Ordering::Relaxed);
         self.batch_bytes.store((limit * 4).min(LARGEST_BATCH), Ordering::Relaxed);
         self.follow_on();
+        if let Some(tracker) = &self.tracker
+            && self.running.lock().is_some()
+        {
+            // Another process may have deleted events since the last batch. A read that has begun
+            // needs nothing else of the writer, so it goes on after an error.
+            let _ = tracker.refresh(&self.shared);
+        }
         self.stepping(|read, running| {
             if running.finished {
                 return Ok(None);
