@@ -40,6 +40,8 @@ export interface Measurement {
    * discards code when it collects garbage. The first contender would pay for both.
    */
   readonly isWarmedUp?: boolean
+  /** Whether no collection is forced before a round. After one, V8 starts with a low limit and collects several times more. */
+  readonly keepsGarbage?: boolean
 }
 
 export interface Result {
@@ -62,7 +64,7 @@ export async function take(measurement: Measurement, usual: number): Promise<Res
   for (let round = 0; round < rounds; round += 1) {
     for (const [index, contender] of contenders.entries()) {
       await turn()
-      collectGarbage()
+      if (!measurement.keepsGarbage) collectGarbage()
       if (isWarmedUp) await contender.round()
       const one = await contender.round()
       taken[index]?.push(one)

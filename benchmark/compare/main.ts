@@ -18,7 +18,14 @@ import { hold, name as nameOfHold } from '../measurements/hold.js'
 import { manyEntities, name as nameOfManyEntities } from '../measurements/many-entities.js'
 import { memory, name as nameOfMemory } from '../measurements/memory.js'
 import { name as nameOfOpen, open } from '../measurements/open.js'
-import { latest, nameOfLatest, nameOfStream, streams } from '../measurements/point-reads.js'
+import {
+  latest,
+  latestOfMany,
+  nameOfLatest,
+  nameOfLatestOfMany,
+  nameOfStream,
+  streams,
+} from '../measurements/point-reads.js'
 import { name as nameOfQuery, queries } from '../measurements/query.js'
 import { nameOfAll, nameOfTwo, scans } from '../measurements/scan.js'
 import { inNewFolder, run } from '../options.js'
@@ -118,6 +125,7 @@ async function compare(options: Options, folder: string): Promise<void> {
   if (readings.some(isAsked)) {
     await compareReads(settings, installed.peers, options, takeAll)
   }
+  if (isAsked(nameOfLatestOfMany)) await latestOfMany(settings, (one) => takeAll([one]))
   if (isAsked(nameOfManyEntities)) await takeAll([await manyEntities(settings, entities)])
   const isTold = ({ met }: Verdict) => options.only === '' || met !== 'not measured'
   printVerdicts(comparison.verdicts.filter(isTold))

@@ -3,7 +3,7 @@ import { printVerdicts } from '../compare/results.js'
 import { installedPeers } from '../contenders/install.js'
 import type { Result } from '../measurement.js'
 import { type Measure, runProgram } from '../program.js'
-import { grpcAppends, remoteAppends, remoteScans } from './serving.js'
+import { grpcAppends, remoteAppends, remoteReads } from './serving.js'
 import { sharing, takeover } from './sharing.js'
 import { judgeLink } from './targets.js'
 
@@ -26,7 +26,7 @@ await runProgram({
     await sharing(settings, sqlite, measure)
     await takeover(settings, measure)
     await remoteAppends(settings, measure)
-    await remoteScans(settings, measure)
+    await remoteReads(settings, measure)
     await grpcAppends(settings, measure)
     printVerdicts(judgeLink(results))
   },

@@ -5,9 +5,10 @@ import { batchSize, fillStore } from '../contenders/subjects.js'
 import { type Contender, type Kind, rate, type Settings } from '../measurement.js'
 import { callAll, callers, shares } from '../measurements/append-callers.js'
 import { appendCalls } from '../measurements/eventfold.js'
+import { readLatest, readStreams } from '../measurements/point-reads.js'
 import { inBatches, touchTwo } from '../measurements/scan.js'
 import type { Measure } from '../program.js'
-import { EventSource, type WorkloadEvent } from '../workload.js'
+import { EventSource, randomEntities, type WorkloadEvent } from '../workload.js'
 import { Member, Server } from './processes.js'
 
 export const nameOfCallers = `append, ${callers} callers on one connection`
@@ -19,6 +20,7 @@ export const wayOfCommand = 'tetralog serve'
 const times = { scan: 10, grpc: 0.2 }
 
 type Round = (store: Store) => Contender['round']
+type Read = (store: Store, entities: readonly string[]) => Promise<unknown>
 
 /** Does the work with three stores that `prepare` has made alike. */
 async function inThreeWays(
@@ -65,15 +67,37 @@ export function remoteAppends(settings: Settings, measure: Measure): Promise<voi
   )
 }
 
-export function remoteScans(settings: Settings, measure: Measure): Promise<void> {
+export function remoteReads(settings: Settings, measure: Measure): Promise<void> {
   const events = settings.events * times.scan
-  const round: Round = (store) => inBatches(store, events, touchTwo).round
-  const about = { name: nameOfScan, unit: 'events/s', size: `${events} events` } as const
+  const scan: Round = (store) => inBatches(store, events, touchTwo).round
+  const about = { unit: 'events/s', size: `${events} events`, keepsGarbage: true } as const
+
+  /** Each caller reads its share of some random entities, one after another. */
+  const points = (name: string, read: Read, count: number, share: number) => {
+    const entities = randomEntities(Math.ceil(settings.events * share), events)
+    const work = Array.from({ length: count }, (_, caller) =>
+      entities.filter((_, nth) => nth % count === caller),
+    )
+    const round: Round = (store) => () =>
+      rate(entities.length, async () => {
+        await Promise.all(work.map((own) => read(store, own)))
+      })
+    return { name, unit: 'reads/s', size: `${entities.length} reads`, round } as const
+  }
+  const all = [
+    { name: nameOfScan, ...about, round: scan },
+    points('latest of a random entity, 1 caller', readLatest, 1, 0.05),
+    points(`latest of a random entity, ${callers} callers`, readLatest, callers, 0.5),
+    points(`stream of a random entity, ${callers} callers`, readStreams, callers, 0.1),
+  ]
   return inThreeWays(
     settings,
-    'scans',
+    'reads',
     (path) => fillStore(path, new EventSource().batches(events, batchSize)),
-    (contendersOf) => measure({ ...about, isWarmedUp: true, contenders: contendersOf(round) }),
+    async (contendersOf) => {
+      for (const { round, ...one } of all)
+        await measure({ ...one, isWarmedUp: true, contenders: contendersOf(round) })
+    },
   )
 }
 

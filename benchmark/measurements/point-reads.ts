@@ -1,19 +1,21 @@
 // The stream, and the latest event, of one random entity after another.
-import type { ReadOptions, Store } from 'tetralog'
-import { takesTurns } from '../beside/turns.js'
-import { type Contender, type Measurement, rate } from '../measurement.js'
-import { entityCount, randomEntities, type WorkloadEvent } from '../workload.js'
+import { join } from 'node:path'
+import { type ReadOptions, Store } from 'tetralog'
+import { batchSize, fillStore } from '../contenders/subjects.js'
+import { type Contender, type Measurement, rate, type Settings } from '../measurement.js'
+import { EventSource, entityCount, randomEntities, type WorkloadEvent } from '../workload.js'
 import type { Filled } from './filled.js'
 import { touch } from './sink.js'
 
 export const nameOfStream = 'stream of a random entity'
 export const nameOfLatest = 'latest of a random entity'
+export const nameOfLatestOfMany = 'latest of a random entity among many'
+/** Nine times as many as the cache of `latest()` has room for. */
+const manyEntities = 300_000
 const mostStreams = 5000
 const mostLatest = 50_000
 const page = 50
 export const waysOfLatest = ['latest()', `latest() of ${page} at once`] as const
-/** An older build, beside which this one is measured, may not. */
-const takesLists = !takesTurns
 
 export function streams({ store, peers, events }: Filled): Measurement {
   const entities = randomEntities(Math.min(mostStreams, events), events)
@@ -50,12 +52,30 @@ export function latest({ store, peers, events }: Filled): Measurement {
     size: `${entities.length} reads`,
     contenders: [
       { name: waysOfLatest[0], kind: 'tetralog', round },
-      ...(takesLists
-        ? [{ name: waysOfLatest[1], kind: 'tetralog', round: together } as const]
-        : []),
+      { name: waysOfLatest[1], kind: 'tetralog', round: together },
       ...eachOf(peers, entities, (peer, entity) => peer.latest(entity)),
     ],
   }
+}
+
+/** Measures `latest()` where most calls miss its cache. */
+export async function latestOfMany(
+  { folder, events }: Settings,
+  take: (measurement: Measurement) => Promise<void>,
+): Promise<void> {
+  const [path, count] = [join(folder, 'latest-of-many'), Math.min(manyEntities, 2 * events)]
+  const source = new EventSource({ entities: count, isEveryEntityFirst: true })
+  await fillStore(path, source.batches(count, batchSize))
+  await using store = await Store.open(path)
+  const entities = randomEntities(count, count, count)
+  const round = () => rate(count, () => readLatest(store, entities))
+  await take({
+    name: nameOfLatestOfMany,
+    unit: 'reads/s',
+    isWarmedUp: true,
+    size: `${count} reads of as many entities`,
+    contenders: [{ name: waysOfLatest[0], kind: 'tetralog', round }],
+  })
 }
 
 /** Gives the number of events in the streams. */

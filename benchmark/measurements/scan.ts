@@ -32,8 +32,8 @@ export function scans(settings: Settings, filled: Filled): Measurement[] {
     }),
   ]
   return [
-    { name: nameOfTwo, unit, size, contenders: two, isWarmedUp: true },
-    { name: nameOfAll, unit, size, contenders: all, isWarmedUp: true },
+    { name: nameOfTwo, unit, size, contenders: two, isWarmedUp: true, keepsGarbage: true },
+    { name: nameOfAll, unit, size, contenders: all, isWarmedUp: true, keepsGarbage: true },
   ]
 }
 

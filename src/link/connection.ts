@@ -21,8 +21,9 @@ import type { Call, CallDeclaration, RetryHeader } from '../writer/writer.js'
 import type { Channel, Receiver } from './channel.js'
 import { type ErrorData, fromData, toData, unknownCall } from './errors.js'
 import type { Greeting, Status, Welcome } from './greeting.js'
-import { encode, KIND, type Message, VERSION } from './messages.js'
-import { READING_CALLS, type ReadingCall, Reads } from './reading-calls.js'
+import { EngineBytes, encode, KIND, type Message, VERSION } from './messages.js'
+import { Reads } from './open-reads.js'
+import { READING_CALLS, type ReadingCall } from './reading-calls.js'
 import { hashAt, reachSeen } from './seen.js'
 import { borrow } from './spare-buffers.js'
 
@@ -246,6 +247,7 @@ export class Connection implements Receiver {
     const span = 'lasts' in kind && kind.lasts === 'standing' ? 'standing' : 'passing'
     this.#calls.set(id, call)
     this.#callBytes[span] += bytes
+    let value: unknown
     try {
       if (this.#calls.size > MOST_CALLS || this.#callBytes.standing > PAUSE_BYTES) {
         throw overloaded(
@@ -259,12 +261,14 @@ export class Connection implements Receiver {
         row === undefined
           ? reading?.run(this.#reads, given as never, call)
           : this.#write(row, given, call)
-      const value = await result
-      if (value instanceof Uint8Array && reading !== undefined) this.#reserve(value.length)
+      value = await result
+      if (reading !== undefined && (value instanceof Uint8Array || value instanceof EngineBytes))
+        this.#reserve(value.length)
       this.#send(KIND.result, id, value)
     } catch (error) {
       this.#refuse(id, fromNative(error), call)
     } finally {
+      if (value instanceof EngineBytes) value.batch.release()
       this.#calls.delete(id)
       this.#callBytes[span] -= bytes
       this.#dropQuestions(id)

@@ -13,8 +13,8 @@ use proptest::prelude::*;
 use reference::{Hides, Model, Removed, Undoing};
 use tetralog_core::{
     AppendOptions, Batch, BatchEvent, Compaction, Condition, Coordinate, Deleted, Error, Expected,
-    MetadataKind, NewEvent, ReadSpec, Removal, Result, Retention, Store, StoreOptions, Subject,
-    SubmissionBuilder, Unobserved,
+    MetadataKind, NewEvent, Put, ReadSpec, Removal, Result, Retention, Store, StoreOptions,
+    Subject, SubmissionBuilder, Unobserved,
 };
 
 use crate::common::{self, append, copy_dir, delete_derived, read, verify};
@@ -164,6 +164,7 @@ fn check_all(store: &Store, model: &Model) {
         let newest = visible.iter().rev().find(|event| event.entity == name);
         assert_eq!(store.version(&name).unwrap(), newest.map(|event| event.version));
         check_single(store, store.latest(&name).unwrap(), newest);
+        check_cached_latest(store, &name, newest);
     }
     for event in model.events.iter().step_by(7) {
         let seen = visible.iter().find(|one| one.position == event.position);
@@ -226,6 +227,22 @@ fn check_single(store: &Store, found: Option<Vec<u8>>, wanted: Option<&Known>) {
     match (found, wanted) {
         (Some(found), Some(wanted)) => check_event(&found, wanted),
         (found, wanted) => assert_eq!((found, wanted), (None, None)),
+    }
+}
+
+/// The cache may have an entry from any earlier state, and has a new one for the second read.
+fn check_cached_latest(store: &Store, entity: &str, wanted: Option<&Known>) {
+    let written = |put: &dyn Fn(&mut [u8]) -> Result<Put>| {
+        let mut memory = Vec::new();
+        while let Put::NoRoom(needed) = put(&mut memory).unwrap() {
+            memory.resize(needed, 0);
+        }
+        memory
+    };
+    let by_position = |one: &Known| written(&|memory| store.put_event(one.position, memory, 0));
+    let wanted = wanted.map(by_position).unwrap_or_default();
+    for _ in 0..2 {
+        assert!(written(&|memory| store.put_latest(entity, memory, 0)) == wanted, "{entity}");
     }
 }
 

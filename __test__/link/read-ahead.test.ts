@@ -1,0 +1,129 @@
+// A server reads ahead within a budget, and a client groups its calls of `latest()`. Programs notice neither.
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import type { AddonRead, NativeBatch } from '../../src/engine/binding.js'
+import { ReadAhead } from '../../src/link/read-ahead.js'
+import type { Session } from '../../src/read/session.js'
+import type { Passage } from '../helpers/relay.js'
+import { eventsOf, positions } from '../helpers/stores.js'
+import { relayTo } from '../helpers/test-relay.js'
+import { served } from '../server/servers.js'
+import { connected } from './processes.js'
+
+async function clientOfServer() {
+  const { port, token, store: own } = await served()
+  const proxy = await relayTo(port)
+  return { own, proxy, store: await connected(proxy.url, { token }) }
+}
+
+describe('the batches that are read ahead', () => {
+  const session = { native: { catchUpNow: () => true, forgettings: 0, expiries: 0 } } as Session
+
+  /** Connections whose clients never ask. */
+  function stalled(connections: number, batchBytes: number) {
+    const held = new Set<NativeBatch>()
+    const nextNative = async () => {
+      const batch = {
+        length: batchBytes,
+        release: () => held.delete(batch),
+      } as unknown as NativeBatch
+      held.add(batch)
+      return batch
+    }
+    const all = Array.from({ length: connections }, () => {
+      const ahead: ReadAhead = new ReadAhead(session, (id) => ahead.drop(id))
+      for (const id of [1, 2, 3]) {
+        ahead.begin(id, { nextNative } as AddonRead, 0)
+        onTestFinished(() => ahead.drop(id))
+      }
+      return ahead
+    })
+    return { held, all }
+  }
+
+  test('are two for a connection, and sixteen for all', () => {
+    expect(stalled(1, 1 << 20).held.size).toBe(2)
+    expect(stalled(1000, 1 << 20).held.size).toBe(14)
+  })
+
+  test('are released if they have large events', async () => {
+    const { held } = stalled(4, 60 << 20)
+    await vi.waitFor(() => expect(held.size).toBe(0))
+  })
+
+  test('of stalled clients make room for those of others', async () => {
+    const { held } = stalled(8, 1 << 20)
+    await vi.waitFor(() => expect(stalled(1, 1 << 20).held.size).toBe(2), { timeout: 10_000 })
+    await vi.waitFor(() => expect(held.size).toBeLessThanOrEqual(14))
+  })
+
+  test('leave more readers than the budget their events, large ones too', async () => {
+    const { own, proxy } = await clientOfServer()
+    const sized = (bytes: number) => (event: object) => ({
+      ...event,
+      payload: new Uint8Array(bytes),
+    })
+    await own.append(eventsOf('e', 300).map(sized(10_000)) as never)
+    await own.append(eventsOf('e', 2).map(sized(3 << 20)) as never)
+    const clients = await Promise.all(Array.from({ length: 10 }, () => connected(proxy.url)))
+    const reads = clients.flatMap((client) => [client.all(), client.stream('e')])
+    for (const events of await Promise.all(reads.map((read) => read.toArray())))
+      expect(positions(events)).toEqual([...Array(302).keys()])
+  })
+})
+
+test('the events of a client stay whole when the memory of one is transferred', async () => {
+  const { own, store } = await clientOfServer()
+  await own.append([1, 2, 3].map((n) => ({ entity: 'e', fact: 'f', payload: Uint8Array.of(n) })))
+  const events = await store.all().toArray()
+  const [{ buffer }] = events.map(({ payload }) => payload) as [Uint8Array]
+  structuredClone(buffer, { transfer: [buffer as ArrayBuffer] })
+  expect(buffer.byteLength).toBe(0)
+  expect(events.map(({ payload }) => [...(payload as Uint8Array)])).toEqual([[1], [2], [3]])
+})
+
+describe('calls of latest() in one tick', () => {
+  const names = Array.from({ length: 300 }, (_, nth) => `e${nth}`)
+
+  test('get their own events, also for repeated and unknown names', async () => {
+    const { own, store } = await clientOfServer()
+    await own.append(names.map((entity) => ({ entity, fact: 'f', payload: { entity } })))
+    const asked = ['e0', 'e1', 'none', 'e1', ...names]
+    const events = await Promise.all(asked.map((name) => store.latest(name)))
+    expect(events.map((event) => event?.payload)).toEqual(
+      asked.map((entity) => (entity === 'none' ? undefined : { entity })),
+    )
+    expect(events[1]).not.toBe(events[3])
+  })
+
+  test.each(['', 'e1\0e2', 'x'.repeat(2000)])('fail alone for a bad name', async (bad) => {
+    const { own, store } = await clientOfServer()
+    await own.append(names.map((entity) => ({ entity, fact: 'f' })))
+    const results = await Promise.allSettled(
+      ['e0', 'e1', bad, 'e2'].map(async (name) => store.latest(name)),
+    )
+    expect(results).toMatchObject([
+      { value: { entity: 'e0' } },
+      { value: { entity: 'e1' } },
+      { status: 'rejected', reason: { code: expect.stringMatching(/INVALID_ARGUMENT|LIMIT/) } },
+      { value: { entity: 'e2' } },
+    ])
+  })
+
+  test('go on when the connection is lost between two batches', async () => {
+    const { own, proxy, store } = await clientOfServer()
+    const some = names.slice(0, 40)
+    await own.append(some.map((entity) => ({ entity, fact: 'f', payload: 'x'.repeat(20_000) })))
+    ;(proxy.passages[0] as Passage).left.down = 200_000
+    const events = await Promise.all(some.map((name) => store.latest(name)))
+    expect(events.map((event) => event?.entity)).toEqual(some)
+    expect(proxy.cuts.down).toBe(1)
+  })
+
+  test('end when the store closes', async () => {
+    const { store } = await clientOfServer()
+    const calls = Promise.allSettled(names.map((name) => store.latest(name)))
+    await store.close()
+    for (const result of await calls)
+      expect(result).toMatchObject({ reason: { code: 'ERR_CLOSED' } })
+  })
+})
