@@ -216,12 +216,18 @@ export async function served(limits?: Partial<Limits & { heldBytes: number }>, g
   })
   await once(server.listen(0, '127.0.0.1'), 'listening')
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
-  const session = connect(url).on('error', () => {})
+  const connected = () => connect(url).on('error', () => {})
+  const session = connected()
+  let current = session
   onTestFinished(() => {
-    session.destroy()
+    for (const one of [session, current]) one.destroy()
     server.close()
   })
-  const open = (name: Name, headers?: OutgoingHttpHeaders) => bareCall(session, name, headers)
+  const open = (name: Name, headers?: OutgoingHttpHeaders) => {
+    // HTTP/2 ends a session that resets more than a thousand calls in a short time.
+    if (current.closed || current.destroyed) current = connected()
+    return bareCall(current, name, headers)
+  }
   const send = (name: Name, body: Buffer, headers?: OutgoingHttpHeaders): BareCall => {
     const call = open(name, headers)
     call.stream.end(body)
