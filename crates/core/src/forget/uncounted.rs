@@ -4,33 +4,39 @@
 
 use crate::error::{Error, Result};
 use crate::fs::{borrowing, wait_policy};
-use crate::index::Part;
+use crate::index::{EntityEntry, Part};
 use crate::log::{View, record_of};
 
 /// Number of entities whose oldest record follows an event without a record. Only a repair changes it.
 pub(crate) fn count_uncounted(view: &View) -> Result<u64> {
     let mut count = 0;
     for part in view.parts().iter().skip_while(|part| !part.segment().header.is_salvaged) {
-        let Part::File(index) = part else { continue };
         if wait_policy::must_not_wait() {
             return Err(Error::WouldWait);
         }
-        let earlier = view.cut(part.base());
-        borrowing(|| {
-            index.each_history(|name, previous, locals, versions| {
-                let Some(first) = locals.first().filter(|_| versions.at(0) > 0) else {
-                    return Ok(());
-                };
-                let follows_no_record = match previous {
-                    Some(position) => view.remnant(position)?.is_some(),
-                    // A stub that follows nothing is counted as a first event.
-                    None => record_of(part, *first)?.parse()?.back > 0,
-                };
-                let name = String::from_utf8_lossy(name);
-                count += u64::from(follows_no_record && earlier.head_of(&name)?.is_none());
-                Ok(())
-            })
-        })?;
+        let mut add = |entity: &str| {
+            count += u64::from(borrowing(|| is_uncounted(view, part, entity))?);
+            Ok(())
+        };
+        match part {
+            Part::Tail(tail) => tail.entities().iter().try_for_each(|name| add(name))?,
+            Part::File(index) => {
+                borrowing(|| {
+                    index.each_history(|name, _, _, _| add(&String::from_utf8_lossy(name)))
+                })?;
+            }
+        }
     }
     Ok(count)
+}
+
+fn is_uncounted(view: &View, part: &Part, entity: &str) -> Result<bool> {
+    let Some(entry) = part.entity(entity)?.filter(EntityEntry::continues) else { return Ok(false) };
+    let follows_no_record = match (entry.previous, part.posting(&entry, 0)?) {
+        (Some(position), _) => view.remnant(position)?.is_some(),
+        // A stub that follows nothing is counted as a first event.
+        (None, Some(first)) => record_of(part, first)?.parse()?.back > 0,
+        (None, None) => false,
+    };
+    Ok(follows_no_record && view.cut(part.base()).head_of(entity)?.is_none())
 }

@@ -16,9 +16,15 @@ use crate::index::Part;
 use crate::positions::Positions;
 use crate::segment::Segment;
 
-/// Most hidden events before a stub without a record that count as perhaps the newest of their entity. Each is looked
-/// up when entities are counted.
+/// Most events of [`perhaps_emptied`]. Each is looked up when entities are counted.
 const EMPTIED_MAX: u64 = 1 << 16;
+
+/// The hidden events that may have become the newest of their entities, because events from `end` on are lost.
+pub(crate) fn perhaps_emptied(hidden: &Positions, end: u64) -> Positions {
+    let older = hidden.count(0..end).saturating_sub(EMPTIED_MAX);
+    let below = hidden.iter().take_while(|position| *position < end);
+    Positions::from_sorted(below.skip(older as usize))
+}
 
 /// What remains of an event of a part. `None` if it has a record.
 fn remnant_of(part: &Part, local: u32) -> Result<Option<Remnant>> {
@@ -81,11 +87,8 @@ fn hide_removed_in(part: &Part, forgotten: &mut Forgotten) -> Result<()> {
     if part.segment().header.is_salvaged {
         let stubs = stubs_in(part)?;
         if let Some(last) = (&stubs - &places).max() {
-            // Where the newest events of an entity have no record any more, a hidden one may be the newest.
             let end = range.start + u64::from(last);
-            let hidden = forgotten.hidden.iter().take_while(|position| *position < end);
-            let older = forgotten.hidden.count(0..end).saturating_sub(EMPTIED_MAX);
-            forgotten.emptied.add(&Positions::from_sorted(hidden.skip(older as usize)));
+            forgotten.emptied.add(&perhaps_emptied(&forgotten.hidden, end));
         }
         forgotten.emptied.add(&positions(&(&stubs & &places)));
         forgotten.add_stubs(&positions(&stubs));

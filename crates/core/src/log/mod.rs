@@ -31,7 +31,7 @@ pub(crate) use durable::Durable;
 pub(crate) use end::{End, Reached};
 pub(crate) use forgotten::{Forgotten, FrameAddress};
 pub(crate) use found::{FoundRecord, RecordPrefix, record_of, with_lost_position};
-pub(crate) use gone::hide_removed;
+pub(crate) use gone::{hide_removed, perhaps_emptied};
 pub(crate) use identity::made_at_ms;
 pub use identity::{Identity, Known};
 pub(crate) use layout::Layout;

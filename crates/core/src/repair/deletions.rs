@@ -19,7 +19,7 @@ use crate::format::frame::{FrameHeader, FrameKind, HEADER_LEN, TRAILER_LEN, buil
 use crate::format::published;
 use crate::host::random_uuid;
 use crate::limits::SEGMENT_MIN_BYTES;
-use crate::log::{CopiedBlock, End, Forgotten, FrameAddress, hide_removed};
+use crate::log::{CopiedBlock, End, Forgotten, FrameAddress, hide_removed, perhaps_emptied};
 use crate::positions::Positions;
 use crate::progress::Unobserved;
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader, file_name};
@@ -85,6 +85,14 @@ impl Blocks {
                 let emptied = below(&block.emptied, end);
                 missing.push(Forgetting { positions, emptied, ..block.clone() });
             }
+        }
+        let hides = |block: &&mut Forgetting| {
+            !block.is_undone && !matches!(block.removal, Removal::Redact(_))
+        };
+        if let Some(last) = missing.iter_mut().rfind(hides)
+            && self.all.iter().any(|one| one.base > end)
+        {
+            last.emptied.add(&perhaps_emptied(&hidden.hidden, end));
         }
         missing
     }

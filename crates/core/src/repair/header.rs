@@ -94,7 +94,12 @@ impl Plan {
         };
         match (HEADER_PAGE..bytes.len() as u64).step_by(ALIGNMENT as usize).find_map(frame_at) {
             Some((offset, first)) if offset == HEADER_PAGE || !is_exact => {
-                (header.base_position, header.created_us) = (first.base, first.recorded_us);
+                // Intact records before that frame have positions of this segment too.
+                let records = count_records(bytes, offset, &checksum);
+                header.base_position = first.base.saturating_sub(records);
+                if records == 0 {
+                    header.created_us = first.recorded_us;
+                }
             }
             None if !is_exact => return Ok(None),
             _ => {}
@@ -157,6 +162,19 @@ impl Plan {
         let is_first = header.base_log_index == 0;
         Ok((header, is_first))
     }
+}
+
+/// Counts the intact records of a segment that begin before an offset.
+fn count_records(bytes: &[u8], end: u64, checksum: &Checksum) -> u64 {
+    let is_record = |offset: &u64| {
+        let found = bytes.get(*offset as usize..).and_then(record::bounded);
+        found.is_some_and(|found| {
+            found.len() >= record::MIN_LEN
+                && frame_before(*offset, record::distance(found), HEADER_PAGE).is_some()
+                && record::matches_crc(found, checksum, *offset)
+        })
+    };
+    (HEADER_PAGE..end).filter(is_record).count() as u64
 }
 
 /// Finds a salt for the bytes of a segment. It follows from the CRC of a frame's header or of a record, and

@@ -276,7 +276,13 @@ impl StateStore {
         if self.unknown_below()? > 0 {
             return Ok(true);
         }
-        Ok(self.current.first > 1 && self.store.latest(&others_of(kind))?.is_none())
+        if self.current.first <= 1 {
+            return Ok(false);
+        }
+        match self.store.latest(&others_of(kind)) {
+            Err(Error::Corrupt { .. }) => Ok(true),
+            found => Ok(found?.is_none()),
+        }
     }
 
     /// Sets and removes values, all or none. `rests_on` has the event of each.

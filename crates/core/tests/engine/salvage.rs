@@ -483,6 +483,37 @@ fn intact_records_that_a_cut_takes_are_counted() {
     assert_eq!((report.lost_whole, dropped), (38, 38));
 }
 
+#[test]
+fn an_entity_whose_deletion_outlasts_its_newest_events_is_not_counted() {
+    let shape = Shape { events: 706, entities: 60, batch: 700, payload: 528, ..USUAL };
+    let example = example(Shape { deletes: true, compacts: true, ..shape });
+    let mut damaged = example.files.clone();
+    damaged.get_mut(&segment(2)).unwrap().fill(0xa5);
+    check_life_goes_on(&repair(&example, &damaged));
+}
+
+#[test]
+fn intact_records_before_the_first_whole_frame_count_when_two_headers_are_lost() {
+    let shape = Shape { events: 486, entities: 1, batch: 3, payload: 43, gives_ids: true, ..USUAL };
+    let example = example(Shape { deletes: true, compacts: true, ..shape });
+    let mut damaged = without_indexes(&example.files);
+    for path in segments(&example.files) {
+        damaged.get_mut(&path).unwrap().iter_mut().take(5 * PAGE).for_each(|byte| *byte = 0xa5);
+    }
+    let Repaired { report, dropped, .. } = repair(&example, &damaged);
+    assert_eq!((report.lost_whole, dropped), (44, 44));
+}
+
+#[test]
+fn the_remains_of_removed_events_are_not_taken_for_a_record() {
+    let shape = Shape { events: 901, entities: 7, batch: 700, payload: 702, ..USUAL };
+    let example = example(Shape { deletes: true, compacts: true, ..shape });
+    let path = &segments(&example.files)[0];
+    let repaired = repair(&example, &zeroed(&without_indexes(&example.files), path, &[15, 61]));
+    assert_eq!(repaired.dropped, 0);
+    check_life_goes_on(&repaired);
+}
+
 proptest! {
     #![proptest_config(common::seeded::cases(12))]
 

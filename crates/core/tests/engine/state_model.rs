@@ -40,8 +40,8 @@ enum Step {
     /// Changes a file below `state/` after a restart or a kill.
     Damage {
         killed: bool,
-        file: prop::sample::Index,
-        at: prop::sample::Index,
+        file: u64,
+        at: u64,
         how: How,
     },
 }
@@ -62,7 +62,7 @@ fn step() -> impl Strategy<Value = Step> {
         Just(How::Cut),
         Just(How::Remove),
     ];
-    let damage = (any::<bool>(), any::<prop::sample::Index>(), any::<prop::sample::Index>(), how)
+    let damage = (any::<bool>(), any::<u64>(), any::<u64>(), how)
         .prop_map(|(killed, file, at, how)| Step::Damage { killed, file, at, how });
     prop_oneof![
         12 => values.prop_map(Step::Set),
@@ -160,16 +160,21 @@ fn files_of(fs: &MemoryFs) -> Files {
     files
 }
 
-fn damage(files: &mut Files, file: prop::sample::Index, at: prop::sample::Index, how: How) {
+/// Scales a share of `u64::MAX` to an index below `length`.
+fn share_of(length: usize, share: u64) -> usize {
+    ((u128::from(share) * length as u128) >> 64) as usize
+}
+
+fn damage(files: &mut Files, file: u64, at: u64, how: How) {
     let directory = root().join("state");
     let paths: Vec<_> = files.keys().filter(|path| path.starts_with(&directory)).cloned().collect();
     if paths.is_empty() {
         return;
     }
-    let path = &paths[file.index(paths.len())];
+    let path = &paths[share_of(paths.len(), file)];
     let bytes = files.get_mut(path).unwrap();
     let used = bytes.iter().rposition(|byte| *byte != 0).map_or(1, |last| last + 1);
-    let at = at.index(used).min(bytes.len().saturating_sub(1));
+    let at = share_of(used, at).min(bytes.len().saturating_sub(1));
     match how {
         How::Flip(bits) if !bytes.is_empty() => bytes[at] ^= bits,
         How::Flip(_) => {}
@@ -223,6 +228,17 @@ fn run(steps: &[Step]) {
         }
         model.check(&store, number, false);
     }
+}
+
+#[test]
+fn a_second_damage_may_take_the_note_that_a_kind_was_set_after_the_first() {
+    let damage = |file, at, how| Step::Damage { killed: false, file, at, how };
+    run(&[
+        Step::Set(vec![(0, false)]),
+        damage(14_347_467_612_885_206_813, 0, How::Cut),
+        Step::Set(vec![(0, true)]),
+        damage(12_912_720_851_596_686_132, 17_105_846_236_829_849_155, How::Zero(16)),
+    ]);
 }
 
 proptest! {

@@ -122,16 +122,20 @@ fn find_fragments(source: &Source, offsets: &Range<u64>, allowed: &Range<u64>) -
         if at >= offsets.end {
             break;
         }
+        // Remains begin as a record does, and may parse as one. Those of a known frame are no record.
+        let remains = source.find_remains(at, offsets.start).map(|(frame, _)| frame);
         if at.is_multiple_of(ALIGNMENT)
             && let Some(header) = source.frame_header(at).filter(fits)
         {
             found.entry(at).or_default().header = Some(header);
-        } else if let Some((frame, length)) = source.find_record(at, offsets.start) {
+        } else if remains.is_none_or(|frame| !found.contains_key(&frame))
+            && let Some((frame, length)) = source.find_record(at, offsets.start)
+        {
             let piece = Piece { offset: at as u32, end: at + length, position: None };
             found.entry(frame).or_default().records.push(piece);
             at += length;
             continue;
-        } else if let Some((frame, _)) = source.find_remains(at, offsets.start) {
+        } else if let Some(frame) = remains {
             found.entry(frame).or_default().remains = Some(at);
         }
         at += 1;
