@@ -32,5 +32,6 @@ export default defineConfig({
     // Many tests wait for timers and other processes, so two cores take two files at a time.
     maxWorkers: Math.max(availableParallelism() - 1, 2),
     testTimeout: 30_000 * SCALE,
+    hookTimeout: 10_000 * SCALE,
   },
 })

@@ -51,7 +51,8 @@ test('two ranges that meet at a date share no event and miss none', async () => 
       fc.uint8Array({ maxLength: 3 }),
       async (ns, ms, more) => {
         const { position } = await store.append({ entity: 'a', fact: 'f', clock: at(ns, ...more) })
-        const within = async (range: ClockRange) => (await found(store, range)).includes(position)
+        const within = async (range: ClockRange) =>
+          (await store.query({ clock: range }, { from: position }).toArray()).length === 1
         const later = await within({ from: date(ms) })
         expect(await within({ before: date(ms) })).toBe(!later)
         expect(await within({ to: date(ms - 1) })).toBe(!later)

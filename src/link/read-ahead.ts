@@ -39,8 +39,9 @@ export class ReadAhead {
   begin(id: number, read: AddonRead, lastBytes: number): void {
     // A client that overlaps its calls may have one already.
     if (lastBytes > MOST_BYTES || this.#batches.has(id) || this.#session.closed) return
-    if (!makeRoom(this.#batches, MOST_OF_CONNECTION) || !makeRoom(all, MOST_OF_ALL)) return
     const hidings = this.#hidings()
+    if (Number.isNaN(hidings)) return
+    if (!makeRoom(this.#batches, MOST_OF_CONNECTION) || !makeRoom(all, MOST_OF_ALL)) return
     const endRead = (): void => this.#endRead(id)
     const ahead = { batch: read.nextNative(), hidings, startedAt: now(), endRead }
     this.#batches.set(id, ahead)

@@ -15,16 +15,21 @@ pub(crate) fn count_uncounted(view: &View) -> Result<u64> {
             return Err(Error::WouldWait);
         }
         let mut add = |entity: &str| {
-            count += u64::from(borrowing(|| is_uncounted(view, part, entity))?);
+            match borrowing(|| is_uncounted(view, part, entity)) {
+                // Reads of the entity report the damage.
+                Err(Error::Corrupt { .. }) => {}
+                found => count += u64::from(found?),
+            }
             Ok(())
         };
         match part {
             Part::Tail(tail) => tail.entities().iter().try_for_each(|name| add(name))?,
-            Part::File(index) => {
-                borrowing(|| {
-                    index.each_history(|name, _, _, _| add(&String::from_utf8_lossy(name)))
-                })?;
-            }
+            Part::File(index) => borrowing(|| {
+                index.each_history(|name, _, _, versions| match versions.at(0) {
+                    0 => Ok(()),
+                    _ => add(&String::from_utf8_lossy(name)),
+                })
+            })?,
         }
     }
     Ok(count)

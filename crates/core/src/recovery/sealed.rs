@@ -47,7 +47,7 @@ pub(super) fn load_sealed(
     if !scanned.sealed {
         damage.push(segment.damage(
             scanned.end,
-            length - scanned.end,
+            length.saturating_sub(scanned.end),
             "the segment has a successor but no seal",
         ));
     }

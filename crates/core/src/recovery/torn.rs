@@ -79,7 +79,7 @@ pub(super) fn settle(active: &Segment, durable: u64, end: u64, damaged: bool) ->
 
 /// Writes zeros after the last frame again, without a sync.
 pub(super) fn rewrite_zeros(active: &Segment, end: u64, length: u64) -> Result<()> {
-    let zeros = vec![0; (length - end).min(UNSYNCED_MAX_BYTES) as usize];
+    let zeros = vec![0; length.saturating_sub(end).min(UNSYNCED_MAX_BYTES) as usize];
     active.file()?.write_past_cache(&zeros, end).at(&active.path)
 }
 

@@ -45,6 +45,20 @@ fn check(files: &Files, events: &[BatchEvent], what: &str) -> RepairReport {
 }
 
 #[test]
+fn a_segment_that_ends_within_its_header_page_is_repaired() {
+    let (files, _) = example(200_000);
+    for (number, length) in [1, 2].into_iter().flat_map(|one| [(one, 40), (one, 700), (one, 4095)])
+    {
+        let mut files = files.clone();
+        files.retain(|path, _| path.extension().is_none_or(|ending| ending != "idx"));
+        files.get_mut(&segment(number)).unwrap().truncate(length);
+        let (report, after) = repaired(&files, false).unwrap();
+        assert!(report.damage.iter().all(|one| one.length < 1 << 32), "{report:?}");
+        assert!(verify(&open(&after).unwrap().0).ok, "{number} at {length}");
+    }
+}
+
+#[test]
 fn a_healthy_store_is_left_alone() {
     let (files, events) = example(40);
     let report = check(&files, &events, "healthy");
