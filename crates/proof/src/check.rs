@@ -19,10 +19,10 @@ type Verdict<T = ()> = std::result::Result<T, String>;
 
 /// Reads all events of a subject.
 pub fn read(store: &Store, subject: Subject) -> Result<Vec<BatchEvent>> {
-    let read = store.read(ReadSpec::new(subject))?;
+    let (source, read) = (store.source(), store.read(ReadSpec::new(subject))?);
     let mut events = Vec::new();
     while let Some(batch) = read.next()? {
-        events.extend(Batch::new(batch).events(&store.source()).unwrap_or_default());
+        events.extend(Batch::new(batch).events(&source)?);
     }
     Ok(events)
 }

@@ -13,14 +13,23 @@ use crate::log::View;
 pub(super) struct DeletionList {
     /// Number of frames with blocks that are still to be looked at; `None` before the first look.
     left: Option<usize>,
-    /// Deletions that were taken back.
-    undone: HashSet<[u8; 16]>,
+    /// Deletions that were taken back, or listed.
+    done: HashSet<[u8; 16]>,
 }
 
 /// A deletion, and the time at which it was made.
 pub(super) type Listed = (u64, Forgetting);
 
 impl DeletionList {
+    pub(super) fn note_listed<'a>(&mut self, rows: impl Iterator<Item = &'a Listed>) {
+        self.done.extend(rows.map(|(_, block)| block.id));
+    }
+
+    /// The list of those that are left, for a view whose frames may be others.
+    pub(super) fn start_over(&mut self) -> Self {
+        Self { left: None, done: std::mem::take(&mut self.done) }
+    }
+
     pub(super) fn next(&mut self, view: &View) -> Result<Option<Listed>> {
         let frames = view.forgetting_frames();
         let left = self.left.get_or_insert(frames.len());
@@ -28,8 +37,8 @@ impl DeletionList {
             *left -= 1;
             let (recorded_us, block) = view.forgetting_at(*frame)?;
             if block.is_undone {
-                self.undone.insert(block.id);
-            } else if !self.undone.contains(&block.id) {
+                self.done.insert(block.id);
+            } else if !self.done.contains(&block.id) {
                 return Ok(Some((recorded_us, block)));
             }
         }

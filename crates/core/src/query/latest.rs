@@ -34,7 +34,7 @@ impl Entities {
 }
 
 /// The newest event of each entity that has one, in the order of the names.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Latest {
     entities: Entities,
     /// Offset of the first name that was not looked up.

@@ -6,6 +6,7 @@ use super::clock_order::ClockOrder;
 use super::hit::{Hit, matches_record};
 use super::interrupt::Interrupt;
 use super::latest::Latest;
+use super::running::LastEvent;
 use super::search::{Search, content, coordinates};
 use super::spec::{Checkpoint, Order, ReadSpec, Subject};
 use super::stream::Stream;
@@ -58,6 +59,20 @@ impl ReadPlan {
                 Self::Everything(Everything { positions, backwards, visible: 0..0, part: None })
             }
         })
+    }
+
+    /// The plan for the events after one that the read has returned.
+    pub(super) fn after(spec: &ReadSpec, view: &View, last: &LastEvent) -> Result<Self> {
+        let rest = ReadSpec { from: None, after: None, checkpoint: None, ..spec.clone() };
+        match &spec.subject {
+            Subject::Stream(_) => Self::new(&ReadSpec { after: Some(last.version), ..rest }, view),
+            Subject::Query(filters) if spec.order == Order::Clock => {
+                let mut order = ClockOrder::new(&rest, filters.clone(), view)?;
+                order.last = Some((last.clock.clone(), last.position));
+                Ok(Self::Clock(Box::new(order)))
+            }
+            _ => Self::new(&ReadSpec { after: Some(last.position), ..rest }, view),
+        }
     }
 
     /// Returns the next event.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::batch::BatchBuilder;
+use super::clock_order::Clock;
 use super::deletions::{self, DeletionList};
 use super::fetch::Fetch;
 use super::hit::{Hit, matches_record};
@@ -26,6 +27,14 @@ const DELETIONS_PER_BATCH: u64 = 64;
 /// Hits between two checks whether the read was cancelled.
 const HITS_PER_LOOK: u64 = 1024;
 
+/// Where a read goes on after an event. A compaction may have removed the event by then.
+#[derive(Debug, Clone)]
+pub(super) struct LastEvent {
+    pub(super) position: u64,
+    pub(super) version: u64,
+    pub(super) clock: Clock,
+}
+
 /// The state of a read that has begun.
 #[derive(Debug)]
 pub(super) struct Running {
@@ -42,10 +51,10 @@ pub(super) struct Running {
     pub(super) after_name: Option<String>,
     /// Number of records read.
     pub(super) touched: u64,
-    /// Number of events returned.
+    /// Number of events, names or deletions returned.
     pub(super) returned: u64,
-    /// Position of the last one.
-    pub(super) last: Option<u64>,
+    /// The last event returned.
+    last: Option<LastEvent>,
     /// Number of hits so far.
     pub(super) hits: u64,
     /// Packs records that stand one after another in the log.
@@ -66,6 +75,10 @@ pub(super) struct Running {
 
 impl Running {
     pub(super) fn new(spec: &ReadSpec, view: View, interrupt: &Interrupt) -> Result<Self> {
+        Ok(Self::with_plan(ReadPlan::new(spec, &view)?, spec, view, interrupt))
+    }
+
+    fn with_plan(plan: ReadPlan, spec: &ReadSpec, view: View, interrupt: &Interrupt) -> Self {
         let filters = match &spec.subject {
             Subject::Query(filters) => filters.clone(),
             _ => Vec::new(),
@@ -74,8 +87,8 @@ impl Running {
             Subject::Names { after, .. } => after.clone(),
             _ => None,
         };
-        Ok(Self {
-            plan: ReadPlan::new(spec, &view)?,
+        Self {
+            plan,
             view,
             filters,
             left: spec.limit.unwrap_or(u64::MAX),
@@ -94,10 +107,10 @@ impl Running {
             stale: false,
             failure: None,
             interrupt: interrupt.clone(),
-        })
+        }
     }
 
-    /// Makes a new plan after a part was replaced, and skips the events that were returned.
+    /// Makes a new plan after a part was replaced. It goes on after what was returned.
     ///
     /// A plan that has returned an error cannot be used again, because the event that it failed on
     /// may be lost to it.
@@ -105,25 +118,20 @@ impl Running {
         if !self.stale {
             return Ok(());
         }
-        let unlimited = ReadSpec { limit: None, ..spec.clone() };
-        let mut again = Self::new(&unlimited, self.view.clone(), &self.interrupt)?;
-        if let ReadPlan::Latest(latest) = &mut self.plan {
-            latest.go_on_after(self.returned);
-            std::mem::swap(&mut again.plan, &mut self.plan);
-        } else if let Some(last) = self.last {
-            // An event that was returned may be hidden by now.
-            let all = again.view.unveiled();
-            let is_before = |hit: Hit| hit.position(&all) != last;
-            while again.plan.next(&all, &self.interrupt)?.is_some_and(is_before) {}
-            again.plan.forget();
-        }
+        let plan = match (&mut self.plan, &self.last) {
+            (ReadPlan::Latest(latest), _) => {
+                latest.go_on_after(self.returned);
+                ReadPlan::Latest(latest.clone())
+            }
+            (_, Some(last)) => ReadPlan::after(spec, &self.view, last)?,
+            (_, None) => ReadPlan::new(spec, &self.view)?,
+        };
+        let mut again = Self::with_plan(plan, spec, self.view.clone(), &self.interrupt);
         again.left = spec.limit.unwrap_or(u64::MAX).saturating_sub(self.returned);
-        (again.returned, again.last) = (self.returned, self.last);
+        (again.returned, again.last) = (self.returned, self.last.take());
         again.finished = self.finished;
-        if let Subject::Names { .. } = &spec.subject {
-            again.after_name.clone_from(&self.after_name);
-            again.left = self.left;
-        }
+        again.after_name = self.after_name.take();
+        again.deletions = self.deletions.start_over();
         *self = again;
         Ok(())
     }
@@ -200,7 +208,9 @@ impl Running {
         self.recent = recent;
         self.finished |= self.left == 0;
         self.returned += count;
-        self.last = builder.last_position().or(self.last);
+        if !self.finished {
+            self.last = builder.last_returned().or(self.last.take());
+        }
         Ok(())
     }
 
@@ -297,7 +307,7 @@ impl Running {
             rows.push(row);
         }
         self.finished = rows.len() < most;
-        self.left -= rows.len() as u64;
+        self.count_returned(rows.len());
         self.finished |= self.left == 0;
         self.after_name = rows.last().map(|row| row.name.clone()).or(self.after_name.take());
         Ok(names::pack(&rows, self.finished))
@@ -314,9 +324,15 @@ impl Running {
             let is_compacted = is_compacted(&self.view, &row.1)?;
             rows.push((row, is_compacted));
         }
-        self.left -= rows.len() as u64;
+        self.count_returned(rows.len());
+        self.deletions.note_listed(rows.iter().map(|(row, _)| row));
         self.finished = rows.len() < most || self.left == 0;
         Ok(deletions::pack(&rows, self.finished))
+    }
+
+    fn count_returned(&mut self, rows: usize) {
+        self.left -= rows as u64;
+        self.returned += rows as u64;
     }
 
     pub(super) fn count_deletions(&mut self) -> Result<u64> {

@@ -57,10 +57,10 @@ pub(crate) fn expecting(
 }
 
 pub(crate) fn read(store: &Store, spec: ReadSpec) -> Result<Vec<BatchEvent>> {
-    let read = store.read(spec)?;
+    let (source, read) = (store.source(), store.read(spec)?);
     let mut events = Vec::new();
     while let Some(batch) = read.next()? {
-        events.extend(Batch::new(batch).events(&store.source()).unwrap());
+        events.extend(Batch::new(batch).events(&source).unwrap());
     }
     Ok(events)
 }

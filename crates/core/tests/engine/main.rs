@@ -32,6 +32,7 @@ mod rebuilding;
 mod repair;
 mod reports;
 mod restored;
+mod resumed_reads;
 mod retention;
 mod rewriting;
 mod runs;

@@ -101,11 +101,11 @@ fn follow(directory: &Path, stopped: &AtomicBool) -> Result<Vec<BatchEvent>, Str
         // One more read follows after the writer has ended.
         let last = stopped.load(Ordering::Acquire);
         let after = seen.last().map(|event| event.position);
+        let source = store.source();
         let read =
             store.read(ReadSpec { after, ..ReadSpec::new(Subject::All) }).map_err(context)?;
         while let Some(batch) = read.next().map_err(context)? {
-            let events = Batch::new(batch).events(&store.source());
-            seen.extend(events.map_err(context)?);
+            seen.extend(Batch::new(batch).events(&source).map_err(context)?);
         }
         if last {
             return Ok(seen);
