@@ -6,8 +6,9 @@ import { expect, test, vi } from 'vitest'
 import { addressOf, identityOf, type LinkFile } from '../../src/link/link-file.js'
 import { encode, KIND, VERSION } from '../../src/link/messages.js'
 import { READING_CALLS } from '../../src/link/reading-calls.js'
-import { streamSpec } from '../../src/read/spec.js'
+import { allSpec, streamSpec } from '../../src/read/spec.js'
 import { WRITER_CALLS } from '../../src/writer/handlers.js'
+import type { Program } from '../helpers/child.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { PLACED, TOKENS, tokensFile } from '../server/servers.js'
 import { connected, finish, opener, server } from './processes.js'
@@ -40,6 +41,11 @@ async function watched() {
     expect(await finish(serving)).toMatchObject({ code: 0, stderr: '' })
   }
   return { serving, url, store, client, isWell }
+}
+
+function peakOf({ process }: Program): number {
+  const status = readFileSync(`/proc/${process.pid}/status`, 'utf8')
+  return 1024 * Number(/VmHWM:\s*(\d+)/.exec(status)?.[1])
 }
 
 function withLength(length: number): Buffer {
@@ -120,22 +126,40 @@ test.runIf(process.platform === 'linux')(
       })),
     )
     await store.meta.set('large', 'x'.repeat(60_000))
-    const peak = (): number =>
-      1024 *
-      Number(
-        /VmHWM:\s*(\d+)/.exec(readFileSync(`/proc/${serving.process.pid}/status`, 'utf8'))?.[1],
-      )
-    const before = peak()
+    const before = peakOf(serving)
     const { socket, call } = await client(TOKENS.read)
     socket.pause()
     const spec = new Uint8Array(streamSpec('e', {}, undefined))
     for (let n = 0; n < 5000; n++) {
       void call('read', [n, spec])
       void call('stateGet', ['meta', 'large'])
+      void call('readGroup', [[spec.length, spec.length], Buffer.concat([spec, spec])])
     }
     for (let n = 0; n < 30; n++) expect(await store.stream('e').toArray()).toHaveLength(20)
-    expect(peak() - before).toBeLessThan(250 << 20)
+    expect(peakOf(serving) - before).toBeLessThan(250 << 20)
     await isWell(20)
+  },
+)
+
+test.runIf(process.platform === 'linux')(
+  'clients that stop in the middle of their scans do not each keep a batch',
+  async () => {
+    const { serving, store, client, isWell } = await watched()
+    const payload = new Uint8Array(25_000)
+    for (let n = 0; n < 10; n++)
+      await store.append(eventsOf('e', 20).map((event) => ({ ...event, payload })))
+    await store.all().toArray()
+    const before = peakOf(serving)
+    const spec = new Uint8Array(allSpec({}, undefined))
+    // Each of these reads would have a batch of 1 MiB waiting.
+    for (let n = 0; n < 150; n++) {
+      const { call } = await client(TOKENS.read)
+      for (const id of [1, 2])
+        expect(await call('read', [id, spec])).toMatchObject({ kind: KIND.result })
+    }
+    expect(await store.all().toArray()).toHaveLength(200)
+    expect(peakOf(serving) - before).toBeLessThan(120 << 20)
+    await isWell(200)
   },
 )
 

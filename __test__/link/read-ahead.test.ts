@@ -1,5 +1,6 @@
-// A server reads ahead within a budget, and a client groups its calls of `latest()`. Programs notice neither.
+// A server reads ahead within a budget, and a client groups its calls of `latest()` and its streams. Programs notice neither.
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import type { Store } from '../../index.js'
 import type { AddonRead, NativeBatch } from '../../src/engine/binding.js'
 import { ReadAhead } from '../../src/link/read-ahead.js'
 import type { Session } from '../../src/read/session.js'
@@ -122,6 +123,54 @@ describe('calls of latest() in one tick', () => {
   test('end when the store closes', async () => {
     const { store } = await clientOfServer()
     const calls = Promise.allSettled(names.map((name) => store.latest(name)))
+    await store.close()
+    for (const result of await calls)
+      expect(result).toMatchObject({ reason: { code: 'ERR_CLOSED' } })
+  })
+})
+
+describe('streams that begin in one tick', () => {
+  const names = Array.from({ length: 100 }, (_, nth) => `e${nth}`)
+
+  test('get their own events, however long they are', async () => {
+    const { own, store } = await clientOfServer()
+    for (const [nth, name] of names.entries()) {
+      const payload = 'x'.repeat(nth === 7 ? 300_000 : 2000)
+      if (nth > 0) await own.append(eventsOf(name, nth).map((event) => ({ ...event, payload })))
+    }
+    const read = (from: Store) =>
+      Promise.all(
+        names.map(async (name, nth) => {
+          const options = { backwards: nth % 3 === 0, limit: nth % 5 === 0 ? 40 : undefined }
+          const events = await from.stream(name, options).toArray()
+          return events.map((event) => [event.position, event.previousLink, event.text().length])
+        }),
+      )
+    expect(await read(store)).toEqual(await read(own))
+  })
+
+  test('fail alone', async () => {
+    const { own, store } = await clientOfServer()
+    await own.append(names.map((entity) => ({ entity, fact: 'f' })))
+    const results = await Promise.allSettled(
+      [0, 1, 5000, 2].map((asOf) => store.stream('e0', { asOf }).toArray()),
+    )
+    const found = { value: [{ position: 0 }] }
+    expect(results).toMatchObject([found, found, { reason: { code: 'ERR_POSITION_AHEAD' } }, found])
+  })
+
+  test('go on when the connection is lost within their answer', async () => {
+    const { own, proxy, store } = await clientOfServer()
+    await own.append(names.map((entity) => ({ entity, fact: 'f', payload: 'x'.repeat(5000) })))
+    ;(proxy.passages[0] as Passage).left.down = 200_000
+    const streams = await Promise.all(names.map((name) => store.stream(name).toArray()))
+    expect(streams.map(positions)).toEqual(names.map((_, nth) => [nth]))
+    expect(proxy.cuts.down).toBe(1)
+  })
+
+  test('end when the store closes', async () => {
+    const { store } = await clientOfServer()
+    const calls = Promise.allSettled(names.map((name) => store.stream(name).toArray()))
     await store.close()
     for (const result of await calls)
       expect(result).toMatchObject({ reason: { code: 'ERR_CLOSED' } })

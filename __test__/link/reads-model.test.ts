@@ -74,7 +74,7 @@ const step = fc.record({
 })
 
 test(
-  'scans and latest() show the store as it is when they ask',
+  'scans, streams and latest() show the store as it is when they ask',
   async () => {
     const folder = temporaryFolder()
     const options = { shared: true, durability: 'none', segmentMaxBytes: 4 << 20 } as const
@@ -124,6 +124,11 @@ test(
         for (const reader of [sharing, client]) {
           const events = await Promise.all(names.map((name) => reader.latest(name)))
           expect(events.map(seen)).toEqual(names.map((name) => expected(visible(name).at(-1))))
+          const last = { backwards: true, limit: 2 }
+          const ends = await Promise.all(names.map((name) => reader.stream(name, last).toArray()))
+          expect(ends.map((end) => end.map(seen))).toEqual(
+            names.map((name) => visible(name).slice(-2).reverse().map(expected)),
+          )
         }
       }
       for (const name of names) await client.delete(name)

@@ -25,7 +25,7 @@ vi.setConfig({ testTimeout: 90_000 })
 
 const TABLE: Record<Right, string> = {
   read: `head newest versionAsync appended entitiesFor identify missed isChangedSince newestExpired mayHaveExpired
-    newestLost hasExpiredBy linkStart stats stateGet stateList count explain read next verify end follow
+    newestLost hasExpiredBy linkStart stats stateGet stateList count explain read readGroup next verify end follow
     catchUp cluster savedPlace unsettled wouldForget refuseLostState awaitConsumer getConsumer listParked`,
   append: `append sync setValues turn saveState deleteSnapshots runModel beginModel saveModel touchModel
     holdConsumer saveConsumer saveConsumers noteHandover`,

@@ -1,7 +1,7 @@
 // What docs/http.md, docs/server.md and docs/guide.md show, with the real programs. A test is skipped where its program is not installed.
-import { type ChildProcess, execFile, spawn } from 'node:child_process'
+import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { readFileSync, writeFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { connect } from 'node:http2'
 import { request } from 'node:https'
 import { connect as connectTo } from 'node:net'
@@ -10,9 +10,9 @@ import { promisify } from 'node:util'
 import { expect, onTestFinished, test } from 'vitest'
 import { ROUTES } from '../../src/server/http/routes.js'
 import { memoryStore, temporaryFolder } from '../helpers/stores.js'
+import { blocks, hasNginx, page, startNginx, untilTestEnds } from './documented.js'
 import {
   bearer,
-  certificate,
   collected,
   eventually,
   FOLLOW,
@@ -25,23 +25,7 @@ import {
   tokensFile,
 } from './servers.js'
 
-const page = (name: string) => readFileSync(new URL(`../../docs/${name}`, import.meta.url), 'utf8')
-
-function blocks(name: string, language: string): string {
-  const found = page(name).matchAll(new RegExp(`^\`\`\`${language}\\n([^]*?)^\`\`\``, 'gm'))
-  return [...found].map(([, source]) => source).join('')
-}
-
 const env = { ...process.env, no_proxy: '*', NO_PROXY: '*' }
-
-function untilTestEnds<C extends ChildProcess>(child: C): C {
-  const ended = once(child, 'exit')
-  onTestFinished(async () => {
-    child.kill('SIGKILL')
-    await ended
-  })
-  return child
-}
 
 test('the page has every route with its right, and the other one every metric', async () => {
   const rows = page('http.md').split('\n')
@@ -93,27 +77,12 @@ test.skipIf(!isInstalled('python3'))(
   },
 )
 
-test.skipIf(!isInstalled('nginx') || !isInstalled('openssl'))(
+test.runIf(hasNginx)(
   'nginx passes on requests, streams, WebSockets and gRPC, and they need a token',
   async () => {
     const { port, token, store } = await served()
-    const [folder, { cert, key }] = [temporaryFolder(), certificate()]
-    const socketPath = join(folder, 's')
-    const site = blocks('server.md', 'nginx')
-      .replaceAll(':2113', `:${port}`)
-      .replace('listen 443', `listen unix:${socketPath}`)
-      .replace('/etc/tetralog/fullchain.pem', cert)
-      .replace('/etc/tetralog/privkey.pem', key)
-    const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
-      .map((name) => `${name}_temp_path ${join(folder, name)};`)
-      .join('\n')
-    const config = join(folder, 'nginx.conf')
-    writeFileSync(
-      config,
-      `daemon off; master_process off; pid ${folder}/pid; error_log stderr;
-      events {} http { access_log off; ${paths} ${site} }`,
-    )
-    untilTestEnds(spawn('nginx', ['-c', config, '-p', folder], { stdio: 'ignore' }))
+    const socketPath = join(temporaryFolder(), 's')
+    const cert = startNginx(`unix:${socketPath}`, port)
     const tls = { ca: readFileSync(cert), servername: 'localhost' }
     const ask = async (path: string, headers: object, body?: string) => {
       const method = body === undefined ? 'GET' : 'POST'

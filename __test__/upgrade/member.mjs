@@ -5,6 +5,7 @@ import { pathToFileURL } from 'node:url'
 const load = (path) => import(pathToFileURL(`${process.argv[2]}/dist/${path}`).href)
 const { Store } = await load('index.js')
 const count = { name: 'count', snapshotEvery: 1, initial: () => 0, apply: (n) => n + 1 }
+const filling = (nth) => ({ entity: `e${nth % 50}`, fact: 'f', payload: `${nth}`.padEnd(3000) })
 let store
 
 async function journalAt({ name, connectionString, servers }) {
@@ -20,12 +21,36 @@ const commands = {
       ...(journal && { journal: await journalAt(journal) }),
     })
   },
-  async connect(url, token) {
-    store = await Store.connect(url, { token })
+  async connect(url, token, options = {}) {
+    store = await Store.connect(url, { token, ...options })
   },
   serve: async (tokens) => (await store.serve({ host: '127.0.0.1', port: 0, tokens })).url,
   backup: async (folder) => void (await store.backup(folder)),
   close: () => store.close(),
+
+  /** Appends events that fill many batches. */
+  async fill(count) {
+    for (let from = 0; from < count; from += 100)
+      await store.append(Array.from({ length: 100 }, (_, nth) => filling(from + nth)))
+  },
+
+  /** Throws unless scans, streams and `latest()` at the same time return what `fill` has appended. */
+  async read(count) {
+    const all = Array.from({ length: count }, (_, nth) => filling(nth))
+    const names = [...new Set(all.map(({ entity }) => entity))]
+    const streams = names.map((name) => all.filter(({ entity }) => entity === name))
+    const plain = ({ entity, fact, payload }) => ({ entity, fact, payload })
+    const reads = [store.all(), store.all(), ...names.map((name) => store.stream(name))]
+    const [read, latest] = await Promise.all([
+      Promise.all(reads.map(async (reading) => (await reading.toArray()).map(plain))),
+      Promise.all(names.map((name) => store.latest(name))),
+    ])
+    assert.deepEqual(read, [all, all, ...streams])
+    assert.deepEqual(
+      latest.map(plain),
+      streams.map((events) => events.at(-1)),
+    )
+  },
 
   /** Makes every kind of writing call, with names that begin with `by`. */
   async write(by) {

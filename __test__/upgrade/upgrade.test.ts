@@ -1,15 +1,22 @@
 // A rolling upgrade from a real build of an earlier release. `node scripts/build-release.mjs` makes it, and so does `npm test`.
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { describe, onTestFinished, test, vi } from 'vitest'
-import { hasNats, hasPostgres, startNats, startPostgres } from '../helpers/journal-servers.js'
+import {
+  freePort,
+  hasNats,
+  hasPostgres,
+  startNats,
+  startPostgres,
+} from '../helpers/journal-servers.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
 import { atEnd } from '../link/processes.js'
-import { TOKENS, tokensFile } from '../server/servers.js'
+import { hasNginx, startNginx } from '../server/documented.js'
+import { eventually, TOKENS, tokensFile } from '../server/servers.js'
 
 vi.setConfig({ testTimeout: 180_000 })
 
@@ -78,6 +85,21 @@ describe.runIf(existsSync(join(OLD, 'dist/built-from')))('beside the release 575
         }
         for (const client of clients) await client('check', names)
         await server('close')
+      }
+    },
+  )
+
+  test.runIf(hasNginx).each(['old', 'new'] as const)(
+    'clients of both read much from the %s server through nginx',
+    async (release) => {
+      const [server, port] = [member(release), await freePort()]
+      await server('open', temporaryFolder())
+      await server('fill', 2000)
+      const cert = startNginx(`127.0.0.1:${port}`, portOf(await server('serve', tokensFile())))
+      const options = { ca: readFileSync(cert, 'utf8') }
+      for (const client of [member('old'), member('new')]) {
+        await eventually(() => client('connect', `https://localhost:${port}`, TOKENS.read, options))
+        await client('read', 2000)
       }
     },
   )

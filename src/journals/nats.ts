@@ -339,8 +339,7 @@ async function connectionOf(
       })
   return {
     canListen: true,
-    owesHint: false,
-    put: ending(put),
+    put: ending(async (...given) => ({ isStored: await put(...given), owesHint: false })),
     read: ending(read),
     last: ending(last),
     peek: ending(peek),

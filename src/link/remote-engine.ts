@@ -2,11 +2,14 @@
 import type { Engine } from '../engine/engine.js'
 import type { Waiting, WakeUps } from '../follow/wake-ups.js'
 import { KeepAlive } from '../loop/alive.js'
+import { isStream } from '../read/spec.js'
+import { GroupedReads } from './grouped-reads.js'
 import type { Link } from './link.js'
 import type { Followed, ReadingCall } from './reading-calls.js'
 import { newReadId, RemoteRead } from './remote-read.js'
 
 export function remoteEngine(link: Link): Engine {
+  const grouped = new GroupedReads(link)
   const remote =
     (name: ReadingCall) =>
     (...given: unknown[]): Promise<never> =>
@@ -49,7 +52,7 @@ export function remoteEngine(link: Link): Engine {
     get hasLost() {
       return link.status.hasLost === true
     },
-    read: (spec) => new RemoteRead(link, spec),
+    read: (spec) => new RemoteRead(link, spec, isStream(spec) ? grouped.first : undefined),
     verify(entity) {
       const id = newReadId()
       return { step: () => remote('verify')(id, entity), end: () => link.tell('end', id) }
@@ -98,7 +101,7 @@ export class RemoteWakeUps implements WakeUps {
       one.wake(
         position,
         true,
-        first instanceof Uint8Array ? new RemoteRead(this.#link, spec, first) : undefined,
+        first instanceof Uint8Array ? new RemoteRead(this.#link, spec, () => first) : undefined,
       )
     }
     // After an error the follower reads, and that tells what is wrong.

@@ -15,26 +15,30 @@ let lastId = 0
 
 export const newReadId = (): number => ++lastId
 
+/** Gives the first batch of a read if it comes another way: with a wake-up, or in a group. */
+type FirstBatch = (spec: Uint8Array) => Uint8Array | undefined | Promise<Uint8Array | undefined>
+
 export class RemoteRead implements NativeRead {
   readonly #link: Link
   readonly #id = newReadId()
   /** Describes what is left to be read; undefined if that cannot be said. */
   #rest: Uint8Array | undefined
-  /** A batch that came with a wake-up. */
-  #first: Uint8Array | undefined
+  #first: FirstBatch | undefined
   #isOpen = false
   #isCancelled = false
   #stop: AbortController | undefined
 
-  constructor(link: Link, spec: Uint8Array, first?: Uint8Array) {
+  constructor(link: Link, spec: Uint8Array, first?: FirstBatch) {
     this.#link = link
     this.#rest = new Uint8Array(spec)
     this.#first = first
   }
 
   async next(): Promise<Uint8Array | null> {
-    const bytes = this.#first ?? (await this.#ask().catch((error) => this.#askAgain(error)))
+    const first = this.#first?.(this.#rest as Uint8Array)
     this.#first = undefined
+    const bytes =
+      (first && (await first)) ?? (await this.#ask().catch((error) => this.#askAgain(error)))
     if (bytes === null || isLast(bytes)) this.#isOpen = false
     else if (this.#rest !== undefined) {
       const order = orderOf(this.#rest)

@@ -21,7 +21,7 @@ export interface WaitingRead {
 const LOOK_READS = 16
 
 /** Room for an answer that comes at once. The engine packs at most half of this without waiting. */
-const ANSWER_BYTES = 128 << 10
+export const ANSWER_BYTES = 128 << 10
 
 export class Session {
   /** The directory; undefined for a store in memory. */

@@ -41,6 +41,9 @@ export function asWhole(spec: Uint8Array): Uint8Array {
 export const isFollowing = (spec: Uint8Array): boolean =>
   ((spec[SPEC.flags] as number) & SPEC_FLAG.follows) !== 0
 
+export const isStream = (spec: Uint8Array): boolean =>
+  spec[SPEC.kind] === SPEC_KIND.stream && !isFollowing(spec)
+
 /** Gives the number by which a read can go on after a batch, if there is one. */
 export function orderOf(spec: Uint8Array): 'position' | 'version' | 'place' | undefined {
   if (isFollowing(spec)) return 'place'

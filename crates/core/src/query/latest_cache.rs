@@ -26,21 +26,50 @@ struct Entry {
     location: Location,
 }
 
+/// While the cache thrashes, only one set in so many is used. These show when it helps again.
+const SAMPLED: usize = 16;
+/// The pressure from which on the cache thrashes, and the highest one.
+const THRASHING: u32 = 512;
+const MOST_PRESSURE: u32 = 2 * THRASHING;
+
+#[derive(Debug)]
+struct Cache {
+    sets: Vec<[Entry; 2]>,
+    /// An eviction adds 1 and a hit takes 2, because a hit saves about twice what a miss costs.
+    pressure: u32,
+}
+
+impl Cache {
+    /// The entry of an entity, or the one that it may replace. `None` if the cache would only cost time.
+    fn entry(&mut self, hash: [u64; 2]) -> Option<&mut Entry> {
+        let nth = hash[0] as usize % SETS;
+        if self.pressure > THRASHING && !nth.is_multiple_of(SAMPLED) {
+            return None;
+        }
+        self.sets.resize(SETS, Default::default());
+        let set = self.sets.get_mut(nth)?;
+        // The first entry is the one used last, so a miss replaces the other.
+        if set[0].hash != hash {
+            set.swap(0, 1);
+        }
+        if set[0].hash == hash {
+            self.pressure = self.pressure.saturating_sub(2);
+        } else if set[0].end > 0 {
+            self.pressure = (self.pressure + 1).min(MOST_PRESSURE);
+        }
+        Some(&mut set[0])
+    }
+}
+
 thread_local! {
-    static CACHE: RefCell<Vec<[Entry; 2]>> = const { RefCell::new(Vec::new()) };
+    static CACHE: RefCell<Cache> = const { RefCell::new(Cache { sets: Vec::new(), pressure: 0 }) };
 }
 
 /// Writes the newest event of an entity into memory of the caller.
 pub(crate) fn put_latest(view: &View, entity: &str, target: (&mut [u8], usize)) -> Result<Put> {
     CACHE.with_borrow_mut(|cache| {
-        cache.resize(SETS, Default::default());
-        let hash = view.name_hash(entity);
-        let Some(set) = cache.get_mut(hash[0] as usize % SETS) else { return Ok(Put::Nothing) };
-        // The first entry is the one used last, so a miss replaces the other.
-        if set[0].hash != hash {
-            set.swap(0, 1);
-        }
-        put_with(view, entity, hash, &mut set[0], target)
+        let (hash, mut unused) = (view.name_hash(entity), Entry::default());
+        put_with(view, entity, hash, cache.entry(hash).unwrap_or(&mut unused), target)
     })
 }
 
@@ -93,4 +122,34 @@ fn put_cached(
     }
     // The uncached read handles damaged and redacted records.
     put_located(view, position, target).map(|(put, _)| put)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Asks for entities in turn, and returns the share of hits in the last pass.
+    fn hit_rate(cache: &mut Cache, entities: std::ops::Range<u64>, passes: usize) -> f64 {
+        let mut hits = 0_u32;
+        for _ in 0..passes {
+            hits = 0;
+            for entity in entities.clone() {
+                let hash = [entity.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32, entity];
+                if let Some(entry) = cache.entry(hash) {
+                    hits += u32::from(entry.hash == hash);
+                    *entry = Entry { hash, end: 1, ..Entry::default() };
+                }
+            }
+        }
+        f64::from(hits) / (entities.end - entities.start) as f64
+    }
+
+    #[test]
+    fn a_cache_that_thrashes_is_bypassed_until_it_helps_again() {
+        let mut cache = Cache { sets: Vec::new(), pressure: 0 };
+        assert!(hit_rate(&mut cache, 1..10_000, 2) > 0.8);
+        hit_rate(&mut cache, 10_000..310_000, 1);
+        assert!(cache.entry([1, 1]).is_none());
+        assert!(hit_rate(&mut cache, 400_000..410_000, 6) > 0.8);
+    }
 }

@@ -18,11 +18,13 @@ pub(super) struct RecentLinks {
     start: u64,
     /// Position after the newest remembered event.
     end: u64,
+    /// The link of that event. In a stream, the next event follows it.
+    newest: Hash,
 }
 
 impl RecentLinks {
     pub(super) fn new() -> Self {
-        Self { links: Box::default(), start: 0, end: 0 }
+        Self { links: Box::default(), start: 0, end: 0, newest: [0; 32] }
     }
 
     /// Remembers an event's link. If the event does not follow the last one, all others are
@@ -32,7 +34,7 @@ impl RecentLinks {
         if position != self.end {
             self.start = position;
         }
-        self.end = position + 1;
+        (self.end, self.newest) = (position + 1, *link);
         if self.links.is_empty() && self.end - self.start > LONG_SCAN {
             self.links = vec![[0; 32]; REMEMBERED as usize].into();
             self.start = position;
@@ -46,7 +48,9 @@ impl RecentLinks {
     /// The link of the event at a position, if it is remembered.
     #[inline]
     pub(super) fn get(&self, position: u64) -> Option<&Hash> {
-        if (self.start..self.end).contains(&position) {
+        if position + 1 == self.end {
+            Some(&self.newest)
+        } else if (self.start..self.end).contains(&position) {
             self.links.get((position % REMEMBERED) as usize)
         } else {
             None
@@ -62,7 +66,7 @@ mod tests {
     fn of_long_scan() -> RecentLinks {
         let mut recent = RecentLinks::new();
         for position in 1000..=1000 + LONG_SCAN {
-            assert_eq!(recent.get(position - 1), None);
+            assert_eq!(recent.get(position - 2), None);
             recent.add(position, &[9; 32]);
         }
         recent
