@@ -130,3 +130,14 @@ test(
   },
   120_000 * SCALE,
 )
+
+test('rules know a read model of an empty store as soon as upTo() has resolved', async () => {
+  const folder = temporaryFolder()
+  const first = await openStore(folder, { durability: 'none' })
+  await first.project(positions, {}).upTo()
+  const store = await openStore(await killed(folder))
+  await store.append([1, 2].map(() => ({ entity: 'a', fact: 'measured' })))
+  await store.retention.set({ name: 'one', match: { fact: 'measured' }, maxCount: 1 })
+  await store.compact()
+  expect(await store.project(positions, {}).upTo()).toEqual([0, 1])
+})

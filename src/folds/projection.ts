@@ -111,6 +111,8 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
       position === undefined
         ? await readHead(this.#open.session)
         : integer(position, 'position', -1, Number.MAX_SAFE_INTEGER)
+    // No event is waited for, but retention rules have to know of the read model.
+    if (upTo < 0) await this.#saved.begun
     return await this.#reach(upTo, true)
   }
 
