@@ -133,7 +133,10 @@ test.runIf(process.platform === 'linux')(
     for (let n = 0; n < 5000; n++) {
       void call('read', [n, spec])
       void call('stateGet', ['meta', 'large'])
-      void call('readGroup', [[spec.length, spec.length], Buffer.concat([spec, spec])])
+      void call('readGroup', [
+        [n, n + 1].map((id) => [id, spec.length]),
+        Buffer.concat([spec, spec]),
+      ])
     }
     for (let n = 0; n < 30; n++) expect(await store.stream('e').toArray()).toHaveLength(20)
     expect(peakOf(serving) - before).toBeLessThan(250 << 20)

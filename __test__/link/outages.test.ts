@@ -52,8 +52,14 @@ test.each([
   proxy.target = undefined
   await finish(serving)
 
+  // All but the first travel in one call.
+  const reads = [0, 1, 2].map((after) =>
+    rejected(() => store.stream('a', { after }).toArray(), 'ERR_CHECKPOINT_DIVERGED', {
+      position: 2,
+    }),
+  )
   await serve(backup)
-  await stopped
+  await Promise.all([stopped, ...reads])
   await store.append(eventsOf('last', 'last'))
   expect((await store.load(facts, 'a')).state).toEqual(['old', ...added, 'last', 'last'])
   const handled: string[] = []

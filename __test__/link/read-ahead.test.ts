@@ -2,6 +2,7 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
 import type { AddonRead, NativeBatch } from '../../src/engine/binding.js'
+import { Link } from '../../src/link/link.js'
 import { ReadAhead } from '../../src/link/read-ahead.js'
 import type { Session } from '../../src/read/session.js'
 import type { Passage } from '../helpers/relay.js'
@@ -147,6 +148,23 @@ describe('streams that begin in one tick', () => {
         }),
       )
     expect(await read(store)).toEqual(await read(own))
+  })
+
+  test('travel in a few calls', async () => {
+    const { own, store } = await clientOfServer()
+    await own.append(names.map((entity) => ({ entity, fact: 'f' })))
+    const call = vi.spyOn(Link.prototype, 'call')
+    onTestFinished(() => call.mockRestore())
+    // A read that a busy machine delays is made again alone.
+    await vi.waitFor(
+      async () => {
+        call.mockClear()
+        await Promise.all(names.map((name) => store.stream(name).toArray()))
+        const made = call.mock.calls.map(([{ name }]) => name)
+        expect(made.filter((name) => name.startsWith('read')).length).toBeLessThan(25)
+      },
+      { timeout: 10_000 },
+    )
   })
 
   test('fail alone', async () => {

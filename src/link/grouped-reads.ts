@@ -2,12 +2,12 @@
 // The answer is one byte string: for each read a u32 with the length of its first batch, then the batches. A length of 0 says
 // that the server could not answer at once.
 import { hasCode } from '../engine/errors.js'
+import { TurnBudget } from '../loop/turn-budget.js'
 import { nextTick } from '../platform.js'
-import { isLast } from '../read/batch.js'
-import { ANSWER_BYTES, type Session } from '../read/session.js'
-import { asWhole } from '../read/spec.js'
+import { ANSWER_BYTES } from '../read/session.js'
 import type { Link } from './link.js'
 import { EngineBytes } from './messages.js'
+import type { Reads } from './open-reads.js'
 import { borrow, giveBack } from './spare-buffers.js'
 
 /** With several groups under way, client and server work at the same time. */
@@ -16,7 +16,17 @@ const MOST_READS = 16
 const FULL_BYTES = 256 << 10
 const LENGTH_BYTES = 4
 
+/** Errors of the group as such. An older server may have taken the connection's place. */
+const OF_GROUP = ['ERR_FORMAT', 'ERR_OVERLOADED', 'ERR_LIMIT_EXCEEDED'] as const
+
+/** The server's time for groups in one turn of its event loop. */
+const budget = new TurnBudget(0.75)
+
+/** The reads, and their specs one after the other. */
+export type Group = readonly [sizes: readonly [id: number, specBytes: number][], specs: Uint8Array]
+
 interface Waiting {
+  readonly id: number
   readonly spec: Uint8Array
   resolve(batch: Uint8Array | undefined): void
   reject(error: unknown): void
@@ -31,8 +41,8 @@ export class GroupedReads {
     this.#link = link
   }
 
-  /** Gives the first batch of a read, which does not stay open at the server. Undefined if it has to be read alone. */
-  readonly first = (spec: Uint8Array): Promise<Uint8Array | undefined> | undefined => {
+  /** Gives the first batch of a read, or undefined if it has to be read alone. */
+  first(id: number, spec: Uint8Array): Promise<Uint8Array | undefined> | undefined {
     if (this.#link.welcome.version < 2) return undefined
     const group = this.#group
     // The first read of a tick waits for nothing.
@@ -42,7 +52,7 @@ export class GroupedReads {
       return undefined
     }
     return new Promise((resolve, reject) => {
-      if (group.push({ spec, resolve, reject }) === MOST_READS) this.#send(group.splice(0))
+      if (group.push({ id, spec, resolve, reject }) === MOST_READS) this.#send(group.splice(0))
     })
   }
 
@@ -53,9 +63,11 @@ export class GroupedReads {
   }
 
   #send(group: readonly Waiting[]): void {
-    const specs = group.map(({ spec }) => spec)
-    const given = [specs.map(({ length }) => length), Buffer.concat(specs)]
-    this.#link.call<unknown, Uint8Array>({ name: 'readGroup' }, given).then(
+    const given: Group = [
+      group.map(({ id, spec }) => [id, spec.length]),
+      Buffer.concat(group.map(({ spec }) => spec)),
+    ]
+    this.#link.call<Group, Uint8Array>({ name: 'readGroup' }, given).then(
       (answer) => {
         const view = new DataView(answer.buffer, answer.byteOffset)
         let end = group.length * LENGTH_BYTES
@@ -66,38 +78,31 @@ export class GroupedReads {
         }
       },
       (error: unknown) => {
-        // An older server may have taken the connection's place. But nobody should wait twice for the timeout.
         for (const { resolve, reject } of group)
-          if (hasCode(error, 'ERR_UNREACHABLE')) reject(error)
-          else resolve(undefined)
+          if (OF_GROUP.some((code) => hasCode(error, code))) resolve(undefined)
+          else reject(error)
       },
     )
   }
 }
 
 /** The server's side. A read that fails is left out, so that its error reaches only its own caller. */
-export function answerGroup(
-  { addon }: Session,
-  [lengths, specs]: readonly [lengths: readonly number[], specs: Uint8Array],
-): EngineBytes {
-  const count = Math.min(lengths.length, MOST_READS)
+export async function answerGroup(reads: Reads, [sizes, specs]: Group): Promise<EngineBytes> {
+  const group = sizes.slice(0, MOST_READS)
   const out = borrow(FULL_BYTES + ANSWER_BYTES)
-  let [specAt, end] = [0, count * LENGTH_BYTES]
-  const read = (spec: Uint8Array): number => {
+  let [specAt, end] = [0, group.length * LENGTH_BYTES]
+  const read = (id: number, spec: Uint8Array): number => {
     try {
-      const room = out.subarray(end, end + ANSWER_BYTES)
-      const length = addon.readNow(asWhole(spec), room)
-      if (length < 0 || !isLast(room)) addon.begun().cancel()
-      return Math.max(length, 0)
+      return reads.firstInto(out.subarray(end, end + ANSWER_BYTES), spec, id)
     } catch {
       return 0
     }
   }
-  for (let nth = 0; nth < count; nth++) {
-    const spec = specs.subarray(specAt, specAt + (lengths[nth] as number))
-    const length = end < FULL_BYTES ? read(spec) : 0
+  for (const [nth, [id, specBytes]] of group.entries()) {
+    if (budget.isSpent()) await budget.nextTurn()
+    const length = end < FULL_BYTES ? read(id, specs.subarray(specAt, specAt + specBytes)) : 0
     out.writeUInt32LE(length, nth * LENGTH_BYTES)
-    specAt += spec.length
+    specAt += specBytes
     end += length
   }
   return new EngineBytes({

@@ -36,13 +36,26 @@ export class Reads {
     if (bytes !== undefined && isLast(bytes)) return bytes
     const read = addon.begun()
     if (id !== undefined) {
-      this.keep(id, read)
-      if (orderOf(spec) !== undefined) this.#resumable.add(read)
+      this.#keepNew(id, read, spec)
       return bytes ?? this.next(read, id)
     }
     if (bytes === undefined) return onlyBatchOf(read)
     read.cancel()
     return bytes
+  }
+
+  /** Like `first`, if the batch is there at once. Returns its length in `room`, or 0 if the read has not begun. */
+  firstInto(room: Uint8Array, spec: Uint8Array, id: number): number {
+    const { addon } = this.session
+    const length = addon.readNow(asWhole(spec), room)
+    if (length < 0) addon.begun().cancel()
+    else if (!isLast(room)) this.#keepNew(id, addon.begun(), spec)
+    return Math.max(length, 0)
+  }
+
+  #keepNew(id: number, read: AddonRead, spec: Uint8Array): void {
+    this.keep(id, read)
+    if (orderOf(spec) !== undefined) this.#resumable.add(read)
   }
 
   async next(read: AddonRead, id: number): Promise<SentBatch> {

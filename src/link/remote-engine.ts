@@ -52,7 +52,7 @@ export function remoteEngine(link: Link): Engine {
     get hasLost() {
       return link.status.hasLost === true
     },
-    read: (spec) => new RemoteRead(link, spec, isStream(spec) ? grouped.first : undefined),
+    read: (spec) => new RemoteRead(link, spec, isStream(spec) ? grouped : undefined),
     verify(entity) {
       const id = newReadId()
       return { step: () => remote('verify')(id, entity), end: () => link.tell('end', id) }
@@ -101,7 +101,7 @@ export class RemoteWakeUps implements WakeUps {
       one.wake(
         position,
         true,
-        first instanceof Uint8Array ? new RemoteRead(this.#link, spec, () => first) : undefined,
+        first instanceof Uint8Array ? new RemoteRead(this.#link, spec, first) : undefined,
       )
     }
     // After an error the follower reads, and that tells what is wrong.

@@ -6,6 +6,7 @@ import { wait } from '../platform.js'
 import { isLast, readUpTo } from '../read/batch.js'
 import { continued, isFollowing, orderOf } from '../read/spec.js'
 import { fromData } from './errors.js'
+import { GroupedReads } from './grouped-reads.js'
 import type { Link } from './link.js'
 import { NOT_OPEN } from './reading-calls.js'
 
@@ -15,27 +16,27 @@ let lastId = 0
 
 export const newReadId = (): number => ++lastId
 
-/** Gives the first batch of a read if it comes another way: with a wake-up, or in a group. */
-type FirstBatch = (spec: Uint8Array) => Uint8Array | undefined | Promise<Uint8Array | undefined>
+/** The first batch of a read, if it came with a wake-up; or the way to ask for it in a group. */
+type Beginning = Uint8Array | GroupedReads
 
 export class RemoteRead implements NativeRead {
   readonly #link: Link
   readonly #id = newReadId()
   /** Describes what is left to be read; undefined if that cannot be said. */
   #rest: Uint8Array | undefined
-  #first: FirstBatch | undefined
+  #first: Beginning | undefined
   #isOpen = false
   #isCancelled = false
   #stop: AbortController | undefined
 
-  constructor(link: Link, spec: Uint8Array, first?: FirstBatch) {
+  constructor(link: Link, spec: Uint8Array, first?: Beginning) {
     this.#link = link
     this.#rest = new Uint8Array(spec)
     this.#first = first
   }
 
   async next(): Promise<Uint8Array | null> {
-    const first = this.#first?.(this.#rest as Uint8Array)
+    const first = this.#first instanceof GroupedReads ? this.#askIn(this.#first) : this.#first
     this.#first = undefined
     const bytes =
       (first && (await first)) ?? (await this.#ask().catch((error) => this.#askAgain(error)))
@@ -45,6 +46,14 @@ export class RemoteRead implements NativeRead {
       this.#rest = order && continued(this.#rest, readUpTo(bytes, order))
     }
     return bytes
+  }
+
+  #askIn(group: GroupedReads): Promise<Uint8Array | undefined> | undefined {
+    return group.first(this.#id, this.#rest as Uint8Array)?.then((bytes) => {
+      this.#isOpen = bytes !== undefined && !isLast(bytes)
+      if (this.#isCancelled) this.cancel()
+      return bytes
+    })
   }
 
   /** A follower waits until the server has memory for a large batch. */

@@ -60,7 +60,8 @@ async function readGroup(
   } catch (error) {
     // One name or one event may be at fault, or the connection was lost between two batches.
     const hasTimedOut = group.size === entities.length && hasCode(error, 'ERR_UNREACHABLE')
-    rest = async (entity) => (hasTimedOut ? Promise.reject(error) : alone(session, entity))
+    const isOfAll = hasTimedOut || hasCode(error, 'ERR_CHECKPOINT_DIVERGED')
+    rest = async (entity) => (isOfAll ? Promise.reject(error) : alone(session, entity))
   }
   for (const [entity, settle] of group) settle(rest(entity))
 }

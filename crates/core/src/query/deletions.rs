@@ -15,6 +15,8 @@ pub(super) struct DeletionList {
     left: Option<usize>,
     /// Deletions that were taken back, or listed.
     done: HashSet<[u8; 16]>,
+    /// The time of the last one listed. A list that starts over leaves out newer ones.
+    last_us: Option<u64>,
 }
 
 /// A deletion, and the time at which it was made.
@@ -22,12 +24,15 @@ pub(super) type Listed = (u64, Forgetting);
 
 impl DeletionList {
     pub(super) fn note_listed<'a>(&mut self, rows: impl Iterator<Item = &'a Listed>) {
-        self.done.extend(rows.map(|(_, block)| block.id));
+        for (recorded_us, block) in rows {
+            self.done.insert(block.id);
+            self.last_us = Some(*recorded_us);
+        }
     }
 
     /// The list of those that are left, for a view whose frames may be others.
     pub(super) fn start_over(&mut self) -> Self {
-        Self { left: None, done: std::mem::take(&mut self.done) }
+        Self { left: None, ..std::mem::take(self) }
     }
 
     pub(super) fn next(&mut self, view: &View) -> Result<Option<Listed>> {
@@ -38,7 +43,9 @@ impl DeletionList {
             let (recorded_us, block) = view.forgetting_at(*frame)?;
             if block.is_undone {
                 self.done.insert(block.id);
-            } else if !self.done.contains(&block.id) {
+            } else if !self.done.contains(&block.id)
+                && self.last_us.is_none_or(|last| recorded_us <= last)
+            {
                 return Ok(Some((recorded_us, block)));
             }
         }

@@ -26,36 +26,35 @@ struct Entry {
     location: Location,
 }
 
-/// While the cache thrashes, only one set in so many is used. These show when it helps again.
-const SAMPLED: usize = 16;
-/// The pressure from which on the cache thrashes, and the highest one.
-const THRASHING: u32 = 512;
-const MOST_PRESSURE: u32 = 2 * THRASHING;
+/// What an eviction adds to the pressure. A hit takes twice as much, because it saves about twice what a miss
+/// costs. A call that bypasses the cache takes 1, so some calls still try it.
+const EVICTION: u32 = 16;
+/// The pressure above which the cache thrashes, and is bypassed.
+const THRASHING: u32 = 512 * EVICTION;
 
 #[derive(Debug)]
 struct Cache {
     sets: Vec<[Entry; 2]>,
-    /// An eviction adds 1 and a hit takes 2, because a hit saves about twice what a miss costs.
     pressure: u32,
 }
 
 impl Cache {
     /// The entry of an entity, or the one that it may replace. `None` if the cache would only cost time.
     fn entry(&mut self, hash: [u64; 2]) -> Option<&mut Entry> {
-        let nth = hash[0] as usize % SETS;
-        if self.pressure > THRASHING && !nth.is_multiple_of(SAMPLED) {
+        if self.pressure > THRASHING {
+            self.pressure -= 1;
             return None;
         }
         self.sets.resize(SETS, Default::default());
-        let set = self.sets.get_mut(nth)?;
+        let set = self.sets.get_mut(hash[0] as usize % SETS)?;
         // The first entry is the one used last, so a miss replaces the other.
         if set[0].hash != hash {
             set.swap(0, 1);
         }
         if set[0].hash == hash {
-            self.pressure = self.pressure.saturating_sub(2);
+            self.pressure = self.pressure.saturating_sub(2 * EVICTION);
         } else if set[0].end > 0 {
-            self.pressure = (self.pressure + 1).min(MOST_PRESSURE);
+            self.pressure += EVICTION;
         }
         Some(&mut set[0])
     }
@@ -128,28 +127,31 @@ fn put_cached(
 mod tests {
     use super::*;
 
-    /// Asks for entities in turn, and returns the share of hits in the last pass.
-    fn hit_rate(cache: &mut Cache, entities: std::ops::Range<u64>, passes: usize) -> f64 {
-        let mut hits = 0_u32;
-        for _ in 0..passes {
-            hits = 0;
-            for entity in entities.clone() {
-                let hash = [entity.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32, entity];
-                if let Some(entry) = cache.entry(hash) {
-                    hits += u32::from(entry.hash == hash);
-                    *entry = Entry { hash, end: 1, ..Entry::default() };
-                }
+    /// Asks for random entities. Returns how many of the last 1000 calls used the cache, and how many hit.
+    fn ask(cache: &mut Cache, entities: std::ops::Range<u64>, calls: u64) -> (u32, u32) {
+        let mix = |number: u64| crate::index::name_hash([0; 16], &number.to_le_bytes());
+        let (mut used, mut hits) = (0, 0);
+        for call in 0..calls {
+            if call == calls - 1000 {
+                (used, hits) = (0, 0);
+            }
+            let hash = mix(entities.start + mix(call)[1] % (entities.end - entities.start));
+            if let Some(entry) = cache.entry(hash) {
+                used += 1;
+                hits += u32::from(entry.hash == hash);
+                *entry = Entry { hash, end: 1, ..Entry::default() };
             }
         }
-        f64::from(hits) / (entities.end - entities.start) as f64
+        (used, hits)
     }
 
     #[test]
     fn a_cache_that_thrashes_is_bypassed_until_it_helps_again() {
         let mut cache = Cache { sets: Vec::new(), pressure: 0 };
-        assert!(hit_rate(&mut cache, 1..10_000, 2) > 0.8);
-        hit_rate(&mut cache, 10_000..310_000, 1);
-        assert!(cache.entry([1, 1]).is_none());
-        assert!(hit_rate(&mut cache, 400_000..410_000, 6) > 0.8);
+        assert!(ask(&mut cache, 0..10_000, 50_000).1 > 900);
+        for (few, calls) in [(1, 1100), (10_000, 120_000)] {
+            assert!(ask(&mut cache, 10_000..310_000, 100_000).0 < 200);
+            assert!(ask(&mut cache, 400_000..400_000 + few, calls).1 > 900, "{few}");
+        }
     }
 }

@@ -62,12 +62,12 @@ impl ReadPlan {
     }
 
     /// The plan for the events after one that the read has returned.
-    pub(super) fn after(spec: &ReadSpec, view: &View, last: &LastEvent) -> Result<Self> {
+    pub(super) fn after(&self, spec: &ReadSpec, view: &View, last: &LastEvent) -> Result<Self> {
         let rest = ReadSpec { from: None, after: None, checkpoint: None, ..spec.clone() };
-        match &spec.subject {
-            Subject::Stream(_) => Self::new(&ReadSpec { after: Some(last.version), ..rest }, view),
-            Subject::Query(filters) if spec.order == Order::Clock => {
-                let mut order = ClockOrder::new(&rest, filters.clone(), view)?;
+        match self {
+            Self::Stream(stream) => Ok(Self::Stream(stream.after(last, view))),
+            Self::Clock(order) => {
+                let mut order = ClockOrder::new(&rest, order.filters.clone(), view)?;
                 order.last = Some((last.clock.clone(), last.position));
                 Ok(Self::Clock(Box::new(order)))
             }

@@ -123,7 +123,7 @@ impl Running {
                 latest.go_on_after(self.returned);
                 ReadPlan::Latest(latest.clone())
             }
-            (_, Some(last)) => ReadPlan::after(spec, &self.view, last)?,
+            (plan, Some(last)) => plan.after(spec, &self.view, last)?,
             (_, None) => ReadPlan::new(spec, &self.view)?,
         };
         let mut again = Self::with_plan(plan, spec, self.view.clone(), &self.interrupt);

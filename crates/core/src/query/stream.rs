@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use super::hit::Hit;
+use super::running::LastEvent;
 use crate::error::{Error, Result};
 use crate::index::{EntityEntry, LOST, Part, Versions};
 use crate::log::View;
@@ -21,6 +22,8 @@ pub(super) struct Stream {
     entity: String,
     versions: Range<u64>,
     backwards: bool,
+    /// Whether the read has asked for the entity's newest event.
+    has_open_end: bool,
     holders: Holders,
     /// For a forwards read, the parts still to come, the next one last. A part that cannot be asked
     /// has an error.
@@ -129,6 +132,7 @@ impl Stream {
                 u64::MAX => None,
                 end => end.checked_sub(1),
             },
+            has_open_end: versions.end == u64::MAX,
             versions,
             backwards,
             holders: Holders { below: view.parts().len(), previous: None, misses: 0 },
@@ -136,6 +140,18 @@ impl Stream {
             current: None,
             first: None,
             last: None,
+        }
+    }
+
+    /// The rest of the stream after an event that it has returned, in another view.
+    pub(super) fn after(&self, last: &LastEvent, view: &View) -> Self {
+        let Range { start, end } = self.versions;
+        let versions = if self.backwards { start..last.version } else { last.version + 1..end };
+        Self {
+            has_open_end: self.has_open_end,
+            first: self.first,
+            last: Some(last.position),
+            ..Self::new(self.entity.clone(), versions, self.backwards, view)
         }
     }
 
@@ -180,7 +196,7 @@ impl Stream {
     /// Ends the stream, unless damaged events may belong to it.
     fn end(&self, view: &View) -> Result<Option<Hit>> {
         let wanted = if self.backwards {
-            let is_open = self.versions.end == u64::MAX || self.first.is_none();
+            let is_open = self.has_open_end || self.first.is_none();
             let newer = is_open && view.first_hole(self.first.unwrap_or(0)).is_some();
             let older = self.expected.is_some_and(|next| next >= self.versions.start)
                 && self.last.is_some_and(|last| view.first_hole(0).is_some_and(|hole| hole < last));
