@@ -1,6 +1,6 @@
 // Measurements. Every contender takes its turn in each round, so that all are compared side by side. The result is the
 // median of the rounds.
-import { tell, turn } from './beside/turns.js'
+import { takesTurns, tell, turn } from './beside/turns.js'
 
 export interface Settings {
   readonly events: number
@@ -59,7 +59,9 @@ export interface Result {
 }
 
 export async function take(measurement: Measurement, usual: number): Promise<Result[]> {
-  const { name, unit, size, contenders, rounds = usual, isWarmedUp = false } = measurement
+  const { name, unit, size, rounds = usual, isWarmedUp = false } = measurement
+  // Beside another build, only Tetralog is compared.
+  const contenders = measurement.contenders.filter(({ kind }) => !takesTurns || kind === 'tetralog')
   const taken = contenders.map((): Taken[] => [])
   for (let round = 0; round < rounds; round += 1) {
     for (const [index, contender] of contenders.entries()) {
@@ -69,8 +71,7 @@ export async function take(measurement: Measurement, usual: number): Promise<Res
       const one = await contender.round()
       taken[index]?.push(one)
       const value = typeof one === 'number' ? one : one.value
-      if (contender.kind === 'tetralog')
-        tell({ measurement: name, contender: contender.name, unit, value })
+      tell({ measurement: name, contender: contender.name, unit, value })
     }
   }
   const results = contenders.map((contender, index) => {

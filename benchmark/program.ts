@@ -31,6 +31,7 @@ export function runProgram({ name, events: meaning, usual, work }: Program): Pro
 
   --events N        ${meaning} (default: ${usual.events})
   --rounds N        rounds of each measurement (default: ${usual.rounds})
+  --only TEXT       only measurements whose names contain it; no results are written
   --results FOLDER  where the results are written (default: benchmark/results)
   --folder FOLDER   where the stores are made (default: .tetralog here)
   --smoke           tiny sizes, only to see that everything runs`
@@ -38,7 +39,15 @@ export function runProgram({ name, events: meaning, usual, work }: Program): Pro
     const text = { type: 'string' } as const
     const flag = { type: 'boolean' } as const
     const { values } = parseArgs({
-      options: { events: text, rounds: text, results: text, folder: text, help: flag, smoke: flag },
+      options: {
+        events: text,
+        rounds: text,
+        only: text,
+        results: text,
+        folder: text,
+        help: flag,
+        smoke: flag,
+      },
     })
     if (values.help) {
       console.log(usage)
@@ -52,11 +61,13 @@ export function runProgram({ name, events: meaning, usual, work }: Program): Pro
       const header = describeRun(folder)
       const all: Result[] = []
       await work({ events, rounds, folder }, async (one) => {
+        if (!one.name.includes(values.only ?? '')) return []
         const taken = await take(one, rounds)
         printResults(taken)
         all.push(...taken)
         return taken
       })
+      if (values.only !== undefined) return
       mkdirSync(results, { recursive: true })
       writeFileSync(
         join(results, `${name}.json`),

@@ -1,4 +1,5 @@
 // The program behind `npm run bench:link`. It measures processes that share a directory, and clients of a server.
+import { takesTurns } from '../beside/turns.js'
 import { printVerdicts } from '../compare/results.js'
 import { installedPeers } from '../contenders/install.js'
 import type { Result } from '../measurement.js'
@@ -20,8 +21,8 @@ await runProgram({
       results.push(...taken)
       return taken
     }
-    // To see that everything runs, nothing is installed.
-    const peers = settings.events > usual.smoke ? installedPeers().peers : []
+    // Nothing is installed to see that everything runs, or to compare two builds.
+    const peers = settings.events > usual.smoke && !takesTurns ? installedPeers().peers : []
     const sqlite = peers.filter(({ name }) => name.startsWith('better-sqlite3'))
     await sharing(settings, sqlite, measure)
     await takeover(settings, measure)
