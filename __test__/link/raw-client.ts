@@ -21,6 +21,7 @@ export async function rawClient(url: string, token: string): Promise<RawClient> 
   const closed = new Promise<undefined>((resolve) => socket.on('close', () => resolve(undefined)))
   await once(socket, 'open')
   const waiting = new Map<number, (message: Message) => void>()
+  let lastId = 0
   const splitter = new Splitter(Number.POSITIVE_INFINITY)
   socket.on('error', () => {})
   socket.on('message', (bytes: Buffer) =>
@@ -28,10 +29,11 @@ export async function rawClient(url: string, token: string): Promise<RawClient> 
       const message = decode(one)
       const id = message.kind === KIND.question ? (message.value as [number])[0] : message.id
       waiting.get(id)?.(message)
+      waiting.delete(id)
     }),
   )
   const call: RawClient['call'] = (name, given, header) => {
-    const id = waiting.size + 1
+    const id = ++lastId
     const answer = new Promise<Message>((resolve) => waiting.set(id, resolve))
     socket.send(encode(KIND.call, id, [name, given, header]))
     return Promise.race([answer, closed])

@@ -155,7 +155,10 @@ test('with and without snapshots, every state is the same', async () => {
     { weight: 1, arbitrary: fc.constant({ reopen: true }) },
   )
   const run = async (steps: (typeof step extends fc.Arbitrary<infer S> ? S : never)[]) => {
+    // With one store for all cases, each would take longer than the one before.
+    path = temporaryFolder()
     await reopen({ durability: 'none' })
+    await store.append([...eventsOf('a', 60), ...eventsOf('b', 10)])
     for (const each of steps) {
       if ('append' in each) await store.append(eventsOf(each.append, each.count))
       else if ('load' in each) {
