@@ -20,7 +20,7 @@ const usage = `Usage: npm run bench:beside -- --with CLONE [options]
 
   --with CLONE      another clone, after "npm ci && npm run build -- --release" there
   --program NAME    only this one of compare, follow, keep, link, cluster and engines; the rows of the others stay
-  --only TEXT       only measurements whose names contain it, of compare or that program; the other rows stay
+  --only TEXT       only measurements whose names contain it, of compare or of --program (not engines); the other rows stay
   --rounds N        rounds of each measurement (default: 9)
   --results FOLDER  where the results are written (default: benchmark/results)`
 

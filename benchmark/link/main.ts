@@ -21,7 +21,7 @@ await runProgram({
       results.push(...taken)
       return taken
     }
-    // Nothing is installed to see that everything runs, or to compare two builds.
+    // A smoke run and a comparison of two builds need no other store.
     const peers = settings.events > usual.smoke && !takesTurns ? installedPeers().peers : []
     const sqlite = peers.filter(({ name }) => name.startsWith('better-sqlite3'))
     await sharing(settings, sqlite, measure)

@@ -1,6 +1,6 @@
-// The streams that a client begins to read in one tick. They travel as one call, because a call costs more than a short stream.
-// The answer is one byte string: for each read a u32 with the length of its first batch, then the batches. A length of 0 says
-// that the server could not answer at once.
+// The streams that a client begins to read in one tick. They travel in groups, so that the server answers many from one reused
+// buffer. An answer is one byte string: for each read a u32 with the length of its first batch, then the batches. A length of 0
+// says that the read has to be made alone: it failed, would wait, or found no room.
 import { hasCode } from '../engine/errors.js'
 import { TurnBudget } from '../loop/turn-budget.js'
 import { nextTick } from '../platform.js'
