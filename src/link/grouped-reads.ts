@@ -2,8 +2,8 @@
 // buffer. An answer is one byte string: for each read a u32 with the length of its first batch, then the batches. A length of 0
 // says that the read has to be made alone: it failed, would wait, or found no room.
 import { hasCode } from '../engine/errors.js'
+import { TickGroups } from '../loop/tick-groups.js'
 import { TurnBudget } from '../loop/turn-budget.js'
-import { nextTick } from '../platform.js'
 import { ANSWER_BYTES } from '../read/session.js'
 import type { Link } from './link.js'
 import { EngineBytes } from './messages.js'
@@ -34,8 +34,7 @@ interface Waiting {
 
 export class GroupedReads {
   readonly #link: Link
-  /** The reads of the present tick, after the first one. */
-  #group: Waiting[] | undefined
+  readonly #groups = new TickGroups<Waiting>(MOST_READS, (group) => this.#send(group))
 
   constructor(link: Link) {
     this.#link = link
@@ -43,23 +42,8 @@ export class GroupedReads {
 
   /** Gives the first batch of a read, or undefined if it has to be read alone. */
   first(id: number, spec: Uint8Array): Promise<Uint8Array | undefined> | undefined {
-    if (this.#link.welcome.version < 2) return undefined
-    const group = this.#group
-    // The first read of a tick waits for nothing.
-    if (group === undefined) {
-      this.#group = []
-      nextTick(this.#flush)
-      return undefined
-    }
-    return new Promise((resolve, reject) => {
-      if (group.push({ id, spec, resolve, reject }) === MOST_READS) this.#send(group.splice(0))
-    })
-  }
-
-  readonly #flush = (): void => {
-    const group = this.#group as Waiting[]
-    this.#group = undefined
-    if (group.length > 0) this.#send(group)
+    if (this.#link.welcome.version < 2 || this.#groups.isFirst()) return undefined
+    return new Promise((resolve, reject) => this.#groups.add({ id, spec, resolve, reject }))
   }
 
   #send(group: readonly Waiting[]): void {

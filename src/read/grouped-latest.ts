@@ -1,6 +1,6 @@
 // The calls of `latest()` that a client makes in one tick. They travel as one list, because a call costs far more than an event.
 import { hasCode } from '../engine/errors.js'
-import { nextTick } from '../platform.js'
+import { TickGroups } from '../loop/tick-groups.js'
 import type { RecordedEvent } from '../types.js'
 import { eventRequest } from './event-request.js'
 import { Cursor } from './reading.js'
@@ -14,38 +14,35 @@ type Latest = RecordedEvent | undefined
 type ReadAlone = (session: Session, entity: string) => Promise<Latest>
 type Settle = (result: Latest | Promise<Latest>) => void
 
-/** The callers of the present tick, after the first one. */
-const groups = new WeakMap<Session, Map<string, Settle>>()
+type Caller = readonly [entity: string, settle: Settle]
+
+const groupsOf = new WeakMap<Session, TickGroups<Caller>>()
 
 export function groupedLatest(session: Session, entity: string, alone: ReadAlone): Promise<Latest> {
   session.refuseIfClosed()
-  const group = groups.get(session)
-  // The first call of a tick waits for nothing, so a lone one is as fast as without groups.
-  if (group === undefined) {
-    groups.set(session, new Map())
-    nextTick(() => flush(session, alone))
+  const groups =
+    groupsOf.get(session) ??
+    new TickGroups<Caller>(MOST_ENTITIES, (callers) => void readGroup(session, callers, alone))
+  if (groups.isFirst()) {
+    groupsOf.set(session, groups)
     return alone(session, entity)
   }
-  // Each caller gets an event of its own, and a NUL would split the name.
-  if (group.has(entity) || entity.includes('\0')) return alone(session, entity)
-  return new Promise((resolve) => {
-    if (group.set(entity, resolve).size < MOST_ENTITIES) return
-    groups.set(session, new Map())
-    void readGroup(session, group, alone)
-  })
-}
-
-function flush(session: Session, alone: ReadAlone): void {
-  const group = groups.get(session)
-  groups.delete(session)
-  if (group?.size) void readGroup(session, group, alone)
+  return new Promise((resolve) => groups.add([entity, resolve]))
 }
 
 async function readGroup(
   session: Session,
-  group: Map<string, Settle>,
+  callers: readonly Caller[],
   alone: ReadAlone,
 ): Promise<void> {
+  const readAlone = async (entity: string): Promise<Latest> => alone(session, entity)
+  const group = new Map<string, Settle>()
+  for (const [entity, settle] of callers) {
+    // Each caller gets an event of its own, and a NUL would split the name.
+    if (group.has(entity) || entity.includes('\0')) settle(readAlone(entity))
+    else group.set(entity, settle)
+  }
+  if (group.size === 0) return
   const entities = [...group.keys()]
   const cursor = new Cursor(eventRequest(session, {}, () => latestSpec(entities)))
   let rest: (entity: string) => Latest | Promise<Latest> = () => undefined
@@ -61,7 +58,7 @@ async function readGroup(
     // One name or one event may be at fault, or the connection was lost between two batches.
     const hasTimedOut = group.size === entities.length && hasCode(error, 'ERR_UNREACHABLE')
     const isOfAll = hasTimedOut || hasCode(error, 'ERR_CHECKPOINT_DIVERGED')
-    rest = async (entity) => (isOfAll ? Promise.reject(error) : alone(session, entity))
+    rest = isOfAll ? () => Promise.reject(error) : readAlone
   }
   for (const [entity, settle] of group) settle(rest(entity))
 }
