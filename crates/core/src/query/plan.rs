@@ -2,11 +2,11 @@
 
 use std::ops::Range;
 
+use super::batch::LastEvent;
 use super::clock_order::ClockOrder;
 use super::hit::{Hit, matches_record};
 use super::interrupt::Interrupt;
 use super::latest::Latest;
-use super::running::LastEvent;
 use super::search::{Search, content, coordinates};
 use super::spec::{Checkpoint, Order, ReadSpec, Subject};
 use super::stream::Stream;

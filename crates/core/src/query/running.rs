@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use super::batch::BatchBuilder;
-use super::clock_order::Clock;
+use super::batch::{BatchBuilder, LastEvent};
 use super::deletions::{self, DeletionList};
 use super::fetch::Fetch;
 use super::hit::{Hit, matches_record};
@@ -26,14 +25,6 @@ const NAMES_PER_BATCH: u64 = 1024;
 const DELETIONS_PER_BATCH: u64 = 64;
 /// Hits between two checks whether the read was cancelled.
 const HITS_PER_LOOK: u64 = 1024;
-
-/// Where a read goes on after an event. A compaction may have removed the event by then.
-#[derive(Debug, Clone)]
-pub(super) struct LastEvent {
-    pub(super) position: u64,
-    pub(super) version: u64,
-    pub(super) clock: Clock,
-}
 
 /// The state of a read that has begun.
 #[derive(Debug)]

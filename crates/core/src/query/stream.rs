@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
+use super::batch::LastEvent;
 use super::hit::Hit;
-use super::running::LastEvent;
 use crate::error::{Error, Result};
 use crate::index::{EntityEntry, LOST, Part, Versions};
 use crate::log::View;
