@@ -1,4 +1,5 @@
 // The errors of an installation without an addon that fits.
+import { isAscii } from 'node:buffer'
 import { execFileSync } from 'node:child_process'
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -118,6 +119,10 @@ test('the types for CommonJS have every value that the package exports', async (
 test('the entry is one file, and gives bundlers no reason to make several', () => {
   const entry = readFileSync(join(loader, '../dist/index.js'), 'utf8')
   expect(entry.match(/^(import|export) .*from ["']\..*|await import\(["'].*/gm)).toBeNull()
+})
+
+test('the entry is ASCII, so that its text takes one byte of memory for each character', () => {
+  expect(isAscii(readFileSync(join(loader, '../dist/index.js')))).toBe(true)
 })
 
 test('the entry keeps an event, so that a garbage collection does not discard the code for reading', async () => {
