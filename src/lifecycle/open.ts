@@ -1,5 +1,4 @@
 // Opening of stores that are their own writers, on disk and in memory.
-
 import { AppendQueue } from '../append/append-queue.js'
 import type { NodeSettings } from '../arguments/node-options.js'
 import type { Opening, Settings, Watching } from '../arguments/store-options.js'
@@ -134,21 +133,22 @@ export async function openOwn(
   // A store in memory begins without rules.
   if (path !== undefined) retention.begin()
   const parts: WritingStore = {
-    ...{
-      session,
-      queue,
-      info,
-      time,
-      state,
-      path,
-      mayAppend: !readOnly,
-      ...newParts(session, queue),
-    },
-    ...{ addon: native, retention, models, holders: new Holders(state) },
+    session,
+    queue,
+    info,
+    time,
+    state,
+    path,
+    mayAppend: !readOnly,
+    addon: native,
+    retention,
+    models,
+    holders: new Holders(state),
     submissions: new Submissions(() => native.key()),
     snapshotLocks: new Locks(),
     deduplication: new Deduplication(state),
     writer: ownWriter(() => parts),
+    ...newParts(session, queue),
   }
   if (info.isNode) session.catchUp = () => parts.writer.call(CATCH_UP, undefined)
   return parts
