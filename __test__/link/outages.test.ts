@@ -60,12 +60,42 @@ test.each([
   )
   await serve(backup)
   await Promise.all([stopped, ...reads])
+  expect([consumer.active, consumer.live]).toEqual([false, false])
   await store.append(eventsOf('last', 'last'))
   expect((await store.load(facts, 'a')).state).toEqual(['old', ...added, 'last', 'last'])
   const handled: string[] = []
   await (await store.consume('work', {}, ({ fact }) => void handled.push(fact))).upTo()
   expect(handled).toEqual([...added, 'last', 'last'])
   await store.close()
+})
+
+test('a scan that a restore interrupts fails, and does not go on in the other log', async () => {
+  const [folder, restored, tokens] = [temporaryFolder(), temporaryFolder(), tokensFile()]
+  const many = (fact: string) =>
+    Array.from({ length: 8000 }, () => ({ entity: 'a', fact, payload: new Uint8Array(1000) }))
+  const own = await openStore(folder)
+  await own.backup(restored)
+  await own.append(many('lost'))
+  await own.close()
+  const other = await openStore(restored)
+  await other.append(many('new'))
+  await other.close()
+
+  const serving = await server({ folder }, tokens)
+  const proxy = await relayTo(serving.port)
+  const store = await connected(proxy.url, { token: TOKENS.append })
+  const scan = store.all().batches()[Symbol.asyncIterator]()
+  await scan.next()
+  // The batch that was asked for ahead has come by then, so the scan has no call under way.
+  await store.all({ limit: 4000 }).toArray()
+  proxy.target = undefined
+  await finish(serving)
+  proxy.target = (await server({ folder: restored }, tokens)).port
+  await vi.waitFor(async () => expect((await store.latest('a'))?.fact).toBe('new'), 30_000)
+  const readOn = async () => {
+    while (!(await scan.next()).done);
+  }
+  await rejected(readOn, 'ERR_CHECKPOINT_DIVERGED', { position: 7999 })
 })
 
 test('a shared store says what its writer has synced', async () => {

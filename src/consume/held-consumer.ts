@@ -102,7 +102,7 @@ export class HeldConsumer implements Consumer {
   }
 
   get live(): boolean {
-    return this.#running?.live ?? false
+    return this.active && this.#running?.live === true
   }
 
   async #answer(question: HolderQuestion): Promise<HolderAnswer> {

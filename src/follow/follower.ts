@@ -126,12 +126,12 @@ export class Follower<E extends EventType> implements Waiting {
     return this.#endWait === undefined ? place : Math.max(place, this.#session.wakeUps.upTo)
   }
 
-  /** Whether next() has an end or an error to tell, although nobody has called it. */
   /** Whether the store receives what others write. */
   get isConnected(): boolean {
     return this.#session.health.problem === undefined
   }
 
+  /** Whether next() has an end or an error to tell, although nobody has called it. */
   get isStopped(): boolean {
     return this.#isClosed || this.#session.closed || this.#signal?.aborted === true
   }

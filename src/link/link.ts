@@ -41,6 +41,8 @@ export class Link {
   info!: string
   /** Called when the log behind the link is no longer the one that this side has seen. */
   onDiverged: (() => void) | undefined
+  /** The error of the last time that this happened. It ends the reads that began before. */
+  divergence: ErrorData | undefined
   /** Whether this side has read or written values, of which the status has no count. */
   hasUsedValues = false
   readonly #dialer: Dialer
@@ -165,8 +167,8 @@ export class Link {
     if (welcome.hasDiverged === true) {
       // All that waits rests on events that are gone.
       this.onDiverged?.()
-      for (const pending of this.#pending.values())
-        this.#fail(pending, diverged(this.status.newest))
+      this.divergence = diverged(this.status.newest)
+      for (const pending of this.#pending.values()) this.#fail(pending, this.divergence)
     }
     this.#greeted = greeted
     this.#heartbeat = new Heartbeat(channel)

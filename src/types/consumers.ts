@@ -66,7 +66,7 @@ export interface Consumer extends AsyncDisposable {
   readonly active: boolean
   /** Everything up to here is done, but for entities that take long or are parked. */
   readonly position: number
-  /** Whether everything that was stored when the log was last looked at has been handled. */
+  /** Whether everything that was stored when the log was last looked at has been handled. False while it is not active. */
   readonly live: boolean
   /**
    * Resolves when everything up to a position is done or parked; default: the head of now. Rejects if the consumer stops
