@@ -82,15 +82,28 @@ test('calls time out as the option says, and say whether they were sent', async 
   }
 })
 
-test('calls of both kinds that wait for each other time out together', async () => {
-  const { relay, client } = await relayed({ timeoutMs: 1000, connectTimeoutMs: 20_000 })
+test.each([
+  ['an append', 0],
+  ['a value', 1],
+])('calls of both kinds that wait behind %s time out with it', async (_, first) => {
+  const { server, relay, client } = await relayed({ timeoutMs: 1000, connectTimeoutMs: 20_000 })
   relay.partition()
-  // One timeout after the other would outlast the test.
+  const large = Array.from({ length: 20_000 }, () => PLACED)
   const calls = Array.from({ length: 200 }, (_, n) =>
-    n % 2 === 0 ? client.append(PLACED) : client.meta.set('a', n),
+    failureOf(
+      (n + first) % 2 === 0 ? client.append(n > 197 ? large : PLACED) : client.meta.set('a', n),
+    ),
   )
-  const codes = (await Promise.all(calls.map(failureOf))).map(({ code }) => code)
-  expect(new Set(codes)).toEqual(new Set(['ERR_UNREACHABLE']))
+  await calls[0]
+  // A call with a timeout of its own would succeed now.
+  relay.heal()
+  for (const failure of await Promise.all(calls.slice(1)))
+    expect(failure).toMatchObject({ code: 'ERR_UNREACHABLE', written: false })
+  await vi.waitFor(() => expect(client.connection?.state).toBe('connected'), 30_000)
+  const { position } = await client.append(PLACED)
+  await client.meta.set('a', 'last')
+  expect(position).toBeLessThanOrEqual(1)
+  expect(await server.store.meta.get('a')).toBe('last')
 })
 
 test.each(['goes silent', 'is cut'])(

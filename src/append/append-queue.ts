@@ -135,7 +135,7 @@ export class AppendQueue {
     checkRecordedTime(outcomes.secondsAhead, this.#path)
     if (this.#native?.hasBarriers) {
       for (const each = new Outcomes(bytes); !each.atEnd; each.next())
-        this.#native.notePosition(each)
+        this.#native.noteOutcome(each)
     }
     this.#appends.receive(outcomes)
     this.#wakeUps?.notify(false)
@@ -263,6 +263,15 @@ export class AppendQueue {
     this.#native?.release()
   }
 
+  /** Rejects the appends behind the oldest barrier, unless some have passed it. */
+  rejectHeld({ sequence, isPassed }: Barrier, error: () => unknown): void {
+    this.flush()
+    if (isPassed || !isAtOrAfter(this.#unsent, sequence)) return
+    this.#native?.drop()
+    this.#unsent = sequence
+    this.#rejectUnsent(error)
+  }
+
   /** Resolves when every append before a sequence number has settled. */
   settledBefore(sequence: number): Promise<void> {
     return this.#appends.settledBefore(sequence)
@@ -310,7 +319,7 @@ export class AppendQueue {
     }
     const outcomes = long === null ? this.#outcome : new Outcomes(long)
     if (outcomes.failed) throw outcomes.error()
-    if (native.hasBarriers) native.notePosition(outcomes)
+    if (native.hasBarriers) native.noteOutcome(outcomes)
     this.#wakeUps?.notify(false)
     checkRecordedTime(outcomes.secondsAhead, this.#path)
     return outcomes.receipt(pending.entities)
@@ -355,7 +364,7 @@ export class AppendQueue {
     try {
       this.#native?.submit(packer.written(), more)
     } catch (error) {
-      this.#rejectUnsent(error)
+      this.#rejectUnsent(() => fromNative(error))
     } finally {
       packer.reset()
     }
@@ -386,7 +395,7 @@ export class AppendQueue {
       this.#handedOverTo(first.pending.sequence)
       first.large.begin(this.#native)
     } catch (error) {
-      this.#rejectUnsent(error)
+      this.#rejectUnsent(() => fromNative(error))
     }
   }
 
@@ -423,13 +432,13 @@ export class AppendQueue {
     if (this.#submission.packer.at === 0) this.#handedOverTo(this.#sequence)
   }
 
-  #rejectUnsent(error: unknown): void {
+  #rejectUnsent(error: () => unknown): void {
     if (this.#paused.length > 0) {
       this.#native?.unstage()
       this.#submission.packer.reset()
     }
     this.#paused.length = 0
-    this.#appends.rejectFrom(this.#unsent, () => fromNative(error))
+    this.#appends.rejectFrom(this.#unsent, error)
     this.#handedOverTo(this.#sequence)
   }
 }

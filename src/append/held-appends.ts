@@ -1,5 +1,5 @@
 // Holds packed appends back while a call that was made before them, such as a deletion, has not taken effect.
-import { overloaded } from '../engine/errors.js'
+import { type CodedError, isWriterAway, overloaded } from '../engine/errors.js'
 import { APPEND } from '../engine/layouts.js'
 import { endsOf, isAtOrAfter, joinStaged, viewOf, withdrawFrom } from '../writer/packed.js'
 import type { Appending } from './append-queue.js'
@@ -19,6 +19,8 @@ export interface Barrier {
   isPassed: boolean
   /** The first position of these appends. */
   passedAt: number
+  /** The error of the last append before it, if that could not reach the writer. */
+  outage?: CodedError | undefined
 }
 
 export class HeldAppends implements Appending {
@@ -53,6 +55,12 @@ export class HeldAppends implements Appending {
       this.#bytes -= bytes.length
       this.#next.submit(bytes, nth < appends.length - 1)
     }
+  }
+
+  /** Forgets the appends that are held. */
+  drop(): void {
+    for (const { held } of this.#barriers) held.length = 0
+    this.#bytes = 0
   }
 
   /** Returns the barrier behind which the append at an offset has to wait. */
@@ -108,8 +116,11 @@ export class HeldAppends implements Appending {
     return this.#next.appendSync(submission, outcome)
   }
 
-  /** Notes where the append of the current outcome is stored, if it has passed a barrier. */
-  notePosition(outcomes: Outcomes): void {
+  /** Notes in the barriers what the current outcome says: an outage, or the position of an append that has passed them. */
+  noteOutcome(outcomes: Outcomes): void {
+    const error = outcomes.failed ? outcomes.error() : undefined
+    const first = this.#barriers[0] as Barrier
+    first.outage = isWriterAway(error) ? (error as CodedError) : undefined
     if (outcomes.failed) return
     const { count, duplicate, position } = outcomes.receipt('')
     for (const barrier of this.#barriers) {

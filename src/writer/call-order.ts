@@ -73,7 +73,8 @@ export class CallOrder {
       }
       return await (subject === undefined ? begin() : this.#subjects.run(subject, begin))
     } catch (error) {
-      if (isWriterAway(error) && step === this.#steps[0]) this.#failWaiting(error as CodedError)
+      if (isWriterAway(error) && step === this.#steps[0] && !step.hasFailed)
+        this.#failWaiting(step, error as CodedError)
       throw error
     } finally {
       if (--step.calls === 0) step.end?.()
@@ -139,9 +140,10 @@ export class CallOrder {
 
   async #runSteps(): Promise<void> {
     for (let step = this.#steps[0]; step !== undefined; step = this.#steps[0]) {
-      // One that has failed holds nothing up, so the appends behind it time out together with those before it.
       if (step.calls > 0 && !step.hasFailed) await this.#queue.settledBefore(step.barrier.sequence)
-      step.begin()
+      const { outage } = step.barrier
+      if (outage === undefined || step.hasFailed) step.begin()
+      else this.#failWaiting(step, outage)
       const running = step
       if (step.calls > 0) {
         await new Promise<void>((resolve) => {
@@ -154,13 +156,16 @@ export class CallOrder {
     }
   }
 
-  /** Otherwise each of the calls that wait would take a whole timeout, one after the other. */
-  #failWaiting(error: CodedError): void {
+  /** Rejects all calls that have not begun. Otherwise each would take a whole timeout, one after the other. */
+  #failWaiting(first: Step, error: CodedError): void {
     const { code, written: _, ...details } = error
-    for (const step of this.#steps.slice(1)) {
+    const notWritten = () =>
+      new CodedError({ code, message: error.message, retryable: true }, details)
+    for (const step of this.#steps) {
       step.hasFailed = true
-      step.fail(new CodedError({ code, message: error.message, retryable: true }, details))
+      step.fail(notWritten())
     }
+    this.#queue.rejectHeld(first.barrier, notWritten)
   }
 
   async #positionOf(barrier: Barrier): Promise<number> {
