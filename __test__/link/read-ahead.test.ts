@@ -2,7 +2,9 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
 import type { AddonRead, NativeBatch } from '../../src/engine/binding.js'
+import { answerGroup } from '../../src/link/grouped-reads.js'
 import { Link } from '../../src/link/link.js'
+import type { Reads } from '../../src/link/open-reads.js'
 import { ReadAhead } from '../../src/link/read-ahead.js'
 import type { Session } from '../../src/read/session.js'
 import type { Passage } from '../helpers/relay.js'
@@ -97,6 +99,16 @@ describe('calls of latest() in one tick', () => {
     expect(events[1]).not.toBe(events[3])
   })
 
+  test('keep their payloads when another caller transfers its own', async () => {
+    const { own, store } = await clientOfServer()
+    const some = names.slice(0, 3)
+    await own.append(some.map((entity, n) => ({ entity, fact: 'f', payload: Uint8Array.of(n) })))
+    const events = await Promise.all(some.map((name) => store.latest(name)))
+    const [, given, kept] = events.map((event) => event?.payload) as Uint8Array<ArrayBuffer>[]
+    structuredClone(given, { transfer: [given?.buffer as ArrayBuffer] })
+    expect(kept).toEqual(Uint8Array.of(2))
+  })
+
   test.each(['', 'e1\0e2', 'x'.repeat(2000)])('fail alone for a bad name', async (bad) => {
     const { own, store } = await clientOfServer()
     await own.append(names.map((entity) => ({ entity, fact: 'f' })))
@@ -175,6 +187,19 @@ describe('streams that begin in one tick', () => {
     )
     const found = { value: [{ position: 0 }] }
     expect(results).toMatchObject([found, found, { reason: { code: 'ERR_POSITION_AHEAD' } }, found])
+  })
+
+  test('let the event loop of the server turn between slow reads', async () => {
+    const steps: string[] = []
+    const firstInto = () => {
+      setImmediate(() => steps.push('turn'))
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2)
+      return steps.push('read')
+    }
+    const sizes = [1, 2, 3].map((id): [number, number] => [id, 0])
+    const answer = await answerGroup({ firstInto } as unknown as Reads, [sizes, new Uint8Array()])
+    answer.batch.release()
+    expect(steps.slice(0, steps.lastIndexOf('read'))).toContain('turn')
   })
 
   test('go on when the connection is lost within their answer', async () => {

@@ -2,6 +2,7 @@
 import { hasCode } from '../engine/errors.js'
 import { TickGroups } from '../loop/tick-groups.js'
 import type { RecordedEvent } from '../types.js'
+import { asStored } from './event.js'
 import { eventRequest } from './event-request.js'
 import { Cursor } from './reading.js'
 import type { Session } from './session.js'
@@ -50,7 +51,8 @@ async function readGroup(
     for (let events = await cursor.pull(); events !== undefined; events = await cursor.pull()) {
       for (const event of events) {
         const { entity } = event
-        group.get(entity)?.(event)
+        // One caller may transfer its payload, and knows nothing of the others.
+        group.get(entity)?.(asStored(event))
         group.delete(entity)
       }
     }
