@@ -17,7 +17,9 @@ import { entityCount } from '../workload.js'
 import type { Orders } from './member.js'
 
 export const nameOfMany = 'append, 64 callers'
+export const nameOfLone = 'append, 1 caller'
 export const wayOfOneNode = 'one node, PostgreSQL'
+export const wayOfLinked = 'three linked nodes, PostgreSQL'
 const nameOfNats = `NATS ${natsVersion}${isNatsRecent ? '' : ' without syncs'}`
 const pools = [8, 24, 64]
 
@@ -113,12 +115,12 @@ export async function writing(
     name: nameOfMany,
     contenders: [
       ...oneNode(64),
-      nodes('three linked nodes, PostgreSQL', three, 64, journals.PostgreSQL, true),
+      nodes(wayOfLinked, three, 64, journals.PostgreSQL, true),
       nodes('three unlinked nodes, PostgreSQL', three, 64, journals.PostgreSQL),
       ...pools.map((pool) => table(64, pool)),
     ],
   })
-  await measure({ ...about, name: 'append, 1 caller', contenders: [...oneNode(1), table(1, 1)] })
+  await measure({ ...about, name: nameOfLone, contenders: [...oneNode(1), table(1, 1)] })
 
   const count = Math.ceil(settings.events / eventsForOneArrival)
   const warming = Math.ceil(count * warmingShare)

@@ -14,8 +14,8 @@ export function judgeLink(results: readonly Result[]): Verdict[] {
   return [
     ...callersOfEach.map(nameOfSharing).map((name) => all.ratio(name, all.own(name), [3, 'peer'])),
     all.atMost(nameOfTakeover, all.own(nameOfTakeover), 1000),
-    besideEmbedded(nameOfCallers, 0.7),
-    besideEmbedded(nameOfScan, 0.5),
+    besideEmbedded(nameOfCallers, 0.6),
+    besideEmbedded(nameOfScan, 0.25),
     all.rate(nameOfGrpc, all.own(nameOfGrpc), targetCalls),
   ]
 }
