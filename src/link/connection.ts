@@ -11,7 +11,7 @@ import {
 import type { OpenStore } from '../lifecycle/parts.js'
 import { type MemoryBudget, Reservation } from '../loop/memory-budget.js'
 import { within } from '../loop/time.js'
-import { clearTimeout, setTimeout } from '../platform.js'
+import { clearTimeout, setTimeout, stringifyJson } from '../platform.js'
 import { demand, type Right } from '../server/rights.js'
 import { APPEND_CALL } from '../writer/calls.js'
 import { WRITER_CALLS } from '../writer/handlers.js'
@@ -108,6 +108,9 @@ export class Connection implements Receiver {
   #isClosing = false
   #info = ''
   #newest: Pick<Status, 'newest' | 'hash'> = { newest: -1 }
+  /** The last status that the client has for certain. Until its first call, it may ignore one. */
+  #sentStatus: string | undefined
+  #hasCalled = false
   #reading = 0
   readonly #waitingForRoom: (() => void)[] = []
   /** Bytes of the calls under way. A pause frees only those that pass. */
@@ -144,6 +147,7 @@ export class Connection implements Receiver {
   receive({ kind, id, value, bytes }: Message): void {
     if (kind === KIND.call || kind === KIND.repeat) {
       const [name, given] = value as CallMessage
+      this.#hasCalled = this.isGreeted
       if (!this.isGreeted) void this.#welcome(id, name, given as Greeting)
       // What a closing server does not answer is sent to the next one, in order.
       else if (!this.#isClosing)
@@ -216,15 +220,19 @@ export class Connection implements Receiver {
   }
 
   #sendStatus(): void {
-    // Over the network, the status goes before any message.
+    // Over the network, a new status goes before any message.
     if (this.#terms.settings !== undefined) this.#send(KIND.pong, 0, null)
     else if (!this.#terms.open.session.closed) this.#send(KIND.status, 0, this.#status())
   }
 
   first(): Buffer | undefined {
     const { open, settings } = this.#terms
-    const isNeeded = settings !== undefined && this.isGreeted && !open.session.closed
-    return isNeeded ? encode(KIND.status, 0, this.#status()) : undefined
+    if (settings === undefined || !this.isGreeted || open.session.closed) return undefined
+    const status = this.#status()
+    const text = stringifyJson(status)
+    if (text === this.#sentStatus) return undefined
+    if (this.#hasCalled) this.#sentStatus = text
+    return encode(KIND.status, 0, status)
   }
 
   async #run(
