@@ -94,7 +94,7 @@ test.each([
       (n + first) % 2 === 0 ? client.append(n > 197 ? large : PLACED) : client.meta.set('a', n),
     ),
   )
-  await calls[0]
+  expect(await calls[0]).toMatchObject({ code: 'ERR_UNREACHABLE', written: 'unknown' })
   // A call with a timeout of its own would succeed now.
   relay.heal()
   for (const failure of await Promise.all(calls.slice(1)))
@@ -102,7 +102,7 @@ test.each([
   await vi.waitFor(() => expect(client.connection?.state).toBe('connected'), 30_000)
   const { position } = await client.append(PLACED)
   await client.meta.set('a', 'last')
-  expect(position).toBeLessThanOrEqual(1)
+  expect(position).toBeLessThanOrEqual(1 - first)
   expect(await server.store.meta.get('a')).toBe('last')
 })
 
@@ -156,6 +156,23 @@ test('an aborted append says whether it was sent, and one that was not is never 
   await last
   expect((await client.all().toArray()).map(({ fact }) => fact)).toEqual(['sent', 'last'])
 })
+
+test.each(['was sent', 'was not'])(
+  'the calls behind an aborted append that %s go on',
+  async (how) => {
+    const { client, passage } = await relayed()
+    const held = passage.hold('down')
+    const stop = new AbortController()
+    const aborted = failureOf(client.append(PLACED, { signal: stop.signal }))
+    const later = [client.meta.set('a', 1), client.append({ ...PLACED, fact: 'later' })]
+    if (how === 'was sent') await eventually(() => expect(held).not.toEqual([]))
+    stop.abort()
+    expect(await aborted).toMatchObject({ code: 'ERR_ABORTED' })
+    passage.release('down')
+    await Promise.all(later)
+    expect((await client.latest(PLACED.entity))?.fact).toBe('later')
+  },
+)
 
 describe('the state of the connection', () => {
   test('can be read and observed, also while nothing waits', async () => {

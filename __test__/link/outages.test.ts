@@ -69,16 +69,17 @@ test.each([
   await store.close()
 })
 
-test('a scan that a restore interrupts fails, and does not go on in the other log', async () => {
+test('work that a restore interrupts fails, and does not go on in the other log', async () => {
   const [folder, restored, tokens] = [temporaryFolder(), temporaryFolder(), tokensFile()]
   const many = (fact: string) =>
     Array.from({ length: 8000 }, () => ({ entity: 'a', fact, payload: new Uint8Array(1000) }))
   const own = await openStore(folder)
   await own.backup(restored)
-  await own.append(many('lost'))
+  await own.append([...many('lost'), ...eventsOf('lost').map((one) => ({ ...one, entity: 'b' }))])
+  await Promise.all(Array.from({ length: 600 }, (_, n) => own.meta.set(`v${n}`, n)))
   await own.close()
   const other = await openStore(restored)
-  await other.append(many('new'))
+  await other.append([...many('new'), ...eventsOf('new').map((one) => ({ ...one, entity: 'b' }))])
   await other.close()
 
   const serving = await server({ folder }, tokens)
@@ -86,16 +87,37 @@ test('a scan that a restore interrupts fails, and does not go on in the other lo
   const store = await connected(proxy.url, { token: TOKENS.append })
   const scan = store.all().batches()[Symbol.asyncIterator]()
   await scan.next()
+  const values = store.meta.list()[Symbol.asyncIterator]()
+  await values.next()
+  let endDecision: (() => void) | undefined
+  const decide = () =>
+    new Promise<{ fact: string }>((resolve) => {
+      endDecision = () => resolve({ fact: 'decided' })
+    })
+  const executed = store.execute({ initial: () => 0, apply: (n: number) => n + 1 }, 'b', decide)
+  await vi.waitFor(() => expect(endDecision).toBeDefined(), 30_000)
   // The batch that was asked for ahead has come by then, so the scan has no call under way.
   await store.all({ limit: 4000 }).toArray()
   proxy.target = undefined
   await finish(serving)
   proxy.target = (await server({ folder: restored }, tokens)).port
   await vi.waitFor(async () => expect((await store.latest('a'))?.fact).toBe('new'), 30_000)
+  const seen = new Set<string>()
   const readOn = async () => {
-    while (!(await scan.next()).done);
+    for await (const events of { [Symbol.asyncIterator]: () => scan })
+      for (const { fact } of events) seen.add(fact)
   }
-  await rejected(readOn, 'ERR_CHECKPOINT_DIVERGED', { position: 7999 })
+  const listOn = async () => {
+    while (!(await values.next()).done);
+  }
+  const decideOn = () => {
+    endDecision?.()
+    return executed
+  }
+  for (const goOn of [readOn, listOn, decideOn])
+    await rejected(goOn, 'ERR_CHECKPOINT_DIVERGED', { position: 8000 })
+  expect([...seen]).toEqual(['lost'])
+  expect((await store.latest('b'))?.fact).toBe('new')
 })
 
 test('a shared store says what its writer has synced', async () => {

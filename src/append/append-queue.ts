@@ -263,7 +263,7 @@ export class AppendQueue {
     this.#native?.release()
   }
 
-  /** Rejects the appends behind the oldest barrier, unless some have passed it. */
+  /** Rejects the appends behind the oldest barrier, unless some have passed it, or one before it is still being packed. */
   rejectHeld({ sequence, isPassed }: Barrier, error: () => unknown): void {
     this.flush()
     if (isPassed || !isAtOrAfter(this.#unsent, sequence)) return

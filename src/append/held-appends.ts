@@ -1,5 +1,5 @@
 // Holds packed appends back while a call that was made before them, such as a deletion, has not taken effect.
-import { type CodedError, isWriterAway, overloaded } from '../engine/errors.js'
+import { type CodedError, isUnreachable, overloaded } from '../engine/errors.js'
 import { APPEND } from '../engine/layouts.js'
 import { endsOf, isAtOrAfter, joinStaged, viewOf, withdrawFrom } from '../writer/packed.js'
 import type { Appending } from './append-queue.js'
@@ -57,7 +57,7 @@ export class HeldAppends implements Appending {
     }
   }
 
-  /** Forgets the appends that are held. */
+  /** Discards the appends that are held. */
   drop(): void {
     for (const { held } of this.#barriers) held.length = 0
     this.#bytes = 0
@@ -120,7 +120,7 @@ export class HeldAppends implements Appending {
   noteOutcome(outcomes: Outcomes): void {
     const error = outcomes.failed ? outcomes.error() : undefined
     const first = this.#barriers[0] as Barrier
-    first.outage = isWriterAway(error) ? (error as CodedError) : undefined
+    first.outage = isUnreachable(error) ? (error as CodedError) : undefined
     if (outcomes.failed) return
     const { count, duplicate, position } = outcomes.receipt('')
     for (const barrier of this.#barriers) {

@@ -38,4 +38,6 @@ export interface Engine
   linkStart(position: number): Uint8Array | Promise<Uint8Array>
   /** Gives the newest position as it is at this call, where `newest` may be older. */
   askNewest?(): Promise<number>
+  /** See `Session.guardLog()`. Only a server's log can be replaced under an open store. */
+  guardLog?(): () => void
 }

@@ -349,7 +349,12 @@ export function hasCode(error: unknown, code: ErrorCode): boolean {
 /** Whether a call has failed because its writer, its server or its journal does not answer. */
 export function isWriterAway(error: unknown): boolean {
   const isJournal = hasCode(error, 'ERR_JOURNAL') && (error as CodedError).retryable
-  return isJournal || hasCode(error, 'ERR_UNREACHABLE') || hasCode(error, 'ERR_LOCKED')
+  return isJournal || isUnreachable(error)
+}
+
+/** Whether a call has failed because its server, or the writer of its shared directory, does not answer. */
+export function isUnreachable(error: unknown): boolean {
+  return hasCode(error, 'ERR_UNREACHABLE') || hasCode(error, 'ERR_LOCKED')
 }
 
 /** Whether the engine has refused a decision, because another node has changed what it rests on. Programs never get this. */

@@ -117,6 +117,7 @@ async function decideUntilStored<S, E extends EventType>(
   const entity = input instanceof EntityInput ? input.entity : undefined
   const load = () => loadState(open, fold, input, bounds, partial)
   const earlier = () => purpose && receiptFor(open.session, purpose, entity)
+  const refuseOtherLog = open.session.guardLog()
   const first = await earlier()
   if (first) return { ...(await load()), receipt: first }
   // Nobody judges a decision that appends nothing. On a node it counts only if the copy had all that was stored before the call.
@@ -140,6 +141,7 @@ async function decideUntilStored<S, E extends EventType>(
       if (isAgain) continue
       throw error
     }
+    refuseOtherLog()
     isAgain = events.length === 0 && catchUp !== undefined && (await isStale(loaded))
     if (isAgain) continue
     if (events.length === 0) return { ...loaded, receipt: undefined }

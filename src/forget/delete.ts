@@ -106,11 +106,16 @@ async function forget(
     if (archive === undefined)
       return await order.run(async (slot) => remove(await positionOf(slot)), { signal })
     // An archive may take long, so later calls go on meanwhile. The same events are archived and hidden.
+    const refuseOtherLog = session.guardLog()
     const asOf = await order.run(positionOf, { signal })
     await refuseExisting(archive)
     const ndjson = { format: 'ndjson', filters, signal, onProgress: undefined } as const
     await exportEvents(open, archive, ndjson, asOf)
-    return await order.run(() => remove(asOf), { signal })
+    const removeArchived = (): Promise<Deleted> => {
+      refuseOtherLog()
+      return remove(asOf)
+    }
+    return await order.run(removeArchived, { signal })
   } catch (error) {
     if (!mayBeWritten(error)) signal?.throwIfAborted()
     throw fromNative(error)

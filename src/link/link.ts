@@ -1,6 +1,6 @@
 // The RPC client. It keeps each call until it is answered, and sends it again over the next connection.
 import { hasError } from '../append/receipt.js'
-import { closed, hasCode, limitExceeded } from '../engine/errors.js'
+import { appendAborted, closed, hasCode, limitExceeded } from '../engine/errors.js'
 import { offAbort, onAbort } from '../loop/abort.js'
 import { silenceLimitOf, tickOf } from '../loop/liveness.js'
 import { clearInterval, pause, setInterval } from '../platform.js'
@@ -41,8 +41,6 @@ export class Link {
   info!: string
   /** Called when the log behind the link is no longer the one that this side has seen. */
   onDiverged: (() => void) | undefined
-  /** The error of the last time that this happened. It ends the reads that began before. */
-  divergence: ErrorData | undefined
   /** Whether this side has read or written values, of which the status has no count. */
   hasUsedValues = false
   readonly #dialer: Dialer
@@ -57,6 +55,8 @@ export class Link {
   #dialing: Promise<void> | undefined
   /** Why the last dialing was given up. */
   #refusal: ErrorData | undefined
+  /** The error of the latest divergence. */
+  #divergence: ErrorData | undefined
   /** Ends the search for a node that follows its journal. */
   #search: AbortController | undefined
   /** In the order of the calls. */
@@ -126,10 +126,18 @@ export class Link {
     })
   }
 
-  /** Gives up the call that has these arguments. */
+  /** Gives up the call that has these arguments, because all its appends are aborted. */
   drop(args: unknown): void {
     for (const pending of this.#pending.values())
-      if (pending.args === args) this.#fail(pending, this.silence)
+      if (pending.args === args) this.#fail(pending, toData(appendAborted(undefined, false)))
+  }
+
+  /** Returns a function that throws if the log has been replaced since this call, as by a restore. */
+  guardLog(): () => void {
+    const before = this.#divergence
+    return () => {
+      if (this.#divergence !== before) throw fromData({ ...(this.#divergence as ErrorData) })
+    }
   }
 
   /** Makes a call that matters only to the present connection, and whose answer nobody needs. */
@@ -167,8 +175,8 @@ export class Link {
     if (welcome.hasDiverged === true) {
       // All that waits rests on events that are gone.
       this.onDiverged?.()
-      this.divergence = diverged(this.status.newest)
-      for (const pending of this.#pending.values()) this.#fail(pending, this.divergence)
+      this.#divergence = diverged(this.status.newest)
+      for (const pending of this.#pending.values()) this.#fail(pending, this.#divergence)
     }
     this.#greeted = greeted
     this.#heartbeat = new Heartbeat(channel)

@@ -23,6 +23,7 @@ export function remoteEngine(link: Link): Engine {
   return {
     head: remote('head'),
     askNewest: remote('newest'),
+    guardLog: () => link.guardLog(),
     versionAsync: remote('versionAsync'),
     appended: remote('appended'),
     entitiesFor: remote('entitiesFor'),

@@ -5,7 +5,7 @@ import { closed, hasCode } from '../engine/errors.js'
 import { wait } from '../platform.js'
 import { isLast, readUpTo } from '../read/batch.js'
 import { continued, isFollowing, orderOf } from '../read/spec.js'
-import { type ErrorData, fromData } from './errors.js'
+import { fromData } from './errors.js'
 import { GroupedReads } from './grouped-reads.js'
 import type { Link } from './link.js'
 import { NOT_OPEN } from './reading-calls.js'
@@ -22,7 +22,7 @@ type Beginning = Uint8Array | GroupedReads
 export class RemoteRead implements NativeRead {
   readonly #link: Link
   readonly #id = newReadId()
-  readonly #divergence: ErrorData | undefined
+  readonly #refuseOtherLog: () => void
   /** Describes what is left to be read; undefined if that cannot be said. */
   #rest: Uint8Array | undefined
   #first: Beginning | undefined
@@ -32,7 +32,7 @@ export class RemoteRead implements NativeRead {
 
   constructor(link: Link, spec: Uint8Array, first?: Beginning) {
     this.#link = link
-    this.#divergence = link.divergence
+    this.#refuseOtherLog = link.guardLog()
     this.#rest = new Uint8Array(spec)
     this.#first = first
   }
@@ -69,9 +69,7 @@ export class RemoteRead implements NativeRead {
 
   async #ask(): Promise<Uint8Array | null> {
     const rest = this.#rest
-    const { divergence } = this.#link
-    // The rest would come from another log.
-    if (divergence !== this.#divergence) throw fromData({ ...(divergence as ErrorData) })
+    this.#refuseOtherLog()
     // Followers wait for their server however long it is away.
     const call =
       rest !== undefined && isFollowing(rest) ? { isPatient: true, signal: this.#signal() } : {}

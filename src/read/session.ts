@@ -23,6 +23,8 @@ const LOOK_READS = 16
 /** Room for an answer that comes at once. The engine packs at most half of this without waiting. */
 export const ANSWER_BYTES = 128 << 10
 
+const doNothing = (): void => {}
+
 export class Session {
   /** The directory; undefined for a store in memory. */
   readonly path: string | undefined
@@ -79,6 +81,14 @@ export class Session {
   /** Throws ERR_CLOSED after close(). */
   refuseIfClosed(): void {
     if (this.#closed) throw closed()
+  }
+
+  /**
+   * Returns a function that throws ERR_CHECKPOINT_DIVERGED if the log has been replaced since this call, as by a restore. Work of
+   * several steps calls it between them, so that it does not mix two histories.
+   */
+  guardLog(): () => void {
+    return this.#native.guardLog?.() ?? doNothing
   }
 
   /** The engine. Throws ERR_CLOSED after close(). */

@@ -227,9 +227,11 @@ export class StateLog {
    * the last one.
    */
   async *find(kind: StateKind, prefix: string): AsyncGenerator<readonly FoundEntry[], void> {
+    const refuseOtherLog = this.#session.guardLog()
     let after: string | undefined
     do {
       this.#session.refuseIfClosed()
+      refuseOtherLog()
       const page = await this.#native.stateList(kind, prefix, after).catch((error: unknown) => {
         throw fromNative(error)
       })

@@ -5,7 +5,7 @@
 
 import type { AppendQueue } from '../append/append-queue.js'
 import type { Barrier } from '../append/held-appends.js'
-import { CodedError, isWriterAway } from '../engine/errors.js'
+import { CodedError, isUnreachable, isWriterAway } from '../engine/errors.js'
 import type { ShutdownSteps } from '../lifecycle/shutdown-steps.js'
 import { unlessAborted } from '../loop/abort.js'
 import { Locks } from '../loop/locks.js'
@@ -73,7 +73,7 @@ export class CallOrder {
       }
       return await (subject === undefined ? begin() : this.#subjects.run(subject, begin))
     } catch (error) {
-      if (isWriterAway(error) && step === this.#steps[0] && !step.hasFailed)
+      if (isWriterAway(error) && step === this.#steps[0] && !step.hasFailed && !signal?.aborted)
         this.#failWaiting(step, error as CodedError)
       throw error
     } finally {
@@ -140,6 +140,7 @@ export class CallOrder {
 
   async #runSteps(): Promise<void> {
     for (let step = this.#steps[0]; step !== undefined; step = this.#steps[0]) {
+      // One that has failed holds nothing up, so the appends behind it time out together with those before it.
       if (step.calls > 0 && !step.hasFailed) await this.#queue.settledBefore(step.barrier.sequence)
       const { outage } = step.barrier
       if (outage === undefined || step.hasFailed) step.begin()
@@ -165,7 +166,8 @@ export class CallOrder {
       step.hasFailed = true
       step.fail(notWritten())
     }
-    this.#queue.rejectHeld(first.barrier, notWritten)
+    // After an error of one node's journal, another node may take the appends.
+    if (isUnreachable(error)) this.#queue.rejectHeld(first.barrier, notWritten)
   }
 
   async #positionOf(barrier: Barrier): Promise<number> {
