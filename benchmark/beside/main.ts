@@ -22,6 +22,7 @@ const usage = `Usage: npm run bench:beside -- --with CLONE [options]
   --program NAME    only this one of compare, follow, keep, link, cluster and engines; the rows of the others stay
   --only TEXT       only measurements whose names contain it, of compare or of --program (not engines); the other rows stay
   --rounds N        rounds of each measurement (default: 9)
+  --runs N          how often both programs are started, with that many rounds each time (default: 1)
   --results FOLDER  where the results are written (default: benchmark/results)`
 
 /** The sizes are smaller than those of the programs alone, because many short rounds tell more than few long ones. */
@@ -86,6 +87,7 @@ await run(async () => {
       program: text,
       only: text,
       rounds: text,
+      runs: text,
       results: text,
       help: { type: 'boolean' },
     },
@@ -107,12 +109,13 @@ await run(async () => {
     `${wholeNumber('--rounds', values.rounds ?? '9')}`,
     ...(only === undefined ? [] : ['--only', only]),
   ]
+  const runs = wholeNumber('--runs', values.runs ?? '1')
   const file = join(results, 'beside.json')
   mkdirSync(results, { recursive: true })
   for (const name of names) {
     await inNewFolder(storesFolder, 'beside', async (folder) => {
       const header = describeRun(folder)
-      const fresh = (await runPair(...commandsOf(name, clone, folder, words))).map((row) => ({
+      const fresh = (await runPair(...commandsOf(name, clone, folder, words), runs)).map((row) => ({
         program: name,
         ...row,
       }))

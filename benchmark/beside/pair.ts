@@ -50,8 +50,22 @@ function start([program = '', ...words]: readonly string[]) {
   return { child, lines, ended: once(child, 'exit') }
 }
 
-/** Gives a row for each contender that both programs have. */
-export async function runPair(now: readonly string[], before: readonly string[]): Promise<Row[]> {
+/** Gives a row for each contender that both programs have. They are started `runs` times, and all rounds count. */
+export async function runPair(
+  now: readonly string[],
+  before: readonly string[],
+  runs: number,
+): Promise<Row[]> {
+  const [own, other]: [Value[], Value[]] = [[], []]
+  for (let run = 0; run < runs; run++) {
+    const sides = await runOnce(now, before)
+    own.push(...sides[0].values)
+    other.push(...sides[1].values)
+  }
+  return rowsOf(own, other)
+}
+
+async function runOnce(now: readonly string[], before: readonly string[]) {
   const sides = [new Side(now), new Side(before)] as const
   try {
     while (sides.some(({ hasEnded }) => !hasEnded)) {
@@ -62,7 +76,7 @@ export async function runPair(now: readonly string[], before: readonly string[])
   } finally {
     for (const side of sides) side.stop()
   }
-  return rowsOf(sides[0].values, sides[1].values)
+  return sides
 }
 
 export function rowsOf(now: readonly Value[], before: readonly Value[]): Row[] {
