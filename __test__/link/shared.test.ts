@@ -256,7 +256,7 @@ describe.skipIf(process.platform === 'win32')('a writer that is stopped', () => 
       Store.open(folder, { ...SHARED, lockTimeoutMs: 500 }),
     ]
     expect(await Promise.allSettled(calls)).toMatchObject(
-      ['unknown', 'unknown', false].map((written) => ({ reason: { ...locked, written } })),
+      ['unknown', false, false].map((written) => ({ reason: { ...locked, written } })),
     )
     expect(await store.all().count()).toBe(0)
     writer.process.kill('SIGCONT')
