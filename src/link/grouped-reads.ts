@@ -42,7 +42,7 @@ export class GroupedReads {
 
   /** Gives the first batch of a read, or undefined if it has to be read alone. */
   first(id: number, spec: Uint8Array): Promise<Uint8Array | undefined> | undefined {
-    if (this.#link.welcome.version < 2 || this.#groups.isFirst()) return undefined
+    if (this.#link.welcome.version < 2 || this.#groups.goesAlone()) return undefined
     return new Promise((resolve, reject) => this.#groups.add({ id, spec, resolve, reject }))
   }
 

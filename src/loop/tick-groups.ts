@@ -1,11 +1,13 @@
-// Gathers the calls of one tick into groups. The first call of a tick is in none, so a lone call is as fast as without groups.
+// Gathers the calls of one tick into groups. While calls come one at a time, each is sent at once, as without groups.
 import { nextTick } from '../platform.js'
 
 export class TickGroups<T> {
   readonly #most: number
   readonly #send: (group: T[]) => void
-  /** Undefined until the first call of a tick. */
-  #group: T[] | undefined
+  readonly #group: T[] = []
+  #calls = 0
+  /** Whether the last tick with calls had several. Then the next one probably has too, and its first call saves a message. */
+  #isBusy = false
 
   /** `send` gets a group when it has `most` calls, or when the tick ends. */
   constructor(most: number, send: (group: T[]) => void) {
@@ -13,21 +15,20 @@ export class TickGroups<T> {
     this.#send = send
   }
 
-  /** Notes a call, and returns whether it is the first of its tick. Only the others may be added. */
-  isFirst(): boolean {
-    if (this.#group !== undefined) return false
-    this.#group = []
+  /** Counts a call, and returns whether it is to be sent alone. Only the others may be added. */
+  goesAlone(): boolean {
+    if (this.#calls++ > 0) return false
     nextTick(this.#flush)
-    return true
+    return !this.#isBusy
   }
 
   add(call: T): void {
-    if (this.#group?.push(call) === this.#most) this.#send(this.#group.splice(0))
+    if (this.#group.push(call) === this.#most) this.#send(this.#group.splice(0))
   }
 
   readonly #flush = (): void => {
-    const group = this.#group
-    this.#group = undefined
-    if (group?.length) this.#send(group)
+    this.#isBusy = this.#calls > 1
+    this.#calls = 0
+    if (this.#group.length > 0) this.#send(this.#group.splice(0))
   }
 }

@@ -21,13 +21,12 @@ const groupsOf = new WeakMap<Session, TickGroups<Caller>>()
 
 export function groupedLatest(session: Session, entity: string, alone: ReadAlone): Promise<Latest> {
   session.refuseIfClosed()
-  const groups =
-    groupsOf.get(session) ??
-    new TickGroups<Caller>(MOST_ENTITIES, (callers) => void readGroup(session, callers, alone))
-  if (groups.isFirst()) {
+  let groups = groupsOf.get(session)
+  if (groups === undefined) {
+    groups = new TickGroups(MOST_ENTITIES, (callers) => void readGroup(session, callers, alone))
     groupsOf.set(session, groups)
-    return alone(session, entity)
   }
+  if (groups.goesAlone()) return alone(session, entity)
   return new Promise((resolve) => groups.add([entity, resolve]))
 }
 
@@ -37,11 +36,11 @@ async function readGroup(
   alone: ReadAlone,
 ): Promise<void> {
   const readAlone = async (entity: string): Promise<Latest> => alone(session, entity)
-  const group = new Map<string, Settle>()
+  const group = new Map<string, Settle[]>()
   for (const [entity, settle] of callers) {
-    // Each caller gets an event of its own, and a NUL would split the name.
-    if (group.has(entity) || entity.includes('\0')) settle(readAlone(entity))
-    else group.set(entity, settle)
+    // A NUL would split the name.
+    if (entity.includes('\0')) settle(readAlone(entity))
+    else if (group.get(entity)?.push(settle) === undefined) group.set(entity, [settle])
   }
   if (group.size === 0) return
   const entities = [...group.keys()]
@@ -51,8 +50,8 @@ async function readGroup(
     for (let events = await cursor.pull(); events !== undefined; events = await cursor.pull()) {
       for (const event of events) {
         const { entity } = event
-        // One caller may transfer its payload, and knows nothing of the others.
-        group.get(entity)?.(asStored(event))
+        // Each caller gets an event of its own, because it may change or transfer the payload.
+        for (const settle of group.get(entity) ?? []) settle(asStored(event))
         group.delete(entity)
       }
     }
@@ -62,5 +61,5 @@ async function readGroup(
     const isOfAll = hasTimedOut || hasCode(error, 'ERR_CHECKPOINT_DIVERGED')
     rest = isOfAll ? () => Promise.reject(error) : readAlone
   }
-  for (const [entity, settle] of group) settle(rest(entity))
+  for (const [entity, settles] of group) for (const settle of settles) settle(rest(entity))
 }
