@@ -339,7 +339,10 @@ async function connectionOf(
       })
   return {
     canListen: true,
-    put: ending(async (...given) => ({ isStored: await put(...given), owesHint: false })),
+    put: ending(async (n, item, hashBefore) => ({
+      isStored: await put(n, item, hashBefore),
+      owesHint: false,
+    })),
     read: ending(read),
     last: ending(last),
     peek: ending(peek),
