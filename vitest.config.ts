@@ -29,8 +29,8 @@ export default defineConfig({
     exclude: process.env.TETRALOG_PACKAGE === 'full' ? [] : ['__test__/package/full/**'],
     // A crash in the addon must not take the whole run with it.
     pool: 'forks',
-    // Many tests wait for timers and other processes, so two cores take two files at a time.
-    maxWorkers: Math.max(availableParallelism() - 1, 2),
+    // Many tests wait for timers and other processes, so two cores take three files at a time.
+    maxWorkers: availableParallelism() + 1,
     testTimeout: 30_000 * SCALE,
     hookTimeout: 10_000 * SCALE,
   },

@@ -1,6 +1,7 @@
 // @ts-check
 import { spawn } from 'node:child_process'
 import { existsSync } from 'node:fs'
+import { constants, setPriority } from 'node:os'
 import { resolve } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 
@@ -43,14 +44,14 @@ export function localCommand(name) {
 
 /**
  * Runs a command at the root of the project, and resolves with its exit code. Its output is shown, unless `isQuiet` leaves
- * it to `onLine` alone.
+ * it to `onLine` alone. With `isBackground` it gets only the processor time that others leave.
  *
  * @param {string} command
  * @param {readonly string[]} args
- * @param {{ onLine?: (line: string) => void, isQuiet?: boolean, env?: NodeJS.ProcessEnv }} options
+ * @param {{ onLine?: (line: string) => void, isQuiet?: boolean, isBackground?: boolean, env?: NodeJS.ProcessEnv }} options
  * @returns {Promise<number>}
  */
-export function run(command, args, { onLine, isQuiet = false, env } = {}) {
+export function run(command, args, { onLine, isQuiet = false, isBackground = false, env } = {}) {
   return new Promise((resolve) => {
     const child = spawn(isWindows ? `"${command}"` : command, args, {
       cwd: root,
@@ -58,6 +59,8 @@ export function run(command, args, { onLine, isQuiet = false, env } = {}) {
       stdio: ['ignore', onLine ? 'pipe' : 'inherit', 'inherit'],
       shell: isWindows,
     })
+    if (isBackground && child.pid !== undefined)
+      setPriority(child.pid, constants.priority.PRIORITY_LOW)
     if (onLine && child.stdout) readLines(child.stdout, onLine)
     if (!isQuiet) child.stdout?.on('data', (text) => process.stdout.write(text))
     child.on('error', (error) => {

@@ -7,6 +7,8 @@ import { buildRelease, UPGRADED_FROM } from './build-release.mjs'
 import { localCommand, root, run } from './run.mjs'
 import { Totals } from './totals.mjs'
 
+const CARGO_TEST = ['test', '--workspace']
+
 function heading(text) {
   console.log(`\n== ${text}`)
 }
@@ -14,7 +16,7 @@ function heading(text) {
 async function testRust() {
   heading('Rust tests')
   const totals = new Totals()
-  const code = await run('cargo', ['test', '--workspace', '--no-fail-fast'], {
+  const code = await run('cargo', [...CARGO_TEST, '--no-fail-fast'], {
     onLine: (line) => totals.addCargoLine(line),
   })
   return totals.settle('cargo test', code)
@@ -91,11 +93,15 @@ async function testTypes() {
 async function test() {
   const totals = new Totals()
   if ((await build()) && (await buildRelease(UPGRADED_FROM))) {
-    totals.add(await testRust())
-    for (const way of [undefined, 'shared', 'connected']) totals.add(await testTypeScript(way))
+    // The compiler uses the time in which the first tests wait. The last tests need its build directory.
+    const compiled = run('cargo', [...CARGO_TEST, '--no-run', '--quiet'], { isBackground: true })
+    for (const way of ['shared', 'connected']) totals.add(await testTypeScript(way))
     const newestNode = process.env.TETRALOG_NEWEST_NODE
     if (newestNode) totals.add(await testServerWith(newestNode))
     for (const runner of [runDrill, testTypes]) totals.add(await runner())
+    await compiled
+    totals.add(await testRust())
+    totals.add(await testTypeScript())
   } else {
     totals.failed += 1
   }
