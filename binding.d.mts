@@ -1,4 +1,4 @@
-/** The addon. src/engine/binding.ts says what it has. */
+/** The addon. src/native/binding.ts says what it has. */
 declare const addon: Readonly<Record<string, unknown>>
 
 // biome-ignore lint/style/noDefaultExport: the names of an addon are known only when it is loaded.

@@ -1,6 +1,6 @@
-export { type ErrorCode, type ErrorDetails, TetralogError } from './src/engine/errors.js'
-export { manualTime } from './src/loop/manual-time.js'
-export { verifyLinks } from './src/read/links.js'
+export { type ErrorCode, type ErrorDetails, TetralogError } from './src/base/errors.js'
+export { manualTime } from './src/native/manual-time.js'
+export { verifyLinks } from './src/log/read/links.js'
 export { Store } from './src/store.js'
 export type {
   AppendCondition,
@@ -116,6 +116,6 @@ export type {
   VerifyOptions,
   VerifyReport,
   Where,
-} from './src/types.js'
-export { clock } from './src/values/clock.js'
-export { uuidFrom } from './src/values/uuid.js'
+} from './src/types/index.js'
+export { clock } from './src/log/codec/clock.js'
+export { uuidFrom } from './src/log/codec/uuid.js'

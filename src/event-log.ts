@@ -1,24 +1,24 @@
 // Properties, appends and reads of the log. The methods check their arguments, and leave the work to the folders beside it.
-import { entityName, entityNames } from './arguments/entity-name.js'
-import { checkFilters, EVERYTHING } from './arguments/filter.js'
-import { integer } from './arguments/options.js'
-import { nameOptions, verifyOptions } from './arguments/store-options.js'
-import { queryWindow, readWindow } from './arguments/window.js'
-import { fromNative, invalidArgument } from './engine/errors.js'
-import { withCallerStack } from './engine/rejection.js'
-import { syncStore } from './lifecycle/close.js'
-import { readStats } from './lifecycle/info.js'
-import type { OpenStore } from './lifecycle/parts.js'
-import { allReading, nameReading, streamReading } from './read/plain-readings.js'
-import { LogQuery } from './read/query.js'
+import { entityName, entityNames } from './base/validate/entity-name.js'
+import { checkFilters, EVERYTHING } from './log/read/filter.js'
+import { integer } from './base/validate/options.js'
+import { nameOptions, verifyOptions } from './open/options.js'
+import { queryWindow, readWindow } from './log/read/window.js'
+import { fromNative, invalidArgument } from './base/errors.js'
+import { withCallerStack } from './base/rejection.js'
+import { syncStore } from './log/close.js'
+import { readStats } from './log/info.js'
+import type { OpenStore } from './log/context.js'
+import { allReading, nameReading, streamReading } from './log/read/plain-readings.js'
+import { LogQuery } from './log/read/query.js'
 import {
   readEachLatest,
   readEvent,
   readHead,
   readLatest,
   readVersion,
-} from './read/single-events.js'
-import { verify } from './read/verify.js'
+} from './log/read/single-events.js'
+import { verify } from './log/read/verify.js'
 import type {
   AppendOptions,
   Damage,
@@ -43,7 +43,7 @@ import type {
   TagInfo,
   VerifyOptions,
   VerifyReport,
-} from './types.js'
+} from './types/index.js'
 
 /** Gives the parts of a store. Throws if a method was taken off it, as by `const { append } = store`. */
 export let partsOf: (store: unknown, method: string) => OpenStore

@@ -1,21 +1,21 @@
 // The methods that keep, move and forget events. They check their arguments, and leave the work to the folders beside it.
 
-import { strictMethods } from './arguments/arity.js'
-import { directoryOf, fileOrStream } from './arguments/directory.js'
+import { strictMethods } from './base/validate/arity.js'
+import { directoryOf, fileOrStream } from './base/validate/directory.js'
 import {
   backupOptions,
   exportOptions,
   importOptions,
   importSource,
-} from './arguments/transfer-options.js'
+} from './features/transfer/options.js'
 import { EventLog, partsOf } from './event-log.js'
-import { compactStore } from './forget/compact.js'
-import { deleteEvents, redactEvents, undeleteEvents } from './forget/delete.js'
-import { deletionReading } from './forget/deletions.js'
-import { retentionOf } from './forget/retention.js'
-import { backUp } from './transfer/backup.js'
-import { exportEvents } from './transfer/export.js'
-import { importEvents } from './transfer/import.js'
+import { compactStore } from './features/deletion/compact.js'
+import { deleteEvents, redactEvents, undeleteEvents } from './features/deletion/delete.js'
+import { deletionReading } from './features/deletion/deletions.js'
+import { retentionOf } from './features/deletion/retention.js'
+import { backUp } from './features/transfer/backup.js'
+import { exportEvents } from './features/transfer/export.js'
+import { importEvents } from './features/transfer/import.js'
 import type {
   Backup,
   BackupOptions,
@@ -34,7 +34,7 @@ import type {
   Retention,
   TransferOptions,
   Transferred,
-} from './types.js'
+} from './types/index.js'
 
 /** The log of a store, with what keeps its events, moves them and forgets them. */
 export class KeptLog<Events extends EventType> extends EventLog<Events> {

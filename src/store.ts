@@ -8,30 +8,30 @@
 // Store extends KeptLog, which extends EventLog.
 
 import { inspect } from 'node:util'
-import { strictMethods } from './arguments/arity.js'
-import { connectOptions } from './arguments/connect-options.js'
-import { directoryOf } from './arguments/directory.js'
-import { serveOptions } from './arguments/serve-options.js'
-import { memoryOptions, repairOptions, storeOptions } from './arguments/store-options.js'
-import { consume } from './consume/consume.js'
-import { consumersOf } from './consume/consumers.js'
-import { invalidArgument } from './engine/errors.js'
+import { strictMethods } from './base/validate/arity.js'
+import { connectOptions } from './open/connect-options.js'
+import { directoryOf } from './base/validate/directory.js'
+import { serveOptions } from './open/serve-options.js'
+import { memoryOptions, repairOptions, storeOptions } from './open/options.js'
+import { consume } from './features/consumers/consume.js'
+import { consumersOf } from './features/consumers/consumers.js'
+import { invalidArgument } from './base/errors.js'
 import { EventLog, partsOf } from './event-log.js'
-import { executeOn } from './folds/execute.js'
-import { load } from './folds/load.js'
-import { project } from './folds/projection.js'
-import { subscribe } from './follow/subscription.js'
-import { type Inspecting, shown } from './inspection.js'
+import { executeOn } from './features/folds/execute.js'
+import { load } from './features/folds/load.js'
+import { project } from './features/folds/projection.js'
+import { subscribe } from './log/subscribe/subscription.js'
+import { type Inspecting, shown } from './log/read/inspection.js'
 import { KeptLog } from './kept-log.js'
-import { closeStore } from './lifecycle/close.js'
-import { openMemory } from './lifecycle/open.js'
-import type { OpenStore } from './lifecycle/parts.js'
-import { openPath } from './lifecycle/path.js'
-import { repair } from './lifecycle/repair.js'
-import { connectTo } from './link/connect.js'
-import { serve } from './link/serve.js'
-import { metaOf } from './state/meta.js'
-import { snapshotsOf } from './state/snapshots.js'
+import { closeStore } from './log/close.js'
+import { openMemory } from './open/embedded.js'
+import type { OpenStore } from './log/context.js'
+import { openPath } from './open/path.js'
+import { repair } from './open/repair.js'
+import { connectTo } from './open/connected.js'
+import { serve } from './open/serve.js'
+import { metaOf } from './log/state/meta.js'
+import { snapshotsOf } from './features/snapshots/snapshots.js'
 import type {
   AnyEvents,
   Connection,
@@ -67,7 +67,7 @@ import type {
   StoreOptions,
   SubscribeOptions,
   Subscription,
-} from './types.js'
+} from './types/index.js'
 
 // Keeps the constructor private at run time too.
 const INTERNAL = Symbol('internal')

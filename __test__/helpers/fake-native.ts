@@ -1,5 +1,5 @@
 // A native store for tests. It records its calls, and answers when the test tells it to.
-import type { NativeRead, NativeSource, NativeStore } from '../../src/engine/binding.js'
+import type { NativeRead, NativeSource, NativeStore } from '../../src/native/binding.js'
 
 export class FakeRead implements NativeRead {
   readonly waiting: {

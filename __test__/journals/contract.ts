@@ -3,7 +3,7 @@ import { createHash, randomBytes } from 'node:crypto'
 import { inspect } from 'node:util'
 import { afterEach, expect, test, vi } from 'vitest'
 import { type Journal, type JournalCallOptions, TetralogError } from '../../index.js'
-import { within } from '../../src/loop/time.js'
+import { within } from '../../src/base/loop/time.js'
 import { eventually, PASSWORD, type Server } from '../helpers/journal-servers.js'
 
 export const NOTHING = new Uint8Array()

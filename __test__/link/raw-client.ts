@@ -2,8 +2,8 @@
 import { once } from 'node:events'
 import { onTestFinished } from 'vitest'
 import { WebSocket } from 'ws'
-import type { Welcome } from '../../src/link/greeting.js'
-import { decode, encode, KIND, type Message, Splitter, VERSION } from '../../src/link/messages.js'
+import type { Welcome } from '../../src/rpc/handshake.js'
+import { decode, encode, KIND, type Message, Splitter, VERSION } from '../../src/rpc/messages.js'
 
 export interface RawClient {
   readonly socket: WebSocket

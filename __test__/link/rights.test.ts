@@ -1,12 +1,12 @@
 // The table of the link's calls and the rights that they need. A new call needs a row here too.
 import { describe, expect, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
-import type { ErrorData } from '../../src/link/errors.js'
-import { KIND } from '../../src/link/messages.js'
-import { READING_CALLS } from '../../src/link/reading-calls.js'
-import { streamSpec } from '../../src/read/spec.js'
-import { RIGHTS, type Right } from '../../src/server/rights.js'
-import { WRITER_CALLS } from '../../src/writer/handlers.js'
+import type { ErrorData } from '../../src/base/error-data.js'
+import { KIND } from '../../src/rpc/messages.js'
+import { READING_CALLS } from '../../src/rpc/reading-calls.js'
+import { streamSpec } from '../../src/log/read/spec.js'
+import { RIGHTS, type Right } from '../../src/base/permissions.js'
+import { WRITER_CALLS } from '../../src/open/handlers.js'
 import { rejected } from '../helpers/refusals.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import {

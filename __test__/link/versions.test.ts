@@ -1,6 +1,6 @@
 // Processes of different versions, as in a rolling restart.
 import { expect, test, vi } from 'vitest'
-import { VERSION } from '../../src/link/messages.js'
+import { VERSION } from '../../src/rpc/messages.js'
 import { rejected } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { PLACED, served, TOKENS, tokensFile } from '../server/servers.js'

@@ -2,8 +2,8 @@
 import { randomUUID } from 'node:crypto'
 import fc from 'fast-check'
 import { describe, expect, test, vi } from 'vitest'
-import { fromNativeText } from '../../src/engine/errors.js'
-import { CALLS } from '../../src/server/grpc/calls.js'
+import { fromNativeText } from '../../src/base/errors.js'
+import { CALLS } from '../../src/server/eventfold/calls.js'
 import { cases } from '../helpers/seeded.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import {

@@ -23,11 +23,11 @@ import {
 import { loadSync, type MethodDefinition, type ServiceDefinition } from '@grpc/proto-loader'
 import { onTestFinished } from 'vitest'
 import type { Store } from '../../index.js'
-import { AcceptGate } from '../../src/loop/accept-gate.js'
-import { MemoryBudget } from '../../src/loop/memory-budget.js'
+import { AcceptGate } from '../../src/base/loop/accept-gate.js'
+import { MemoryBudget } from '../../src/base/loop/memory-budget.js'
 import { LIMITS, type Limits } from '../../src/server/grpc/limits.js'
 import { GrpcService } from '../../src/server/grpc/service.js'
-import { RIGHTS } from '../../src/server/rights.js'
+import { RIGHTS } from '../../src/base/permissions.js'
 import { memoryStore } from '../helpers/stores.js'
 
 const definitions = loadSync(

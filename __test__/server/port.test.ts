@@ -5,12 +5,12 @@ import { get } from 'node:https'
 import { networkInterfaces } from 'node:os'
 import { text } from 'node:stream/consumers'
 import { describe, expect, test, vi } from 'vitest'
-import { dateNow } from '../../src/platform.js'
+import { dateNow } from '../../src/base/platform.js'
 import { warningsOf } from '../helpers/warnings.js'
 import { certificate, eventually, isInstalled, PLACED, replaceFile, served } from './servers.js'
 
-vi.mock('../../src/platform.js', async (original) => {
-  const platform = await original<typeof import('../../src/platform.js')>()
+vi.mock('../../src/base/platform.js', async (original) => {
+  const platform = await original<typeof import('../../src/base/platform.js')>()
   return { ...platform, dateNow: vi.fn(platform.dateNow) }
 })
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { clock, manualTime, Store } from '../../index.js'
-import { movedTime } from '../../src/loop/manual-time.js'
+import { movedTime } from '../../src/native/manual-time.js'
 import { refusedArgument, rejectedArgument } from '../helpers/refusals.js'
 
 const START = new Date('2026-01-01T00:00:00Z')

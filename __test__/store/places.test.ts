@@ -2,7 +2,7 @@
 import fc from 'fast-check'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { type Consumer, type Fold, type Projection, Store, type Subscription } from '../../index.js'
-import { answering } from '../../src/loop/turn-budget.js'
+import { answering } from '../../src/base/loop/turn-budget.js'
 import { cases, SCALE } from '../helpers/seeded.js'
 import { eventsOf, memoryStore, positions, temporaryFolder } from '../helpers/stores.js'
 

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from 'vitest'
-import { AppendQueue } from '../../src/append/append-queue.js'
-import { Submission } from '../../src/append/submission.js'
+import { AppendQueue } from '../../src/log/append/append-queue.js'
+import { Submission } from '../../src/log/append/submission.js'
 import { FakeNative, nativeError } from '../helpers/fake-native.js'
 import { packOutcomes, readSubmission } from '../helpers/packed.js'
 import { refused } from '../helpers/refusals.js'

@@ -1,9 +1,9 @@
 import { inspect } from 'node:util'
 import { describe, expect, test } from 'vitest'
-import { type BatchSource, decodeNames } from '../../src/read/batch.js'
-import { decodeEvent, decodeEvents } from '../../src/read/event.js'
-import { TextCache } from '../../src/read/texts.js'
-import type { RecordedEvent } from '../../src/types.js'
+import { type BatchSource, decodeNames } from '../../src/log/read/batch.js'
+import { decodeEvent, decodeEvents } from '../../src/log/read/event.js'
+import { TextCache } from '../../src/log/read/texts.js'
+import type { RecordedEvent } from '../../src/types/index.js'
 import { type BatchRow, packBatch, SERIAL, Strings } from '../helpers/packed.js'
 import { refused } from '../helpers/refusals.js'
 

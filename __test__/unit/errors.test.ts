@@ -4,7 +4,7 @@ import {
   fromNativeText,
   invalidArgument,
   TetralogError,
-} from '../../src/engine/errors.js'
+} from '../../src/base/errors.js'
 
 const native = (fields: object) =>
   new Error(JSON.stringify({ message: 'm', written: false, ...fields }))

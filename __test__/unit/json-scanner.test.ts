@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { isJson, JsonScanner } from '../../src/transfer/json-scanner.js'
-import { withoutSpaces } from '../../src/transfer/json-text.js'
+import { isJson, JsonScanner } from '../../src/features/transfer/json-scanner.js'
+import { withoutSpaces } from '../../src/features/transfer/json-text.js'
 import { cases } from '../helpers/seeded.js'
 
 function parses(text: string): boolean {

@@ -3,9 +3,9 @@
 import { runInNewContext } from 'node:vm'
 import fc from 'fast-check'
 import { afterEach, describe, expect, test } from 'vitest'
-import { TetralogError } from '../../src/engine/errors.js'
-import { JsonWriter } from '../../src/values/json.js'
-import { Packer } from '../../src/values/packer.js'
+import { TetralogError } from '../../src/base/errors.js'
+import { JsonWriter } from '../../src/log/codec/json.js'
+import { Packer } from '../../src/log/codec/packer.js'
 import { refusedArgument } from '../helpers/refusals.js'
 import { cases } from '../helpers/seeded.js'
 

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { JsonWriter } from '../../src/values/json.js'
-import { Packer } from '../../src/values/packer.js'
+import { JsonWriter } from '../../src/log/codec/json.js'
+import { Packer } from '../../src/log/codec/packer.js'
 import { refusedArgument } from '../helpers/refusals.js'
 import { cases } from '../helpers/seeded.js'
 

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { checkFilters } from '../../src/arguments/filter.js'
-import { filtersOf, keyOf } from '../../src/consume/key.js'
+import { checkFilters } from '../../src/log/read/filter.js'
+import { filtersOf, keyOf } from '../../src/features/consumers/key.js'
 import { partsOf } from '../../src/event-log.js'
-import { LogQuery } from '../../src/read/query.js'
+import { LogQuery } from '../../src/log/read/query.js'
 import { memoryStore, positions } from '../helpers/stores.js'
 
 const NAMES = ['a', 'ab', 'a/b', 'a/b/c', 'a//b', 'b', 'a-b']

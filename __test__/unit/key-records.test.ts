@@ -1,8 +1,8 @@
 // Records of a consumer's keys, which stores keep from one version to the next.
 import { expect, test } from 'vitest'
-import type { KeyRecord } from '../../src/consume/key.js'
-import { encodeKey, listKeys } from '../../src/consume/records.js'
-import type { StateLog } from '../../src/state/state-log.js'
+import type { KeyRecord } from '../../src/features/consumers/key.js'
+import { encodeKey, listKeys } from '../../src/features/consumers/records.js'
+import type { StateLog } from '../../src/log/state/state-log.js'
 
 const stored = {
   position: 3,

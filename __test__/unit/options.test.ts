@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest'
-import { readFields } from '../../src/arguments/options.js'
-import { memoryOptions, storeOptions } from '../../src/arguments/store-options.js'
-import { editDistance, suggest } from '../../src/arguments/suggestion.js'
-import { queryWindow, readWindow } from '../../src/arguments/window.js'
-import type { StoreOptions } from '../../src/types.js'
+import { readFields } from '../../src/base/validate/options.js'
+import { memoryOptions, storeOptions } from '../../src/open/options.js'
+import { editDistance, suggest } from '../../src/base/validate/suggestion.js'
+import { queryWindow, readWindow } from '../../src/log/read/window.js'
+import type { StoreOptions } from '../../src/types/index.js'
 import { refusedArgument } from '../helpers/refusals.js'
 
 test('the distance of words counts edits, a swap as one', () => {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { Packer } from '../../src/values/packer.js'
+import { Packer } from '../../src/log/codec/packer.js'
 
 // Behaves like a view of shared memory that another thread lets grow between two looks at it.
 function grownAfterTheFirstLook(): Uint8Array {

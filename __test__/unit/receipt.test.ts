@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { expect, test } from 'vitest'
 import { Store } from '../../index.js'
-import { Outcomes } from '../../src/append/receipt.js'
+import { Outcomes } from '../../src/log/append/receipt.js'
 import { packOutcomes } from '../helpers/packed.js'
 
 test('receipts have their numbers, and the last version of each entity', () => {

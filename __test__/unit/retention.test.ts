@@ -2,14 +2,14 @@
 
 import { setTimeout } from 'node:timers/promises'
 import { expect, test } from 'vitest'
-import { type Readers, RetentionRules } from '../../src/forget/retention.js'
-import type { StoreInfo } from '../../src/lifecycle/info.js'
-import { MovedTime } from '../../src/loop/manual-time.js'
-import { systemTime } from '../../src/loop/time.js'
-import type { Session } from '../../src/read/session.js'
-import { encodeRecord } from '../../src/state/records.js'
-import type { NewValue, StateLog } from '../../src/state/state-log.js'
-import type { Effect } from '../../src/writer/writer.js'
+import { type Readers, RetentionRules } from '../../src/features/deletion/retention.js'
+import type { StoreInfo } from '../../src/log/info.js'
+import { MovedTime } from '../../src/native/manual-time.js'
+import { systemTime } from '../../src/base/loop/time.js'
+import type { Session } from '../../src/log/read/session.js'
+import { encodeRecord } from '../../src/log/state/records.js'
+import type { NewValue, StateLog } from '../../src/log/state/state-log.js'
+import type { Effect } from '../../src/log/writer.js'
 
 const readers: Readers = { hide: async () => 1 }
 

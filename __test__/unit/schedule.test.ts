@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import type { Key, Positioned } from '../../src/consume/key.js'
-import { Schedule } from '../../src/consume/schedule.js'
+import type { Key, Positioned } from '../../src/features/consumers/key.js'
+import { Schedule } from '../../src/features/consumers/schedule.js'
 
 /** Adds events, one for each letter, from a position on. */
 function add(schedule: Schedule<Positioned>, keys: string, from = 0): void {

@@ -1,6 +1,6 @@
 import { runInNewContext } from 'node:vm'
 import { describe, expect, test } from 'vitest'
-import { Submission } from '../../src/append/submission.js'
+import { Submission } from '../../src/log/append/submission.js'
 import { type PackedAppend, readSubmission } from '../helpers/packed.js'
 import { refused, refusedArgument } from '../helpers/refusals.js'
 

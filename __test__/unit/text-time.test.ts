@@ -1,6 +1,6 @@
 // Times as text: what is read, and what is refused with its reason.
 import { expect, test } from 'vitest'
-import { isoTime, readTime } from '../../src/arguments/time.js'
+import { isoTime, readTime } from '../../src/base/validate/time.js'
 
 test.each([
   ['2021-03-01T01:02:45.866123456Z', '2021-03-01T01:02:45.866123456Z'],

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { systemTime } from '../../src/loop/time.js'
+import { systemTime } from '../../src/base/loop/time.js'
 
 test('timers of the system call back in the order of their delays, unless they are cancelled', async () => {
   const called: string[] = []

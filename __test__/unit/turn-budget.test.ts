@@ -1,9 +1,9 @@
 import { setImmediate } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
-import { TurnBudget } from '../../src/loop/turn-budget.js'
-import { now } from '../../src/platform.js'
+import { TurnBudget } from '../../src/base/loop/turn-budget.js'
+import { now } from '../../src/base/platform.js'
 
-vi.mock('../../src/platform.js', { spy: true })
+vi.mock('../../src/base/platform.js', { spy: true })
 
 describe('the time budget of a turn', () => {
   let clock = 0

@@ -8,7 +8,7 @@ export const packageMutants = [
     ...typescript('links', 'a link does not hold if any field of its event is changed'),
     edits: [
       [
-        'src/read/links.ts',
+        'src/log/read/links.ts',
         '  if (candidates(event, argument)',
         '  if (before === undefined) return undefined\n  if (candidates(event, argument)',
       ],
@@ -21,13 +21,13 @@ export const packageMutants = [
       'whatever handlers do, every event is handled in order, and its effect is stored once',
     ),
     edits: [
-      ['src/consume/handling.ts', 'found.filter((event) => event.position <= seen)', 'found'],
+      ['src/features/consumers/handling.ts', 'found.filter((event) => event.position <= seen)', 'found'],
     ],
   },
   {
     name: 'a consumer forgets what came for a key that was aside',
     ...typescript('unit/schedule', 'reads a key again that got events while it was aside'),
-    edits: [['src/consume/schedule.ts', 'key.seen = Math.max(key.seen, event.position)', '']],
+    edits: [['src/features/consumers/schedule.ts', 'key.seen = Math.max(key.seen, event.position)', '']],
   },
   {
     name: 'a state as of a position contains later events of its snapshot',
@@ -35,14 +35,14 @@ export const packageMutants = [
       'store/fold-snapshots',
       'asOf a position before the snapshot, the events are applied again',
     ),
-    edits: [['src/folds/snapshots.ts', '!(await input.isWithin(place, asOf))', 'false']],
+    edits: [['src/features/folds/snapshots.ts', '!(await input.isWithin(place, asOf))', 'false']],
   },
   {
     name: 'a decision over a query is appended although another event matches by then',
     ...typescript('store/executing', 'over a query lets the caller decide again too'),
     edits: [
       [
-        'src/folds/input.ts',
+        'src/features/folds/input.ts',
         '{ unless: { match: this.filters, after: position } }',
         '{ unless: { match: [], after: position } }',
       ],
@@ -54,13 +54,13 @@ export const packageMutants = [
       'store/read-models',
       'one that does not run at the moment goes on from its saved state',
     ),
-    edits: [['src/folds/read-models.ts', 'await spare(expiry, filters, position)\n', '']],
+    edits: [['src/features/folds/read-models.ts', 'await spare(expiry, filters, position)\n', '']],
   },
   {
     name: 'a subscription says that it has passed events which it has yet to hand out',
     ...typescript('store/subscribing', 'its place is after the last event that was handed out'),
     edits: [
-      ['src/follow/subscription.ts', '(this.#last()?.position ?? position)', 'this.#batch.upTo'],
+      ['src/log/subscribe/subscription.ts', '(this.#last()?.position ?? position)', 'this.#batch.upTo'],
     ],
   },
   {
@@ -68,7 +68,7 @@ export const packageMutants = [
     ...typescript('store/subscribing', 'it is woken by an append that blocks the thread'),
     edits: [
       [
-        'src/append/append-queue.ts',
+        'src/log/append/append-queue.ts',
         'this.#wakeUps?.notify(false)\n    checkRecordedTime',
         'checkRecordedTime',
       ],
@@ -77,11 +77,11 @@ export const packageMutants = [
   {
     name: 'an import rounds numbers',
     ...typescript('store/transfer', 'a number keeps all its digits'),
-    edits: [['src/transfer/ndjson.ts', 'payload : new JsonText(json)', 'payload : payload']],
+    edits: [['src/features/transfer/ndjson.ts', 'payload : new JsonText(json)', 'payload : payload']],
   },
   {
     name: 'an import stores an event twice that stands twice in its file',
     ...typescript('store/import-files', 'stores an id once, also if it comes twice in a file'),
-    edits: [['src/transfer/importer.ts', 'this.#ids.get(key)', "this.#ids.get('')"]],
+    edits: [['src/features/transfer/importer.ts', 'this.#ids.get(key)', "this.#ids.get('')"]],
   },
 ]

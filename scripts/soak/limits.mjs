@@ -9,7 +9,7 @@ import { grpcClient } from './subscribers.mjs'
 import { sendText } from './visitors.mjs'
 
 const { Store } = await built('index.js')
-const { LIMITS } = await built('src/server/limits.js')
+const { LIMITS } = await built('src/server/core/limits.js')
 
 /** The time in which each limit has its turn, if the machine is fast enough. */
 export const CYCLE_MS = 60_000

@@ -5,7 +5,7 @@ import { WebSocket } from 'ws'
 import { between, built, calm, count, fault, pause } from './run.mjs'
 
 const { Store } = await built('index.js')
-const { encode, KIND, VERSION } = await built('src/link/messages.js')
+const { encode, KIND, VERSION } = await built('src/rpc/messages.js')
 
 const VISIT_EVERY_MS = 2000
 /** The longest stay, which is longer than the server's patience. */

@@ -1,6 +1,6 @@
 // Commands, and how their words are read.
 import { parseArgs } from 'node:util'
-import { suggest } from '../arguments/suggestion.js'
+import { suggest } from '../base/validate/suggestion.js'
 import type { Terminal } from './terminal.js'
 
 export interface Option {

@@ -1,7 +1,7 @@
 // Values that several options take: filters, times, places, numbers.
-import { NS_PER_MS, readTime } from '../arguments/time.js'
-import { parseJson } from '../platform.js'
-import type { Filter, JsonMatch, Pattern } from '../types.js'
+import { NS_PER_MS, readTime } from '../base/validate/time.js'
+import { parseJson } from '../base/platform.js'
+import type { Filter, JsonMatch, Pattern } from '../types/index.js'
 import { type Options, UsageError, type Values } from './command.js'
 
 export const FILTERS = {

@@ -1,8 +1,8 @@
 // What `delete` and `redact` have in common: they count first, do it with --yes, list, and take back.
 import { rm } from 'node:fs/promises'
-import { TetralogError } from '../engine/errors.js'
+import { TetralogError } from '../base/errors.js'
 import type { Store } from '../store.js'
-import type { Deleted, DeleteOptions, Deletion, Filter } from '../types.js'
+import type { Deleted, DeleteOptions, Deletion, Filter } from '../types/index.js'
 import { type Call, UsageError } from './command.js'
 import { type FILTERS, filterOf } from './filters.js'
 import type { SERVER } from './servers.js'

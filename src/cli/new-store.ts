@@ -1,9 +1,9 @@
 // A store that a command makes, and takes away again if the command fails before anybody has used it.
 import { readdir, rm, rmdir } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import type { Opening } from '../arguments/store-options.js'
-import { hasCode } from '../engine/errors.js'
-import { openDirectory } from '../lifecycle/open.js'
+import type { Opening } from '../open/options.js'
+import { hasCode } from '../base/errors.js'
+import { openDirectory } from '../open/embedded.js'
 import { type Store, storeOf } from '../store.js'
 
 interface Made {
@@ -16,7 +16,7 @@ export async function makeStore(
   path: string,
   { shared: _, ...options }: Opening,
 ): Promise<Made | undefined> {
-  const { listenLocally } = await import('../link/local-listener.js')
+  const { listenLocally } = await import('../open/shared/listener.js')
   const before = await readdir(path).catch(() => undefined)
   const open = await openDirectory(path, options).catch((error: unknown) =>
     hasCode(error, 'ERR_LOCKED') ? undefined : Promise.reject(error),

@@ -1,5 +1,5 @@
 // Tables for people. Where a row is too long for the terminal, the widest texts are cut, so that every column stays.
-import { stringifyJson } from '../platform.js'
+import { stringifyJson } from '../base/platform.js'
 import type { Terminal } from './terminal.js'
 import { cut, pad, printable, widthOf } from './text.js'
 

@@ -1,8 +1,8 @@
 // The terminal or the pipe that a command writes to.
 import { Writable } from 'node:stream'
-import { outputIsClosed } from '../engine/binding.js'
-import { now, setInterval, stringifyJson } from '../platform.js'
-import type { Progress } from '../types.js'
+import { outputIsClosed } from '../native/binding.js'
+import { now, setInterval, stringifyJson } from '../base/platform.js'
+import type { Progress } from '../types/index.js'
 import { printable, printableLines } from './text.js'
 
 /** The reader of the output has gone away, as `head` does. */

@@ -1,5 +1,5 @@
 // The calls of the writer that nodes make.
-import type { CallDeclaration } from '../writer/writer.js'
+import type { CallDeclaration } from '../log/writer.js'
 
 /** An address may lead to another node than the one that has reported it, so the call names its receiver. */
 export interface Forwarded {

@@ -1,6 +1,6 @@
 // Follows the items of a journal: checks that each comes after the one before, and joins parts into changes.
-import { parseJson } from '../platform.js'
-import type { Journal, JournalItem } from '../types.js'
+import { parseJson } from '../base/platform.js'
+import type { Journal, JournalItem } from '../types/index.js'
 import { changed, newer, ofAnother, pruned } from './errors.js'
 import { decodeItem, hashOf, type Item } from './items.js'
 

@@ -1,8 +1,8 @@
 // Errors of a node and its journal. Each names the place, and says what to do.
 import { isNativeError } from 'node:util/types'
-import { messageOf } from '../arguments/describe.js'
-import { CodedError, hasCode, type TetralogError } from '../engine/errors.js'
-import type { Journal, JournalReason, NodeProblem } from '../types.js'
+import { messageOf } from '../base/describe.js'
+import { CodedError, hasCode, type TetralogError } from '../base/errors.js'
+import type { Journal, JournalReason, NodeProblem } from '../types/index.js'
 
 export type JournalError = TetralogError<'ERR_JOURNAL'>
 

@@ -1,15 +1,15 @@
 // Sends a node's appends to the node that writes at the moment, so that the two do not race for each item. Whatever goes
 // wrong with that, the node puts them itself: their stamps keep them from being stored twice.
 
-import { Outcomes } from '../append/receipt.js'
-import type { CheckedLink } from '../arguments/node-options.js'
-import type { NativeNode } from '../engine/binding.js'
-import type { TetralogError } from '../engine/errors.js'
-import { linkTo } from '../link/connect.js'
-import type { Link } from '../link/link.js'
-import { isWriterFailure } from '../link/written.js'
-import { within } from '../loop/time.js'
-import { emitWarning, now } from '../platform.js'
+import { Outcomes } from '../log/append/receipt.js'
+import type { CheckedLink } from './options.js'
+import type { NativeNode } from '../native/binding.js'
+import type { TetralogError } from '../base/errors.js'
+import { linkTo } from '../open/connected.js'
+import type { Link } from '../rpc/client.js'
+import { isWriterFailure } from '../rpc/written.js'
+import { within } from '../base/loop/time.js'
+import { emitWarning, now } from '../base/platform.js'
 import { FORWARD } from './calls.js'
 
 /** The time for connecting, and for the answer to a call. */

@@ -1,8 +1,8 @@
 // A journal whose calls end when they make no progress, and fail with ERR_JOURNAL. Its code may be anybody's.
 import { isUint8Array } from 'node:util/types'
-import { closed } from '../engine/errors.js'
-import { clearTimeout, now, setTimeout } from '../platform.js'
-import type { Journal, JournalCallOptions, JournalItem } from '../types.js'
+import { closed } from '../base/errors.js'
+import { clearTimeout, now, setTimeout } from '../base/platform.js'
+import type { Journal, JournalCallOptions, JournalItem } from '../types/index.js'
 import { BatchSize } from './batch-size.js'
 import { away } from './errors.js'
 

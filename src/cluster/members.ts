@@ -1,9 +1,9 @@
 // The nodes of a store, as each reports itself in a value of the state log.
 import { hostname } from 'node:os'
-import { dateNow, emitWarning, now } from '../platform.js'
-import { decodeRecord, encodeRecord } from '../state/records.js'
-import type { StateLog } from '../state/state-log.js'
-import type { NodeInfo } from '../types.js'
+import { dateNow, emitWarning, now } from '../base/platform.js'
+import { decodeRecord, encodeRecord } from '../log/state/records.js'
+import type { StateLog } from '../log/state/state-log.js'
+import type { NodeInfo } from '../types/index.js'
 import type { Place } from './chain.js'
 import { ITEM_FORMAT, randomId } from './items.js'
 

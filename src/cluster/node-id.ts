@@ -1,7 +1,7 @@
 // The id of a node. No copy of its directory has the same: a backup lacks the file, and any other copy has another inode.
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
-import { fromSystem } from '../engine/errors.js'
+import { fromSystem } from '../base/errors.js'
 import { hashOf, randomId } from './items.js'
 
 export const NODE_FILE = 'NODE'

@@ -1,7 +1,7 @@
 // Removes the items of a journal that no node needs any more.
-import { decodeRecord, encodeRecord } from '../state/records.js'
-import type { StateLog } from '../state/state-log.js'
-import type { Journal } from '../types.js'
+import { decodeRecord, encodeRecord } from '../log/state/records.js'
+import type { StateLog } from '../log/state/state-log.js'
+import type { Journal } from '../types/index.js'
 import type { Place } from './chain.js'
 import { REPORTS, type Report } from './members.js'
 

@@ -2,11 +2,11 @@
 //
 // Nobody takes a ticket until there is a conflict, so decisions without contention cost nothing. While a key has tickets, all its
 // callers take one. Safety never depends on tickets, because every append is still judged by its conditions.
-import { mayBeWritten } from '../engine/errors.js'
-import { unlessAborted } from '../loop/abort.js'
-import { within } from '../loop/time.js'
-import { getBuiltinModule, now } from '../platform.js'
-import type { StateLog } from '../state/state-log.js'
+import { mayBeWritten } from '../base/errors.js'
+import { unlessAborted } from '../base/loop/abort.js'
+import { within } from '../base/loop/time.js'
+import { getBuiltinModule, now } from '../base/platform.js'
+import type { StateLog } from '../log/state/state-log.js'
 import { randomId } from './items.js'
 
 export const TICKETS = 'ticket/'

@@ -1,7 +1,7 @@
 // Checks of what both journals are given. No message repeats an address, because it may have a password.
 import { TetralogError } from '../../index.js'
-import { describe, isRecord } from '../arguments/describe.js'
-import { CodedError, invalidArgument } from '../engine/errors.js'
+import { describe, isRecord } from '../base/describe.js'
+import { CodedError, invalidArgument } from '../base/errors.js'
 
 /** Gives an error the class that the package exports. The entry is one file, with a copy of the class of its own. */
 export function exported<E>(error: E): E {

@@ -1,6 +1,6 @@
 // A connection that is opened when it is needed, and replaced when it is silent.
-import { Liveness, silenceLimitOf, type Traffic, tickOf } from '../loop/liveness.js'
-import { clearInterval, clearTimeout, now, setInterval, setTimeout } from '../platform.js'
+import { Liveness, silenceLimitOf, type Traffic, tickOf } from '../base/loop/liveness.js'
+import { clearInterval, clearTimeout, now, setInterval, setTimeout } from '../base/platform.js'
 
 /** How long a late answer raises the silence limit. */
 const SLOW_MS = 60_000

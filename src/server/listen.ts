@@ -1,15 +1,15 @@
 // A server for a store: puts its parts together, and takes them apart.
 import { isIPv6 } from 'node:net'
-import type { ServeSettings } from '../arguments/serve-options.js'
-import { AcceptGate } from '../loop/accept-gate.js'
+import type { ServeSettings } from '../open/serve-options.js'
+import { AcceptGate } from '../base/loop/accept-gate.js'
 import type { Store } from '../store.js'
 import type { Serving } from '../types/serving.js'
-import { Access } from './access.js'
-import { tlsServer } from './certificates.js'
+import { Access } from './core/access.js'
+import { tlsServer } from './core/certificates.js'
 import { Dispatcher } from './dispatcher.js'
-import { LIMITS, type Limits } from './limits.js'
-import { Port } from './port.js'
-import { newToken, Tokens } from './tokens.js'
+import { LIMITS, type Limits } from './core/limits.js'
+import { Port } from './core/port.js'
+import { newToken, Tokens } from './core/tokens.js'
 
 export interface ListenSettings extends ServeSettings {
   /** The token for `admin` that the server has without a file. Default: a new one. */

@@ -3,7 +3,7 @@
 import type { Receipt } from './appends.js'
 import type { NodeProblem } from './cluster.js'
 import type { Compacted } from './compaction.js'
-import type { Deleted } from './forgetting.js'
+import type { Deleted } from './deletion.js'
 import type { Recovery } from './store.js'
 import type { Backup } from './transfer.js'
 

@@ -1,7 +1,7 @@
 // One event in full.
-import { parseJson, stringifyJson } from '../../platform.js'
-import { writeLine } from '../../transfer/ndjson.js'
-import type { RecordedEvent } from '../../types.js'
+import { parseJson, stringifyJson } from '../../base/platform.js'
+import { writeLine } from '../../features/transfer/ndjson.js'
+import type { RecordedEvent } from '../../types/index.js'
 import { printable, wrap } from '../text.js'
 import type { View } from './view.js'
 

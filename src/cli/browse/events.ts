@@ -1,6 +1,6 @@
 // Events that match a filter, those that come too.
 import type { Store } from '../../store.js'
-import type { Filter, RecordedEvent } from '../../types.js'
+import type { Filter, RecordedEvent } from '../../types/index.js'
 import { command, readWords } from '../command.js'
 import { EVENT_HEADINGS, rowOf } from '../events.js'
 import { FILTERS, filterOf } from '../filters.js'

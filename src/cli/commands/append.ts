@@ -1,5 +1,5 @@
-import { parseJson } from '../../platform.js'
-import type { NewEvent } from '../../types.js'
+import { parseJson } from '../../base/platform.js'
+import type { NewEvent } from '../../types/index.js'
 import { command, OUTPUT, UsageError } from '../command.js'
 import { jsonOf, timeOf } from '../filters.js'
 import { SERVER } from '../servers.js'

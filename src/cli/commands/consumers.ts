@@ -1,4 +1,4 @@
-import { TetralogError } from '../../engine/errors.js'
+import { TetralogError } from '../../base/errors.js'
 import type { Store } from '../../store.js'
 import { type Call, command, type Options, OUTPUT, UsageError, type Values } from '../command.js'
 import { SERVER } from '../servers.js'

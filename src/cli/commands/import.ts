@@ -1,4 +1,4 @@
-import { isServerUrl } from '../../arguments/address.js'
+import { isServerUrl } from '../../rpc/address.js'
 import { command } from '../command.js'
 import { FORMAT, formatOf } from '../filters.js'
 import { SERVER } from '../servers.js'

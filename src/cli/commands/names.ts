@@ -1,6 +1,6 @@
 // Lists of names with their numbers of events. They differ only in what is listed.
 import type { Store } from '../../store.js'
-import type { NameOptions } from '../../types.js'
+import type { NameOptions } from '../../types/index.js'
 import { type Command, command, OUTPUT } from '../command.js'
 import { countOf } from '../filters.js'
 import { SERVER } from '../servers.js'

@@ -1,4 +1,4 @@
-import type { Query } from '../../types.js'
+import type { Query } from '../../types/index.js'
 import { command, OUTPUT } from '../command.js'
 import { EventWriter } from '../events.js'
 import { countOf, FILTERS, filterOf, PLACE, placeOf } from '../filters.js'

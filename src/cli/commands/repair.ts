@@ -1,6 +1,6 @@
-import { stringifyJson } from '../../platform.js'
+import { stringifyJson } from '../../base/platform.js'
 import { Store } from '../../store.js'
-import type { LostValue, RepairReport } from '../../types.js'
+import type { LostValue, RepairReport } from '../../types/index.js'
 import { command, DAMAGED, OUTPUT } from '../command.js'
 import { counted, grouped, type Terminal } from '../terminal.js'
 import { positionsOf, writeDamage, writeLostEvents } from './verify.js'

@@ -1,5 +1,5 @@
-import { stringifyJson } from '../../platform.js'
-import type { Damage, LostEvents } from '../../types.js'
+import { stringifyJson } from '../../base/platform.js'
+import type { Damage, LostEvents } from '../../types/index.js'
 import { command, DAMAGED, OUTPUT } from '../command.js'
 import { SERVER } from '../servers.js'
 import { withReader } from '../stores.js'

@@ -1,6 +1,6 @@
 // What the headers of a call say about its messages and its time.
 import type { IncomingHttpHeaders } from 'node:http2'
-import { describe } from '../../arguments/describe.js'
+import { describe } from '../../base/describe.js'
 import { Refusal } from './status.js'
 
 const CONTENT_TYPE = /^application\/grpc(?:\+proto)?\s*(?:;|$)/i

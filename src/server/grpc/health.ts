@@ -1,12 +1,12 @@
 // The service grpc.health.v1.Health.
-import { describe } from '../../arguments/describe.js'
+import { describe } from '../../base/describe.js'
 import { partsOf } from '../../event-log.js'
-import { pause } from '../../platform.js'
+import { pause } from '../../base/platform.js'
 import type { Store } from '../../store.js'
-import { troubleOf } from '../readiness.js'
+import { troubleOf } from '../core/readiness.js'
 import type { Exchange } from './exchange.js'
 import { Writer } from './protobuf.js'
-import { plainRequest } from './requests.js'
+import { plainRequest } from '../eventfold/requests.js'
 import { Refusal, stopping } from './status.js'
 
 const SERVICES = ['', 'eventfold.EventStore']

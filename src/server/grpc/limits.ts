@@ -1,5 +1,5 @@
 // What callers may cost the server.
-import { LIMITS as SERVER } from '../limits.js'
+import { LIMITS as SERVER } from '../core/limits.js'
 
 const KIB = 1024
 const MIB = 1024 * KIB

@@ -1,6 +1,6 @@
 // How a call ends: gRPC's status codes, and the one that each error of the store becomes.
-import { type ErrorCode, TetralogError } from '../../engine/errors.js'
-import { emitWarning } from '../../platform.js'
+import { type ErrorCode, TetralogError } from '../../base/errors.js'
+import { emitWarning } from '../../base/platform.js'
 
 export const STATUS = {
   OK: 0,

@@ -1,6 +1,6 @@
 // The conditions of an append over HTTP.
-import { isRecord } from '../../arguments/describe.js'
-import type { Fields } from '../../arguments/options.js'
+import { isRecord } from '../../base/describe.js'
+import type { Fields } from '../../base/validate/options.js'
 import type { Store } from '../../store.js'
 import { Refusal } from './problem.js'
 

@@ -1,7 +1,7 @@
 // Consumers over HTTP.
-import { describe } from '../../arguments/describe.js'
-import { invalidArgument } from '../../engine/errors.js'
-import { stringifyJson } from '../../platform.js'
+import { describe } from '../../base/describe.js'
+import { invalidArgument } from '../../base/errors.js'
+import { stringifyJson } from '../../base/platform.js'
 import { readObject } from './bodies.js'
 import { Refusal } from './problem.js'
 import type { Call } from './route.js'

@@ -1,11 +1,11 @@
 // A request and its answer, the same over HTTP/1 and HTTP/2.
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
 import type { Http2ServerRequest, Http2ServerResponse, ServerHttp2Stream } from 'node:http2'
-import { Reservation } from '../../loop/memory-budget.js'
-import { clearInterval, clearTimeout, setTimeout, stringifyJson } from '../../platform.js'
-import type { Connection } from '../connection.js'
-import type { SessionRequest } from '../session-reads.js'
-import { watchSender } from '../slow-sender.js'
+import { Reservation } from '../../base/loop/memory-budget.js'
+import { clearInterval, clearTimeout, setTimeout, stringifyJson } from '../../base/platform.js'
+import type { Connection } from '../core/connection.js'
+import type { SessionRequest } from '../core/session-reads.js'
+import { watchSender } from '../core/slow-sender.js'
 import { LINGER_MS, Refusal, tooMany } from './problem.js'
 import type { Shared } from './route.js'
 

@@ -1,6 +1,6 @@
 // The streams of events that a server has open.
-import { writeLine } from '../../transfer/ndjson.js'
-import type { RecordedEvent } from '../../types.js'
+import { writeLine } from '../../features/transfer/ndjson.js'
+import type { RecordedEvent } from '../../types/index.js'
 
 const KEPT_MESSAGES = 1024
 const KEPT_LENGTH = 4096

@@ -1,10 +1,10 @@
 // Figures of a server and its store, in the text format of Prometheus.
 
 import { memoryUsage } from 'node:process'
-import type { MemoryBudget } from '../../loop/memory-budget.js'
+import type { MemoryBudget } from '../../base/loop/memory-budget.js'
 import type { Store } from '../../store.js'
-import type { ClusterStats, ConsumerInfo } from '../../types.js'
-import { NODE_PROBLEMS } from '../readiness.js'
+import type { ClusterStats, ConsumerInfo } from '../../types/index.js'
+import { NODE_PROBLEMS } from '../core/readiness.js'
 import type { Load } from './route.js'
 
 export const METRICS_TYPE = 'text/plain; version=0.0.4; charset=utf-8'

@@ -1,5 +1,5 @@
 // The OpenAPI document, made of the table of routes.
-import { version } from '../../engine/binding.js'
+import { version } from '../../native/binding.js'
 import { PROBLEM_TYPE } from './problem.js'
 import type { Answer, Parameter, Route, Schema } from './route.js'
 import { ref, SCHEMAS, TEXT } from './schemas.js'

@@ -1,9 +1,9 @@
 // Parameters of requests. Unknown ones are refused: a mistyped filter would match everything.
 import type { IncomingHttpHeaders } from 'node:http'
-import { describe } from '../../arguments/describe.js'
-import { integer } from '../../arguments/options.js'
-import { suggest } from '../../arguments/suggestion.js'
-import { invalidArgument } from '../../engine/errors.js'
+import { describe } from '../../base/describe.js'
+import { integer } from '../../base/validate/options.js'
+import { suggest } from '../../base/validate/suggestion.js'
+import { invalidArgument } from '../../base/errors.js'
 import type { Route } from './route.js'
 
 export function readParameters(

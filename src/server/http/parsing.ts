@@ -1,10 +1,10 @@
 // One JSON value of a body, parsed at a cost that depends on its size and not on its shape.
-import { isRecord } from '../../arguments/describe.js'
-import { answering } from '../../loop/turn-budget.js'
-import { parseJson } from '../../platform.js'
-import { findMistake, JsonScanner, type Member } from '../../transfer/json-scanner.js'
-import { inOneLine, memberTexts } from '../../transfer/json-text.js'
-import type { Piece } from '../../transfer/pieces.js'
+import { isRecord } from '../../base/describe.js'
+import { answering } from '../../base/loop/turn-budget.js'
+import { parseJson } from '../../base/platform.js'
+import { findMistake, JsonScanner, type Member } from '../../features/transfer/json-scanner.js'
+import { inOneLine, memberTexts } from '../../features/transfer/json-text.js'
+import type { Piece } from '../../features/transfer/pieces.js'
 import { SLICE_BYTES } from './exchange.js'
 import { Refusal } from './problem.js'
 

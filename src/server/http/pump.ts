@@ -1,7 +1,7 @@
 // Long answers, at the pace of their readers. When a reader stalls, the read is given up with all that it holds, and
 // another one goes on after the last item once the reader is back.
-import { answering } from '../../loop/turn-budget.js'
-import { clearTimeout, setTimeout } from '../../platform.js'
+import { answering } from '../../base/loop/turn-budget.js'
+import { clearTimeout, setTimeout } from '../../base/platform.js'
 import { type Exchange, SLICE_BYTES } from './exchange.js'
 
 /** Time for which a read waits for its reader. */

@@ -1,10 +1,10 @@
 // The table of all routes, with the right that each needs. Routing, the OpenAPI document and the test of rights are made
 // of it. The link and gRPC judge each of their calls again.
-import { describe } from '../../arguments/describe.js'
-import { suggest } from '../../arguments/suggestion.js'
-import { within } from '../../loop/time.js'
-import { consoleFile } from '../console/page.js'
-import { troubleOf } from '../readiness.js'
+import { describe } from '../../base/describe.js'
+import { suggest } from '../../base/validate/suggestion.js'
+import { within } from '../../base/loop/time.js'
+import { consoleFile } from './console.js'
+import { troubleOf } from '../core/readiness.js'
 import { appendEvents, MAX_KEY_LENGTH } from './appending.js'
 import { listConsumers, listParked, retryParked, skipParked } from './consumers.js'
 import { sendCopy } from './copying.js'

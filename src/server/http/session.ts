@@ -1,5 +1,5 @@
 // The cookie, for browsers: an EventSource cannot send a token.
-import { invalidArgument } from '../../engine/errors.js'
+import { invalidArgument } from '../../base/errors.js'
 import { readObject } from './bodies.js'
 import { Refusal } from './problem.js'
 import type { Call } from './route.js'

@@ -1,0 +1,54 @@
+// Errors of the link, and errors as data that crosses it.
+import { messageOf } from './describe.js'
+import { CodedError, type ErrorFields, fromNative } from './errors.js'
+
+export interface ErrorData extends ErrorFields {
+  readonly [field: string]: unknown
+}
+
+/** Turns an error into plain data. One without a code is a call that could not be done as it was given. */
+export function toData(thrown: unknown): ErrorData {
+  const error = fromNative(thrown)
+  if (error instanceof CodedError) {
+    return { ...error, message: error.message, retryable: error.retryable }
+  }
+  return {
+    code: 'ERR_INVALID_ARGUMENT',
+    message: `The call has failed: ${messageOf(error)}`,
+    argument: 'call',
+  }
+}
+
+export function fromData({ code, message, written, retryable, ...details }: ErrorData): Error {
+  return new CodedError({ code, message, written, retryable }, details)
+}
+
+/** Says that a server does not answer. */
+export function unreachable(url: string, reason: string): ErrorData {
+  const message = `The server at ${url} cannot be reached: ${reason}. Check that it runs, and try again.`
+  return { code: 'ERR_UNREACHABLE', message, retryable: true, url }
+}
+
+/** Says that the writer of a directory does not answer. */
+export function writerSilent(path: string, pid: number | undefined): ErrorData {
+  const writer = pid === undefined ? 'another process' : `process ${pid}`
+  const message = `The store at ${path} is written by ${writer}, which does not answer: let that go on or end, and try again.`
+  return { code: 'ERR_LOCKED', message, retryable: true, path, pid }
+}
+
+/** Says that the other side is not the one that a link was made to, or that it does not speak the link. */
+export function otherStore(path: string, problem: string): ErrorData {
+  return { code: 'ERR_FORMAT', message: `${path}: ${problem}.`, path }
+}
+
+/** Says that the other side is of an older version. */
+export function unknownCall(name: string): ErrorData {
+  const message = `The process that writes the store is of an older version, without the call '${name}': upgrade it.`
+  return { code: 'ERR_FORMAT', message, path: '', isUnknownCall: true }
+}
+
+/** Says that the server's log lacks the event that its client has seen last. */
+export function diverged(position: number): ErrorData {
+  const message = `The server's log no longer has the event that this client has seen at position ${position}: it was restored from a backup, or has lost what was not synced. Further calls use the log as it is now.`
+  return { code: 'ERR_CHECKPOINT_DIVERGED', message, position }
+}

@@ -1,0 +1,499 @@
+// The only class of errors, and the only place that turns errors of the engine into it.
+import process from 'node:process'
+import { inspect } from 'node:util'
+import { isNativeError } from 'node:util/types'
+import { parseJson } from './platform.js'
+import type { Damage, PayloadIssue } from '../types/index.js'
+import type { ErrorDetails } from '../types/errors.js'
+
+export type { ErrorDetails }
+
+/** The stable codes of {@link TetralogError}. */
+export type ErrorCode = keyof ErrorDetails
+
+type Written = boolean | 'unknown'
+
+type Coded<C extends ErrorCode> = Error & {
+  readonly code: C
+  /**
+   * False if nothing was written; 'unknown' if only reopening the store can tell. Then retry with the same ids. True if
+   * `execute()` has stored its events, and only their state could not be read.
+   */
+  readonly written: Written
+  /** Whether the same call may succeed later. */
+  readonly retryable: boolean
+} & Readonly<ErrorDetails[C]>
+
+/**
+ * Every error of this package. Its `code` tells TypeScript which further fields it has. `written` says whether an
+ * append may have been stored all the same, `retryable` whether the same call may succeed later.
+ *
+ * @example
+ * ```ts
+ * import { Store, TetralogError } from 'tetralog'
+ *
+ * const store = await Store.memory()
+ * await store.append({ entity: 'order:1', fact: 'placed' })
+ * try {
+ *   await store.append({ entity: 'order:1', fact: 'placed' }, { expect: 'none' })
+ * } catch (error) {
+ *   if (error instanceof TetralogError && error.code === 'ERR_WRONG_EXPECTED_VERSION') {
+ *     console.log(error.actual) // 0
+ *   } else throw error
+ * }
+ * await store.close()
+ * ```
+ */
+export type TetralogError<C extends ErrorCode = ErrorCode> = { [K in C]: Coded<K> }[C]
+
+/** The fields of every error. Only errors of the engine have `written` or `retryable` other than false. */
+export interface ErrorFields {
+  readonly code: string
+  readonly message: string
+  readonly written?: Written | undefined
+  readonly retryable?: boolean | undefined
+}
+
+/** Frames of the package that may stand above the caller in a stack. */
+const OWN_FRAMES = 25
+
+/**
+ * Gives the stacks that are taken next room for the caller, however deep in the package that is done. Gives the function
+ * that ends this.
+ */
+export function makeRoomForCallers(): () => void {
+  const { stackTraceLimit } = Error
+  // A program may want no stacks, or have frozen Error.
+  const set = (limit: number) => stackTraceLimit > 0 && Reflect.set(Error, 'stackTraceLimit', limit)
+  set(stackTraceLimit + OWN_FRAMES)
+  return () => set(stackTraceLimit)
+}
+
+export class CodedError extends Error {
+  readonly code: string
+  readonly written: Written
+  declare readonly retryable: boolean
+
+  constructor(
+    { code, message, written = false, retryable = false }: ErrorFields,
+    details: object,
+    options?: ErrorOptions,
+  ) {
+    const done = makeRoomForCallers()
+    super(message, options)
+    done()
+    this.code = code
+    this.written = written
+    // Not enumerable, like the message, so that inspecting an error lists only the fields of its kind.
+    Object.defineProperty(this, 'retryable', { value: retryable })
+    Object.assign(this, details)
+  }
+
+  // A getter of the prototype, so that inspecting an error does not list its name as a field.
+  override get name(): string {
+    return 'TetralogError'
+  }
+}
+Object.defineProperty(CodedError, 'name', { value: 'TetralogError' })
+
+export const TetralogError: {
+  readonly prototype: TetralogError
+  new (internal: never): TetralogError
+} = CodedError as unknown as {
+  readonly prototype: TetralogError
+  new (internal: never): TetralogError
+}
+
+function coded<C extends ErrorCode>(
+  code: C,
+  message: string,
+  details: ErrorDetails[C],
+  options?: ErrorOptions,
+): TetralogError {
+  return new CodedError({ code, message }, details, options) as unknown as TetralogError
+}
+
+/**
+ * Makes the error for a wrong argument. Its name is written like the caller's code, as in `events[3].payload.total`.
+ */
+export function invalidArgument(
+  argument: string,
+  problem: string,
+  suggestion?: string,
+  options?: ErrorOptions,
+): TetralogError {
+  const hint = suggestion === undefined ? '' : ` Did you mean '${suggestion}'?`
+  return coded(
+    'ERR_INVALID_ARGUMENT',
+    `${argument} ${problem}.${hint}`,
+    { argument, suggestion },
+    options,
+  )
+}
+
+/** Makes the error for a payload that does not fit the schema of its fact. `argument` is the member of the first issue. */
+export function payloadRefused(
+  argument: string,
+  fact: string,
+  issues: readonly PayloadIssue[],
+): TetralogError {
+  const [first, ...others] = issues
+  const reason = (first?.message ?? 'it is refused').replace(/\.$/, '')
+  const more = others.length > 0 ? `, and ${others.length} more in error.issues` : ''
+  return coded(
+    'ERR_INVALID_ARGUMENT',
+    `${argument} does not fit the schema of '${fact}': ${reason}${more}.`,
+    { argument, suggestion: undefined, issues },
+  )
+}
+
+export function limitExceeded(
+  argument: string,
+  what: string,
+  limit: number,
+  actual: number,
+): TetralogError {
+  return coded(
+    'ERR_LIMIT_EXCEEDED',
+    `${argument} has ${actual} ${what}, over the limit of ${limit} ${what}${limitAdvice(argument, actual)}`,
+    { argument, limit, actual },
+  )
+}
+
+/** The largest `maxPayloadBytes`. */
+export const PAYLOAD_MAX_BYTES = 48 * 1024 * 1024
+
+/** Says how to store a value that is too large all the same, if there is a way. */
+function limitAdvice(argument: string, actual: number): string {
+  if (argument === 'events') return ': append them in several parts'
+  if (!argument.endsWith('.payload')) return ''
+  return actual > PAYLOAD_MAX_BYTES
+    ? ': no payload can have more than 48 MiB, so store it in parts, or elsewhere'
+    : ': open the store with a larger maxPayloadBytes (up to 48 MiB)'
+}
+
+export function payloadDecode(
+  position: number,
+  contentType: string,
+  problem: string,
+  cause?: unknown,
+): TetralogError {
+  return coded(
+    'ERR_PAYLOAD_DECODE',
+    `The payload of the event at position ${position} (${contentType}) ${problem}. event.bytes() gives it as it is stored.`,
+    { position, contentType },
+    cause === undefined ? undefined : { cause },
+  )
+}
+
+/** Makes the error for an event at which `upcast` has failed. One that could not be decoded names the event itself. */
+export function upcastFailed(
+  { position, entity, version }: Readonly<ErrorDetails['ERR_UPCAST']>,
+  cause: unknown,
+): TetralogError {
+  if (cause instanceof CodedError && cause.code === 'ERR_PAYLOAD_DECODE') {
+    return cause as unknown as TetralogError
+  }
+  const reason = isNativeError(cause) ? cause.message : inspect(cause, { depth: 0 })
+  return coded(
+    'ERR_UPCAST',
+    `The option upcast has failed at the event at position ${position}, version ${version} of '${entity}': ${reason}`,
+    { position, entity, version },
+    { cause },
+  )
+}
+
+/** Makes the error for a mistake in the file of an import, or in a stream. */
+export function importRefused(
+  path: string | undefined,
+  { line, column, message }: { line: number; column: number; message: string },
+  isFirst: boolean,
+): TetralogError {
+  const place =
+    column === 0 ? `Event ${line}` : `${path ?? 'The stream'}, line ${line}, column ${column}`
+  return coded(
+    'ERR_IMPORT',
+    `${place}: ${message}. ${isFirst ? 'Correct' : 'The events before it are stored: correct'} it, and import again.`,
+    { path, line, column },
+  )
+}
+
+/** Makes the error for a call of node:fs that failed. Other errors stay as they are. */
+export function fromSystem(path: string, error: unknown): unknown {
+  const { code, syscall, message } = error as NodeJS.ErrnoException
+  if (typeof code !== 'string' || syscall === undefined) return error
+  if (code === 'ENOSPC' || code === 'EDQUOT' || code === 'EFBIG') {
+    const problem = `No space is left for ${path}: make room and try again.`
+    return new CodedError({ code: 'ERR_DISK_FULL', message: problem, retryable: true }, { path })
+  }
+  const retryable = PASSING.includes(code)
+  return new CodedError(
+    { code: 'ERR_IO', message: `${path}: ${message}.`, retryable },
+    { path, errno: code },
+  )
+}
+
+/** Errors whose cause may pass, as in the engine. */
+const PASSING = ['EACCES', 'EBUSY', 'EMFILE', 'ENFILE', 'ENOENT', 'EPERM', 'EROFS', 'ETXTBSY']
+
+/** Makes the error for an event of a whole batch whose previous link is asked for, and could not be read. */
+export function previousLinkLost(position: number): TetralogError {
+  const message = `The event before the one at position ${position} is damaged, and its link with it: store.verify() says where.`
+  return coded('ERR_CORRUPT', message, { damage: [] })
+}
+
+export function forbidden(
+  call: string,
+  needed: ErrorDetails['ERR_FORBIDDEN']['needed'],
+  has: string | undefined,
+): TetralogError {
+  const given =
+    has === undefined ? 'no token that the server knows was given' : `the caller has '${has}'`
+  const message = `${call} needs the right '${needed}', but ${given}: use a token that has it.`
+  return coded('ERR_FORBIDDEN', message, { needed })
+}
+
+/** Makes the error for a limit of a server. `problem` says which, and what to do. */
+export function overloaded(problem: string, pendingBytes = 0): TetralogError {
+  const fields = { code: 'ERR_OVERLOADED', message: problem, retryable: true }
+  return new CodedError(fields, { pendingBytes }) as unknown as TetralogError
+}
+
+export function closed(): TetralogError {
+  return coded('ERR_CLOSED', 'The store is closed: open it again to go on.', {})
+}
+
+/** Makes the error for a store that this process closes, and opens again before that is done. */
+export function stillClosing(path: string): TetralogError {
+  const message = `The store at ${path} is still being closed in this process: await its close() before you open it again.`
+  const error = { code: 'ERR_LOCKED', message, retryable: true } as const
+  return new CodedError(error, { path, pid: process.pid }) as unknown as TetralogError
+}
+
+/** Makes the error of an append whose signal was aborted. */
+export function appendAborted(reason: unknown, written: false | 'unknown'): TetralogError {
+  const message =
+    written === false
+      ? 'The append was aborted before it was sent, and is not stored.'
+      : 'The append was aborted after it was sent, and may be stored: repeat it with the same ids.'
+  const fields = { code: 'ERR_ABORTED', message, written, retryable: true }
+  return new CodedError(fields, {}, { cause: reason }) as unknown as TetralogError
+}
+
+/** Makes the error for a call that is too old to be deduplicated. A new call needs a time after the `horizon`. */
+export function callExpired(horizon: number | undefined): TetralogError {
+  const message =
+    'The call was retried for so long that the writer cannot tell whether it has taken effect, so it was not run again: read whether it has.'
+  return coded('ERR_CALL_EXPIRED', message, { horizon })
+}
+
+export const mayBeWritten = (error: unknown): boolean =>
+  error instanceof CodedError && error.written !== false
+
+/** Gives an error of a step after its call has taken effect. It says so. */
+export function afterAppend(error: unknown): unknown {
+  return error instanceof CodedError ? Object.assign(error, { written: true }) : error
+}
+
+export function readOnly(): TetralogError {
+  return coded(
+    'ERR_READ_ONLY',
+    'The store is read-only, and a consumer runs where the store is written: open it for writing.',
+    {},
+  )
+}
+
+/** Makes the error for a state whose events are hidden in part. */
+export function historyHidden(entity: string, version: number): TetralogError {
+  const whose = entity === '' ? 'an entity whose name is gone' : `'${entity}'`
+  return coded(
+    'ERR_HISTORY_HIDDEN',
+    `A retention rule has hidden events of ${whose} up to version ${version}, and no snapshot of the fold contains them: use partial: true to make a state from those that are left.`,
+    { entity, version },
+  )
+}
+
+/** Makes the error for a state that needs an event which was lost with damage. An unknown entity is empty. */
+export function historyLost(entity: string, version: number, position: number): TetralogError {
+  const which = entity === '' ? '' : `, version ${version} of '${entity}',`
+  return coded(
+    'ERR_HISTORY_HIDDEN',
+    `The event at position ${position}${which} was lost with damage, and no snapshot of the fold contains it: restore a backup, or use partial: true to make a state from the events that are left.`,
+    { entity, version },
+  )
+}
+
+/** Makes the error for a read model whose saved state is of no use any more, or lacks hidden events. */
+export function modelHistoryHidden(name: string, entity: string, version: number): TetralogError {
+  const which = entity === '' ? 'events' : `events, as version ${version} of '${entity}',`
+  return coded(
+    'ERR_HISTORY_HIDDEN',
+    `Retention rules have hidden ${which} that the read model '${name}' needs, and it has no saved state with them that it can use: give the fold an upgrade if its revision was raised, take a deletion back, or begin anew with partial: true.`,
+    { entity, version },
+  )
+}
+
+/** Makes the error for a snapshot that has what a retention rule has hidden. */
+export function stateLost(name: string): TetralogError {
+  const message = `what the store's state log said of '${name}' may be lost, because the state log is missing, damaged or newer than the log: set the value again, or remove it`
+  return new CodedError(
+    { code: 'ERR_STATE_LOST', message, written: false, retryable: false },
+    { lost: name },
+  ) as unknown as TetralogError
+}
+
+export function hasCode(error: unknown, code: ErrorCode): boolean {
+  return (error as { code?: unknown } | undefined)?.code === code
+}
+
+/** Whether a call has failed because its writer, its server or its journal does not answer. */
+export function isWriterAway(error: unknown): boolean {
+  const isJournal = hasCode(error, 'ERR_JOURNAL') && (error as CodedError).retryable
+  return isJournal || isUnreachable(error)
+}
+
+/** Whether a call has failed because its server, or the writer of its shared directory, does not answer. */
+export function isUnreachable(error: unknown): boolean {
+  return hasCode(error, 'ERR_UNREACHABLE') || hasCode(error, 'ERR_LOCKED')
+}
+
+/** Whether the engine has refused a decision, because another node has changed what it rests on. Programs never get this. */
+export function isOutdatedDecision(error: unknown): boolean {
+  return (error as { code?: unknown } | undefined)?.code === 'ERR_OUTDATED'
+}
+
+export function isStateLost(error: unknown): boolean {
+  return hasCode(error, 'ERR_STATE_LOST')
+}
+
+export function snapshotNeeded(entity: string, version: number, name: string): TetralogError {
+  return coded(
+    'ERR_HISTORY_HIDDEN',
+    `The snapshot '${name}' of '${entity}' contains events up to version ${version} that a retention rule has hidden, so it cannot be made again: delete the entity first, with store.delete().`,
+    { entity, version },
+  )
+}
+
+/** `pid` is that of its process, if that is on this machine. */
+export function consumerRunning(
+  name: string,
+  pid: number | undefined,
+  place: 'here' | 'elsewhere' | 'node',
+): TetralogError {
+  const where =
+    place === 'elsewhere' && pid !== undefined
+      ? `process ${pid}`
+      : { here: 'this process', elsewhere: 'another process', node: 'a process of another node' }[
+          place
+        ]
+  return coded(
+    'ERR_CONSUMER_RUNNING',
+    `The consumer '${name}' is running in ${where}: close it first, or use another name.`,
+    { consumer: name, pid },
+  )
+}
+
+export function consumerClosed(name: string): TetralogError {
+  return coded('ERR_CLOSED', `The consumer '${name}' is closed: start it again to go on.`, {})
+}
+
+export function subscriptionClosed(): TetralogError {
+  return coded('ERR_CLOSED', 'The subscription is closed: subscribe again to go on.', {})
+}
+
+export function projectionClosed(): TetralogError {
+  return coded('ERR_CLOSED', 'The projection is closed: project again to go on.', {})
+}
+
+/** Gives a TetralogError as it is. An error that a getter or proxy of the caller threw becomes the cause of one. */
+export function wrapThrown(argument: string, error: unknown): TetralogError {
+  if (error instanceof CodedError) return error as unknown as TetralogError
+  const reason = isNativeError(error) ? error.message : 'see the cause'
+  return invalidArgument(argument, `could not be read: ${reason}`, undefined, { cause: error })
+}
+
+interface NativeDetails extends ErrorFields {
+  readonly remedy?: string
+  [field: string]: unknown
+}
+
+function parseNative(text: string): NativeDetails | undefined {
+  if (!text.startsWith('{')) return undefined
+  try {
+    const value: unknown = parseJson(text)
+    const code = (value as { code?: unknown } | null)?.code
+    return typeof code === 'string' ? (value as NativeDetails) : undefined
+  } catch {
+    return undefined
+  }
+}
+
+/** Fields that an error always has. They are `undefined` if the engine leaves them out. */
+const OPTIONAL_FIELDS: Readonly<Record<string, string>> = {
+  ERR_WRONG_EXPECTED_VERSION: 'index',
+  ERR_INVALID_ARGUMENT: 'suggestion',
+  ERR_POSITION_AHEAD: 'index',
+  ERR_LOCKED: 'pid',
+  ERR_JOURNAL: 'item',
+  ERR_CONSUMER_RUNNING: 'pid',
+}
+
+/** Says what to do about an error, for each remedy of the engine, in words of this package. */
+const REMEDIES: Readonly<Record<string, string>> = {
+  OpenForWriting: 'open it without readOnly',
+  FindOrCreate: 'check the path: a store is made only without readOnly and without create: false',
+  ShareOrRead: 'share that Store, or open another one with readOnly',
+  WaitOrRead:
+    'close it there, wait with lockTimeoutMs, or open it with readOnly, or everywhere with shared',
+  ReadOrUpgrade: 'open the store with readOnly, or with that version',
+  AllowNetwork: 'use a local disk, or allow it with networkFileSystem',
+  JoinOrLeave:
+    "open it with its journal or with readOnly, or make it an ordinary store with 'tetralog journal leave'",
+  Repair: 'Store.repair() writes it again from the segments',
+}
+
+function fromDetails(native: NativeDetails): TetralogError {
+  const { code, message, written, retryable, remedy, ...fields } = native
+  const optional = OPTIONAL_FIELDS[code]
+  if (optional !== undefined) fields[optional] ??= undefined
+  if (Array.isArray(fields.damage)) fields.damage = fields.damage.map(toDamage)
+  const advice =
+    code === 'ERR_LIMIT_EXCEEDED'
+      ? limitAdvice(fields.argument as string, fields.actual as number)
+      : remedy === undefined
+        ? ''
+        : `; ${REMEDIES[remedy]}`
+  const outcome = { code, message: message + advice, written, retryable }
+  return new CodedError(outcome, fields) as unknown as TetralogError
+}
+
+/** Makes the error from the JSON in an outcome. */
+export function fromNativeText(text: string): Error {
+  const native = parseNative(text)
+  return native === undefined ? new Error(text) : fromDetails(native)
+}
+
+/** Turns an error of the engine into a TetralogError. Other errors stay as they are. */
+export function fromNative(error: unknown): unknown {
+  if (!isNativeError(error) || error instanceof CodedError) return error
+  const native = parseNative(error.message)
+  if (native !== undefined) return fromDetails(native)
+  return (error as { code?: unknown }).code === PANIC_CODE ? panicked(error) : error
+}
+
+/** The code of an error from napi itself, which a call that panicked gives. The engine's own errors are JSON. */
+const PANIC_CODE = 'GenericFailure'
+
+function panicked(cause: Error): unknown {
+  const message = `The engine stopped unexpectedly (${cause.message}): open the store again.`
+  return new CodedError({ code: 'ERR_POISONED', message, written: 'unknown' }, {}, { cause })
+}
+
+/** Gives damage as the engine reports it, frozen, and without empty fields. */
+export function toDamage(raw: Damage): Damage {
+  const { file, segment, offset, length, reason, positions, entities } = raw
+  const names = Object.freeze([...(entities ?? [])])
+  const place = file === undefined ? { segment } : { file, segment }
+  const base = { ...place, offset, length, reason, entities: names }
+  return Object.freeze(positions == null ? base : { ...base, positions: Object.freeze(positions) })
+}

@@ -1,0 +1,46 @@
+// Starts the threads of the link.
+import { join } from 'node:path'
+import process from 'node:process'
+import { type TransferListItem, Worker } from 'node:worker_threads'
+import { emitWarning } from './platform.js'
+import { requireInstalled } from './installed.js'
+
+/** A warning of a thread, which the program would not hear of there. */
+export interface ThreadWarning {
+  readonly warning: {
+    readonly message: string
+    readonly name: string
+    readonly code: string | undefined
+  }
+}
+
+function programOf(name: string): string {
+  const { resolve } = requireInstalled(
+    name === 'server' ? 'serve()' : 'options.shared',
+    'needs threads, whose programs are not in a bundle',
+  )
+  return join(resolve('tetralog/package.json'), `../dist/src/link/threads/${name}.js`)
+}
+
+export function startThread(
+  name: 'writer' | 'blocking' | 'server',
+  workerData: unknown,
+  transferList: TransferListItem[] = [],
+): Worker {
+  // The program's own options, such as loaders and `--input-type`, are not for these. Yarn needs its loader to find packages.
+  const { NODE_OPTIONS: _, ...env } = process.env
+  const worker = new Worker(programOf(name), {
+    workerData,
+    transferList,
+    execArgv: [],
+    env: process.versions.pnp === undefined ? env : process.env,
+    name: `tetralog ${name}`,
+  })
+  return worker.on('message', ({ warning }: Partial<ThreadWarning>) => {
+    if (warning !== undefined)
+      emitWarning(warning.message, {
+        type: warning.name,
+        ...(warning.code && { code: warning.code }),
+      })
+  })
+}

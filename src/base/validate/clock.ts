@@ -1,0 +1,109 @@
+// Clocks as callers give them, and the bytes that they become. All of them compare with each other, because a date has
+// the encoding of the store's own clock, a big-endian u64 of nanoseconds since 1970.
+import { isDate } from 'node:util/types'
+import { invalidArgument, wrapThrown } from '../errors.js'
+import type { Bytes, ClockRange } from '../../types/index.js'
+import { isBytes } from './bytes.js'
+import { describe } from '../describe.js'
+import { NS_PER_MS, readTime } from './time.js'
+
+export const MAX_NS = 0xffff_ffff_ffff_ffffn
+export const MAX_MS = Number(MAX_NS / NS_PER_MS)
+const MAX_BYTES = 64
+/** Numbers that are days of our time in seconds since 1970, and hardly any in milliseconds. */
+const SECONDS = { start: 1e8, end: 1e11 }
+
+/** Whether a value is a Date, of this realm or of another one. */
+export function isDateValue(value: unknown): value is Date {
+  return value instanceof Date || isDate(value)
+}
+
+/** Writes the 8 bytes of a date's clock. */
+export function writeDate(view: DataView, at: number, date: Date, argument: string): void {
+  view.setBigUint64(at, nsOfMs(Date.prototype.getTime.call(date), argument, 'date'), false)
+}
+
+/** Converts milliseconds since 1970 to nanoseconds. `what` names the kind of value in errors. */
+export function nsOfMs(ms: number, argument: string, what: string): bigint {
+  if (Number.isNaN(ms)) throw invalidArgument(argument, `is not a valid ${what}`)
+  if (ms < 0) throw invalidArgument(argument, 'lies before 1970, where clocks begin')
+  if (ms > MAX_MS) throw invalidArgument(argument, 'lies after the year 2554, where clocks end')
+  // A fraction of a millisecond is kept as far as a double has it.
+  const whole = Math.floor(ms)
+  const ns = BigInt(whole) * NS_PER_MS + BigInt(Math.round((ms - whole) * 1e6))
+  return ns > MAX_NS ? MAX_NS : ns
+}
+
+export function clockOfNs(ns: bigint): Bytes {
+  const bytes = new Uint8Array(8)
+  new DataView(bytes.buffer).setBigUint64(0, ns, false)
+  return bytes
+}
+
+export function nsOfClock(clock: Uint8Array): bigint {
+  return new DataView(clock.buffer, clock.byteOffset, 8).getBigUint64(0, false)
+}
+
+/** Gives a clock as bytes of its own, which stay the same when the caller changes the value that was given. */
+export function clockBytes(value: unknown, argument: string): Bytes {
+  try {
+    return bytesOf(value, argument)
+  } catch (error) {
+    throw wrapThrown(argument, error)
+  }
+}
+
+function bytesOf(value: unknown, argument: string): Bytes {
+  if (isDateValue(value)) {
+    const bytes = new Uint8Array(8)
+    writeDate(new DataView(bytes.buffer), 0, value, argument)
+    return bytes
+  }
+  if (isBytes(value, argument)) return Uint8Array.from(value)
+  throw refusedClock(value, argument)
+}
+
+/** Makes the error for a value that is no clock. Numbers and strings are often times, bigints nanoseconds. */
+export function refusedClock(value: unknown, argument: string): Error {
+  return invalidArgument(
+    argument,
+    `must be a Date or a Uint8Array, not ${describe(value)}${adviceFor(value)}`,
+  )
+}
+
+function adviceFor(value: unknown): string {
+  if (typeof value === 'bigint') return `: use clock.fromNs(${value}n)`
+  if (typeof value === 'number' && !Number.isNaN(new Date(value).getTime())) {
+    return value < SECONDS.end && value > SECONDS.start
+      ? `: use new Date(${value} * 1000), if these are seconds`
+      : `: use new Date(${value})`
+  }
+  if (typeof value !== 'string') return ''
+  const time = readTime(value)
+  if (typeof time !== 'string') return `: use new Date(${describe(value)})`
+  return time === '' ? '' : `: ${time}`
+}
+
+/**
+ * Gives the bytes at which a range of clocks begins or ends.
+ *
+ * Bytes are taken as they are. A Date stands for its whole millisecond, so `from` and `to` include all of it, with its
+ * clocks of more than 8 bytes, and `before` excludes all of it. A date before 1970 comes before all clocks, one
+ * later than 2554 after them.
+ */
+export function clockBound(value: unknown, bound: keyof ClockRange, argument: string): Bytes {
+  try {
+    if (!isDateValue(value)) return bytesOf(value, argument)
+    const ms = Date.prototype.getTime.call(value)
+    if (ms < 0) return new Uint8Array(0)
+    if (ms > MAX_MS) return new Uint8Array(MAX_BYTES + 1).fill(0xff)
+    const first = bytesOf(value, argument)
+    if (bound !== 'to') return first
+    const last = new Uint8Array(MAX_BYTES).fill(0xff)
+    const ns = nsOfClock(first) + NS_PER_MS - 1n
+    last.set(clockOfNs(ns > MAX_NS ? MAX_NS : ns))
+    return last
+  } catch (error) {
+    throw wrapThrown(argument, error)
+  }
+}

@@ -1,0 +1,66 @@
+// The directory of a store, or another file, as callers name it.
+import { existsSync } from 'node:fs'
+import { resolve } from 'node:path'
+import process from 'node:process'
+import { fileURLToPath } from 'node:url'
+import { invalidArgument } from '../errors.js'
+import { describe } from '../describe.js'
+import { wellFormed } from './text.js'
+
+/** Gives the absolute path, because the process may change its directory while the store is open. */
+export function directoryOf(path: unknown, argument = 'path'): string {
+  const text = isUrl(path) ? pathOfUrl(path, argument) : path
+  if (typeof text !== 'string') {
+    throw invalidArgument(argument, `must be a string or a URL, not ${describe(text)}`)
+  }
+  if (text === '') throw invalidArgument(argument, "is empty: '.' is the current directory")
+  if (text.includes('\0')) throw invalidArgument(argument, 'has a NUL character, which no path has')
+  const mistake = mistakenPath(text)
+  // The name is no mistake if there is such a directory.
+  if (mistake !== undefined && !existsSync(text)) {
+    throw invalidArgument(argument, `is ${describe(text)}, ${mistake}`)
+  }
+  return resolve(wellFormed(text, argument))
+}
+
+/** Gives the absolute path of the file to write, or the stream that was given in its place. */
+export function fileOrStream(target: unknown): string | NodeJS.WritableStream {
+  if (Object.prototype.toString.call(target) === '[object WritableStream]') {
+    const problem = "is a web stream: give Writable.fromWeb() of it, from 'node:stream'"
+    throw invalidArgument('target', problem)
+  }
+  const isStream = typeof (target as NodeJS.WritableStream | null | undefined)?.write === 'function'
+  return isStream ? (target as NodeJS.WritableStream) : directoryOf(target, 'target')
+}
+
+/** Whether a value is a URL, of this realm or of another one, as in tests that pretend to be a browser. */
+export function isUrl(value: unknown): value is URL {
+  return Object.prototype.toString.call(value) === '[object URL]'
+}
+
+function pathOfUrl({ protocol, href }: URL, argument: string): string {
+  if (protocol !== 'file:') throw invalidArgument(argument, `must be a file: URL, not ${protocol}`)
+  try {
+    return fileURLToPath(href)
+  } catch (cause) {
+    const problem = `is a URL of no directory here: ${(cause as Error).message}`
+    throw invalidArgument(argument, problem, undefined, { cause })
+  }
+}
+
+/** Says what a text means if not a directory, and how to say that; undefined if it may be a directory. */
+function mistakenPath(path: string): string | undefined {
+  if (path === ':memory:') return 'not a directory: use Store.memory() for a store in memory'
+  if (/^file:/i.test(path)) return `a URL in a string: give new URL(${describe(path)})`
+  if (/^[a-z][a-z\d+.-]+:\/\//i.test(path)) {
+    return 'a URL, but it must be a path on this machine'
+  }
+  if (/^[a-z]:[\\/]/i.test(path) && process.platform !== 'win32') return 'a path of Windows'
+  const [first = ''] = path.split(/[\\/]/, 1)
+  if (first === '~') return "but only a shell knows '~': use join(homedir(), …) of node:os"
+  if (/^(\$\w+|\$\{\w+\}|%\w+%)$/.test(first)) {
+    return `but only a shell puts in variables: use process.env.${first.replaceAll(/\W/g, '')}`
+  }
+  if (/^(undefined|null|\[object \w+\])$/.test(first)) return 'made with a value that is no text'
+  return undefined
+}

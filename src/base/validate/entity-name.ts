@@ -1,0 +1,53 @@
+// Names of entities where they are taken literally, never as a pattern.
+import { wrapThrown } from '../errors.js'
+import { warnOfStar } from './no-pattern.js'
+import { wellFormed } from './text.js'
+
+const entities = (quoted: string): string =>
+  `store.entities({ prefix: ${quoted.replace(/\*(.)$/, '$1')} }) lists those that begin so`
+
+/** Says for each call that takes a name which one to use for all entities that begin so. */
+const ADVICE = {
+  stream: (quoted: string) => `use store.query({ entity: ${quoted} }) for all that begin so`,
+  latest: (quoted: string) =>
+    `use store.query({ entity: ${quoted} }).backwards().first() for all that begin so`,
+  version: entities,
+  snapshots: entities,
+  verify: () => 'leave it out to verify all',
+  expect: (quoted: string) =>
+    `use { unless: { match: { entity: ${quoted} } } } if there must be none that begins so`,
+  delete: (quoted: string) => `use store.delete({ entity: ${quoted} }) for all that begin so`,
+  redact: (quoted: string) => `use store.redact({ entity: ${quoted} }) for all that begin so`,
+  load: (quoted: string) =>
+    `use store.load(fold, [{ entity: ${quoted} }]) for one state of all that begin so`,
+  execute: (quoted: string) =>
+    `use store.execute(fold, [{ entity: ${quoted} }], decide) to decide on all that begin so`,
+} as const
+
+/** Gives a name that can be looked up. One that ends in `*` is valid, but no event has it, which a warning says. */
+export function entityName(value: unknown, call: keyof typeof ADVICE, argument = 'entity'): string {
+  const name = wellFormed(value, argument)
+  warnOfStar(
+    name,
+    call,
+    (quoted) =>
+      `No entity ends in '*', so the one called ${quoted} has no events: ${ADVICE[call](quoted)}.`,
+  )
+  return name
+}
+
+/** Gives such a name, or a copy of a list of them. */
+export function entityNames(value: unknown, call: keyof typeof ADVICE): string | string[] {
+  if (typeof value === 'string') return entityName(value, call)
+  try {
+    if (!Array.isArray(value)) return entityName(value, call)
+    const names: string[] = []
+    for (const one of value) {
+      const isPlain = typeof one === 'string' && one.isWellFormed() && !one.endsWith('*')
+      names.push(isPlain ? one : entityName(one, call, `entities[${names.length}]`))
+    }
+    return names
+  } catch (error) {
+    throw wrapThrown('entities', error)
+  }
+}

@@ -1,0 +1,84 @@
+// Writes the files that a node sends for a clone, and checks each.
+import { createHash } from 'node:crypto'
+import { mkdir, open } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { parseJson } from '../../base/platform.js'
+import type { Progress } from '../../types/index.js'
+import { type CopyLine, isCopied } from '../../cluster/copy-stream.js'
+
+const LINE_BYTES = 64 * 1024
+
+const garbled = (): Error => new Error('it has sent something else than the copy of a node')
+
+class Incoming {
+  readonly #chunks: AsyncIterator<Buffer>
+  #rest: Buffer = Buffer.alloc(0)
+
+  constructor(chunks: AsyncIterable<Buffer>) {
+    this.#chunks = chunks[Symbol.asyncIterator]()
+  }
+
+  async #more(): Promise<void> {
+    const { done, value } = await this.#chunks.next()
+    if (done) throw new Error('its answer has ended before the copy was whole')
+    this.#rest = this.#rest.length === 0 ? value : Buffer.concat([this.#rest, value])
+  }
+
+  async piece(most: number): Promise<Buffer> {
+    if (this.#rest.length === 0) await this.#more()
+    const piece = this.#rest.subarray(0, most)
+    this.#rest = this.#rest.subarray(piece.length)
+    return piece
+  }
+
+  async line(): Promise<CopyLine> {
+    while (!this.#rest.includes('\n')) {
+      if (this.#rest.length > LINE_BYTES) throw garbled()
+      await this.#more()
+    }
+    const text = (await this.piece(this.#rest.indexOf('\n') + 1)).toString()
+    try {
+      return { ...(parseJson(text) as CopyLine) }
+    } catch {
+      throw garbled()
+    }
+  }
+}
+
+/** Errors that are not those of the disk speak of the sender as 'it'. */
+export async function receiveCopy(
+  chunks: AsyncIterable<Buffer>,
+  folder: string,
+  onProgress: (progress: Progress) => void,
+): Promise<void> {
+  const incoming = new Incoming(chunks)
+  let first = await incoming.line()
+  for (; 'preparing' in first; first = await incoming.line()) onProgress(first.preparing)
+  if ('error' in first) throw new Error(`it cannot make a copy: ${first.error}`)
+  if (!('files' in first)) throw garbled()
+  let bytes = 0
+  for (let nth = 0; nth < first.files; nth++) {
+    const head = await incoming.line()
+    if (!('file' in head) || !isCopied(String(head.file))) throw garbled()
+    const [path, sum] = [join(folder, head.file), createHash('sha256')]
+    await mkdir(dirname(path), { recursive: true })
+    const file = await open(path, 'wx')
+    try {
+      for (let left = head.bytes; left > 0; ) {
+        const piece = await incoming.piece(left)
+        sum.update(piece)
+        await file.writeFile(piece)
+        left -= piece.length
+        bytes += piece.length
+        onProgress({ bytes, share: bytes / first.total })
+      }
+      await file.sync()
+    } finally {
+      await file.close()
+    }
+    const end = await incoming.line()
+    if (!('sha256' in end) || end.sha256 !== sum.digest('hex')) {
+      throw new Error(`its file ${head.file} has changed on the way`)
+    }
+  }
+}

@@ -1,0 +1,191 @@
+// How a store becomes a node: it begins a journal, or finds its place in one.
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import type { NativeNode, NativeOrigin } from '../native/binding.js'
+import { invalidArgument } from '../base/errors.js'
+import { dateNow, now, parseJson, stringifyJson, wait } from '../base/platform.js'
+import type { Journal } from '../types/index.js'
+import { writeUuid } from '../log/codec/uuid.js'
+import { type Beginning, beginningOf, type Place } from './chain.js'
+import { away, behind, isAway, nameOf, ofAnother, pruned, withAdvice } from './errors.js'
+import { FIRST_ITEM } from './guarded-journal.js'
+import { encodeItem, randomId } from './items.js'
+
+const PAUSE_MS = 100
+
+/** The engine's description of its log. */
+export interface Described extends Pick<Beginning, 'events' | 'forgettings' | 'recordedUs'> {
+  readonly isMarked: boolean
+  /** Number of events that repairs have replaced by stubs. */
+  readonly stubs: number
+}
+
+/** A store that is open as a node. */
+export interface Joining {
+  readonly journal: Journal
+  readonly native: NativeNode
+  readonly directory: string
+  /** The ids of the store and of the node. */
+  readonly store: string
+  readonly id: string
+}
+
+type First = ReturnType<typeof beginningOf>
+
+export const describe = async (native: NativeNode): Promise<Described> =>
+  parseJson(await native.describe()) as Described
+
+/** Does a step again while the journal is away, for some time. */
+export async function patiently<T>(
+  timeoutMs: number,
+  signal: AbortSignal | undefined,
+  step: () => Promise<T>,
+): Promise<T> {
+  for (const until = now() + timeoutMs; ; await wait(PAUSE_MS)) {
+    signal?.throwIfAborted()
+    try {
+      return await step()
+    } catch (error) {
+      signal?.throwIfAborted()
+      if (!isAway(error)) throw error
+      if (now() >= until)
+        throw withAdvice(error, 'Check its address and credentials, and that its server runs.')
+    }
+  }
+}
+
+/** Gives undefined if the journal is empty. */
+async function readFirst(journal: Journal): Promise<First | undefined> {
+  const [first] = await journal.read(0, FIRST_ITEM)
+  if (first === undefined) return undefined
+  if (first.n > 1) throw pruned(journal, 1, first.n)
+  return beginningOf(journal, first.item)
+}
+
+/** Puts item 1. Gives the one that is there afterwards, which may be another node's. */
+async function putFirst(journal: Journal, author: string, beginning: Beginning): Promise<First> {
+  const body = Buffer.from(stringifyJson(beginning))
+  const fields = {
+    kind: 'beginning',
+    part: 0,
+    n: 1,
+    chain: '',
+    hasAppends: false,
+    expires: false,
+  } as const
+  const item = encodeItem({ ...fields, journal: randomId(), author, body })
+  if (await journal.put(1, item, new Uint8Array())) return beginningOf(journal, item)
+  const first = await readFirst(journal)
+  if (first === undefined)
+    throw away(
+      journal,
+      'it has no items, but refuses the first one. If it was emptied, use a new name',
+    )
+  return first
+}
+
+const BEGAN_LATER = (events: number): string =>
+  `began when the store had ${events === 0 ? 'values' : 'events'} already, which only the nodes have`
+
+/** Gives the store that an empty directory has to become. It is a new one if the journal is empty. */
+export async function originOf(journal: Journal): Promise<NativeOrigin> {
+  const empty = { events: 0, forgettings: 0, recordedUs: dateNow() * 1000, isEmpty: true }
+  const { beginning } =
+    (await readFirst(journal)) ??
+    (await putFirst(journal, randomId(), { ...empty, store: crypto.randomUUID() }))
+  if (!beginning.isEmpty) throw behind(journal, 1, BEGAN_LATER(beginning.events))
+  const id = new Uint8Array(16)
+  writeUuid(id, 0, beginning.store, 'store')
+  return { id, recordedUs: beginning.recordedUs }
+}
+
+/** Finds the place of a store that has none. It begins the journal if that is empty. */
+export async function findPlace(own: Joining): Promise<Place> {
+  const { journal, native, store, id } = own
+  const log = await describe(native)
+  const first = await readFirst(journal)
+  const { beginning, author, place } = first ?? (await begin(own, log, undefined))
+  const isSame = beginning.events === log.events && beginning.forgettings === log.forgettings
+  // A node whose place was lost has a part of what a journal has, if that began with nothing.
+  const fits =
+    beginning.store === store &&
+    // With stubs for events that other nodes have, it would compute other links than they do.
+    (first === undefined || log.stubs === 0) &&
+    (author === id ? isSame || beginning.isEmpty : beginning.isEmpty && log.isMarked)
+  if (!fits) {
+    await native.mark(log.isMarked)
+    if (beginning.store !== store)
+      throw ofAnother(
+        journal,
+        `is that of the store ${beginning.store}, and ${own.directory} has the store ${store}`,
+      )
+    throw behind(
+      journal,
+      1,
+      `has no place for the copy in ${own.directory}, which is no node of it, or has lost its place with damage`,
+    )
+  }
+  await native.begin(
+    beginning.events,
+    beginning.forgettings,
+    stringifyJson(place),
+    beginning.isEmpty,
+  )
+  return place
+}
+
+/** Begins a journal that is empty with a store as it is. `before` is its place in the journal that it had. */
+export async function beginAnew(own: Joining, before: Place | undefined): Promise<Place> {
+  const { journal, native } = own
+  const log = await describe(native)
+  const first = (await journal.last()) === 0 ? await begin(own, log, before?.chain) : undefined
+  if (first?.author !== own.id) {
+    throw invalidArgument(
+      'journal',
+      `is not empty. ${nameOf(journal)} stays as it is: give the new one a name that was never used`,
+    )
+  }
+  await native.begin(log.events, log.forgettings, stringifyJson(first.place), false)
+  return first.place
+}
+
+async function begin(
+  { journal, native, directory, store, id }: Joining,
+  log: Described,
+  from: string | undefined,
+): Promise<First> {
+  const { events, forgettings, recordedUs } = log
+  const isEmpty = events === 0 && !existsSync(join(directory, 'state'))
+  // Before the put, because from then on others rely on the log as it is.
+  await native.mark(true)
+  return putFirst(journal, id, { store, events, forgettings, recordedUs, isEmpty, from })
+}
+
+/** Gives the place in a journal that was restored from a copy like this one. Throws if it was from another copy. */
+export async function restoredPlace(
+  { journal, native, store }: Joining,
+  own: Place,
+): Promise<Place | undefined> {
+  const [item] = await journal.read(0, FIRST_ITEM)
+  if (item?.n !== 1) return undefined
+  const { beginning, place } = beginningOf(journal, item.item)
+  if (place.journal === own.journal) return undefined
+  if (beginning.store !== store)
+    throw ofAnother(
+      journal,
+      `is that of the store ${beginning.store}, and this node has the store ${store}`,
+    )
+  const { events, forgettings } = await describe(native)
+  if (
+    beginning.from !== own.chain ||
+    beginning.events !== events ||
+    beginning.forgettings !== forgettings
+  ) {
+    throw ofAnother(
+      journal,
+      `was begun anew from a copy with ${beginning.events} ${beginning.events === 1 ? 'event' : 'events'}, which stood elsewhere than this one with ${events}`,
+    )
+  }
+  await native.begin(events, forgettings, stringifyJson(place), false)
+  return place
+}

@@ -1,0 +1,144 @@
+// Who runs which consumer among the nodes of a store: the holder on the node that has claimed its name.
+import type { Claim } from './leases.js'
+import type { Cluster } from './cluster.js'
+import { consumerRunning, hasCode } from '../base/errors.js'
+import { aborted } from '../base/loop/abort.js'
+import { within } from '../base/loop/time.js'
+import { now } from '../base/platform.js'
+import type { Guard } from '../log/state/state-log.js'
+import type { HolderAnswer, HolderCall, RunningQuestion } from '../features/consumers/owners.js'
+
+const PREFIX = 'consumer/'
+/** A change waits this long for a lease before it asks whether a consumer runs, and this long for the answer. */
+const ASK_AFTER_MS = 1500
+const ANSWER_MS = 5000
+/** It waits at most this long for a lease whose node does not say so. */
+const LEASE_WAIT_MS = 30_000
+/** A holder stands by if the journal takes longer than this to give it the name. */
+const TAKING_MS = 2000
+
+/** Asks a node to give up the lease that it has for a holder, which has connected to another node since. */
+interface Moved {
+  readonly to: 'moved'
+  readonly given: string
+}
+
+export class AmongNodes {
+  readonly #cluster: Cluster
+  /** Ends the lease of a holder that runs here, by its holding. */
+  readonly #leases = new Map<string, AbortController>()
+
+  /** `askHere` calls a consumer that runs on this node. */
+  constructor(
+    cluster: Cluster,
+    askHere: (name: string, question: RunningQuestion) => Promise<HolderAnswer>,
+  ) {
+    this.#cluster = cluster
+    cluster.questions.onQuestion = async (claimed, given) => {
+      const [name, question] = [claimed.slice(PREFIX.length), given as RunningQuestion | Moved]
+      if (question.to === 'moved') return { value: this.#leases.get(question.given)?.abort() }
+      const answer = await askHere(name, question)
+      // Who has asked sees of the consumer only what is saved.
+      if (answer !== undefined && question.to !== 'saved')
+        await askHere(name, { to: 'saved', given: undefined })
+      return answer
+    }
+  }
+
+  /** Gives the guard for what a consumer saves, if this node has its name. */
+  guardOf(name: string): Guard | undefined {
+    return this.#cluster.claims.guardOf(PREFIX + name)
+  }
+
+  async runsElsewhere(name: string): Promise<boolean> {
+    return (await this.#cluster.claims.elsewhere(PREFIX + name)) !== undefined
+  }
+
+  /** Lets a holder run whenever this node has the name, and stand by otherwise, until the call is stopped. */
+  async run(
+    name: string,
+    holding: string,
+    call: HolderCall,
+    begin: () => Promise<void>,
+  ): Promise<void> {
+    const { signal } = call
+    let standsBy = false
+    const standBy = async (): Promise<void> => {
+      if (!standsBy && !signal?.aborted) await call.ask?.({ to: 'standBy' })
+      standsBy = true
+    }
+    // One that comes back has to read its place again, because another node may have run it meanwhile.
+    if (call.isRepeated || !this.#cluster.node.hasCaughtUp) await standBy()
+    // Its last node may take a minute to notice that the connection is dead.
+    if (call.isRepeated) this.ask(name, { to: 'moved', given: holding }, TAKING_MS).catch(() => {})
+    while (!signal?.aborted) {
+      const taking = this.#take(name)
+      if ((await within(TAKING_MS, taking, 'late')) === 'late') await standBy().catch(() => {})
+      const claim = await taking
+      if (claim === undefined) {
+        await standBy()
+        await this.#cluster.claims.change(PREFIX + name, signal)
+        continue
+      }
+      const lease = new AbortController()
+      this.#leases.set(holding, lease)
+      try {
+        standsBy = false
+        const ended = aborted(
+          AbortSignal.any([lease.signal, claim.lost, ...(signal ? [signal] : [])]),
+        )
+        await Promise.race([begin(), aborted(lease.signal)])
+        await ended
+      } finally {
+        if (this.#leases.get(holding) === lease) this.#leases.delete(holding)
+        void claim.release()
+      }
+      await standBy()
+    }
+  }
+
+  /** Gives undefined also while the node cannot write. */
+  async #take(name: string): Promise<Claim | undefined> {
+    const { claims, node } = this.#cluster
+    try {
+      return node.failure === undefined ? await claims.take(PREFIX + name) : undefined
+    } catch (error) {
+      if (hasCode(error, 'ERR_JOURNAL') || node.failure !== undefined) return undefined
+      throw error
+    }
+  }
+
+  /** Changes a consumer that runs on no node, and keeps it from starting meanwhile. */
+  async whileStopped<T>(name: string, change: () => Promise<T>): Promise<T> {
+    const claim = await this.#takeUnlessRunning(name)
+    try {
+      return await change()
+    } finally {
+      await claim.release()
+    }
+  }
+
+  /** Another node may have the lease for a change of its own, or be releasing it: `close()` does not wait for that. */
+  async #takeUnlessRunning(name: string): Promise<Claim> {
+    const { claims } = this.#cluster
+    const question = { to: 'progress', given: undefined } as const
+    for (const since = now(); ; await claims.change(PREFIX + name, undefined)) {
+      const claim = await claims.take(PREFIX + name)
+      if (claim !== undefined) return claim
+      const waitedMs = now() - since
+      if (waitedMs < ASK_AFTER_MS) continue
+      if (waitedMs > LEASE_WAIT_MS || (await this.ask(name, question, ANSWER_MS)) !== undefined)
+        throw consumerRunning(name, undefined, 'node')
+    }
+  }
+
+  /** Calls a consumer that runs on another node. Gives undefined if it does not, or does not answer in time. */
+  ask(
+    name: string,
+    question: RunningQuestion | Moved,
+    limitMs: number | undefined,
+  ): Promise<HolderAnswer> {
+    const signal = limitMs === undefined ? undefined : AbortSignal.timeout(limitMs)
+    return this.#cluster.questions.ask(PREFIX + name, question, signal)
+  }
+}

@@ -1,0 +1,130 @@
+// A journal in another thread. It is an object of the program, so its calls are made where the program runs.
+import { isUint8Array } from 'node:util/types'
+import { MessageChannel, type MessagePort } from 'node:worker_threads'
+import { messageOf } from '../base/describe.js'
+import type { NodeSettings } from './options.js'
+import type { Journal, JournalCallOptions, JournalItem } from '../types/index.js'
+import { tryWatch } from './guarded-journal.js'
+
+type Method = 'put' | 'read' | 'last' | 'prune' | 'close'
+type Limits = Omit<JournalCallOptions, 'onProgress'>
+type Request =
+  | {
+      readonly id: number
+      readonly method: Method
+      readonly given: unknown[]
+      readonly options: Limits
+    }
+  | { readonly watches: boolean }
+type Reply =
+  | { readonly id: number; readonly value?: unknown; readonly failure?: string }
+  | { readonly progressOf: number }
+  | 'wake'
+
+/** The settings of a node as they cross to a thread. The port has to be transferred. */
+export interface LentSettings {
+  readonly port: MessagePort
+  readonly label: string | undefined
+  readonly maxItemBytes: number | undefined
+  readonly canWatch: boolean
+  readonly timeoutMs: number
+  readonly link:
+    | (Omit<NonNullable<NodeSettings['link']>, 'url'> & { readonly url: string })
+    | undefined
+}
+
+/** Copies bytes that may be a view of a larger buffer, which would be sent whole. */
+const own = (bytes: Uint8Array): Uint8Array =>
+  bytes.length === bytes.buffer.byteLength ? bytes : new Uint8Array(bytes)
+
+export function lend({ journal, timeoutMs, link }: NodeSettings): LentSettings {
+  const { port1: here, port2: port } = new MessageChannel()
+  let unwatch: (() => void) | undefined
+  const reply = (message: Reply): void => here.postMessage(message)
+  const run = async (method: Method, given: unknown[]): Promise<unknown> => {
+    const value: unknown = await Reflect.apply(journal[method], journal, given)
+    // Nobody looks at these answers, and a driver's result may not cross to a thread.
+    if (method === 'prune' || method === 'close') return undefined
+    return Array.isArray(value)
+      ? value.map(({ n, item }: JournalItem) => ({ n, item: isUint8Array(item) && own(item) }))
+      : value
+  }
+  here.on('message', (request: Request) => {
+    if ('watches' in request) {
+      unwatch?.()
+      unwatch = request.watches ? tryWatch(journal, () => reply('wake')) : undefined
+      return
+    }
+    const { id, method, given, options } = request
+    const onProgress = (): void => reply({ progressOf: id })
+    const hasOptions = journal.acceptsOptions === true && method !== 'close'
+    run(method, hasOptions ? [...given, { ...options, onProgress }] : given)
+      .then((value) => reply({ id, value }))
+      .catch((error: NodeJS.ErrnoException) =>
+        reply({ id, failure: messageOf(error) || messageOf(error?.code ?? error) }),
+      )
+  })
+  here.on('close', () => unwatch?.()).unref()
+  const canWatch = journal.watch !== undefined
+  return {
+    port,
+    label: journal.label,
+    maxItemBytes: journal.maxItemBytes,
+    canWatch,
+    timeoutMs,
+    link: link && { ...link, url: link.url.href },
+  }
+}
+
+export function borrow({
+  port,
+  label,
+  maxItemBytes,
+  canWatch,
+  timeoutMs,
+  link,
+}: LentSettings): NodeSettings {
+  const calls = new Map<
+    number,
+    {
+      resolve(value: never): void
+      reject(error: Error): void
+      onProgress: (() => void) | undefined
+    }
+  >()
+  let [lastId, onWake] = [0, (): void => {}]
+  port.on('message', (reply: Reply) => {
+    if (reply === 'wake') return onWake()
+    if ('progressOf' in reply) return calls.get(reply.progressOf)?.onProgress?.()
+    const call = calls.get(reply.id)
+    calls.delete(reply.id)
+    if (reply.failure === undefined) call?.resolve(reply.value as never)
+    else call?.reject(new Error(reply.failure))
+  })
+  const call = (
+    method: Method,
+    given: unknown[],
+    { onProgress, ...options }: JournalCallOptions = {},
+  ): Promise<never> =>
+    new Promise((resolve, reject) => {
+      calls.set(++lastId, { resolve, reject, onProgress })
+      port.postMessage({ id: lastId, method, given, options } satisfies Request)
+    })
+  const watch = (wake: () => void): (() => void) => {
+    onWake = wake
+    port.postMessage({ watches: true } satisfies Request)
+    return () => port.postMessage({ watches: false } satisfies Request)
+  }
+  const journal: Journal = {
+    label,
+    acceptsOptions: true,
+    maxItemBytes,
+    put: (n, item, hashBefore, options) => call('put', [n, own(item), own(hashBefore)], options),
+    read: (after, options) => call('read', [after], options),
+    last: (options) => call('last', [], options),
+    prune: (below, options) => call('prune', [below], options),
+    close: () => call('close', []),
+    ...(canWatch && { watch }),
+  }
+  return { journal, timeoutMs, link: link && { ...link, url: new URL(link.url) } }
+}

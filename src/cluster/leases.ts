@@ -1,0 +1,193 @@
+// Names that one node has at a time. A claim is a value of the state log, and what is saved under it has that value as a
+// guard: so a node that has lost its claim changes nothing, however late it learns that.
+
+import { isOutdatedDecision } from '../base/errors.js'
+import { aborted } from '../base/loop/abort.js'
+import { Locks } from '../base/loop/locks.js'
+import { within } from '../base/loop/time.js'
+import { decodeRecord, encodeRecord } from '../log/state/records.js'
+import type { Guard, StateLog } from '../log/state/state-log.js'
+import { randomId } from './items.js'
+import type { Members } from './members.js'
+
+export const CLAIMS = 'claim/'
+/** Who waits for a name looks this often whether its node has gone silent. */
+const LOOK_MS = 500
+
+interface Stored {
+  readonly node: string
+  readonly run: string
+  /** Differs each time that the name is taken. */
+  readonly claim: string
+}
+
+/** A name that this node has. */
+export interface Claim {
+  readonly guard: Guard
+  /** Aborted when another node has taken it. */
+  readonly lost: AbortSignal
+  /** Gives it up, if nobody else here uses it. Never rejects. */
+  release(): Promise<void>
+}
+
+interface Held {
+  readonly guard: Guard
+  readonly lost: AbortController
+  users: number
+}
+
+export interface ClaimsParts {
+  readonly state: StateLog
+  readonly members: Members
+  /** When the copy last had all items. */
+  currentAt(): number
+  /** Resolves when the other nodes know that this one runs. */
+  reported(): Promise<void>
+  catchUp(): Promise<void>
+}
+
+export class Claims {
+  readonly #parts: ClaimsParts
+  readonly #held = new Map<string, Held>()
+  readonly #locks = new Locks()
+  readonly #listeners = new Set<(name: string) => void>()
+
+  constructor(parts: ClaimsParts) {
+    this.#parts = parts
+  }
+
+  get hasAny(): boolean {
+    return this.#held.size > 0
+  }
+
+  /** Gives the guard of a name that this node has. */
+  guardOf(name: string): Guard | undefined {
+    return this.#held.get(name)?.guard
+  }
+
+  /** Gives a word for the claim of another node that runs, if one has the name. */
+  async elsewhere(name: string): Promise<string | undefined> {
+    return this.#liveClaim(await this.#parts.state.get('node', CLAIMS + name))
+  }
+
+  #liveClaim(value: Uint8Array | undefined): string | undefined {
+    if (value === undefined) return undefined
+    const { members, currentAt } = this.#parts
+    const { node, run, claim } = decodeRecord(value) as Stored
+    return run === members.run || members.isGone(node, run, currentAt()) ? undefined : claim
+  }
+
+  /** Takes a name. Gives undefined if another node has it. */
+  take(name: string): Promise<Claim | undefined> {
+    return this.#locks.run(name, async () => {
+      const held = this.#held.get(name) ?? (await this.#claim(name))
+      if (held === undefined) return undefined
+      held.users++
+      const release = (): Promise<void> => this.#locks.run(name, () => this.#release(name, held))
+      return { guard: held.guard, lost: held.lost.signal, release }
+    })
+  }
+
+  /** Does some work with a name, when that is free. It begins again if the name is lost meanwhile. */
+  async during(name: string, work: (guard: Guard) => Promise<void>): Promise<void> {
+    for (;;) {
+      const claim = await this.take(name)
+      if (claim === undefined) {
+        await this.change(name, undefined)
+        // Fails when the journal is away, so that this does not wait for ever.
+        await this.#parts.catchUp()
+        continue
+      }
+      try {
+        return await work(claim.guard)
+      } catch (error) {
+        if (!isOutdatedDecision(error)) throw error
+      } finally {
+        await claim.release()
+      }
+    }
+  }
+
+  async #claim(name: string): Promise<Held | undefined> {
+    const { state, members, reported } = this.#parts
+    const value = encodeRecord({
+      node: members.id,
+      run: members.run,
+      claim: randomId(),
+    } satisfies Stored)
+    if ((await this.elsewhere(name)) !== undefined) return undefined
+    await reported()
+    const stored = await state.change('node', CLAIMS + name, (present) =>
+      this.#liveClaim(present) ? present : value,
+    )
+    if (stored !== value) return undefined
+    const held = {
+      guard: { kind: 'node', name: CLAIMS + name, value } as const,
+      lost: new AbortController(),
+      users: 0,
+    }
+    this.#held.set(name, held)
+    return held
+  }
+
+  async #release(name: string, held: Held): Promise<void> {
+    if (--held.users > 0 || this.#held.get(name) !== held) return
+    this.#held.delete(name)
+    // A failure here is left to `sweep()`.
+    await this.#remove(held.guard).catch(() => {})
+  }
+
+  async #remove(guard: Guard): Promise<void> {
+    await this.#parts.state
+      .guarded(guard)
+      .set('node', guard.name, undefined, -1)
+      .catch((error: unknown) => {
+        if (!isOutdatedDecision(error)) throw error
+      })
+  }
+
+  /** Resolves when a name may have become free or changed hands, or the signal is aborted. */
+  async change(name: string, signal: AbortSignal | undefined): Promise<void> {
+    const done = new AbortController()
+    const listener = (changed: string): void => void (changed === name && done.abort())
+    this.#listeners.add(listener)
+    await within(
+      LOOK_MS,
+      aborted(signal ? AbortSignal.any([signal, done.signal]) : done.signal),
+      undefined,
+    )
+    this.#listeners.delete(listener)
+  }
+
+  /** Looks at a claim that has changed. */
+  async changed(valueName: string): Promise<void> {
+    const name = valueName.slice(CLAIMS.length)
+    const held = this.#held.get(name)
+    const present = held && (await this.#parts.state.get('node', valueName))
+    const isLost =
+      held &&
+      (present === undefined || Buffer.compare(present, held.guard.value as Uint8Array) !== 0)
+    if (isLost && this.#held.get(name) === held) {
+      this.#held.delete(name)
+      held.lost.abort()
+    }
+    for (const listener of [...this.#listeners]) listener(name)
+  }
+
+  /** Removes the claims of this node that nobody here uses, as after a call whose outcome was unknown. */
+  async sweep(): Promise<void> {
+    const { state, members } = this.#parts
+    for await (const page of state.list('node', CLAIMS)) {
+      for (const { name, value } of page) {
+        const own = name.slice(CLAIMS.length)
+        if (
+          (decodeRecord(value) as Stored).node !== members.id ||
+          this.#held.has(own) ||
+          this.#locks.isLocked(own)
+        )
+          continue
+        await this.#remove({ kind: 'node', name, value })
+      }
+    }
+  }
+}

@@ -1,0 +1,71 @@
+// The options of Store.open() that make a store a node, checked.
+import { invalidArgument } from '../base/errors.js'
+import type { Journal } from '../types/index.js'
+import { type Address, checkedAddress, checkedCredentials } from '../rpc/address.js'
+import { describe } from '../base/describe.js'
+import { type Fields, integer, readFields } from '../base/validate/options.js'
+
+export const NODE_KEYS = ['journal', 'journalTimeoutMs', 'link'] as const
+export const JOURNAL_TIMEOUT_MS = 10_000
+const MOST_TIMEOUT_MS = 2 ** 31 - 1
+const METHODS = ['put', 'read', 'last', 'prune', 'close'] as const
+
+/** The address of this node, with what it needs to reach the others. */
+export type CheckedLink = Address
+
+export interface NodeSettings {
+  readonly journal: Journal
+  readonly timeoutMs: number
+  readonly link: CheckedLink | undefined
+}
+
+export function checkedJournal(journal: unknown, argument: string): Journal {
+  const missing = METHODS.find(
+    (name) => typeof (journal as Partial<Journal> | null)?.[name] !== 'function',
+  )
+  if (missing === undefined) {
+    const { label, maxItemBytes } = journal as Journal
+    if (maxItemBytes !== undefined)
+      integer(maxItemBytes, `${argument}.maxItemBytes`, 16_384, 1_000_000)
+    if (label === undefined || typeof label === 'string') return journal as Journal
+    throw invalidArgument(`${argument}.label`, `must be a string, not ${describe(label)}`)
+  }
+  // A text may be an address with a password.
+  const given =
+    typeof journal === 'string'
+      ? 'a string'
+      : typeof journal === 'object' && journal !== null
+        ? `an object without ${missing}()`
+        : describe(journal)
+  throw invalidArgument(
+    argument,
+    `must be a journal, as postgresJournal() of 'tetralog/postgres' gives one, not ${given}`,
+  )
+}
+
+export function nodeSettings({
+  journal,
+  journalTimeoutMs,
+  link,
+}: Fields<(typeof NODE_KEYS)[number]>): NodeSettings | undefined {
+  if (journal === undefined) {
+    if (link === undefined && journalTimeoutMs === undefined) return undefined
+    throw invalidArgument(
+      `options.${link === undefined ? 'journalTimeoutMs' : 'link'}`,
+      'is for a node of a cluster: give options.journal too',
+    )
+  }
+  const fields =
+    link === undefined ? undefined : readFields(link, 'options.link', ['url', 'token', 'ca'])
+  return {
+    journal: checkedJournal(journal, 'options.journal'),
+    timeoutMs:
+      journalTimeoutMs === undefined
+        ? JOURNAL_TIMEOUT_MS
+        : integer(journalTimeoutMs, 'options.journalTimeoutMs', 1, MOST_TIMEOUT_MS),
+    link: fields && {
+      url: checkedAddress(fields.url, 'options.link.url', 'options.link'),
+      ...checkedCredentials(fields, 'options.link'),
+    },
+  }
+}

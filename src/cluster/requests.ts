@@ -1,0 +1,97 @@
+// Questions to the node that has claimed a name, and its answers. They are rare, and go through the journal as values, so
+// they need no link between the nodes.
+import { type ErrorData, fromData, toData } from '../base/error-data.js'
+import { within } from '../base/loop/time.js'
+import { decodeRecord, encodeRecord } from '../log/state/records.js'
+import type { StateLog } from '../log/state/state-log.js'
+import type { Claims } from './leases.js'
+import { randomId } from './items.js'
+
+export const QUESTIONS = 'question/'
+/** Who waits for an answer looks this often whether the other node still has the name. */
+const LOOK_MS = 500
+
+/** Undefined says that nobody is there to answer. */
+export type Answer = { readonly value: unknown } | undefined
+
+/** The answer takes the place of the question, and who has asked removes it. */
+type Stored =
+  | { readonly name: string; readonly question: unknown }
+  | { readonly answer?: Answer; readonly error?: ErrorData }
+
+export class Questions {
+  /** Answers a question about a name that this node has. */
+  onQuestion: ((name: string, question: unknown) => Promise<Answer>) | undefined
+  readonly #state: StateLog
+  readonly #claims: Claims
+  readonly #prefix: string
+  /** The questions of this node that are open, each with the function that wakes its caller. */
+  readonly #open = new Map<string, () => void>()
+
+  constructor(state: StateLog, claims: Claims, node: string) {
+    this.#state = state
+    this.#claims = claims
+    this.#prefix = `${QUESTIONS}${node}/`
+  }
+
+  /** Asks the node that has a name. Gives undefined if none has, or it loses the name before it answers. */
+  async ask(name: string, question: unknown, signal: AbortSignal | undefined): Promise<Answer> {
+    const claim = await this.#claims.elsewhere(name)
+    if (claim === undefined) return undefined
+    const own = this.#prefix + randomId()
+    this.#open.set(own, () => {})
+    try {
+      await this.#state.set('node', own, encodeRecord({ name, question } satisfies Stored), -1)
+      while (!signal?.aborted) {
+        const changed = new Promise<void>((resolve) => this.#open.set(own, resolve))
+        const hasIt = (await this.#claims.elsewhere(name)) === claim
+        const bytes = await this.#state.get('node', own)
+        const stored = bytes && (decodeRecord(bytes) as Stored)
+        if (stored !== undefined && !('name' in stored)) {
+          if (stored.error !== undefined) throw fromData(stored.error)
+          return stored.answer
+        }
+        if (!hasIt) break
+        await within(LOOK_MS, changed, undefined)
+      }
+      return undefined
+    } finally {
+      this.#open.delete(own)
+      // A failure here is left to `sweep()`.
+      this.#state.set('node', own, undefined, -1).catch(() => {})
+    }
+  }
+
+  /** Looks at a question or an answer that has come. */
+  async changed(name: string): Promise<void> {
+    if (name.startsWith(this.#prefix)) return this.#open.get(name)?.()
+    const value = this.#claims.hasAny ? await this.#state.get('node', name) : undefined
+    const stored = value && (decodeRecord(value) as Stored)
+    if (
+      stored === undefined ||
+      !('name' in stored) ||
+      this.#claims.guardOf(stored.name) === undefined
+    )
+      return
+    // Not awaited, because the node has to go on with the journal for it.
+    void Promise.resolve(this.onQuestion?.(stored.name, stored.question))
+      .then(
+        (answer): Stored => ({ answer }),
+        (error: unknown): Stored => ({ error: toData(error) }),
+      )
+      .then((answer) =>
+        this.#state
+          .guarded({ kind: 'node', name, value })
+          .set('node', name, encodeRecord(answer), -1),
+      )
+      .catch(() => {})
+  }
+
+  /** Removes the questions of this node that nobody waits for. */
+  async sweep(): Promise<void> {
+    for await (const page of this.#state.list('node', this.#prefix)) {
+      for (const { name } of page)
+        if (!this.#open.has(name)) await this.#state.set('node', name, undefined, -1)
+    }
+  }
+}

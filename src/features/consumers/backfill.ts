@@ -1,0 +1,112 @@
+// Events that a consumer has passed under the filters of one release, while another release that wants them stood by.
+
+import { placeBefore } from '../../log/subscribe/follower.js'
+import { emitWarning } from '../../base/platform.js'
+import { LogQuery } from '../../log/read/query.js'
+import type { RecordedEvent } from '../../types/index.js'
+import { positionOf } from '../../log/codec/checkpoint.js'
+import { type Handover, idOf, type Period, sendNote } from './handover.js'
+import { Key, type KeyRecord, keyOf, triedAnew } from './key.js'
+import { type ConsumerRecord, readRecord } from './records.js'
+import type { Job } from './start.js'
+
+/** Events that are compared at once. */
+const PAGE = 1024
+
+/** Where the consumer stood when a process began to stand by. */
+export interface Standby {
+  /** Undefined if the consumer had no record yet. */
+  readonly since: string | undefined
+  readonly after: number
+  /** Resolves when other processes can know of it. */
+  readonly noted?: Promise<void> | undefined
+}
+
+/** `position` is how far this process has run the consumer itself, if it has. */
+export async function beginStandby(job: Job, position: number | undefined): Promise<Standby> {
+  const { open, name, filters, holder } = job
+  const record = await readRecord(open.state, name).catch(() => undefined)
+  if (record === undefined) return { since: undefined, after: positionOf(placeBefore(job.start)) }
+  const { since, holder: owner } = record
+  const isOwnProcess = owner?.startedAt === holder.startedAt && owner?.pid === holder.pid
+  if (isOwnProcess && owner.holding !== holder.holding) warnOfOwnProcess(name)
+  const after = Math.min(positionOf(record.after), position ?? Number.POSITIVE_INFINITY)
+  const waits = idOf(filters)
+  if (waits === idOf(record.filters)) return { since, after }
+  return { since, after, noted: sendNote(open, name, since, { waits, after }) }
+}
+
+function warnOfOwnProcess(consumer: string): void {
+  emitWarning(
+    `The consumer '${consumer}' runs in this process already, with another Store, so this handler stands by. After a hot reload, close the earlier consumer or its store first.`,
+    { type: 'TetralogWarning', code: 'TETRALOG_CONSUMER_TWICE' },
+  )
+}
+
+/** Returns the period of the filters in a record. It ends before the events that are still to be backfilled. */
+export function periodOf(record: ConsumerRecord, keys: ReadonlyMap<string, KeyRecord>): Period {
+  let upTo = positionOf(record.after)
+  for (const { backfill, position } of keys.values())
+    if (backfill !== undefined) upTo = Math.min(upTo, position - 1)
+  return { filters: record.filters, upTo }
+}
+
+/** Returns the records of the keys that have events to backfill, for an owner whose filters are not those of the record. */
+export async function backfilledKeys(
+  job: Job,
+  record: ConsumerRecord,
+  keys: ReadonlyMap<string, KeyRecord>,
+  { waiting, periods }: Handover,
+  standby: Standby | undefined,
+): Promise<Map<string, KeyRecord>> {
+  const id = idOf(job.filters)
+  const place = positionOf(record.after)
+  const isOfRecord = standby !== undefined && (standby.since ?? record.since) === record.since
+  const waitsAfter = waiting.find(([other]) => other === id)?.[1] ?? place
+  let after = Math.max(
+    Math.min(waitsAfter, isOfRecord ? standby.after : place),
+    periods.findLast(({ filters }) => idOf(filters) === id)?.upTo ?? -1,
+  )
+  const passed = new Map<string, number[]>()
+  for (const { filters, upTo } of [...periods, { filters: record.filters, upTo: place }]) {
+    for await (const event of passedEvents(job, after, { filters, upTo: Math.min(upTo, place) })) {
+      const key = keyOf(job.options.order, event)
+      if (passed.get(key)?.push(event.position) === undefined) passed.set(key, [event.position])
+    }
+    after = Math.max(after, upTo)
+  }
+  const changed = new Map<string, KeyRecord>()
+  for (const [name, found] of passed) {
+    const key = keys.get(name) ?? { ...new Key(name).record, position: place + 1 }
+    const { before = key.position, positions: earlier = [] } = key.backfill ?? {}
+    const positions = [...new Set([...earlier, ...found])]
+      .filter((position) => position < before)
+      .sort((one, other) => one - other)
+    const [first] = positions
+    if (first !== undefined)
+      changed.set(name, { ...triedAnew(key, first), backfill: { positions, before } })
+  }
+  return changed
+}
+
+/** Yields the events of a period that match the job's filters and not those of the period. */
+async function* passedEvents(
+  { open: { session }, filters }: Job,
+  first: number,
+  period: Period,
+): AsyncGenerator<RecordedEvent, void> {
+  for (let after = first; after < period.upTo; ) {
+    const wanted = await new LogQuery(session, filters, {
+      after,
+      asOf: period.upTo,
+      limit: PAGE,
+    }).toArray()
+    const last = wanted.at(-1)?.position
+    if (last === undefined) return
+    const open = new Map(wanted.map((event) => [event.position, event]))
+    for await (const { position } of new LogQuery(session, period.filters, { after, asOf: last }))
+      open.delete(position)
+    yield* open.values()
+    after = last
+  }
+}

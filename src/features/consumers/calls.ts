@@ -1,0 +1,123 @@
+// The calls of the writer about consumers.
+import type { FollowStart } from '../../log/subscribe/follower.js'
+import type { ConsumerInfo, Parked } from '../../types/index.js'
+import type { CallDeclaration } from '../../log/writer.js'
+import type { Noted } from './handover.js'
+import type { HolderCall } from './owners.js'
+import type { Holder } from './records.js'
+
+export interface Hold {
+  readonly name: string
+  readonly holder: Holder
+}
+
+export const HOLD_CONSUMER: CallDeclaration<Hold, void, HolderCall> = {
+  name: 'holdConsumer',
+  action: 'consume()',
+  right: 'append',
+  lasts: 'standing',
+  // consume() waits for the first callback.
+  timesOutAtFirst: true,
+}
+
+/** What a consumer saves at once. */
+export interface Saved {
+  /** The records of keys. Undefined removes one. */
+  readonly keys?: readonly (readonly [key: string, record: Uint8Array | undefined])[]
+  readonly record?: Uint8Array
+  readonly restsOn: number
+}
+
+export interface SavedBy extends Saved {
+  readonly name: string
+  readonly holding: string
+}
+
+export const SAVE_CONSUMER: CallDeclaration<SavedBy, void> = {
+  name: 'saveConsumer',
+  action: 'consume()',
+  right: 'append',
+  writes: 'checkpoint',
+}
+
+/** Leaves a note for the next owner of a consumer. */
+export const NOTE_HANDOVER: CallDeclaration<Noted, void> = {
+  name: 'noteHandover',
+  action: 'consume()',
+  right: 'append',
+  writes: 'checkpoint',
+}
+
+/** Lets all running consumers save their checkpoints. */
+export const SAVE_CONSUMERS: CallDeclaration<undefined, void> = {
+  name: 'saveConsumers',
+  action: 'backup()',
+  right: 'append',
+  lasts: 'long',
+}
+
+export interface AwaitedPosition {
+  readonly name: string
+  readonly position: number
+}
+
+const READ = { right: 'read', lasts: 'long' } as const
+
+export const AWAIT_CONSUMER: CallDeclaration<AwaitedPosition, boolean> = {
+  ...READ,
+  name: 'awaitConsumer',
+  action: 'upTo()',
+}
+
+export const GET_CONSUMER: CallDeclaration<string, ConsumerInfo | undefined> = {
+  ...READ,
+  name: 'getConsumer',
+  action: 'consumers.get()',
+}
+
+export const LIST_PARKED: CallDeclaration<string, Parked[]> = {
+  ...READ,
+  name: 'listParked',
+  action: 'consumers.parked()',
+}
+
+const CHANGE = { right: 'admin', lasts: 'long', writes: 'once', decides: true } as const
+
+export interface ParkedKey<Key = string> {
+  readonly name: string
+  readonly key: Key
+}
+
+export const RETRY_PARKED: CallDeclaration<ParkedKey<string | undefined>, number> = {
+  ...CHANGE,
+  name: 'retryParked',
+  action: 'consumers.retry()',
+  runsBeside: true,
+}
+
+export const SKIP_PARKED: CallDeclaration<ParkedKey, void> = {
+  ...CHANGE,
+  name: 'skipParked',
+  action: 'consumers.skip()',
+  runsBeside: true,
+}
+
+export interface Reset {
+  readonly name: string
+  readonly start: FollowStart
+  readonly isAgain: boolean
+  /** Distinguishes this reset from others. */
+  readonly since: string
+}
+
+export const RESET_CONSUMER: CallDeclaration<Reset, void> = {
+  ...CHANGE,
+  name: 'resetConsumer',
+  action: 'consumers.reset()',
+}
+
+export const DELETE_CONSUMER: CallDeclaration<string, boolean> = {
+  ...CHANGE,
+  name: 'deleteConsumer',
+  action: 'consumers.delete()',
+}

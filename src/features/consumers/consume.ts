@@ -1,0 +1,62 @@
+// store.consume(): checks the call, and takes the name.
+import { hostname } from 'node:os'
+import { consumerName, consumerOptions, handlerOf } from './options.js'
+import { followedFilters } from '../../log/subscribe/options.js'
+import { closed, consumerRunning, readOnly } from '../../base/errors.js'
+import { presentStart } from '../../log/subscribe/follower.js'
+import type { OpenStore } from '../../log/context.js'
+import { inPresentContext } from '../../base/loop/context.js'
+import { pid, timeOrigin } from '../../base/platform.js'
+import { refuseInvalid } from '../../log/read/query.js'
+import { channels, traced } from '../../base/telemetry.js'
+import type { Consumer } from '../../types/index.js'
+import type { Handler } from './handling.js'
+import { HeldConsumer } from './owned-consumer.js'
+
+export async function consume(
+  open: OpenStore,
+  givenName: unknown,
+  match: unknown,
+  givenHandler: unknown,
+  givenOptions: unknown,
+): Promise<Consumer> {
+  const name = consumerName(givenName)
+  const filters = followedFilters(match, 'filter')
+  const handler = inPresentContext(tracedHandler(open.path, name, handlerOf<Handler>(givenHandler)))
+  const options = consumerOptions(givenOptions)
+  const { session, info, ownConsumers, shutdown } = open
+  session.refuseIfClosed()
+  refuseInvalid(session, filters)
+  if (shutdown.isClosing) throw closed()
+  if (info.readOnly) throw readOnly()
+  options.signal?.throwIfAborted()
+  if (ownConsumers.has(name)) throw consumerRunning(name, pid, 'here')
+  // What is appended from here on comes, although the consumer begins later.
+  const present = presentStart(session, options.start)
+  // The name is taken before anything is awaited.
+  ownConsumers.add(name)
+  const onEnd = (): void => void ownConsumers.delete(name)
+  try {
+    // A reset that was called before needs the consumer stopped.
+    const [start] = await Promise.all([present, open.order.settled()])
+    const holder = {
+      holding: crypto.randomUUID(),
+      host: hostname(),
+      pid,
+      startedAt: timeOrigin,
+    }
+    return await HeldConsumer.begin({ open, name, filters, handler, options, start, holder }, onEnd)
+  } catch (error) {
+    onEnd()
+    throw error
+  }
+}
+
+/** Tells listeners of each call of a handler. */
+function tracedHandler(path: string | undefined, name: string, handler: Handler): Handler {
+  return (event, delivery) => {
+    if (!channels.consumer.hasSubscribers) return handler(event, delivery)
+    const trace = { path, name, position: event.position, attempt: delivery.attempt }
+    return traced(channels.consumer, trace, async () => handler(event, delivery))
+  }
+}

@@ -1,0 +1,107 @@
+// What the processes that have a consumer leave for its next owner. Only the owner may write the consumer's record, so this
+// is a value of its own.
+import { createHash } from 'node:crypto'
+import type { CheckedFilter } from '../../log/read/filter.js'
+import type { OpenStore, WritingStore } from '../../log/context.js'
+import { stringifyJson } from '../../base/platform.js'
+import { decodeRecord, encodeRecord } from '../../log/state/records.js'
+import type { StateLog } from '../../log/state/state-log.js'
+import type { Checkpoint } from '../../types/index.js'
+import { NOTE_HANDOVER } from './calls.js'
+import { readRecord } from './records.js'
+
+const MOST_FINISHED = 64
+const MOST_RELEASES = 8
+
+/** Filters that the consumer had up to a position. */
+export interface Period {
+  readonly filters: readonly CheckedFilter[]
+  readonly upTo: number
+}
+
+export interface Handover {
+  /** It belongs to the consumer only if that has the same. */
+  readonly since: string
+  /** Events whose handlers have succeeded in a process that had lost the consumer by then. */
+  readonly finished: readonly Checkpoint[]
+  /** Standbys with other filters than the owner's, and the consumer's position when the first of each came. */
+  readonly waiting: readonly (readonly [filtersId: string, after: number])[]
+  /** The earlier filters, oldest first. */
+  readonly periods: readonly Period[]
+}
+
+export type HandoverNote =
+  | { readonly finished: readonly Checkpoint[] }
+  | { readonly waits: string; readonly after: number }
+  | { readonly begins: string; readonly ended: Period }
+
+export const idOf = (filters: readonly CheckedFilter[]): string =>
+  createHash('sha256').update(stringifyJson(filters)).digest('base64url')
+
+/** No consumer has an empty name, so no key has this one. */
+const nameOf = (consumer: string): string => `\0${consumer}`
+
+function decode(bytes: Uint8Array | undefined, since: string): Handover {
+  const stored = bytes && (decodeRecord(bytes) as Handover)
+  return stored?.since === since ? stored : { since, finished: [], waiting: [], periods: [] }
+}
+
+export async function readHandover(
+  state: StateLog,
+  name: string,
+  since: string,
+): Promise<Handover> {
+  return decode(await state.get('waiting', nameOf(name)), since)
+}
+
+export async function removeHandover(state: StateLog, name: string): Promise<void> {
+  if ((await state.get('waiting', nameOf(name))) !== undefined)
+    await state.set('waiting', nameOf(name), undefined, -1)
+}
+
+/** Never rejects: a server of an older version lacks the call, and the consumer has to run all the same. */
+export function sendNote(
+  { writer }: OpenStore,
+  name: string,
+  since: string,
+  note: HandoverNote,
+): Promise<void> {
+  return writer.call(NOTE_HANDOVER, { name, since, note }).catch(() => {})
+}
+
+function withNote(handover: Handover, note: HandoverNote): Handover {
+  const { finished, waiting, periods } = handover
+  if ('finished' in note) {
+    const all = new Set([...finished, ...note.finished])
+    return { ...handover, finished: [...all].slice(-MOST_FINISHED) }
+  }
+  const id = 'waits' in note ? note.waits : note.begins
+  const others = waiting.filter(([other]) => other !== id)
+  if ('begins' in note) {
+    const isKnown = stringifyJson(periods.at(-1)) === stringifyJson(note.ended)
+    const all = isKnown ? periods : [...periods, note.ended]
+    return { ...handover, waiting: others, periods: all.slice(-MOST_RELEASES) }
+  }
+  const after = Math.min(note.after, waiting.find(([other]) => other === id)?.[1] ?? note.after)
+  return { ...handover, waiting: [...others, [id, after] as const].slice(-MOST_RELEASES) }
+}
+
+export interface Noted {
+  readonly name: string
+  readonly since: string
+  readonly note: HandoverNote
+}
+
+/** The writer's side. A note that comes twice changes nothing. */
+export function noteHandover(
+  { state, holders }: WritingStore,
+  { name, since, note }: Noted,
+): Promise<void> {
+  return holders.inOrder(async () => {
+    const record = await readRecord(state, name)
+    if (record?.since !== since || ('waits' in note && note.waits === idOf(record.filters))) return
+    await state.change('waiting', nameOf(name), (bytes) =>
+      encodeRecord(withNote(decode(bytes, since), note)),
+    )
+  })
+}

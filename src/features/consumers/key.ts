@@ -1,0 +1,237 @@
+// One key of a consumer: an entity, a scope, or the whole log. Its events are handled one after the other.
+import type { Order } from './options.js'
+import type { CheckedFilter } from '../../log/read/filter.js'
+import type { Pattern, RecordedEvent } from '../../types/index.js'
+
+export interface Positioned {
+  readonly position: number
+}
+
+/**
+ * The state of a key.
+ *
+ * - `ready`: its next event can be handled.
+ * - `running`: a handler has its next event.
+ * - `resting`: the last attempt has failed, and the next one is not due.
+ * - `parked`: the attempts are used up, so it waits for somebody.
+ * - `done`: nothing of it is open, so the consumer has forgotten it.
+ */
+export type KeyState = 'ready' | 'running' | 'resting' | 'parked' | 'done'
+
+/** An event that is in memory. The consumer's place stays before it as long as it is open. */
+export interface HeldEvent<E extends Positioned> {
+  readonly event: E
+  isOpen: boolean
+}
+
+/** Of the key's events before a position, only these are open. The others were done under other filters. */
+export interface Backfill {
+  readonly positions: readonly number[]
+  readonly before: number
+}
+
+/** The record of a key that was set aside, which outlives the process. */
+export interface KeyRecord {
+  /** No event of the key before this position is open. */
+  readonly position: number
+  readonly attempts: number
+  readonly countedAttempts: number
+  readonly error: string
+  /** The number of deletions that were known when the event of the error was read. */
+  readonly errorEpoch?: number | undefined
+  readonly backfill?: Backfill | undefined
+  /** Time of the last failed attempt at the next event; undefined if none has failed. */
+  readonly failedAt: number | undefined
+  /** Time of the next attempt. */
+  readonly dueAt: number
+  /** Time at which it was parked; undefined if it is not. */
+  readonly parkedAt: number | undefined
+  /** Whether nothing has succeeded since the first failure of its next event. */
+  readonly failedInOutage: boolean
+  readonly retriedAfterOutage: boolean
+}
+
+/** The parked events that a call of `retry()` or `skip()` has found, so that a retry of the call affects no later ones. */
+export interface ParkedSelection {
+  readonly count: number
+  /** No event that was parked later is among them. */
+  readonly parkedUpTo: number
+  /** The position of the event, for a single key. */
+  readonly position?: number | undefined
+}
+
+export function isSelected(
+  { parkedAt, position }: Pick<KeyRecord, 'parkedAt' | 'position'>,
+  only: ParkedSelection | undefined,
+): boolean {
+  if (only === undefined) return true
+  return (parkedAt ?? 0) <= only.parkedUpTo && position === (only.position ?? position)
+}
+
+/** The record of a key that is tried anew from a position on. */
+export function triedAnew(
+  { failedInOutage, retriedAfterOutage, backfill }: KeyRecord,
+  position: number,
+): KeyRecord {
+  const attempts = { attempts: 0, countedAttempts: 0, error: '', failedAt: undefined }
+  return {
+    position,
+    ...attempts,
+    dueAt: 0,
+    parkedAt: undefined,
+    failedInOutage,
+    retriedAfterOutage,
+    backfill,
+  }
+}
+
+function backfillFrom(position: number, backfill: Backfill | undefined): Backfill | undefined {
+  if (backfill === undefined || position >= backfill.before) return undefined
+  return { ...backfill, positions: backfill.positions.filter((other) => other >= position) }
+}
+
+export class Key<E extends Positioned> {
+  readonly name: string
+  state: KeyState = 'ready'
+  /** Its events in memory, the next one first. */
+  events: HeldEvent<E>[] = []
+  /** Time of the first attempt at the next event; undefined before that. */
+  begunAt: number | undefined
+  /** Attempts at the next event, and how many of them count. */
+  attempts = 0
+  countedAttempts = 0
+  error = ''
+  errorEpoch: number | undefined
+  failedAt: number | undefined
+  dueAt = 0
+  parkedAt: number | undefined
+  failedInOutage = false
+  /** Whether it was taken up again because something else has succeeded. */
+  retriedAfterOutage = false
+
+  /** Whether the consumer's place moves on without it. The rest is about such a key. */
+  isAside = false
+  position = 0
+  /** The last event of it that the consumer has passed, or a later position. */
+  seen = -1
+  /** Everything of it up to here was read into `events`. */
+  readTo = -1
+  /** The number of deletions that were known when they were read. */
+  readEpoch: number | undefined
+  backfill: Backfill | undefined
+  /** Whether the state log has a record of it. */
+  isSaved = false
+
+  constructor(name: string) {
+    this.name = name
+  }
+
+  /** Makes a key that was set aside before the consumer has started. `place` is the place of the consumer. */
+  static restored<E extends Positioned>(name: string, record: KeyRecord, place: number): Key<E> {
+    const key = new Key<E>(name)
+    Object.assign(key, record)
+    key.state = record.parkedAt === undefined ? 'resting' : 'parked'
+    key.isAside = true
+    key.isSaved = true
+    key.seen = Math.max(place, record.position)
+    key.readTo = record.position - 1
+    return key
+  }
+
+  get record(): KeyRecord {
+    const { position, attempts, countedAttempts, error, failedAt } = this
+    const { dueAt, parkedAt, failedInOutage, retriedAfterOutage } = this
+    return {
+      position,
+      attempts,
+      countedAttempts,
+      error,
+      errorEpoch: this.errorEpoch,
+      backfill: backfillFrom(position, this.backfill),
+      failedAt,
+      dueAt,
+      parkedAt,
+      failedInOutage,
+      retriedAfterOutage,
+    }
+  }
+
+  /** Leaves out the events that were done under other filters. */
+  openOf(events: readonly E[]): readonly E[] {
+    const { backfill } = this
+    if (backfill === undefined) return events
+    const last = events.at(-1)?.position ?? -1
+    const open = new Set(
+      backfill.positions.filter((position) => position >= this.position && position <= last),
+    )
+    return events.filter(({ position }) => position >= backfill.before || open.has(position))
+  }
+
+  /** Forgets the attempts at an event. */
+  forgetAttempts(): void {
+    this.begunAt = undefined
+    this.attempts = 0
+    this.countedAttempts = 0
+    this.error = ''
+    this.failedAt = undefined
+    this.parkedAt = undefined
+    this.failedInOutage = false
+    this.retriedAfterOutage = false
+  }
+}
+
+/** Sums up the keys of a consumer that are not done, for those who look after it. */
+export class OpenKeys {
+  parked = 0
+  /** Keys that wait for another attempt, or whose handler still runs. */
+  unfinished = 0
+  /** Position of the first event of these. */
+  first = Number.POSITIVE_INFINITY
+  /** Message of the newest failure. */
+  error: string | undefined
+  #failedAt = 0
+
+  add({
+    position,
+    parkedAt,
+    error,
+    failedAt,
+  }: Pick<KeyRecord, 'position' | 'parkedAt' | 'error' | 'failedAt'>): void {
+    if (parkedAt === undefined) {
+      this.unfinished++
+      this.first = Math.min(this.first, position)
+    } else {
+      this.parked++
+    }
+    if (failedAt === undefined || failedAt < this.#failedAt) return
+    this.#failedAt = failedAt
+    this.error = error
+  }
+}
+
+/** Gives the key that an event belongs to. */
+export function keyOf(order: Order, event: RecordedEvent): string {
+  return order === 'log' ? '' : event[order]
+}
+
+/** Narrows filters to the events of a key. */
+export function filtersOf(
+  filters: readonly CheckedFilter[],
+  order: Order,
+  key: string,
+): readonly CheckedFilter[] {
+  if (order === 'log') return filters
+  return filters
+    .filter((filter) => filter[order]?.some((pattern) => matches(pattern, order, key)) ?? true)
+    .map((filter) => ({ ...filter, [order]: [{ exact: key }] }))
+}
+
+function matches(pattern: Pattern, order: 'entity' | 'scope', key: string): boolean {
+  if (typeof pattern !== 'string') {
+    return 'exact' in pattern ? key === pattern.exact : key.startsWith(pattern.prefix)
+  }
+  if (!pattern.endsWith('*')) return key === pattern
+  if (order === 'entity' || pattern === '*') return key.startsWith(pattern.slice(0, -1))
+  // `a/*` is the scope a and everything below it.
+  return key === pattern.slice(0, -2) || key.startsWith(pattern.slice(0, -1))
+}

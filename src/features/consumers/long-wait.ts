@@ -1,0 +1,32 @@
+// A warning for calls of upTo() that wait long for a handler. The handler may have made the call itself, and then neither
+// ends. Nobody can tell such a call from others, so it is not refused.
+import type { Time, Timer } from '../../base/loop/time.js'
+import { emitWarning } from '../../base/platform.js'
+import type { Handling } from './handling.js'
+
+const LONG_MS = 10_000
+
+/** The warning comes once in a process. */
+let hasWarned = false
+
+/** Warns if a handler of an event up to `upTo` still runs after a long time, unless the timer is cancelled before. */
+export function warnOfLongWait(
+  consumer: string,
+  upTo: number,
+  handling: Handling,
+  time: Time,
+): Timer {
+  const before = handling.running.filter(({ position }) => position <= upTo)
+  const timer = time.after(LONG_MS, () => {
+    const { running } = handling
+    const slow = before.find((delivery) => running.includes(delivery))
+    if (slow === undefined || hasWarned) return
+    hasWarned = true
+    emitWarning(
+      `upTo() of the consumer '${consumer}' has waited 10 seconds for the handler of the event at position ${slow.position}. If this handler awaits upTo() itself, neither ends.`,
+      { type: 'TetralogWarning', code: 'TETRALOG_LONG_WAIT' },
+    )
+  })
+  timer.unref()
+  return timer
+}

@@ -1,0 +1,297 @@
+// A consumer as programs have it: it runs while this process holds its name, and stands by while another one does.
+
+import { inspect } from 'node:util'
+import { strictMethods } from '../../base/validate/arity.js'
+import { integer, readFields } from '../../base/validate/options.js'
+import { closed, consumerClosed, hasCode, isWriterAway } from '../../base/errors.js'
+import { withCallerStack } from '../../base/rejection.js'
+import { type Inspecting, shown, shownFilters } from '../../log/read/inspection.js'
+import { offAbort, onAbort } from '../../base/loop/abort.js'
+import { KeepAlive } from '../../base/loop/alive.js'
+import { inPresentContext } from '../../base/loop/context.js'
+import { within } from '../../base/loop/time.js'
+import { pause, wait } from '../../base/platform.js'
+import { readHead } from '../../log/read/single-events.js'
+import type { Consumer } from '../../types/index.js'
+import { beginStandby, type Standby } from './backfill.js'
+import { AWAIT_CONSUMER, HOLD_CONSUMER } from './calls.js'
+import { CLOSING_MS, LogConsumer } from './consumer.js'
+import type { HolderAnswer, HolderQuestion } from './owners.js'
+import { type Job, prepare } from './start.js'
+
+/** The pause before the writer is asked again for a consumer that nobody runs at the moment. */
+const PAUSE_MS = 20
+/** How long consume() waits until other processes can know of a standby's filters. The journal may be down. */
+const NOTING_MS = 500
+
+/** Whether an error ends a run, and not the consumer. Events after the saved place come again, here or elsewhere. */
+const isInterruption = (error: unknown): boolean =>
+  isWriterAway(error) || hasCode(error, 'ERR_JOURNAL') || hasCode(error, 'ERR_CONSUMER_RUNNING')
+
+export class HeldConsumer implements Consumer {
+  readonly stopped: Promise<void>
+  readonly #job: Job
+  readonly #onEnd: () => void
+  /** Gives the name up. */
+  readonly #hold = new AbortController()
+  /** Keeps the process alive while it stands by. */
+  readonly #alive = new KeepAlive()
+  #keepsAlive = true
+  #holds = false
+  /** What has ended the hold. Its place may be one of a log that is gone, and is not saved any more. */
+  #loss: { readonly error: unknown } | undefined
+  #running: LogConsumer | undefined
+  /** The place at which it has stopped running. */
+  #position = -1
+  #standby: Standby | undefined
+  /** Starts and stops, one after the other. */
+  #changing: Promise<void> = Promise.resolve()
+  #ending: Promise<void> | undefined
+  #settle!: { resolve(): void; reject(error: unknown): void }
+  /** Settles the call of `consume()`, until it is known whether this one runs. */
+  #begun: { resolve(): void; reject(error: unknown): void } | undefined
+  #forget: (() => void) | undefined
+
+  readonly #onAbort = (): void => void this.close()
+
+  /** Resolves when the consumer runs, or stands by. `onEnd` is called when it has ended. */
+  static async begin(job: Job, onEnd: () => void): Promise<Consumer> {
+    const consumer = new HeldConsumer(job, onEnd)
+    const { open, name, holder, options } = job
+    const begun = new Promise<void>((resolve, reject) => {
+      consumer.#begun = { resolve, reject }
+    })
+    const ask = inPresentContext((question: HolderQuestion) => consumer.#answer(question))
+    const abort = (): void => consumer.#fail(options.signal?.reason)
+    consumer.#alive.set(true)
+    onAbort(options.signal, abort)
+    open.writer
+      .call(HOLD_CONSUMER, { name, holder }, { signal: consumer.#hold.signal, ask })
+      .catch((error: unknown) => {
+        consumer.#loss = { error }
+        consumer.#fail(error)
+      })
+    try {
+      await begun
+    } catch (error) {
+      throw withCallerStack(error, HeldConsumer.begin)
+    } finally {
+      offAbort(options.signal, abort)
+    }
+    return consumer
+  }
+
+  private constructor(job: Job, onEnd: () => void) {
+    this.#job = job
+    this.#onEnd = onEnd
+    this.stopped = new Promise((resolve, reject) => {
+      this.#settle = { resolve, reject }
+    })
+  }
+
+  get name(): string {
+    return this.#job.name
+  }
+
+  get active(): boolean {
+    return this.#running !== undefined && this.#ending === undefined
+  }
+
+  get position(): number {
+    return this.#running?.position ?? this.#position
+  }
+
+  get live(): boolean {
+    return this.active && this.#running?.live === true
+  }
+
+  async #answer(question: HolderQuestion): Promise<HolderAnswer> {
+    if ('given' in question) {
+      const running = this.#running
+      return (
+        running && { value: await running[question.to](question.given as never, question.only) }
+      )
+    }
+    this.#holds = question.to === 'run'
+    await this.#change()
+    return undefined
+  }
+
+  /** Runs or stands by, as the writer has said last. */
+  #change(): Promise<void> {
+    this.#changing = this.#changing
+      .then(() => (this.#holds ? this.#run() : this.#standBy()))
+      .catch((error: unknown) => this.#takeFailure(error))
+    return this.#changing
+  }
+
+  #takeFailure(error: unknown): void {
+    // The writer says what to do when the name has gone to another process.
+    if (hasCode(error, 'ERR_CONSUMER_RUNNING')) return
+    // A node may be mended while its program runs.
+    const mayPass = isWriterAway(error) || hasCode(error, 'ERR_JOURNAL')
+    if (this.#begun === undefined && mayPass) this.#startAgain()
+    else this.#fail(error)
+  }
+
+  /** Goes on from the saved place when the writer is back. */
+  #startAgain(): void {
+    if (this.#ending !== undefined) return
+    this.#position = this.position
+    this.#running = undefined
+    this.#applyKeepsAlive()
+    void pause(PAUSE_MS).then(() => this.#change())
+  }
+
+  async #run(): Promise<void> {
+    if (this.#running !== undefined || this.#ending !== undefined) return
+    const parts = await prepare(this.#job, this.#standby)
+    this.#standby = undefined
+    if (this.#ending !== undefined) return
+    this.#noteBegun()
+    const running = new LogConsumer({
+      ...parts,
+      save: (saved) => (this.#loss ? Promise.reject(this.#loss.error) : parts.save(saved)),
+    })
+    this.#running = running
+    this.#applyKeepsAlive()
+    running.stopped.then(
+      () => {
+        if (this.#running === running) void this.end()
+      },
+      (error: unknown) => {
+        if (this.#running === running) this.#takeFailure(error)
+      },
+    )
+  }
+
+  async #standBy(): Promise<void> {
+    const running = this.#running
+    if (this.#ending !== undefined) return
+    this.#position = this.position
+    this.#running = undefined
+    this.#applyKeepsAlive()
+    const ended = running?.end()
+    this.#standby ??= await beginStandby(this.#job, this.#position < 0 ? undefined : this.#position)
+    if (this.#begun !== undefined) await within(NOTING_MS, this.#standby.noted, undefined)
+    if (this.#ending === undefined) this.#noteBegun()
+    await ended
+  }
+
+  /** Lets `consume()` resolve. From here on the consumer ends with the store and the signal. */
+  #noteBegun(): void {
+    if (this.#begun === undefined) return
+    const { open, options } = this.#job
+    if (open.shutdown.isClosing) throw closed()
+    options.signal?.throwIfAborted()
+    this.#forget = open.shutdown.add('consumers', () => this.end())
+    onAbort(options.signal, this.#onAbort)
+    this.#begun.resolve()
+    this.#begun = undefined
+  }
+
+  async upTo(position?: number): Promise<void> {
+    const { open, name } = this.#job
+    const upTo =
+      position === undefined
+        ? await readHead(open.session)
+        : integer(position, 'position', -1, Number.MAX_SAFE_INTEGER)
+    for (;;) {
+      if (this.#ending !== undefined) throw consumerClosed(name)
+      const running = this.#running
+      try {
+        if (running !== undefined) return await running.upTo(upTo)
+        if (
+          await open.writer.call(
+            AWAIT_CONSUMER,
+            { name, position: upTo },
+            { signal: this.#hold.signal },
+          )
+        )
+          return
+      } catch (error) {
+        // A run that is ending says that it is closed. Whether the consumer is, the next round tells.
+        const isLost =
+          running !== this.#running || isInterruption(error) || hasCode(error, 'ERR_CLOSED')
+        if (running === undefined ? !this.#hold.signal.aborted : !isLost) throw error
+      }
+      await wait(PAUSE_MS)
+    }
+  }
+
+  ref(): this {
+    this.#keepsAlive = true
+    return this.#applyKeepsAlive()
+  }
+
+  unref(): this {
+    this.#keepsAlive = false
+    return this.#applyKeepsAlive()
+  }
+
+  #applyKeepsAlive(): this {
+    this.#running?.keepAlive(this.#keepsAlive)
+    // One that runs elsewhere keeps it alive while it waits for a server too.
+    const isWaiting = this.#running === undefined || this.#job.open.writer.isLinked
+    this.#alive.set(this.#keepsAlive && isWaiting && this.#ending === undefined)
+    return this
+  }
+
+  async close(options?: { readonly timeoutMs?: number | undefined }): Promise<void> {
+    const { timeoutMs = CLOSING_MS } =
+      options === undefined ? {} : readFields(options, 'options', ['timeoutMs'])
+    const limitMs = integer(timeoutMs, 'options.timeoutMs', 0, Number.MAX_SAFE_INTEGER)
+    const running = this.#running
+    const ended = this.end(limitMs)
+    // The end waits for this handler, which may wait for this call.
+    if (running?.isCalledByHandler) await running.saved().catch(() => {})
+    else await ended
+  }
+
+  /** Closes the consumer. Resolves when it has ended, and so after the handler that has called, if one has. */
+  end(limitMs = CLOSING_MS): Promise<void> {
+    void this.#running?.end(limitMs)
+    this.#ending ??= this.#finish(undefined)
+    return this.#ending
+  }
+
+  #fail(error: unknown): void {
+    void this.#running?.end()
+    this.#ending ??= this.#finish({ error })
+  }
+
+  /** Gives the name up when the place is saved. */
+  async #finish(failure: { readonly error: unknown } | undefined): Promise<void> {
+    offAbort(this.#job.options.signal, this.#onAbort)
+    const ended = await this.#running?.stopped.then(
+      () => undefined,
+      (error: unknown) => (isInterruption(error) ? undefined : { error }),
+    )
+    this.#hold.abort()
+    this.#alive.set(false)
+    this.#forget?.()
+    this.#onEnd()
+    const end = failure ?? ended
+    if (this.#begun !== undefined) this.#begun.reject(end?.error)
+    else if (end === undefined) this.#settle.resolve()
+    else this.#settle.reject(end.error)
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
+  }
+
+  [inspect.custom](...inspecting: Inspecting): string {
+    const fieldsOf = (): object => {
+      const { name, position, live } = this
+      const filters = shownFilters(this.#job.filters)
+      const { unfinished = 0, parked = 0, paused = false } = this.#running?.progress() ?? {}
+      const closed = this.#ending !== undefined
+      const active = closed || this.active ? undefined : false
+      return { name, filters, active, position, live, unfinished, parked, paused, closed }
+    }
+    return shown('Consumer', fieldsOf, inspecting)
+  }
+}
+
+strictMethods(HeldConsumer.prototype, ['upTo', 'ref', 'unref', 'close'])

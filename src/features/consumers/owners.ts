@@ -1,0 +1,243 @@
+// Who runs which consumer, as the writer knows it. A name has one holder at a time, in whatever process; the others stand by.
+
+import { hostname } from 'node:os'
+import type { Cluster } from '../../cluster/cluster.js'
+import { consumerRunning, hasCode, isOutdatedDecision } from '../../base/errors.js'
+import { aborted, offAbort, onAbort } from '../../base/loop/abort.js'
+import { within } from '../../base/loop/time.js'
+import { isAlive, now, setTimeout } from '../../base/platform.js'
+import type { Setting, StateLog } from '../../log/state/state-log.js'
+import type { Call } from '../../log/writer.js'
+import { AmongNodes } from '../../cluster/consumer-leases.js'
+import type { ParkedSelection } from './key.js'
+import { type Holder, readRecord } from './records.js'
+
+/** A holder that has lost its connection, or its writer, has this long to come back, unless its process is seen to be gone. */
+const GRACE_MS = 3000
+const LOOK_MS = 50
+/** The writer waits this long for the answer of a holder. */
+const ANSWER_MS = 5000
+
+/** The state of a consumer that runs. */
+export interface Progress {
+  readonly position: number
+  /** Everything up to here is done or parked. */
+  readonly done: number
+  /** The number of events that it has missed up to a position, to which the log was read. */
+  readonly missed: { readonly events: number; readonly upTo: number }
+  readonly unfinished: number
+  readonly parked: number
+  readonly error: string | undefined
+  readonly paused: boolean
+}
+
+/** What the writer asks of a consumer that runs, by name. */
+export interface Running {
+  progress(): Progress
+  /** Saves everything that has changed by now. Returns the time of the call on the consumer's clock; an owner of version 1 does not. */
+  saved(): Promise<number | undefined>
+  retry(key: string | undefined, only?: ParkedSelection): Promise<number>
+  skip(key: string, only?: ParkedSelection): Promise<boolean>
+  passDeleted(key: string): Promise<void>
+  upTo(position: number): Promise<void>
+}
+
+export type HolderQuestion = { readonly to: 'standBy' | 'run' } | RunningQuestion
+
+export interface RunningQuestion {
+  readonly to: keyof Running
+  readonly given: unknown
+  readonly only?: ParkedSelection | undefined
+}
+
+/** The answer to a question for a consumer; undefined if it does not run any more. */
+export type HolderAnswer = { readonly value: unknown } | undefined
+
+export type HolderCall = Call<HolderQuestion, HolderAnswer>
+
+/** A name that is taken: by a holder, or for a change. */
+interface Taken {
+  readonly holder?: Holder
+  readonly call?: HolderCall
+}
+
+export class Holders {
+  readonly #state: StateLog
+  readonly #taken = new Map<string, Taken>()
+  /** The last holding of each name that this writer has given; '' after a change. */
+  readonly #last = new Map<string, string>()
+  /** When names were given up. Before that it is the time at which this writer began. */
+  readonly #freeSince = new Map<string, number>()
+  readonly #beganAt = now()
+  readonly #onFree = new Set<() => void>()
+  #nodes: AmongNodes | undefined
+  #lastChange: Promise<unknown> = Promise.resolve()
+
+  constructor(state: StateLog) {
+    this.#state = state
+  }
+
+  /** Lets a holder run only while this node has the name among all nodes. */
+  among(cluster: Cluster): void {
+    this.#nodes = new AmongNodes(cluster, (name, question) => this.#askHere(name, question))
+  }
+
+  /** Whether a consumer runs on another node. */
+  async runsElsewhere(name: string): Promise<boolean> {
+    return (await this.#nodes?.runsElsewhere(name)) === true
+  }
+
+  get names(): string[] {
+    return [...this.#taken.keys()].filter((name) => this.#isHere(name))
+  }
+
+  /** Lets a caller run a consumer as soon as its name is free, until the call is stopped. */
+  async hold(name: string, holder: Holder, call: HolderCall): Promise<void> {
+    const { signal } = call
+    const own = { holder, call }
+    let standsBy = false
+    while (!signal?.aborted) {
+      const previous = (await readRecord(this.#state, name))?.holder
+      const taken = this.#taken.get(name)
+      const isOwn = (this.#last.get(name) ?? previous?.holding) === holder.holding
+      const isFree = isOwn || (taken === undefined && !this.#mayComeBack(name, previous))
+      // One that comes back has to learn first that another one has run meanwhile.
+      const mustBeTold = isFree
+        ? call.isRepeated === true && !isOwn
+        : taken === undefined || taken.holder !== undefined
+      if (mustBeTold && !standsBy) {
+        standsBy = true
+        await call.ask?.({ to: 'standBy' })
+      } else if (isFree) return this.#run(name, own)
+      else if (taken === undefined || this.#taken.has(name))
+        await this.#change(taken === undefined, signal)
+    }
+  }
+
+  async #run(name: string, own: Required<Taken>): Promise<void> {
+    const { holder, call } = own
+    this.#taken.set(name, own)
+    this.#last.set(name, holder.holding)
+    // At once, so that the name is free when its consumer has closed.
+    const release = (): void => this.#release(name, own)
+    onAbort(call.signal, release)
+    try {
+      const begin = async (): Promise<void> => {
+        // The new holder must read all that the one before has saved.
+        await this.#state.settled()
+        if (!call.signal?.aborted) await call.ask?.({ to: 'run' })
+      }
+      if (this.#nodes !== undefined) return await this.#nodes.run(name, holder.holding, call, begin)
+      await begin()
+      await aborted(call.signal)
+    } finally {
+      release()
+    }
+  }
+
+  #mayComeBack(name: string, previous: Holder | undefined): boolean {
+    if (previous === undefined) return false
+    if (previous.host === hostname() && !isAlive(previous.pid)) return false
+    return now() - (this.#freeSince.get(name) ?? this.#beganAt) < GRACE_MS
+  }
+
+  /** Resolves when a name is given up or the signal is aborted, and with `isSoon` after a moment. */
+  #change(isSoon: boolean, signal: AbortSignal | undefined): Promise<void> {
+    return new Promise((resolve) => {
+      const end = (): void => {
+        this.#onFree.delete(end)
+        offAbort(signal, end)
+        resolve()
+      }
+      this.#onFree.add(end)
+      onAbort(signal, end)
+      if (isSoon || signal?.aborted) setTimeout(end, LOOK_MS).unref()
+    })
+  }
+
+  #release(name: string, own: Taken): void {
+    if (this.#taken.get(name) !== own) return
+    this.#taken.delete(name)
+    this.#freeSince.set(name, now())
+    for (const tell of [...this.#onFree]) tell()
+  }
+
+  /** Saves what a holder sends, unless another one has had the name since. */
+  async whileHeld(
+    name: string,
+    holding: string,
+    save: (state: Setting) => Promise<unknown>,
+  ): Promise<void> {
+    const recorded = this.#last.has(name) ? undefined : await readRecord(this.#state, name)
+    if ((this.#last.get(name) ?? recorded?.holder?.holding) !== holding) throw this.#running(name)
+    if (!this.#isHere(name)) throw consumerRunning(name, undefined, 'node')
+    await save(this.#state.guarded(this.#nodes?.guardOf(name))).catch((error: unknown) => {
+      throw isOutdatedDecision(error) ? consumerRunning(name, undefined, 'node') : error
+    })
+  }
+
+  /** Runs changes one after the other, for a value that several processes read and write. */
+  inOrder(change: () => Promise<void>): Promise<void> {
+    const changed = this.#lastChange.then(change)
+    this.#lastChange = changed.catch(() => {})
+    return changed
+  }
+
+  /** Changes a consumer that does not run, and keeps it from starting meanwhile. */
+  async whileStopped<T>(name: string, change: () => Promise<T>): Promise<T> {
+    for (let taken = this.#taken.get(name); taken !== undefined; taken = this.#taken.get(name)) {
+      if (taken.holder !== undefined) throw this.#running(name)
+      // Another change has the name.
+      await this.#change(false, undefined)
+    }
+    const own = {}
+    this.#taken.set(name, own)
+    this.#last.set(name, '')
+    try {
+      return await (this.#nodes?.whileStopped(name, change) ?? change())
+    } finally {
+      this.#release(name, own)
+    }
+  }
+
+  /**
+   * Calls a consumer where it runs. Gives undefined if it does not, or does not answer for some seconds; `upTo` may take
+   * any time.
+   */
+  async ask<N extends keyof Running>(
+    name: string,
+    to: N,
+    given?: Parameters<Running[N]>[0],
+    only?: ParkedSelection,
+  ): Promise<{ readonly value: Awaited<ReturnType<Running[N]>> } | undefined> {
+    const question = { to, given, only }
+    if (this.#isHere(name)) return (await this.#askHere(name, question)) as never
+    // Figures are asked for often, and the saved ones are at most a second old.
+    if (to === 'progress') return undefined
+    return (await this.#nodes?.ask(name, question, to === 'upTo' ? undefined : ANSWER_MS)) as never
+  }
+
+  #isHere(name: string): boolean {
+    return this.#nodes === undefined || this.#nodes.guardOf(name) !== undefined
+  }
+
+  async #askHere(name: string, question: RunningQuestion): Promise<HolderAnswer> {
+    const call = this.#taken.get(name)?.call
+    if (call === undefined) return undefined
+    // An owner knows these questions by the member `given`, which is dropped on the way between nodes if it is undefined.
+    const answer = Promise.resolve(call.ask?.({ ...question, given: question.given })).catch(
+      (error: unknown) => {
+        // One that cannot save has lost the name, and does not run any more.
+        if (!call.signal?.aborted && !hasCode(error, 'ERR_CONSUMER_RUNNING')) throw error
+        return undefined
+      },
+    )
+    return question.to === 'upTo' || !call.isLinked ? answer : within(ANSWER_MS, answer, undefined)
+  }
+
+  #running(name: string): Error {
+    if (!this.#isHere(name)) return consumerRunning(name, undefined, 'node')
+    const holder = this.#taken.get(name)?.holder
+    return consumerRunning(name, holder?.host === hostname() ? holder.pid : undefined, 'elsewhere')
+  }
+}

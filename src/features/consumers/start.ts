@@ -1,0 +1,122 @@
+// Starts a consumer whose name this process holds.
+
+import type { CheckedConsumerOptions } from './options.js'
+import type { CheckedFilter } from '../../log/read/filter.js'
+import { invalidArgument } from '../../base/errors.js'
+import { Follower, type FollowStart, placeBefore } from '../../log/subscribe/follower.js'
+import type { OpenStore } from '../../log/context.js'
+import { readEvent, readHead, readVersion } from '../../log/read/single-events.js'
+import { encodeRecord } from '../../log/state/records.js'
+import type { Checkpoint, RecordedEvent } from '../../types/index.js'
+import { positionOf } from '../../log/codec/checkpoint.js'
+import { RESERVED_PREFIX } from '../../log/append/reserved.js'
+import { backfilledKeys, periodOf, type Standby } from './backfill.js'
+import type { Saved } from './calls.js'
+import { SAVE_CONSUMER } from './calls.js'
+import type { ConsumerParts } from './consumer.js'
+import { Crashes } from './crashes.js'
+import type { Handler } from './handling.js'
+import { idOf, readHandover, sendNote } from './handover.js'
+import type { KeyRecord } from './key.js'
+import { type ConsumerRecord, encodeKey, type Holder, listKeys, readRecord } from './records.js'
+import { Schedule } from './schedule.js'
+
+/** A call of `consume()`, checked. */
+export interface Job {
+  readonly open: OpenStore
+  readonly name: string
+  readonly filters: readonly CheckedFilter[]
+  readonly handler: Handler
+  readonly options: CheckedConsumerOptions
+  /** Where a new consumer begins. */
+  readonly start: FollowStart
+  readonly holder: Holder
+}
+
+/** The entity whose events count how often a consumer's appends were to be made anew. */
+export function resetsOf(consumer: string): string {
+  return RESERVED_PREFIX + consumer
+}
+
+/** Reads where the consumer of this name has stopped, and notes that this one goes on. */
+export async function prepare(job: Job, standby: Standby | undefined): Promise<ConsumerParts> {
+  const { open, name, filters, handler, options, start, holder } = job
+  const { session, state, writer } = open
+  const stored = await readRecord(state, name)
+  const after = stored?.after ?? (await placeOf(open, start))
+  const since = stored?.since ?? crypto.randomUUID()
+  const ahead = stored?.ahead
+  const place = positionOf(after)
+  // A record of an older version does not say it.
+  const hasCaughtUp = stored ? stored.hasCaughtUp !== false : place >= session.native.newest()
+  const missed = stored?.missed
+  const progress = { after, ahead, missed, hasCaughtUp }
+  const keys = new Map<string, KeyRecord>()
+  for await (const page of listKeys(state, name, since)) {
+    for (const [key, waiting] of page) if (waiting !== undefined) keys.set(key, waiting)
+  }
+  if (stored !== undefined && stored.order !== options.order && keys.size > 0) {
+    throw invalidArgument(
+      'options.order',
+      `is '${options.order}', but events of '${name}' still wait in the order '${stored.order}': let it finish them in that order, or use consumers.skip() or reset()`,
+    )
+  }
+  const generation = (await readVersion(session, resetsOf(name))) + 1
+  await checkStart(open, stored?.after ?? start)
+  const handover = await readHandover(state, name, since)
+  const other = stored && idOf(stored.filters) !== idOf(filters) ? stored : undefined
+  const backfilled = other ? [...(await backfilledKeys(job, other, keys, handover, standby))] : []
+
+  const { concurrency } = options
+  const schedule = new Schedule<RecordedEvent>(concurrency, options.order === 'log', place, ahead)
+  const oldestFirst = [...new Map([...keys, ...backfilled])].sort(
+    ([, a], [, b]) => a.position - b.position,
+  )
+  for (const [key, waiting] of oldestFirst) schedule.restore(key, waiting)
+  const head = await readHead(session)
+  const crashes = new Crashes(schedule, {
+    marker: stored?.run,
+    holding: holder.holding,
+    head,
+    concurrency,
+  })
+  const record: ConsumerRecord = {
+    ...progress,
+    order: options.order,
+    filters,
+    since,
+    holder: writer.isLinked ? holder : undefined,
+    run: crashes.marker,
+  }
+  const save = (saved: Saved): Promise<void> =>
+    writer.call(SAVE_CONSUMER, { ...saved, name, holding: holder.holding })
+  await save({
+    keys: backfilled.map(([key, waiting]) => [key, encodeKey(waiting, since)]),
+    record: encodeRecord(record),
+    restsOn: place,
+  })
+  if (other)
+    await sendNote(open, name, since, { begins: idOf(filters), ended: periodOf(other, keys) })
+  const { firstOpen } = schedule
+  const finished = handover.finished.filter((checkpoint) => positionOf(checkpoint) >= firstOpen)
+  const origin = { open, name, generation }
+  return { origin, filters, handler, options, record, schedule, crashes, finished, save }
+}
+
+/** Throws if the log does not have the place where to begin. */
+export async function checkStart({ session }: OpenStore, start: FollowStart): Promise<void> {
+  // The first step of a follower compares its place with the log. This one finds nothing.
+  const follower = new Follower(session, [], start)
+  await follower.next()
+  follower.close()
+}
+
+/** Gives the place where to begin, as the state log has it. */
+export async function placeOf(
+  { session }: OpenStore,
+  start: FollowStart,
+): Promise<number | Checkpoint> {
+  const place = placeBefore(start)
+  if (typeof place === 'string' || place < 0) return place
+  return (await readEvent(session, place))?.checkpoint ?? place
+}

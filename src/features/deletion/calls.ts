@@ -1,0 +1,72 @@
+// The calls of the writer about deletions, retention rules and compaction.
+import type { CheckedRule } from './retention-options.js'
+import type { Compacted, Deleted, Progress } from '../../types/index.js'
+import type { Call, CallDeclaration } from '../../log/writer.js'
+
+/** A deletion or redaction, as the writer gets it. */
+export interface Removal {
+  /** The packed read that finds its events. */
+  readonly spec: Uint8Array
+  readonly members: string[] | null
+  /** The packed append of the same commit; null for a dry run. */
+  readonly append: Uint8Array | null
+  readonly id: Uint8Array
+}
+
+const ADMIN_WRITE = { right: 'admin', lasts: 'long', writes: 'once' } as const
+
+export const DELETE: CallDeclaration<Removal, Deleted> = {
+  ...ADMIN_WRITE,
+  name: 'forget',
+  action: 'delete() or redact()',
+  appendsOf: ({ append }) => append,
+  decides: true,
+  hides: true,
+}
+
+export const DELETE_DRY_RUN: CallDeclaration<Removal, Deleted> = {
+  name: 'wouldForget',
+  action: 'A dry run of delete() or redact()',
+  right: 'read',
+  lasts: 'long',
+}
+
+/** Takes the id of a deletion or redaction. */
+export const UNDELETE: CallDeclaration<Uint8Array, Deleted> = {
+  ...ADMIN_WRITE,
+  name: 'unforget',
+  action: 'undelete()',
+  decides: true,
+  hides: true,
+}
+
+/** Takes whether it is a dry run. */
+export const COMPACT: CallDeclaration<boolean, Compacted, Call<Progress>> = {
+  ...ADMIN_WRITE,
+  name: 'compact',
+  action: 'compact()',
+  runsBeside: true,
+  decides: true,
+}
+
+/** The same call with `true`, which the client need not deduplicate. */
+export const COMPACT_DRY_RUN: typeof COMPACT = {
+  name: COMPACT.name,
+  action: COMPACT.action,
+  right: COMPACT.right,
+  lasts: 'long',
+}
+
+export const SET_RULE: CallDeclaration<CheckedRule, void> = {
+  ...ADMIN_WRITE,
+  name: 'setRule',
+  action: 'retention.set()',
+  hides: true,
+}
+
+export const DELETE_RULE: CallDeclaration<string, boolean> = {
+  ...ADMIN_WRITE,
+  name: 'deleteRule',
+  action: 'retention.delete()',
+  decides: true,
+}

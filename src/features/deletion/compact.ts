@@ -1,0 +1,178 @@
+// Compaction: takes what readers do not see any more out of the files. The engine does it, but for saved states, of which
+// only the folds know what they contain.
+
+import { boolean, optionalSignal, progressListener, readFields } from '../../base/validate/options.js'
+import { passDeletedEvents } from '../consumers/erasure.js'
+import type { OpenStore, WritingStore } from '../../log/context.js'
+import { watched } from '../../native/progress.js'
+import { offAbort, onAbort } from '../../base/loop/abort.js'
+import { emitWarning, parseJson } from '../../base/platform.js'
+import type { Session } from '../../log/read/session.js'
+import {
+  decodeHead,
+  entityOfState,
+  removeParts,
+  renewedState,
+  STATES_OF_ENTITIES,
+  type StateKey,
+} from '../../log/state/saved-states.js'
+import { channels, traced } from '../../base/telemetry.js'
+import type { Compacted, Progress } from '../../types/index.js'
+import type { Call } from '../../log/writer.js'
+import { COMPACT, COMPACT_DRY_RUN } from './calls.js'
+import { isOutdated } from '../snapshots/outdated.js'
+import { renewStates } from '../snapshots/renewal.js'
+
+interface Watching {
+  readonly signal?: AbortSignal | undefined
+  readonly onProgress?: ((progress: Progress) => void) | undefined
+}
+
+export async function compactStore(open: OpenStore, options: unknown): Promise<Compacted> {
+  const fields = readFields(options ?? {}, 'options', ['dryRun', 'signal', 'onProgress'])
+  const dryRun = fields.dryRun !== undefined && boolean(fields.dryRun, 'options.dryRun')
+  const signal = optionalSignal(fields.signal)
+  const onProgress = progressListener<Progress>(fields.onProgress)
+  open.session.refuseIfClosed()
+  signal?.throwIfAborted()
+  const { session, writer, order, recentStates } = open
+  // The engine stops if the listener throws.
+  const stop = new AbortController()
+  const abort = (): void => stop.abort(signal?.reason)
+  const ask = (progress: Progress): void => {
+    session.renewSource()
+    try {
+      if (!stop.signal.aborted) onProgress?.(progress)
+    } catch (error) {
+      stop.abort(error)
+    }
+  }
+  const compact = async (): Promise<Compacted> => {
+    // It begins after the calls before it, and may take long, so later ones do not wait.
+    await order.run(async () => {}, { signal })
+    const compacted = await writer.call(dryRun ? COMPACT_DRY_RUN : COMPACT, dryRun, {
+      signal: stop.signal,
+      ask,
+    })
+    stop.signal.throwIfAborted()
+    if (compacted.filesLeft !== undefined) warnOfFilesLeft(compacted.filesLeft)
+    return compacted
+  }
+  onAbort(signal, abort)
+  try {
+    return await (dryRun ? compact() : traced(channels.compaction, { path: open.path }, compact))
+  } finally {
+    offAbort(signal, abort)
+    session.renewSource()
+    if (!dryRun) recentStates.clear()
+  }
+}
+
+export async function compactHere(
+  open: WritingStore,
+  dryRun: boolean,
+  call: Call<Progress>,
+): Promise<Compacted> {
+  const { session, state, info, models } = open
+  const { signal } = call
+  // A caller that has gone hears of no progress.
+  const onProgress = (progress: Progress): void =>
+    void Promise.resolve(call.ask?.(progress)).catch(() => {})
+  if (dryRun) {
+    const bytes = await removeOutdatedStates(open, dryRun, signal)
+    const compacted = await compactFiles(session, 'all', dryRun, { signal, onProgress })
+    return { ...compacted, bytes: compacted.bytes + bytes }
+  }
+  if (!info.readOnly) {
+    if (session.native.forgettings > 0) await passDeletedEvents(open)
+    await Promise.all([renewStates(session, state, STATES_OF_ENTITIES), models.renew()])
+    await models.removeExcess()
+  }
+  await removeOutdatedStates(open, dryRun, signal)
+  return compactFiles(session, 'all', dryRun, { signal, onProgress })
+}
+
+function warnOfFilesLeft(files: number): void {
+  emitWarning(
+    `The compaction could not remove ${files} of the old files, which still have what was deleted. They go at the next opening or compaction, when no read and no other process uses them.`,
+    { type: 'TetralogWarning', code: 'TETRALOG_FILES_LEFT' },
+  )
+}
+
+/** Removes what retention rules have hidden, in files of which that is a large part. */
+export function compactExpired(session: Session): Promise<Compacted> {
+  const { path } = session
+  return traced(channels.compaction, { path }, () => compactFiles(session, 'expired', false, {}))
+}
+
+/** Removes from the files of a node what the compaction of any node has made final. */
+export async function compactFinal({ session, models, recentStates }: WritingStore): Promise<void> {
+  await models.renew()
+  await traced(channels.compaction, { path: session.path }, () =>
+    compactFiles(session, 'final', false, {}),
+  )
+  recentStates.clear()
+}
+
+async function compactFiles(
+  session: Session,
+  what: 'all' | 'expired' | 'final',
+  dryRun: boolean,
+  { signal, onProgress }: Watching,
+): Promise<Compacted> {
+  const report = ({ bytes, share }: Progress): void => {
+    // Else the files that were replaced take up space to the end.
+    session.renewSource()
+    onProgress?.({ bytes, share })
+  }
+  const text = await watched(
+    { signal, onProgress: report },
+    (opening) => session.addon.compact(what === 'expired', dryRun, opening, what === 'final'),
+    async () => {},
+  )
+  session.renewSource()
+  return parseJson(text) as Compacted
+}
+
+/**
+ * Removes the saved states of events that were deleted or redacted since. Gives their bytes. The others over queries get the
+ * number of deletions of now, because nobody can tell what a removed event matched.
+ */
+async function removeOutdatedStates(
+  open: WritingStore,
+  dryRun: boolean,
+  signal: AbortSignal | undefined,
+): Promise<number> {
+  const { session, state, recentStates } = open
+  // Folds save theirs in the background.
+  await state.settled()
+  let bytes = 0
+  const { forgettings } = session.native
+  if (forgettings === 0) return bytes
+  for await (const page of state.list('snapshot', '')) {
+    signal?.throwIfAborted()
+    await Promise.all(
+      page.map(async ({ name, value }) => {
+        const head = decodeHead(value)
+        if (head === undefined) {
+          if (!dryRun && (await open.models.isLeftOver(name))) {
+            await state.set('snapshot', name, undefined, -1)
+          }
+          return
+        }
+        const entity = entityOfState(name)
+        if (await isOutdated(session, head, entity)) {
+          bytes += value.length
+          if (dryRun) return
+          // A newer one may have been saved meanwhile.
+          const isRemoved = await state.replace('snapshot', name, value, undefined)
+          if (isRemoved) await removeParts(state, name as StateKey, head.parts)
+        } else if (!dryRun && entity === undefined && head.forgettings !== forgettings) {
+          await state.replace('snapshot', name, value, renewedState(value, head, forgettings))
+        }
+      }),
+    )
+  }
+  if (!dryRun) recentStates.clear()
+  return bytes
+}

@@ -1,0 +1,211 @@
+// Deletions and redactions: what to hide is checked and packed here, and decided by the engine.
+
+import { stat } from 'node:fs/promises'
+import { matchFilters } from '../../log/append/conditions.js'
+import { directoryOf } from '../../base/validate/directory.js'
+import { entityName } from '../../base/validate/entity-name.js'
+import { checkStrings } from '../../log/read/filter.js'
+import { boolean, type Fields, integer, optionalSignal, readFields } from '../../base/validate/options.js'
+import { afterAppend, fromNative, invalidArgument, mayBeWritten } from '../../base/errors.js'
+import type { OpenStore, WritingStore } from '../../log/context.js'
+import { offAbort, onAbort } from '../../base/loop/abort.js'
+import { parseJson } from '../../base/platform.js'
+import { querySpec, streamSpec } from '../../log/read/spec.js'
+import { channels, traced } from '../../base/telemetry.js'
+import { exportEvents } from '../transfer/export.js'
+import type { Deleted } from '../../types/index.js'
+import { writeUuid } from '../../log/codec/uuid.js'
+import type { Slot } from '../../log/call-order.js'
+import type { Call, Effect } from '../../log/writer.js'
+import { DELETE, DELETE_DRY_RUN, type Removal, UNDELETE } from './calls.js'
+import { modelsAtRisk, withLostModels } from './lost-models.js'
+import { type DeletedWithRisk, withLostStates } from './lost-states.js'
+
+const KEYS = ['expect', 'upTo', 'append', 'archive', 'dryRun', 'signal'] as const
+const UUID_BYTES = 16
+
+/** Hides the events of an entity, or those that match. */
+export async function deleteEvents(
+  open: OpenStore,
+  subject: unknown,
+  options: unknown,
+): Promise<Deleted> {
+  const fields = readFields(options ?? {}, 'options', KEYS)
+  return tracedUnlessDry(open, 'delete', fields, () => forget(open, subject, fields, null))
+}
+
+/** Hides payload and metadata of events, or members of these. */
+export async function redactEvents(
+  open: OpenStore,
+  subject: unknown,
+  options: unknown,
+): Promise<Deleted> {
+  const { members, ...fields } = readFields(options ?? {}, 'options', [...KEYS, 'members'])
+  const names = members === undefined ? [] : [...checkStrings(members, 'options.members')]
+  if (members !== undefined && names.length === 0) {
+    throw invalidArgument('options.members', 'is empty: leave it out to redact everything')
+  }
+  return tracedUnlessDry(open, 'redact', fields, () => forget(open, subject, fields, names.sort()))
+}
+
+/** Tells listeners of the work, unless it changes nothing. */
+function tracedUnlessDry(
+  { path }: OpenStore,
+  kind: 'delete' | 'redact',
+  { dryRun }: Fields<'dryRun'>,
+  work: () => Promise<Deleted>,
+): Promise<Deleted> {
+  return dryRun === true ? work() : traced(channels.deletion, { path, kind }, work)
+}
+
+async function forget(
+  open: OpenStore,
+  subject: unknown,
+  fields: Fields<(typeof KEYS)[number]>,
+  members: string[] | null,
+): Promise<Deleted> {
+  const { session, queue, order, writer } = open
+  const upTo = optionalInteger(fields.upTo, 'options.upTo')
+  const archive =
+    fields.archive === undefined ? undefined : directoryOf(fields.archive, 'options.archive')
+  const expect = optionalInteger(fields.expect, 'options.expect')
+  const dryRun = fields.dryRun !== undefined && boolean(fields.dryRun, 'options.dryRun')
+  const signal = optionalSignal(fields.signal)
+  const entity =
+    typeof subject === 'string'
+      ? entityName(subject, members === null ? 'delete' : 'redact')
+      : undefined
+  if (expect !== undefined && entity === undefined) {
+    throw invalidArgument(
+      'options.expect',
+      'is the version of one entity: give its name in place of a filter',
+    )
+  }
+  const filters =
+    entity === undefined ? matchFilters(subject, 'match') : [{ entity: [{ exact: entity }] }]
+  const append = queue.pack(
+    fields.append ?? [],
+    entity === undefined || expect === undefined ? {} : { expect: { [entity]: expect } },
+  )
+  signal?.throwIfAborted()
+  // The position is fixed before the call is sent, so neither a retry nor a late original hides later events.
+  const positionOf = async (slot: Slot): Promise<number> => upTo ?? slot.position()
+  const remove = (asOf: number | undefined): Promise<Deleted> => {
+    const window = asOf === undefined ? {} : { asOf }
+    const spec =
+      entity === undefined
+        ? querySpec(filters, window, undefined)
+        : streamSpec(entity, window, undefined)
+    const id = uuidBytes(crypto.randomUUID())
+    const removal = { spec: new Uint8Array(spec), members, append: dryRun ? null : append, id }
+    session.refuseIfClosed()
+    return writer.call(dryRun ? DELETE_DRY_RUN : DELETE, removal, { signal })
+  }
+  try {
+    if (dryRun) return await remove(await order.run(async () => upTo, { signal }))
+    if (archive === undefined)
+      return await order.run(async (slot) => remove(await positionOf(slot)), { signal })
+    // An archive may take long, so later calls go on meanwhile. The same events are archived and hidden.
+    const refuseOtherLog = session.guardLog()
+    const asOf = await order.run(positionOf, { signal })
+    await refuseExisting(archive)
+    const ndjson = { format: 'ndjson', filters, signal, onProgress: undefined } as const
+    await exportEvents(open, archive, ndjson, asOf)
+    const removeArchived = (): Promise<Deleted> => {
+      refuseOtherLog()
+      return remove(asOf)
+    }
+    return await order.run(removeArchived, { signal })
+  } catch (error) {
+    if (!mayBeWritten(error)) signal?.throwIfAborted()
+    throw fromNative(error)
+  }
+}
+
+export async function forgetHere(
+  open: WritingStore,
+  { spec, members, append, id }: Removal,
+  { guards }: Pick<Effect, 'guards'>,
+  { signal, isRepeated = false }: Call,
+): Promise<Deleted> {
+  const { addon, wakeUps } = open.session
+  const dryRun = append === null
+  const stored = isRepeated ? await addon.decision(id, false) : null
+  signal?.throwIfAborted()
+  let read = addon.read(spec)
+  const stop = () => read.cancel()
+  onAbort(signal, stop)
+  try {
+    const models = addon.hasExpired ? await modelsAtRisk(open) : []
+    const told =
+      stored ??
+      (await addon.forget(read, members, append, id, guards).finally(() => wakeUps.notify(false)))
+    const wouldChange = (queries: Uint8Array[]) => {
+      signal?.throwIfAborted()
+      read = addon.read(spec)
+      return addon.wouldChange(read, members, queries)
+    }
+    return await resultOf(open, told, models, dryRun ? wouldChange : undefined)
+  } finally {
+    offAbort(signal, stop)
+  }
+}
+
+/** Takes a deletion or redaction back. */
+export async function undeleteEvents(
+  { path, order, writer }: OpenStore,
+  id: unknown,
+): Promise<Deleted> {
+  const bytes = uuidBytes(id)
+  return traced(channels.deletion, { path, kind: 'undelete' }, () =>
+    order.run(() => writer.call(UNDELETE, bytes)),
+  )
+}
+
+export async function unforgetHere(
+  open: WritingStore,
+  id: Uint8Array,
+  { guards }: Effect,
+  { isRepeated }: Call,
+): Promise<Deleted> {
+  const { addon } = open.session
+  const models = addon.hasExpired ? await modelsAtRisk(open) : []
+  const told =
+    (isRepeated && (await addon.decision(id, true))) || (await addon.unforget(id, guards))
+  return resultOf(open, told, models)
+}
+
+/** Adds to the engine's result the states that are lost. `wouldChange` is given for a dry run. */
+async function resultOf(
+  open: WritingStore,
+  text: string,
+  models: Parameters<typeof withLostModels>[2],
+  wouldChange?: Parameters<typeof withLostModels>[3],
+): Promise<Deleted> {
+  const dryRun = wouldChange !== undefined
+  try {
+    const deleted = await withLostStates(open, parseJson(text) as DeletedWithRisk, dryRun)
+    return await withLostModels(open, deleted, models, wouldChange)
+  } catch (error) {
+    throw dryRun ? error : afterAppend(fromNative(error))
+  }
+}
+
+function uuidBytes(id: unknown): Uint8Array {
+  const bytes = new Uint8Array(UUID_BYTES)
+  writeUuid(bytes, 0, id, 'id')
+  return bytes
+}
+
+/** Keeps an archive from taking the place of an older one. */
+async function refuseExisting(path: string): Promise<void> {
+  const found = await stat(path).catch((error: NodeJS.ErrnoException) => {
+    if (error.code !== 'ENOENT') throw error
+  })
+  if (found === undefined) return
+  throw invalidArgument('options.archive', `exists already: ${path}. Name a file that does not`)
+}
+
+function optionalInteger(value: unknown, argument: string): number | undefined {
+  return value === undefined ? undefined : integer(value, argument, 0, Number.MAX_SAFE_INTEGER)
+}

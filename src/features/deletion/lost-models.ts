@@ -1,0 +1,41 @@
+// Read models whose state is lost with a deletion: only the saved state had what a retention rule has hidden, and it may
+// have what was deleted too.
+import { EVERYTHING } from '../../log/read/filter.js'
+import type { StateRecord } from '../folds/state-records.js'
+import type { OpenStore } from '../../log/context.js'
+import { querySpec } from '../../log/read/spec.js'
+import { decodeRecord } from '../../log/state/records.js'
+import { decodeHead, type SavedHead, STATES_OF_QUERIES } from '../../log/state/saved-states.js'
+import type { Deleted } from '../../types/index.js'
+import { isOutdated } from '../snapshots/outdated.js'
+
+/** Gives the saved states of read models that are of use, and alone have events that rules have hidden. */
+export async function modelsAtRisk({ session, state }: OpenStore): Promise<readonly SavedHead[]> {
+  const heads: SavedHead[] = []
+  if (!session.native.hasExpired) return heads
+  for await (const page of state.list('model', STATES_OF_QUERIES)) {
+    for (const { name, value } of page) {
+      if ((decodeRecord(value) as StateRecord).model?.hidden === undefined) continue
+      const saved = await state.get('snapshot', name)
+      const head = saved && decodeHead(saved)
+      if (head !== undefined && !(await isOutdated(session, head, undefined))) heads.push(head)
+    }
+  }
+  return heads
+}
+
+/** Tells of a deletion which of these states are lost with it. A dry run says with `wouldChange` which would be. */
+export async function withLostModels(
+  { session }: OpenStore,
+  deleted: Deleted,
+  atRisk: readonly SavedHead[],
+  wouldChange?: (queries: Uint8Array[]) => Promise<readonly boolean[]>,
+): Promise<Deleted> {
+  if (atRisk.length === 0) return deleted
+  const eventsOf = ({ filters = EVERYTHING, version }: SavedHead): Uint8Array =>
+    new Uint8Array(querySpec(filters, { asOf: version }, undefined))
+  const isLost = await (wouldChange?.(atRisk.map(eventsOf)) ??
+    Promise.all(atRisk.map((head) => isOutdated(session, head, undefined))))
+  const names = new Set(atRisk.filter((_, nth) => isLost[nth]).map(({ name }) => name))
+  return names.size === 0 ? deleted : { ...deleted, lostReadModels: [...names].sort() }
+}

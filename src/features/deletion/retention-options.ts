@@ -1,0 +1,49 @@
+// Retention rules, checked.
+import { matchFilters } from '../../log/append/conditions.js'
+import { invalidArgument } from '../../base/errors.js'
+import type { RetentionRule } from '../../types/index.js'
+import type { CheckedFilter } from '../../log/read/filter.js'
+import { integer, oneOf, readFields } from '../../base/validate/options.js'
+import { snapshotName, wellFormed } from '../../base/validate/text.js'
+
+const KEYS = ['name', 'match', 'maxAgeMs', 'ageOf', 'maxCount', 'behindSnapshot'] as const
+const AGES = ['recorded', 'clock'] as const
+const NAME_MAX_BYTES = 1000
+const MAX = Number.MAX_SAFE_INTEGER
+
+/** A rule that belongs to the store. */
+export interface CheckedRule extends RetentionRule {
+  readonly match: readonly CheckedFilter[]
+}
+
+export function ruleName(value: unknown, argument: string): string {
+  const name = wellFormed(value, argument)
+  const bytes = Buffer.byteLength(name)
+  if (bytes > 0 && bytes <= NAME_MAX_BYTES) return name
+  throw invalidArgument(argument, `must have 1 to ${NAME_MAX_BYTES} bytes, not ${bytes}`)
+}
+
+export function retentionRule(value: unknown): CheckedRule {
+  const given = readFields(value, 'rule', KEYS)
+  const { match, maxAgeMs, ageOf, maxCount, behindSnapshot } = given
+  const name = ruleName(given.name, 'rule.name')
+  if (match === undefined) {
+    throw invalidArgument('rule.match', 'is missing: {} matches every event')
+  }
+  if (maxAgeMs === undefined && maxCount === undefined && behindSnapshot === undefined) {
+    throw invalidArgument('rule', 'keeps everything: give maxAgeMs, maxCount or behindSnapshot')
+  }
+  if (ageOf !== undefined && maxAgeMs === undefined) {
+    throw invalidArgument('rule.ageOf', 'says how maxAgeMs is measured, which is missing')
+  }
+  return {
+    name,
+    match: matchFilters(match, 'rule.match'),
+    ...(maxAgeMs !== undefined && { maxAgeMs: integer(maxAgeMs, 'rule.maxAgeMs', 1, MAX) }),
+    ...(ageOf !== undefined && { ageOf: oneOf(ageOf, 'rule.ageOf', AGES) }),
+    ...(maxCount !== undefined && { maxCount: integer(maxCount, 'rule.maxCount', 1, MAX) }),
+    ...(behindSnapshot !== undefined && {
+      behindSnapshot: snapshotName(behindSnapshot, 'rule.behindSnapshot'),
+    }),
+  }
+}

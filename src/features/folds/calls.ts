@@ -1,0 +1,83 @@
+// The calls of the writer about the states of folds, and about read models.
+import type { CheckedFilter } from '../../log/read/filter.js'
+import type { CopiedState, StateKey } from '../../log/state/saved-states.js'
+import type { Call, CallDeclaration } from '../../log/writer.js'
+import type { ModelAnswer, ModelQuestion } from './running-model.js'
+
+export type TurnCall = Call<'go', 'conflict' | undefined>
+
+/** Locks what `execute()` decides on, from a callback until its reply. After the reply `conflict` a node calls back once more. */
+export const TURN: CallDeclaration<string, void, TurnCall> = {
+  name: 'turn',
+  action: 'execute()',
+  right: 'append',
+  lasts: 'long',
+}
+
+export interface EncodedState {
+  readonly key: StateKey
+  readonly fold: string
+  readonly bytes: Uint8Array
+  readonly restsOn: number
+}
+
+export const SAVE_STATE: CallDeclaration<EncodedState, void> = {
+  name: 'saveState',
+  action: 'Saving the state of a fold',
+  right: 'append',
+  writes: 'checkpoint',
+}
+
+export interface ModelDescription {
+  /** Undefined if it has no name, so that nothing is saved. */
+  readonly key: StateKey | undefined
+  readonly filters: readonly CheckedFilter[]
+}
+
+export const RUN_MODEL: CallDeclaration<
+  ModelDescription,
+  void,
+  Call<ModelQuestion, ModelAnswer>
+> = { name: 'runModel', action: 'project()', right: 'append', lasts: 'standing' }
+
+export interface ModelStart {
+  readonly key: StateKey
+  readonly name: string
+  readonly filters: readonly CheckedFilter[]
+  readonly position: number
+  readonly partial: boolean
+}
+
+export const BEGIN_MODEL: CallDeclaration<ModelStart, void> = {
+  name: 'beginModel',
+  action: 'project()',
+  right: 'append',
+  lasts: 'long',
+  writes: 'checkpoint',
+}
+
+export interface ModelCopy {
+  readonly key: StateKey
+  readonly copy: CopiedState
+}
+
+export const SAVE_MODEL: CallDeclaration<ModelCopy, void> = {
+  name: 'saveModel',
+  action: 'Saving the state of a read model',
+  right: 'append',
+  lasts: 'long',
+  writes: 'checkpoint',
+}
+
+export const TOUCH_MODEL: CallDeclaration<StateKey, void> = {
+  name: 'touchModel',
+  action: 'project()',
+  right: 'append',
+  writes: 'checkpoint',
+}
+
+/** Rejects if retention rules have hidden events that a state lacks. */
+export const REFUSE_LOST_STATE: CallDeclaration<
+  { readonly key: StateKey; readonly hasState: boolean },
+  void
+> = { name: 'refuseLostState', action: 'load() or project()', right: 'read' }

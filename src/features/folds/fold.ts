@@ -1,0 +1,126 @@
+// Folds, checked and applied.
+import { describe } from '../../base/describe.js'
+import { checkFacts } from '../../log/read/filter.js'
+import { integer } from '../../base/validate/options.js'
+import { wellFormed } from '../../base/validate/text.js'
+import { invalidArgument } from '../../base/errors.js'
+import type { Cursor } from '../../log/read/reading.js'
+import { applyAll } from '../../log/read/reduce.js'
+import type { EventType, Fold, RecordedEvent } from '../../types/index.js'
+import { copied } from './copying.js'
+
+const MAX = Number.MAX_SAFE_INTEGER
+
+/** Gives a fold. It may be an instance of a class, so its functions are called as its methods. */
+export function checkFold<S, E extends EventType>(fold: Fold<S, E>): Fold<S, E> {
+  // A function has a method `apply` too.
+  if (typeof fold !== 'object' || fold === null) {
+    throw invalidArgument(
+      'fold',
+      `must be an object like { initial, apply }, not ${describe(fold)}`,
+    )
+  }
+  const { initial, apply, facts, name, revision, upgrade, snapshotEvery } = fold
+  checkFunction(initial, 'fold.initial')
+  checkFunction(apply, 'fold.apply')
+  if (facts !== undefined) checkFactsOf(facts)
+  if (upgrade !== undefined) checkFunction(upgrade, 'fold.upgrade')
+  if (name !== undefined) checkName(name)
+  if (revision !== undefined) integer(revision, 'fold.revision', 0, MAX)
+  if (snapshotEvery !== undefined) integer(snapshotEvery, 'fold.snapshotEvery', 1, MAX)
+  if (name !== undefined && !surviving.has(fold)) checkInitial(fold)
+  return fold
+}
+
+/** Folds whose first state was found to survive being copied. */
+const surviving = new WeakSet<object>()
+
+/** What a state must be made of to be saved. */
+export const PLAIN = 'use plain objects, without functions and instances of classes'
+
+/** Refuses a fold with a name whose states could never be saved. */
+function checkInitial<S, E extends EventType>(fold: Fold<S, E>): void {
+  try {
+    copied(fold.initial())
+  } catch (error) {
+    throw invalidArgument(
+      'fold.initial',
+      `gives states that cannot be saved, because ${(error as Error).message}: ${PLAIN}; or leave out fold.name`,
+    )
+  }
+  surviving.add(fold)
+}
+
+function checkFactsOf(facts: unknown): void {
+  if (!Array.isArray(facts) || facts.length === 0) {
+    throw invalidArgument('fold.facts', `must be an array of facts, not ${describe(facts)}`)
+  }
+  checkFacts(facts, 'fold.facts')
+}
+
+export function checkFunction(value: unknown, argument: string): void {
+  if (typeof value !== 'function') {
+    throw invalidArgument(argument, `must be a function, not ${describe(value)}`)
+  }
+}
+
+function checkName(name: unknown): void {
+  const text = wellFormed(name, 'fold.name')
+  if (text === '' || text.includes('\0')) {
+    throw invalidArgument('fold.name', 'must have a character, and no NUL')
+  }
+}
+
+/** A state, and the number and the last of the events that were applied to it. */
+export interface Applied<S, E extends EventType> {
+  readonly state: S
+  readonly count: number
+  readonly last: RecordedEvent<E> | undefined
+}
+
+/** Applies all events that a cursor gives. */
+export async function applyRead<S, E extends EventType>(
+  fold: Fold<S, E>,
+  initial: S,
+  cursor: Cursor<RecordedEvent<E>>,
+): Promise<Applied<S, E>> {
+  let state = initial
+  let count = 0
+  let last: RecordedEvent<E> | undefined
+  try {
+    for (let events = await cursor.pull(); events !== undefined; events = await cursor.pull()) {
+      state = applyEvents(fold, state, events)
+      count += events.length
+      last = events.at(-1)
+    }
+    return { state, count, last }
+  } finally {
+    cursor.cancel()
+  }
+}
+
+export function applyEvents<S, E extends EventType>(
+  fold: Fold<S, E>,
+  state: S,
+  events: readonly RecordedEvent<E>[],
+): S {
+  return applyAll(state, events, (last, event) => {
+    const next = fold.apply(last, event)
+    if (typeof next === 'number' || typeof next === 'boolean') refuseByproduct(fold, last, next)
+    return next
+  })
+}
+
+/** Refuses the number of `(list, event) => list.push(event)`, which would take the place of the list. */
+function refuseByproduct<S, E extends EventType>(fold: Fold<S, E>, last: S, next: unknown): void {
+  // A fold that begins without an object may mean it, as one whose state is false or an order.
+  if (!isObject(last) || !isObject(fold.initial())) return
+  throw invalidArgument(
+    'fold.apply',
+    `returned ${next} for a state that is an object: return nothing if it changes the state, as in { list.push(event) }`,
+  )
+}
+
+function isObject(value: unknown): boolean {
+  return typeof value === 'object' && value !== null
+}

@@ -1,0 +1,82 @@
+// Loads states that are folded from events.
+import { boolean, integer, readFields } from '../../base/validate/options.js'
+import type { OpenStore } from '../../log/context.js'
+import type { EventType, Fold, Loaded, LoadedOver } from '../../types/index.js'
+import { isThenable } from '../../base/thenable.js'
+import { applyRead, checkFold } from './fold.js'
+import { type Bounds, EntityInput, type FoldInput, inputOf, type Placed } from './input.js'
+import { keepState, type Made, newestSnapshot, savedSnapshot } from './snapshots.js'
+
+export async function load<S, E extends EventType>(
+  open: OpenStore,
+  fold: Fold<S, E>,
+  over: unknown,
+  options: unknown,
+): Promise<Loaded<S> | LoadedOver<S>> {
+  const checked = checkFold(fold)
+  const input = inputOf<E>(open, over, checked.facts, 'load')
+  const { partial, ...bounds } = loadOptions(options)
+  const { state, place } = await loadState(open, checked, input, bounds, partial)
+  if (input instanceof EntityInput) return { state, version: place }
+  return { state, head: place, ...input.condition(place) }
+}
+
+/**
+ * Takes the newest snapshot, and applies what follows it. Rejects if retention rules have hidden some of that which the
+ * state needs, unless it may be a partial one.
+ */
+export async function loadState<S, E extends EventType>(
+  open: OpenStore,
+  fold: Fold<S, E>,
+  input: FoldInput<E>,
+  bounds: Bounds,
+  partial: boolean,
+): Promise<Placed<S>> {
+  const { native } = open.session
+  const { forgettings, expiries } = native
+  const snapshot = await newestSnapshot(open, fold, input, bounds)
+  const place = snapshot?.place ?? -1
+  const next = await goOn(fold, input, snapshot ?? { state: fold.initial(), place }, bounds)
+  // Looked up last, because events may have been hidden while others were read.
+  const hidden = await input.hiddenAfter(place, bounds, fold.name)
+  if (hidden !== undefined || native.expiries !== expiries) {
+    // A snapshot that was saved since, perhaps by another process, may contain them.
+    const newer = await savedSnapshot(open, fold, input, bounds)
+    if (newer !== undefined && newer.place > place) {
+      return loadState(open, fold, input, bounds, partial)
+    }
+    if (hidden !== undefined && !partial) throw hidden
+  }
+  // An older state must not take the place of a newer one, nor a partial one that of a whole one.
+  if (bounds.asOf === undefined && hidden === undefined) {
+    keepState(open, fold, input, next, snapshot?.unsaved ?? 0, { forgettings, expiries })
+  }
+  return next
+}
+
+/** Applies what follows a state. */
+export async function goOn<S, E extends EventType>(
+  fold: Fold<S, E>,
+  input: FoldInput<E>,
+  { state, place }: Placed<S>,
+  bounds: Bounds,
+): Promise<Made<S>> {
+  const reading = input.read(place, bounds)
+  // Awaiting what is there already would take time in each call.
+  const cursor = isThenable(reading) ? await reading : reading
+  const { last, state: next, count } = await applyRead(fold, state, cursor)
+  const after = input.placeAfter(place, cursor, last)
+  const reached = isThenable(after) ? await after : after
+  return { state: next, count, place: reached.place, position: reached.position }
+}
+
+function loadOptions(options: unknown): Bounds & { readonly partial: boolean } {
+  const { asOf, partial = false } =
+    options === undefined ? {} : readFields(options, 'options', ['asOf', 'partial'])
+  return {
+    partial: boolean(partial, 'options.partial'),
+    ...(asOf !== undefined && {
+      asOf: integer(asOf, 'options.asOf', -1, Number.MAX_SAFE_INTEGER),
+    }),
+  }
+}

@@ -1,0 +1,269 @@
+// The state of a projection, as far as it is saved.
+
+import { messageOf } from '../../base/describe.js'
+import { fromNative, hasCode } from '../../base/errors.js'
+import { lossAmong } from '../snapshots/expired.js'
+import { isOutdated } from '../snapshots/outdated.js'
+import type { OpenStore, OwnModel } from '../../log/context.js'
+import { inPresentContext } from '../../base/loop/context.js'
+import type { Timer } from '../../base/loop/time.js'
+import { emitWarning, now } from '../../base/platform.js'
+import { refuseInvalid } from '../../log/read/query.js'
+import type { CopiedState, StateKey } from '../../log/state/saved-states.js'
+import type { EventType, Fold } from '../../types/index.js'
+import { BEGIN_MODEL, REFUSE_LOST_STATE, RUN_MODEL, SAVE_MODEL, TOUCH_MODEL } from './calls.js'
+import type { MatchInput, Placed } from './input.js'
+import { loadState } from './load.js'
+import { makerOf, OTHER_FUNCTIONS } from './fingerprint.js'
+import type { ModelAnswer, ModelQuestion } from './running-model.js'
+import { copyState, isDue, newestSnapshot, warnOfDoubt, warnUnsaved } from './snapshots.js'
+import { DAY_MS } from './state-records.js'
+
+/** The shortest time between two saved states, unless a retention rule needs one. */
+const SAVE_MS = 60_000
+/** After a state was copied, which holds up the program, this many times as long passes before the next copy. */
+const REST = 100
+/** The largest state that is saved. */
+const MAX_BYTES = 512 << 20
+
+/** The projection whose state it is. */
+export interface Progressing<S> {
+  position(): number
+  /** The present state. Throws if an event was applied in part. */
+  present(): Placed<S>
+  /** Resolves when the state has everything up to a position. */
+  reach(position: number): Promise<unknown>
+}
+
+export class ModelState<S, E extends EventType> implements OwnModel {
+  readonly key: StateKey | undefined
+  readonly fold: string
+  readonly functions: string
+  readonly begun: Promise<Placed<S> | undefined>
+  #hasBegun = false
+  /** Whether another node's rule has hidden events while it began, so that there may be a newer saved state. */
+  #isOvertaken = false
+  /** Whether states may be saved: not by a store that only reads, nor with a token that may only read. */
+  #maySave: boolean
+  readonly #open: OpenStore
+  readonly #fold: Fold<S, E>
+  readonly #input: MatchInput<E>
+  readonly #projection: Progressing<S>
+  readonly #end: (error?: unknown) => void
+  #alive: Timer | undefined
+  /** Number of events since the last saved state, and the time of that or of the beginning. */
+  #unsaved = 0
+  #savedAt: number
+  /** Until then the state is not copied again, unless it is the last time. */
+  #restsUntil = Number.NEGATIVE_INFINITY
+  /** Number of deletions after which readers saw the events as the state has them. Those that are deleted later stay. */
+  #forgettings: number
+  /** Loads a state in the async context in which the projection was made. */
+  readonly #load = inPresentContext(loadState<S, E>)
+  /** One state is saved after the other. */
+  #saving: Promise<unknown> = Promise.resolve()
+
+  constructor(
+    open: OpenStore,
+    fold: Fold<S, E>,
+    input: MatchInput<E>,
+    projection: Progressing<S>,
+    partial: boolean,
+  ) {
+    this.#open = open
+    this.#fold = fold
+    this.#input = input
+    this.#projection = projection
+    this.#savedAt = open.time.now()
+    this.#forgettings = open.session.native.forgettings
+    this.key = fold.name === undefined ? undefined : input.stateKey(fold.name)
+    this.fold = fold.name ?? ''
+    this.functions = makerOf(fold, open.session.hasUpcast).functions
+    this.#maySave = open.mayAppend
+    const isOther = ({ key, functions }: OwnModel): boolean =>
+      key !== undefined && key === this.key && functions !== this.functions
+    if ([...open.ownModels].some(isOther)) warnOfDoubt(this.fold, OTHER_FUNCTIONS, false)
+    open.ownModels.add(this)
+    const running = new AbortController()
+    if (this.#maySave) {
+      const call = {
+        signal: running.signal,
+        ask: (question: ModelQuestion) => this.#answer(question),
+      }
+      // Filters that are refused fail the beginning too.
+      open.writer.call(RUN_MODEL, { key: this.key, filters: this.filters }, call).catch(() => {})
+    }
+    this.#end = (error) => {
+      running.abort(error === undefined ? undefined : messageOf(error))
+      open.ownModels.delete(this)
+      this.#alive?.cancel()
+    }
+    this.begun = this.#begin(partial)
+  }
+
+  get filters(): MatchInput<E>['filters'] {
+    return this.#input.filters
+  }
+
+  /** Counts events that were applied, and saves the state if it is time. It must not change meanwhile. */
+  async add(events: number): Promise<void> {
+    this.#unsaved += events
+    const isTime = this.#open.time.now() - this.#savedAt >= SAVE_MS && now() >= this.#restsUntil
+    // Retention rules tell if a state cannot be saved, and else only time is lost.
+    if (isTime && isDue(this.#fold, this.#unsaved)) await this.#save(false).catch(() => {})
+  }
+
+  /** Saves the last state, unless it is broken. `error` is what has broken it. */
+  async end(error?: unknown): Promise<void> {
+    if (error === undefined) await this.#save(false).catch(() => {})
+    this.#end(error)
+  }
+
+  async #answer(question: ModelQuestion): Promise<ModelAnswer> {
+    const why = await this.#do(question).catch(
+      (error: unknown) => (fromNative(error) as Error).message,
+    )
+    return { position: this.#projection.position(), hasBegun: this.#hasBegun, why }
+  }
+
+  /** Does what the writer asks for. Says why it cannot; '' if that will pass. */
+  async #do(question: ModelQuestion): Promise<string | undefined> {
+    if (question.to === 'tell') return undefined
+    if (question.to === 'renew') return this.#renew().then(() => undefined)
+    if (question.to === 'lack') return void this.#stopSaving()
+    if (question.to === 'pass') return void (await this.#pass(question.position))
+    if (!this.#hasBegun) return ''
+    await this.#projection.reach(question.position)
+    if (this.key === undefined || question.to === 'reach') return undefined
+    if (now() < this.#restsUntil) return ''
+    await this.#save(true)
+    return undefined
+  }
+
+  /** Its beginning may wait for the node that asks this, so it is repeated in the place of being waited for. */
+  async #pass(position: number): Promise<void> {
+    if (this.#hasBegun) await this.#projection.reach(position)
+    else this.#isOvertaken = true
+  }
+
+  /** The saved state is then that of a node which has had all events. */
+  #stopSaving(): void {
+    this.#maySave = false
+    emitWarning(
+      `The read model '${this.fold}' may lack events, because the retention rule of another node has hidden some before it came to them: close it, and project again.`,
+      { type: 'TetralogWarning', code: 'TETRALOG_READ_MODEL_PARTIAL' },
+    )
+  }
+
+  /** Takes the saved state, if there is one. */
+  async #begin(partial: boolean): Promise<Placed<S> | undefined> {
+    const { key } = this
+    refuseInvalid(this.#open.session, this.filters)
+    let snapshot: Placed<S> | undefined
+    do {
+      this.#isOvertaken = false
+      snapshot = await newestSnapshot(this.#open, this.#fold, this.#input, {})
+      const after = snapshot?.place ?? -1
+      const loss = partial
+        ? undefined
+        : await lossAmong(this.#open.session, this.filters, { after })
+      if (loss !== undefined) throw loss
+      if (key !== undefined) await this.#tellWriter(key, after, partial)
+    } while (this.#isOvertaken)
+    if (key !== undefined) this.#stayAlive()
+    this.#hasBegun = true
+    return snapshot
+  }
+
+  /** Rejects if rules have hidden what the state would lack. */
+  async #tellWriter(key: StateKey, position: number, partial: boolean): Promise<void> {
+    const { writer } = this.#open
+    if (this.#maySave || !writer.isLinked) {
+      return writer.call(BEGIN_MODEL, {
+        key,
+        name: this.fold,
+        filters: this.filters,
+        position,
+        partial,
+      })
+    }
+    await writer
+      .call(REFUSE_LOST_STATE, { key, hasState: position >= 0 })
+      .catch((error: unknown) => {
+        if (!partial || !hasCode(error, 'ERR_HISTORY_HIDDEN')) throw error
+      })
+  }
+
+  /** Lets rules know each day that it runs, however few events come. The timer must not keep the store. */
+  #stayAlive(): void {
+    const { time } = this.#open
+    if (!this.#maySave) return
+    const weak = new WeakRef(this)
+    this.#alive = time.after(DAY_MS, () => {
+      const running = weak.deref()
+      if (running !== undefined) running.#touch()
+    })
+    this.#alive.unref()
+  }
+
+  #touch(): void {
+    if (this.key !== undefined) this.#open.writer.call(TOUCH_MODEL, this.key).catch(() => {})
+    this.#stayAlive()
+  }
+
+  /** Passes the deletions so far, if they concern no event that was read or may have been. */
+  async #renew(): Promise<void> {
+    const { session } = this.#open
+    const { forgettings } = session.native
+    const version = session.native.newest()
+    const read = { forgettings: this.#forgettings, version, filters: this.filters }
+    if (!(await isOutdated(session, read, undefined))) this.#forgettings = forgettings
+  }
+
+  /** Rejects with what keeps the state from being saved. */
+  #save(isNeeded: boolean): Promise<void> {
+    const saved = this.#saving.then(() => this.#saveNow(isNeeded))
+    this.#saving = saved.catch(() => {})
+    return saved
+  }
+
+  async #saveNow(isNeeded: boolean): Promise<void> {
+    const { session, info } = this.#open
+    const count = this.#unsaved
+    if (this.key === undefined || count === 0 || !this.#maySave || info.readOnly) return
+    const { filters } = this
+    const placed = this.#projection.present()
+    const made = { forgettings: this.#forgettings, version: placed.place, filters }
+    // Copied before anything is awaited, because the projection goes on.
+    const write = this.#copy(this.key, placed, this.#forgettings)
+    if (!(await isOutdated(session, made, undefined))) {
+      await write()
+      this.#unsaved -= count
+    } else if (isNeeded) {
+      // What was deleted stays in the state of the projection, but never in a saved one.
+      const { forgettings } = session.native
+      const state = await this.#load(this.#open, this.#fold, this.#input, {}, false)
+      await this.#copy(this.key, state, forgettings)()
+    }
+  }
+
+  /** Copies a state, and gives a function that saves the copy. */
+  #copy(key: StateKey, placed: Placed<S>, forgettings: number): () => Promise<void> {
+    const startedAt = now()
+    let copy: CopiedState
+    try {
+      copy = copyState(this.#open, this.#fold, this.#input, placed, forgettings)
+      if (copy.state.length > MAX_BYTES) throw new Error('one has more than 512 MiB')
+    } catch (error) {
+      warnUnsaved(this.fold, error as Error)
+      throw error
+    } finally {
+      this.#savedAt = this.#open.time.now()
+      this.#restsUntil = now() + (now() - startedAt) * REST
+    }
+    return async () => {
+      await this.#open.writer.call(SAVE_MODEL, { key, copy })
+      this.#open.recentStates.delete(key)
+    }
+  }
+}

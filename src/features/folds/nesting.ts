@@ -1,0 +1,52 @@
+// Decisions that are asked for within a decision on the same thing. The first one would wait for the second, find that its
+// state is outdated, and begin again.
+import { invalidArgument } from '../../base/errors.js'
+import type { Turns } from '../../log/decision-locks.js'
+
+/** A decision that is being made. */
+export interface Deciding {
+  readonly turns: Turns
+  readonly key: string
+  /** The decision that asked for this one. */
+  readonly within: Deciding | undefined
+  /** Whether it is made again, because its state was outdated. */
+  readonly isAgain: boolean
+  isDone: boolean
+}
+
+/** Set only while a decision runs without a pause, so whoever sees it was called by this decision. */
+let present: Deciding | undefined
+
+export function presentDecision(): Deciding | undefined {
+  return present
+}
+
+export async function decideAs<T>(one: Deciding, decide: () => T | Promise<T>): Promise<T> {
+  const before = present
+  try {
+    present = one
+    let decision: T | Promise<T>
+    try {
+      decision = decide()
+    } finally {
+      present = before
+    }
+    return await decision
+  } finally {
+    one.isDone = true
+  }
+}
+
+/**
+ * Refuses a decision whose turn has come although one that asked for it, on the same thing, still waits, and has been
+ * outdated before.
+ */
+export function refuseNested(within: Deciding | undefined, turns: Turns, key: string): void {
+  for (let one = within; one !== undefined; one = one.within) {
+    if (one.isDone || !one.isAgain || one.turns !== turns || one.key !== key) continue
+    throw invalidArgument(
+      'execute()',
+      'was called within `decide` of another execute() on the same events, which has to decide again each time: return all events from one `decide`, or call one after the other',
+    )
+  }
+}

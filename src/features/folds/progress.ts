@@ -1,0 +1,32 @@
+// Progress of a projection that catches up.
+import { now } from '../../base/platform.js'
+import type { ProjectOptions } from '../../types/index.js'
+
+const PROGRESS_MS = 100
+
+export type OnProgress = NonNullable<ProjectOptions['onProgress']>
+
+/** Tells how many of the events that were there at the beginning have been applied. */
+export class CatchingUp {
+  readonly #head: number
+  readonly #onProgress: OnProgress
+  #events = 0
+  #toldAt = now()
+  #isDone = false
+
+  constructor(head: number, onProgress: OnProgress) {
+    this.#head = head
+    this.#onProgress = onProgress
+  }
+
+  tell(events: number, upTo: number): void {
+    if (this.#isDone) return
+    this.#events += events
+    this.#isDone = upTo >= this.#head
+    const time = now()
+    if (!this.#isDone && time - this.#toldAt < PROGRESS_MS) return
+    this.#toldAt = time
+    const share = this.#isDone ? 1 : (upTo + 1) / (this.#head + 1)
+    this.#onProgress({ events: this.#events, share })
+  }
+}

@@ -1,0 +1,230 @@
+// States that follow the log in this process.
+import { inspect } from 'node:util'
+import { strictMethods } from '../../base/validate/arity.js'
+import {
+  boolean,
+  integer,
+  optionalSignal,
+  progressListener,
+  readFields,
+} from '../../base/validate/options.js'
+import { followedFilters } from '../../log/subscribe/options.js'
+import { closed, projectionClosed } from '../../base/errors.js'
+import { rejectTraced, withCallerStack } from '../../base/rejection.js'
+import { type FollowedBatch, Follower } from '../../log/subscribe/follower.js'
+import { type Inspecting, shown, shownFilters } from '../../log/read/inspection.js'
+import type { OpenStore } from '../../log/context.js'
+import { inPresentContext } from '../../base/loop/context.js'
+import { readHead } from '../../log/read/single-events.js'
+import type { EventType, Fold, Projection, ProjectOptions } from '../../types/index.js'
+import { applyEvents, checkFold } from './fold.js'
+import { MatchInput, type Placed } from './input.js'
+import { ModelState } from './model-state.js'
+import { CatchingUp, type OnProgress } from './progress.js'
+
+/** Somebody who waits until the state contains everything up to a position. */
+interface Waiter<S> {
+  readonly position: number
+  resolve(state: S | PromiseLike<never>): void
+}
+
+/** The answer of upTo() once the projection has stopped. Without a failure each caller gets an error of its own. */
+interface End {
+  readonly error: () => unknown
+  readonly isFailure: boolean
+}
+
+export function project<S, E extends EventType>(
+  open: OpenStore,
+  fold: Fold<S, E>,
+  over: unknown,
+  options: unknown,
+): Projection<S> {
+  const checked = checkFold(fold)
+  const filters = followedFilters(over, 'over')
+  const given =
+    options === undefined ? {} : readFields(options, 'options', ['signal', 'partial', 'onProgress'])
+  const onProgress: OnProgress | undefined = progressListener(given.onProgress)
+  const signal = optionalSignal(given.signal)
+  const partial = boolean(given.partial ?? false, 'options.partial')
+  open.session.refuseIfClosed()
+  const input = new MatchInput<E>(open, filters, checked.facts)
+  return new FoldProjection(open, checked, input, { signal, partial, onProgress })
+}
+
+class FoldProjection<S, E extends EventType> implements Projection<S> {
+  readonly stopped: Promise<void>
+  readonly #open: OpenStore
+  readonly #fold: Fold<S, E>
+  readonly #input: MatchInput<E>
+  readonly #saved: ModelState<S, E>
+  #follower: Follower<E> | undefined
+  #state: S
+  #position = -1
+  /** False while events are applied, and for ever if that has failed: the state may contain a part of an event. */
+  #isWhole = true
+  #isLive = false
+  #isClosed = false
+  #end: End | undefined
+  readonly #waiting = new Set<Waiter<S>>()
+  readonly #forget: () => void
+  /** Applies events in the async context in which the projection was made. */
+  readonly #apply = inPresentContext(applyEvents<S, E>)
+
+  constructor(open: OpenStore, fold: Fold<S, E>, input: MatchInput<E>, options: ProjectOptions) {
+    this.#open = open
+    this.#fold = fold
+    this.#input = input
+    this.#state = fold.initial()
+    this.#forget = open.shutdown.add('projections', () => this.close())
+    const progressing = {
+      position: () => this.#position,
+      present: () => this.#present(),
+      reach: (position: number) => this.#reach(position, false),
+    }
+    this.#saved = new ModelState(open, fold, input, progressing, options.partial === true)
+    this.stopped = this.#run(options)
+    // The state and upTo() tell the error too, so it must not count as an unhandled rejection.
+    this.stopped.catch(() => {})
+  }
+
+  get state(): S {
+    // After an error the state may contain a part of an event.
+    if (this.#end?.isFailure) throw this.#end.error()
+    return this.#state
+  }
+
+  get position(): number {
+    return this.#position
+  }
+
+  get missed(): number {
+    return this.#follower?.missed.upTo(this.#position) ?? 0
+  }
+
+  get live(): boolean {
+    return this.#isLive && this.#follower?.isConnected === true
+  }
+
+  async upTo(position?: number): Promise<S> {
+    const upTo =
+      position === undefined
+        ? await readHead(this.#open.session)
+        : integer(position, 'position', -1, Number.MAX_SAFE_INTEGER)
+    // No event is waited for, but retention rules have to know of the read model.
+    if (upTo < 0) await this.#saved.begun
+    return await this.#reach(upTo, true)
+  }
+
+  /** Waits for a position, and keeps the process alive for that if it `isAsked` for. */
+  async #reach(upTo: number, isAsked: boolean): Promise<S> {
+    if (this.#position >= upTo) return this.state
+    if (this.#end !== undefined) throw withCallerStack(this.#end.error(), this.upTo)
+    return await new Promise<S>((resolve) => {
+      this.#waiting.add({ position: upTo, resolve })
+      if (isAsked) this.#follower?.ref()
+      this.#follower?.hurry(true)
+    })
+  }
+
+  #present(): Placed<S> {
+    if (!this.#isWhole) throw new Error('apply() has failed')
+    return { state: this.#state, place: this.#position }
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    this.#follower?.close()
+    await this.stopped.catch(() => {})
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
+  }
+
+  [inspect.custom](...inspecting: Inspecting): string {
+    const fieldsOf = (): object => {
+      const { position, live } = this
+      const filters = shownFilters(this.#input.filters)
+      const error = this.#end?.isFailure ? this.#end.error() : undefined
+      return {
+        name: this.#fold.name,
+        filters,
+        position,
+        live,
+        closed: this.#end !== undefined,
+        error,
+      }
+    }
+    return shown('Projection', fieldsOf, inspecting)
+  }
+
+  async #run(options: ProjectOptions): Promise<void> {
+    const end = await this.#follow(options)
+    await this.#saved.end(end.isFailure ? end.error() : undefined)
+    this.#stop(end)
+    if (end.isFailure) throw end.error()
+  }
+
+  async #follow({ signal, onProgress }: ProjectOptions): Promise<End> {
+    const { session } = this.#open
+    try {
+      const follower = await this.#begin(signal)
+      const progress = onProgress && new CatchingUp(await readHead(session), onProgress)
+      for (let batch = await follower.next(); batch !== undefined; batch = await follower.next()) {
+        this.#take(batch)
+        progress?.tell(batch.events.length, batch.upTo)
+        await this.#saved.add(batch.events.length)
+      }
+      const isStoreClosed = session.closed || this.#open.shutdown.isClosing
+      return { error: isStoreClosed ? closed : projectionClosed, isFailure: false }
+    } catch (error) {
+      return { error: () => error, isFailure: !this.#isWhole || signal?.aborted !== true }
+    }
+  }
+
+  /** Takes the saved state, if there is one, and follows the log from there. */
+  async #begin(signal: AbortSignal | undefined): Promise<Follower<E>> {
+    const saved = await this.#saved.begun
+    if (saved !== undefined) {
+      this.#state = saved.state
+      this.#position = saved.place
+    }
+    const { session } = this.#open
+    const follower = new Follower<E>(session, this.#input.filters, this.#position, signal)
+    this.#follower = follower
+    if (this.#isClosed) follower.close()
+    // Only those who wait for a state keep the process alive.
+    if (this.#waiting.size === 0) follower.unref()
+    follower.hurry(this.#waiting.size > 0)
+    return follower
+  }
+
+  #take({ events, upTo, live }: FollowedBatch<E>): void {
+    this.#isWhole = false
+    this.#state = this.#apply(this.#fold, this.#state, events)
+    this.#isWhole = true
+    this.#position = upTo
+    this.#isLive = live
+    for (const waiter of this.#waiting) {
+      if (waiter.position > upTo) continue
+      this.#waiting.delete(waiter)
+      waiter.resolve(this.#state)
+    }
+    if (this.#waiting.size === 0) {
+      this.#follower?.unref()
+      this.#follower?.hurry(false)
+    }
+  }
+
+  #stop(end: End): void {
+    this.#forget()
+    this.#end = end
+    this.#isLive = false
+    this.#follower?.close()
+    for (const { resolve } of this.#waiting) rejectTraced(resolve, end.error())
+    this.#waiting.clear()
+  }
+}
+
+strictMethods(FoldProjection.prototype, ['upTo', 'close'])

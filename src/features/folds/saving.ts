@@ -1,0 +1,82 @@
+// Saves the states of folds where the store is written. Several processes may save states of one fold, in any order.
+
+import { isOutdated } from '../snapshots/outdated.js'
+import type { WritingStore } from '../../log/context.js'
+import {
+  decodeHead,
+  entityOfState,
+  type SavedHead,
+  STATES_OF_QUERIES,
+  type StateKey,
+  saveEncoded,
+  saveLarge,
+} from '../../log/state/saved-states.js'
+import type { Setting } from '../../log/state/state-log.js'
+import type { Call } from '../../log/writer.js'
+import type { EncodedState, ModelCopy } from './calls.js'
+
+/** Saves a state that `load()` or `execute()` has made. */
+export async function saveState(
+  open: WritingStore,
+  { key, fold, bytes, restsOn }: EncodedState,
+  { isLinked }: Call,
+): Promise<void> {
+  const unless =
+    isLinked || open.state.hasRivals
+      ? (saved: Uint8Array) => isAhead(open, key, saved, decodeHead(bytes))
+      : undefined
+  if (!key.startsWith(STATES_OF_QUERIES)) return saveEncoded(open, key, bytes, restsOn, unless)
+  const { records } = open.models
+  // A read model takes care of its own state, and rules rely on how new that is.
+  if ((await records.all()).get(key)?.model !== undefined) return
+  await Promise.all([
+    saveEncoded(open, key, bytes, restsOn, unless),
+    records.notePassing(key, fold),
+  ])
+}
+
+/** Saves the state of a read model. */
+export function saveModel(open: WritingStore, given: ModelCopy, { isLinked }: Call): Promise<void> {
+  const { models, cluster, state } = open
+  return models.whileSaving(async () => {
+    if (cluster === undefined) return saveUnlessAhead(open, state, given, isLinked === true)
+    // The parts of a state, and its record, are several values.
+    await cluster.claims.during(`model/${given.key}`, (guard) =>
+      saveUnlessAhead(open, state.guarded(guard), given, true),
+    )
+  })
+}
+
+async function saveUnlessAhead(
+  open: WritingStore,
+  state: Setting,
+  { key, copy }: ModelCopy,
+  hasOthers: boolean,
+): Promise<void> {
+  const { models, path } = open
+  const { version: position } = copy.head
+  // Another projection of the same fold and events may be further.
+  const model = (await models.records.all()).get(key)?.model
+  if (model !== undefined && model.position > position) return
+  if (hasOthers) {
+    await open.state.settled()
+    const saved = await open.state.get('snapshot', key).catch(() => undefined)
+    if (saved !== undefined && (await isAhead(open, key, saved, copy.head))) return
+  }
+  const parts = await saveLarge({ state, path }, key, copy, position, model?.parts)
+  open.recentStates.delete(key)
+  await models.records.noteSaved(key, position, parts)
+}
+
+/** Whether the saved state is of a higher revision than a new one, or goes further. */
+async function isAhead(
+  { session }: WritingStore,
+  key: StateKey,
+  bytes: Uint8Array,
+  head: SavedHead | undefined,
+): Promise<boolean> {
+  const saved = decodeHead(bytes)
+  if (saved === undefined || head === undefined) return false
+  if (saved.revision !== head.revision) return saved.revision > head.revision
+  return saved.version > head.version && !(await isOutdated(session, saved, entityOfState(key)))
+}

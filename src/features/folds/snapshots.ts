@@ -1,0 +1,228 @@
+// Snapshots of folds, which are used in place of the events that they contain. They only save time, so no call fails
+// because of them.
+
+import type { NativeStore } from '../../native/binding.js'
+import { isOutdated } from '../snapshots/outdated.js'
+import type { OpenStore } from '../../log/context.js'
+import { emitWarning } from '../../base/platform.js'
+import {
+  type CopiedState,
+  newestState,
+  type SavedState,
+  type StateKey,
+  stateOf,
+  withHead,
+} from '../../log/state/saved-states.js'
+import type { EventType, Fold } from '../../types/index.js'
+import { SAVE_STATE } from './calls.js'
+import { copied } from './copying.js'
+import { type Bounds, EntityInput, type FoldInput, MatchInput, type Placed } from './input.js'
+import { doubtAbout, makerOf, OTHER_FUNCTIONS } from './fingerprint.js'
+
+const REVISION = 1
+const EVERY_EVENTS = 200
+/** Number of events after which a state is kept in memory. Applying fewer takes no longer than copying it. */
+const RECENT_EVENTS = 50
+/** The largest state that is saved beside a call, which copying holds up. */
+const MAX_BYTES = 8 << 20
+const MAX_UNSAVABLE = 1000
+
+/** States that could not be saved, so that they are not copied each time. */
+const unsavable = new Set<StateKey>()
+const warned = new Set<string>()
+
+export interface Snapshot<S> extends Placed<S> {
+  /** Number of events in it that no saved state has. */
+  readonly unsaved: number
+}
+
+/** Gives the newest snapshot of a fold, if it contains no event after `asOf`. */
+export async function newestSnapshot<S, E extends EventType>(
+  open: OpenStore,
+  fold: Fold<S, E>,
+  input: FoldInput<E>,
+  { asOf }: Bounds,
+): Promise<Snapshot<S> | undefined> {
+  if (fold.name === undefined) return undefined
+  const key = input.stateKey(fold.name)
+  const recent = open.recentStates.get(key)
+  let saved = recent && stateOf(recent)
+  let unsaved = recent?.unsaved ?? 0
+  // Before a rule hides events, the state may be saved with them, perhaps by another process.
+  if (recent?.expiries !== open.session.native.expiries) {
+    const stored = await newestState(open.state, key).catch(() => undefined)
+    if (stored !== undefined && stored.version > (saved?.version ?? -2)) {
+      saved = stored
+      unsaved = 0
+    }
+  }
+  if (saved === undefined) return undefined
+  const entity = input instanceof EntityInput ? input.entity : undefined
+  if (await isOutdated(open.session, saved, entity)) return undefined
+  const { version: place } = saved
+  if (asOf !== undefined && !(await input.isWithin(place, asOf))) return undefined
+  const state = isOwn(open, fold, input, saved)
+    ? (saved.state as S)
+    : await stateOfToday(open, fold, input, saved)
+  return state === undefined ? undefined : { state, place, unsaved }
+}
+
+/** Gives the newest snapshot of a fold in the state log, whatever was made in this process. */
+export async function savedSnapshot<S, E extends EventType>(
+  open: OpenStore,
+  fold: Fold<S, E>,
+  input: FoldInput<E>,
+  bounds: Bounds,
+): Promise<Snapshot<S> | undefined> {
+  if (fold.name !== undefined) open.recentStates.delete(input.stateKey(fold.name))
+  return newestSnapshot(open, fold, input, bounds)
+}
+
+/** Whether a fold has made a state in this process. */
+function isOwn<S, E extends EventType>(
+  { session }: OpenStore,
+  fold: Fold<S, E>,
+  { facts }: FoldInput<E>,
+  saved: SavedState,
+): boolean {
+  const isSame = saved.facts === facts && saved.revision === (fold.revision ?? REVISION)
+  return isSame && saved.madeBy === makerOf(fold, session.hasUpcast)
+}
+
+/** Gives a saved state, which `upgrade` may have to change, or `undefined` if it cannot be used. */
+async function stateOfToday<S, E extends EventType>(
+  open: OpenStore,
+  fold: Fold<S, E>,
+  input: FoldInput<E>,
+  { state, revision, facts, madeBy }: SavedState,
+): Promise<S | undefined> {
+  const today = fold.revision ?? REVISION
+  if (revision !== today) return revision < today ? fold.upgrade?.(state, revision) : undefined
+  // Whoever saves a snapshot under the name of a fold says what it is.
+  if (madeBy === 'program') return state as S
+  const isAbout = (fact: string): boolean => facts === undefined || facts.includes(fact)
+  const hasAll = input.facts === undefined ? facts === undefined : input.facts.every(isAbout)
+  if (!hasAll) return undefined
+  const hasMore = facts?.length !== input.facts?.length
+  const doubt =
+    doubtAbout(madeBy, makerOf(fold, open.session.hasUpcast)) ??
+    (hasMore ? 'the fold was about other facts then' : undefined)
+  if (doubt === undefined) return state as S
+  // The events tell what is right, unless some are gone for good.
+  const isLast = (await input.hiddenAfter(-1, {}, fold.name)) !== undefined
+  warnOfDoubt(fold.name ?? '', doubt, isLast)
+  return isLast ? (state as S) : undefined
+}
+
+/** Whether a state is to be saved when a number of events were applied since the last one. */
+export function isDue<S, E extends EventType>(fold: Fold<S, E>, events: number): boolean {
+  return fold.name !== undefined && events >= (fold.snapshotEvery ?? EVERY_EVENTS)
+}
+
+/** A state that was made from a snapshot and some events. */
+export interface Made<S> extends Placed<S> {
+  /** Number of these events. */
+  readonly count: number
+  /** The position of the newest event that it rests on. */
+  readonly position: number
+}
+
+/** How often events were hidden by people and by rules when a state was made. */
+export type Seen = Pick<NativeStore, 'forgettings' | 'expiries'>
+
+/** Keeps a state, if it was made of enough events. Nobody has changed it yet. */
+export function keepState<S, E extends EventType>(
+  open: OpenStore,
+  fold: Fold<S, E>,
+  input: FoldInput<E>,
+  made: Made<S>,
+  unsavedBefore: number,
+  seen: Seen,
+): void {
+  const { forgettings, expiries } = seen
+  const unsaved = unsavedBefore + made.count
+  const isSaved = isDue(fold, unsaved)
+  if (fold.name === undefined || made.count === 0) return
+  if (!isSaved && made.count < RECENT_EVENTS) return
+  const { native } = open.session
+  // Events that were deleted since must not come back to the files, and what a rule has hidden may be missing.
+  if (native.forgettings !== forgettings || native.expiries !== expiries) return
+  const key = input.stateKey(fold.name)
+  if (unsavable.has(key)) return
+  try {
+    const copy = copyState(open, fold, input, made, forgettings)
+    if (copy.state.length > MAX_BYTES) throw new Error('one has more than 8 MiB')
+    open.recentStates.set(key, { ...copy, unsaved: isSaved ? 0 : unsaved, expiries })
+    if (!isSaved || !open.mayAppend || open.info.readOnly) return
+    save(open, key, fold.name, withHead(copy.head, copy.state), made.position)
+  } catch (error) {
+    if (unsavable.size === MAX_UNSAVABLE) unsavable.clear()
+    unsavable.add(key)
+    warnUnsaved(fold.name, error as Error)
+  }
+}
+
+/** Tells once that the states of a fold cannot be saved. */
+export function warnUnsaved(fold: string, { message }: Error): void {
+  const reason = message.replace(/\.$/, '')
+  const advice = 'All events are applied each time.'
+  const text = `States of the fold '${fold}' cannot be saved, because ${reason}. ${advice}`
+  warn('TETRALOG_NO_SNAPSHOT', fold, text)
+}
+
+/** Saves a state in the background. If that fails, the next one comes after as many events. */
+function save(
+  open: OpenStore,
+  key: StateKey,
+  fold: string,
+  bytes: Uint8Array,
+  restsOn: number,
+): void {
+  const saved = open.writer.call(SAVE_STATE, { key, fold, bytes, restsOn })
+  const forget = open.shutdown.add('projections', () => saved)
+  saved.then(forget, forget)
+}
+
+/** Copies a state as it is saved. Throws an error that says why it cannot be, or would come back as another one. */
+export function copyState<S, E extends EventType>(
+  { time, session }: OpenStore,
+  fold: Fold<S, E>,
+  input: FoldInput<E>,
+  { state, place }: Placed<S>,
+  forgettings: number,
+): CopiedState {
+  const { name = '', revision = REVISION } = fold
+  const head = {
+    name,
+    revision,
+    version: place,
+    savedAt: time.now(),
+    forgettings,
+    madeBy: makerOf(fold, session.hasUpcast),
+    ...(input.facts && { facts: input.facts }),
+    ...(input instanceof MatchInput && { filters: input.filters }),
+  }
+  return { head, state: copied(state) }
+}
+
+/** Tells once that a state is not taken as it is, or that it has to be. */
+export function warnOfDoubt(fold: string, doubt: string, isUsed: boolean): void {
+  const advice = isUsed
+    ? 'It is used all the same, because retention rules have hidden events that only it has: raise the revision of the fold, and give it an upgrade'
+    : 'It is made anew from the events: give each fold a name of its own, and raise the revision of one that has changed'
+  // Changes of a release are mended by making the state anew, but two folds would go on doing so.
+  if (isUsed || doubt === OTHER_FUNCTIONS) {
+    warn(
+      'TETRALOG_FOLD_CHANGED',
+      fold,
+      `A saved state of the fold '${fold}' may be wrong, because ${doubt}. ${advice}.`,
+    )
+  }
+}
+
+function warn(code: string, fold: string, message: string): void {
+  const key = `${code} ${fold}`
+  if (warned.has(key)) return
+  warned.add(key)
+  emitWarning(message, { type: 'TetralogWarning', code })
+}

@@ -1,0 +1,29 @@
+// Whether a saved state has events that readers do not see any more, or lacks some that were brought back.
+import { EVERYTHING } from '../../log/read/filter.js'
+import { fromNative } from '../../base/errors.js'
+import type { Session } from '../../log/read/session.js'
+import { querySpec, streamSpec } from '../../log/read/spec.js'
+import type { SavedHead } from '../../log/state/saved-states.js'
+
+type Made = Pick<SavedHead, 'forgettings' | 'version' | 'filters' | 'facts'>
+
+/** `entity` is undefined for a state over filters. Deletions outdate it if its filters or facts may match their events. */
+export async function isOutdated(
+  { native }: Session,
+  { forgettings = 0, version, filters = EVERYTHING, facts }: Made,
+  entity: string | undefined,
+): Promise<boolean> {
+  try {
+    // Another process may have deleted events a moment ago.
+    if (!native.catchUpNow()) await native.head()
+    // Most stores have no deletions, or none since.
+    if (native.forgettings === forgettings) return false
+    const events =
+      entity === undefined
+        ? querySpec(filters, { asOf: version }, undefined)
+        : streamSpec(entity, {}, version + 1)
+    return await native.isChangedSince(events, forgettings, facts && [...facts])
+  } catch (error) {
+    throw fromNative(error)
+  }
+}

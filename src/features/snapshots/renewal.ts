@@ -1,0 +1,32 @@
+// Saved states that deletions have left good get the number of deletions of now before a compaction, because nobody can
+// tell afterwards what a removed event matched.
+import type { Session } from '../../log/read/session.js'
+import { decodeHead, entityOfState, renewedState } from '../../log/state/saved-states.js'
+import type { StateLog } from '../../log/state/state-log.js'
+import { isOutdated } from './outdated.js'
+
+/** Renews the states whose names begin with a prefix. */
+export async function renewStates(
+  session: Session,
+  state: StateLog,
+  prefix: string,
+): Promise<void> {
+  const { forgettings } = session.native
+  if (forgettings === 0) return
+  // Folds save theirs in the background.
+  await state.settled()
+  for await (const page of state.list('snapshot', prefix)) {
+    for (const { name, value } of page) {
+      const head = decodeHead(value)
+      if (head === undefined || (head.forgettings ?? 0) >= forgettings) continue
+      const entity = entityOfState(name)
+      // The entity of a removed event stays known, so only its fact can be missed.
+      const isAtRisk =
+        entity === undefined ||
+        (head.facts !== undefined &&
+          (await isOutdated(session, { ...head, facts: undefined }, entity)))
+      if (!isAtRisk || (await isOutdated(session, head, entity))) continue
+      await state.replace('snapshot', name, value, renewedState(value, head, forgettings))
+    }
+  }
+}

@@ -1,0 +1,43 @@
+// Backups of a store in use.
+
+import type { CheckedBackup } from './options.js'
+import { SAVE_CONSUMERS } from '../consumers/calls.js'
+import { invalidArgument } from '../../base/errors.js'
+import type { OpenStore } from '../../log/context.js'
+import { watched } from '../../native/progress.js'
+import { parseJson } from '../../base/platform.js'
+import { channels, traced } from '../../base/telemetry.js'
+import type { Backup } from '../../types/index.js'
+import { NOTE_BACKUP, SAVED_INDEX } from '../../log/calls.js'
+
+export function backUp(open: OpenStore, target: string, options: CheckedBackup): Promise<Backup> {
+  return traced(channels.backup, { path: open.path, target }, () => copy(open, target, options))
+}
+
+async function copy(
+  { session, queue, order, writer, info }: OpenStore,
+  target: string,
+  { signal, onProgress }: CheckedBackup,
+): Promise<Backup> {
+  const { addon } = session
+  if (session.isRemote) {
+    throw invalidArgument(
+      'backup()',
+      "copies the store's files, which are the server's: run 'tetralog backup' on its machine",
+    )
+  }
+  // Without their places, the copy would do again what they have done last. One that cannot save its place tells its owner.
+  const earlier = order.settled()
+  await writer.call(SAVE_CONSUMERS, undefined)
+  await Promise.all([earlier, queue.handedOver()])
+  const place = info.isNode ? await writer.call(SAVED_INDEX, undefined) : undefined
+  // Nothing is undone after an abort. The next backup uses what was copied.
+  const text = await watched(
+    { signal, onProgress: onProgress && (({ bytes, share }) => onProgress({ bytes, share })) },
+    (opening) => addon.backup(target, opening),
+    async () => {},
+  )
+  // A backup needs no journal. Without this note, more of that is kept.
+  if (place !== undefined) writer.call(NOTE_BACKUP, place).catch(() => {})
+  return parseJson(text) as Backup
+}

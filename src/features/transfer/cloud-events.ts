@@ -1,0 +1,273 @@
+// CloudEvents 1.0 in JSON: the fact is the type, the entity the subject, the scope the source, the clock the time. What
+// these cannot hold stands in attributes of its own.
+import { isUtf8 } from 'node:buffer'
+import { nsOfClock } from '../../base/validate/clock.js'
+import { describe, isRecord } from '../../base/describe.js'
+import { isoTime } from '../../base/validate/time.js'
+import { METADATA_KIND, PAYLOAD_KIND } from '../../native/layouts.js'
+import { parseJson, stringifyJson } from '../../base/platform.js'
+import { storedFields } from '../../log/read/event.js'
+import type { Bytes, NewEvent, RecordedEvent } from '../../types/index.js'
+import { JsonText } from '../../log/codec/json.js'
+import { kindOf } from '../../log/codec/payload.js'
+import { NIL_UUID, uuidFrom } from '../../log/codec/uuid.js'
+import {
+  base64Of,
+  bytesOfBase64,
+  clockOfTime,
+  type Incoming,
+  isJsonType,
+  jsonLine,
+  ofExport,
+  textOf,
+} from './format.js'
+import { inOneLine, Mistake, memberTexts } from './json-text.js'
+import { listWithin } from './list-within.js'
+
+/** Attributes that every producer means alike. */
+const COMMON = [
+  'specversion',
+  'id',
+  'source',
+  'type',
+  'subject',
+  'time',
+  'datacontenttype',
+  'datacontentencoding',
+  'data',
+  'data_base64',
+]
+/** Attributes of an export, which its sequence tells from those of other producers. */
+const OWN = [
+  'scope',
+  'clock',
+  'tags',
+  'metadata',
+  'metadatabase64',
+  'sequence',
+  'recordedtime',
+  'redacted',
+]
+
+/**
+ * Forms of events that came before CloudEvents, or beside them, each with a member by which it is known, and the names of its
+ * members that are attributes.
+ */
+const OTHER_FORMS: readonly { sign: string; names: Readonly<Record<string, string>> }[] = [
+  {
+    // CloudEvents 0.1
+    sign: 'cloudEventsVersion',
+    names: {
+      cloudEventsVersion: 'specversion',
+      eventID: 'id',
+      eventType: 'type',
+      eventTime: 'time',
+      contentType: 'datacontenttype',
+    },
+  },
+  // Azure Event Grid
+  { sign: 'eventType', names: { topic: 'source', eventType: 'type', eventTime: 'time' } },
+  // Amazon EventBridge
+  { sign: 'detail-type', names: { 'detail-type': 'type', detail: 'data' } },
+]
+
+/** CloudEvents 0.2 differs from later versions in this name. */
+const OLD_CONTENT_TYPE: Readonly<Record<string, string>> = { contenttype: 'datacontenttype' }
+
+const hasOldContentType = ({ specversion, datacontenttype }: Attributes): boolean =>
+  /^0\.[12]/.test(String(specversion)) && datacontenttype === undefined
+
+/** A URI, or one without its beginning: no colon stands before the first slash, unless a scheme ends there. */
+const REFERENCE =
+  /^(?:[a-z][a-z\d+.-]*:|(?![^/?#]*:))(?:[\w.~:/?@!$&'()*+,;=-]|%[\da-f]{2})*(?:#(?:[\w.~:/?@!$&'()*+,;=-]|%[\da-f]{2})*)?$/i
+const UUID = /^[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}$/i
+const CHECKPOINT = /^\d{16}:[\da-f]{16}$/
+
+/** Names of attributes for fields of events. */
+const NAMES = { entity: 'subject', fact: 'type', scope: 'source', payload: 'data' } as const
+
+export function writeCloudEvent(event: RecordedEvent): string {
+  const { fields, kind, payload, metadataKind, metadata } = storedFields(event)
+  const { id, entity, fact, scope, clock, tags, recordedAt, contentType } = fields
+  const isSource = scope !== '' && REFERENCE.test(scope)
+  const attributes: Record<string, string> = {
+    specversion: '1.0',
+    id,
+    source: isSource ? scope : `/${scope.split('/').map(encodeURIComponent).join('/')}`,
+    type: fact,
+    subject: entity,
+    time: clock.length === 16 ? isoTime(nsOfClock(event.clock), 9) : recordedAt,
+    ...(contentType === '' ? undefined : { datacontenttype: contentType }),
+    ...(isSource ? undefined : { scope }),
+    ...(clock.length === 16 ? undefined : { clock }),
+    ...(tags.length === 0 ? undefined : { tags: stringifyJson(tags) }),
+    ...(metadataKind === METADATA_KIND.none
+      ? undefined
+      : metadataAttribute(metadata, metadataKind)),
+    sequence: event.checkpoint,
+    recordedtime: recordedAt,
+    ...(event.redacted ? { redacted: 'true' } : undefined),
+  }
+  const line = stringifyJson(attributes).slice(0, -1)
+  return kind === PAYLOAD_KIND.none
+    ? `${line}}`
+    : `${line},${dataMember(payload, kind, contentType)}}`
+}
+
+function metadataAttribute(metadata: Bytes, kind: number): Record<string, string> {
+  return kind === METADATA_KIND.json
+    ? { metadata: inOneLine(textOf(metadata)) }
+    : { metadatabase64: base64Of(metadata) }
+}
+
+function dataMember(payload: Bytes, kind: number, contentType: string): string {
+  let text: string | undefined
+  if (kind === PAYLOAD_KIND.json) text = jsonLine(payload)
+  else if (kind === PAYLOAD_KIND.text && isUtf8(payload)) {
+    text = stringifyJson(textOf(payload))
+    // Other programs expect JSON of every type that ends so. A string would be taken for text by an import.
+    if (isJsonType(contentType)) {
+      const json = jsonLine(payload)
+      text = json === textOf(payload) && !json.trimStart().startsWith('"') ? json : undefined
+    }
+  }
+  return text === undefined ? `"data_base64":"${base64Of(payload)}"` : `"data":${text}`
+}
+
+type Attributes = { readonly [name: string]: unknown }
+
+/** Whether an object is a CloudEvent, or in another form that is read as one. */
+export function isCloudEvent(object: object): boolean {
+  return 'specversion' in object || OTHER_FORMS.some(({ sign }) => sign in object)
+}
+
+export const cloudEventReader = () => readCloudEvent
+
+function readCloudEvent(value: object, json: string): Incoming {
+  const form = OTHER_FORMS.find(({ sign }) => sign in value && !('specversion' in value))
+  if (form === undefined && !('specversion' in value)) throw noCloudEvent(value)
+  const names =
+    form?.names ?? (hasOldContentType(value as Attributes) ? OLD_CONTENT_TYPE : undefined)
+  const given: Attributes = Object.fromEntries(
+    Object.entries(value).map(([name, attribute]) => [names?.[name] ?? name, attribute]),
+  )
+  // The name that an attribute has in the file.
+  const nameOf = (attribute: string): string =>
+    Object.entries(names ?? {}).find(([, known]) => known === attribute)?.[0] ?? attribute
+  const text = (attribute: string): string => {
+    const found = given[attribute]
+    if (typeof found === 'string') return found
+    if (found == null) return ''
+    const name = nameOf(attribute)
+    throw new Mistake(`${name} must be text in quotes, not ${describe(found)}`, name)
+  }
+  const [id, source, type] = ['id', 'source', 'type'].map((attribute) => {
+    const name = nameOf(attribute)
+    if (text(attribute) === '') throw new Mistake(`${name} is missing`, name)
+    return text(attribute)
+  }) as [string, string, string]
+  const version = text('specversion')
+  if (form === undefined && !/^(?:0\.[123]|1(?:\.\d+)?)(?:$|\W)/.test(version)) {
+    throw new Mistake(
+      `specversion is '${version}', but only the versions 0.1 to 0.3 and 1.x are known`,
+      'specversion',
+    )
+  }
+  const subject = text('subject')
+  const sequence = CHECKPOINT.test(String(given.sequence)) ? String(given.sequence) : undefined
+  if (id === NIL_UUID && sequence === undefined) {
+    const problem = 'is the nil UUID, so other events would count as this one: give each its own'
+    throw new Mistake(`${nameOf('id')} ${problem}`, nameOf('id'))
+  }
+  const own: Attributes = sequence === undefined ? {} : given
+  const scope = String(own.scope ?? source)
+  const data = memberTexts(json, [nameOf('data')]).get(nameOf('data'))
+  const event: { -readonly [K in keyof NewEvent]: unknown } = {
+    entity: subject === '' ? source : subject,
+    fact: type,
+    scope,
+    ...payloadOf(given, data, sequence !== undefined),
+  }
+  if (own.clock !== undefined) event.clock = Uint8Array.from(Buffer.from(String(own.clock), 'hex'))
+  else if (given.time != null) event.clock = clockOfTime(given.time, nameOf('time'))
+  if (own.tags !== undefined) event.tags = parsed(own.tags, 'tags')
+  const isUuid = UUID.test(id)
+  const known = sequence === undefined ? COMMON : [...COMMON, ...OWN]
+  const others = Object.entries(given).filter(
+    ([name, attribute]) => !known.includes(name) && attribute !== null,
+  )
+  const metadata = metadataOf(own, {
+    ...Object.fromEntries(others),
+    ...(isUuid ? undefined : { id }),
+  })
+  if (metadata !== undefined) event.metadata = metadata
+  // Source and id together name an event.
+  const both = uuidFrom(`${source} ${id}`)
+  event.id = isUuid ? id : both
+  const incoming = event as Incoming['event']
+  return {
+    event: incoming,
+    names: subject === '' ? { ...NAMES, entity: nameOf('source') } : NAMES,
+    ...(sequence !== undefined
+      ? ofExport(sequence, incoming, own.redacted)
+      : isUuid && { scope, secondId: () => both }),
+  }
+}
+
+function noCloudEvent(value: object): Mistake {
+  if ('entity' in value && 'fact' in value) {
+    return new Mistake("this is no CloudEvent: import it with the format 'ndjson'")
+  }
+  const missing = 'this is no CloudEvent, which has a specversion, an id, a source and a type'
+  return listWithin(value) ?? new Mistake(missing)
+}
+
+function payloadOf(
+  given: Attributes,
+  json: string | undefined,
+  isExport: boolean,
+): { payload?: unknown; contentType?: string } {
+  const { data, data_base64: base64, datacontenttype, datacontentencoding, specversion } = given
+  const type = String(datacontenttype ?? '')
+  if (base64 != null) {
+    return {
+      payload: bytesOfBase64(base64, 'data_base64'),
+      contentType: type || 'application/octet-stream',
+    }
+  }
+  if (data === undefined || json === undefined) return {}
+  // Versions before 1.0 have bytes so.
+  if (/^base64$/i.test(String(datacontentencoding)) && String(specversion).startsWith('0.')) {
+    return {
+      payload: bytesOfBase64(data, 'data'),
+      contentType: type || 'application/octet-stream',
+    }
+  }
+  const contentType = type || 'application/json'
+  const kind = kindOf(contentType)
+  if (kind === PAYLOAD_KIND.json) return { payload: new JsonText(json), contentType }
+  const isJson = isJsonType(contentType) && !(isExport && typeof data === 'string')
+  const text = isJson ? json : data
+  if (typeof text !== 'string') {
+    throw new Mistake(`data must be a string for the content type '${contentType}'`, 'data')
+  }
+  return { payload: kind === PAYLOAD_KIND.text ? text : Buffer.from(text), contentType }
+}
+
+/** Gives the metadata of an export, with the attributes that have no other place here. */
+function metadataOf({ metadata, metadatabase64 }: Attributes, others: Attributes): unknown {
+  const hasOthers = Object.keys(others).length > 0
+  if (metadatabase64 !== undefined) return bytesOfBase64(metadatabase64, 'metadatabase64')
+  if (metadata === undefined) return hasOthers ? others : undefined
+  const value = parsed(metadata, 'metadata')
+  return hasOthers && isRecord(value) ? { ...value, ...others } : new JsonText(String(metadata))
+}
+
+function parsed(value: unknown, name: string): unknown {
+  try {
+    if (typeof value === 'string') return parseJson(value)
+  } catch {
+    // Told below.
+  }
+  throw new Mistake(`${name} must be JSON in a string`, name)
+}

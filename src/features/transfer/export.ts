@@ -1,0 +1,53 @@
+// Exports: events of a store, written to a file or stream.
+import type { exportOptions } from './options.js'
+import type { OpenStore } from '../../log/context.js'
+import { answering } from '../../base/loop/turn-budget.js'
+import { LogQuery } from '../../log/read/query.js'
+import { readHead } from '../../log/read/single-events.js'
+import type { Transferred } from '../../types/index.js'
+import { FORMATS } from './formats.js'
+import { ProgressReport } from './progress.js'
+import { writeTo } from './target.js'
+import { untilStopped } from './until-stopped.js'
+
+// Bytes that are written at once.
+const CHUNK_CHARACTERS = 256 * 1024
+
+export async function exportEvents(
+  store: OpenStore,
+  target: string | NodeJS.WritableStream,
+  { format, filters, signal, onProgress }: ReturnType<typeof exportOptions>,
+  upTo?: number,
+): Promise<Transferred> {
+  signal?.throwIfAborted()
+  const { session } = store
+  const head = upTo ?? (await readHead(session))
+  const query = new LogQuery(session, filters, { asOf: head, ...(signal && { signal }) })
+  const progress = new ProgressReport(onProgress)
+  const { write } = FORMATS[format]
+
+  async function* chunks(): AsyncGenerator<Buffer, void> {
+    let lines = ''
+    const flush = (): Buffer => {
+      const chunk = Buffer.from(lines)
+      progress.bytes += chunk.length
+      progress.step()
+      lines = ''
+      return chunk
+    }
+    for await (const events of query.batches()) {
+      for (const event of events) {
+        lines += `${write(event)}\n`
+        progress.events++
+        if (lines.length >= CHUNK_CHARACTERS) yield flush()
+        if (answering.isSpentSampled()) await answering.nextTurn()
+      }
+      progress.share = ((events.at(-1)?.position ?? 0) + 1) / (head + 1)
+    }
+    yield flush()
+  }
+
+  await untilStopped(store, signal, (stop) => writeTo(target, chunks(), stop))
+  progress.end()
+  return { events: progress.events, skipped: 0 }
+}

@@ -1,0 +1,138 @@
+// Imports: events of a file, a stream or a program, appended to a store. Events that the store has already are skipped, so an
+// import that was interrupted goes on when it is run again.
+import { isUtf8 } from 'node:buffer'
+import { createReadStream } from 'node:fs'
+import { stat } from 'node:fs/promises'
+import { describe, isRecord } from '../../base/describe.js'
+import type { CheckedTransfer } from './options.js'
+import { fromSystem, importRefused, TetralogError } from '../../base/errors.js'
+import type { OpenStore } from '../../log/context.js'
+import { unlessAborted } from '../../base/loop/abort.js'
+import { answering } from '../../base/loop/turn-budget.js'
+import { parseJson, stringifyJson } from '../../base/platform.js'
+import { isStoredEvent } from '../../log/read/event.js'
+import { readHead } from '../../log/read/single-events.js'
+import type { Transferred } from '../../types/index.js'
+import type { Incoming } from './format.js'
+import { FORMATS } from './formats.js'
+import { Importer } from './importer.js'
+import { findMistake } from './json-scanner.js'
+import { Mistake } from './json-text.js'
+import { lineReader, writeLine } from './ndjson.js'
+import { Misplaced, Piece } from './pieces.js'
+import { ProgressReport } from './progress.js'
+import { type GivenEvent, type Items, Source } from './source.js'
+import { untilStopped } from './until-stopped.js'
+
+const NO_EVENT = {
+  ndjson:
+    'this is not NDJSON, which has one event on each line, like {"entity":"order:1","fact":"placed"}',
+  cloudevents: 'this is no CloudEvent in JSON, which stands in braces',
+} as const
+
+const READING = { highWaterMark: 256 * 1024 }
+
+export function importEvents(
+  store: OpenStore,
+  source: string | Items,
+  options: CheckedTransfer,
+): Promise<Transferred> {
+  return untilStopped(store, options.signal, (signal) =>
+    importUntil(signal, store, source, options),
+  )
+}
+
+async function importUntil(
+  signal: AbortSignal,
+  store: OpenStore,
+  given: string | Items,
+  { format, onProgress }: CheckedTransfer,
+): Promise<Transferred> {
+  const path = typeof given === 'string' ? given : undefined
+  const progress = new ProgressReport(onProgress)
+  const importer = new Importer(store, await readHead(store.session))
+  const read = eventReader(format)
+  let source: Source | undefined
+  try {
+    // A pipe with a name has no size.
+    const size = path === undefined ? 0 : (await stat(path)).size
+    source = new Source(
+      typeof given === 'string' ? createReadStream(given, READING) : given,
+      progress,
+    )
+    const events = source.events()
+    for (;;) {
+      const { done, value } = await importer.waitFor(unlessAborted(events.next(), signal))
+      if (done) break
+      for (const event of value) {
+        signal.throwIfAborted()
+        await importer.add(read(event), event)
+        progress.events++
+        if (answering.isSpentSampled()) await answering.nextTurn()
+      }
+      if (size > 0) progress.share = progress.bytes / size
+      progress.step()
+    }
+    await importer.finish()
+  } catch (error) {
+    const first = await importer.stop(error)
+    if (first instanceof Misplaced) throw importRefused(path, first, progress.events === 0)
+    throw path === undefined ? first : fromSystem(path, first)
+  } finally {
+    source?.stop()
+  }
+  progress.end()
+  const { events, skipped, deleted } = importer
+  return { events, skipped, ...(deleted > 0 && { deleted }) }
+}
+
+/** Gives the function that reads the events of one import. It tells a mistake with its place. */
+function eventReader(format: CheckedTransfer['format']): (event: Piece | GivenEvent) => Incoming {
+  const readLine = lineReader()
+  const read = format === 'ndjson' ? readLine : FORMATS[format].reader()
+  const readText = (json: string): Incoming => read(parseJson(json) as object, json)
+
+  function readObject(value: unknown): Incoming {
+    if (typeof value === 'object' && value !== null && isStoredEvent(value)) {
+      const json = writeLine(value)
+      return readLine(parseJson(json) as object, json)
+    }
+    if (!isRecord(value)) throw new Mistake(`an event must be an object, not ${describe(value)}`)
+    // The toJSON() of an event has bytes as JSON has them, and so has every CloudEvent.
+    return format === 'ndjson' && !('link' in value)
+      ? readLine(value)
+      : readText(stringifyJson(value))
+  }
+
+  return (event) => {
+    try {
+      return event instanceof Piece
+        ? readPiece(event, read, NO_EVENT[format])
+        : readObject(event.value)
+    } catch (error) {
+      if (error instanceof Mistake) throw event.locate(error)
+      if (!(error instanceof TetralogError)) throw error
+      throw event.locate(new Mistake(error.message.replace(/\.$/, '')))
+    }
+  }
+}
+
+function readPiece(
+  { bytes, line, column }: Piece,
+  read: (value: object, json: string) => Incoming,
+  noEvent: string,
+): Incoming {
+  const json = bytes.toString('utf8')
+  if (json.includes('\ufffd') && !isUtf8(bytes)) {
+    throw new Mistake('this is not UTF-8: save the file as UTF-8', json.indexOf('\ufffd'))
+  }
+  if (line === 1 && column === 1 && !json.startsWith('{')) throw new Mistake(noEvent)
+  let value: unknown
+  try {
+    value = parseJson(json)
+  } catch {
+    throw findMistake(bytes)
+  }
+  if (isRecord(value)) return read(value, json)
+  throw new Mistake(`an event must be an object, not ${describe(value)}`)
+}

@@ -1,0 +1,244 @@
+// The appends of an import, one after the other. The next one is prepared while the store writes.
+
+import { Exported } from '../../log/append/payload-schemas.js'
+import { fromNative, TetralogError } from '../../base/errors.js'
+import type { OpenStore } from '../../log/context.js'
+import { clearTimeout, now, setTimeout, wait } from '../../base/platform.js'
+import { readEvent } from '../../log/read/single-events.js'
+import { uuidBytes } from '../../log/codec/uuid.js'
+import type { Incoming } from './format.js'
+import { Mistake } from './json-text.js'
+import type { Origin } from './pieces.js'
+
+/** An append takes this many events, or this many bytes of the file. */
+const BATCH_EVENTS = 4096
+const BATCH_BYTES = 4 * 1024 * 1024
+/** Events that the engine looks for at once. */
+const LOOK_EVENTS = 512
+/** Events wait this long for more, if the source gives none at the moment. */
+const PATIENCE_MS = 100
+const OVERLOADED_MS = 20
+
+/** How the store knows an event, in numbers of the engine. */
+const UNKNOWN = 0
+const DELETED = 2
+const OTHER = 3
+
+interface Item {
+  readonly incoming: Incoming
+  readonly origin: Origin
+}
+
+export class Importer {
+  /** Number of events that were appended. */
+  events = 0
+  /** Number of events that were stored already, and of those among them that are deleted. */
+  skipped = 0
+  deleted = 0
+  readonly #store: OpenStore
+  readonly #head: number
+  /** Whether events may be stored already. It begins with false in an empty store. */
+  #looks: boolean
+  #batch: Item[] = []
+  #bytes = 0
+  #begunAt = 0
+  /** The events of the batch, by entity and id. */
+  readonly #ids = new Map<string, Incoming>()
+  #appending: Promise<void> = Promise.resolve()
+
+  /** `head` is the newest position at the beginning. */
+  constructor(store: OpenStore, head: number) {
+    this.#store = store
+    this.#head = head
+    this.#looks = head >= 0
+  }
+
+  async add(incoming: Incoming, origin: Origin): Promise<void> {
+    const { event, checkpoint } = incoming
+    if (checkpoint !== undefined && (await this.#isThere(checkpoint))) return
+    const key = `${event.id.toLowerCase()} ${event.entity}`
+    // The store does not compare the ids within an append.
+    const same = this.#ids.get(key)
+    if (same !== undefined && same.scope === incoming.scope && same.fact === incoming.fact) {
+      return this.#skip(false)
+    }
+    const isFull = this.#batch.length === BATCH_EVENTS || this.#bytes + origin.size > BATCH_BYTES
+    if (isFull || same !== undefined) await this.#send()
+    if (this.#batch.length === 0) this.#begunAt = now()
+    this.#ids.set(key, incoming)
+    this.#batch.push({ incoming, origin })
+    this.#bytes += origin.size
+  }
+
+  /** Whether the event was exported from this store, or from one that it was copied from. */
+  async #isThere(checkpoint: string): Promise<boolean> {
+    const position = Number(checkpoint.slice(0, 16))
+    if (position > this.#head) return false
+    const { session } = this.#store
+    const event = await readEvent(session, position)
+    // Deleted events keep their places.
+    if ((event?.checkpoint ?? (await session.checkpointAt(position))) !== checkpoint) return false
+    this.#skip(event === undefined)
+    return true
+  }
+
+  #skip(isDeleted: boolean): void {
+    this.skipped++
+    if (isDeleted) this.deleted++
+  }
+
+  async #send(): Promise<void> {
+    await this.#appending
+    const batch = this.#batch
+    this.#batch = []
+    this.#bytes = 0
+    this.#ids.clear()
+    this.#appending = this.#append(batch)
+    // An error is thrown by the next call, and is not unhandled until then.
+    this.#appending.catch(() => {})
+  }
+
+  /** Waits for more of the source. If it does not come soon, the events that are here are appended meanwhile. */
+  async waitFor<T>(more: T | Promise<T>): Promise<T> {
+    if (this.#batch.length > 0) {
+      const restMs = this.#begunAt + PATIENCE_MS - now()
+      if (!(await isSettledWithin(restMs, Promise.resolve(more)))) await this.finish()
+    }
+    return more
+  }
+
+  /** Appends what is left. */
+  async finish(): Promise<void> {
+    await this.#send()
+    await this.#appending
+  }
+
+  /**
+   * Stops after an error, and gives the one that came first in the file. The events before it are stored: a live source
+   * does not give them again.
+   */
+  async stop(error: unknown): Promise<unknown> {
+    try {
+      await this.finish()
+      return error
+    } catch (earlier) {
+      return earlier
+    }
+  }
+
+  /** Appends the events of a batch that are not stored yet. */
+  async #append(batch: readonly Item[]): Promise<void> {
+    const items = this.#looks ? await this.#newOf(batch) : batch
+    if (items.length === 0) return
+    try {
+      const { queue } = this.#store
+      const events = items.map(({ incoming }) =>
+        queue.schemas ? forSchemas(incoming) : incoming.event,
+      )
+      const { duplicate } = await queue.append(events, undefined)
+      if (!duplicate) {
+        this.events += items.length
+        return
+      }
+    } catch (error) {
+      if (!(error instanceof TetralogError)) throw error
+      if (error.code === 'ERR_OVERLOADED') await wait(OVERLOADED_MS)
+      else if (error.code === 'ERR_LIMIT_EXCEEDED' && error.argument === 'events' && items[1]) {
+        const half = Math.ceil(items.length / 2)
+        await this.#append(items.slice(0, half))
+        return this.#append(items.slice(half))
+      } else if (error.code !== 'ERR_ID_CONFLICT') throw await this.#refused(items, error)
+    }
+    // The file has an id twice, or somebody else appends the same events.
+    this.#looks = true
+    return this.#append(items)
+  }
+
+  /** Gives the events that are not stored yet, with the ids that they get. */
+  async #newOf(batch: readonly Item[]): Promise<Item[]> {
+    const items: Item[] = []
+    for (let from = 0; from < batch.length; from += LOOK_EVENTS) {
+      const some = batch.slice(from, from + LOOK_EVENTS)
+      const known = await this.#identify(
+        some.map(({ incoming }) => ({ ...incoming, id: incoming.event.id })),
+      )
+      const unsure = some.filter(({ incoming }, nth) => mayHaveSecondId(incoming, known[nth]))
+      const seconds = unsure.map(({ incoming }) => withSecondId(incoming))
+      const knownSeconds = await this.#identify(
+        seconds.map(({ event }) => ({ event, id: event.id })),
+      )
+      let next = 0
+      for (const [nth, item] of some.entries()) {
+        const second = unsure[next] === item ? next++ : -1
+        const state = knownSeconds[second] || known[nth]
+        if (state === UNKNOWN) items.push(item)
+        else if (state !== OTHER) this.#skip(state === DELETED)
+        else items.push({ ...item, incoming: seconds[second] as Incoming })
+      }
+    }
+    return items
+  }
+
+  async #identify(events: readonly Identity[]): Promise<Uint8Array> {
+    try {
+      return await this.#store.session.native.identify(
+        events.map(({ event, id, scope, fact }) => ({
+          // An entity that is none is refused by the append.
+          entity: typeof event.entity === 'string' ? event.entity : '\0',
+          id: uuidBytes(id),
+          ...(scope !== undefined && { scope }),
+          ...(fact !== undefined && { fact }),
+        })),
+      )
+    } catch (error) {
+      throw fromNative(error)
+    }
+  }
+
+  /** Appends the events before one that the store refuses, and gives the error with its place. */
+  async #refused(items: readonly Item[], error: TetralogError): Promise<unknown> {
+    if (!('argument' in error)) return error
+    const [start = '', index = '0', member = ''] =
+      /^events\[(\d+)\]\.?(\w*)/.exec(error.argument) ?? []
+    const item = items[Number(index)]
+    // An error of the whole append is one of its event, if that is the only one.
+    if (item === undefined || (start === '' && items.length > 1)) return error
+    await this.#append(items.slice(0, Number(index)))
+    const name = item.incoming.names?.[member] ?? member
+    const problem = error.message.slice(start.length).replace(/\.$/, '')
+    return item.origin.locate(new Mistake(`${name}${problem}`.trimStart(), name))
+  }
+}
+
+function forSchemas({ event, checkpoint, isRedacted = false }: Incoming): object {
+  if (checkpoint === undefined) return event
+  return { ...event, payload: new Exported(event.payload, isRedacted) }
+}
+
+interface Identity extends Pick<Incoming, 'event' | 'scope' | 'fact'> {
+  readonly id: string
+}
+
+/** Whether an event may be stored with its second id, seen by what the store has with its own. */
+function mayHaveSecondId({ scope, fact, secondId }: Incoming, known: number | undefined): boolean {
+  if (secondId === undefined) return false
+  const isCompared = scope !== undefined || fact !== undefined
+  return isCompared ? known === OTHER || known === DELETED : known === UNKNOWN
+}
+
+function withSecondId(incoming: Incoming): Incoming {
+  const { event, secondId } = incoming
+  return { ...incoming, event: { ...event, id: secondId?.() ?? event.id } }
+}
+
+/** Whether a promise settles within a time. */
+function isSettledWithin(ms: number, promise: Promise<unknown>): Promise<boolean> {
+  return new Promise((resolve) => {
+    const timer = setTimeout(() => resolve(false), ms)
+    const settled = (): void => {
+      clearTimeout(timer)
+      resolve(true)
+    }
+    promise.then(settled, settled)
+  })
+}

@@ -1,0 +1,28 @@
+// Lists of events within an object, as web services answer.
+import { isRecord } from '../../base/describe.js'
+import { stringifyJson } from '../../base/platform.js'
+import { Mistake } from './json-text.js'
+
+const LEVELS = 4
+const NAME = /^[a-z_]\w*$/i
+
+/** Gives the mistake that an object is no event, but has a list of them; `undefined` if it has none. */
+export function listWithin(object: object): Mistake | undefined {
+  let level: [path: string, object: object][] = [['', object]]
+  for (let depth = 0; depth < LEVELS; depth++) {
+    const next: typeof level = []
+    for (const [path, parent] of level) {
+      for (const [name, value] of Object.entries(parent)) {
+        const own = `${path}.${NAME.test(name) ? name : stringifyJson(name)}`
+        if (Array.isArray(value) && (value.length === 0 || isRecord(value[0]))) {
+          return new Mistake(
+            `this is no event, but an object whose member ${own} has a list of them: give that list, as jq '${own}' writes it`,
+          )
+        }
+        if (isRecord(value)) next.push([own, value])
+      }
+    }
+    level = next
+  }
+  return undefined
+}

@@ -1,0 +1,70 @@
+// Options of backups, exports and imports.
+import { existsSync } from 'node:fs'
+import { Readable } from 'node:stream'
+import type { ReadableStream } from 'node:stream/web'
+import { matchFilters } from '../../log/append/conditions.js'
+import { invalidArgument } from '../../base/errors.js'
+import type { BackupOptions, ExportOptions, Progress, TransferOptions } from '../../types/index.js'
+import { isUint8 } from '../../base/validate/bytes.js'
+import { describe } from '../../base/describe.js'
+import { directoryOf, isUrl } from '../../base/validate/directory.js'
+import { type CheckedFilter, EVERYTHING } from '../../log/read/filter.js'
+import { type Fields, oneOf, optionalSignal, progressListener, readFields } from '../../base/validate/options.js'
+
+export interface CheckedBackup {
+  readonly signal: AbortSignal | undefined
+  readonly onProgress: ((progress: Progress) => void) | undefined
+}
+
+export interface CheckedTransfer extends CheckedBackup {
+  readonly format: 'ndjson' | 'cloudevents'
+}
+
+const KEYS = ['format', 'signal', 'onProgress'] as const
+
+function checked({ format, signal, onProgress }: Fields<(typeof KEYS)[number]>): CheckedTransfer {
+  return {
+    format:
+      format === undefined ? 'ndjson' : oneOf(format, 'options.format', ['ndjson', 'cloudevents']),
+    signal: optionalSignal(signal),
+    onProgress: progressListener(onProgress),
+  }
+}
+
+export function backupOptions(options: BackupOptions | undefined): CheckedBackup {
+  const { signal, onProgress } = readFields(options ?? {}, 'options', ['signal', 'onProgress'])
+  return { signal: optionalSignal(signal), onProgress: progressListener(onProgress) }
+}
+
+/** Gives the absolute path of a file, or what an import goes through: chunks of text, or events. */
+export function importSource(value: unknown): string | Iterable<unknown> | AsyncIterable<unknown> {
+  const isOther = typeof value === 'object' && value !== null && !isUrl(value)
+  if (typeof value === 'string' && /^\s*(?:\{|\[\s*\{)/.test(value) && !existsSync(value)) {
+    throw invalidArgument('source', 'is JSON instead of a path: give it in an array, as [text]')
+  }
+  if (!isOther) return directoryOf(value, 'source')
+  if (isUint8(value)) return [value]
+  // A stream of the web that stands still could not be ended.
+  if (Object.prototype.toString.call(value) === '[object ReadableStream]') {
+    return Readable.fromWeb(value as ReadableStream, { objectMode: true })
+  }
+  if (Symbol.asyncIterator in value || Symbol.iterator in value) return value as Iterable<unknown>
+  const advice = 'entity' in value ? ': put a single event into an array' : ''
+  throw invalidArgument(
+    'source',
+    `must be a path, a stream or events, not ${describe(value)}${advice}`,
+  )
+}
+
+export function importOptions(options: TransferOptions | undefined): CheckedTransfer {
+  return checked(readFields(options ?? {}, 'options', KEYS))
+}
+
+export function exportOptions(
+  options: ExportOptions | undefined,
+): CheckedTransfer & { readonly filters: readonly CheckedFilter[] } {
+  const fields = readFields(options ?? {}, 'options', [...KEYS, 'match'])
+  const { match } = fields
+  const filters = match === undefined ? EVERYTHING : matchFilters(match, 'options.match')
+  return { ...checked(fields), filters }
+}

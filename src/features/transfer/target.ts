@@ -1,0 +1,84 @@
+// Where an export goes: a file, which is written beside its place and renamed when it is whole, or a stream.
+import { randomBytes } from 'node:crypto'
+import type { Stats } from 'node:fs'
+import { type FileHandle, open, realpath, rename, rm, stat } from 'node:fs/promises'
+import { dirname } from 'node:path'
+import { pipeline } from 'node:stream/promises'
+import { fromSystem, invalidArgument } from '../../base/errors.js'
+
+/** Writes all chunks. After an error or abort, a file is as it was. */
+export async function writeTo(
+  target: string | NodeJS.WritableStream,
+  chunks: AsyncIterable<Buffer>,
+  signal: AbortSignal,
+): Promise<void> {
+  // pipeline() would wait for ever.
+  if (typeof target !== 'string' && target.writable === false) {
+    throw invalidArgument('target', 'is a stream that has ended or was destroyed: give a new one')
+  }
+  try {
+    if (typeof target === 'string') await writeFile(target, chunks, signal)
+    else await pipeline(chunks, target, { signal })
+  } catch (error) {
+    if (signal.aborted) throw signal.reason
+    throw typeof target === 'string' ? fromSystem(target, error) : error
+  }
+}
+
+async function writeFile(
+  path: string,
+  chunks: AsyncIterable<Buffer>,
+  signal: AbortSignal,
+): Promise<void> {
+  // A link stays one, and leads to the new file.
+  const target = await realpath(path).catch(() => path)
+  const there = await stat(target).catch(() => undefined)
+  // A device or a pipe cannot be replaced. Opening a directory says that it is one.
+  if (there !== undefined && !there.isFile()) return writeAll(await open(target, 'w'), chunks)
+  const temporary = `${target}.${randomBytes(4).toString('hex')}.tmp`
+  // Nobody reads more of the new file than of the old one, not even while it is written.
+  const file = await open(temporary, 'wx', there && 0o600)
+  try {
+    await writeAll(file, chunks, async () => {
+      if (there !== undefined) await giveRights(file, there)
+      await file.sync()
+    })
+    signal.throwIfAborted()
+    await rename(temporary, target)
+  } catch (error) {
+    await rm(temporary, { force: true })
+    throw error
+  }
+  await syncDirectory(dirname(target))
+}
+
+/** Gives a new file the owner, group and mode of the one that it replaces, as far as this process may. */
+async function giveRights(file: FileHandle, { uid, gid, mode }: Stats): Promise<void> {
+  // Only root may give files away. Others may choose among their own groups.
+  await file.chown(uid, gid).catch(() => file.chown(-1, gid).catch(() => {}))
+  const isOfGroup = (await file.stat()).gid === gid
+  // Another group gets no more than everybody.
+  const rights = isOfGroup ? mode : (mode & ~0o070) | ((mode & 0o007) << 3)
+  // Some file systems have no modes.
+  await file.chmod(rights & 0o777).catch(() => {})
+}
+
+async function writeAll(
+  file: FileHandle,
+  chunks: AsyncIterable<Buffer>,
+  finish?: () => Promise<void>,
+): Promise<void> {
+  try {
+    for await (const chunk of chunks) await file.writeFile(chunk)
+    await finish?.()
+  } finally {
+    await file.close()
+  }
+}
+
+/** Makes the new name durable, where the system can. */
+async function syncDirectory(path: string): Promise<void> {
+  const directory = await open(path, 'r').catch(() => undefined)
+  await directory?.sync().catch(() => {})
+  await directory?.close()
+}

@@ -1,0 +1,24 @@
+// Ends an export or import when it is aborted or the store closes, also while the stream of the caller stands still.
+import { closed } from '../../base/errors.js'
+import type { OpenStore } from '../../log/context.js'
+import { offAbort, onAbort } from '../../base/loop/abort.js'
+
+/** Does some work with a signal that is aborted with the given one, and with ERR_CLOSED when the store closes. */
+export async function untilStopped<T>(
+  { shutdown }: OpenStore,
+  given: AbortSignal | undefined,
+  work: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  given?.throwIfAborted()
+  if (shutdown.isClosing) throw closed()
+  const stop = new AbortController()
+  const abort = (): void => stop.abort(given?.reason)
+  onAbort(given, abort)
+  const forget = shutdown.add('consumers', async () => stop.abort(closed()))
+  try {
+    return await work(stop.signal)
+  } finally {
+    offAbort(given, abort)
+    forget()
+  }
+}

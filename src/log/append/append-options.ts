@@ -1,0 +1,79 @@
+// The options of an append, checked and packed.
+import { describe, isRecord } from '../../base/describe.js'
+import { entityName } from '../../base/validate/entity-name.js'
+import {
+  expectationKind,
+  kindOfExpectation,
+  NO_EXPECTATION,
+  refuseNoMap,
+} from './expectation.js'
+import {
+  type Fields,
+  hasMoreKeys,
+  optionalSignal,
+  refuseUnknownKeys,
+} from '../../base/validate/options.js'
+import { durabilityNumber } from '../../open/options.js'
+import { appendAborted, invalidArgument } from '../../base/errors.js'
+import { APPEND, EXPECT } from '../../native/layouts.js'
+import { stringifyJson } from '../../base/platform.js'
+import type { Packer } from '../codec/packer.js'
+import { writeConditions } from './conditions.js'
+
+export const APPEND_OPTIONS = ['expect', 'unless', 'durability', 'signal'] as const
+
+/** Writes the options into the header of an append and after it. Gives whether `expect` is among them. The signal goes to `append`. */
+export function writeOptions(
+  packer: Packer,
+  header: number,
+  options: unknown,
+  append: { signal?: AbortSignal | undefined },
+): boolean {
+  if (!isRecord(options)) {
+    const isVersion = kindOfExpectation(options) !== NO_EXPECTATION
+    const advice = isVersion ? `: give { expect: ${describe(options)} }` : ''
+    throw invalidArgument('options', `must be a plain object, not ${describe(options)}${advice}`)
+  }
+  const { expect, unless, durability, signal } = options as Fields<(typeof APPEND_OPTIONS)[number]>
+  const read =
+    (expect === undefined ? 0 : 1) +
+    (unless === undefined ? 0 : 1) +
+    (durability === undefined ? 0 : 1) +
+    (signal === undefined ? 0 : 1)
+  if (hasMoreKeys(options, read)) refuseUnknownKeys(options, 'options', APPEND_OPTIONS)
+  if (signal !== undefined) {
+    append.signal = optionalSignal(signal)
+    if (append.signal?.aborted) throw appendAborted(append.signal.reason, false)
+  }
+  packer.bytes[header + APPEND.durability] = durabilityNumber(durability, 'options.durability')
+  if (typeof expect === 'object' && expect !== null) {
+    const entities = writeExpectMap(packer, expect)
+    packer.view.setUint32(header + APPEND.expectCount, entities, true)
+  } else {
+    const kind = expectationKind(expect, 'options.expect')
+    packer.bytes[header + APPEND.expectKind] = kind
+    if (kind === EXPECT.version) {
+      packer.view.setFloat64(header + APPEND.expectVersion, expect as number, true)
+    }
+  }
+  const conditions = writeConditions(packer, unless)
+  packer.view.setUint32(header + APPEND.conditionCount, conditions, true)
+  return expect !== undefined
+}
+
+/** Writes expected versions by entity, and gives their number. */
+function writeExpectMap(packer: Packer, map: object): number {
+  refuseNoMap(map, 'options.expect')
+  let count = 0
+  for (const entity of Object.keys(map)) {
+    const expected = (map as Fields<string>)[entity]
+    const argument = `options.expect[${stringifyJson(entity)}]`
+    const kind = expectationKind(expected, argument)
+    if (kind === EXPECT.notGiven) continue
+    packer.lengthAndText(entityName(entity, 'expect', argument), argument)
+    packer.u8(kind)
+    packer.f64(kind === EXPECT.version ? (expected as number) : 0)
+    count++
+  }
+  return count
+}

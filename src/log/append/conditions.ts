@@ -1,0 +1,75 @@
+// The conditions of an append (`options.unless`), checked and packed.
+import { describe, isRecord } from '../../base/describe.js'
+import { type CheckedFilter, checkFilter, checkFilters, FILTER_KEYS } from '../read/filter.js'
+import { integer, refuseUnknownKeys } from '../../base/validate/options.js'
+import { invalidArgument } from '../../base/errors.js'
+import { writeFilters } from '../read/filter-packer.js'
+import { LogQuery } from '../read/query.js'
+import type { Packer } from '../codec/packer.js'
+
+/** Writes the conditions, and gives their number. */
+export function writeConditions(packer: Packer, unless: unknown): number {
+  if (unless === undefined) return 0
+  if (!Array.isArray(unless)) {
+    writeCondition(packer, unless, 'options.unless')
+    return 1
+  }
+  const count = unless.length
+  for (let i = 0; i < count; i++) writeCondition(packer, unless[i], `options.unless[${i}]`)
+  return count
+}
+
+function writeCondition(packer: Packer, condition: unknown, argument: string): void {
+  if (!isRecord(condition)) {
+    throw invalidArgument(argument, `must be { match, after }, not ${describe(condition)}`)
+  }
+  refuseNoCondition(condition, argument)
+  refuseUnknownKeys(condition, argument, ['match', 'after'])
+  const { match, after } = condition as { match?: unknown; after?: unknown }
+  if (match === undefined) {
+    throw invalidArgument(`${argument}.match`, 'is missing: {} matches every event')
+  }
+  packer.f64(
+    after === undefined ? -1 : integer(after, `${argument}.after`, -1, Number.MAX_SAFE_INTEGER),
+  )
+  writeFilters(packer, matchFilters(match, `${argument}.match`))
+}
+
+/** Refuses the parts of a condition, given in its place: a query, the answer of its boundary(), or a filter. */
+function refuseNoCondition(value: object, argument: string): void {
+  if ('match' in value) return
+  if ('boundary' in value) {
+    throw invalidArgument(argument, 'is a query: give (await query.boundary()).unless')
+  }
+  if ('unless' in value) {
+    throw invalidArgument(argument, 'is the answer of boundary(): give its member `unless`')
+  }
+  const key = FILTER_KEYS.find((key) => key in value)
+  if (key !== undefined) {
+    throw invalidArgument(argument, `is a filter: give { match: { ${key}: … } }`)
+  }
+}
+
+/** Gives the filters of `match`, which may be filters, objects that have filters, or a list of both. */
+export function matchFilters(match: unknown, argument: string): readonly CheckedFilter[] {
+  if (!Array.isArray(match)) return filtersOf(match, argument)
+  return Array.from(match, (one: unknown, i) => filtersOf(one, `${argument}[${i}]`)).flat()
+}
+
+function filtersOf(value: unknown, argument: string): readonly CheckedFilter[] {
+  if (typeof value !== 'object' || value === null || !('filters' in value)) {
+    return [checkFilter(value, argument)]
+  }
+  const window = LogQuery.windowOf(value)
+  if (window !== undefined) {
+    throw invalidArgument(
+      argument,
+      `is a query with a window (${window}), but a condition is about all events: leave the window out`,
+    )
+  }
+  const { filters } = value as { readonly filters: unknown }
+  if (!Array.isArray(filters)) {
+    throw invalidArgument(`${argument}.filters`, `must be an array, not ${describe(filters)}`)
+  }
+  return checkFilters(filters, `${argument}.filters`)
+}

@@ -1,0 +1,315 @@
+// Events of an append, checked and packed one by one.
+import { isUint8, refuseDetached } from '../../base/validate/bytes.js'
+import { isDateValue, refusedClock, writeDate } from '../../base/validate/clock.js'
+import { describe, isRecord } from '../../base/describe.js'
+import { kindOfExpectation, NO_EXPECTATION, refusedExpectation } from './expectation.js'
+import { type Fields, hasMoreKeys, refuseUnknownKeys } from '../../base/validate/options.js'
+import { notUnicode } from '../../base/validate/text.js'
+import { invalidArgument, limitExceeded, PAYLOAD_MAX_BYTES } from '../../base/errors.js'
+import { EVENT, EVENT_FLAG, EXPECT, METADATA_KIND, PAYLOAD_KIND } from '../../native/layouts.js'
+import { JsonWriter } from '../codec/json.js'
+import type { Packer } from '../codec/packer.js'
+import { checkPayloadKind, kindOf } from '../codec/payload.js'
+import { writeUuid } from '../codec/uuid.js'
+import type { PayloadSchemas } from './payload-schemas.js'
+
+// A payload of more bytes is not copied at the call, if the append may go on later.
+const UNCOPIED_BYTES = 1024 * 1024
+
+const KEYS = [
+  'entity',
+  'fact',
+  'scope',
+  'clock',
+  'id',
+  'tags',
+  'contentType',
+  'expect',
+  'payload',
+  'metadata',
+] as const
+
+/** A large payload that belongs right after the packed bytes, but is still where the caller has it. */
+export interface UncopiedPayload {
+  readonly bytes: Uint8Array
+  readonly length: number
+  readonly argument: string
+}
+
+export class EventPacker {
+  /** The payload of the last event, if it is still to be copied. */
+  uncopied: UncopiedPayload | undefined
+  /** Whether large payloads may be copied after the call. */
+  canLeavePayloads = false
+  readonly #packer: Packer
+  readonly #json: JsonWriter
+  readonly #maxPayloadBytes: number
+  readonly #schemas: PayloadSchemas | undefined
+  #index = -1
+  #hasCommonExpect = false
+  #haveIds = false
+  #derivedIds: Uint8Array | undefined
+
+  constructor(packer: Packer, maxPayloadBytes: number, schemas: PayloadSchemas | undefined) {
+    this.#packer = packer
+    this.#json = new JsonWriter(packer)
+    this.#maxPayloadBytes = maxPayloadBytes
+    this.#schemas = schemas
+  }
+
+  /**
+   * Begins another append. `hasCommonExpect` says that its options have an expected version, so its events have none.
+   * `derivedIds` are the ids of its events, 16 bytes each, if it is made once.
+   */
+  begin(hasCommonExpect: boolean, derivedIds: Uint8Array | undefined): void {
+    this.#index = -1
+    this.#derivedIds = derivedIds
+    this.#hasCommonExpect = hasCommonExpect
+  }
+
+  /** The argument that is being read, as messages call it. */
+  get argument(): string {
+    return this.#index < 0 ? 'events' : `events[${this.#index}]`
+  }
+
+  /** Writes an event, and gives its entity. */
+  write(event: unknown, index: number): string {
+    this.#index = index
+    if (typeof event !== 'object' || event === null || Array.isArray(event)) {
+      throw this.#refusedEvent(event)
+    }
+    const {
+      entity,
+      fact,
+      scope,
+      clock,
+      id,
+      tags,
+      contentType,
+      expect,
+      metadata,
+      payload: given,
+    } = event as Fields<(typeof KEYS)[number]>
+    const read =
+      2 +
+      (scope === undefined ? 0 : 1) +
+      (clock === undefined ? 0 : 1) +
+      (id === undefined ? 0 : 1) +
+      (tags === undefined ? 0 : 1) +
+      (contentType === undefined ? 0 : 1) +
+      (expect === undefined ? 0 : 1) +
+      (given === undefined ? 0 : 1) +
+      (metadata === undefined ? 0 : 1)
+    if (entity === undefined || fact === undefined || hasMoreKeys(event, read)) {
+      // Refuses a list that is no array, and a promise.
+      if (entity === undefined && !isRecord(event)) throw this.#refusedEvent(event)
+      refuseUnknownKeys(event, this.argument, KEYS)
+    }
+
+    const packer = this.#packer
+    packer.reserve(EVENT.bytes)
+    const header = packer.at
+    packer.zeros(header, EVENT.bytes)
+    packer.at += EVENT.bytes
+    let flags = 0
+    this.#text(entity, header + EVENT.entityLength, 'entity')
+    this.#text(fact, header + EVENT.factLength, 'fact')
+    if (scope !== undefined) this.#text(scope, header + EVENT.scopeLength, 'scope')
+    if (clock !== undefined) {
+      flags |= EVENT_FLAG.clockGiven
+      this.#clock(clock, header + EVENT.clockLength)
+    }
+    const payload =
+      this.#schemas === undefined
+        ? given
+        : this.#schemas.check(fact as string, given, contentType, this.argument)
+    const kind = this.#contentType(contentType, payload, header)
+    if (tags !== undefined) this.#tags(tags, header + EVENT.tagCount)
+    if (metadata !== undefined) {
+      // Two statements, because writing the metadata may replace the buffer.
+      const metadataKind = this.#metadata(metadata, header + EVENT.metadataLength)
+      packer.bytes[header + EVENT.metadataKind] = metadataKind
+    }
+    if (payload !== undefined) this.#payload(payload, kind, header + EVENT.payloadLength)
+    if (expect !== undefined) this.#expect(expect, header)
+    if (this.#id(id, header + EVENT.id)) flags |= EVENT_FLAG.idGiven
+    packer.bytes[header + EVENT.flags] = flags
+    return entity as string
+  }
+
+  #refusedEvent(value: unknown): Error {
+    return invalidArgument(this.argument, `must be an event object, not ${describe(value)}`)
+  }
+
+  #path(field: string): string {
+    return `events[${this.#index}].${field}`
+  }
+
+  /** Writes text here, and its length at `lengthAt`. */
+  #text(value: unknown, lengthAt: number, field: string): void {
+    if (typeof value !== 'string') {
+      throw invalidArgument(
+        this.#path(field),
+        value === undefined ? 'is missing' : `must be a string, not ${describe(value)}`,
+      )
+    }
+    const packer = this.#packer
+    const start = packer.at
+    if (!packer.text(value)) throw notUnicode(this.#path(field))
+    packer.view.setUint32(lengthAt, packer.at - start, true)
+  }
+
+  /** Writes bytes here, and their length at `lengthAt`. */
+  #bytes(value: Uint8Array, lengthAt: number, field: string): void {
+    const packer = this.#packer
+    const { length } = value
+    if (length === 0) refuseDetached(value, this.#path(field))
+    if (length > PAYLOAD_MAX_BYTES) throw this.#tooLarge(field, length)
+    const start = packer.at
+    packer.raw(value)
+    packer.view.setUint32(lengthAt, packer.at - start, true)
+  }
+
+  #tooLarge(field: string, actual: number): Error {
+    const limit = field === 'payload' ? this.#maxPayloadBytes : PAYLOAD_MAX_BYTES
+    return limitExceeded(this.#path(field), 'bytes', limit, actual)
+  }
+
+  #clock(clock: unknown, lengthAt: number): void {
+    const packer = this.#packer
+    if (isUint8(clock)) this.#bytes(clock, lengthAt, 'clock')
+    else if (isDateValue(clock)) {
+      packer.reserve(8)
+      writeDate(packer.view, packer.at, clock, this.#path('clock'))
+      packer.at += 8
+      packer.view.setUint32(lengthAt, 8, true)
+    } else {
+      throw refusedClock(clock, this.#path('clock'))
+    }
+  }
+
+  /** Writes the content type, and gives the kind of payload that it means. */
+  #contentType(given: unknown, payload: unknown, header: number): number {
+    const bytes = isUint8(payload)
+    let kind: number
+    if (given !== undefined) {
+      this.#text(given, header + EVENT.contentTypeLength, 'contentType')
+      kind = kindOf(given as string)
+      checkPayloadKind(payload, bytes, given as string, kind, this.argument)
+      return bytes ? PAYLOAD_KIND.bytes : kind
+    }
+    if (payload === undefined) return PAYLOAD_KIND.none
+    if (bytes) kind = PAYLOAD_KIND.bytes
+    else kind = typeof payload === 'string' ? PAYLOAD_KIND.text : PAYLOAD_KIND.json
+    this.#packer.bytes[header + EVENT.usualType] = kind
+    return kind
+  }
+
+  #payload(payload: unknown, kind: number, lengthAt: number): void {
+    if (kind === PAYLOAD_KIND.bytes) {
+      const bytes = payload as Uint8Array
+      if (bytes.length > UNCOPIED_BYTES && this.#canLeave(bytes)) this.#leave(bytes, lengthAt)
+      else this.#bytes(bytes, lengthAt, 'payload')
+    } else if (kind === PAYLOAD_KIND.text) {
+      const text = payload as string
+      if (text.length > PAYLOAD_MAX_BYTES) {
+        throw this.#tooLarge('payload', Buffer.byteLength(text, 'utf8'))
+      }
+      this.#text(text, lengthAt, 'payload')
+    } else this.#jsonValue(payload, lengthAt, 'payload')
+  }
+
+  /** Whether bytes may be copied later. Shared memory is always copied at the call. */
+  #canLeave(bytes: Uint8Array): boolean {
+    return this.canLeavePayloads && bytes.buffer instanceof ArrayBuffer
+  }
+
+  /** Leaves a payload where it is. It comes last in an event, so the rest can be packed without it. */
+  #leave(bytes: Uint8Array, lengthAt: number): void {
+    const { length } = bytes
+    if (length > PAYLOAD_MAX_BYTES) throw this.#tooLarge('payload', length)
+    this.#packer.view.setUint32(lengthAt, length, true)
+    this.uncopied = { bytes, length, argument: this.#path('payload') }
+  }
+
+  #jsonValue(value: unknown, lengthAt: number, field: string): void {
+    const packer = this.#packer
+    const start = packer.at
+    this.#json.write(value, field, this.#index)
+    packer.view.setUint32(lengthAt, packer.at - start, true)
+  }
+
+  /** Writes the metadata, and gives its kind. */
+  #metadata(metadata: unknown, lengthAt: number): number {
+    if (isUint8(metadata)) {
+      this.#bytes(metadata, lengthAt, 'metadata')
+      return METADATA_KIND.bytes
+    }
+    this.#jsonValue(metadata, lengthAt, 'metadata')
+    return METADATA_KIND.json
+  }
+
+  #tags(tags: unknown, countAt: number): void {
+    if (!Array.isArray(tags)) {
+      throw invalidArgument(
+        this.#path('tags'),
+        `must be an array of strings, not ${describe(tags)}`,
+      )
+    }
+    const packer = this.#packer
+    const { length } = tags
+    for (let i = 0; i < length; i++) {
+      const tag: unknown = tags[i]
+      if (typeof tag !== 'string') {
+        throw invalidArgument(this.#path(`tags[${i}]`), `must be a string, not ${describe(tag)}`)
+      }
+      packer.u32(0)
+      const start = packer.at
+      if (!packer.text(tag)) throw notUnicode(this.#path(`tags[${i}]`))
+      packer.view.setUint32(start - 4, packer.at - start, true)
+    }
+    packer.view.setUint32(countAt, length, true)
+  }
+
+  #expect(expect: unknown, header: number): void {
+    if (this.#hasCommonExpect) {
+      throw invalidArgument(
+        this.#path('expect'),
+        'cannot be given together with options.expect: use one of them',
+      )
+    }
+    const packer = this.#packer
+    const kind = kindOfExpectation(expect)
+    if (kind === NO_EXPECTATION) throw refusedExpectation(expect, this.#path('expect'))
+    packer.bytes[header + EVENT.expectKind] = kind
+    if (kind === EXPECT.version) {
+      packer.view.setFloat64(header + EVENT.expectVersion, expect as number, true)
+    }
+  }
+
+  /**
+   * Writes the id, and gives whether there is one. All events of an append have an id or none has, because an append
+   * that is tried again is recognised by the ids of all its events.
+   */
+  #id(id: unknown, at: number): boolean {
+    const given = id !== undefined
+    if (this.#derivedIds !== undefined) {
+      if (given)
+        throw invalidArgument(this.#path('id'), 'cannot be given: this append makes the ids')
+      const start = this.#index * 16
+      this.#packer.bytes.set(this.#derivedIds.subarray(start, start + 16), at)
+      return true
+    }
+    if (this.#index === 0) this.#haveIds = given
+    else if (given !== this.#haveIds) {
+      throw invalidArgument(
+        this.#path('id'),
+        given
+          ? 'is given, but not on the events before it: give all events of an append an id, or none'
+          : 'is missing, but the events before it have one: give all events of an append an id, or none',
+      )
+    }
+    if (given) writeUuid(this.#packer.bytes, at, id, this.#path('id'))
+    return given
+  }
+}

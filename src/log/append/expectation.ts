@@ -1,0 +1,68 @@
+// Expected versions, as the engine takes them: a kind, and a version for one of the kinds.
+import { invalidArgument } from '../../base/errors.js'
+import { EXPECT } from '../../native/layouts.js'
+import { describe, isRecord } from '../../base/describe.js'
+import { numberAdvice } from '../../base/validate/options.js'
+import { suggest } from '../../base/validate/suggestion.js'
+
+/** The answer for a value that is no expected version. */
+export const NO_EXPECTATION = -1
+
+const WORDS = ['any', 'none', 'exists'] as const
+
+/** Gives the kind of a value, or `NO_EXPECTATION`. */
+export function kindOfExpectation(value: unknown): number {
+  switch (value) {
+    case undefined:
+      return EXPECT.notGiven
+    case 'any':
+      return EXPECT.any
+    // -1 is the version of an entity without events, so that `expect: await store.version(id)` works.
+    case 'none':
+    case -1:
+      return EXPECT.none
+    case 'exists':
+      return EXPECT.exists
+  }
+  const isVersion = typeof value === 'number' && Number.isSafeInteger(value) && value >= 0
+  return isVersion ? EXPECT.version : NO_EXPECTATION
+}
+
+/** Makes the error for a value that is no expected version. */
+export function refusedExpectation(value: unknown, argument: string): Error {
+  const isObject = typeof value === 'object' && value !== null
+  const advice = isObject ? versionAdvice(value) : numberAdvice(value)
+  return invalidArgument(
+    argument,
+    `must be 'any', 'none', 'exists' or a version (an integer from -1 to 2^53 - 1), not ${describe(value)}${advice}`,
+    typeof value === 'string' ? suggest(value, WORDS) : undefined,
+  )
+}
+
+/** Gives the kind of a value, or throws. Makes no garbage if the argument's name is at hand. */
+export function expectationKind(value: unknown, argument: string): number {
+  const kind = kindOfExpectation(value)
+  if (kind === NO_EXPECTATION) throw refusedExpectation(value, argument)
+  return kind
+}
+
+/** Refuses an object that does not hold expected versions by entity. */
+export function refuseNoMap(value: object, argument: string): void {
+  const advice = versionAdvice(value)
+  if (advice === '' && isRecord(value)) return
+  throw invalidArgument(
+    argument,
+    `must be an expected version, or a plain object of them by entity, like { 'order:1': 'none' }, not ${describe(value)}${advice}`,
+  )
+}
+
+/** Says where the version stands in a receipt or an event that was given instead of it. */
+function versionAdvice(value: object): string {
+  const { lastVersion, versions, position, link } = value as Readonly<Record<string, unknown>>
+  if (typeof lastVersion === 'number' && typeof versions === 'object') {
+    return ': of a receipt, give receipt.lastVersion (with one event, receipt.version is the same)'
+  }
+  return typeof position === 'number' && typeof link === 'object'
+    ? ': of an event, give event.version'
+    : ''
+}

@@ -1,0 +1,148 @@
+// Holds packed appends back while a call that was made before them, such as a deletion, has not taken effect.
+import { type CodedError, isUnreachable, overloaded } from '../../base/errors.js'
+import { APPEND } from '../../native/layouts.js'
+import { endsOf, isAtOrAfter, joinStaged, viewOf, withdrawFrom } from './packed.js'
+import type { Appending } from './append-queue.js'
+import type { Outcomes } from './receipt.js'
+
+/** The most bytes that are held. */
+const HELD_BYTES = 256 << 20
+const NOTHING = new Uint8Array(0)
+
+/** A point in the order of appends, which later appends do not pass until it is released. */
+export interface Barrier {
+  /** The sequence number of the first append after it. */
+  readonly sequence: number
+  /** The appends between it and the next barrier. */
+  readonly held: Uint8Array[]
+  /** Whether `appendSync()`, which cannot wait, has taken appends past it. */
+  isPassed: boolean
+  /** The first position of these appends. */
+  passedAt: number
+  /** The error of the last append before it, if that could not reach the writer. */
+  outage?: CodedError | undefined
+}
+
+export class HeldAppends implements Appending {
+  readonly #next: Appending
+  readonly #barriers: Barrier[] = []
+  #bytes = 0
+  /** Set from the first part of a large append to its end: its parts if they are held, and null if they are passed on. */
+  #staged: Uint8Array[] | null | undefined
+
+  constructor(next: Appending) {
+    this.#next = next
+  }
+
+  get hasBarriers(): boolean {
+    return this.#barriers.length > 0
+  }
+
+  addBarrier(sequence: number): Barrier {
+    const barrier = { sequence, held: [], isPassed: false, passedAt: Number.POSITIVE_INFINITY }
+    this.#barriers.push(barrier)
+    return barrier
+  }
+
+  /** Removes the oldest barrier. */
+  release(): void {
+    this.#passOn(this.#barriers.shift() as Barrier)
+  }
+
+  #passOn({ held }: Barrier): void {
+    const appends = held.splice(0)
+    for (const [nth, bytes] of appends.entries()) {
+      this.#bytes -= bytes.length
+      this.#next.submit(bytes, nth < appends.length - 1)
+    }
+  }
+
+  /** Discards the appends that are held. */
+  drop(): void {
+    for (const { held } of this.#barriers) held.length = 0
+    this.#bytes = 0
+  }
+
+  /** Returns the barrier behind which the append at an offset has to wait. */
+  #barrierOf(packed: Uint8Array, offset: number): Barrier | undefined {
+    const sequence = viewOf(packed).getUint32(offset + APPEND.sequence, true)
+    return this.#barriers.findLast((barrier) => isAtOrAfter(sequence, barrier.sequence))
+  }
+
+  submit(packed: Uint8Array, more: boolean): void {
+    if (this.#barriers.length === 0) this.#next.submit(packed, more)
+    else this.#hold(packed)
+  }
+
+  #hold(packed: Uint8Array): void {
+    if (this.#bytes > 0 && this.#bytes + packed.length > HELD_BYTES) {
+      const problem = `${this.#bytes} bytes of appends wait for an earlier call of this store, such as a deletion: try again when that has settled.`
+      throw overloaded(problem, this.#bytes)
+    }
+    let [start, free] = [0, 0]
+    for (const end of endsOf(packed)) {
+      const barrier = this.#barrierOf(packed, start)
+      if (barrier === undefined) free = end
+      else barrier.held.push(new Uint8Array(packed.subarray(start, end)))
+      start = end
+    }
+    this.#bytes += packed.length - free
+    this.#next.submit(free === 0 ? NOTHING : packed.subarray(0, free), false)
+  }
+
+  stage(part: Uint8Array, totalBytes: number): void {
+    if (this.#staged === undefined) this.#staged = this.#barrierOf(part, 0) ? [] : null
+    if (this.#staged === null) this.#next.stage(part, totalBytes)
+    else this.#staged.push(new Uint8Array(part))
+  }
+
+  submitStaged(more: boolean): void {
+    const parts = this.#staged
+    this.#staged = undefined
+    if (parts) this.submit(joinStaged(parts), more)
+    else this.#next.submitStaged(more && !this.hasBarriers)
+  }
+
+  unstage(): void {
+    this.#staged = undefined
+    this.#next.unstage()
+  }
+
+  appendSync(submission: Uint8Array, outcome: Uint8Array): Uint8Array | null {
+    for (const barrier of this.#barriers) {
+      barrier.isPassed = true
+      this.#passOn(barrier)
+    }
+    return this.#next.appendSync(submission, outcome)
+  }
+
+  /** Notes in the barriers what the current outcome says: an outage, or the position of an append that has passed them. */
+  noteOutcome(outcomes: Outcomes): void {
+    const error = outcomes.failed ? outcomes.error() : undefined
+    const first = this.#barriers[0] as Barrier
+    first.outage = isUnreachable(error) ? (error as CodedError) : undefined
+    if (outcomes.failed) return
+    const { count, duplicate, position } = outcomes.receipt('')
+    for (const barrier of this.#barriers) {
+      if (count > 0 && !duplicate && isAtOrAfter(outcomes.sequence, barrier.sequence))
+        barrier.passedAt = Math.min(barrier.passedAt, position)
+    }
+  }
+
+  withdraw(sequence: number): boolean {
+    const isHeld = ({ held }: Barrier) => held.some((bytes) => withdrawFrom(bytes, sequence))
+    return this.#barriers.some(isHeld) || this.#next.withdraw?.(sequence) === true
+  }
+
+  stamp(submission: Uint8Array): Uint8Array {
+    return this.#next.stamp?.(submission) ?? submission
+  }
+
+  ref(): void {
+    this.#next.ref()
+  }
+
+  unref(): void {
+    this.#next.unref()
+  }
+}

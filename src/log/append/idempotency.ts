@@ -1,0 +1,53 @@
+// Appends that are made once for a purpose, like a command or a step of a job. The ids of their events are derived from
+// the purpose. The first append for a purpose stands, whatever a later one contains.
+import { deriveIds } from '../../native/binding.js'
+import { afterAppend, fromNative } from '../../base/errors.js'
+import { parseJson } from '../../base/platform.js'
+import type { Session } from '../read/session.js'
+import type { Receipt } from '../../types/index.js'
+import type { AppendQueue } from './append-queue.js'
+import { type EarlierAppend, earlierReceipt } from './receipt.js'
+
+/**
+ * Gives the receipt of the append that was made for a purpose, or `undefined` if there is none. `entity` is that of all its
+ * events, if they are of one: a compaction may have removed the name.
+ */
+export async function receiptFor(
+  session: Session,
+  purpose: Uint8Array,
+  entity?: string,
+): Promise<Receipt | undefined> {
+  try {
+    const found = await session.native.appended(deriveIds(purpose, 1))
+    if (found === null) return undefined
+    const append = parseJson(found) as EarlierAppend
+    const isNamed = entity !== undefined || append.events.every(([name]) => name !== '')
+    if (isNamed) return earlierReceipt(append, entity)
+    const names = await session.native.entitiesFor(purpose)
+    const events = append.events.map(([, version], nth) => [names[nth] ?? '', version] as const)
+    return earlierReceipt({ ...append, events })
+  } catch (error) {
+    throw fromNative(error)
+  }
+}
+
+/** Appends, unless an append was made for the purpose. Then that one's receipt is the answer. */
+export async function appendOnce(
+  { session, queue }: { readonly session: Session; readonly queue: AppendQueue },
+  purpose: Uint8Array,
+  events: unknown,
+  options: unknown,
+): Promise<Receipt> {
+  session.refuseIfClosed()
+  // Without events there are no ids by which the engine could find the first append.
+  const isEmpty = Array.isArray(events) && events.length === 0
+  const first = isEmpty ? await receiptFor(session, purpose) : undefined
+  if (first !== undefined) return first
+  const receipt = await queue.append(events, options, purpose)
+  // The engine's receipt has the versions of the first append, but not its entities.
+  if (!receipt.duplicate) return receipt
+  const found = await receiptFor(session, purpose).catch((error: unknown) => {
+    throw afterAppend(error)
+  })
+  return found ?? receipt
+}

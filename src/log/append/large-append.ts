@@ -1,0 +1,87 @@
+// An append that takes longer to pack than the event loop may be held. It is handed over in parts, one in each turn of
+// the loop. The engine sees it when it has the last part.
+import { AsyncResource } from 'node:async_hooks'
+import type { NativeStore } from '../../native/binding.js'
+import { invalidArgument } from '../../base/errors.js'
+import type { TurnBudget } from '../../base/loop/turn-budget.js'
+import type { UncopiedPayload } from './event-packer.js'
+import type { Submission } from './submission.js'
+
+// Bytes that are copied at once. Into fresh memory that takes a third of a millisecond.
+const COPIED_BYTES = 1024 * 1024
+// Factor for the expected size, which leaves room for events that are longer than the first ones. Moving the parts to a
+// larger place takes long.
+const RESERVE = 1.125
+
+export type Staging = Pick<NativeStore, 'submit' | 'stage' | 'submitStaged' | 'unstage'>
+
+export class LargeAppend {
+  /** Holds this append alone from its first pause on, until it is handed over. */
+  readonly submission: Submission
+  // Bytes of other appends that stand before it in the submission.
+  #before: number
+  #uncopied: UncopiedPayload | undefined
+  #copiedBytes = 0
+  #isPacked = false
+  // The async context of the caller. Getters and toJSON methods of its events may ask an AsyncLocalStorage.
+  readonly #context = new AsyncResource('tetralog.append')
+
+  /** Takes over the submission in which the append has paused, after `before` bytes of others. */
+  constructor(submission: Submission, before: number) {
+    this.submission = submission
+    this.#before = before
+  }
+
+  /** Hands over the appends that stand before it. */
+  precede(native: Staging): void {
+    const { packer } = this.submission
+    if (this.#before > 0) native.submit(packer.bytes.subarray(0, this.#before), false)
+  }
+
+  /** Stages the events that were packed before the pause. */
+  begin(native: Staging): void {
+    const { packer } = this.submission
+    const totalBytes = this.submission.estimatedBytes * RESERVE
+    native.stage(packer.bytes.subarray(this.#before, packer.at), totalBytes)
+    this.#before = 0
+    this.#staged()
+  }
+
+  /**
+   * Packs and stages until its time in this turn is used up. Gives whether the append is complete and handed over.
+   * `more` says that other appends follow.
+   */
+  proceed(native: Staging, more: boolean, budget: TurnBudget | undefined): boolean {
+    do {
+      if (this.#uncopied !== undefined) this.#copySome(native, this.#uncopied)
+      else if (this.#isPacked) {
+        native.submitStaged(more)
+        return true
+      } else this.#packSome(native, budget)
+    } while (budget === undefined || !budget.isSpent())
+    return false
+  }
+
+  #packSome(native: Staging, budget: TurnBudget | undefined): void {
+    const { submission } = this
+    this.#isPacked = this.#context.runInAsyncScope(submission.resume, submission, budget)
+    native.stage(submission.packer.written(), 0)
+    this.#staged()
+  }
+
+  #staged(): void {
+    this.submission.packer.reset()
+    this.#uncopied = this.submission.takeUncopied()
+    this.#copiedBytes = 0
+  }
+
+  #copySome(native: Staging, { bytes, length, argument }: UncopiedPayload): void {
+    if (bytes.length !== length) {
+      throw invalidArgument(argument, 'was changed before its append had settled')
+    }
+    const end = Math.min(this.#copiedBytes + COPIED_BYTES, length)
+    native.stage(bytes.subarray(this.#copiedBytes, end), 0)
+    this.#copiedBytes = end
+    if (end === length) this.#uncopied = undefined
+  }
+}

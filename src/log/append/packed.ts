@@ -1,0 +1,135 @@
+// Submissions and outcomes on their way over the link. Nobody unpacks them there: only their lengths are read, and the stamps.
+//
+// A stamp ends each append that crosses the link. crates/core/src/submission.rs reads it.
+import { invalidArgument } from '../../base/errors.js'
+import { APPEND, APPEND_FLAG, STAMP } from '../../native/layouts.js'
+
+/** The options of an opening that count for its appends. 0 leaves one to the writer. */
+export interface AppendSettings {
+  readonly maxPayloadBytes: number
+  readonly durability: number
+}
+
+const MARKS = 2 ** 48
+/** Distance between marks. The ids of an append's further events count up from its mark, and must not meet the next one. */
+const MARK_STEP = 2 ** 20
+let lastMark: number | undefined
+
+function nextMark(): number {
+  lastMark ??= Buffer.from(crypto.getRandomValues(new Uint8Array(6))).readUIntLE(0, 6)
+  lastMark = (lastMark + MARK_STEP) % MARKS
+  return lastMark
+}
+
+export const viewOf = (bytes: Uint8Array): DataView =>
+  new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+
+/** Gives the offsets at which the appends of a submission end. Throws if the lengths do not fit. */
+export function endsOf(submission: Uint8Array): number[] {
+  const view = viewOf(submission)
+  const ends: number[] = []
+  for (let at = 0; at < submission.length; ) {
+    const length =
+      at + APPEND.bytes <= submission.length ? view.getUint32(at + APPEND.length, true) : 0
+    at += length
+    if (length < APPEND.bytes || at > submission.length)
+      throw invalidArgument('submission', 'is malformed')
+    ends.push(at)
+  }
+  return ends
+}
+
+/** Copies a submission, with a stamp on each append. None of them is stored before the position `from`. */
+export function stamped(
+  submission: Uint8Array,
+  from: number,
+  settings: AppendSettings,
+): Uint8Array {
+  const ends = endsOf(submission)
+  const out = Buffer.allocUnsafe(submission.length + ends.length * STAMP.bytes)
+  const view = viewOf(out)
+  let [start, at] = [0, 0]
+  for (const end of ends) {
+    const stamp = at + end - start
+    out.set(submission.subarray(start, end), at)
+    view.setUint32(at + APPEND.length, end - start + STAMP.bytes, true)
+    out[at + APPEND.flags] = (out[at + APPEND.flags] as number) | APPEND_FLAG.stamped
+    view.setFloat64(stamp + STAMP.mark, nextMark(), true)
+    view.setFloat64(stamp + STAMP.from, from, true)
+    writeSettings(view, stamp, settings)
+    start = end
+    at = stamp + STAMP.bytes
+  }
+  return out
+}
+
+function writeSettings(view: DataView, stamp: number, settings: AppendSettings): void {
+  view.setUint32(stamp + STAMP.maxPayloadBytes, settings.maxPayloadBytes, true)
+  view.setUint32(stamp + STAMP.durability, settings.durability, true)
+}
+
+/** Says in the stamps of a submission that it was sent before, or gives them the settings of a server. */
+export function restamp(
+  submission: Uint8Array,
+  isRepeated: boolean,
+  settings?: AppendSettings,
+): void {
+  const view = viewOf(submission)
+  let start = 0
+  for (const end of endsOf(submission)) {
+    const flags = view.getUint8(start + APPEND.flags)
+    if ((flags & APPEND_FLAG.stamped) === 0 || end - start < APPEND.bytes + STAMP.bytes) {
+      throw invalidArgument('submission', 'has an append without a stamp')
+    }
+    if (isRepeated) view.setUint8(start + APPEND.flags, flags | APPEND_FLAG.repeated)
+    if (settings !== undefined) writeSettings(view, end - STAMP.bytes, settings)
+    start = end
+  }
+}
+
+/** Gives the sequence number of each append. */
+export function sequencesOf(submission: Uint8Array): number[] {
+  const view = viewOf(submission)
+  const starts = [0, ...endsOf(submission)].slice(0, -1)
+  return starts.map((start) => view.getUint32(start + APPEND.sequence, true))
+}
+
+/** Compares sequence numbers by distance, because they start over after 2^32. */
+export const isAtOrAfter = (sequence: number, other: number): boolean =>
+  ((sequence - other) | 0) >= 0
+
+/** Joins the parts of a large append. Its header was packed before its length was known. */
+export function joinStaged(parts: readonly Uint8Array[]): Uint8Array {
+  const append = Buffer.concat(parts)
+  viewOf(append).setUint32(APPEND.length, append.length, true)
+  return append
+}
+
+/** No durability has this number, so the engine of every version refuses an append with it. */
+const WITHDRAWN = 0xff
+
+/**
+ * Keeps an append from being stored, if a submission has it, and returns whether it does. The append stays in its place, so that
+ * outcomes keep their order.
+ */
+export function withdrawFrom(submission: Uint8Array, sequence: number): boolean {
+  const view = viewOf(submission)
+  for (let at = 0; at < submission.length; at += view.getUint32(at + APPEND.length, true)) {
+    if (view.getUint32(at + APPEND.sequence, true) !== sequence) continue
+    view.setUint8(at + APPEND.durability, WITHDRAWN)
+    return true
+  }
+  return false
+}
+
+/** Returns the number of a submission's appends that are not withdrawn. */
+export function countWanted(submission: Uint8Array): number {
+  const view = viewOf(submission)
+  let count = 0
+  for (let at = 0; at < submission.length; at += view.getUint32(at + APPEND.length, true))
+    if (view.getUint8(at + APPEND.durability) !== WITHDRAWN) count++
+  return count
+}
+
+export const beginsWithdrawn = (submission: Uint8Array): boolean =>
+  submission[APPEND.durability] === WITHDRAWN

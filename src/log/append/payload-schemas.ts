@@ -1,0 +1,218 @@
+// The schemas of a store. Every payload on its way to the log comes through here, from whichever call, while its event is
+// packed. What is read was checked then, or is older than the schemas, and is never checked.
+import { isUtf8 } from 'node:buffer'
+import { isDeepStrictEqual } from 'node:util'
+import { isBytes } from '../../base/validate/bytes.js'
+import { describe, isRecord } from '../../base/describe.js'
+import { suggest } from '../../base/validate/suggestion.js'
+import { invalidArgument, payloadRefused, wrapThrown } from '../../base/errors.js'
+import { PAYLOAD_KIND } from '../../native/layouts.js'
+import { packing } from '../../base/loop/turn-budget.js'
+import { parseJson } from '../../base/platform.js'
+import type { Receipt, Schemas, StandardSchemaResult, StandardSchemaV1 } from '../../types/index.js'
+import { isRawJson, memberPath } from '../codec/json.js'
+import { kindOf } from '../codec/payload.js'
+import { isThenable } from '../../base/thenable.js'
+
+/** The fact that the store appends by itself, when the effects of a consumer are to be made again. It has no payload. */
+export const AGAIN = '$again'
+
+/** What a schema has given for a payload, after a time. */
+class Answer {
+  readonly payload: unknown
+
+  constructor(payload: unknown) {
+    this.payload = payload
+  }
+}
+
+/** The payload of an exported event. It is what a schema has returned once, so it is stored unchanged. */
+export class Exported {
+  readonly payload: unknown
+  /** What a redaction has left fits no schema, and is not checked. */
+  readonly isRedacted: boolean
+
+  constructor(payload: unknown, isRedacted: boolean) {
+    this.payload = payload
+    this.isRedacted = isRedacted
+  }
+}
+
+/** Appends that were called between two calls of `settled()`. */
+interface Unsettled {
+  count: number
+  onNone?: () => void
+}
+
+/** Errors of payloads whose schema answers with a promise. */
+const late = new WeakSet<object>()
+
+export class PayloadSchemas {
+  readonly #byFact: ReadonlyMap<string, StandardSchemaV1>
+  #hasAnsweredLate = false
+  #unsettled: Unsettled = { count: 0 }
+
+  constructor(schemas: unknown) {
+    if (!isRecord(schemas)) {
+      const problem = `must be an object with a schema for each fact, not ${describe(schemas)}`
+      throw invalidArgument('options.schemas', problem)
+    }
+    this.#byFact = new Map(Object.entries(schemas as Schemas))
+    for (const [fact, schema] of this.#byFact) {
+      const standard = (schema as Partial<StandardSchemaV1> | null | undefined)?.['~standard']
+      if (standard?.version === 1 && typeof standard.validate === 'function') continue
+      throw invalidArgument(
+        memberPath('options.schemas', [fact]),
+        `must be a schema that follows Standard Schema, as those of zod, valibot and arktype do, not ${describe(schema)}`,
+      )
+    }
+  }
+
+  /** Gives the payload to store in place of the one that was given. `event` is what messages call the event. */
+  check(fact: string, given: unknown, contentType: unknown, event: string): unknown {
+    if (given instanceof Answer) return given.payload
+    const schema = this.#byFact.get(fact)
+    if (schema === undefined) {
+      if (fact === AGAIN) return plain(given)
+      throw invalidArgument(
+        `${event}.fact`,
+        `is ${describe(fact)}, for which options.schemas has no schema`,
+        suggest(fact, [...this.#byFact.keys()]),
+      )
+    }
+    if (given instanceof Exported && given.isRedacted) return given.payload
+    const argument = `${event}.payload`
+    const value = readable(plain(given), contentType, argument)
+    const result = validate(schema, value, argument)
+    if (!isThenable(result)) return outcome(result, value, given, fact, argument)
+    // Nobody waits for it: append() asks again.
+    result.then(undefined, () => {})
+    this.#hasAnsweredLate = true
+    const error = invalidArgument(
+      memberPath('options.schemas', [fact]),
+      'answers with a promise, which only append() waits for: use a schema without asynchronous checks here',
+    )
+    late.add(error)
+    throw error
+  }
+
+  /**
+   * Appends events. If a schema answers with a promise, they are appended when all answers are there. Until then they have
+   * no place in the log, so a slow check holds up nobody else, and may use the store itself.
+   */
+  append(events: unknown, append: (events: unknown) => Promise<Receipt>): Promise<Receipt> {
+    let receipt: Promise<Receipt>
+    try {
+      receipt = append(events)
+    } catch (error) {
+      if (!late.has(error as object)) throw error
+      receipt = Promise.reject(error)
+    }
+    return this.#appendLater(receipt, events, append)
+  }
+
+  async #appendLater(
+    receipt: Promise<Receipt>,
+    events: unknown,
+    append: (events: unknown) => Promise<Receipt>,
+  ): Promise<Receipt> {
+    const unsettled = this.#unsettled
+    unsettled.count++
+    try {
+      return await receipt
+    } catch (error) {
+      if (!late.has(error as object)) throw error
+      if (!Array.isArray(events)) return await append(await this.#answered(events, 0))
+      const answered: unknown[] = []
+      for (const [index, event] of events.entries()) {
+        answered.push(await this.#answered(event, index))
+        if (packing.isSpentSampled()) await packing.nextTurn()
+      }
+      return await append(answered)
+    } finally {
+      if (--unsettled.count === 0) unsettled.onNone?.()
+    }
+  }
+
+  /** Resolves when the appends so far have settled. Returns undefined if none of them can be waiting for a schema. */
+  settled(): Promise<void> | undefined {
+    const unsettled = this.#unsettled
+    if (!this.#hasAnsweredLate || unsettled.count === 0) return undefined
+    this.#unsettled = { count: 0 }
+    return new Promise((resolve) => {
+      unsettled.onNone = resolve
+    })
+  }
+
+  /** Gives an event with the answer in place of its payload. An event that is wrong is refused when it is packed. */
+  async #answered(event: unknown, index: number): Promise<unknown> {
+    if (!isRecord(event)) return event
+    const { fact, payload, contentType } = event as { [member: string]: unknown }
+    const schema = this.#byFact.get(fact as string)
+    if (schema === undefined || (payload instanceof Exported && payload.isRedacted)) return event
+    const argument = `events[${index}].payload`
+    const value = readable(plain(payload), contentType, argument)
+    try {
+      const result = await validate(schema, value, argument)
+      const answer = outcome(result, value, payload, fact as string, argument)
+      return { ...event, payload: new Answer(answer) }
+    } catch (error) {
+      throw wrapThrown(argument, error)
+    }
+  }
+}
+
+const plain = (given: unknown): unknown => (given instanceof Exported ? given.payload : given)
+
+type Result = StandardSchemaResult<unknown>
+
+function validate(
+  schema: StandardSchemaV1,
+  value: unknown,
+  argument: string,
+): Result | Promise<Result> {
+  try {
+    return schema['~standard'].validate(value)
+  } catch (error) {
+    throw wrapThrown(argument, error)
+  }
+}
+
+/** Gives the payload to store, or throws what the schema has found. */
+function outcome(
+  result: Result,
+  value: unknown,
+  given: unknown,
+  fact: string,
+  argument: string,
+): unknown {
+  if (typeof result !== 'object' || result === null || !(result.issues || 'value' in result)) {
+    const problem = `has answered with ${describe(result)}, but a schema must return a value or issues`
+    throw invalidArgument(memberPath('options.schemas', [fact]), problem)
+  }
+  if (result.issues) {
+    const issues = result.issues.map(({ message, path = [] }) => ({
+      message,
+      path: path.map((step) => (typeof step === 'object' ? step.key : step)),
+    }))
+    throw payloadRefused(memberPath(argument, issues[0]?.path ?? []), fact, issues)
+  }
+  if (given instanceof Exported) return given.payload
+  // JSON that came as text keeps its digits and spaces, unless the schema has changed something.
+  return value !== given && isDeepStrictEqual(result.value, value) ? given : result.value
+}
+
+/** Gives what readers will get of a payload: JSON and text may be given as bytes. */
+function readable(payload: unknown, contentType: unknown, argument: string): unknown {
+  if (isRawJson(payload)) return parseJson(payload.rawJSON)
+  const kind = typeof contentType === 'string' ? kindOf(contentType) : undefined
+  if ((kind !== PAYLOAD_KIND.json && kind !== PAYLOAD_KIND.text) || !isBytes(payload, argument))
+    return payload
+  const text = Buffer.from(payload.buffer, payload.byteOffset, payload.length).toString('utf8')
+  try {
+    if (isUtf8(payload)) return kind === PAYLOAD_KIND.json ? parseJson(text) : text
+  } catch {
+    // It is no JSON.
+  }
+  throw invalidArgument(argument, `is not what its content type says, '${contentType}'`)
+}

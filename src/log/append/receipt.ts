@@ -1,0 +1,205 @@
+// Outcomes of appends, as the engine packs them, and the receipts made of them.
+import { type ErrorCode, fromNativeText, hasCode } from '../../base/errors.js'
+import { OUTCOME, OUTCOME_STATUS } from '../../native/layouts.js'
+import { stringifyJson } from '../../base/platform.js'
+import type { Receipt } from '../../types/index.js'
+
+/** What a receipt says of events that were deleted; nothing of others. */
+const DELETED = { deleted: true } as const
+
+/** Walks over packed outcomes. The getters are about the current one. */
+export class Outcomes {
+  readonly #bytes: Uint8Array
+  readonly #view: DataView
+  #at = 0
+
+  constructor(bytes: Uint8Array) {
+    this.#bytes = bytes
+    this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+  }
+
+  get atEnd(): boolean {
+    return this.#at >= this.#bytes.length
+  }
+
+  /** Bytes of the outcomes before the current one. */
+  get offset(): number {
+    return this.#at
+  }
+
+  next(): void {
+    this.#at += this.#view.getUint32(this.#at + OUTCOME.length, true)
+  }
+
+  get sequence(): number {
+    return this.#view.getUint32(this.#at + OUTCOME.sequence, true)
+  }
+
+  /** Number of events of the append; 0 if it failed. */
+  get count(): number {
+    return this.#view.getUint32(this.#at + OUTCOME.eventCount, true)
+  }
+
+  #status(): number {
+    return this.#view.getUint8(this.#at + OUTCOME.status)
+  }
+
+  get failed(): boolean {
+    return this.#status() === OUTCOME_STATUS.error
+  }
+
+  /** Seconds by which the recorded time is ahead of the machine's clock; 0 if the append failed. */
+  get secondsAhead(): number {
+    return this.failed ? 0 : this.#view.getUint32(this.#at + OUTCOME.secondsAhead, true)
+  }
+
+  error(): Error {
+    const start = this.#at + OUTCOME.error
+    const end = start + this.#view.getUint32(this.#at + OUTCOME.errorLength, true)
+    return fromNativeText(Buffer.from(this.#bytes.subarray(start, end)).toString('utf8'))
+  }
+
+  /** Makes the receipt. `entities` is the entity of all events, or that of each. */
+  receipt(entities: string | readonly string[]): Receipt {
+    const receipt =
+      typeof entities === 'string' ? this.#receiptOfOne(entities) : this.#receiptOfMany(entities)
+    return this.#status() === OUTCOME_STATUS.deleted ? Object.assign(receipt, DELETED) : receipt
+  }
+
+  #receiptOfMany(entities: readonly string[]): Receipt {
+    const view = this.#view
+    const at = this.#at
+    const receipt = {
+      position: view.getFloat64(at + OUTCOME.position, true),
+      lastPosition: view.getFloat64(at + OUTCOME.lastPosition, true),
+      version: view.getFloat64(at + OUTCOME.version, true),
+      lastVersion: view.getFloat64(at + OUTCOME.lastVersion, true),
+      count: this.count,
+      duplicate: this.#status() !== OUTCOME_STATUS.new,
+    }
+    Object.defineProperty(receipt, LAZY_VERSIONS, { value: new LazyVersions(view, at, entities) })
+    return Object.defineProperty(receipt, 'versions', versionsGetter) as Receipt
+  }
+
+  #receiptOfOne(entity: string): Receipt {
+    const view = this.#view
+    const at = this.#at
+    const { count } = this
+    const lastVersion = view.getFloat64(at + OUTCOME.lastVersion, true)
+    const versions = newVersions()
+    if (count > 0) versions.set(entity, lastVersion)
+    return {
+      position: view.getFloat64(at + OUTCOME.position, true),
+      lastPosition: view.getFloat64(at + OUTCOME.lastPosition, true),
+      version: view.getFloat64(at + OUTCOME.version, true),
+      lastVersion,
+      count,
+      duplicate: this.#status() !== OUTCOME_STATUS.new,
+      versions,
+    }
+  }
+}
+
+/** Whether any of some packed outcomes is an error with a code. */
+export function hasError(bytes: Uint8Array, code: ErrorCode): boolean {
+  for (const outcomes = new Outcomes(bytes); !outcomes.atEnd; outcomes.next()) {
+    if (outcomes.failed && hasCode(outcomes.error(), code)) return true
+  }
+  return false
+}
+
+/** Packs the same error as the outcome of each of some appends. */
+export function failedOutcomes(sequences: readonly number[], error: object): Uint8Array {
+  const text = Buffer.from(stringifyJson(error))
+  const length = OUTCOME.error + text.length
+  const bytes = Buffer.alloc(sequences.length * length)
+  for (const [nth, sequence] of sequences.entries()) {
+    const at = nth * length
+    bytes.writeUInt32LE(length, at + OUTCOME.length)
+    bytes.writeUInt32LE(sequence, at + OUTCOME.sequence)
+    bytes.writeUInt8(OUTCOME_STATUS.error, at + OUTCOME.status)
+    bytes.writeUInt32LE(text.length, at + OUTCOME.errorLength)
+    bytes.set(text, at + OUTCOME.error)
+  }
+  return bytes
+}
+
+/**
+ * The receipt of an append that was stored earlier. An entity is empty if its name was removed; then it is the one that is
+ * `known`, or is left out.
+ */
+export function earlierReceipt({ position, events, deleted }: EarlierAppend, known = ''): Receipt {
+  const versions = newVersions()
+  for (const [entity, version] of events) versions.set(entity || known, version)
+  versions.delete('')
+  return {
+    position,
+    lastPosition: position + events.length - 1,
+    version: events[0]?.[1] ?? -1,
+    lastVersion: events.at(-1)?.[1] ?? -1,
+    count: events.length,
+    duplicate: true,
+    versions,
+    ...(deleted ? DELETED : undefined),
+  }
+}
+
+/** An append that is stored, as the engine describes it. */
+export interface EarlierAppend {
+  readonly position: number
+  readonly events: readonly (readonly [entity: string, version: number])[]
+  /** Whether readers do not see all of its events any more. */
+  readonly deleted: boolean
+}
+
+/** Makes a Map that becomes an object in JSON, where a Map has no entries. */
+function newVersions(): Map<string, number> {
+  return Object.defineProperty(new Map<string, number>(), 'toJSON', versionsToJson)
+}
+
+// Defined on each map and not enumerable, so that receipts equal plain objects with plain maps.
+const versionsToJson: PropertyDescriptor & ThisType<ReadonlyMap<string, number>> = {
+  value(key?: string) {
+    // Test runners call it without a key to show the value.
+    return key === undefined ? this : Object.fromEntries(this)
+  },
+}
+
+/**
+ * Makes the map of versions when it is asked for. Few callers ask, and a map of many entities costs more than the rest.
+ */
+class LazyVersions {
+  readonly #view: DataView
+  readonly #at: number
+  readonly #entities: readonly string[]
+  #map: Map<string, number> | undefined
+
+  constructor(view: DataView, at: number, entities: readonly string[]) {
+    this.#view = view
+    this.#at = at
+    this.#entities = entities
+  }
+
+  get map(): ReadonlyMap<string, number> {
+    if (this.#map === undefined) {
+      this.#map = newVersions()
+      const versionsAt = this.#at + OUTCOME.eachVersion
+      for (const [index, entity] of this.#entities.entries()) {
+        this.#map.set(entity, this.#view.getFloat64(versionsAt + index * 8, true))
+      }
+    }
+    return this.#map
+  }
+}
+
+const LAZY_VERSIONS = Symbol('versions')
+
+// One getter serves all receipts. V8 keeps an object with a getter of its own until the next full collection, and
+// copies it twice until then, with its list of entities.
+const versionsGetter: PropertyDescriptor & ThisType<{ readonly [LAZY_VERSIONS]: LazyVersions }> = {
+  configurable: true,
+  enumerable: true,
+  get() {
+    return this[LAZY_VERSIONS].map
+  },
+}

@@ -1,0 +1,54 @@
+// Entities that the store writes itself. Their events change how it works, so a caller of a server needs `admin` for them.
+import { APPEND, EVENT, STAMP } from '../../native/layouts.js'
+import { endsOf, viewOf } from './packed.js'
+
+/** The events of these entities count the resets of a consumer. */
+export const RESERVED_PREFIX = '$consumer/'
+/** The subject of the error message. */
+export const APPENDING_RESERVED = `Appending to an entity that begins with '${RESERVED_PREFIX}'`
+
+const PREFIX_BYTES = Buffer.from(RESERVED_PREFIX)
+const BEFORE_TAGS = [
+  EVENT.entityLength,
+  EVENT.factLength,
+  EVENT.scopeLength,
+  EVENT.clockLength,
+  EVENT.contentTypeLength,
+]
+
+export const isReserved = (entity: unknown): boolean =>
+  typeof entity === 'string' && entity.startsWith(RESERVED_PREFIX)
+
+/**
+ * Whether a stamped submission has an event of a reserved entity. Most have the prefix nowhere. Where it stands, it is an entity
+ * if it follows the header of an event, from which whole events lead to the stamp.
+ */
+export function hasReserved(submission: Uint8Array): boolean {
+  const bytes = Buffer.from(submission.buffer, submission.byteOffset, submission.length)
+  let found = bytes.indexOf(PREFIX_BYTES)
+  if (found < 0) return false
+  const view = viewOf(submission)
+  // A submission that takes more steps than it has bytes was made to be costly.
+  let steps = submission.length
+  const leadsTo = (end: number, first: number): boolean => {
+    let at = first
+    while (at + EVENT.bytes <= end && --steps > 0) {
+      const header = at
+      const length = (field: number): number => view.getUint32(header + field, true)
+      at += BEFORE_TAGS.reduce((sum, field) => sum + length(field), EVENT.bytes as number)
+      for (let tags = length(EVENT.tagCount); tags > 0 && at <= end && --steps > 0; tags--)
+        at += 4 + view.getUint32(at, true)
+      at += length(EVENT.metadataLength) + length(EVENT.payloadLength)
+    }
+    return at === end || steps <= 0
+  }
+  let start = 0
+  for (const end of endsOf(submission)) {
+    for (; found >= 0 && found < end; found = bytes.indexOf(PREFIX_BYTES, found + 1)) {
+      const header = found - EVENT.bytes
+      if (header >= start + APPEND.bytes && leadsTo(end - STAMP.bytes, header)) return true
+    }
+    start = end
+  }
+  return false
+}

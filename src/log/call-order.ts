@@ -1,0 +1,179 @@
+// The writing calls of one `Store` take effect in the order in which they were made.
+//
+// Appends keep their order in their queue. Every other writing call begins when all calls before it have settled, and later calls
+// wait until it has settled. So a client has at most one of them in flight, which deduplication relies on.
+
+import type { AppendQueue } from './append/append-queue.js'
+import type { Barrier } from './append/held-appends.js'
+import { CodedError, isUnreachable, isWriterAway } from '../base/errors.js'
+import type { ShutdownSteps } from './shutdown-steps.js'
+import { unlessAborted } from '../base/loop/abort.js'
+import { Locks } from '../base/loop/locks.js'
+import { newestPosition, type Session } from './read/session.js'
+
+/** A call whose predecessors have settled. */
+export interface Slot {
+  /** Returns the position that "everything up to now" means for the call. */
+  position(): Promise<number>
+}
+
+export interface OrderOptions {
+  /** Calls of one batch that follow each other run together. Their work has to keep their order itself. */
+  readonly batch?: 'meta' | 'snapshots'
+  readonly signal?: AbortSignal | undefined
+  /** Lets it wait for the calls of `runBeside()` about the same thing too. */
+  readonly subject?: string
+}
+
+/** Calls that run together. */
+interface Step {
+  readonly batch: OrderOptions['batch']
+  readonly barrier: Barrier
+  calls: number
+  /** Settles when its predecessors have. */
+  readonly begun: Promise<void>
+  readonly begin: () => void
+  /** Rejects its calls, unless it has begun. */
+  readonly fail: (error: unknown) => void
+  hasFailed: boolean
+  readonly onSettled: (() => void)[]
+  /** Whether somebody waits for it, so that no further calls join it. */
+  isAwaited?: true
+  /** Called when its last call has settled. */
+  end?: () => void
+}
+
+export class CallOrder {
+  readonly #session: Session
+  readonly #queue: AppendQueue
+  readonly #shutdown: ShutdownSteps
+  /** The first one runs, or waits for appends. */
+  readonly #steps: Step[] = []
+  readonly #subjects = new Locks()
+
+  constructor(session: Session, queue: AppendQueue, shutdown: ShutdownSteps) {
+    this.#session = session
+    this.#queue = queue
+    this.#shutdown = shutdown
+  }
+
+  /** Runs a writing call after all before it. `close()` waits for it. */
+  async run<T>(
+    work: (slot: Slot) => Promise<T>,
+    { batch, signal, subject }: OrderOptions = {},
+  ): Promise<T> {
+    this.#session.refuseIfClosed()
+    // Values read nothing, so a store that has only these to finish refuses further calls at once.
+    const ended = batch === 'meta' ? undefined : this.#shutdown.begin('commands')
+    const step = this.#stepFor(batch)
+    try {
+      const begin = async (): Promise<T> => {
+        await unlessAborted(step.begun, signal)
+        return await work({ position: () => this.#positionOf(step.barrier) })
+      }
+      return await (subject === undefined ? begin() : this.#subjects.run(subject, begin))
+    } catch (error) {
+      if (isWriterAway(error) && step === this.#steps[0] && !step.hasFailed && !signal?.aborted)
+        this.#failWaiting(step, error as CodedError)
+      throw error
+    } finally {
+      if (--step.calls === 0) step.end?.()
+      ended?.()
+    }
+  }
+
+  /**
+   * Runs a call after all before it, while later calls go on, except for those about the same subject. It is for calls that wait
+   * for a consumer, which may be waiting for its own appends.
+   */
+  async runBeside<T>(subject: string, work: () => Promise<T>): Promise<T> {
+    const earlier = this.run(async () => {})
+    // Its error is thrown below, perhaps much later.
+    earlier.catch(() => {})
+    const ended = this.#shutdown.begin('commands')
+    try {
+      return await this.#subjects.run(subject, async () => {
+        await earlier
+        return await work()
+      })
+    } finally {
+      ended()
+    }
+  }
+
+  /** Resolves when all calls so far have settled, except for appends. Returns undefined if there are none. */
+  settled(): Promise<void> | undefined {
+    const last = this.#steps.at(-1)
+    if (last === undefined) return undefined
+    last.isAwaited = true
+    return new Promise((resolve) => last.onSettled.push(resolve))
+  }
+
+  /** Adds a call to the last step, or to a new one. */
+  #stepFor(batch: OrderOptions['batch']): Step {
+    const last = this.#steps.at(-1)
+    const isOpen = last !== undefined && last.calls > 0 && !last.hasFailed && !last.isAwaited
+    if (isOpen && batch && last.batch === batch && last.barrier.sequence === this.#queue.sequence) {
+      last.calls++
+      return last
+    }
+    let [begin, fail]: [Step['begin'], Step['fail']] = [() => {}, () => {}]
+    const begun = new Promise<void>((resolve, reject) => {
+      ;[begin, fail] = [resolve, reject]
+    })
+    // Its calls may all have been aborted.
+    begun.catch(() => {})
+    const barrier = this.#queue.addBarrier()
+    const step: Step = {
+      batch,
+      barrier,
+      calls: 1,
+      begun,
+      begin,
+      fail,
+      hasFailed: false,
+      onSettled: [],
+    }
+    if (this.#steps.push(step) === 1) void this.#runSteps()
+    return step
+  }
+
+  async #runSteps(): Promise<void> {
+    for (let step = this.#steps[0]; step !== undefined; step = this.#steps[0]) {
+      // One that has failed holds nothing up, so the appends behind it time out together with those before it.
+      if (step.calls > 0 && !step.hasFailed) await this.#queue.settledBefore(step.barrier.sequence)
+      const { outage } = step.barrier
+      if (outage === undefined || step.hasFailed) step.begin()
+      else this.#failWaiting(step, outage)
+      const running = step
+      if (step.calls > 0) {
+        await new Promise<void>((resolve) => {
+          running.end = resolve
+        })
+      }
+      this.#steps.shift()
+      this.#queue.releaseBarrier()
+      for (const resolve of step.onSettled) resolve()
+    }
+  }
+
+  /** Rejects all calls that have not begun. Otherwise each would take a whole timeout, one after the other. */
+  #failWaiting(first: Step, error: CodedError): void {
+    const { code, written: _, ...details } = error
+    const notWritten = () =>
+      new CodedError({ code, message: error.message, retryable: true }, details)
+    for (const step of this.#steps) {
+      step.hasFailed = true
+      step.fail(notWritten())
+    }
+    // After an error of one node's journal, another node may take the appends.
+    if (isUnreachable(error)) this.#queue.rejectHeld(first.barrier, notWritten)
+  }
+
+  async #positionOf(barrier: Barrier): Promise<number> {
+    const newest = await newestPosition(this.#session)
+    if (!barrier.isPassed) return newest
+    await this.#queue.settledBefore(this.#queue.passedSequence)
+    return Math.min(newest, barrier.passedAt - 1)
+  }
+}

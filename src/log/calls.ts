@@ -1,0 +1,58 @@
+// The calls of the writer that the log itself makes. Each feature declares its own in a file of this name.
+import type { ClusterStats, StoreStats } from '../types/index.js'
+import type { CallDeclaration } from './writer.js'
+
+/** Takes a packed submission, and returns the packed outcomes. */
+export const APPEND_CALL: CallDeclaration<Uint8Array, Uint8Array> = {
+  name: 'append',
+  action: 'append()',
+  right: 'append',
+  writes: 'append',
+  appendsOf: (submission) => submission,
+}
+
+export const SYNC: CallDeclaration<undefined, void> = {
+  name: 'sync',
+  action: 'sync()',
+  right: 'append',
+}
+
+/** Resolves when a node has applied all that its journal has at the call. */
+export const CATCH_UP: CallDeclaration<undefined, void> = {
+  name: 'catchUp',
+  action: 'Reading',
+  right: 'read',
+  lasts: 'long',
+}
+
+export const CLUSTER_STATS: CallDeclaration<undefined, ClusterStats | undefined> = {
+  name: 'cluster',
+  action: 'stats()',
+  right: 'read',
+}
+
+export const UNSYNCED: CallDeclaration<
+  undefined,
+  Pick<StoreStats, 'syncedPosition' | 'pendingBytes'>
+> = { name: 'unsettled', action: 'stats()', right: 'read' }
+
+/** An entry of a journal. */
+export interface AppliedIndex {
+  readonly journal: string
+  readonly n: number
+}
+
+/** Returns the applied index that a node has on its disk. */
+export const SAVED_INDEX: CallDeclaration<undefined, AppliedIndex | undefined> = {
+  name: 'savedPlace',
+  action: 'backup()',
+  right: 'read',
+}
+
+/** Records that a backup has the journal up to an entry, which may be pruned then. */
+export const NOTE_BACKUP: CallDeclaration<AppliedIndex, void> = {
+  name: 'noteBackup',
+  action: 'backup()',
+  right: 'admin',
+  writes: 'checkpoint',
+}

@@ -1,0 +1,71 @@
+// Payloads and metadata: the kind that a content type stands for, and the value that stored bytes become.
+import { isUtf8 } from 'node:buffer'
+import { describe } from '../../base/describe.js'
+import { invalidArgument, payloadDecode } from '../../base/errors.js'
+import { PAYLOAD_KIND } from '../../native/layouts.js'
+import { parseJson } from '../../base/platform.js'
+
+const JSON_TYPE = 'application/json'
+const BYTES_TYPE = 'application/octet-stream'
+
+/** Gives the kind of payload that a content type stands for. Its parameters do not matter. */
+export function kindOf(contentType: string): number {
+  if (contentType === '') return PAYLOAD_KIND.none
+  if (contentType === JSON_TYPE) return PAYLOAD_KIND.json
+  if (contentType === BYTES_TYPE) return PAYLOAD_KIND.bytes
+  const semicolon = contentType.indexOf(';')
+  const type = (semicolon < 0 ? contentType : contentType.slice(0, semicolon)).trim().toLowerCase()
+  if (type === JSON_TYPE || type.endsWith('+json')) return PAYLOAD_KIND.json
+  return type.startsWith('text/') ? PAYLOAD_KIND.text : PAYLOAD_KIND.bytes
+}
+
+/** Refuses a payload that does not go with the content type given for it. */
+export function checkPayloadKind(
+  payload: unknown,
+  bytes: boolean,
+  contentType: string,
+  kind: number,
+  event: string,
+): void {
+  if (payload === undefined) {
+    if (kind === PAYLOAD_KIND.none) return
+    throw invalidArgument(
+      `${event}.contentType`,
+      `is '${contentType}', but there is no payload: leave it out`,
+    )
+  }
+  if (kind === PAYLOAD_KIND.none) {
+    throw invalidArgument(`${event}.contentType`, "is '', which only goes without a payload")
+  }
+  if (bytes || kind === PAYLOAD_KIND.json) return
+  if (kind === PAYLOAD_KIND.text && typeof payload === 'string') return
+  const wanted = kind === PAYLOAD_KIND.text ? 'a string or a Uint8Array' : 'a Uint8Array'
+  throw invalidArgument(
+    `${event}.payload`,
+    `must be ${wanted} for the content type '${contentType}', not ${describe(payload)}`,
+  )
+}
+
+/** The fields of an event that errors of decoding name. */
+export interface Stored {
+  readonly position: number
+  readonly contentType: string
+}
+
+export function decodeText(bytes: Buffer, start: number, end: number, stored: Stored): string {
+  const text = bytes.toString('utf8', start, end)
+  // Bytes that are not UTF-8 become U+FFFD, so only text that has one is checked.
+  if (text.includes('\ufffd') && !isUtf8(bytes.subarray(start, end))) {
+    throw payloadDecode(stored.position, stored.contentType, 'is not valid UTF-8')
+  }
+  return text
+}
+
+export function decodeJson(bytes: Buffer, start: number, end: number, stored: Stored): unknown {
+  const text = decodeText(bytes, start, end, stored)
+  try {
+    return parseJson(text)
+  } catch (error) {
+    throw payloadDecode(stored.position, stored.contentType, 'is not valid JSON', error)
+  }
+}

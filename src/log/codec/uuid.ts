@@ -1,0 +1,112 @@
+// Ids of events: a UUID of upper or lower case becomes 16 bytes, and 16 bytes become a UUID of lower case. Any other text
+// becomes a UUID by its hash.
+import { hash } from 'node:crypto'
+import { refuseExtraArguments } from '../../base/validate/arity.js'
+import { describe } from '../../base/describe.js'
+import { wellFormed } from '../../base/validate/text.js'
+import { invalidArgument } from '../../base/errors.js'
+
+export const NIL_UUID = '00000000-0000-0000-0000-000000000000'
+
+const DIGITS = Buffer.from('0123456789abcdef')
+const DASH = 45
+const DASHES = [8, 13, 18, 23]
+
+/** The value of a hexadecimal digit; -1 if it is none. */
+function digit(unit: number): number {
+  if (unit >= 48 && unit <= 57) return unit - 48
+  const lower = unit | 32
+  return lower >= 97 && lower <= 102 ? lower - 87 : -1
+}
+
+export function writeUuid(bytes: Uint8Array, at: number, value: unknown, argument: string): void {
+  if (typeof value !== 'string' || !parse(bytes, at, value)) {
+    const advice =
+      typeof value === 'string' && value !== '' ? ': uuidFrom() makes one of any text' : ''
+    throw invalidArgument(
+      argument,
+      `must be a UUID like '0190163d-8694-739b-aea5-966c26f8ad91', not ${describe(value)}${advice}`,
+    )
+  }
+}
+
+/** Gives the 16 bytes of a UUID. */
+export function uuidBytes(id: string): Uint8Array {
+  const bytes = new Uint8Array(16)
+  writeUuid(bytes, 0, id, 'id')
+  return bytes
+}
+
+function parse(bytes: Uint8Array, at: number, value: string): boolean {
+  if (value.length !== 36) return false
+  for (const dash of DASHES) if (value.charCodeAt(dash) !== DASH) return false
+  let i = 0
+  for (let byte = 0; byte < 16; byte++) {
+    if (value.charCodeAt(i) === DASH) i++
+    const first = digit(value.charCodeAt(i))
+    const second = digit(value.charCodeAt(i + 1))
+    if (first < 0 || second < 0) return false
+    bytes[at + byte] = (first << 4) | second
+    i += 2
+  }
+  return true
+}
+
+/** The character of a byte's first digit. */
+function high(byte: number | undefined): number {
+  return DIGITS[(byte as number) >> 4] as number
+}
+
+/** The character of a byte's second digit. */
+function low(byte: number | undefined): number {
+  return DIGITS[(byte as number) & 15] as number
+}
+
+// Passes all characters in one call. Decoding them from memory takes twice as long, and so does joining strings.
+// biome-ignore format: a line for each group of digits
+export function readUuid(bytes: Uint8Array, at: number): string {
+  const b0 = bytes[at], b1 = bytes[at + 1], b2 = bytes[at + 2], b3 = bytes[at + 3]
+  const b4 = bytes[at + 4], b5 = bytes[at + 5], b6 = bytes[at + 6], b7 = bytes[at + 7]
+  const b8 = bytes[at + 8], b9 = bytes[at + 9], b10 = bytes[at + 10], b11 = bytes[at + 11]
+  const b12 = bytes[at + 12], b13 = bytes[at + 13], b14 = bytes[at + 14], b15 = bytes[at + 15]
+  return String.fromCharCode(
+    high(b0), low(b0), high(b1), low(b1), high(b2), low(b2), high(b3), low(b3), DASH,
+    high(b4), low(b4), high(b5), low(b5), DASH,
+    high(b6), low(b6), high(b7), low(b7), DASH,
+    high(b8), low(b8), high(b9), low(b9), DASH,
+    high(b10), low(b10), high(b11), low(b11), high(b12), low(b12),
+    high(b13), low(b13), high(b14), low(b14), high(b15), low(b15),
+  )
+}
+
+/** 6f0b8f2c-5a3d-4e0c-9b1f-7d2a4c6e8135, the namespace of UUIDs that are made from text. */
+const NAMESPACE = Buffer.from('6f0b8f2c5a3d4e0c9b1f7d2a4c6e8135', 'hex')
+
+/**
+ * Makes a UUID from any text, always the same one from the same text. It is for ids of appends and commands that come as
+ * text, like the `Idempotency-Key` of a request or the number of an order.
+ *
+ * The UUID is of version 5 (RFC 9562), in the namespace `6f0b8f2c-5a3d-4e0c-9b1f-7d2a4c6e8135`. So programs in other
+ * languages can make it too.
+ *
+ * @example
+ * ```ts
+ * import { uuidFrom } from 'tetralog'
+ *
+ * console.log(uuidFrom('req-17')) // a282ca78-47fd-5e93-a4db-db9024ad5312
+ * ```
+ *
+ * @throws {TetralogError} ERR_INVALID_ARGUMENT if it is no text, or an empty one.
+ */
+export function uuidFrom(text: string): string
+export function uuidFrom(...args: [string]): string {
+  refuseExtraArguments('uuidFrom', args, 1)
+  const [text] = args
+  if (wellFormed(text, 'text') === '') {
+    throw invalidArgument('text', 'is empty: it would give everybody without one the same UUID')
+  }
+  const bytes = hash('sha1', Buffer.concat([NAMESPACE, Buffer.from(text)]), 'buffer')
+  bytes[6] = ((bytes[6] as number) & 0x0f) | 0x50
+  bytes[8] = ((bytes[8] as number) & 0x3f) | 0x80
+  return readUuid(bytes, 0)
+}

@@ -1,0 +1,82 @@
+// The parts of an open store.
+
+import type { AppendQueue } from './append/append-queue.js'
+import type { NodeSettings } from '../cluster/options.js'
+import type { Cluster } from '../cluster/cluster.js'
+import type { Holders } from '../features/consumers/owners.js'
+import type { NativeOptions, NativeStore } from '../native/binding.js'
+import type { ReadModels } from '../features/folds/read-models.js'
+import type { RecentStates } from './recent-states.js'
+import type { Turns } from './decision-locks.js'
+import type { RetentionRules } from '../features/deletion/retention.js'
+import type { Locks } from '../base/loop/locks.js'
+import type { Time } from '../base/loop/time.js'
+import type { Session } from './read/session.js'
+import type { StateKey } from './state/saved-states.js'
+import type { StateLog } from './state/state-log.js'
+import type { ClusterStats, Connection } from '../types/index.js'
+import type { CallOrder } from './call-order.js'
+import type { Deduplication } from './deduplication.js'
+import type { Submissions } from './append/submissions.js'
+import type { Writer } from './writer.js'
+import type { StoreInfo } from './info.js'
+import type { ShutdownSteps } from './shutdown-steps.js'
+
+/** A read model that runs through this opening. */
+export interface OwnModel {
+  readonly key: StateKey | undefined
+  /** Stands for the functions of the fold, in this process. */
+  readonly functions: string
+  /** Settles when it has gone on from its saved state. */
+  readonly begun: Promise<unknown>
+}
+
+/** The parts that every opening has. It reads through its session, and changes the store through its queue and its writer. */
+export interface OpenStore {
+  readonly session: Session
+  readonly queue: AppendQueue
+  readonly writer: Writer
+  /** Keeps the order of the program's writing calls. */
+  readonly order: CallOrder
+  readonly info: StoreInfo
+  /** The clock and timers of everything above the log. */
+  readonly time: Time
+  readonly turns: Turns
+  readonly recentStates: RecentStates
+  /** Small durable values by name. */
+  readonly state: StateLog
+  /** The parts that have to end before the log closes. */
+  readonly shutdown: ShutdownSteps
+  readonly ownModels: Set<OwnModel>
+  /** Names of the consumers that run or stand by through this opening. */
+  readonly ownConsumers: Set<string>
+  /** False if it was opened to be read, or with a token that may only read. */
+  readonly mayAppend: boolean
+  /** The directory; undefined for a store in memory or on a server. */
+  readonly path: string | undefined
+  /** Set for a store on a server. */
+  readonly connection?: () => Connection
+  /** Its options, if it shares its directory with other processes. */
+  readonly shared?: NativeOptions & {
+    readonly directory: string
+    readonly lockTimeoutMs?: number
+    readonly node?: NodeSettings | undefined
+  }
+}
+
+/** An opening that is its own writer, with what guards the calls of all processes against each other. */
+export interface WritingStore extends OpenStore {
+  /** The engine, also for what was called before the store began to close. */
+  readonly addon: NativeStore
+  readonly retention: RetentionRules
+  readonly models: ReadModels
+  readonly holders: Holders
+  readonly submissions: Submissions
+  readonly deduplication: Deduplication
+  /** Held from comparing a client's snapshot with the newest one until it is stored. */
+  readonly snapshotLocks: Locks
+  /** Set if the store is a node. */
+  cluster?: Cluster
+  /** The figures of a node that was damaged when it was opened, and so has no `cluster`. */
+  damagedNode?: ClusterStats
+}

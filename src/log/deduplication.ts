@@ -1,0 +1,195 @@
+// Makes the calls that are declared as `once` take effect exactly once.
+//
+// The state log has a record of each client's newest call. It is written in the same commit as the effect, so it is replicated
+// with it. A client has one such call in flight at a time, so one record is enough.
+//
+// Invariant: a retry first writes its attempt into the record, and every effect is guarded by the record as its attempt has read
+// it. So once a retry runs, no earlier attempt can take effect, on any node, however far it had come.
+import { afterAppend, callExpired, invalidArgument, isOutdatedDecision } from '../base/errors.js'
+import { Locks } from '../base/loop/locks.js'
+import { dateNow, now } from '../base/platform.js'
+import { decodeRecord, encodeRecord } from './state/records.js'
+import { COMMIT_VALUES, type Guard, type NewValue, type StateLog } from './state/state-log.js'
+import type { Effect, RetryHeader } from './writer.js'
+
+const CLIENTS = 'client/'
+/** The newest `time` of all records that were pruned. A call up to this time may have lost its record. */
+const HORIZON = 'clientHorizon'
+/** A record is kept for this long after its call. */
+export const RECORD_MS = 3_600_000
+const PRUNE_MS = 600_000
+
+interface ClientRecord extends Omit<RetryHeader, 'client'> {
+  /** The writer's clock when it wrote this. */
+  readonly writtenAt: number
+  /** What the call is about to do, if its effect is not a commit of its own. */
+  readonly plan?: unknown
+  /** Set when the call has taken effect. It never has names or values of the application. */
+  readonly done?: { readonly result?: unknown }
+}
+
+/** The effect of one attempt of a call. Without a header the call cannot be repeated, and needs no record. */
+class Attempt implements Effect {
+  guards: readonly Guard[] = []
+  isCommitted = false
+  readonly #state: StateLog
+  readonly #header: RetryHeader | undefined
+  #plan: unknown
+
+  constructor(
+    state: StateLog,
+    header?: RetryHeader,
+    guards: readonly Guard[] = [],
+    plan?: unknown,
+  ) {
+    this.#state = state
+    this.#header = header
+    this.guards = guards
+    this.#plan = plan
+  }
+
+  async commit(
+    values: readonly NewValue[],
+    result?: unknown,
+    own: readonly Guard[] = [],
+  ): Promise<void> {
+    const guards = [...this.guards, ...own]
+    let at = 0
+    for (; values.length - at > COMMIT_VALUES; at += COMMIT_VALUES)
+      await this.#state.commit(values.slice(at, at + COMMIT_VALUES), guards)
+    await this.#record({ done: { result } }, values.slice(at), guards)
+    this.isCommitted = true
+  }
+
+  async plan<T>(decide: () => Promise<T>): Promise<T> {
+    if (this.#plan === undefined) {
+      this.#plan = await decide()
+      await this.fence()
+    }
+    return this.#plan as T
+  }
+
+  /** Records this attempt, which keeps all earlier ones from taking effect. */
+  fence(): Promise<void> {
+    return this.#record({ plan: this.#plan }, [], this.guards)
+  }
+
+  async #record(
+    progress: Pick<ClientRecord, 'plan' | 'done'>,
+    values: readonly NewValue[],
+    guards: readonly Guard[],
+  ): Promise<void> {
+    if (this.#header === undefined) return this.#state.commit(values, guards)
+    const { client, ...call } = this.#header
+    const value = encodeRecord({
+      ...call,
+      ...progress,
+      writtenAt: dateNow(),
+    } satisfies ClientRecord)
+    const record = { kind: 'node', name: CLIENTS + client, value } as const
+    await this.#state.commit([...values, { ...record, restsOn: -1 }], guards)
+    this.guards = [record]
+  }
+}
+
+export class Deduplication {
+  readonly #state: StateLog
+  /** Guards hold only on nodes. In one writer, this keeps a retry from running beside its original. */
+  readonly #clients = new Locks()
+  #pruneAt = 0
+
+  constructor(state: StateLog) {
+    this.#state = state
+  }
+
+  /** Runs a call, or returns the result that it has had. `work` runs again if another node has changed what it depends on. */
+  run<T>(header: RetryHeader | undefined, work: (effect: Effect) => Promise<T>): Promise<T> {
+    if (header === undefined) return untilCurrent(() => perform(new Attempt(this.#state), work))
+    const checked = checkedHeader(header)
+    if (now() >= this.#pruneAt) {
+      this.#pruneAt = now() + PRUNE_MS
+      // What is left is pruned the next time.
+      this.prune(dateNow()).catch(() => {})
+    }
+    return this.#clients.run(checked.client, () => untilCurrent(() => this.#judge(checked, work)))
+  }
+
+  async #judge<T>(header: RetryHeader, work: (effect: Effect) => Promise<T>): Promise<T> {
+    const stored = await this.#read(CLIENTS + header.client)
+    const record = stored.value && (decodeRecord(stored.value) as ClientRecord)
+    const guards = [stored]
+    if (record === undefined) {
+      const horizon = await this.#read(HORIZON)
+      if (header.time <= timeOf(horizon.value)) throw callExpired(timeOf(horizon.value))
+      guards.push(horizon)
+    }
+    const same = record?.sequence === header.sequence ? record : undefined
+    if (same?.done !== undefined) return same.done.result as T
+    // Its client has given this attempt up, and nobody waits for the error.
+    if (header.sequence < (record?.sequence ?? 0) || header.attempt < (same?.attempt ?? 0))
+      throw callExpired(undefined)
+    const attempt = new Attempt(this.#state, header, guards, same?.plan)
+    if (header.attempt > (same?.attempt ?? 0)) await attempt.fence()
+    return perform(attempt, work)
+  }
+
+  async #read(name: string): Promise<Guard> {
+    return { kind: 'node', name, value: await this.#state.get('node', name) }
+  }
+
+  /** Removes the records of clients that have not written for a while. The horizon moves first, so no call runs twice. */
+  async prune(time: number): Promise<void> {
+    for await (const page of this.#state.list('node', CLIENTS)) {
+      const old = page
+        .map(({ name, value }) => ({ name, value, record: decodeRecord(value) as ClientRecord }))
+        .filter(({ record }) => record.writtenAt <= time - RECORD_MS)
+      if (old.length === 0) continue
+      const newest = Math.max(...old.map(({ record }) => record.time))
+      await this.#state.change('node', HORIZON, (present) =>
+        newest > timeOf(present) ? encodeRecord({ time: newest }) : present,
+      )
+      await Promise.all(
+        old.map(({ name, value }) =>
+          this.#clients.run(name.slice(CLIENTS.length), () =>
+            this.#state.change('node', name, (present) =>
+              present !== undefined && Buffer.compare(present, value) === 0 ? undefined : present,
+            ),
+          ),
+        ),
+      )
+    }
+  }
+}
+
+const timeOf = (horizon: Uint8Array | undefined): number =>
+  horizon === undefined ? -1 : (decodeRecord(horizon) as { time: number }).time
+
+async function perform<T>(attempt: Attempt, work: (effect: Effect) => Promise<T>): Promise<T> {
+  try {
+    return await work(attempt)
+  } catch (error) {
+    throw attempt.isCommitted ? afterAppend(error) : error
+  }
+}
+
+async function untilCurrent<T>(work: () => Promise<T>): Promise<T> {
+  for (;;) {
+    try {
+      return await work()
+    } catch (error) {
+      if (!isOutdatedDecision(error)) throw error
+    }
+  }
+}
+
+/** A time beyond this could move the horizon to where no later time exists. */
+const LATEST_TIME = 2 ** 48
+
+function checkedHeader(header: RetryHeader): RetryHeader {
+  const { client, sequence, attempt, time } = header
+  const isCount = (value: number): boolean => Number.isSafeInteger(value) && value >= 0
+  const isId = typeof client === 'string' && /^[\w-]{1,64}$/.test(client)
+  if (isId && [sequence, attempt, time].every(isCount) && time < LATEST_TIME)
+    return { client, sequence, attempt, time }
+  throw invalidArgument('call', 'has a malformed retry header')
+}

@@ -1,0 +1,99 @@
+// What a store says of itself: the state that its properties show, and counts and sizes.
+
+import { fromNative, toDamage } from '../base/errors.js'
+import { parseJson, stringifyJson } from '../base/platform.js'
+import type { Session } from './read/session.js'
+import type { Damage, Recovery, StoreStats } from '../types/index.js'
+import { CLUSTER_STATS, UNSYNCED } from './calls.js'
+import type { OpenStore } from './context.js'
+
+export interface Info {
+  readonly id: string
+  readonly readOnly: boolean
+  /** Whether it is written through a journal. */
+  readonly isNode: boolean
+  readonly damage: readonly Damage[]
+  readonly recovery: Recovery
+}
+
+/** The part of the info that only the writer knows. */
+export type OfWriter = Pick<Info, 'readOnly' | 'isNode' | 'recovery'>
+
+export class StoreInfo {
+  readonly #session: Session
+  readonly #ofWriter: (() => OfWriter) | undefined
+  #text = ''
+  #info!: Info
+
+  /** `ofWriter` gives what only the writer knows, if the engine is a reader beside it. */
+  constructor(session: Session, ofWriter?: () => OfWriter) {
+    this.#session = session
+    this.#ofWriter = ofWriter
+    this.refresh()
+  }
+
+  get id(): string {
+    return this.#info.id
+  }
+
+  get recovery(): Recovery {
+    return this.#ofWriter?.().recovery ?? this.#info.recovery
+  }
+
+  get isNode(): boolean {
+    return this.#ofWriter?.().isNode ?? this.#info.isNode
+  }
+
+  get readOnly(): boolean {
+    return this.#ofWriter?.().readOnly ?? this.refresh().readOnly
+  }
+
+  get damage(): readonly Damage[] {
+    return this.refresh().damage
+  }
+
+  /** All of it as JSON, for clients. */
+  get text(): string {
+    const own = this.refresh()
+    return this.#ofWriter === undefined
+      ? this.#text
+      : stringifyJson({ ...own, ...this.#ofWriter() })
+  }
+
+  /** Asks the engine for the state. After close() it stays as it was. */
+  refresh(): Info {
+    if (this.#session.closed) return this.#info
+    const text = this.#session.native.info()
+    if (text !== this.#text) {
+      const { id, readOnly, isNode, damage, recovery } = parseJson(text) as Info
+      this.#info = {
+        id,
+        readOnly,
+        isNode,
+        damage: Object.freeze(damage.map(toDamage)),
+        recovery: Object.freeze(recovery),
+      }
+      this.#text = text
+    }
+    return this.#info
+  }
+}
+
+export async function readStats({
+  session,
+  queue,
+  writer,
+  shared,
+  info,
+}: OpenStore): Promise<StoreStats> {
+  try {
+    const { native } = session
+    const stats = parseJson(native.statsNow?.() ?? (await native.stats())) as StoreStats
+    // A reader of the files cannot tell what is synced.
+    const unsettled = shared && (await writer.call(UNSYNCED, undefined))
+    const cluster = info.isNode ? await writer.call(CLUSTER_STATS, undefined) : undefined
+    return { ...stats, ...unsettled, ...(cluster && { cluster }), pendingAppends: queue.size }
+  } catch (error) {
+    throw fromNative(error)
+  }
+}

@@ -1,0 +1,437 @@
+// Packed batches of events, little-endian. A batch is a header, the records as they stand in the log, a row for each
+// record that says where its fields are, and the previous links, if they were asked for. A whole batch has these,
+// and a supplement with its strings.
+
+import {
+  BATCH,
+  BATCH_FLAG,
+  LIST,
+  NAME_ROW,
+  PART,
+  PAYLOAD_KIND,
+  RECORD,
+  ROW,
+  ROW_FLAG,
+} from '../../native/layouts.js'
+import type { Gap } from './missed.js'
+import type { Bytes, Checkpoint, Upcast } from '../../types/index.js'
+import { checkpointOf } from '../codec/checkpoint.js'
+import { kindOf } from '../codec/payload.js'
+import { readUuid } from '../codec/uuid.js'
+import { partLink, SupplementTexts, supplementAt } from './supplement.js'
+import type { Texts } from './texts.js'
+
+const LINK_BYTES = 32
+const UUID_BYTES = 16
+
+/** Whether a packed batch is the last one of its read. */
+export function isLast(bytes: Uint8Array): boolean {
+  return ((bytes[BATCH.flags] as number) & BATCH_FLAG.last) !== 0
+}
+
+function isWhole(bytes: Uint8Array): boolean {
+  return ((bytes[BATCH.flags] as number) & BATCH_FLAG.whole) !== 0
+}
+
+/** Gives the events of packed bytes. Those of a whole batch cannot be read again, so programs get a copy of its memory. */
+export function batchOf(bytes: Uint8Array, source: BatchSource): EventBatch {
+  return isWhole(bytes) ? new WholeBatch(bytes, source) : new EventBatch(bytes, source)
+}
+
+/** Strings and links that events need and their batch does not have. */
+export interface BatchSource {
+  readonly texts: Texts
+  /** Gives the previous links of the events at some positions, at least that of the first one. */
+  previousLinks(positions: Float64Array): Bytes
+  /** Gives the event at a position again, as a packed batch. */
+  event(position: number): Uint8Array
+  /** Changes payloads for the program. */
+  readonly upcast?: Upcast | undefined
+}
+
+/** Number of previous links that are asked for at once, in a fraction of a millisecond. */
+const LINKS_AT_ONCE = 256
+
+export class EventBatch {
+  readonly count: number
+  readonly view: DataView
+  /** Whether it is the last batch of its read. */
+  readonly last: boolean
+  readonly #bytes: Uint8Array
+  // Kept beside the bytes, whose getters cost a call each time.
+  readonly #buffer: ArrayBuffer
+  readonly #byteOffset: number
+  readonly #source: BatchSource
+  readonly #texts: Texts
+  readonly #hasPreviousLinks: boolean
+  readonly #rowsAt: number
+  #wrapped: Buffer | undefined
+  #copying: EventBatch | undefined
+  // The content type that was met last, and the kind of its payloads. Neighbours often share it.
+  #typeSerial = -1
+  #type = -1
+  #kind: number = PAYLOAD_KIND.none
+  /** Previous links of some rows, and the offset of the first of these rows. */
+  #links: Bytes | undefined
+  #linksFrom = 0
+
+  constructor(bytes: Uint8Array, source: BatchSource) {
+    const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+    const flags = view.getUint32(BATCH.flags, true)
+    this.view = view
+    this.count = view.getUint32(BATCH.count, true)
+    this.last = (flags & BATCH_FLAG.last) !== 0
+    this.#bytes = bytes
+    this.#buffer = bytes.buffer as ArrayBuffer
+    this.#byteOffset = bytes.byteOffset
+    this.#source = source
+    this.#texts = (flags & BATCH_FLAG.whole) === 0 ? source.texts : new SupplementTexts(view)
+    this.#hasPreviousLinks = (flags & BATCH_FLAG.previousLinks) !== 0
+    this.#rowsAt = view.getUint32(BATCH.rowsAt, true)
+  }
+
+  /** The head that bounds the read; -1 if the log is empty. */
+  get head(): number {
+    return this.view.getFloat64(BATCH.head, true)
+  }
+
+  /** The bytes, for decoding text. */
+  get buffer(): Buffer {
+    this.#wrapped ??= Buffer.from(this.#buffer, this.#byteOffset, this.#bytes.byteLength)
+    return this.#wrapped
+  }
+
+  get upcast(): Upcast | undefined {
+    return this.#source.upcast
+  }
+
+  /**
+   * Whether it still has its memory. A program may give that away with the bytes of an event, as a byte stream does, and
+   * Node.js refuses it only in part.
+   */
+  get hasMemory(): boolean {
+    return this.#bytes.length > 0
+  }
+
+  /** Returns an event's place in a batch that has its memory. */
+  again(position: number, _row: number): readonly [batch: EventBatch, row: number] {
+    const batch = new EventBatch(this.#source.event(position), this.#source)
+    return [batch, batch.row(0)]
+  }
+
+  /** The same batch for programs that may change what they get: byte fields are copies. */
+  get copying(): EventBatch {
+    if (this instanceof CopyingBatch) return this
+    this.#copying ??= new CopyingBatch(this.#bytes, this.#source)
+    return this.#copying
+  }
+
+  /** Gives the offset of an event's row. */
+  row(index: number): number {
+    return this.#rowsAt + index * ROW.bytes
+  }
+
+  #u32(at: number): number {
+    return this.view.getUint32(at, true)
+  }
+
+  /** Gives the string that a field of a row refers to. */
+  string(row: number, field: number): string {
+    return this.#string(row, this.#u32(row + field))
+  }
+
+  #string(row: number, reference: number): string {
+    if (reference === 0) return ''
+    const serial = this.#u32(row + ROW.serial)
+    return (
+      this.#texts.get(serial, reference) ??
+      this.#texts.find(serial, reference, this.view.getFloat64(row + ROW.position, true))
+    )
+  }
+
+  /** Gives the kind of the payload, one of `PAYLOAD_KIND`. */
+  kind(row: number): number {
+    const type = this.#u32(row + ROW.contentType)
+    if (type === 0) return PAYLOAD_KIND.none
+    const serial = this.#u32(row + ROW.serial)
+    if (type !== this.#type || serial !== this.#typeSerial) {
+      this.#kind = kindOf(this.#string(row, type))
+      this.#type = type
+      this.#typeSerial = serial
+    }
+    return this.#kind
+  }
+
+  slice(offset: number, length: number): Bytes {
+    return new Uint8Array(this.#buffer, this.#byteOffset + offset, length)
+  }
+
+  /** Gives the kind of the metadata, one of `METADATA_KIND`. */
+  metadataKind(row: number): number {
+    return this.view.getUint8(row + ROW.metadataKind) & ~ROW_FLAG.redacted
+  }
+
+  isRedacted(row: number): boolean {
+    return (this.view.getUint8(row + ROW.metadataKind) & ROW_FLAG.redacted) !== 0
+  }
+
+  payload(row: number): Bytes {
+    return this.slice(this.#u32(row + ROW.payloadOffset), this.#u32(row + ROW.payloadLength))
+  }
+
+  metadata(row: number): Bytes {
+    const length = this.#u32(row + ROW.metadataLength)
+    return this.slice(this.#u32(row + ROW.payloadOffset) - length, length)
+  }
+
+  link(row: number): Bytes {
+    return this.slice(this.#u32(row + ROW.record) + RECORD.link, LINK_BYTES)
+  }
+
+  previousLink(row: number): Bytes {
+    const index = (row - this.#rowsAt) / ROW.bytes
+    if (this.#hasPreviousLinks) {
+      const at = this.row(this.count) + index * LINK_BYTES
+      // A link that begins with zeros may be damaged. Asking the engine for it tells.
+      if (this.#u32(at) !== 0) return this.slice(at, LINK_BYTES)
+    }
+    if (this.view.getFloat64(row + ROW.version, true) === 0) return new Uint8Array(LINK_BYTES)
+    const asked = (row - this.#linksFrom) / ROW.bytes
+    let links = this.#links
+    let at = asked * LINK_BYTES
+    if (links === undefined || at < 0 || at >= links.length || !Number.isInteger(asked)) {
+      // Asks for those of the next events too, which are probably needed soon. In a slab there are no known neighbours.
+      links = this.#askForLinks(row, Math.max(1, Math.min(this.count - index, LINKS_AT_ONCE)))
+      at = 0
+    }
+    return new Uint8Array(links.buffer, links.byteOffset + at, LINK_BYTES)
+  }
+
+  /** Asks for the previous links of a number of rows, from one row on. */
+  #askForLinks(row: number, count: number): Bytes {
+    const positions = new Float64Array(count)
+    for (let i = 0; i < count; i++) {
+      positions[i] = this.view.getFloat64(row + i * ROW.bytes + ROW.position, true)
+    }
+    const links = this.#source.previousLinks(positions)
+    this.#links = links
+    this.#linksFrom = row
+    return links
+  }
+
+  #idAt(row: number): number {
+    return this.#u32(row + ROW.record) + this.view.getUint8(row + ROW.idAt)
+  }
+
+  id(row: number): string {
+    return readUuid(this.#bytes, this.#idAt(row))
+  }
+
+  clock(row: number): Bytes {
+    const length = this.view.getUint8(row + ROW.clockLength)
+    return this.slice(this.#idAt(row) - length, length)
+  }
+
+  tags(row: number): readonly string[] {
+    const count = this.view.getUint8(row + ROW.tagCount)
+    if (count === 0) return NO_TAGS
+    return Object.freeze(this.#tagReferences(row, count).map((tag) => this.#string(row, tag)))
+  }
+
+  /** Reads the references of the tags, which stand in the record as LEB128 after their number. */
+  #tagReferences(row: number, count: number): number[] {
+    const references: number[] = []
+    let at = this.#idAt(row) + UUID_BYTES + 1
+    for (let i = 0; i < count; i++) {
+      let reference = 0
+      for (let shift = 0, more = true; more; shift += 7) {
+        const byte = this.#bytes[at++] as number
+        reference |= (byte & 0x7f) << shift
+        more = byte >= 0x80
+      }
+      references.push(reference >>> 0)
+    }
+    return references
+  }
+
+  /** Copies one event into a batch of its own, with its previous link and its strings. */
+  alone(row: number): EventBatch {
+    const record = this.#u32(row + ROW.record)
+    const payload = this.#u32(row + ROW.payloadOffset)
+    const length = payload + this.#u32(row + ROW.payloadLength) - record
+    const rowsAt = BATCH.bytes + length
+    const bytes = new Uint8Array(rowsAt + ROW.bytes + LINK_BYTES)
+    bytes.set(this.#bytes.subarray(record, record + length), BATCH.bytes)
+    bytes.set(this.#bytes.subarray(row, row + ROW.bytes), rowsAt)
+    bytes.set(this.previousLink(row), rowsAt + ROW.bytes)
+    const view = new DataView(bytes.buffer)
+    view.setUint32(BATCH.count, 1, true)
+    view.setUint32(BATCH.flags, BATCH_FLAG.previousLinks, true)
+    view.setUint32(BATCH.rowsAt, rowsAt, true)
+    view.setUint32(rowsAt + ROW.record, BATCH.bytes, true)
+    view.setUint32(rowsAt + ROW.payloadOffset, BATCH.bytes + payload - record, true)
+    const texts = this.#textsOf(row)
+    const source = { texts, previousLinks: neverAsked, event: neverAsked, upcast: this.upcast }
+    return new CopyingBatch(bytes, source)
+  }
+
+  /** Gives all strings of an event. */
+  #textsOf(row: number): Texts {
+    const fields = [ROW.entity, ROW.fact, ROW.scope, ROW.contentType]
+    const count = this.view.getUint8(row + ROW.tagCount)
+    const own = fields.map((field) => this.#u32(row + field))
+    const references = [...own, ...this.#tagReferences(row, count)]
+    const texts = new Map(references.map((each) => [each, this.#string(row, each)]))
+    return textsIn(texts)
+  }
+}
+
+/** Stands outside the class, because a function that is made in a method keeps the batch, and with it the store's files. */
+function textsIn(texts: ReadonlyMap<number, string>): Texts {
+  const get = (_serial: number, reference: number): string => texts.get(reference) as string
+  return { get, find: get }
+}
+
+/** A batch whose memory nobody else gets, because the byte fields of its events are copies. */
+class CopyingBatch extends EventBatch {
+  override slice(offset: number, length: number): Bytes {
+    return super.slice(offset, length).slice()
+  }
+}
+
+/**
+ * A batch whose events cannot be read again. Their byte fields are views of one copy, because a copy for each would take
+ * longer than all the rest. If a program transfers that copy, the events go on with the original.
+ */
+class WholeBatch extends EventBatch {
+  #copy: Bytes | undefined
+  // Kept beside the bytes, whose getter costs a call each time.
+  #copyBuffer!: ArrayBuffer
+
+  override get hasMemory(): boolean {
+    return this.#copy === undefined || this.#copy.length > 0
+  }
+
+  override again(_position: number, row: number): readonly [EventBatch, number] {
+    return [this.copying, row]
+  }
+
+  override slice(offset: number, length: number): Bytes {
+    if (this.#copy === undefined) {
+      // slice() would write zeros first.
+      this.#copy = new Uint8Array(super.slice(0, this.view.byteLength))
+      this.#copyBuffer = this.#copy.buffer
+    }
+    return new Uint8Array(this.#copyBuffer, offset, length)
+  }
+}
+
+const NO_TAGS: readonly string[] = Object.freeze([])
+
+/** Stands in for the engine, because a detached event has everything. */
+function neverAsked(): never {
+  throw new Error('a detached event has its previous link, and keeps its memory')
+}
+
+/** A batch whose items are decoded in parts, so that neither the thread nor a garbage collection is busy for long. */
+export interface Decoded<T> {
+  readonly count: number
+  /** Whether it is the last batch of its read. */
+  readonly last: boolean
+  /** The head that bounds the read; -1 if the log is empty. */
+  readonly head: number
+  /** The parts in which the items are given out. Without them, a part has a fixed number of items. */
+  readonly parts?: readonly BatchPart[]
+  /** Decodes the items from one index on, before another one. */
+  items(from: number, to: number): T[]
+}
+
+/** A part of what a follower reads. */
+export interface BatchPart {
+  /** The number of the batch's events up to the end of the part. */
+  readonly end: number
+  /** Everything that matches up to this position has been given with this part; -1 is the start. */
+  readonly upTo: number
+  /** The same place as a checkpoint, if the batch is a whole one. */
+  readonly checkpoint: Checkpoint | undefined
+}
+
+/** Decodes the parts of a follower's batch, and the gaps between its events. */
+export function decodeParts(bytes: Uint8Array): {
+  readonly parts: BatchPart[]
+  readonly gaps: Gap[]
+} {
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+  const parts: BatchPart[] = []
+  const gaps: Gap[] = []
+  const end = isWhole(bytes) ? supplementAt(view) : bytes.byteLength
+  const checkpointAt = (position: number): Checkpoint | undefined => {
+    if (!isWhole(bytes)) return undefined
+    return position < 0 ? '' : checkpointOf(position, partLink(view, parts.length))
+  }
+  for (let at = view.getUint32(BATCH.partsAt, true); at < end; at += PART.bytes) {
+    const position = view.getFloat64(at + PART.position, true)
+    const events = view.getUint32(at + PART.missed, true)
+    if (events > 0) gaps.push({ last: position, events })
+    else
+      parts.push({
+        upTo: position,
+        end: view.getUint32(at + PART.end, true),
+        checkpoint: checkpointAt(position),
+      })
+  }
+  return { parts, gaps }
+}
+
+/** Tells how far a batch that is not the last one has brought its read: by its last event, or by its follower's place. */
+export function readUpTo(
+  bytes: Uint8Array,
+  order: 'position' | 'version' | 'place',
+): { readonly after: number; readonly head: number; readonly count: number } {
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+  const count = view.getUint32(BATCH.count, true)
+  const lastRow = view.getUint32(BATCH.rowsAt, true) + (count - 1) * ROW.bytes
+  const after =
+    order === 'place'
+      ? (decodeParts(bytes).parts.at(-1)?.upTo ?? -1)
+      : view.getFloat64(lastRow + ROW[order], true)
+  return { after, head: view.getFloat64(BATCH.head, true), count }
+}
+
+/** Reads the number of rows of a packed list that has no events, and whether it is the last one. */
+export function listHeader(view: DataView): Pick<Decoded<never>, 'count' | 'last' | 'head'> {
+  return {
+    count: view.getUint32(LIST.count, true),
+    last: (view.getUint32(LIST.flags, true) & BATCH_FLAG.last) !== 0,
+    head: Number.NaN,
+  }
+}
+
+/** A name, with the number of events that have it. */
+export interface NameInfo {
+  readonly name: string
+  readonly events: number
+  readonly version: number
+  readonly position: number
+}
+
+/** Decodes a packed batch of names. `infoOf` makes the items of them. */
+export function decodeNames<T>(bytes: Uint8Array, infoOf: (row: NameInfo) => T): Decoded<T> {
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+  const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+  const item = (index: number): T => {
+    const at = LIST.bytes + index * NAME_ROW.bytes
+    const offset = view.getUint32(at + NAME_ROW.nameOffset, true)
+    const length = view.getUint32(at + NAME_ROW.nameLength, true)
+    return infoOf({
+      name: buffer.toString('utf8', offset, offset + length),
+      events: view.getFloat64(at + NAME_ROW.events, true),
+      version: view.getFloat64(at + NAME_ROW.version, true),
+      position: view.getFloat64(at + NAME_ROW.position, true),
+    })
+  }
+  return {
+    ...listHeader(view),
+    items: (from, to) => Array.from({ length: to - from }, (_, nth) => item(from + nth)),
+  }
+}

@@ -1,0 +1,391 @@
+// Events as light views over their batch. A field is decoded when it is read.
+import { type InspectOptions, inspect } from 'node:util'
+import { strictMethods } from '../../base/validate/arity.js'
+import { nsOfClock } from '../../base/validate/clock.js'
+import { syncResult } from '../../base/validate/options.js'
+import { isoTime, NS_PER_MS } from '../../base/validate/time.js'
+import { upcastFailed } from '../../base/errors.js'
+import { BATCH, METADATA_KIND, PAYLOAD_KIND, ROW } from '../../native/layouts.js'
+import type { Bytes, Checkpoint, EventJson, EventView, RecordedEvent, Upcast } from '../../types/index.js'
+import { checkpointOf } from '../codec/checkpoint.js'
+import { decodeJson, decodeText } from '../codec/payload.js'
+import { type BatchSource, batchOf, type Decoded, type EventBatch } from './batch.js'
+
+const UNREAD = Symbol('unread')
+
+/** An event as exports need it, with payload and metadata as they are stored. */
+export interface StoredFields {
+  /** The fields of its toJSON(), without payload and metadata. */
+  readonly fields: EventJson
+  /** One of `PAYLOAD_KIND`. */
+  readonly kind: number
+  readonly payload: Bytes
+  /** One of `METADATA_KIND`. */
+  readonly metadataKind: number
+  readonly metadata: Bytes
+}
+
+export let storedFields: (event: RecordedEvent) => StoredFields
+/** Gives only the bytes, without the cost of the other fields. */
+export let storedBytes: (event: RecordedEvent) => Pick<StoredFields, 'payload' | 'metadata'>
+/** Whether a value is an event that was read from a store. */
+export let isStoredEvent: (value: object) => value is RecordedEvent
+
+/** Gives an event anew, as it is stored, whatever was done to the objects and bytes that it has given. */
+export let asStored: (event: RecordedEvent) => RecordedEvent
+
+class LogEvent implements EventView<string, unknown, unknown> {
+  #batch: EventBatch
+  #row: number
+  readonly #position: number
+  #payload: unknown = UNREAD
+  #metadata: unknown = UNREAD
+  #tags: readonly string[] | undefined
+
+  constructor(batch: EventBatch, row: number) {
+    this.#batch = batch
+    this.#row = row
+    this.#position = batch.view.getFloat64(row + ROW.position, true)
+  }
+
+  /**
+   * Gives the batch. The event is read again if the program has given the memory of the batch away with other bytes. It is no
+   * getter, because V8 leaves compiled code for each call of a private one.
+   */
+  #intact(): EventBatch {
+    if (!this.#batch.hasMemory) this.#readAgain()
+    return this.#batch
+  }
+
+  #readAgain(): void {
+    ;[this.#batch, this.#row] = this.#batch.again(this.#position, this.#row)
+    if (this.#payload instanceof Uint8Array) this.#payload = UNREAD
+    if (this.#metadata instanceof Uint8Array) this.#metadata = UNREAD
+  }
+
+  get redacted(): boolean {
+    return this.#intact().isRedacted(this.#row)
+  }
+
+  #f64(field: number): number {
+    return this.#intact().view.getFloat64(this.#row + field, true)
+  }
+
+  #u32(field: number): number {
+    return this.#intact().view.getUint32(this.#row + field, true)
+  }
+
+  get position(): number {
+    return this.#position
+  }
+
+  get version(): number {
+    return this.#f64(ROW.version)
+  }
+
+  get entity(): string {
+    return this.#intact().string(this.#row, ROW.entity)
+  }
+
+  get fact(): string {
+    return this.#intact().string(this.#row, ROW.fact)
+  }
+
+  get scope(): string {
+    return this.#intact().string(this.#row, ROW.scope)
+  }
+
+  get clock(): Bytes {
+    return this.#intact().clock(this.#row)
+  }
+
+  get occurredAt(): Date | undefined {
+    const { clock } = this
+    return clock.length === 8 ? new Date(Number(nsOfClock(clock) / NS_PER_MS)) : undefined
+  }
+
+  get id(): string {
+    return this.#intact().id(this.#row)
+  }
+
+  get tags(): readonly string[] {
+    this.#tags ??= this.#intact().tags(this.#row)
+    return this.#tags
+  }
+
+  get contentType(): string {
+    return this.#intact().string(this.#row, ROW.contentType)
+  }
+
+  get recordedAt(): Date {
+    return new Date(Math.floor(this.recordedAtUs / 1000))
+  }
+
+  get recordedAtUs(): number {
+    return this.#f64(ROW.recordedAtUs)
+  }
+
+  get payload(): unknown {
+    const { upcast } = this.#intact()
+    if (this.#payload === UNREAD) {
+      this.#payload = this.#decodePayload()
+      if (upcast !== undefined) this.#upcast(upcast)
+    }
+    return this.#payload
+  }
+
+  #upcast(upcast: Upcast): void {
+    const stored = this.#payload
+    try {
+      const payload = syncResult(upcastOf(this as RecordedEvent, upcast), 'options.upcast')
+      this.#payload = payload === undefined ? stored : payload
+    } catch (error) {
+      // The next one who reads the payload gets the error too.
+      this.#payload = UNREAD
+      throw error
+    }
+  }
+
+  #decodePayload(): unknown {
+    const batch = this.#intact()
+    switch (batch.kind(this.#row)) {
+      case PAYLOAD_KIND.none:
+        return undefined
+      case PAYLOAD_KIND.json:
+        return this.json()
+      case PAYLOAD_KIND.text:
+        return this.text()
+      default:
+        return batch.payload(this.#row)
+    }
+  }
+
+  get metadata(): unknown {
+    if (this.#metadata === UNREAD) this.#metadata = this.#decodeMetadata()
+    return this.#metadata
+  }
+
+  #decodeMetadata(): unknown {
+    const kind = this.#intact().metadataKind(this.#row)
+    if (kind === METADATA_KIND.none) return undefined
+    if (kind === METADATA_KIND.bytes) return this.#intact().metadata(this.#row)
+    const end = this.#u32(ROW.payloadOffset)
+    return decodeJson(this.#intact().buffer, end - this.#u32(ROW.metadataLength), end, this)
+  }
+
+  bytes(): Bytes {
+    return this.#intact().payload(this.#row).slice()
+  }
+
+  text(): string {
+    const offset = this.#u32(ROW.payloadOffset)
+    return decodeText(this.#intact().buffer, offset, offset + this.#u32(ROW.payloadLength), this)
+  }
+
+  json(): unknown
+  json<T>(): T
+  json(): unknown {
+    const offset = this.#u32(ROW.payloadOffset)
+    return decodeJson(this.#intact().buffer, offset, offset + this.#u32(ROW.payloadLength), this)
+  }
+
+  get checkpoint(): Checkpoint {
+    return checkpointOf(this.position, this.link)
+  }
+
+  get link(): Bytes {
+    return this.#intact().link(this.#row)
+  }
+
+  get previousLink(): Bytes {
+    return this.#intact().previousLink(this.#row)
+  }
+
+  detach(): this {
+    const batch = this.#intact().alone(this.#row)
+    return new LogEvent(batch, batch.row(0)) as this
+  }
+
+  /**
+   * Gives the event its fields as own properties when somebody is about to list them. Code that compares objects, or
+   * shows how they differ, reads this tag first. Own properties on every event would take ten times as long as reading
+   * it.
+   */
+  get [Symbol.toStringTag](): string {
+    // A frozen event cannot get properties, so its tag tells it from other events.
+    return LogEvent.#listFields(this) ? 'Object' : this.checkpoint
+  }
+
+  /** Does the same for Jest and Vitest, which read this first, on both sides of a comparison. */
+  get asymmetricMatch(): undefined {
+    LogEvent.#listFields(this)
+    return undefined
+  }
+
+  /** Gives an event its fields as own properties. Gives false if it cannot have any. */
+  static #listFields(event: object): boolean {
+    if (!(#batch in event) || Object.hasOwn(event, 'position')) return true
+    if (!Object.isExtensible(event)) return false
+    Object.defineProperties(event, OWN_FIELDS)
+    return true
+  }
+
+  /** Tells events apart in comparisons that use the text of an object. */
+  toString(): string {
+    return this.checkpoint
+  }
+
+  toJSON(): EventJson {
+    // Test runners copy an object before they show it. The copy has the fields, but is no event.
+    if (!(#batch in this)) return { ...(this as unknown as EventJson) }
+    const payload = this.#intact().upcast === undefined ? this.payload : this.#decodePayload()
+    return this.#toObject(payload, this.metadata, hex(this.previousLink))
+  }
+
+  #toObject(payload: unknown, metadata: unknown, previousLink: string): EventJson {
+    const { clock } = this
+    return {
+      position: this.position,
+      version: this.version,
+      entity: this.entity,
+      fact: this.fact,
+      scope: this.scope,
+      clock: hex(clock),
+      ...(clock.length === 8 ? { occurredAt: isoTime(nsOfClock(clock), 6) } : undefined),
+      id: this.id,
+      tags: [...this.tags],
+      recordedAt: isoMicroseconds(this.recordedAtUs),
+      contentType: this.contentType,
+      ...(payload === undefined ? undefined : { payload: plain(payload) }),
+      ...(metadata === undefined ? undefined : { metadata: plain(metadata) }),
+      ...(this.redacted ? { redacted: true } : undefined),
+      link: hex(this.link),
+      previousLink,
+    }
+  }
+
+  static {
+    asStored = (given) => {
+      const event = given as unknown as LogEvent
+      return new LogEvent(event.#intact().copying, event.#row) as unknown as RecordedEvent
+    }
+    isStoredEvent = (value): value is RecordedEvent => #batch in value
+    storedBytes = (given) => {
+      const event = given as unknown as LogEvent
+      const batch = event.#intact()
+      return { payload: batch.payload(event.#row), metadata: batch.metadata(event.#row) }
+    }
+    storedFields = (given) => {
+      const event = given as unknown as LogEvent
+      const batch = event.#intact()
+      const row = event.#row
+      return {
+        fields: event.#toObject(undefined, undefined, hex(event.previousLink)),
+        kind: batch.kind(row),
+        payload: batch.payload(row),
+        metadataKind: batch.metadataKind(row),
+        metadata: batch.metadata(row),
+      }
+    }
+  }
+
+  /** Never fails, even if the payload cannot be decoded or the previous link cannot be read. */
+  [inspect.custom](_depth: number, options: InspectOptions, inner: typeof inspect): string {
+    if (!(#batch in this)) return inner({ ...(this as object) }, options)
+    const payload = unlessItThrows(
+      () => this.payload,
+      () => this.bytes(),
+    )
+    const metadata = unlessItThrows(
+      () => this.metadata,
+      () => this.#intact().metadata(this.#row),
+    )
+    const previousLink = unlessItThrows(
+      () => hex(this.previousLink),
+      () => '(cannot be read)',
+    )
+    return `Event ${inner(this.#toObject(payload, metadata, previousLink), options)}`
+  }
+}
+
+strictMethods(LogEvent.prototype, ['bytes', 'text', 'json', 'detach'])
+
+/** Calls `upcast`. Its error says at which event it has failed. */
+function upcastOf(event: RecordedEvent, upcast: Upcast): unknown {
+  try {
+    return upcast(event)
+  } catch (error) {
+    throw upcastFailed(event, error)
+  }
+}
+
+/**
+ * The fields of an event as enumerable properties. Left out are the previous link, because the link covers it, and the time
+ * that the clock says.
+ */
+const OWN_FIELDS: PropertyDescriptorMap = Object.fromEntries(
+  [
+    ...['position', 'version', 'entity', 'fact', 'scope', 'clock', 'id', 'tags'],
+    ...['recordedAt', 'recordedAtUs', 'contentType', 'payload', 'metadata', 'link'],
+  ].map((name) => {
+    const field = Object.getOwnPropertyDescriptor(LogEvent.prototype, name)
+    return [name, { ...field, enumerable: true }]
+  }),
+)
+
+function unlessItThrows<T, U>(read: () => T, otherwise: () => U): T | U {
+  try {
+    return read()
+  } catch {
+    return otherwise()
+  }
+}
+
+function hex(bytes: Bytes): string {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('hex')
+}
+
+function plain(value: unknown): unknown {
+  return value instanceof Uint8Array ? { base64: Buffer.from(value).toString('base64') } : value
+}
+
+function isoMicroseconds(us: number): string {
+  const ms = Math.floor(us / 1000)
+  const rest = String(us - ms * 1000).padStart(3, '0')
+  return new Date(ms).toISOString().replace('Z', `${rest}Z`)
+}
+
+// Keeps one event in memory for good. When a garbage collection finds no event left, V8 discards the code that it has
+// optimised for their shape, in programs that read events too, and has to compile it again. The class holds it, because
+// a bundler drops a variable that nothing uses.
+Object.defineProperty(LogEvent, 'lasting', {
+  value: decodeEvent(new Uint8Array(BATCH.bytes), {
+    texts: { get: () => undefined, find: () => '' },
+    previousLinks: () => new Uint8Array(),
+    event: () => new Uint8Array(),
+  }),
+})
+
+/** Decodes a batch of events. */
+export function decodeEvents(bytes: Uint8Array, source: BatchSource): Decoded<RecordedEvent> {
+  const batch = batchOf(bytes, source)
+  const { count, last, head } = batch
+  // A plain loop, because one that calls a function for each event takes a tenth longer.
+  const items = (from: number, to: number): LogEvent[] => {
+    const events: LogEvent[] = []
+    for (let index = from; index < to; index++) events.push(new LogEvent(batch, batch.row(index)))
+    return events
+  }
+  return { count, last, head, items }
+}
+
+/** Decodes a batch of exactly one event. */
+export function decodeEvent(bytes: Uint8Array, source: BatchSource): RecordedEvent {
+  const batch = batchOf(bytes, source)
+  return eventAt(batch, batch.row(0))
+}
+
+/** Gives the event whose row stands at an offset. */
+export function eventAt(batch: EventBatch, row: number): RecordedEvent {
+  return new LogEvent(batch, row)
+}

@@ -1,0 +1,57 @@
+// Events that were exported from a store, as they were read or as their toJSON() gave them.
+import { invalidArgument } from '../../base/errors.js'
+import type { EventJson, RecordedEvent } from '../../types/index.js'
+import { isUint8 } from '../../base/validate/bytes.js'
+import { describe, isRecord } from '../../base/describe.js'
+
+export type Exported = RecordedEvent | EventJson
+
+/** Gives the events to go through, which may come one by one. */
+export function exportedEvents(events: unknown): Iterable<Exported> | AsyncIterable<Exported> {
+  const given = events as Partial<Iterable<Exported> & AsyncIterable<Exported>> | null | undefined
+  if (typeof given === 'object' && given !== null) {
+    if (typeof given[Symbol.asyncIterator] === 'function') return given as AsyncIterable<Exported>
+    if (typeof given[Symbol.iterator] === 'function') return given as Iterable<Exported>
+  }
+  throw invalidArgument('events', `must be a list of events, not ${describe(events)}`)
+}
+
+/** Gives an event that has every field that links cover, or throws. */
+export function exportedEvent(event: Exported, argument: string): Exported {
+  if (!isRecordOrView(event)) {
+    throw invalidArgument(argument, `must be an event, not ${describe(event)}`)
+  }
+  for (const key of ['entity', 'fact', 'scope', 'contentType', 'id'] as const) {
+    if (typeof event[key] !== 'string') {
+      throw invalidArgument(`${argument}.${key}`, `must be a string, not ${describe(event[key])}`)
+    }
+  }
+  if (!Number.isSafeInteger(event.version) || event.version < 0) {
+    throw invalidArgument(
+      `${argument}.version`,
+      `must be a version, not ${describe(event.version)}`,
+    )
+  }
+  for (const key of ['link', 'previousLink', 'clock'] as const) {
+    if (!isUint8(event[key]) && !isHex(event[key])) {
+      const what = describe(event[key])
+      throw invalidArgument(`${argument}.${key}`, `must be bytes, or hexadecimal, not ${what}`)
+    }
+  }
+  if (!Array.isArray(event.tags as unknown)) {
+    throw invalidArgument(`${argument}.tags`, `must be a list, not ${describe(event.tags)}`)
+  }
+  for (const [nth, tag] of event.tags.entries()) {
+    if (typeof tag === 'string') continue
+    throw invalidArgument(`${argument}.tags[${nth}]`, `must be a string, not ${describe(tag)}`)
+  }
+  return event
+}
+
+function isHex(value: unknown): boolean {
+  return typeof value === 'string' && value.length % 2 === 0 && /^[\da-f]*$/i.test(value)
+}
+
+function isRecordOrView(event: unknown): boolean {
+  return isRecord(event) || (typeof event === 'object' && event !== null && 'link' in event)
+}

@@ -1,0 +1,77 @@
+// Filters, packed for the engine.
+import type { CheckedFilter } from './filter.js'
+import { FILTER_HAS, PATTERN_KIND, RANGE_HAS } from '../../native/layouts.js'
+import { stringifyJson } from '../../base/platform.js'
+import type { Pattern } from '../../types/index.js'
+import type { Packer } from '../codec/packer.js'
+
+/** A filter that matches nothing. */
+const NOTHING: CheckedFilter = Object.freeze({ fact: Object.freeze([]) })
+
+/**
+ * Writes filters, one of which must match. An empty list matches nothing, but to the engine it would mean everything.
+ */
+export function writeFilters(packer: Packer, filters: readonly CheckedFilter[]): void {
+  if (filters.length === 0) {
+    packer.u32(1)
+    writeFilter(packer, NOTHING)
+    return
+  }
+  packer.u32(filters.length)
+  for (const filter of filters) {
+    // Every event has all of no tags, but an empty list matches nothing here too.
+    writeFilter(packer, filter.tags?.all?.length === 0 ? NOTHING : filter)
+  }
+}
+
+function writeFilter(packer: Packer, filter: CheckedFilter): void {
+  const { entity, fact, scope, clock, tags, payload, metadata } = filter
+  packer.u8(
+    (entity === undefined ? 0 : FILTER_HAS.entity) |
+      (fact === undefined ? 0 : FILTER_HAS.fact) |
+      (scope === undefined ? 0 : FILTER_HAS.scope) |
+      (clock === undefined ? 0 : FILTER_HAS.clock) |
+      (tags?.any === undefined ? 0 : FILTER_HAS.anyTag) |
+      (tags?.all === undefined ? 0 : FILTER_HAS.allTags) |
+      (payload === undefined ? 0 : FILTER_HAS.payload) |
+      (metadata === undefined ? 0 : FILTER_HAS.metadata),
+  )
+  if (entity !== undefined) writePatterns(packer, entity)
+  if (fact !== undefined) writeStrings(packer, fact)
+  if (scope !== undefined) writePatterns(packer, scope)
+  if (clock !== undefined) {
+    const { from, to, before } = clock
+    packer.u8(
+      (from === undefined ? 0 : RANGE_HAS.from) |
+        (to === undefined ? 0 : RANGE_HAS.to) |
+        (before === undefined ? 0 : RANGE_HAS.before),
+    )
+    for (const bound of [from, to, before]) if (bound !== undefined) packer.lengthAndBytes(bound)
+  }
+  if (tags?.any !== undefined) writeStrings(packer, tags.any)
+  if (tags?.all !== undefined) writeStrings(packer, tags.all)
+  // JSON escapes halves of surrogate pairs.
+  if (payload !== undefined) packer.lengthAndText(stringifyJson(payload), 'payload')
+  if (metadata !== undefined) packer.lengthAndText(stringifyJson(metadata), 'metadata')
+}
+
+function writePatterns(packer: Packer, patterns: readonly Pattern[]): void {
+  packer.u32(patterns.length)
+  for (const pattern of patterns) {
+    if (typeof pattern === 'string') {
+      packer.u8(PATTERN_KIND.written)
+      packer.lengthAndText(pattern, 'pattern')
+    } else if ('exact' in pattern) {
+      packer.u8(PATTERN_KIND.exact)
+      packer.lengthAndText(pattern.exact, 'pattern')
+    } else {
+      packer.u8(PATTERN_KIND.prefix)
+      packer.lengthAndText(pattern.prefix, 'pattern')
+    }
+  }
+}
+
+function writeStrings(packer: Packer, strings: readonly string[]): void {
+  packer.u32(strings.length)
+  for (const text of strings) packer.lengthAndText(text, 'string')
+}

@@ -1,0 +1,211 @@
+// Filters, checked and copied at the call.
+import { inspect } from 'node:util'
+import { invalidArgument, wrapThrown } from '../../base/errors.js'
+import type { Bytes, ClockRange, Filter, Pattern } from '../../types/index.js'
+import { clockBound } from '../../base/validate/clock.js'
+import { describe, isRecord } from '../../base/describe.js'
+import { checkJsonMatch } from './json-match.js'
+import { warnOfStar } from '../../base/validate/no-pattern.js'
+import { type Fields, refuseUnknownKeys } from '../../base/validate/options.js'
+import { wellFormed } from '../../base/validate/text.js'
+
+export const FILTER_KEYS = [
+  'entity',
+  'fact',
+  'scope',
+  'clock',
+  'tags',
+  'payload',
+  'metadata',
+] as const
+const CLOCK_KEYS = ['from', 'to', 'before'] as const
+const TAG_KEYS = ['any', 'all'] as const
+
+/** A filter that belongs to the store: checked, copied and frozen. */
+export interface CheckedFilter extends Filter {
+  readonly entity?: readonly Pattern[]
+  readonly fact?: readonly string[]
+  readonly scope?: readonly Pattern[]
+  readonly clock?: CheckedRange
+}
+
+interface CheckedRange extends ClockRange {
+  readonly from?: Bytes
+  readonly to?: Bytes
+  readonly before?: Bytes
+}
+
+/** One filter, which matches every event. */
+export const EVERYTHING: readonly CheckedFilter[] = Object.freeze([Object.freeze({})])
+
+/** Reads each key that is there, once. One that is there but undefined is refused. */
+function givenFields<K extends string>(
+  value: unknown,
+  argument: string,
+  known: readonly K[],
+): Fields<K> {
+  if (!isRecord(value)) {
+    throw invalidArgument(argument, `must be a plain object, not ${describe(value)}`)
+  }
+  refuseUnknownKeys(value, argument, known)
+  const fields: { [P in K]?: unknown } = {}
+  for (const key of known) {
+    if (!(key in value)) continue
+    const field = (value as Fields<K>)[key]
+    if (field === undefined) {
+      throw invalidArgument(
+        `${argument}.${key}`,
+        'is undefined, which would match everything: leave the key out to mean that',
+      )
+    }
+    fields[key] = field
+  }
+  return fields
+}
+
+/** Checks one filter or a list of them. */
+export function checkFilters(value: unknown, argument: string): readonly CheckedFilter[] {
+  try {
+    if (!Array.isArray(value)) return Object.freeze([checkFilter(value, argument)])
+    return Object.freeze(
+      Array.from(value, (filter: unknown, i) => checkFilter(filter, `${argument}[${i}]`)),
+    )
+  } catch (error) {
+    throw wrapThrown(argument, error)
+  }
+}
+
+export function checkFilter(value: unknown, argument: string): CheckedFilter {
+  if (typeof value === 'string') {
+    throw invalidArgument(argument, `must be a filter, like { entity: ${describe(value)} }`)
+  }
+  const given = givenFields(value, argument, FILTER_KEYS)
+  const filter: { -readonly [K in keyof CheckedFilter]: CheckedFilter[K] } = {}
+  if (given.entity !== undefined) filter.entity = checkPatterns(given.entity, `${argument}.entity`)
+  if (given.fact !== undefined) filter.fact = checkFacts(given.fact, `${argument}.fact`)
+  if (given.scope !== undefined) filter.scope = checkScopes(given.scope, `${argument}.scope`)
+  if (given.clock !== undefined) filter.clock = checkRange(given.clock, `${argument}.clock`)
+  if (given.tags !== undefined) filter.tags = checkTags(given.tags, `${argument}.tags`)
+  for (const key of ['payload', 'metadata'] as const) {
+    const wanted = given[key]
+    if (wanted !== undefined) filter[key] = checkJsonMatch(wanted, `${argument}.${key}`)
+  }
+  return Object.freeze(filter)
+}
+
+export function checkPatterns(value: unknown, argument: string): readonly Pattern[] {
+  if (!Array.isArray(value)) return Object.freeze([checkPattern(value, argument)])
+  return Object.freeze(
+    Array.from(value, (pattern: unknown, i) => checkPattern(pattern, `${argument}[${i}]`)),
+  )
+}
+
+/**
+ * Checks patterns of scopes. One that ends in `*` must end in `/*`, so that it matches whole parts of a scope:
+ * `org:acme*` would match `org:acme2` too.
+ */
+export function checkScopes(value: unknown, argument: string): readonly Pattern[] {
+  const patterns = checkPatterns(value, argument)
+  for (const pattern of patterns) {
+    if (typeof pattern !== 'string' || pattern === '*') continue
+    if (pattern.endsWith('*') && !pattern.endsWith('/*')) {
+      throw invalidArgument(
+        argument,
+        `'${pattern}' ends in '*' but not in '/*': write '${pattern.slice(0, -1)}/*' for the scope and what is below it, or { prefix } for a prefix of characters`,
+      )
+    }
+  }
+  return patterns
+}
+
+function checkPattern(value: unknown, argument: string): Pattern {
+  if (typeof value === 'string') return wellFormed(value, argument)
+  try {
+    return literalPattern(value, argument)
+  } catch (error) {
+    throw wrapThrown(argument, error)
+  }
+}
+
+function literalPattern(value: unknown, argument: string): Pattern {
+  if (!isRecord(value)) {
+    throw invalidArgument(
+      argument,
+      `must be a string, { exact } or { prefix }, not ${describe(value)}`,
+    )
+  }
+  const given = givenFields(value, argument, ['exact', 'prefix'])
+  if ((given.exact === undefined) === (given.prefix === undefined)) {
+    throw invalidArgument(argument, 'must have one of exact and prefix')
+  }
+  return Object.freeze(
+    given.exact !== undefined
+      ? { exact: wellFormed(given.exact, `${argument}.exact`) }
+      : { prefix: wellFormed(given.prefix, `${argument}.prefix`) },
+  )
+}
+
+export function checkFacts(value: unknown, argument: string): readonly string[] {
+  const facts = Array.isArray(value)
+    ? checkStrings(value, argument)
+    : Object.freeze([wellFormed(value, argument)])
+  return literal('fact', facts)
+}
+
+export function checkTagList(value: unknown, argument: string): readonly string[] {
+  return literal('tag', checkStrings(value, argument))
+}
+
+/** Gives names of which there are no patterns, and warns of one that looks like a pattern. */
+function literal(kind: 'fact' | 'tag', names: readonly string[]): readonly string[] {
+  for (const name of names) warnOfStar(name, kind, (quoted) => noPattern(kind, quoted))
+  return names
+}
+
+const noPattern = (kind: string, quoted: string): string =>
+  `The ${kind} ${quoted} is taken literally, because only entities and scopes have patterns: list each ${kind} that you mean.`
+
+export function checkStrings(value: unknown, argument: string): readonly string[] {
+  if (!Array.isArray(value)) {
+    throw invalidArgument(argument, `must be an array of strings, not ${describe(value)}`)
+  }
+  return Object.freeze(
+    Array.from(value, (text: unknown, i) => wellFormed(text, `${argument}[${i}]`)),
+  )
+}
+
+function checkRange(value: unknown, argument: string): CheckedRange {
+  if (!isRecord(value)) {
+    throw invalidArgument(
+      argument,
+      `must be a range, { from, to, before } with one or more of these, not ${describe(value)}`,
+    )
+  }
+  const given = givenFields(value, argument, CLOCK_KEYS)
+  const range: { -readonly [K in keyof CheckedRange]: CheckedRange[K] } = {}
+  for (const key of CLOCK_KEYS) {
+    const bound = given[key]
+    if (bound !== undefined) range[key] = clockBound(bound, key, `${argument}.${key}`)
+  }
+  return Object.freeze(range)
+}
+
+function checkTags(value: unknown, argument: string): NonNullable<Filter['tags']> {
+  if (typeof value === 'string' || Array.isArray(value)) {
+    const list = inspect(typeof value === 'string' ? [value] : value, {
+      breakLength: Infinity,
+      depth: 0,
+      maxArrayLength: 3,
+      maxStringLength: 40,
+    })
+    throw invalidArgument(
+      argument,
+      `must say whether one of the tags is enough: { any: ${list} } or { all: ${list} }`,
+    )
+  }
+  const given = givenFields(value, argument, TAG_KEYS)
+  const tags: { any?: readonly string[]; all?: readonly string[] } = {}
+  if (given.any !== undefined) tags.any = checkTagList(given.any, `${argument}.any`)
+  if (given.all !== undefined) tags.all = checkTagList(given.all, `${argument}.all`)
+  return Object.freeze(tags)
+}

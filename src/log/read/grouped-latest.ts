@@ -1,0 +1,65 @@
+// The calls of `latest()` that a client makes in one tick. They travel as one list, because a call costs far more than an event.
+import { hasCode } from '../../base/errors.js'
+import { TickGroups } from '../../base/loop/tick-groups.js'
+import type { RecordedEvent } from '../../types/index.js'
+import { asStored } from './event.js'
+import { eventRequest } from './event-request.js'
+import { Cursor } from './reading.js'
+import type { Session } from './session.js'
+import { latestSpec } from './spec.js'
+
+/** The longest list that a server answers without another thread. */
+const MOST_ENTITIES = 128
+
+type Latest = RecordedEvent | undefined
+type ReadAlone = (session: Session, entity: string) => Promise<Latest>
+type Settle = (result: Latest | Promise<Latest>) => void
+
+type Caller = readonly [entity: string, settle: Settle]
+
+const groupsOf = new WeakMap<Session, TickGroups<Caller>>()
+
+export function groupedLatest(session: Session, entity: string, alone: ReadAlone): Promise<Latest> {
+  session.refuseIfClosed()
+  let groups = groupsOf.get(session)
+  if (groups === undefined) {
+    groups = new TickGroups(MOST_ENTITIES, (callers) => void readGroup(session, callers, alone))
+    groupsOf.set(session, groups)
+  }
+  if (groups.goesAlone()) return alone(session, entity)
+  return new Promise((resolve) => groups.add([entity, resolve]))
+}
+
+async function readGroup(
+  session: Session,
+  callers: readonly Caller[],
+  alone: ReadAlone,
+): Promise<void> {
+  const readAlone = async (entity: string): Promise<Latest> => alone(session, entity)
+  const group = new Map<string, Settle[]>()
+  for (const [entity, settle] of callers) {
+    // A NUL would split the name.
+    if (entity.includes('\0')) settle(readAlone(entity))
+    else if (group.get(entity)?.push(settle) === undefined) group.set(entity, [settle])
+  }
+  if (group.size === 0) return
+  const entities = [...group.keys()]
+  const cursor = new Cursor(eventRequest(session, {}, () => latestSpec(entities)))
+  let rest: (entity: string) => Latest | Promise<Latest> = () => undefined
+  try {
+    for (let events = await cursor.pull(); events !== undefined; events = await cursor.pull()) {
+      for (const event of events) {
+        const { entity } = event
+        // Each caller gets an event of its own, because it may change or transfer the payload.
+        for (const settle of group.get(entity) ?? []) settle(asStored(event))
+        group.delete(entity)
+      }
+    }
+  } catch (error) {
+    // One name or one event may be at fault, or the connection was lost between two batches.
+    const hasTimedOut = group.size === entities.length && hasCode(error, 'ERR_UNREACHABLE')
+    const isOfAll = hasTimedOut || hasCode(error, 'ERR_CHECKPOINT_DIVERGED')
+    rest = isOfAll ? () => Promise.reject(error) : readAlone
+  }
+  for (const [entity, settles] of group) for (const settle of settles) settle(rest(entity))
+}

@@ -1,0 +1,58 @@
+// Conditions on the members of stored JSON, checked and copied at the call.
+import { invalidArgument } from '../../base/errors.js'
+import type { JsonMatch, Scalar } from '../../types/index.js'
+import { isDateValue } from '../../base/validate/clock.js'
+import { describe, isRecord } from '../../base/describe.js'
+
+// The engine has the same limit. It also ends objects that contain themselves.
+const MAX_DEPTH = 100
+
+export function checkJsonMatch(value: unknown, argument: string, depth = 1): JsonMatch {
+  if (!isRecord(value)) {
+    throw invalidArgument(
+      argument,
+      `must be an object with the members to match, like { total: 3 }, not ${describe(value)}`,
+    )
+  }
+  if (depth > MAX_DEPTH) {
+    throw invalidArgument(argument, `is nested more than ${MAX_DEPTH} levels deep`)
+  }
+  const members = Object.keys(value).map((key) => {
+    const wanted: unknown = (value as Record<string, unknown>)[key]
+    return [key, checkWanted(wanted, `${argument}.${key}`, depth)] as const
+  })
+  if (members.length === 0) {
+    throw invalidArgument(argument, 'has no members: leave it out to match every event')
+  }
+  return Object.freeze(Object.fromEntries(members))
+}
+
+function checkWanted(wanted: unknown, argument: string, depth: number): JsonMatch[string] {
+  if (Array.isArray(wanted)) {
+    return Object.freeze(
+      Array.from(wanted, (one: unknown, i) => checkScalar(one, `${argument}[${i}]`)),
+    )
+  }
+  return isRecord(wanted)
+    ? checkJsonMatch(wanted, argument, depth + 1)
+    : checkScalar(wanted, argument)
+}
+
+function checkScalar(value: unknown, argument: string): Scalar {
+  switch (typeof value) {
+    case 'string':
+    case 'boolean':
+      return value
+    case 'number':
+      if (Number.isFinite(value)) return value
+      throw invalidArgument(argument, `is ${value}, which JSON cannot hold`)
+    case 'undefined':
+      throw invalidArgument(argument, 'is undefined: leave it out, or give null to match null')
+    default: {
+      if (value === null) return value
+      const advice = isDateValue(value) ? ', which JSON has as its toISOString()' : ''
+      const problem = `must be a string, a number, a boolean or null, not ${describe(value)}${advice}`
+      throw invalidArgument(argument, problem)
+    }
+  }
+}

@@ -1,0 +1,187 @@
+// Verification of exported events without their store. Exported events have every field that their links cover.
+
+import { refuseExtraArguments } from '../../base/validate/arity.js'
+import { isUint8 } from '../../base/validate/bytes.js'
+import { describe } from '../../base/describe.js'
+import { type Exported, exportedEvent, exportedEvents } from './exported-event.js'
+import { linkOf } from '../../native/binding.js'
+import { invalidArgument, wrapThrown } from '../../base/errors.js'
+import { METADATA_KIND, PAYLOAD_KIND } from '../../native/layouts.js'
+import { answering } from '../../base/loop/turn-budget.js'
+import { stringifyJson } from '../../base/platform.js'
+import type { BrokenLink, LinkReport } from '../../types/index.js'
+import { kindOf } from '../codec/payload.js'
+import { writeUuid } from '../codec/uuid.js'
+
+const NO_BYTES = new Uint8Array(0)
+const LINK_DIGITS = 64
+/** The link that a repair gives to the stub of a lost event. */
+const LOST_LINK = Buffer.from('TETRLOST').toString('hex').padEnd(LINK_DIGITS, '0')
+/** Number of broken links that are listed. Further ones only make the report say that it is not `ok`. */
+const LISTED_MAX = 1000
+
+/** The last event of an entity so far. */
+interface LastEvent {
+  readonly version: number
+  readonly link: string
+}
+
+/**
+ * Checks the chains of exported events. Each event must have the content that its link covers, and follow the event
+ * before it.
+ *
+ * No store is needed. The events may be of several entities, as they were read or as `toJSON()` gave them. Those of one
+ * entity must be in the order of their versions.
+ *
+ * A chain that begins with a later version than 0 is checked from there on, and its first `previousLink` is taken as
+ * right. So is the first one after a gap, and the link of a redacted event. Links cannot tell whether events were cut
+ * off at a chain's end. To find out, compare the last link with one that was kept.
+ *
+ * @example
+ * ```ts
+ * import { Store, verifyLinks } from 'tetralog'
+ *
+ * const store = await Store.memory()
+ * await store.append([{ entity: 'order:1', fact: 'placed' }, { entity: 'order:1', fact: 'paid' }])
+ * const exported = JSON.stringify(await store.stream('order:1').toArray())
+ * console.log((await verifyLinks(JSON.parse(exported))).ok) // true
+ * await store.close()
+ * ```
+ * @throws {TetralogError} ERR_INVALID_ARGUMENT if an item is no event.
+ */
+export function verifyLinks(
+  events: Iterable<Exported> | AsyncIterable<Exported>,
+): Promise<LinkReport>
+export async function verifyLinks(...args: [unknown]): Promise<LinkReport> {
+  refuseExtraArguments('verifyLinks', args, 1)
+  const [events] = args
+  const last = new Map<string, LastEvent>()
+  const broken: BrokenLink[] = []
+  let count = 0
+  let brokenCount = 0
+  let gaps = 0
+  let redacted = 0
+  for await (const event of exportedEvents(events)) {
+    const argument = `events[${count}]`
+    const before = last.get(event.entity)
+    const reason = whyBroken(exportedEvent(event, argument), before, argument)
+    if (before !== undefined && event.version > before.version + 1) gaps++
+    if (event.redacted === true) redacted++
+    last.set(event.entity, { version: event.version, link: hexOf(event.link) })
+    count++
+    if (reason !== undefined) {
+      brokenCount++
+      if (broken.length < LISTED_MAX) {
+        const { position, version, entity } = event
+        broken.push(Object.freeze({ position, version, entity, reason }))
+      }
+    }
+    if (answering.isSpent()) await answering.nextTurn()
+  }
+  return {
+    ok: brokenCount === 0 && gaps === 0,
+    events: count,
+    entities: last.size,
+    broken: Object.freeze(broken),
+    gaps,
+    redacted,
+  }
+}
+
+/** Says why an event's link does not hold; undefined if it does. */
+function whyBroken(
+  event: Exported,
+  before: LastEvent | undefined,
+  argument: string,
+): string | undefined {
+  const previous = hexOf(event.previousLink)
+  if (previous.length !== LINK_DIGITS) return 'it has no previousLink of 32 bytes'
+  if (before !== undefined && event.version <= before.version) {
+    return `version ${event.version} comes after version ${before.version}`
+  }
+  if (event.version - 1 === before?.version && previous !== before.link) {
+    return 'it is not linked to the event before it'
+  }
+  if (event.version === 0 && /[^0]/.test(previous)) return 'a first event is linked to another one'
+  // Nobody can tell any more what the link of a redacted event covers.
+  if (event.redacted === true) return undefined
+  if (candidates(event, argument).includes(hexOf(event.link))) return undefined
+  return previous === LOST_LINK
+    ? 'the event before it was lost with damage, so its link cannot be checked'
+    : 'its link is not that of what it says'
+}
+
+/** Computes the links that an event may have. There are several if a value in JSON may also stand for bytes. */
+function candidates(event: Exported, argument: string): string[] {
+  const id = new Uint8Array(16)
+  writeUuid(id, 0, event.id, `${argument}.id`)
+  const previous = bytesOf(event.previousLink)
+  const clock = bytesOf(event.clock)
+  const recordedUs = microseconds(event, argument)
+  const { version, entity, fact, scope, contentType } = event
+  const list = [...event.tags]
+  const links: string[] = []
+  for (const [kind, metadata] of metadataOf(event.metadata, `${argument}.metadata`)) {
+    for (const payload of payloadsOf(event, `${argument}.payload`)) {
+      // biome-ignore format: one line reads better than thirteen
+      const link = linkOf(previous, version, recordedUs, id, entity, fact, scope, contentType, clock, list, kind, metadata, payload)
+      links.push(hexOf(link))
+    }
+  }
+  return links
+}
+
+function metadataOf(metadata: unknown, argument: string): [kind: number, bytes: Uint8Array][] {
+  if (metadata === undefined) return [[METADATA_KIND.none, NO_BYTES]]
+  if (isUint8(metadata)) return [[METADATA_KIND.bytes, metadata]]
+  const raw = fromBase64(metadata)
+  const json: [number, Uint8Array] = [METADATA_KIND.json, jsonOf(metadata, argument)]
+  return raw === undefined ? [json] : [[METADATA_KIND.bytes, raw], json]
+}
+
+function payloadsOf(event: Exported, argument: string): Uint8Array[] {
+  if ('bytes' in event && typeof event.bytes === 'function') return [event.bytes()]
+  const { payload, contentType } = event
+  if (payload === undefined) return [NO_BYTES]
+  const raw = fromBase64(payload)
+  const json = kindOf(contentType) === PAYLOAD_KIND.json || typeof payload !== 'string'
+  const text = json ? jsonOf(payload, argument) : Buffer.from(payload as string)
+  return raw === undefined ? [text] : [raw, text]
+}
+
+function jsonOf(value: unknown, argument: string): Uint8Array {
+  try {
+    return Buffer.from(stringifyJson(value))
+  } catch (error) {
+    throw wrapThrown(argument, error)
+  }
+}
+
+/** Gives the bytes of `{ base64 }`, which stands for bytes in JSON. */
+function fromBase64(value: unknown): Uint8Array | undefined {
+  const text = (value as { base64?: unknown } | null)?.base64
+  return typeof text === 'string' ? Buffer.from(text, 'base64') : undefined
+}
+
+function microseconds(event: Exported, argument: string): number {
+  if ('recordedAtUs' in event) return event.recordedAtUs
+  const { recordedAt } = event
+  const parts = /^(.+\.\d{3})(\d{3})Z$/.exec(String(recordedAt))
+  const ms = Date.parse(`${parts?.[1]}Z`)
+  if (parts === null || Number.isNaN(ms)) {
+    throw invalidArgument(
+      `${argument}.recordedAt`,
+      `must be a time with microseconds, not ${describe(recordedAt)}`,
+    )
+  }
+  return ms * 1000 + Number(parts[2])
+}
+
+function hexOf(bytes: Uint8Array | string): string {
+  if (typeof bytes === 'string') return bytes.toLowerCase()
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('hex')
+}
+
+function bytesOf(bytes: Uint8Array | string): Uint8Array {
+  return typeof bytes === 'string' ? Buffer.from(bytes, 'hex') : bytes
+}

@@ -1,0 +1,57 @@
+// Readings of what is not in the log, as values of the state log or infos of consumers. They come in pages.
+import { inspect } from 'node:util'
+import { strictMethods } from '../../base/validate/arity.js'
+import { type Inspecting, shown } from './inspection.js'
+import type { Apply, Reading } from '../../types/index.js'
+import { NotAwaited } from '../../base/not-awaited.js'
+import { reduceBatches } from './reduce.js'
+
+/** A reading of pages that a function makes anew for each use. */
+export class Listing<T> extends NotAwaited implements Reading<T> {
+  readonly #of: string
+  readonly #pages: () => AsyncGenerator<readonly T[], void>
+
+  /** `of` tells people what is listed. */
+  constructor(of: string, pages: () => AsyncGenerator<readonly T[], void>) {
+    super()
+    this.#of = of
+    this.#pages = pages
+  }
+
+  [inspect.custom](...inspecting: Inspecting): string {
+    return shown('Reading', () => ({ of: this.#of }), inspecting)
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<T, undefined> {
+    for await (const page of this.#pages()) yield* page
+    return undefined
+  }
+
+  async *batches(): AsyncGenerator<readonly T[], undefined> {
+    for await (const page of this.#pages()) if (page.length > 0) yield page
+    return undefined
+  }
+
+  async toArray(): Promise<T[]> {
+    const items: T[] = []
+    for await (const item of this) items.push(item)
+    return items
+  }
+
+  reduce<S>(apply: Apply<S, T>, initial: S): Promise<S> {
+    return reduceBatches(this.batches(), apply, initial)
+  }
+
+  async first(): Promise<T | undefined> {
+    for await (const item of this) return item
+    return undefined
+  }
+
+  async count(): Promise<number> {
+    let count = 0
+    for await (const page of this.#pages()) count += page.length
+    return count
+  }
+}
+
+strictMethods(Listing.prototype)

@@ -1,0 +1,52 @@
+// The readings that are no queries: one entity's events, all events, and the names of entities, facts, scopes and tags.
+import type { CheckedNameOptions } from '../../open/options.js'
+import type { Window } from './window.js'
+import type { EventType, Reading, RecordedEvent } from '../../types/index.js'
+import { decodeNames, type NameInfo } from './batch.js'
+import { eventRequest } from './event-request.js'
+import { PlainReading } from './reading.js'
+import type { Session } from './session.js'
+import { allSpec, type Coordinate, namesSpec, streamSpec } from './spec.js'
+
+export function streamReading<E extends EventType>(
+  session: Session,
+  entity: string,
+  window: Window,
+): Reading<RecordedEvent<E>> {
+  session.refuseIfClosed()
+  const spec = (limit: number | undefined) => streamSpec(entity, window, limit)
+  return new PlainReading(eventRequest<E>(session, window, spec), () => about(window, entity))
+}
+
+export function allReading<E extends EventType>(
+  session: Session,
+  window: Window,
+): Reading<RecordedEvent<E>> {
+  session.refuseIfClosed()
+  const spec = (limit: number | undefined) => allSpec(window, limit)
+  return new PlainReading(eventRequest<E>(session, window, spec), () => about(window))
+}
+
+/** Tells what a reading of events reads. */
+function about({ signal: _, ...window }: Window, entity?: string): object {
+  return { of: 'events', entity, ...window }
+}
+
+/** Lists the names of a coordinate. `infoOf` makes the items of them. */
+export function nameReading<T>(
+  session: Session,
+  coordinate: Coordinate,
+  { prefix, after, limit, signal }: CheckedNameOptions,
+  infoOf: (row: NameInfo) => T,
+): Reading<T> {
+  session.refuseIfClosed()
+  const request = {
+    session,
+    limit,
+    signal,
+    spec: (limit: number | undefined) => namesSpec(coordinate, prefix, after, limit),
+    decode: (bytes: Uint8Array) => decodeNames(bytes, infoOf),
+  }
+  const names = coordinate === 'entity' ? 'entities' : `${coordinate}s`
+  return new PlainReading(request, () => ({ of: names, prefix: prefix || undefined, after, limit }))
+}

@@ -1,0 +1,87 @@
+// Reads of single events that the engine answers at once. It puts the events into slabs, one after another.
+import { markAsUntransferable } from 'node:worker_threads'
+import { pointReads } from '../../native/binding.js'
+import { BATCH, ROW } from '../../native/layouts.js'
+import type { RecordedEvent } from '../../types/index.js'
+import { putText } from '../codec/packer.js'
+import { type BatchSource, EventBatch } from './batch.js'
+import { eventAt } from './event.js'
+
+const { latestNow, eventNow, versionNow } = pointReads()
+
+/** Size of a slab. An event keeps its whole slab in memory. */
+const SLAB_BYTES = 16 << 10
+/** The longest name of an entity, in UTF-16 units. */
+const NAME_MAX = 1024
+/** The engine's answer if it would have to wait. A lower number -n means that the slab has no room for n bytes. */
+const WOULD_WAIT = -1
+
+/** An event, `undefined` if there is none, or `null` if the engine would have to wait. */
+type Answer = RecordedEvent | undefined | null
+
+export class PointReads {
+  readonly #store: number
+  readonly #source: BatchSource
+  #slab!: Buffer
+  /** The slab as a batch. It has no table of rows, because each event is followed by its own row. */
+  #events!: EventBatch
+  /** The offset of the next event. */
+  #at!: number
+
+  /** `store` is the handle of an open store. */
+  constructor(store: number, source: BatchSource) {
+    this.#store = store
+    this.#source = source
+    this.#renew(0)
+  }
+
+  latest(entity: string): Answer {
+    if (entity.length > NAME_MAX) return null
+    const row = latestNow(this.#store, this.#slabFor(entity), this.#at, this.#put(entity))
+    if (row >= WOULD_WAIT) return this.#take(row)
+    this.#renew(-row)
+    return this.#take(latestNow(this.#store, this.#slab, this.#at, this.#put(entity)))
+  }
+
+  event(position: number): Answer {
+    const row = eventNow(this.#store, this.#slab, this.#at, position)
+    if (row >= WOULD_WAIT) return this.#take(row)
+    this.#renew(-row)
+    return this.#take(eventNow(this.#store, this.#slab, this.#at, position))
+  }
+
+  /** Gives -1 if the entity has no events, NaN if the engine would have to wait. */
+  version(entity: string): number {
+    if (entity.length > NAME_MAX) return Number.NaN
+    return versionNow(this.#store, this.#slabFor(entity), this.#at, this.#put(entity))
+  }
+
+  /** Begins a new slab, with room for a number of bytes and for any name. */
+  #renew(needed: number): void {
+    const length = Math.max(SLAB_BYTES, BATCH.bytes + needed)
+    // Cleared, because a view that is sent to another thread takes the whole slab along.
+    this.#slab = Buffer.alloc(length)
+    // A transfer of one event's bytes would take the slab away from all its events. The mark is for memory of
+    // JavaScript only: Node.js marks memory of the addon itself, and ends the process if it is marked twice.
+    markAsUntransferable(this.#slab.buffer)
+    this.#events = new EventBatch(this.#slab, this.#source)
+    this.#at = BATCH.bytes
+  }
+
+  #slabFor(entity: string): Uint8Array {
+    // A slab whose memory was taken away has no length, so it is replaced here too.
+    if (this.#at + entity.length * 3 > this.#slab.length) this.#renew(0)
+    return this.#slab
+  }
+
+  /** Puts a name where its event will stand, and gives its length in bytes. */
+  #put(entity: string): number {
+    return putText(this.#slab, this.#at, entity)
+  }
+
+  #take(row: number): Answer {
+    if (row <= 0) return row === 0 ? undefined : null
+    this.#at = row + ROW.bytes
+    return eventAt(this.#events, row)
+  }
+}

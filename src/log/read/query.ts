@@ -1,0 +1,239 @@
+// The query builder. Queries are immutable, so each method gives a new one.
+import { inspect } from 'node:util'
+import { strictMethods } from '../../base/validate/arity.js'
+import { clockBound } from '../../base/validate/clock.js'
+import {
+  type CheckedFilter,
+  checkFacts,
+  checkPatterns,
+  checkScopes,
+  checkTagList,
+} from './filter.js'
+import { checkWindow, refuseTwoStarts, type Window } from './window.js'
+import { checkRead } from '../../native/binding.js'
+import { fromNative, invalidArgument } from '../../base/errors.js'
+import { type Inspecting, shown, shownFilters } from './inspection.js'
+import { parseJson } from '../../base/platform.js'
+import type {
+  AppendCondition,
+  Checkpoint,
+  ClockInput,
+  EventType,
+  Pattern,
+  Query,
+  RecordedEvent,
+} from '../../types/index.js'
+import { eventRequest } from './event-request.js'
+import { BaseReading, Cursor, type ReadRequest, readAll } from './reading.js'
+import type { Session } from './session.js'
+import { querySpec } from './spec.js'
+
+type Coordinate = 'entity' | 'fact' | 'scope'
+
+export class LogQuery<E extends EventType = EventType>
+  extends BaseReading<RecordedEvent<E>>
+  implements Query<E>
+{
+  readonly #session: Session
+  readonly #filters: readonly CheckedFilter[]
+  readonly #window: Window
+
+  constructor(session: Session, filters: readonly CheckedFilter[], window: Window) {
+    super()
+    this.#session = session
+    this.#filters = filters
+    this.#window = window
+  }
+
+  /** Names a part of the window that a query was given. Gives undefined if it has none, or if the value is no query. */
+  static windowOf(value: object): string | undefined {
+    if (!(#window in value)) return undefined
+    const { from, after, asOf, limit, backwards } = value.#window
+    if (from !== undefined) return 'from'
+    if (after !== undefined) return 'after'
+    if (asOf !== undefined) return 'asOf'
+    if (limit !== undefined) return 'limit'
+    return backwards === true ? 'backwards' : undefined
+  }
+
+  /** Names a part of the query that something which follows the log cannot keep to. */
+  static unfollowable(query: LogQuery): string | undefined {
+    const { orderBy, signal } = query.#window
+    if (orderBy === 'clock') return "orderBy: 'clock'"
+    return signal === undefined ? LogQuery.windowOf(query) : 'a signal'
+  }
+
+  get filters(): readonly CheckedFilter[] {
+    return this.#filters
+  }
+
+  [inspect.custom](...inspecting: Inspecting): string {
+    const fieldsOf = (): object => {
+      const { signal: _, ...window } = this.#window
+      return { filters: shownFilters(this.#filters), ...window }
+    }
+    return shown('Query', fieldsOf, inspecting)
+  }
+
+  protected request(): ReadRequest<RecordedEvent<E>> {
+    const window = this.#window
+    return eventRequest<E>(this.#session, window, (limit) =>
+      querySpec(this.#filters, window, limit),
+    )
+  }
+
+  /** Changes every filter in the same way. Filters are alternatives, so a new coordinate must hold in each. */
+  #changeFilters(change: (filter: CheckedFilter) => CheckedFilter): LogQuery<E> {
+    const filters = this.#filters.map((filter) => Object.freeze(change(filter)))
+    return new LogQuery(this.#session, Object.freeze(filters), this.#window)
+  }
+
+  #coordinate(name: Coordinate, value: readonly (string & Pattern)[]): LogQuery<E>
+  #coordinate(name: 'entity' | 'scope', value: readonly Pattern[]): LogQuery<E>
+  #coordinate(name: Coordinate, value: readonly Pattern[]): LogQuery<E> {
+    return this.#changeFilters((filter) => {
+      if (filter[name] !== undefined) throw givenTwice(name)
+      return { ...filter, [name]: value }
+    })
+  }
+
+  fact<const F extends E['fact']>(
+    ...anyOf: readonly F[]
+  ): Query<string extends E['fact'] ? E : Extract<E, { readonly fact: F }>> {
+    const query: unknown = this.#coordinate('fact', checkFacts(anyOf, 'fact'))
+    return query as Query<string extends E['fact'] ? E : Extract<E, { readonly fact: F }>>
+  }
+
+  entity(...anyOf: readonly Pattern[]): Query<E> {
+    return this.#coordinate('entity', checkPatterns(anyOf, 'entity'))
+  }
+
+  scope(...anyOf: readonly Pattern[]): Query<E> {
+    return this.#coordinate('scope', checkScopes(anyOf, 'scope'))
+  }
+
+  since(clock: ClockInput): Query<E> {
+    const from = clockBound(clock, 'from', 'clock')
+    return this.#changeFilters((filter) => {
+      if (filter.clock?.from !== undefined) throw givenTwice('since')
+      return { ...filter, clock: Object.freeze({ ...filter.clock, from }) }
+    })
+  }
+
+  until(clock: ClockInput): Query<E> {
+    const to = clockBound(clock, 'to', 'clock')
+    return this.#changeFilters((filter) => {
+      if (filter.clock?.to !== undefined || filter.clock?.before !== undefined) {
+        throw givenTwice('until')
+      }
+      return { ...filter, clock: Object.freeze({ ...filter.clock, to }) }
+    })
+  }
+
+  tagged(...allOf: readonly string[]): Query<E> {
+    const tags = checkTagList(allOf, 'tags')
+    return this.#changeFilters((filter) => {
+      const before = filter.tags?.all
+      // An empty list matches nothing, also together with another list.
+      const nothing = before !== undefined && (before.length === 0 || tags.length === 0)
+      const all = Object.freeze(nothing ? [] : [...(before ?? []), ...tags])
+      return { ...filter, tags: Object.freeze({ ...filter.tags, all }) }
+    })
+  }
+
+  taggedAny(...anyOf: readonly string[]): Query<E> {
+    const any = checkTagList(anyOf, 'tags')
+    return this.#changeFilters((filter) => {
+      if (filter.tags?.any !== undefined) throw givenTwice('taggedAny')
+      return { ...filter, tags: Object.freeze({ ...filter.tags, any }) }
+    })
+  }
+
+  #changeWindow(change: Window): Query<E> {
+    const window: Window = Object.freeze({ ...this.#window, ...change })
+    return new LogQuery(this.#session, this.#filters, window)
+  }
+
+  from(position: number): Query<E> {
+    const change = { from: checkWindow.from(position, 'position') }
+    refuseTwoStarts({ ...this.#window, ...change }, 'from')
+    return this.#changeWindow(change)
+  }
+
+  after(position: number | Checkpoint): Query<E> {
+    const change = { after: checkWindow.after(position, 'position') }
+    refuseTwoStarts({ ...this.#window, ...change }, 'after')
+    return this.#changeWindow(change)
+  }
+
+  asOf(position: number): Query<E> {
+    return this.#changeWindow({ asOf: checkWindow.asOf(position, 'position') })
+  }
+
+  limit(count: number): Query<E> {
+    return this.#changeWindow({ limit: checkWindow.limit(count, 'count') })
+  }
+
+  backwards(): Query<E> {
+    return this.#changeWindow({ backwards: true })
+  }
+
+  orderBy(order: 'position' | 'clock'): Query<E> {
+    return this.#changeWindow({ orderBy: checkWindow.orderBy(order, 'order') })
+  }
+
+  signal(signal: AbortSignal): Query<E> {
+    return this.#changeWindow({ signal: checkWindow.signal(signal, 'signal') })
+  }
+
+  async boundary(): Promise<{
+    events: RecordedEvent<E>[]
+    head: number
+    unless: AppendCondition
+  }> {
+    const window = LogQuery.windowOf(this)
+    if (window !== undefined) {
+      throw invalidArgument(
+        window,
+        'cannot be given to boundary(), which is about all events that match: leave it out',
+      )
+    }
+    const cursor = new Cursor(this.request())
+    const events = await readAll(cursor)
+    const head = cursor.head
+    return { events, head, unless: { match: this.#filters, after: head } }
+  }
+
+  async explain(): Promise<{ plan: string; recordsTouched: number }> {
+    const text = await new Cursor(this.request()).explain()
+    return parseJson(text) as { plan: string; recordsTouched: number }
+  }
+}
+
+strictMethods(LogQuery.prototype, [
+  'since',
+  'until',
+  'from',
+  'after',
+  'asOf',
+  'limit',
+  'backwards',
+  'orderBy',
+  'signal',
+  'boundary',
+  'explain',
+])
+
+function givenTwice(name: string): Error {
+  return invalidArgument(name, 'is given already: each coordinate can be given once')
+}
+
+/** Throws what a read with these filters would throw at once. Whoever stores filters asks before. */
+export function refuseInvalid(session: Session, filters: readonly CheckedFilter[]): void {
+  session.refuseIfClosed()
+  try {
+    checkRead(querySpec(filters, {}, undefined))
+  } catch (error) {
+    throw fromNative(error)
+  }
+}

@@ -1,0 +1,531 @@
+// Readings and cursors. A reading describes a read, and each use of it makes a cursor, which is one read, bounded by
+// the head at its beginning. Iterators are classes, because an async generator costs more than decoding an event.
+import { inspect } from 'node:util'
+import { strictMethods } from '../../base/validate/arity.js'
+import type { NativeRead } from '../../native/binding.js'
+import { closed, fromNative, invalidArgument } from '../../base/errors.js'
+import { rejectTraced } from '../../base/rejection.js'
+import { type Inspecting, shown } from './inspection.js'
+import { offAbort, onAbort } from '../../base/loop/abort.js'
+import { answering } from '../../base/loop/turn-budget.js'
+import { channels, TracedRead } from '../../base/telemetry.js'
+import type { Apply, Reading } from '../../types/index.js'
+import { NotAwaited } from '../../base/not-awaited.js'
+import { type BatchSource, type Decoded, isLast } from './batch.js'
+import { reduceBatches } from './reduce.js'
+import { mayComeYet, type Session, type WaitingRead } from './session.js'
+import { asWhole } from './spec.js'
+
+/** Number of items that are given out at once. Reading every field of them takes half a millisecond. */
+const PART_ITEMS = 512
+
+/** The read that a reading describes. */
+export interface ReadRequest<T> {
+  readonly session: Session
+  readonly limit: number | undefined
+  readonly signal: AbortSignal | undefined
+  /** Packs the request for the engine, with a limit of its own. */
+  spec(limit: number | undefined): Uint8Array
+  decode(bytes: Uint8Array, source: BatchSource): Decoded<T>
+}
+
+type Resolve = (value?: PromiseLike<never>) => void
+
+/**
+ * One read. Its calls must not overlap. It fails at most once, and that ends it.
+ *
+ * A cursor listens to its signal, and its session knows it, only while it waits. So a cursor that is dropped in the
+ * middle of a loop can be collected.
+ */
+export class Cursor<T> implements WaitingRead {
+  readonly #request: ReadRequest<T>
+  readonly #limit: number | undefined
+  #native: NativeRead | undefined
+  // Taken before the read begins, so that it has all that the events can refer to.
+  #shared: BatchSource | undefined
+  #source: BatchSource | undefined
+  #ahead: Promise<Uint8Array | null> | undefined
+  // Settles the call that waits for the engine.
+  #waiter: Resolve | undefined
+  // The batch that is being given out.
+  #batch: Decoded<T> | undefined
+  /** Number of its items that were given out. */
+  #given = 0
+  /** Number of its parts that were given out. */
+  #part = 0
+  #head = -1
+  #left: number
+  #ended = false
+  readonly #traced: TracedRead | undefined
+
+  readonly #onAbort = (): void => {
+    this.fail(this.#request.signal?.reason)
+  }
+
+  constructor(request: ReadRequest<T>, limit: number | undefined = request.limit) {
+    this.#request = request
+    this.#limit = limit
+    this.#left = limit ?? Number.POSITIVE_INFINITY
+    if (channels.read.hasSubscribers) this.#traced = new TracedRead(request.session.path)
+  }
+
+  /** Whether the read was stopped from outside, so that the next pull rejects. */
+  get stopped(): boolean {
+    const { session, signal } = this.#request
+    return !this.#ended && (session.closed || signal?.aborted === true)
+  }
+
+  /**
+   * Gives the next items, or undefined at the end. A long batch is given in parts, and the event loop has its turn
+   * between two of them, because the caller may take long for each item. The next batch is asked for with the first
+   * part.
+   */
+  pull(): Promise<T[] | undefined> {
+    if (this.#ended) return Promise.resolve(undefined)
+    if (this.#batch !== undefined) return this.#pullPart(this.#batch)
+    if (this.#left <= 0) return this.#nothing(undefined)
+    if (this.#native === undefined) {
+      if (answering.isSpent()) return answering.nextTurn().then(() => this.pull())
+      try {
+        const bytes = this.#readNow()
+        if (bytes !== undefined) return Promise.resolve(this.#take(bytes))
+      } catch (error) {
+        this.#end(error)
+        return Promise.reject(error)
+      }
+    }
+    return this.#ask(
+      (native) => {
+        const next = this.#ahead ?? native.next()
+        this.#ahead = undefined
+        return next
+      },
+      (bytes) => {
+        if (!answering.isSpent()) return this.#take(bytes)
+        // Other reads, whose batches came in the same turn, have used up its time.
+        return answering.nextTurn().then(() => {
+          if (this.#ended) return undefined
+          this.#check()
+          return this.#take(bytes)
+        })
+      },
+    )
+  }
+
+  #pullPart(batch: Decoded<T>): Promise<T[] | undefined> {
+    if (answering.isSpent()) return answering.nextTurn().then(() => this.pull())
+    try {
+      this.#check()
+      return Promise.resolve(this.#nextPart(batch))
+    } catch (error) {
+      this.#end(error)
+      return Promise.reject(error)
+    }
+  }
+
+  #nextPart(batch: Decoded<T>): T[] {
+    const from = this.#given
+    const to = batch.parts?.[this.#part++]?.end ?? Math.min(from + PART_ITEMS, batch.count)
+    this.#given = to
+    this.#traced?.add(to - from)
+    this.#batch = to < batch.count ? batch : undefined
+    return batch.items(from, to)
+  }
+
+  /** Gives the first batch if the engine has it at once. Otherwise the next call begins the read. */
+  #readNow(): Uint8Array | undefined {
+    this.#check()
+    const { session } = this.#request
+    const { native } = session
+    if (native.readNow === undefined) return undefined
+    this.#shared ??= session.source
+    try {
+      const length = native.readNow(this.#spec(), session.answer)
+      const bytes = length < 0 ? undefined : session.takeAnswer(length)
+      if (bytes === undefined || !isLast(bytes)) this.#native = native.begun?.()
+      return bytes
+    } catch (error) {
+      if (mayComeYet(session, error)) return undefined
+      throw fromNative(error)
+    }
+  }
+
+  /** Gives the first items of a batch, or undefined at the end. */
+  #take(bytes: Uint8Array | null): T[] | undefined {
+    if (bytes === null) {
+      this.cancel()
+      return undefined
+    }
+    this.#source ??= sourceOf(this.#shared ?? this.#request.session.source, this.#native)
+    const batch = this.#request.decode(bytes, this.#source)
+    const { count, last, head } = batch
+    this.#head = head
+    this.#left = last ? 0 : this.#left - count
+    if (this.#left > 0) this.#readAhead()
+    else this.#endNative()
+    this.#given = 0
+    this.#part = 0
+    // The time of this turn begins here, because the caller may take long for these items.
+    if (count > PART_ITEMS) answering.start()
+    // A follower's batch may be empty, and not the last one.
+    if (count > 0 || !last) return this.#nextPart(batch)
+    this.cancel()
+    return undefined
+  }
+
+  /** Ends the engine's read, which keeps files open. */
+  #endNative(): void {
+    this.#native?.cancel()
+    this.#native = undefined
+  }
+
+  #readAhead(): void {
+    this.#ahead = this.#native?.next()
+    // An error reaches the next pull. Without one it must not count as an unhandled rejection.
+    this.#ahead?.then(undefined, () => {})
+  }
+
+  /** Goes on with a read that was begun for this request. */
+  adopt(native: NativeRead): this {
+    this.#native = native
+    return this
+  }
+
+  count(): Promise<number> {
+    if (this.#limit === 0) return this.#nothing(0)
+    if (answering.isSpent()) return answering.nextTurn().then(() => this.count())
+    try {
+      const count = this.#countNow()
+      if (Number.isNaN(count)) return this.#askOnce((native) => native.count())
+      this.cancel()
+      return Promise.resolve(count)
+    } catch (error) {
+      this.#end(error)
+      return Promise.reject(error)
+    }
+  }
+
+  #countNow(): number {
+    this.#check()
+    try {
+      return this.#request.session.native.countNow?.(this.#spec()) ?? Number.NaN
+    } catch (error) {
+      if (mayComeYet(this.#request.session, error)) return Number.NaN
+      throw fromNative(error)
+    }
+  }
+
+  explain(): Promise<string> {
+    return this.#askOnce((native) => native.explain())
+  }
+
+  /** The head that bounds this read, known when a pull has resolved; -1 if the log is empty. */
+  get head(): number {
+    return this.#head
+  }
+
+  /** Whether everything was given out. */
+  get hasEnded(): boolean {
+    return this.#ended || (this.#left <= 0 && this.#batch === undefined)
+  }
+
+  /** Ends the read. A pull that waits gets undefined. Events that were read can still look up their links. */
+  cancel(): void {
+    this.#end(undefined)
+  }
+
+  #end(error: unknown): void {
+    if (this.#ended) return
+    this.#ended = true
+    this.#traced?.end(error)
+    this.#ahead = undefined
+    this.#batch = undefined
+    this.#endNative()
+    this.#stopWaiting()?.()
+  }
+
+  /** Ends the read, and rejects the call that waits. */
+  fail(error: unknown): void {
+    const waiter = this.#stopWaiting()
+    this.#end(error)
+    if (waiter !== undefined) rejectTraced(waiter, error)
+  }
+
+  #askOnce<R>(call: (native: NativeRead) => Promise<R>): Promise<R> {
+    return this.#ask(call, (value) => {
+      this.cancel()
+      return value
+    })
+  }
+
+  /** Ends a read that has nothing to give. */
+  #nothing<R>(value: R): Promise<R> {
+    try {
+      this.#check()
+    } catch (error) {
+      this.#end(error)
+      return Promise.reject(error)
+    }
+    this.cancel()
+    return Promise.resolve(value)
+  }
+
+  #check(): void {
+    const { session, signal } = this.#request
+    if (session.closed) throw closed()
+    if (signal?.aborted) throw signal.reason
+  }
+
+  #spec(): Uint8Array {
+    const spec = this.#request.spec(this.#limit)
+    return this.#request.session.hasWholeBatches ? asWhole(spec) : spec
+  }
+
+  #begin(): NativeRead {
+    this.#check()
+    this.#shared ??= this.#request.session.source
+    try {
+      this.#native ??= this.#request.session.native.read(this.#spec())
+    } catch (error) {
+      throw fromNative(error)
+    }
+    return this.#native
+  }
+
+  /** Settles with the first of a native call, an abort and the store's close(). */
+  #ask<V, R>(
+    call: (native: NativeRead) => Promise<V>,
+    map: (value: V) => R | Promise<R>,
+  ): Promise<R> {
+    return new Promise<R>((resolve) => {
+      const { session } = this.#request
+      const isFirstOnNode = session.catchUp !== undefined && this.#source === undefined
+      const first = call(this.#begin())
+      const answer = isFirstOnNode ? first.catch((error) => this.#askAgain(call, error)) : first
+      const waiter = resolve as Resolve
+      this.#waiter = waiter
+      this.#request.session.wait(this)
+      onAbort(this.#request.signal, this.#onAbort)
+      answer.then(
+        (value) => {
+          if (this.#waiter !== waiter) return
+          this.#stopWaiting()
+          try {
+            resolve(map(value))
+          } catch (error) {
+            this.#end(error)
+            rejectTraced(waiter, fromNative(error))
+          }
+        },
+        (error: unknown) => {
+          if (this.#waiter === waiter) this.fail(fromNative(error))
+        },
+      )
+    }).catch((error: unknown) => {
+      this.#end(error)
+      throw error
+    })
+  }
+
+  /** Begins the read again when the node has caught up, if it has failed because of a place that another node has given. */
+  async #askAgain<V>(call: (native: NativeRead) => Promise<V>, error: unknown): Promise<V> {
+    const { session } = this.#request
+    if (!mayComeYet(session, error)) throw error
+    await session.catchUp?.()
+    if (this.#ended) throw error
+    this.#endNative()
+    return call(this.#begin())
+  }
+
+  #stopWaiting(): Resolve | undefined {
+    const waiter = this.#waiter
+    if (waiter === undefined) return undefined
+    this.#waiter = undefined
+    this.#request.session.done(this)
+    offAbort(this.#request.signal, this.#onAbort)
+    return waiter
+  }
+}
+
+/**
+ * Gives the source for the events of a read. When one of them is asked for its previous link, the next batches of the
+ * read come with theirs.
+ */
+function sourceOf(source: BatchSource, native: NativeRead | undefined): BatchSource {
+  if (native === undefined) return source
+  return {
+    texts: source.texts,
+    upcast: source.upcast,
+    event: (position) => source.event(position),
+    previousLinks(positions) {
+      native.wantPreviousLinks()
+      return source.previousLinks(positions)
+    },
+  }
+}
+
+const END: IteratorReturnResult<undefined> = Object.freeze({ done: true, value: undefined })
+
+type Result<T> = IteratorResult<T, undefined>
+
+class BatchIterator<T> implements AsyncIterableIterator<readonly T[], undefined> {
+  readonly #cursor: Cursor<T>
+  #last: Promise<unknown> | undefined
+
+  constructor(cursor: Cursor<T>) {
+    this.#cursor = cursor
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this
+  }
+
+  // Calls may overlap, but calls of the cursor must not. So each waits for the one before it.
+  next(): Promise<Result<readonly T[]>> {
+    const pull = () => this.#cursor.pull().then(toResult<T>)
+    const result = this.#last === undefined ? pull() : this.#last.then(pull, pull)
+    this.#last = result
+    return result
+  }
+
+  return(): Promise<Result<readonly T[]>> {
+    this.#cursor.cancel()
+    return Promise.resolve(END)
+  }
+}
+
+function toResult<T>(batch: T[] | undefined): Result<readonly T[]> {
+  return batch === undefined ? END : { done: false, value: batch }
+}
+
+class ItemIterator<T> implements AsyncIterableIterator<T, undefined> {
+  readonly #cursor: Cursor<T>
+  #items: readonly T[] = []
+  #index = 0
+  #filling: Promise<T[] | undefined> | undefined
+
+  constructor(cursor: Cursor<T>) {
+    this.#cursor = cursor
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this
+  }
+
+  next(): Promise<Result<T>> {
+    if (this.#index < this.#items.length && !this.#cursor.stopped) {
+      return Promise.resolve({ done: false, value: this.#items[this.#index++] as T })
+    }
+    return this.#fill()
+  }
+
+  #fill(): Promise<Result<T>> {
+    const again = () => this.next()
+    if (this.#filling !== undefined) return this.#filling.then(again, again)
+    this.#items = []
+    this.#index = 0
+    const filling = this.#cursor.pull()
+    this.#filling = filling
+    return filling.then(
+      (items) => {
+        this.#filling = undefined
+        if (items === undefined) return END
+        this.#items = items
+        return this.next()
+      },
+      (error: unknown) => {
+        this.#filling = undefined
+        throw error
+      },
+    )
+  }
+
+  return(): Promise<Result<T>> {
+    this.#items = []
+    this.#cursor.cancel()
+    return Promise.resolve(END)
+  }
+}
+
+/** Refuses synchronous iteration, as by `for (… of reading)` or `[...reading]`. */
+function refuseForOf(): never {
+  throw invalidArgument(
+    'for (… of …)',
+    'cannot wait for a read: use `for await (… of …)`, or take the array that `await reading.toArray()` gives',
+  )
+}
+
+export abstract class BaseReading<T> extends NotAwaited implements Reading<T> {
+  protected abstract request(): ReadRequest<T>
+
+  [Symbol.asyncIterator](): AsyncIterableIterator<T, undefined> {
+    return new ItemIterator(new Cursor(this.request()))
+  }
+
+  // Missing in the types, because it exists only for the message of its error.
+  [Symbol.iterator](): never {
+    return refuseForOf()
+  }
+
+  batches(): AsyncIterable<readonly T[], undefined> {
+    const batches = {
+      [Symbol.asyncIterator]: () => new BatchIterator(new Cursor(this.request())),
+      [Symbol.iterator]: refuseForOf,
+    }
+    return batches
+  }
+
+  toArray(): Promise<T[]> {
+    return readAll(new Cursor(this.request()))
+  }
+
+  reduce<S>(apply: Apply<S, T>, initial: S): Promise<S> {
+    return reduceBatches(this.batches(), apply, initial)
+  }
+
+  first(): Promise<T | undefined> {
+    const request = this.request()
+    const cursor = new Cursor(request, request.limit === 0 ? 0 : 1)
+    return cursor.pull().then((items) => {
+      cursor.cancel()
+      return items?.[0]
+    })
+  }
+
+  count(): Promise<number> {
+    return new Cursor(this.request()).count()
+  }
+}
+
+strictMethods(BaseReading.prototype)
+
+/** Reads all items that a cursor has left. */
+export async function readAll<T>(cursor: Cursor<T>): Promise<T[]> {
+  const first = await cursor.pull()
+  if (first === undefined) return []
+  for (let items = await cursor.pull(); items !== undefined; items = await cursor.pull()) {
+    for (const item of items) first.push(item)
+  }
+  return first
+}
+
+/** A reading that always makes the same request. */
+export class PlainReading<T> extends BaseReading<T> {
+  readonly #request: ReadRequest<T>
+  readonly #about: () => object
+
+  /** `about` tells people what is read. */
+  constructor(request: ReadRequest<T>, about: () => object = Object) {
+    super()
+    this.#request = request
+    this.#about = about
+  }
+
+  [inspect.custom](...inspecting: Inspecting): string {
+    return shown('Reading', () => this.#about(), inspecting)
+  }
+
+  protected request(): ReadRequest<T> {
+    return this.#request
+  }
+}

@@ -1,0 +1,61 @@
+// Applies what is read to a state.
+import { isNativeError } from 'node:util/types'
+import { describe } from '../../base/describe.js'
+import { syncResult } from '../../base/validate/options.js'
+import { invalidArgument } from '../../base/errors.js'
+import { emitWarning } from '../../base/platform.js'
+import type { Apply, RecordedEvent } from '../../types/index.js'
+
+/** Applies items to a state, and gives the next one. */
+export function applyAll<S, T>(state: S, items: readonly T[], apply: Apply<S, T>): S {
+  let last = state
+  let nth = 0
+  try {
+    for (; nth < items.length; nth++) {
+      const next = syncResult(apply(last, items[nth] as T), 'apply')
+      if (next !== undefined) last = next as S
+    }
+  } catch (error) {
+    nameEvent(error, items[nth] as Partial<RecordedEvent> | undefined)
+    throw error
+  }
+  return last
+}
+
+let hasWarned = false
+const NOTE = /\n {4}while applying the event at position .*/
+
+/** Adds the event to the stack of an error. Programs may depend on its class and message, so these stay. */
+function nameEvent(error: unknown, event: Partial<RecordedEvent> | undefined): void {
+  if (typeof event?.position !== 'number' || typeof event.entity !== 'string') return
+  const note = `while applying the event at position ${event.position} (entity ${describe(event.entity)}, fact ${describe(event.fact)})`
+  if (isNativeError(error) && typeof error.stack === 'string') {
+    const stack = error.stack.replace(NOTE, '')
+    const frames = stack.includes('\n    at ') ? stack.indexOf('\n    at ') : stack.length
+    if (Reflect.set(error, 'stack', `${stack.slice(0, frames)}\n    ${note}${stack.slice(frames)}`))
+      return
+  }
+  if (hasWarned) return
+  hasWarned = true
+  emitWarning(
+    `A function has thrown ${note}. This is said once: throw an Error, whose stack names the event.`,
+    {
+      type: 'TetralogWarning',
+      code: 'TETRALOG_APPLY_FAILED',
+    },
+  )
+}
+
+/** Applies all items of a read to a state, and gives the last one. */
+export async function reduceBatches<S, T>(
+  batches: AsyncIterable<readonly T[]>,
+  apply: Apply<S, T>,
+  initial: S,
+): Promise<S> {
+  if (typeof apply !== 'function') {
+    throw invalidArgument('apply', `must be a function, not ${describe(apply)}`)
+  }
+  let state = initial
+  for await (const items of batches) state = applyAll(state, items, apply)
+  return state
+}

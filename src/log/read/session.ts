@@ -1,0 +1,222 @@
+// The part of an open store that its reads share: the native handle, memory for answers, and whether it is closed.
+
+import { lendSlab, type NativeStore } from '../../native/binding.js'
+import type { Engine } from '../../native/engine.js'
+import { closed, fromNative, hasCode } from '../../base/errors.js'
+import { AddonWakeUps, type WakeUps } from './wake-ups.js'
+import { platform } from '../../base/platform.js'
+import type { Checkpoint, Upcast } from '../../types/index.js'
+import { checkpointOf } from '../codec/checkpoint.js'
+import type { BatchSource } from './batch.js'
+import { Health } from './health.js'
+import { PointReads } from './point-reads.js'
+import { SharedSource, wholeSource } from './source.js'
+
+/** A read that waits for the engine. `fail` ends it when the store closes. */
+export interface WaitingRead {
+  fail(error: unknown): void
+}
+
+/** Reads after which a session looks whether files were replaced. The look takes as long as a short read. */
+const LOOK_READS = 16
+
+/** Room for an answer that comes at once. The engine packs at most half of this without waiting. */
+export const ANSWER_BYTES = 128 << 10
+
+const doNothing = (): void => {}
+
+export class Session {
+  /** The directory; undefined for a store in memory. */
+  readonly path: string | undefined
+  /** Wakes followers of the log. */
+  readonly wakeUps: WakeUps
+  /** Whether batches bring all that their events need. Otherwise events keep the store's files open, to look it up. */
+  readonly hasWholeBatches: boolean
+  /** Set on a node. Resolves when its copy has all that the journal has at the call. */
+  catchUp: (() => Promise<void>) | undefined
+  readonly health = new Health()
+  readonly #native: Engine
+  readonly #addon: NativeStore | undefined
+  readonly #wholeSource: BatchSource | undefined
+  readonly #upcast: Upcast | undefined
+  // Holds reads only while they wait, so that an iterator that was dropped can be collected.
+  readonly #waiting = new Set<WaitingRead>()
+  #closed = false
+  #source: SharedSource | undefined
+  #answer: Uint8Array | undefined
+  /** Memory that answers are copied into, and how much of it is used. */
+  #slab: Uint8Array | undefined
+  #usedBytes = 0
+  #points: PointReads | undefined
+  #reads = 0
+
+  /** An engine that is no addon comes with its wake-ups. */
+  constructor(native: NativeStore, upcast?: Upcast, path?: string)
+  constructor(native: Engine, upcast: Upcast | undefined, path: undefined, wakeUps: WakeUps)
+  constructor(native: Engine, upcast?: Upcast, path?: string, wakeUps?: WakeUps) {
+    this.path = path
+    this.#native = native
+    this.#addon = wakeUps === undefined ? (native as NativeStore) : undefined
+    this.wakeUps = wakeUps ?? new AddonWakeUps(native as NativeStore)
+    this.#upcast = upcast
+    // Windows cannot remove files that are in use, so events must not keep any.
+    this.hasWholeBatches = this.#addon === undefined || (platform === 'win32' && path !== undefined)
+    this.#wholeSource = this.hasWholeBatches ? wholeSource(upcast) : undefined
+  }
+
+  /** Whether the engine is a server's. */
+  get isRemote(): boolean {
+    return this.#addon === undefined
+  }
+
+  get closed(): boolean {
+    return this.#closed
+  }
+
+  /** Whether payloads go through the option `upcast`. */
+  get hasUpcast(): boolean {
+    return this.#upcast !== undefined
+  }
+
+  /** Throws ERR_CLOSED after close(). */
+  refuseIfClosed(): void {
+    if (this.#closed) throw closed()
+  }
+
+  /**
+   * Returns a function that throws ERR_CHECKPOINT_DIVERGED if the log has been replaced since this call, as by a restore. Work of
+   * several steps calls it between them, so that it does not mix two histories.
+   */
+  guardLog(): () => void {
+    return this.#native.guardLog?.() ?? doNothing
+  }
+
+  /** The engine. Throws ERR_CLOSED after close(). */
+  get native(): Engine {
+    this.refuseIfClosed()
+    return this.#native
+  }
+
+  /** The engine with all its calls, for what runs only where the store's files are. */
+  get addon(): NativeStore {
+    this.refuseIfClosed()
+    return this.#addon as NativeStore
+  }
+
+  /** The source for the events of a read that begins now. */
+  get source(): BatchSource {
+    return this.#wholeSource ?? this.#shared()
+  }
+
+  /**
+   * Gives a function that makes checkpoints of positions at once, where that can be done: not behind the link, and after the
+   * store is closed only if events keep its files.
+   */
+  checkpoints(): (position: number) => Checkpoint | undefined {
+    if (!this.hasWholeBatches) {
+      const source = this.#shared()
+      return (position) => source.checkpointAt(position)
+    }
+    return (position) => {
+      if (position < 0) return ''
+      if (this.#closed || this.isRemote) return undefined
+      try {
+        return checkpointOf(position, this.addon.linkStart(position))
+      } catch (error) {
+        throw fromNative(error)
+      }
+    }
+  }
+
+  #shared(): SharedSource {
+    this.#look()
+    this.#source ??= new SharedSource(this.addon.source(), this.#upcast)
+    return this.#source
+  }
+
+  /**
+   * Lets go of the strings that earlier events refer to, with the files that they are in, as soon as these events are
+   * collected.
+   */
+  renewSource(): void {
+    this.#source?.retire()
+    this.#source = undefined
+    this.#points = undefined
+  }
+
+  #look(): void {
+    if (++this.#reads % LOOK_READS === 0 && this.#source?.isOutdated) this.renewSource()
+  }
+
+  /** Reads of single events that are answered at once. Throws ERR_CLOSED after close(). */
+  get points(): PointReads {
+    this.#look()
+    this.#points ??= new PointReads(this.addon.handle, this.source)
+    return this.#points
+  }
+
+  /** Gives the place after the event at a position as a checkpoint. -1 is the start. */
+  async checkpointAt(position: number): Promise<Checkpoint> {
+    try {
+      return position < 0 ? '' : checkpointOf(position, await this.native.linkStart(position))
+    } catch (error) {
+      throw fromNative(error)
+    }
+  }
+
+  /** The memory into which the engine puts an answer that comes at once. */
+  get answer(): Uint8Array {
+    this.#answer ??= new Uint8Array(ANSWER_BYTES)
+    return this.#answer
+  }
+
+  /** Copies an answer into a slab, where it can stay. Slabs hold several answers, and none is longer than a slab. */
+  takeAnswer(length: number): Uint8Array {
+    // A slab whose memory was taken away has no length, so it is replaced here too.
+    if (this.#slab === undefined || this.#usedBytes + length > this.#slab.length) {
+      this.#slab = lendSlab()
+      this.#usedBytes = 0
+    }
+    const bytes = this.#slab.subarray(this.#usedBytes, this.#usedBytes + length)
+    bytes.set(this.answer.subarray(0, length))
+    this.#usedBytes += Math.ceil(length / 8) * 8
+    return bytes
+  }
+
+  wait(read: WaitingRead): void {
+    this.#waiting.add(read)
+  }
+
+  done(read: WaitingRead): void {
+    this.#waiting.delete(read)
+  }
+
+  /** Ends the reads that wait, refuses later ones, and gives the handle, which the caller closes. */
+  close(): Engine {
+    this.#closed = true
+    this.#source = undefined
+    this.#answer = undefined
+    this.#slab = undefined
+    this.#points = undefined
+    const waiting = [...this.#waiting]
+    this.#waiting.clear()
+    for (const read of waiting) read.fail(closed())
+    return this.#native
+  }
+}
+
+/** Whether a read has failed because of a place that the copy of a node may not have reached yet. */
+export function mayComeYet({ catchUp }: Session, thrown: unknown): boolean {
+  if (catchUp === undefined) return false
+  const error = fromNative(thrown)
+  return hasCode(error, 'ERR_POSITION_AHEAD') || hasCode(error, 'ERR_CHECKPOINT_DIVERGED')
+}
+
+/** Returns the newest position of the store, with all that any process or node has stored before the call. */
+export async function newestPosition(session: Session): Promise<number> {
+  await session.catchUp?.()
+  const { native } = session
+  if (native.askNewest !== undefined) return native.askNewest()
+  if (!native.catchUpNow()) await native.head()
+  return native.newest()
+}

@@ -1,0 +1,117 @@
+// Reads of one event or version. The engine answers at once, unless it would have to wait for the disk. The answers of
+// one turn of the event loop have a limited time; the others wait for a later turn.
+import { fromNative } from '../../base/errors.js'
+import { withCallerStack } from '../../base/rejection.js'
+import { answering } from '../../base/loop/turn-budget.js'
+import type { EventType, RecordedEvent } from '../../types/index.js'
+import type { BatchSource } from './batch.js'
+import { decodeEvent } from './event.js'
+import { eventRequest } from './event-request.js'
+import { groupedLatest } from './grouped-latest.js'
+import { Cursor, PlainReading } from './reading.js'
+import type { Session } from './session.js'
+import { allSpec, latestSpec, streamSpec } from './spec.js'
+
+export function readLatest<E extends EventType>(
+  session: Session,
+  entity: string,
+): Promise<RecordedEvent<E> | undefined> {
+  if (session.hasWholeBatches) {
+    const event = session.isRemote
+      ? groupedLatest(session, entity, latestOfStream)
+      : latestOfStream(session, entity)
+    return event as Promise<RecordedEvent<E> | undefined>
+  }
+  if (answering.isSpentSampled()) return inLaterTurn(() => readLatest<E>(session, entity))
+  const event = session.points.latest(entity)
+  if (event !== null) return Promise.resolve(event as RecordedEvent<E> | undefined)
+  const { addon, source } = session
+  return addon.latestAsync(entity).then((bytes) => decodeOptional<E>(bytes, source), rethrow)
+}
+
+function latestOfStream(session: Session, entity: string): Promise<RecordedEvent | undefined> {
+  return readFirst(session, (limit) => streamSpec(entity, { backwards: true }, limit))
+}
+
+/** Gives the newest event of each entity, or undefined in its place. */
+export async function readEachLatest<E extends EventType>(
+  session: Session,
+  entities: readonly string[],
+): Promise<(RecordedEvent<E> | undefined)[]> {
+  session.refuseIfClosed()
+  if (entities.length === 0) return []
+  const cursor = new Cursor(eventRequest<E>(session, {}, () => latestSpec(entities)))
+  const events = (await cursor.pull()) ?? []
+  if (cursor.hasEnded && events.length === entities.length) {
+    cursor.cancel()
+    return events
+  }
+  const found = new Map<string, RecordedEvent<E>>()
+  for (
+    let more: typeof events | undefined = events;
+    more !== undefined;
+    more = await cursor.pull()
+  ) {
+    for (const event of more) found.set(event.entity, event)
+  }
+  return entities.map((entity) => found.get(entity))
+}
+
+export function readEvent<E extends EventType>(
+  session: Session,
+  position: number,
+): Promise<RecordedEvent<E> | undefined> {
+  if (session.hasWholeBatches) {
+    const next = readFirst<E>(session, (limit) => allSpec({ from: position }, limit))
+    return next.then((event) => (event?.position === position ? event : undefined))
+  }
+  if (answering.isSpentSampled()) return inLaterTurn(() => readEvent<E>(session, position))
+  const event = session.points.event(position)
+  if (event !== null) return Promise.resolve(event as RecordedEvent<E> | undefined)
+  const { addon, source } = session
+  return addon.eventAsync(position).then((bytes) => decodeOptional<E>(bytes, source), rethrow)
+}
+
+export function readVersion(session: Session, entity: string): Promise<number> {
+  if (session.isRemote) return session.native.versionAsync(entity)
+  if (answering.isSpentSampled()) return inLaterTurn(() => readVersion(session, entity))
+  const version = session.points.version(entity)
+  return Number.isNaN(version)
+    ? session.native.versionAsync(entity).catch(rethrow)
+    : Promise.resolve(version)
+}
+
+export function readHead(session: Session): Promise<number> {
+  return session.native.head().catch(rethrow)
+}
+
+/** Reads one event as any other read does, because single ones come without their strings. */
+function readFirst<E extends EventType>(
+  session: Session,
+  spec: (limit: number | undefined) => Uint8Array,
+): Promise<RecordedEvent<E> | undefined> {
+  session.refuseIfClosed()
+  return new PlainReading(eventRequest<E>(session, {}, spec)).first()
+}
+
+/** Reads in the next turn that has time for it. The stack of an error begins with the caller that waits. */
+function inLaterTurn<T>(read: () => Promise<T>): Promise<T> {
+  return answering.nextTurn().then(function readNow() {
+    try {
+      return read()
+    } catch (error) {
+      throw withCallerStack(fromNative(error), readNow)
+    }
+  })
+}
+
+function decodeOptional<E extends EventType>(
+  bytes: Uint8Array | null,
+  source: BatchSource,
+): RecordedEvent<E> | undefined {
+  return bytes === null ? undefined : (decodeEvent(bytes, source) as RecordedEvent<E>)
+}
+
+function rethrow(error: unknown): never {
+  throw fromNative(error)
+}

@@ -1,0 +1,120 @@
+// Descriptions of reads, packed for the engine, little-endian: a header, then the entity or the filters.
+import type { CheckedFilter } from './filter.js'
+import type { Window } from './window.js'
+import { COORDINATE, SPEC, SPEC_FLAG, SPEC_KIND } from '../../native/layouts.js'
+import { linkStartOf, positionOf } from '../codec/checkpoint.js'
+import { Packer } from '../codec/packer.js'
+import { writeFilters } from './filter-packer.js'
+
+const LINK_BYTES = 8
+
+// One buffer serves all specs, because the native call that takes a spec copies it.
+const packer = new Packer()
+
+function writeHeader(kind: number, window: Window, limit: number | undefined): void {
+  const { from, after, asOf, backwards, orderBy, follows } = window
+  const checkpoint = typeof after === 'string' ? after : undefined
+  packer.reset()
+  packer.reserve(SPEC.bytes)
+  packer.zeros(0, SPEC.bytes)
+  packer.at = SPEC.bytes
+  const { bytes, view } = packer
+  bytes[SPEC.kind] = kind
+  bytes[SPEC.flags] =
+    (backwards === true ? SPEC_FLAG.backwards : 0) |
+    (orderBy === 'clock' ? SPEC_FLAG.byClock : 0) |
+    (checkpoint === undefined ? 0 : SPEC_FLAG.afterCheckpoint) |
+    (follows === true ? SPEC_FLAG.follows : 0)
+  view.setFloat64(SPEC.from, from ?? Number.NaN, true)
+  view.setFloat64(SPEC.after, after === undefined ? Number.NaN : positionOf(after), true)
+  view.setFloat64(SPEC.asOf, asOf ?? Number.NaN, true)
+  view.setFloat64(SPEC.limit, limit ?? Number.NaN, true)
+  if (checkpoint !== undefined) packer.raw(linkStartOf(checkpoint))
+}
+
+/** Lets a read ask for whole batches. */
+export function asWhole(spec: Uint8Array): Uint8Array {
+  spec[SPEC.flags] = (spec[SPEC.flags] as number) | SPEC_FLAG.whole
+  return spec
+}
+
+export const isFollowing = (spec: Uint8Array): boolean =>
+  ((spec[SPEC.flags] as number) & SPEC_FLAG.follows) !== 0
+
+export const isStream = (spec: Uint8Array): boolean =>
+  spec[SPEC.kind] === SPEC_KIND.stream && !isFollowing(spec)
+
+/** Gives the number by which a read can go on after a batch, if there is one. */
+export function orderOf(spec: Uint8Array): 'position' | 'version' | 'place' | undefined {
+  if (isFollowing(spec)) return 'place'
+  if (spec[SPEC.kind] === SPEC_KIND.stream) return 'version'
+  const isByClock = ((spec[SPEC.flags] as number) & SPEC_FLAG.byClock) !== 0
+  return (spec[SPEC.kind] as number) <= SPEC_KIND.query && !isByClock ? 'position' : undefined
+}
+
+/** Describes the rest of a read after a number of events, of the log up to the same head. */
+export function continued(
+  spec: Uint8Array,
+  { after, head, count }: { readonly after: number; readonly head: number; readonly count: number },
+): Uint8Array {
+  const flags = spec[SPEC.flags] as number
+  const subject = spec.subarray(
+    SPEC.bytes + ((flags & SPEC_FLAG.afterCheckpoint) === 0 ? 0 : LINK_BYTES),
+  )
+  const rest = Buffer.concat([spec.subarray(0, SPEC.bytes), subject])
+  rest[SPEC.flags] = flags & ~SPEC_FLAG.afterCheckpoint
+  rest.writeDoubleLE(Number.NaN, SPEC.from)
+  rest.writeDoubleLE(after, SPEC.after)
+  if (!isFollowing(spec)) rest.writeDoubleLE(head, SPEC.asOf)
+  rest.writeDoubleLE(rest.readDoubleLE(SPEC.limit) - count, SPEC.limit)
+  return rest
+}
+
+export function allSpec(window: Window, limit: number | undefined): Uint8Array {
+  writeHeader(SPEC_KIND.all, window, limit)
+  return packer.written()
+}
+
+export function streamSpec(entity: string, window: Window, limit: number | undefined): Uint8Array {
+  writeHeader(SPEC_KIND.stream, window, limit)
+  packer.lengthAndText(entity, 'entity')
+  return packer.written()
+}
+
+export function latestSpec(entities: readonly string[]): Uint8Array {
+  writeHeader(SPEC_KIND.latest, {}, undefined)
+  packer.u32(entities.length)
+  packer.lengthAndText(entities.join('\0'), 'entity')
+  return packer.written()
+}
+
+export function querySpec(
+  filters: readonly CheckedFilter[],
+  window: Window,
+  limit: number | undefined,
+): Uint8Array {
+  writeHeader(SPEC_KIND.query, window, limit)
+  writeFilters(packer, filters)
+  return packer.written()
+}
+
+export type Coordinate = keyof typeof COORDINATE
+
+export function namesSpec(
+  coordinate: Coordinate,
+  prefix: string,
+  after: string | undefined,
+  limit: number | undefined,
+): Uint8Array {
+  writeHeader(SPEC_KIND.names, {}, limit)
+  packer.u8(COORDINATE[coordinate])
+  packer.lengthAndText(prefix, 'options.prefix')
+  packer.u8(after === undefined ? 0 : 1)
+  packer.lengthAndText(after ?? '', 'options.after')
+  return packer.written()
+}
+
+export function deletionsSpec(limit: number | undefined): Uint8Array {
+  writeHeader(SPEC_KIND.deletions, {}, limit)
+  return packer.written()
+}

@@ -1,0 +1,64 @@
+// The supplement at the end of a whole batch, by which its events need nothing of their store.
+import { STRING_ROW, SUPPLEMENT } from '../../native/layouts.js'
+import type { Texts } from './texts.js'
+
+const PART_LINK_BYTES = 8
+
+/** Gives the offset at which the supplement of a whole batch begins. */
+export function supplementAt(view: DataView): number {
+  return view.getUint32(view.byteLength - SUPPLEMENT.bytes + SUPPLEMENT.start, true)
+}
+
+/** Gives the first bytes of the link of the event up to which a part goes. */
+export function partLink(view: DataView, part: number): Uint8Array {
+  const at = view.byteOffset + supplementAt(view) + part * PART_LINK_BYTES
+  return new Uint8Array(view.buffer, at, PART_LINK_BYTES)
+}
+
+/** The strings of a whole batch. Each is decoded when it is first asked for. */
+export class SupplementTexts implements Texts {
+  readonly #view: DataView
+  readonly #count: number
+  readonly #rowsAt: number
+  readonly #decoded: (string | undefined)[]
+  #buffer: Buffer | undefined
+
+  constructor(view: DataView) {
+    this.#view = view
+    this.#count = view.getUint32(view.byteLength - SUPPLEMENT.bytes + SUPPLEMENT.stringCount, true)
+    this.#rowsAt = view.byteLength - SUPPLEMENT.bytes - this.#count * STRING_ROW.bytes
+    this.#decoded = new Array(this.#count)
+  }
+
+  get(serial: number, reference: number): string | undefined {
+    const view = this.#view
+    for (let low = 0, high = this.#count; low < high; ) {
+      const middle = (low + high) >>> 1
+      const row = this.#rowsAt + middle * STRING_ROW.bytes
+      const order =
+        view.getUint32(row + STRING_ROW.serial, true) - serial ||
+        view.getUint32(row + STRING_ROW.reference, true) - reference
+      if (order === 0) return this.#decoded[middle] ?? this.#decode(middle, row)
+      if (order < 0) low = middle + 1
+      else high = middle
+    }
+    return undefined
+  }
+
+  find(): never {
+    throw new Error('a whole batch has all strings of its events')
+  }
+
+  #decode(index: number, row: number): string {
+    const view = this.#view
+    this.#buffer ??= Buffer.from(view.buffer, view.byteOffset, view.byteLength)
+    const start = view.getUint32(row + STRING_ROW.offset, true)
+    const text = this.#buffer.toString(
+      'utf8',
+      start,
+      start + view.getUint32(row + STRING_ROW.length, true),
+    )
+    this.#decoded[index] = text
+    return text
+  }
+}

@@ -1,0 +1,80 @@
+// Verification of a store, in slices of work, so that it can be watched and stopped.
+import type { CheckedVerifyOptions } from '../../open/options.js'
+import type { NativeVerify } from '../../native/binding.js'
+import { closed, fromNative, toDamage } from '../../base/errors.js'
+import { rejectTraced } from '../../base/rejection.js'
+import { offAbort, onAbort } from '../../base/loop/abort.js'
+import { parseJson } from '../../base/platform.js'
+import type { OpenProgress, VerifyReport } from '../../types/index.js'
+import type { Session } from './session.js'
+
+type Step = OpenProgress & ({ readonly done: false } | { done: true; report: VerifyReport })
+
+export async function verify(
+  session: Session,
+  { entity, signal, onProgress }: CheckedVerifyOptions,
+): Promise<VerifyReport> {
+  const native = begin(session, entity)
+  try {
+    for (;;) {
+      if (signal?.aborted) throw signal.reason
+      const step = await nextStep(session, native, signal)
+      onProgress?.({ events: step.events, bytes: step.bytes, share: step.share })
+      if (step.done) {
+        const { ok, events, entities, damage, lost } = step.report
+        return {
+          ok,
+          events,
+          entities,
+          damage: Object.freeze(damage.map(toDamage)),
+          ...(lost !== undefined && lost.events > 0 && { lost }),
+        }
+      }
+    }
+  } finally {
+    native.end()
+  }
+}
+
+function begin(session: Session, entity: string | undefined): NativeVerify {
+  try {
+    return session.native.verify(entity ?? null)
+  } catch (error) {
+    throw fromNative(error)
+  }
+}
+
+/** Runs one slice. An abort or the store's close() rejects it at once. */
+function nextStep(
+  session: Session,
+  native: NativeVerify,
+  signal: AbortSignal | undefined,
+): Promise<Step> {
+  if (session.closed) return Promise.reject(closed())
+  return new Promise((resolve) => {
+    let hasEnded = false
+    const waiting = {
+      // The engine may end the slice with an error of its own when the caller has its answer.
+      fail(error: unknown): void {
+        if (hasEnded) return
+        end()
+        rejectTraced(resolve, error)
+      },
+    }
+    const abort = (): void => waiting.fail(signal?.reason)
+    const end = (): void => {
+      hasEnded = true
+      session.done(waiting)
+      offAbort(signal, abort)
+    }
+    session.wait(waiting)
+    onAbort(signal, abort)
+    native.step().then(
+      (text) => {
+        end()
+        resolve(parseJson(text) as Step)
+      },
+      (error: unknown) => waiting.fail(fromNative(error)),
+    )
+  })
+}

@@ -1,0 +1,186 @@
+// Wakes the followers that wait when there are events for them. The engine knows what each of them wants, and looks at
+// new events once for all. So those that nothing concerns cost little, however many there are.
+import type { NativeRead, NativeStore } from '../../native/binding.js'
+import { FOREVER_MS } from '../../base/loop/alive.js'
+import { clearInterval, setInterval, setTimeout } from '../../base/platform.js'
+
+/** A follower that waits. */
+export interface Waiting {
+  /** Its own number, from `newId`. */
+  readonly id: number
+  /** Nothing is there for it up to this position. */
+  readonly position: number
+  /** The position from which on it is woken although nothing is there for it. */
+  readonly tellAt: number
+  /** Whether it has to be woken at once then. */
+  readonly isUrgent: boolean
+  /**
+   * Ends the wait. `upTo` is a position up to which nothing is there for it. After that is something, or not. `read`
+   * may have it already.
+   */
+  wake(upTo: number, hasEvents: boolean, read?: NativeRead): void
+}
+
+export interface WakeUps {
+  newId(): number
+  /** Nothing is there up to this position for those who wait. */
+  readonly upTo: number
+  /**
+   * Lets a follower wait for what a packed read describes. Gives the position up to which nothing is there for it, or
+   * NaN if it has to read, and does not wait.
+   */
+  wait(one: Waiting, spec: Uint8Array): number
+  /** Ends a follower's wait without a word. */
+  stop(one: Waiting): void
+  /** Keeps the process alive until `release`, for one of those who wait. */
+  keepProcessAlive(): void
+  release(): void
+  /** Says that events may have been published. `isElsewhere` says that another process or thread did it. */
+  notify(isElsewhere: boolean): void
+  /** Wakes a follower that waits, if its place has moved as far as it wants to know: at once, or soon. */
+  updatePosition(one: Waiting): void
+}
+
+/** Time within which followers learn that nothing but their place has moved. To wake them for each append costs more. */
+const IDLE_MS = 10
+
+export class AddonWakeUps implements WakeUps {
+  readonly #native: NativeStore
+  readonly #waiting = new Map<number, Waiting>()
+  readonly #urgent = new Set<Waiting>()
+  #lastId = 0
+  /** Number of those who wait and keep the process alive. */
+  #alive = 0
+  // Node.js holds its timers, so a follower that waits is not collected although the program may hold nothing of it.
+  #timer: NodeJS.Timeout | undefined
+  #upTo = -1
+  /** The lowest `tellAt` of those who wait. */
+  #tellAt = Number.POSITIVE_INFINITY
+  #isWakingSoon = false
+  /** Whether the engine will say when another process has published. It needs to be asked each time. */
+  #isWatching = false
+  /** Whether another thread looks at new events, and whether there are further ones since it began. */
+  #isLooking = false
+  #hasMore = false
+
+  constructor(native: NativeStore) {
+    this.#native = native
+  }
+
+  newId(): number {
+    return ++this.#lastId
+  }
+
+  get upTo(): number {
+    return this.#upTo
+  }
+
+  wait(one: Waiting, spec: Uint8Array): number {
+    const upTo = this.#native.waitForEvents(one.id, spec)
+    if (Number.isNaN(upTo)) return upTo
+    if (this.#waiting.size === 0) {
+      this.#upTo = upTo
+      this.#timer = setInterval(() => this.#watch(), FOREVER_MS).unref()
+    }
+    this.#waiting.set(one.id, one)
+    this.#tellAt = Math.min(this.#tellAt, one.tellAt)
+    this.#watch()
+    return upTo
+  }
+
+  stop({ id }: Waiting): void {
+    if (this.#waiting.has(id)) this.#native.stopWaiting(id)
+    this.#remove(id)
+  }
+
+  keepProcessAlive(): void {
+    if (this.#alive++ === 0) this.#timer?.ref()
+  }
+
+  release(): void {
+    if (--this.#alive === 0) this.#timer?.unref()
+  }
+
+  notify(isElsewhere: boolean): void {
+    if (isElsewhere) this.#isWatching = false
+    if (this.#waiting.size === 0) return
+    this.#hasMore = true
+    if (this.#isLooking) return
+    const woken = this.#native.wokenNow()
+    if (woken === null) void this.#lookElsewhere()
+    else this.#wake(woken)
+  }
+
+  async #lookElsewhere(): Promise<void> {
+    this.#isLooking = true
+    try {
+      while (this.#hasMore && this.#waiting.size > 0) {
+        this.#hasMore = false
+        this.#wake(await this.#native.woken())
+      }
+    } catch {
+      // The store was closed, which has ended every wait.
+    } finally {
+      this.#isLooking = false
+    }
+  }
+
+  #wake(woken: number | readonly number[]): void {
+    const before = this.#upTo
+    const [upTo = before, ...ids] = typeof woken === 'number' ? [woken] : woken
+    this.#upTo = upTo
+    for (const id of ids) this.#remove(id)?.wake(before, true)
+    if (upTo >= this.#tellAt) {
+      for (const one of this.#urgent) this.#wakeIfDue(one)
+      this.#wakeSoon()
+    }
+    this.#watch()
+  }
+
+  updatePosition(one: Waiting): void {
+    if (one.isUrgent) {
+      this.#urgent.add(one)
+      this.#wakeIfDue(one)
+    } else {
+      this.#urgent.delete(one)
+      if (one.position >= one.tellAt) this.#wakeSoon()
+    }
+  }
+
+  #wakeIfDue(one: Waiting): void {
+    const { position } = one
+    if (position < one.tellAt || !this.#waiting.has(one.id)) return
+    this.stop(one)
+    one.wake(position, false)
+  }
+
+  #wakeSoon(): void {
+    if (this.#isWakingSoon) return
+    this.#isWakingSoon = true
+    setTimeout(() => {
+      this.#isWakingSoon = false
+      this.#tellAt = Number.POSITIVE_INFINITY
+      for (const one of [...this.#waiting.values()]) {
+        this.#wakeIfDue(one)
+        if (this.#waiting.has(one.id)) this.#tellAt = Math.min(this.#tellAt, one.tellAt)
+      }
+    }, IDLE_MS).unref()
+  }
+
+  #remove(id: number): Waiting | undefined {
+    const one = this.#waiting.get(id)
+    this.#waiting.delete(id)
+    if (this.#waiting.size === 0) {
+      clearInterval(this.#timer)
+      this.#timer = undefined
+    }
+    return one
+  }
+
+  /** Listens to other processes while somebody waits. */
+  #watch(): void {
+    if (this.#isWatching || this.#waiting.size === 0) return
+    this.#isWatching = true
+    this.#native.watch()
+  }
+}

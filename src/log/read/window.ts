@@ -1,0 +1,85 @@
+// Windows of reads, checked: where a read starts, where it ends, and in which direction it goes.
+import { invalidArgument } from '../../base/errors.js'
+import type { Checkpoint } from '../../types/index.js'
+import { describe } from '../../base/describe.js'
+import { abortSignal, boolean, integer, numberAdvice, oneOf, readFields } from '../../base/validate/options.js'
+
+export interface Window {
+  readonly from?: number
+  readonly after?: number | Checkpoint
+  readonly asOf?: number
+  readonly limit?: number
+  readonly backwards?: boolean
+  readonly orderBy?: 'position' | 'clock'
+  readonly signal?: AbortSignal
+  /** Whether a follower reads. Callers cannot ask for it. */
+  readonly follows?: boolean
+}
+
+type Mutable<T> = { -readonly [K in keyof T]: T[K] }
+
+const READ_KEYS = ['from', 'after', 'asOf', 'limit', 'backwards', 'signal'] as const
+const QUERY_KEYS = [...READ_KEYS, 'orderBy'] as const
+const ORDERS = ['position', 'clock'] as const
+
+const MAX = Number.MAX_SAFE_INTEGER
+const CHECKPOINT = /^(\d{16}):([\da-f]{16})$/
+
+/** Checks each field of a window, for options and for the methods of a query alike. */
+export const checkWindow = {
+  from: (value: unknown, argument: string) => integer(value, argument, 0, MAX),
+  after: (value: unknown, argument: string) =>
+    typeof value === 'string'
+      ? checkpointOrStart(value, argument)
+      : integer(value, argument, -1, MAX),
+  asOf: (value: unknown, argument: string) => integer(value, argument, -1, MAX),
+  limit: (value: unknown, argument: string) => integer(value, argument, 0, MAX),
+  backwards: boolean,
+  orderBy: (value: unknown, argument: string) => oneOf(value, argument, ORDERS),
+  signal: abortSignal,
+}
+
+/** Gives a checkpoint. The empty string is the place before the first event, which is -1. */
+function checkpointOrStart(text: string, argument: string): number | Checkpoint {
+  if (text === '') return -1
+  const position = CHECKPOINT.exec(text)?.[1]
+  if (position !== undefined && Number(position) <= MAX) return text
+  throw invalidArgument(
+    argument,
+    `must be a number or a checkpoint, as event.checkpoint gives it, not ${describe(text)}${numberAdvice(text)}`,
+  )
+}
+
+export function readWindow(options: unknown): Window {
+  return windowOf(options, READ_KEYS)
+}
+
+export function queryWindow(options: unknown): Window {
+  return windowOf(options, QUERY_KEYS)
+}
+
+function windowOf(options: unknown, keys: readonly (typeof QUERY_KEYS)[number][]): Window {
+  if (options === undefined) return {}
+  const given = readFields(options, 'options', keys)
+  const window: Mutable<Window> = {}
+  if (given.from !== undefined) window.from = checkWindow.from(given.from, 'options.from')
+  if (given.after !== undefined) window.after = checkWindow.after(given.after, 'options.after')
+  if (given.asOf !== undefined) window.asOf = checkWindow.asOf(given.asOf, 'options.asOf')
+  if (given.limit !== undefined) window.limit = checkWindow.limit(given.limit, 'options.limit')
+  if (given.backwards !== undefined) {
+    window.backwards = checkWindow.backwards(given.backwards, 'options.backwards')
+  }
+  if (given.orderBy !== undefined) {
+    window.orderBy = checkWindow.orderBy(given.orderBy, 'options.orderBy')
+  }
+  if (given.signal !== undefined) window.signal = checkWindow.signal(given.signal, 'options.signal')
+  refuseTwoStarts(window, 'options.after')
+  return window
+}
+
+/** Refuses `from` together with `after`, because each of them says where the read starts. */
+export function refuseTwoStarts(window: Window, argument: string): void {
+  if (window.from !== undefined && window.after !== undefined) {
+    throw invalidArgument(argument, 'cannot be given together with from: use one of them')
+  }
+}

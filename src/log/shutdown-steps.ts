@@ -1,0 +1,66 @@
+// The parts that have to end before the log closes, in stages. Subscriptions and reads need not: closing ends them.
+
+import { closed } from '../base/errors.js'
+
+/**
+ * Servers let the calls of their clients finish. Consumers and imports append until they have ended, and commands that are being stored get their answers. Projections see
+ * all that, and save their states. Then a node tells the others that it has gone.
+ */
+const STAGES = ['servers', 'consumers', 'commands', 'projections', 'node'] as const
+export type Stage = (typeof STAGES)[number]
+
+export class ShutdownSteps {
+  readonly #byStage = new Map<Stage, Set<() => Promise<void>>>()
+  /** Ends what has to end while the lock is held, but keeps no call from being refused at once. */
+  last: (() => Promise<void>) | undefined
+  #isClosing = false
+  /** Number of stages that have begun to end. */
+  #ending = 0
+
+  /** Whether the store has begun to close, so that nothing more is to be added. */
+  get isClosing(): boolean {
+    return this.#isClosing
+  }
+
+  /** Adds a function that ends something when the store closes. Gives a function that takes it back. */
+  add(stage: Stage, close: () => Promise<void>): () => void {
+    const steps = this.#byStage.get(stage) ?? new Set()
+    this.#byStage.set(stage, steps)
+    steps.add(close)
+    return () => {
+      steps.delete(close)
+    }
+  }
+
+  /** Lets work end before the log closes, until the function that this gives is called. Throws if it comes too late. */
+  begin(stage: Stage): () => void {
+    if (this.#ending > STAGES.indexOf(stage)) throw closed()
+    let end = (): void => {}
+    const ended = new Promise<void>((resolve) => {
+      end = resolve
+    })
+    const forget = this.add(stage, () => ended)
+    return () => {
+      forget()
+      end()
+    }
+  }
+
+  /** Ends everything, stage by stage. Gives undefined if there is nothing to wait for. */
+  close(): Promise<void> | undefined {
+    this.#isClosing = true
+    const isEmpty = [...this.#byStage.values()].every((steps) => steps.size === 0)
+    if (!isEmpty) return this.#closeAll()
+    this.#ending = STAGES.length
+    return undefined
+  }
+
+  async #closeAll(): Promise<void> {
+    for (const stage of STAGES) {
+      this.#ending++
+      const steps = [...(this.#byStage.get(stage) ?? [])]
+      // Each tells its own owner what has gone wrong. The log closes in any case.
+      if (steps.length > 0) await Promise.allSettled(steps.map((close) => close()))
+    }
+  }
+}

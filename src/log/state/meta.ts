@@ -1,0 +1,53 @@
+// store.meta: small values of the application, as JSON.
+
+import { readFields } from '../../base/validate/options.js'
+import { wellFormed } from '../../base/validate/text.js'
+import type { OpenStore } from '../context.js'
+import { parseJson } from '../../base/platform.js'
+import { Listing } from '../read/listing.js'
+import type { Meta } from '../../types/index.js'
+import { JsonWriter } from '../codec/json.js'
+import { Packer } from '../codec/packer.js'
+
+export function metaOf({ state, order }: OpenStore): Meta {
+  const encode = encoder()
+  return {
+    async get<T>(name: string): Promise<T | undefined> {
+      const bytes = await state.get('meta', wellFormed(name, 'name'))
+      return bytes === undefined ? undefined : (decode(bytes) as T)
+    },
+    async set(name, value) {
+      const bytes = value === undefined ? undefined : encode(value)
+      const checked = wellFormed(name, 'name')
+      return order.run(
+        () => state.setAccepted({ kind: 'meta', name: checked, value: bytes, restsOn: -1 }),
+        { batch: 'meta' },
+      )
+    },
+    list(options) {
+      const { prefix = '' } =
+        options === undefined ? {} : readFields(options, 'options', ['prefix'])
+      const start = wellFormed(prefix, 'options.prefix')
+      return new Listing('values', async function* () {
+        for await (const page of state.listAll('meta', start)) {
+          yield page.map(({ name, value }) => ({ name, value: decode(value) }))
+        }
+      })
+    },
+  }
+}
+
+/** Gives a function that turns values into JSON, in memory that it uses again. */
+function encoder(): (value: unknown) => Uint8Array {
+  let packer: Packer | undefined
+  return (value) => {
+    packer ??= new Packer()
+    packer.reset()
+    new JsonWriter(packer).write(value, 'value')
+    return new Uint8Array(packer.written())
+  }
+}
+
+function decode(bytes: Uint8Array): unknown {
+  return parseJson(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString())
+}

@@ -1,0 +1,17 @@
+// Records of the store itself in the state log, as JSON.
+import { parseJson, stringifyJson } from '../../base/platform.js'
+
+export function encodeRecord(record: object): Uint8Array {
+  // Clocks in filters are bytes.
+  const text = stringifyJson(record, (_, value: unknown) =>
+    value instanceof Uint8Array ? { $bytes: Buffer.from(value).toString('hex') } : value,
+  )
+  return Buffer.from(text)
+}
+
+export function decodeRecord(bytes: Uint8Array): unknown {
+  return parseJson(Buffer.from(bytes).toString(), (_, value: unknown) => {
+    const { $bytes } = (value ?? {}) as { $bytes?: unknown }
+    return typeof $bytes === 'string' ? new Uint8Array(Buffer.from($bytes, 'hex')) : value
+  })
+}

@@ -1,0 +1,228 @@
+// Saved states of folds, in the state log. Each fold has one newest state of an entity, or over filters, which is
+// replaced. States that the application saves are kept beside it, under their versions.
+import { deserialize, serialize } from 'node:v8'
+import type { CheckedFilter } from '../read/filter.js'
+import type { OpenStore } from '../context.js'
+import { channels, traced } from '../../base/telemetry.js'
+import type { Setting, StateLog, Unless } from './state-log.js'
+
+export interface SavedHead {
+  /** The name of the fold. */
+  readonly name: string
+  readonly revision: number
+  /** The version of the newest event in the state. For a state over filters, the position up to which it goes. */
+  readonly version: number
+  readonly metadata?: unknown
+  /** Milliseconds since 1970. */
+  readonly savedAt: number
+  /** The number of deletions, and of those taken back, when the events were read. */
+  readonly forgettings?: number
+  /** The filters that the events of a state match, if it is not of one entity. */
+  readonly filters?: readonly CheckedFilter[]
+  /** The facts that the state is about, if these are not all. */
+  readonly facts?: readonly string[] | undefined
+  /** What made the state: `'program'` if it is a snapshot of the program's own. Older versions do not say it. */
+  readonly madeBy?: Maker | 'program'
+  /** Where the rest of a large state is. */
+  readonly parts?: Parts | undefined
+}
+
+/** What tells a state of one fold from that of another one with its name. */
+export interface Maker {
+  /** The members of the first state, with their types. */
+  readonly shape: string
+  /** Whether the payloads went through `upcast`. */
+  readonly hasUpcast: boolean
+  /** The functions of the fold, by a number that holds in one process. */
+  readonly functions: string
+}
+
+/** The values that a large state is divided into. There are two sets of names in turn, so that a new one replaces none. */
+export interface Parts {
+  readonly set: 0 | 1
+  readonly count: number
+}
+
+export interface SavedState extends SavedHead {
+  readonly state: unknown
+}
+
+/** The name of a fold's newest state. The names of its kept states begin with it. Its parts have no NUL. */
+export type StateKey = string & { readonly isStateKey: never }
+
+/** The beginning of the names of all states of entities. */
+export const STATES_OF_ENTITIES = 'entity\0'
+
+/** The beginning of the names of an entity's states. */
+export const statesOf = (entity: string): string => `${STATES_OF_ENTITIES}${entity}\0`
+
+export const keyOfEntity = (entity: string, fold: string): StateKey =>
+  `${statesOf(entity)}${fold}\0` as StateKey
+
+/** Whether a name is that of a newest state, and not of a kept one or a part. */
+export const isKeyOfNewest = (name: string): boolean => name.endsWith('\0')
+
+export const hasHigherVersion = (state: Uint8Array, other: Uint8Array): boolean =>
+  (decodeHead(state)?.version ?? -1) > (decodeHead(other)?.version ?? -1)
+
+/** The beginning of the names of all states over filters. */
+export const STATES_OF_QUERIES = 'filters\0'
+
+/** The key of a fold's state over filters, which are given as text. */
+export const keyOfFilters = (filters: string, fold: string): StateKey =>
+  `${STATES_OF_QUERIES}${filters}\0${fold}\0` as StateKey
+
+const partName = (key: StateKey, set: number, nth: number): string => `${key}${set}/${nth}`
+
+/** Gives the key of the state that a part is of; undefined for the name of a state. */
+export function keyOfPart(name: string): StateKey | undefined {
+  if (!name.startsWith(STATES_OF_QUERIES) || isKeyOfNewest(name)) return undefined
+  return name.slice(0, name.lastIndexOf('\0') + 1) as StateKey
+}
+
+/** Whether a part belongs to a state that is divided so. */
+export const isPartOf = (key: StateKey, { set, count }: Parts, name: string): boolean =>
+  Array.from({ length: count }, (_, nth) => partName(key, set, nth)).includes(name)
+
+/** The entity of a state with a name; undefined for a state over filters. */
+export function entityOfState(name: string): string | undefined {
+  const [source, entity] = name.split('\0')
+  return source === 'entity' ? entity : undefined
+}
+
+/** The name of a kept state. Names of newer versions come first. */
+export const keptName = (key: StateKey, version: number): string =>
+  key + String(Number.MAX_SAFE_INTEGER - version).padStart(16, '0')
+
+/**
+ * Gives the newest state of a fold, if the log has its newest event, and this version of Node.js can read it. Its
+ * revision may be another one.
+ */
+export async function newestState(log: StateLog, key: StateKey): Promise<SavedState | undefined> {
+  const bytes = await log.get('snapshot', key)
+  const head = bytes && decodeHead(bytes)
+  if (bytes === undefined || head?.parts === undefined) return bytes && decodeState(bytes)
+  const { set, count } = head.parts
+  const parts: Uint8Array[] = []
+  for (let nth = 0; nth < count; nth++) {
+    const part = await log.get('snapshot', partName(key, set, nth))
+    if (part === undefined) return undefined
+    parts.push(part.subarray(PART_MARK.length))
+  }
+  const state = read(Buffer.concat(parts), 0, undefined)
+  return state && { ...head, state: state.value }
+}
+
+/** Where states are saved. */
+interface Saving extends Pick<OpenStore, 'path'> {
+  readonly state: Setting
+}
+
+/** Saves an encoded state that rests on the events up to a position. */
+export function saveEncoded(
+  { state, path }: Saving,
+  key: string,
+  bytes: Uint8Array,
+  restsOn: number,
+  unless?: Unless,
+): Promise<void> {
+  const save = () => state.set('snapshot', key, bytes, restsOn, unless)
+  if (!channels.snapshot.hasSubscribers) return save()
+  const { name = '', version = -1 } = decodeHead(bytes) ?? {}
+  return traced(channels.snapshot, { path, name, version, bytes: bytes.length }, save)
+}
+
+/** The size of the largest value that a state is saved as. Larger ones are divided. */
+const PART_BYTES = 16 << 20
+/** Begins a part, so that nobody takes it for a state: a head has bytes. */
+const PART_MARK = new Uint8Array(4)
+
+/** Saves a copied state of any size in the place of one that had the parts `before`. Gives its own parts. */
+export async function saveLarge(
+  open: Saving,
+  key: StateKey,
+  { head, state }: CopiedState,
+  restsOn: number,
+  before: Parts | undefined,
+): Promise<Parts | undefined> {
+  let parts: Parts | undefined
+  if (state.length > PART_BYTES) {
+    parts = { set: before?.set === 0 ? 1 : 0, count: Math.ceil(state.length / PART_BYTES) }
+    for (let nth = 0; nth < parts.count; nth++) {
+      const part = state.subarray(nth * PART_BYTES, (nth + 1) * PART_BYTES)
+      const value = Buffer.concat([PART_MARK, part])
+      await open.state.set('snapshot', partName(key, parts.set, nth), value, restsOn)
+    }
+  }
+  const whole = parts ? withHead({ ...head, parts }, new Uint8Array()) : withHead(head, state)
+  await saveEncoded(open, key, whole, restsOn)
+  await removeParts(open.state, key, before)
+  return parts
+}
+
+/** Removes the parts of a state that was replaced. */
+export async function removeParts(
+  log: Setting,
+  key: StateKey,
+  parts: Parts | undefined,
+): Promise<void> {
+  if (parts === undefined) return
+  const names = Array.from({ length: parts.count }, (_, nth) => partName(key, parts.set, nth))
+  await Promise.all(names.map((name) => log.set('snapshot', name, undefined, -1)))
+}
+
+/** A state as it is saved, before its head and its bytes are joined. */
+export interface CopiedState {
+  readonly head: SavedHead
+  readonly state: Uint8Array
+}
+
+/** Makes a state of its copy, which stays as it is: bytes in a state are views of what they were decoded from. */
+export function stateOf({ head, state }: CopiedState): SavedState {
+  return { ...head, state: deserialize(new Uint8Array(state)) }
+}
+
+/** Throws what `structuredClone()` throws if something cannot be copied. */
+export function encodeState({ state, ...head }: SavedState): Uint8Array {
+  return withHead(head, serialize(state))
+}
+
+/** Gives a saved state as if its events had been read after this number of deletions. */
+export function renewedState(bytes: Uint8Array, head: SavedHead, forgettings: number): Uint8Array {
+  return withHead({ ...head, forgettings }, bytes.subarray(4 + lengthOf(bytes)))
+}
+
+/** Puts what is known of a state before its bytes. */
+export function withHead(head: SavedHead, state: Uint8Array): Uint8Array {
+  const headBytes = serialize(head)
+  const length = Buffer.alloc(4)
+  length.writeUInt32LE(headBytes.length)
+  return Buffer.concat([length, headBytes, state])
+}
+
+export function decodeState(bytes: Uint8Array): SavedState | undefined {
+  const head = decodeHead(bytes)
+  const state = head && read(bytes, 4 + lengthOf(bytes), undefined)
+  return state && { ...head, state: state.value }
+}
+
+/** Gives what is saved beside a state, without reading the state. */
+export function decodeHead(bytes: Uint8Array): SavedHead | undefined {
+  return read(bytes, 4, 4 + lengthOf(bytes))?.value as SavedHead | undefined
+}
+
+const lengthOf = (bytes: Uint8Array): number =>
+  new DataView(bytes.buffer, bytes.byteOffset).getUint32(0, true)
+
+/** Reads a value, unless a newer version of Node.js has written it in a way that this one does not know. */
+function read(
+  bytes: Uint8Array,
+  from: number,
+  to: number | undefined,
+): { value: unknown } | undefined {
+  try {
+    return { value: deserialize(bytes.subarray(from, to)) }
+  } catch {
+    return undefined
+  }
+}

@@ -1,0 +1,318 @@
+// Small durable values by name, for everything above the log. The engine has their rules (crates/core/src/state).
+import type { Engine } from '../../native/engine.js'
+import {
+  fromNative,
+  hasCode,
+  isOutdatedDecision,
+  isStateLost,
+  isWriterAway,
+  mayBeWritten,
+  stateLost,
+} from '../../base/errors.js'
+import { rejectTraced } from '../../base/rejection.js'
+import type { Session } from '../read/session.js'
+
+/** The part of the store that a value belongs to. */
+export type StateKind =
+  | 'meta'
+  | 'snapshot'
+  | 'consumer'
+  | 'waiting'
+  | 'retention'
+  | 'model'
+  | 'node'
+
+export interface StateEntry {
+  readonly name: string
+  readonly value: Uint8Array
+}
+
+/** A value of a list, or the name of one that is lost. */
+export interface FoundEntry {
+  readonly name: string
+  readonly value: Uint8Array | undefined
+}
+
+/** A value to be set, or to be removed if it is undefined. */
+export interface NewValue {
+  readonly kind: StateKind
+  readonly name: string
+  readonly value: Uint8Array | undefined
+  readonly restsOn: number
+}
+
+/** A value that has to be as it was read, when it is the turn of a set on a node. Elsewhere nobody else sets values. */
+export interface Guard {
+  readonly kind: StateKind
+  readonly name: string
+  readonly value: Uint8Array | undefined
+}
+
+/** Sets values, perhaps under a guard. */
+export type Setting = Pick<StateLog, 'set'>
+
+/** Sets values, all or none. */
+export type SetValues = (values: readonly NewValue[], guards: readonly Guard[]) => Promise<void>
+
+/** Says, when it is the turn of a set, whether the value that is there stays. */
+export type Unless = (present: Uint8Array) => Promise<boolean>
+
+/** Values that are set together, and wait for the ones before them. */
+interface Write {
+  readonly values: readonly NewValue[]
+  readonly guards: readonly Guard[]
+  /** Only for a single value. */
+  readonly unless?: Unless | undefined
+  resolve(value?: PromiseLike<never>): void
+}
+
+/** Bytes of values that are written together. A larger value goes alone. */
+const TOGETHER_BYTES = 8 << 20
+/** The most writes that go together. A node refuses a commit of many more values. */
+export const COMMIT_VALUES = 4096
+
+const isWhole = (entry: FoundEntry): entry is StateEntry => entry.value !== undefined
+
+export class StateLog {
+  /** Whether other nodes set values too, which this opening's memory does not keep from it. */
+  readonly hasRivals: boolean
+  readonly #session: Session
+  readonly #native: Engine
+  readonly #setValues: SetValues
+  #waiting: Write[] = []
+  #writing: Promise<void> | undefined
+  /** The values that are being replaced, until somebody sets them. */
+  readonly #replacing = new Set<{ readonly name: string }>()
+
+  constructor(session: Session, setValues: SetValues, hasRivals = false) {
+    this.hasRivals = hasRivals
+    this.#session = session
+    this.#native = session.native
+    this.#setValues = setValues
+  }
+
+  /**
+   * Gives a value, or undefined if there is none. Rejects with ERR_STATE_LOST if a value of the kind `meta`,
+   * `consumer`, `retention` or `model` may have been lost with the state log, until the next `set` of its name.
+   */
+  async get(kind: StateKind, name: string): Promise<Uint8Array | undefined> {
+    this.#session.refuseIfClosed()
+    try {
+      return (await this.#native.stateGet(kind, name)) ?? undefined
+    } catch (error) {
+      throw fromNative(error)
+    }
+  }
+
+  /**
+   * Sets a value, or removes it if it is undefined. It is durable when this resolves. `restsOn` is the position of the
+   * newest event that the value was made from, or -1: the log is synced up to there first, and if it loses that event,
+   * the value is lost too. Sets take effect in the order of the calls, and those that wait share a sync. The bytes must
+   * stay as they are until this resolves.
+   */
+  set(
+    kind: StateKind,
+    name: string,
+    value: Uint8Array | undefined,
+    restsOn: number,
+    unless?: Unless,
+  ): Promise<void> {
+    return this.#queue({ values: [{ kind, name, value, restsOn }], guards: [], unless })
+  }
+
+  /** Like `set`, for a call that was made before the store began to close. */
+  setAccepted(value: NewValue): Promise<void> {
+    return this.#queue({ values: [value], guards: [] }, true)
+  }
+
+  /** Sets values like `set`, all or none. A node rejects with an outdated decision if one of the guards does not hold. */
+  commit(values: readonly NewValue[], guards: readonly Guard[]): Promise<void> {
+    if (values.length === 0) return Promise.resolve()
+    return this.#queue({ values, guards: this.hasRivals ? guards : [] })
+  }
+
+  /** Gives a `set` that rejects with an outdated decision if another node has changed a value. */
+  guarded(guard: Guard | undefined): Setting {
+    if (guard === undefined || !this.hasRivals) return this
+    return {
+      set: (kind, name, value, restsOn) => this.commit([{ kind, name, value, restsOn }], [guard]),
+    }
+  }
+
+  /** Sets a value that is made of the present one, and rests on no event. `next` may be called again. Gives its last result. */
+  async change(
+    kind: StateKind,
+    name: string,
+    next: (present: Uint8Array | undefined) => Uint8Array | undefined,
+  ): Promise<Uint8Array | undefined> {
+    for (;;) {
+      const present = await this.get(kind, name).catch((error) =>
+        isStateLost(error) ? undefined : Promise.reject(error),
+      )
+      const value = next(present)
+      if (
+        value === present ||
+        (await this.#setInPlaceOf(present, { kind, name, value, restsOn: -1 }))
+      )
+        return value
+    }
+  }
+
+  /** Gives false if another node has changed the value. */
+  async #setInPlaceOf(
+    present: Uint8Array | undefined,
+    { kind, name, value, restsOn }: NewValue,
+  ): Promise<boolean> {
+    try {
+      await this.guarded({ kind, name, value: present }).set(kind, name, value, restsOn)
+      return true
+    } catch (error) {
+      if (isOutdatedDecision(error)) return false
+      throw error
+    }
+  }
+
+  #queue(write: Omit<Write, 'resolve'>, isAccepted = false): Promise<void> {
+    return new Promise((resolve) => {
+      if (!isAccepted) this.#session.refuseIfClosed()
+      for (const one of this.#replacing)
+        if (write.values.some(({ name }) => name === one.name)) this.#replacing.delete(one)
+      this.#waiting.push({ ...write, resolve })
+      this.#writing ??= this.#writeAll()
+    })
+  }
+
+  /** Sets a value that rests on the same event as the one `before`, or removes it, unless another one has taken its place. */
+  async replace(
+    kind: StateKind,
+    name: string,
+    before: Uint8Array,
+    value: Uint8Array | undefined,
+  ): Promise<boolean> {
+    const own = { name }
+    this.#replacing.add(own)
+    try {
+      await this.settled()
+      const present = await this.get(kind, name)
+      if (present === undefined || Buffer.compare(present, before) !== 0) return false
+      const restsOn = await this.#session.addon.stateRestsOn(kind, name)
+      return (
+        this.#replacing.has(own) &&
+        (await this.#setInPlaceOf(before, { kind, name, value, restsOn }))
+      )
+    } catch (error) {
+      throw fromNative(error)
+    } finally {
+      this.#replacing.delete(own)
+    }
+  }
+
+  /** Lists the values whose names begin with a prefix, in the order of their names as UTF-8. Lost values are left out. */
+  async *list(kind: StateKind, prefix: string): AsyncGenerator<readonly StateEntry[], void> {
+    for await (const page of this.find(kind, prefix)) yield page.filter(isWhole)
+  }
+
+  /** Lists the same, and rejects with ERR_STATE_LOST at the end if some are lost. */
+  async *listAll(kind: StateKind, prefix: string): AsyncGenerator<readonly StateEntry[], void> {
+    let lost: FoundEntry | undefined
+    for await (const page of this.find(kind, prefix)) {
+      lost ??= page.find(({ value }) => value === undefined)
+      yield page.filter(isWhole)
+    }
+    if (lost !== undefined) throw stateLost(lost.name)
+  }
+
+  /**
+   * Lists the same with the names of lost values. If others may be lost whose names nobody knows, the prefix itself is
+   * the last one.
+   */
+  async *find(kind: StateKind, prefix: string): AsyncGenerator<readonly FoundEntry[], void> {
+    const refuseOtherLog = this.#session.guardLog()
+    let after: string | undefined
+    do {
+      this.#session.refuseIfClosed()
+      refuseOtherLog()
+      const page = await this.#native.stateList(kind, prefix, after).catch((error: unknown) => {
+        throw fromNative(error)
+      })
+      const { names, values } = page
+      yield names.map((name, nth) => ({ name, value: values[nth] ?? undefined }))
+      after = page.next
+    } while (after !== undefined)
+  }
+
+  /** Resolves when every set has settled. */
+  async settled(): Promise<void> {
+    await this.#writing
+  }
+
+  async #writeAll(): Promise<void> {
+    // Calls of the same turn are written together.
+    await undefined
+    while (this.#waiting.length > 0) {
+      const taken = this.#take()
+      const due = taken.some(({ unless }) => unless) ? await this.#withoutNeedless(taken) : taken
+      if (due.length > 0) await this.#write(due)
+    }
+    this.#writing = undefined
+  }
+
+  /** Takes the writes that go together. */
+  #take(): readonly Write[] {
+    let bytes = 0
+    const end = this.#waiting.findIndex(({ values }, nth) => {
+      for (const { value } of values) bytes += value?.length ?? 0
+      return nth > 0 && (bytes > TOGETHER_BYTES || nth === COMMIT_VALUES)
+    })
+    return this.#waiting.splice(0, end < 0 ? this.#waiting.length : end)
+  }
+
+  /** Settles the writes whose values are not wanted, and gives the others. */
+  async #withoutNeedless(writes: readonly Write[]): Promise<Write[]> {
+    const due: Write[] = []
+    const newest = new Map<string, NewValue>()
+    // Gives undefined if the present value stays.
+    const decide = async (write: Write): Promise<Write | undefined> => {
+      const { values, unless } = write
+      if (unless === undefined) return write
+      const { kind, name } = values[0] as NewValue
+      const before = newest.get(`${kind} ${name}`)
+      const value = before ? before.value : ((await this.#native.stateGet(kind, name)) ?? undefined)
+      if (value !== undefined && (await unless(value))) return undefined
+      return this.hasRivals && before === undefined
+        ? { ...write, guards: [{ kind, name, value }] }
+        : write
+    }
+    for (const write of writes) {
+      // A value that cannot be read is replaced.
+      const decided = await decide(write).catch(() => write)
+      if (decided === undefined) write.resolve()
+      else {
+        due.push(decided)
+        for (const one of write.values) newest.set(`${one.kind} ${one.name}`, one)
+      }
+    }
+    return due
+  }
+
+  async #write(writes: readonly Write[]): Promise<void> {
+    try {
+      await this.#setValues(
+        writes.flatMap(({ values }) => values),
+        writes.flatMap(({ guards }) => guards),
+      )
+      for (const { resolve } of writes) resolve()
+    } catch (thrown) {
+      const error = fromNative(thrown)
+      // Each gets its own outcome, if none of them is stored.
+      const isOwn = !isWriterAway(error) && !hasCode(error, 'ERR_JOURNAL') && !mayBeWritten(error)
+      const isDecidedAgain = writes[0]?.unless !== undefined && isOutdatedDecision(error)
+      if (writes.length > 1 ? isOwn : isDecidedAgain) {
+        // Each is decided on what those before it have left.
+        for (const write of writes) {
+          for (const again of await this.#withoutNeedless([write])) await this.#write([again])
+        }
+      } else for (const { resolve } of writes) rejectTraced(resolve, fromNative(thrown))
+    }
+  }
+}

@@ -1,0 +1,266 @@
+// Follows the log: reads what is after its place, then waits for news. Catching up and live are one path, so there is
+// neither a gap nor a duplicate between them.
+import type { CheckedFilter } from '../read/filter.js'
+import type { NativeRead } from '../../native/binding.js'
+import { fromNative } from '../../base/errors.js'
+import { offAbort, onAbort } from '../../base/loop/abort.js'
+import { type BatchPart, decodeParts } from '../read/batch.js'
+import { eventRequest } from '../read/event-request.js'
+import { Cursor, type ReadRequest } from '../read/reading.js'
+import type { Session } from '../read/session.js'
+import { allSpec, querySpec } from '../read/spec.js'
+import type { Checkpoint, EventType, RecordedEvent } from '../../types/index.js'
+import { positionOf } from '../codec/checkpoint.js'
+import { isThenable } from '../../base/thenable.js'
+import { type Gap, Missed } from '../read/missed.js'
+import type { Waiting } from '../read/wake-ups.js'
+
+/** The first event that may come, by its position. */
+export interface First {
+  readonly from: number
+}
+
+/** Where to begin: after a position (-1 is the start) or a checkpoint, or with an event. */
+export type FollowStart = number | Checkpoint | First
+
+export interface FollowedBatch<E extends EventType> {
+  /** The next events. Empty if the place moved and nothing matched, and when the end is first reached. */
+  readonly events: readonly RecordedEvent<E>[]
+  /** The place after this batch: everything that matches up to this position was given. */
+  readonly upTo: number
+  /** That place as a checkpoint, if the batch was a whole one. */
+  readonly checkpoint?: Checkpoint | undefined
+  /** Whether nothing more was waiting when this batch was read. */
+  readonly live: boolean
+}
+
+/** Gives where to begin, as it is at this call. `'now'` is the head, which a server has to be asked for. */
+export function presentStart(
+  { native }: Session,
+  start: FollowStart | 'now',
+): FollowStart | Promise<number> {
+  if (start !== 'now') return start
+  const asked = native.askNewest?.()
+  // The caller may fail for another reason before it awaits this.
+  asked?.catch(() => {})
+  return asked ?? native.newest()
+}
+
+/** Gives the place before everything that may come. */
+export function placeBefore(start: FollowStart): number | Checkpoint {
+  return typeof start === 'object' ? start.from - 1 : start
+}
+
+/**
+ * Calls of `next` must not overlap. An error ends the follower.
+ *
+ * A batch ends where an append ends, unless that append alone is larger than a batch. Its place moves past a batch when
+ * the next one is asked for. A batch that is read when the follower ends is given to nobody.
+ */
+export class Follower<E extends EventType> implements Waiting {
+  readonly id: number
+  readonly filters: readonly CheckedFilter[]
+  /** The events that it never gives, because retention rules had hidden them. */
+  readonly missed = new Missed()
+  readonly #session: Session
+  readonly #request: ReadRequest<RecordedEvent<E>>
+  readonly #signal: AbortSignal | undefined
+  /** The place. A checkpoint to begin after is compared with the log by the first read. */
+  #place: number | Checkpoint
+  /** Where to begin, if it was given by the first event. The first read compares it with the log. */
+  #first: First | undefined
+  /** Where to begin, until a server has said it. */
+  #starting: Promise<number> | undefined
+  /**
+   * The place after the batch that was given last, until the next one is asked for. From a server it is a checkpoint, because
+   * the next answer may come from a store that was restored.
+   */
+  #placeAfter: number | Checkpoint | undefined
+  #cursor: Cursor<RecordedEvent<E>> | undefined
+  /** The parts of the batch that the cursor gives out, and the number of those that were given. */
+  #parts: readonly BatchPart[] = []
+  #given = 0
+  #gaps: readonly Gap[] = []
+  #isLive = false
+  #isClosed = false
+  #keepsAlive = true
+  #tellAt = -1
+  #isUrgent = false
+  /** Ends the wait. */
+  #endWait: ((hasEvents: boolean) => void) | undefined
+
+  constructor(
+    session: Session,
+    filters: readonly CheckedFilter[],
+    given: FollowStart | Promise<number>,
+    signal?: AbortSignal,
+  ) {
+    this.id = session.wakeUps.newId()
+    this.filters = filters
+    this.#session = session
+    this.#signal = signal
+    const start = isThenable(given) ? session.native.newest() : given
+    this.#starting = isThenable(given) ? given : undefined
+    this.#first = typeof start === 'object' ? start : undefined
+    this.#place = placeBefore(start)
+    const isEverything = filters.some((filter) => Object.keys(filter).length === 0)
+    const request = eventRequest<E>(session, signal === undefined ? {} : { signal }, () => {
+      const window = { ...(this.#first ?? { after: this.#place }), follows: true }
+      return isEverything ? allSpec(window, undefined) : querySpec(filters, window, undefined)
+    })
+    this.#request = {
+      ...request,
+      decode: (bytes, source) => {
+        const { parts, gaps } = decodeParts(bytes)
+        this.#parts = parts
+        this.#gaps = gaps
+        this.#given = 0
+        return { ...request.decode(bytes, source), parts }
+      },
+    }
+  }
+
+  /** Everything that matches up to here was taken by the caller, or lies before the start. */
+  get position(): number {
+    const place = positionOf(this.#place)
+    return this.#endWait === undefined ? place : Math.max(place, this.#session.wakeUps.upTo)
+  }
+
+  /** Whether the store receives what others write. */
+  get isConnected(): boolean {
+    return this.#session.health.problem === undefined
+  }
+
+  /** Whether next() has an end or an error to tell, although nobody has called it. */
+  get isStopped(): boolean {
+    return this.#isClosed || this.#session.closed || this.#signal?.aborted === true
+  }
+
+  get tellAt(): number {
+    return this.#tellAt
+  }
+
+  get isUrgent(): boolean {
+    return this.#isUrgent
+  }
+
+  /** Says whether somebody waits for the place to move. Then next() gives empty batches at once, else within 10 ms. */
+  hurry(isUrgent: boolean): void {
+    if (this.#isUrgent === isUrgent) return
+    this.#isUrgent = isUrgent
+    this.#session.wakeUps.updatePosition(this)
+  }
+
+  /**
+   * Gives the next batch, and waits for it. Gives undefined once the follower or the store is closed. While nothing
+   * matches, it gives an empty batch when a number of events have passed.
+   */
+  async next(idleEvents = 1): Promise<FollowedBatch<E> | undefined> {
+    try {
+      if (this.#starting !== undefined) this.#place = await this.#starting
+      this.#starting = undefined
+      while (!this.#isClosed && !this.#session.closed) {
+        this.#signal?.throwIfAborted()
+        this.#place = this.#placeAfter ?? this.#place
+        this.#placeAfter = undefined
+        this.#tellAt = this.#isLive ? positionOf(this.#place) + idleEvents : -1
+        const hasEvents = !this.#isLive || (await this.#wait())
+        const batch = hasEvents
+          ? await this.#read()
+          : { events: [], upTo: this.position, live: true }
+        if (batch === undefined || this.isStopped) continue
+        if (batch.events.length > 0 || !batch.live || batch.upTo >= this.#tellAt) return batch
+      }
+      return undefined
+    } catch (error) {
+      if (this.#isClosed || this.#session.closed) return undefined
+      this.close()
+      throw fromNative(error)
+    }
+  }
+
+  /** Lets waiting keep the process alive, which is so from the beginning. */
+  ref(): void {
+    if (!this.#keepsAlive && this.#endWait !== undefined) this.#session.wakeUps.keepProcessAlive()
+    this.#keepsAlive = true
+  }
+
+  unref(): void {
+    if (this.#keepsAlive && this.#endWait !== undefined) this.#session.wakeUps.release()
+    this.#keepsAlive = false
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.hurry(false)
+    this.#endCursor()
+    this.#stopWaiting()
+  }
+
+  /** Resolves with true when there are events, and with false when the place has moved, on an abort and a close. */
+  #wait(): Promise<boolean> {
+    const { wakeUps } = this.#session
+    const upTo = wakeUps.wait(this, this.#request.spec(undefined))
+    if (Number.isNaN(upTo)) return Promise.resolve(true)
+    this.#passTo(upTo)
+    return new Promise((resolve) => {
+      this.#endWait = resolve
+      if (this.#keepsAlive) wakeUps.keepProcessAlive()
+      this.#session.wait(this)
+      onAbort(this.#signal, this.#stopWaiting)
+      wakeUps.updatePosition(this)
+    })
+  }
+
+  #passTo(position: number): void {
+    if (position > positionOf(this.#place)) this.#place = position
+  }
+
+  wake(upTo: number, hasEvents: boolean, read?: NativeRead): void {
+    this.#passTo(upTo)
+    if (read !== undefined) this.#cursor = new Cursor(this.#request).adopt(read)
+    const endWait = this.#endWait
+    if (endWait === undefined) return
+    this.#endWait = undefined
+    if (this.#keepsAlive) this.#session.wakeUps.release()
+    this.#session.done(this)
+    offAbort(this.#signal, this.#stopWaiting)
+    endWait(hasEvents)
+  }
+
+  /** Ends the wait when the store closes. */
+  fail(): void {
+    this.#stopWaiting()
+  }
+
+  readonly #stopWaiting = (): void => {
+    if (this.#endWait === undefined) return
+    const upTo = this.position
+    this.#session.wakeUps.stop(this)
+    this.wake(upTo, false)
+  }
+
+  /** Gives undefined if the follower has ended meanwhile. */
+  async #read(): Promise<FollowedBatch<E> | undefined> {
+    if (this.isStopped) return undefined
+    this.#cursor ??= new Cursor(this.#request)
+    const cursor = this.#cursor
+    const events = (await cursor.pull()) ?? []
+    if (this.isStopped) return undefined
+    this.#first = undefined
+    const { upTo = this.position, checkpoint } = this.#parts[this.#given++] ?? {}
+    this.#placeAfter = (this.#session.isRemote && checkpoint) || upTo
+    if (this.#gaps.length > 0) {
+      this.missed.add(this.#gaps.filter(({ last }) => last <= upTo))
+      this.#gaps = this.#gaps.filter(({ last }) => last > upTo)
+    }
+    this.#isLive = cursor.hasEnded
+    if (this.#isLive) this.#endCursor()
+    return { events, upTo, checkpoint, live: this.#isLive }
+  }
+
+  #endCursor(): void {
+    this.#cursor?.cancel()
+    this.#cursor = undefined
+  }
+}

@@ -1,0 +1,54 @@
+// Checks of what a subscription follows, and of where it begins.
+import { invalidArgument } from '../../base/errors.js'
+import type { FollowStart } from './follower.js'
+import { LogQuery } from '../read/query.js'
+import { isDateValue } from '../../base/validate/clock.js'
+import { describe } from '../../base/describe.js'
+import { type CheckedFilter, checkFilters, EVERYTHING } from '../read/filter.js'
+import { integer, numberAdvice, optionalSignal, readFields } from '../../base/validate/options.js'
+import { checkWindow, refuseTwoStarts } from '../read/window.js'
+
+/** Gives the filters of what can be followed: a query, a filter, a list of filters, or nothing, which is everything. */
+export function followedFilters(value: unknown, argument: string): readonly CheckedFilter[] {
+  if (value === undefined) return EVERYTHING
+  if (!(value instanceof LogQuery)) return checkFilters(value, argument)
+  const problem = LogQuery.unfollowable(value)
+  if (problem === undefined) return value.filters
+  throw invalidArgument(
+    argument,
+    `is a query with ${problem}, but this goes through all events that match, in the order of the log: leave it out`,
+  )
+}
+
+export function subscribeOptions(options: unknown): {
+  start: FollowStart | 'now'
+  signal?: AbortSignal
+} {
+  if (options === undefined) return { start: -1 }
+  const given = readFields(options, 'options', ['from', 'after', 'signal'])
+  refuseTwoStarts(given as object, 'options.after')
+  const signal = optionalSignal(given.signal)
+  return { start: startOf(given), ...(signal === undefined ? undefined : { signal }) }
+}
+
+export function startOf({
+  from,
+  after,
+}: {
+  readonly from?: unknown
+  readonly after?: unknown
+}): FollowStart | 'now' {
+  if (after !== undefined) return checkWindow.after(after, 'options.after')
+  if (from === undefined || from === 'start') return -1
+  if (from === 'now') return 'now'
+  if (typeof from !== 'number') {
+    const advice = isDateValue(from)
+      ? ': to begin at a time, match { clock: { from: date } }'
+      : numberAdvice(from)
+    throw invalidArgument(
+      'options.from',
+      `must be 'start', 'now' or a position, not ${describe(from)}${advice}`,
+    )
+  }
+  return { from: integer(from, 'options.from', 0, Number.MAX_SAFE_INTEGER) }
+}

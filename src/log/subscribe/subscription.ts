@@ -1,0 +1,264 @@
+// A subscription: hands out what a follower reads, as events or in batches, and knows its place.
+import { EventEmitter } from 'node:events'
+import { inspect } from 'node:util'
+import { strictMethods } from '../../base/validate/arity.js'
+import { followedFilters, subscribeOptions } from './options.js'
+import { invalidArgument, subscriptionClosed } from '../../base/errors.js'
+import { type Inspecting, shown, shownFilters } from '../read/inspection.js'
+import { inPresentContext } from '../../base/loop/context.js'
+import type { Session } from '../read/session.js'
+import { channels, traced } from '../../base/telemetry.js'
+import type {
+  Checkpoint,
+  EventType,
+  RecordedEvent,
+  Subscription,
+  SubscriptionTrace,
+} from '../../types/index.js'
+import { isThenable } from '../../base/thenable.js'
+import { type FollowedBatch, Follower, placeBefore, presentStart } from './follower.js'
+
+type Happening = 'caughtUp' | 'fellBehind'
+type Listener = (position: number) => void
+type Result<T> = IteratorResult<T, undefined>
+
+const END: IteratorReturnResult<undefined> = Object.freeze({ done: true, value: undefined })
+
+/** Events without a match after which a loop over batches gets an empty one, so that it can store its place. */
+const IDLE_EVENTS = 4096
+
+export function subscribe<E extends EventType>(
+  session: Session,
+  match: unknown,
+  options: unknown,
+): Subscription<E> {
+  const filters = followedFilters(match, 'filter')
+  const { start, signal } = subscribeOptions(options)
+  session.refuseIfClosed()
+  const present = presentStart(session, start)
+  const follower = new Follower<E>(session, filters, present, signal)
+  return new LogSubscription(
+    follower,
+    session,
+    isThenable(present) ? undefined : placeBefore(present),
+  )
+}
+
+export class LogSubscription<E extends EventType> implements Subscription<E> {
+  readonly caughtUp: Promise<void>
+  readonly #follower: Follower<E>
+  readonly #checkpointAt: (position: number) => Checkpoint | undefined
+  /** The last checkpoint before the batch that is known without the store. Nothing matches between the two. */
+  #before: Checkpoint | undefined
+  readonly #path: string | undefined
+  readonly #emitter = new EventEmitter()
+  #settle!: { readonly resolve: () => void; readonly reject: (error: unknown) => void }
+  /** The batch that is being handed out, and the number of its events that were. */
+  #batch: FollowedBatch<E> = { events: [], upTo: -1, live: false }
+  #given = 0
+  /** Whether the loop has been told that nothing more was waiting, by asking for more. */
+  #isLive = false
+  #filling: Promise<boolean> | undefined
+
+  constructor(follower: Follower<E>, session: Session, start: number | Checkpoint | undefined) {
+    this.#follower = follower
+    this.#checkpointAt = session.checkpoints()
+    this.#before = typeof start === 'string' ? start : undefined
+    this.#path = session.path
+    this.caughtUp = new Promise<void>((resolve, reject) => {
+      this.#settle = { resolve, reject }
+    })
+    // An error that the loop throws must not count as an unhandled rejection too.
+    this.caughtUp.catch(() => {})
+  }
+
+  [Symbol.asyncIterator](): AsyncIterableIterator<RecordedEvent<E>, undefined> {
+    return this.#iterator(() => this.#nextEvent())
+  }
+
+  batches(): AsyncIterable<readonly RecordedEvent<E>[], undefined> {
+    return { [Symbol.asyncIterator]: () => this.#iterator(() => this.#nextBatch()) }
+  }
+
+  #iterator<T>(next: () => Promise<Result<T>>): AsyncIterableIterator<T, undefined> {
+    const iterator: AsyncIterableIterator<T, undefined> = {
+      next,
+      return: async () => {
+        await this.close()
+        return END
+      },
+      [Symbol.asyncIterator]: () => iterator,
+    }
+    return iterator
+  }
+
+  #nextEvent(): Promise<Result<RecordedEvent<E>>> {
+    const { events } = this.#batch
+    if (this.#given < events.length && !this.#follower.isStopped) {
+      const value = events[this.#given++] as RecordedEvent<E>
+      return Promise.resolve({ done: false, value })
+    }
+    return this.#fill(Number.POSITIVE_INFINITY).then((isMore) => (isMore ? this.#nextEvent() : END))
+  }
+
+  async #nextBatch(): Promise<Result<readonly RecordedEvent<E>[]>> {
+    // A loop over events may have left a part of a batch, or taken all of the next one.
+    while (this.#isHandedOut() || this.#follower.isStopped) {
+      if (!(await this.#fill(IDLE_EVENTS))) return END
+      if (this.#batch.events.length === 0) break
+    }
+    const { events } = this.#batch
+    const value = this.#given === 0 ? events : events.slice(this.#given)
+    this.#given = events.length
+    return { done: false, value }
+  }
+
+  /** Gets the next batch. Gives false at the end. Calls that overlap share one batch. */
+  #fill(idleEvents: number): Promise<boolean> {
+    this.#filling ??= this.#next(idleEvents).finally(() => {
+      this.#filling = undefined
+    })
+    return this.#filling
+  }
+
+  async #next(idleEvents: number): Promise<boolean> {
+    try {
+      if (this.#batch.live && !this.#isLive && !this.#follower.isStopped) {
+        this.#isLive = true
+        this.#settle.resolve()
+        this.#emitter.emit('caughtUp', this.position)
+      }
+      const before = this.position
+      const batch = await this.#follow(idleEvents)
+      if (batch === undefined) {
+        this.#end(subscriptionClosed())
+        return false
+      }
+      this.#before = this.#batch.checkpoint ?? this.#before
+      this.#batch = batch
+      this.#given = 0
+      if (this.#isLive && !batch.live) {
+        this.#isLive = false
+        this.#emitter.emit('fellBehind', before)
+      }
+      return true
+    } catch (error) {
+      this.#end(error)
+      throw error
+    }
+  }
+
+  #follow(idleEvents: number): Promise<FollowedBatch<E> | undefined> {
+    if (!channels.subscription.hasSubscribers) return this.#follower.next(idleEvents)
+    const start: SubscriptionTrace = {
+      path: this.#path,
+      events: 0,
+      position: this.position,
+      live: this.#isLive,
+    }
+    return traced(channels.subscription, start, async (trace) => {
+      const batch = await this.#follower.next(idleEvents)
+      if (batch === undefined) return undefined
+      trace.events = batch.events.length
+      trace.position = batch.upTo
+      trace.live = batch.live
+      return batch
+    })
+  }
+
+  #end(error: unknown): void {
+    this.#follower.close()
+    this.#isLive = false
+    this.#settle.reject(error)
+  }
+
+  #isHandedOut(): boolean {
+    return this.#given === this.#batch.events.length
+  }
+
+  /** The event that was handed out last, if others of its batch are left. */
+  #last(): RecordedEvent<E> | undefined {
+    return this.#isHandedOut() ? undefined : this.#batch.events[this.#given - 1]
+  }
+
+  get position(): number {
+    // The follower's place is the one before the batch, until the loop asks for more. Then it moves on past what does not
+    // match.
+    const { position } = this.#follower
+    return this.#isHandedOut()
+      ? Math.max(this.#batch.upTo, position)
+      : (this.#last()?.position ?? position)
+  }
+
+  get checkpoint(): Checkpoint {
+    const ofBatch = this.#isHandedOut() ? this.#batch.checkpoint : undefined
+    const checkpoint =
+      this.#last()?.checkpoint ?? this.#checkpointAt(this.position) ?? ofBatch ?? this.#before
+    if (checkpoint === undefined) {
+      throw invalidArgument(
+        'checkpoint',
+        'is not known before the subscription has read once: await caughtUp, or take its position',
+      )
+    }
+    return checkpoint
+  }
+
+  get missed(): number {
+    return this.#follower.missed.upTo(this.position)
+  }
+
+  get live(): boolean {
+    return LogSubscription.isAtEnd(this) && this.#follower.isConnected
+  }
+
+  /** Whether a subscription has handed out all that its store has, even if that store is cut off. */
+  static isAtEnd(subscription: object): boolean {
+    if (!(#batch in subscription)) return false
+    return (
+      subscription.#batch.live && subscription.#isHandedOut() && !subscription.#follower.isStopped
+    )
+  }
+
+  on(event: Happening, listener: Listener): this {
+    // Node.js finds the listener by this member when it is removed.
+    this.#emitter.on(event, Object.assign(inPresentContext(listener), { listener }))
+    return this
+  }
+
+  off(event: Happening, listener: Listener): this {
+    this.#emitter.off(event, listener)
+    return this
+  }
+
+  ref(): this {
+    this.#follower.ref()
+    return this
+  }
+
+  unref(): this {
+    this.#follower.unref()
+    return this
+  }
+
+  close(): Promise<void> {
+    this.#end(subscriptionClosed())
+    return Promise.resolve()
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
+  }
+
+  [inspect.custom](...inspecting: Inspecting): string {
+    const fieldsOf = (): object => {
+      const { position, live } = this
+      const { filters, isStopped: closed } = this.#follower
+      return { filters: shownFilters(filters), position, live, closed }
+    }
+    return shown('Subscription', fieldsOf, inspecting)
+  }
+}
+
+strictMethods(LogSubscription.prototype)
+
+export const { isAtEnd } = LogSubscription

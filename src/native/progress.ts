@@ -1,0 +1,68 @@
+// Progress reports, aborts and waiting for the lock, while a store is opened or repaired.
+import type { Watching } from '../open/options.js'
+import { NativeOpening } from './binding.js'
+import { fromNative, type TetralogError } from '../base/errors.js'
+import { offAbort, onAbort } from '../base/loop/abort.js'
+import { clearInterval, now, parseJson, setInterval, wait } from '../base/platform.js'
+import type { OpenProgress } from '../types/index.js'
+
+const REPORT_MS = 100
+/** The pause between two tries to open a store that another writer has open. */
+const LOCK_POLL_MS = 20
+
+/**
+ * Opens a store, and reports the progress every 100 ms. An abort, or an error that the listener throws, ends the
+ * opening. `discard` gets a store that is open by then.
+ */
+export async function watched<T>(
+  { signal, onProgress, lockTimeoutMs = 0 }: Watching,
+  open: (opening: NativeOpening) => Promise<T>,
+  discard: (opened: T) => Promise<void>,
+): Promise<T> {
+  if (signal?.aborted) throw signal.reason
+  const opening = new NativeOpening()
+  let failure: { readonly reason: unknown } | undefined
+  const fail = (reason: unknown): void => {
+    failure ??= { reason }
+    opening.cancel()
+  }
+  const abort = (): void => fail(signal?.reason)
+  const report = (isOpen: boolean): void => {
+    try {
+      const progress = parseJson(opening.progress() ?? 'null') as OpenProgress | null
+      if (progress === null || progress.bytes === 0) return
+      onProgress?.(isOpen ? { ...progress, share: 1 } : progress)
+    } catch (error) {
+      fail(error)
+    }
+  }
+  // Waits without taking a thread, because the other writer may be in this process and need one to close.
+  const lockTimeout = now() + lockTimeoutMs
+  const openUnlocked = async (): Promise<T> => {
+    for (;;) {
+      try {
+        return await open(opening)
+      } catch (error) {
+        const { code } = fromNative(error) as Partial<TetralogError>
+        const left = lockTimeout - now()
+        if (code !== 'ERR_LOCKED' || left <= 0) throw error
+        await wait(Math.min(left, LOCK_POLL_MS))
+      }
+      if (failure !== undefined) throw failure.reason
+    }
+  }
+  const timer = onProgress === undefined ? undefined : setInterval(report, REPORT_MS, false)
+  onAbort(signal, abort)
+  try {
+    const opened = await openUnlocked()
+    if (failure === undefined) report(true)
+    if (failure === undefined) return opened
+    await discard(opened)
+  } catch (error) {
+    if (failure === undefined) throw fromNative(error)
+  } finally {
+    clearInterval(timer)
+    offAbort(signal, abort)
+  }
+  throw failure?.reason
+}

@@ -1,0 +1,67 @@
+// The arguments of Store.connect(), checked.
+
+import { invalidArgument, wrapThrown } from '../base/errors.js'
+import type { ConnectOptions } from '../types/index.js'
+import { type Address, checkedAddress, checkedCredentials } from '../rpc/address.js'
+import { describe } from '../base/describe.js'
+import { integer, optionalSignal, readFields } from '../base/validate/options.js'
+import { type Settings, settings } from './options.js'
+
+export interface Connecting
+  extends Pick<Settings, 'upcast' | 'schemas'>,
+    Pick<Address, 'ca'>,
+    Pick<ConnectOptions, 'token' | 'timeoutMs' | 'connectTimeoutMs' | 'onConnectionChange'> {
+  /** One server, or some nodes of a cluster. */
+  readonly urls: readonly URL[]
+  readonly signal: AbortSignal | undefined
+}
+
+function checkedAddresses(value: unknown): URL[] {
+  try {
+    return Array.isArray(value)
+      ? Array.from(value, (one, nth) => checkedAddress(one, `url[${nth}]`, 'options'))
+      : [checkedAddress(value, 'url', 'options')]
+  } catch (error) {
+    throw wrapThrown('url', error)
+  }
+}
+
+const KEYS = [
+  'token',
+  'ca',
+  'timeoutMs',
+  'connectTimeoutMs',
+  'onConnectionChange',
+  'signal',
+  'upcast',
+  'schemas',
+] as const
+
+const optionalTimeout = (value: unknown, argument: string): number | undefined =>
+  value === undefined ? undefined : integer(value, argument, 1, 2 ** 31 - 1)
+
+export function connectOptions(address: unknown, options: unknown): Connecting {
+  const urls = checkedAddresses(address)
+  if (urls.length === 0) throw invalidArgument('url', 'is an empty list: name at least one server')
+  const { token, ca, signal, timeoutMs, connectTimeoutMs, onConnectionChange, ...own } = readFields(
+    options ?? {},
+    'options',
+    KEYS,
+  )
+  const isAsked = typeof token === 'function'
+  if (onConnectionChange !== undefined && typeof onConnectionChange !== 'function') {
+    throw invalidArgument(
+      'options.onConnectionChange',
+      `must be a function, not ${describe(onConnectionChange)}`,
+    )
+  }
+  const { upcast, schemas } = settings(own)
+  return {
+    ...{ urls, upcast, schemas, signal: optionalSignal(signal) },
+    ...checkedCredentials({ token: isAsked ? undefined : token, ca }, 'options'),
+    ...(isAsked && { token: token as () => string }),
+    timeoutMs: optionalTimeout(timeoutMs, 'options.timeoutMs'),
+    connectTimeoutMs: optionalTimeout(connectTimeoutMs, 'options.connectTimeoutMs'),
+    onConnectionChange: onConnectionChange as Connecting['onConnectionChange'],
+  }
+}

@@ -1,0 +1,155 @@
+// Opening of stores that are their own writers, on disk and in memory.
+import { AppendQueue } from '../log/append/append-queue.js'
+import type { NodeSettings } from '../cluster/options.js'
+import type { Opening, Settings, Watching } from './options.js'
+import { joinCluster, openNodeEngine } from './node.js'
+import { Holders } from '../features/consumers/owners.js'
+import {
+  type NativeOpening,
+  type NativeStore,
+  nativeStore,
+  type OnOutcomes,
+  openNative,
+} from '../native/binding.js'
+import { ReadModels } from '../features/folds/read-models.js'
+import { RecentStates } from '../log/recent-states.js'
+import { Turns } from '../log/decision-locks.js'
+import { RetentionRules } from '../features/deletion/retention.js'
+import { Locks } from '../base/loop/locks.js'
+import type { MovedTime } from '../native/manual-time.js'
+import { observed } from '../native/observed-engine.js'
+import { systemTime, type Time } from '../base/loop/time.js'
+import { Session } from '../log/read/session.js'
+import { StateLog } from '../log/state/state-log.js'
+import { intoEngine } from '../log/state/values.js'
+import { channels, traced } from '../base/telemetry.js'
+import { CallOrder } from '../log/call-order.js'
+import { CATCH_UP } from '../log/calls.js'
+import { Deduplication } from '../log/deduplication.js'
+import { ownWriter } from './handlers.js'
+import { Submissions } from '../log/append/submissions.js'
+import { closeStore } from '../log/close.js'
+import { explainClosing } from '../log/closing.js'
+import { StoreInfo } from '../log/info.js'
+import type { OpenStore, OwnModel, WritingStore } from '../log/context.js'
+import { ShutdownSteps } from '../log/shutdown-steps.js'
+import { watched } from '../native/progress.js'
+
+const UNWATCHED: Watching = { signal: undefined, onProgress: undefined }
+
+/** Tells listeners of the opening of a directory. They get what it had to do, and no parts of the store. */
+export function tracedOpening<T extends OpenStore>(
+  path: string,
+  readOnly: boolean,
+  open: () => Promise<T>,
+): Promise<T> {
+  let opened: T | undefined
+  const opening = traced(channels.opening, { path, readOnly }, async () => {
+    opened = await explainClosing(path, open)
+    return opened.info.recovery
+  })
+  return opening.then(() => opened as T)
+}
+
+export async function openDirectory(
+  path: string,
+  options: Omit<Opening, 'shared'>,
+): Promise<WritingStore> {
+  const { node, signal } = options
+  const open = await openOwn(options, path, options, systemTime, (opening, onOutcomes) =>
+    node === undefined
+      ? openNative(path, options, opening, onOutcomes)
+      : openNodeEngine(path, options, node, signal, opening, onOutcomes),
+  )
+  if (node !== undefined) await becomeNode(open, node, options)
+  return open
+}
+
+/** Lets a store that was opened as a node follow its journal, or closes it. */
+export async function becomeNode(
+  open: WritingStore,
+  node: NodeSettings,
+  watching: Watching,
+): Promise<void> {
+  try {
+    await joinCluster(open, node, watching)
+  } catch (error) {
+    await closeStore(open).catch(() => {})
+    throw error
+  }
+}
+
+export function openMemory(
+  options: Settings & { readonly time: MovedTime | undefined },
+): Promise<WritingStore> {
+  const { time, maxPayloadBytes, segmentMaxBytes } = options
+  return openOwn(options, undefined, UNWATCHED, time ?? systemTime, async (_, onOutcomes) => {
+    const native = await nativeStore.memory(
+      maxPayloadBytes,
+      segmentMaxBytes,
+      time?.native,
+      onOutcomes,
+    )
+    return time === undefined ? native : observed(native, time)
+  })
+}
+
+/** Opens an engine, with reports of the progress. One that is open when that is stopped is closed again. */
+export function openEngine(
+  watching: Watching,
+  open: (opening: NativeOpening) => Promise<NativeStore>,
+): Promise<NativeStore> {
+  return watched(watching, open, async (native) => void (await native.close()))
+}
+
+/** Makes the parts that begin empty. */
+export function newParts(session: Session, queue: AppendQueue) {
+  const shutdown = new ShutdownSteps()
+  return {
+    turns: new Turns(),
+    recentStates: new RecentStates(),
+    shutdown,
+    order: new CallOrder(session, queue, shutdown),
+    ownModels: new Set<OwnModel>(),
+    ownConsumers: new Set<string>(),
+  }
+}
+
+export async function openOwn(
+  { maxPayloadBytes, upcast, schemas, readOnly }: Settings,
+  path: string | undefined,
+  watching: Watching,
+  time: Time,
+  open: (opening: NativeOpening, onOutcomes: OnOutcomes) => Promise<NativeStore>,
+): Promise<WritingStore> {
+  const queue = new AppendQueue(maxPayloadBytes, path, schemas)
+  const native = await openEngine(watching, (opening) => open(opening, queue.onOutcomes))
+  const session = new Session(native, upcast, path)
+  queue.attach(native, session.wakeUps)
+  const info = new StoreInfo(session)
+  const state = new StateLog(session, intoEngine(native), info.isNode)
+  const models = new ReadModels(session, state, info, time)
+  const retention = new RetentionRules(session, state, info, time, models)
+  // A store in memory begins without rules.
+  if (path !== undefined) retention.begin()
+  const parts: WritingStore = {
+    session,
+    queue,
+    info,
+    time,
+    state,
+    path,
+    mayAppend: !readOnly,
+    addon: native,
+    retention,
+    models,
+    holders: new Holders(state),
+    submissions: new Submissions(() => native.key()),
+    snapshotLocks: new Locks(),
+    deduplication: new Deduplication(state),
+    writer: ownWriter(() => parts),
+    ...newParts(session, queue),
+  }
+  if (info.isNode) session.catchUp = () => parts.writer.call(CATCH_UP, undefined)
+  return parts
+}

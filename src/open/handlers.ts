@@ -1,0 +1,162 @@
+// Binds each declared call to its handler. A call runs as a whole where the store is written, because the locks are there.
+
+import { checkFilters } from '../log/read/filter.js'
+import { retentionRule } from '../features/deletion/retention-options.js'
+import { FORWARD } from '../cluster/calls.js'
+import type { Cluster } from '../cluster/cluster.js'
+import * as consumerCalls from '../features/consumers/calls.js'
+import { noteHandover } from '../features/consumers/handover.js'
+import * as consumers from '../features/consumers/managing.js'
+import { fromNative, invalidArgument } from '../base/errors.js'
+import * as foldCalls from '../features/folds/calls.js'
+import { runModel } from '../features/folds/running-model.js'
+import { saveModel, saveState } from '../features/folds/saving.js'
+import * as deletionCalls from '../features/deletion/calls.js'
+import { compactHere } from '../features/deletion/compact.js'
+import { forgetHere, unforgetHere } from '../features/deletion/delete.js'
+import type { WritingStore } from '../log/context.js'
+import { parseJson } from '../base/platform.js'
+import { DELETE_SNAPSHOTS, SET_VALUES } from '../log/state/calls.js'
+import { deleteSnapshots } from '../features/snapshots/snapshots.js'
+import { setValues } from '../log/state/values.js'
+import type { StoreStats } from '../types/index.js'
+import * as logCalls from '../log/calls.js'
+import { appendHere } from '../log/append/own-append.js'
+import type { Call, CallDeclaration, Effect, Writer } from '../log/writer.js'
+
+interface Handler {
+  readonly declared: CallDeclaration<never, unknown, never>
+  run(open: WritingStore, args: never, call: never): Promise<unknown>
+}
+
+const handle = <Args, Result, C>(
+  declared: CallDeclaration<Args, Result, C>,
+  run: (open: WritingStore, args: NoInfer<Args>, call: NoInfer<C>) => Promise<NoInfer<Result>>,
+): readonly [string, Handler] => [declared.name, { declared, run }]
+
+/** Binds a call that takes effect once. `finish` ends the work after the effect, if the first attempt may not have. */
+const handleOnce = <Args, Result, C extends Call<never>>(
+  declared: CallDeclaration<Args, Result, C>,
+  run: (open: WritingStore, args: Args, effect: Effect, call: C) => Promise<NoInfer<Result>>,
+  finish?: (open: WritingStore, args: Args) => Promise<void>,
+): readonly [string, Handler] =>
+  handle(declared, async (open, args, call) => {
+    const result = await open.deduplication.run(call.retry, (effect) =>
+      run(open, args, effect, call).catch((error: unknown) => Promise.reject(fromNative(error))),
+    )
+    if (call.isRepeated) await finish?.(open, args)
+    return result
+  })
+
+function clusterOf({ cluster }: WritingStore): Cluster {
+  if (cluster === undefined) throw invalidArgument('store', 'is no node of a cluster')
+  return cluster
+}
+
+async function sync(open: WritingStore): Promise<void> {
+  if (open.cluster !== undefined) {
+    // An append of nothing has its outcome after all before it, when the copy has what the journal has.
+    await appendHere(open, []).catch((error: Error) => {
+      throw Object.assign(error, { written: false })
+    })
+  }
+  await open.addon.sync()
+}
+
+/** All calls of a writer, by their names. */
+export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
+  handle(logCalls.APPEND_CALL, (open, submission) => open.submissions.append(submission)),
+  handle(logCalls.SYNC, sync),
+  handle(logCalls.CATCH_UP, async ({ cluster }) => cluster?.node.catchUp()),
+  handle(
+    logCalls.CLUSTER_STATS,
+    async ({ cluster, damagedNode }) => cluster?.stats() ?? damagedNode,
+  ),
+  handle(logCalls.SAVED_INDEX, async ({ cluster }) => cluster?.savedPlace),
+  handle(logCalls.NOTE_BACKUP, (open, place) => clusterOf(open).noteBackup(place)),
+  handle(logCalls.UNSYNCED, async ({ addon }) => {
+    const { syncedPosition, pendingBytes } = parseJson(await addon.stats()) as StoreStats
+    return { syncedPosition, pendingBytes }
+  }),
+  handle(FORWARD, (open, forwarded) => clusterOf(open).judge(forwarded)),
+
+  handleOnce(SET_VALUES, setValues),
+  handleOnce(DELETE_SNAPSHOTS, deleteSnapshots),
+
+  handleOnce(deletionCalls.DELETE, forgetHere),
+  handle(deletionCalls.DELETE_DRY_RUN, (open, removal, call) =>
+    forgetHere(open, { ...removal, append: null }, { guards: [] }, call),
+  ),
+  handleOnce(deletionCalls.UNDELETE, unforgetHere),
+  handleOnce(deletionCalls.COMPACT, async (open, dryRun, effect, call) => {
+    const compacted = await compactHere(open, dryRun, call)
+    // Without the record, as on a full disk, a retry compacts once more.
+    await effect.commit([], compacted).catch(() => {})
+    return compacted
+  }),
+  handleOnce(
+    deletionCalls.SET_RULE,
+    async ({ retention, cluster }, rule, effect) => {
+      // Programs set their rules at each start, also while the journal is away. A rule that is there as it is needs none.
+      if (cluster?.node.failure === undefined) await cluster?.node.catchUp()
+      await retention.set(retentionRule(rule), effect)
+    },
+    ({ retention }, { name }) => retention.apply(name),
+  ),
+  handleOnce(deletionCalls.DELETE_RULE, ({ retention }, name, effect) =>
+    retention.delete(name, effect),
+  ),
+
+  handle(foldCalls.TURN, ({ turns, cluster }, key, call) =>
+    (cluster?.turns ?? turns).hold(key, call, cluster?.tickets),
+  ),
+  handle(foldCalls.SAVE_STATE, saveState),
+  handle(foldCalls.RUN_MODEL, runModel),
+  handle(foldCalls.BEGIN_MODEL, ({ models }, { key, name, filters, position, partial }) =>
+    models.begin(key, name, checkFilters(filters, 'over'), position, partial),
+  ),
+  handle(foldCalls.SAVE_MODEL, saveModel),
+  handle(foldCalls.TOUCH_MODEL, ({ models }, key) => models.records.touch(key)),
+  handle(foldCalls.REFUSE_LOST_STATE, async ({ models }, { key, hasState }) => {
+    const loss = await models.lossOf(key, hasState)
+    if (loss !== undefined) throw loss
+  }),
+
+  handle(consumerCalls.HOLD_CONSUMER, consumers.hold),
+  handle(consumerCalls.SAVE_CONSUMER, consumers.save),
+  handle(consumerCalls.NOTE_HANDOVER, noteHandover),
+  handle(consumerCalls.SAVE_CONSUMERS, consumers.saveAll),
+  handle(consumerCalls.AWAIT_CONSUMER, consumers.awaitPosition),
+  handle(consumerCalls.GET_CONSUMER, consumers.get),
+  handle(consumerCalls.LIST_PARKED, consumers.parked),
+  handleOnce(consumerCalls.RETRY_PARKED, consumers.retry),
+  handleOnce(consumerCalls.SKIP_PARKED, consumers.skip),
+  handleOnce(consumerCalls.RESET_CONSUMER, consumers.reset),
+  handleOnce(consumerCalls.DELETE_CONSUMER, consumers.remove),
+])
+
+/** Gives the writer of a store that is written in this thread, or only read. */
+export function ownWriter(openOf: () => WritingStore): Writer {
+  return {
+    isLinked: false,
+    async call({ name, decides }, args, call) {
+      const { run } = WRITER_CALLS.get(name) as Handler
+      const open = openOf()
+      try {
+        if (decides && open.cluster !== undefined) await open.cluster.node.catchUp()
+        return (await run(open, args as never, (call ?? {}) as never)) as never
+      } catch (error) {
+        throw fromNative(error)
+      }
+    },
+    beginClosing() {
+      openOf().retention.close()
+      openOf().cluster?.node.beginClosing()
+    },
+    async close() {
+      const { cluster, submissions } = openOf()
+      if (cluster !== undefined) await cluster.node.close()
+      submissions.close()
+    },
+  }
+}

@@ -1,0 +1,227 @@
+// Opens a store as a node, begins a new journal from one, and makes one an ordinary store again.
+import { existsSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
+import { join, resolve } from 'node:path'
+import type { NodeSettings } from '../cluster/options.js'
+import { settings, type Watching } from './options.js'
+import {
+  type NativeNode,
+  type NativeOpening,
+  type NativeOptions,
+  type NativeStore,
+  type OnOutcomes,
+  openNative,
+} from '../native/binding.js'
+import { fromNative } from '../base/errors.js'
+import type { Info } from '../log/info.js'
+import type { WritingStore } from '../log/context.js'
+import { watched } from '../native/progress.js'
+import { emitWarning, now, parseJson, wait } from '../base/platform.js'
+import type { Journal } from '../types/index.js'
+import { beginAnew, describe, findPlace, type Joining, originOf, patiently } from '../cluster/bootstrap.js'
+import { Cluster } from '../cluster/cluster.js'
+import { isAway } from '../cluster/errors.js'
+import { GuardedJournal } from '../cluster/guarded-journal.js'
+import { Members } from '../cluster/members.js'
+import { NODE_FILE, nodeIdOf } from '../cluster/node-id.js'
+import { canRefill, prepareRefill } from '../cluster/refill.js'
+import type { Saved } from '../cluster/replica.js'
+
+/** An opening waits this long for a sign of life from the journal. Reads need none. */
+const FIRST_ANSWER_MS = 2000
+const LOOK_MS = 2
+const PROGRESS_MS = 100
+
+/** A store whose making was cut short has `segments` already, and is made again. One that has lost its manifest has more. */
+function hasNoStore(path: string): boolean {
+  const has = (name: string): boolean => existsSync(join(path, name))
+  return !has('MANIFEST') && !(has('segments') && ['HEAD', NODE_FILE, 'UNFINISHED'].some(has))
+}
+
+/** Opens the engine of a node. An empty directory becomes the store that the journal is about. */
+export async function openNodeEngine(
+  path: string,
+  options: NativeOptions,
+  { journal, timeoutMs }: NodeSettings,
+  signal: AbortSignal | undefined,
+  opening: NativeOpening,
+  onOutcomes: OnOutcomes,
+): Promise<NativeStore> {
+  const isNew = options.create && hasNoStore(path)
+  const guarded = new GuardedJournal(journal, timeoutMs)
+  // A call of a silent journal would hold the opening for seconds.
+  const abort = (): void => void guarded.close()
+  if (isNew) signal?.addEventListener('abort', abort)
+  try {
+    const origin = isNew ? await patiently(timeoutMs, signal, () => originOf(guarded)) : undefined
+    const open = () => openNative(path, options, opening, onOutcomes, true, origin)
+    const engine = await open()
+    if (!engine.hasLost) return engine
+    const refills = await patiently(timeoutMs, signal, () => canRefill(engine, guarded)).catch(
+      async (error: unknown) => {
+        await engine.close()
+        await guarded.close()
+        throw error
+      },
+    )
+    if (!refills) return engine
+    await engine.close()
+    await prepareRefill(path, opening)
+    return await open()
+  } catch (error) {
+    if (isNew) await guarded.close()
+    throw error
+  } finally {
+    signal?.removeEventListener('abort', abort)
+  }
+}
+
+const savedOf = (bytes: Uint8Array | null): Saved | undefined =>
+  bytes === null ? undefined : (parseJson(Buffer.from(bytes).toString()) as Saved)
+
+/** Makes an open store a node. Resolves when it has caught up, or knows that it cannot. */
+export async function joinCluster(
+  open: WritingStore,
+  given: NodeSettings,
+  watching: Watching,
+): Promise<void> {
+  const directory = resolve(open.path as string)
+  const journal = new GuardedJournal(given.journal, given.timeoutMs)
+  let cluster: Cluster | undefined
+  let native: NativeNode | undefined
+  const abort = (): void => void journal.close()
+  watching.signal?.addEventListener('abort', abort)
+  try {
+    native = open.addon.node(() => cluster?.node.notify())
+    const own = { journal, native, directory, store: open.info.id, id: await nodeIdOf(directory) }
+    const saved =
+      savedOf(await native.resume()) ??
+      (await patiently(given.timeoutMs, watching.signal, () => findPlace(own)))
+    // A repair may have made the manifest anew.
+    await native.mark(true)
+    const members = new Members(open.state, own.id, given.link?.url.href)
+    await members.load()
+    watching.signal?.throwIfAborted()
+    cluster = new Cluster(open, own, saved, members, given)
+  } catch (error) {
+    native?.stop()
+    await journal.close()
+    if (open.info.damage.length === 0) throw fromNative(error)
+    return leaveDamaged(open, directory, journal)
+  } finally {
+    watching.signal?.removeEventListener('abort', abort)
+  }
+  open.cluster = cluster
+  open.holders.among(cluster)
+  open.retention.isFit = () => cluster.isFit()
+  open.shutdown.add('node', () => cluster.leave())
+  await caughtUp(cluster, journal, given.timeoutMs, open.addon, watching)
+}
+
+/** Lets a damaged node be read, like any damaged store, and says that it stands still. */
+function leaveDamaged(open: WritingStore, directory: string, { label = '' }: Journal): void {
+  const message = `The copy in ${directory} is damaged, so it gets no new events: make this node anew with 'tetralog clone', or try Store.repair().`
+  const problem = { reason: 'local', message } as const
+  open.session.health.problem = message
+  open.damagedNode = {
+    node: '',
+    journal: label,
+    item: 0,
+    lag: 0,
+    lagMs: 0,
+    writer: undefined,
+    nodes: [],
+    problem,
+  }
+  emitWarning(message, { type: 'TetralogWarning', code: 'TETRALOG_JOURNAL' })
+}
+
+/** Waits for the node's first report, which it puts when it has all items, as long as it comes further. */
+async function caughtUp(
+  cluster: Cluster,
+  journal: GuardedJournal,
+  timeoutMs: number,
+  engine: NativeStore,
+  { signal, onProgress }: Watching,
+): Promise<void> {
+  const { node, replica } = cluster
+  const [first, head] = [replica.place.n, engine.newest()]
+  let [item, movedAt, toldAt, hasReported] = [first, now(), now(), false]
+  let reporting: Promise<void> | undefined
+  // One that fails is made again by the node.
+  const report = (): Promise<void> =>
+    cluster.report().then(
+      () => {
+        hasReported = true
+      },
+      () => {},
+    )
+  const isWorthWaiting = (): boolean => {
+    const { failure, hasCaughtUp } = node
+    // A journal that has answered is there, however slow it is, and a lost connection is made again.
+    if (journal.hasAnswered && !hasCaughtUp && (failure === undefined || isAway(failure)))
+      return (
+        now() - Math.max(movedAt, replica.progress.readAt) < Math.max(timeoutMs, FIRST_ANSWER_MS)
+      )
+    return failure === undefined && now() - movedAt < FIRST_ANSWER_MS
+  }
+  for (; !hasReported && isWorthWaiting(); await wait(LOOK_MS)) {
+    signal?.throwIfAborted()
+    if (node.hasCaughtUp && reporting === undefined) [reporting, movedAt] = [report(), now()]
+    if (replica.place.n === item) continue
+    item = replica.place.n
+    // A writer that is busy moves the end too.
+    if (!node.hasCaughtUp) movedAt = now()
+    if (now() - toldAt < PROGRESS_MS) continue
+    toldAt = now()
+    onProgress?.({
+      events: engine.newest() - head,
+      bytes: replica.bytes,
+      share: (item - first) / (replica.known - first),
+    })
+  }
+}
+
+/** Does something with a node that nobody has open, and that follows no journal meanwhile. */
+async function withNode<T>(
+  path: string,
+  work: (native: NativeNode, store: string) => Promise<T>,
+): Promise<T> {
+  const options = { ...settings({}), create: false }
+  const engine = await watched(
+    { signal: undefined, onProgress: undefined },
+    (opening) => openNative(path, options, opening, () => {}, true),
+    async () => {},
+  )
+  let native: NativeNode | undefined
+  try {
+    native = engine.node(() => {})
+    return await work(native, (parseJson(engine.info()) as Info).id)
+  } catch (error) {
+    throw fromNative(error)
+  } finally {
+    native?.stop()
+    await engine.close()
+  }
+}
+
+/** Begins an empty journal with the store in a directory, which may be a backup. Gives the number of its events. */
+export function restoreJournal(path: string, given: Journal, timeoutMs: number): Promise<number> {
+  const journal = new GuardedJournal(given, timeoutMs)
+  return withNode(path, async (native, store) => {
+    const directory = resolve(path)
+    const own: Joining = { journal, native, directory, store, id: await nodeIdOf(directory) }
+    await beginAnew(own, savedOf(await native.resume()))
+    return (await describe(native)).events
+  }).finally(() => journal.close())
+}
+
+/** Makes a node an ordinary store. Gives false if it is one. */
+export function leaveCluster(path: string): Promise<boolean> {
+  return withNode(path, async (native) => {
+    const { isMarked } = await describe(native)
+    await native.leave()
+    await rm(join(path, NODE_FILE), { force: true })
+    return isMarked
+  })
+}

@@ -1,0 +1,192 @@
+// Options of the calls that concern a whole store: opening, repairing, verifying, listing its names.
+import { PayloadSchemas } from '../log/append/payload-schemas.js'
+import type { NativeOptions } from '../native/binding.js'
+import { invalidArgument } from '../base/errors.js'
+import { DURABILITY } from '../native/layouts.js'
+import { type MovedTime, movedTime } from '../native/manual-time.js'
+import type {
+  Durability,
+  MemoryOptions,
+  NameOptions,
+  OpenProgress,
+  RepairOptions,
+  StoreOptions,
+  Upcast,
+  VerifyOptions,
+} from '../types/index.js'
+import { entityName } from '../base/validate/entity-name.js'
+import { warnOfStar } from '../base/validate/no-pattern.js'
+import { NODE_KEYS, type NodeSettings, nodeSettings } from '../cluster/options.js'
+import {
+  boolean,
+  type Fields,
+  integer,
+  oneOf,
+  optionalFunction,
+  optionalSignal,
+  progressListener,
+  readFields,
+} from '../base/validate/options.js'
+import { wellFormed } from '../base/validate/text.js'
+
+const MIB = 1024 * 1024
+const MAX_INTEGER = Number.MAX_SAFE_INTEGER
+
+const DURABILITIES: readonly Durability[] = ['sync', 'interval', 'none']
+
+/** The engine's number of a durability; 0 if none is given, which means the store's own or the default. */
+export function durabilityNumber(value: unknown, argument: string): number {
+  if (value === undefined) return DURABILITY.notGiven
+  return DURABILITY[oneOf(value, argument, DURABILITIES)]
+}
+
+/** The settings of a store, of which the engine knows all but `upcast` and `schemas`. */
+export interface Settings extends NativeOptions {
+  readonly upcast: Upcast | undefined
+  readonly schemas: PayloadSchemas | undefined
+}
+
+/** How a caller watches and stops the opening or repair of a store. */
+export interface Watching {
+  readonly signal: AbortSignal | undefined
+  readonly onProgress: ((progress: OpenProgress) => void) | undefined
+  /** How long to wait for another writer to close the store; 0 if left out. */
+  readonly lockTimeoutMs?: number
+}
+
+const MEMORY_KEYS = ['maxPayloadBytes', 'segmentMaxBytes', 'upcast', 'schemas'] as const
+const STORE_KEYS = [
+  ...MEMORY_KEYS,
+  'durability',
+  'readOnly',
+  'create',
+  'fsyncIntervalMs',
+  'fsyncEventCount',
+  'maxInFlightBytes',
+  'networkFileSystem',
+] as const
+const WATCHING_KEYS = ['signal', 'onProgress', 'lockTimeoutMs'] as const
+
+/** The options of `Store.open()`, checked. */
+export interface Opening extends Settings, Watching {
+  readonly shared: boolean
+  /** Set if the store is a node. */
+  readonly node?: NodeSettings | undefined
+}
+
+export function storeOptions(options: StoreOptions | undefined): Opening {
+  const fields = readFields(options ?? {}, 'options', [
+    ...STORE_KEYS,
+    ...WATCHING_KEYS,
+    ...NODE_KEYS,
+    'shared',
+  ])
+  const { lockTimeoutMs, shared = false } = fields
+  const given = settings(fields)
+  if (boolean(shared, 'options.shared') && given.readOnly) {
+    throw invalidArgument(
+      'options.shared',
+      'is for those who write: leave it out with readOnly, which works beside any writer',
+    )
+  }
+  const node = nodeSettings(fields)
+  if (node !== undefined && given.readOnly) {
+    throw invalidArgument(
+      'options.journal',
+      'is for a node, which writes its copy: leave it out with readOnly, which works beside the node',
+    )
+  }
+  return {
+    ...given,
+    // The journal keeps appends safe, and what the node's own disk loses is read from there again.
+    ...(node && { node, durability: given.durability || DURABILITY.interval }),
+    shared: shared === true,
+    signal: optionalSignal(fields.signal),
+    onProgress: progressListener(fields.onProgress),
+    ...(lockTimeoutMs !== undefined && {
+      lockTimeoutMs: integer(lockTimeoutMs, 'options.lockTimeoutMs', 0, MAX_INTEGER),
+    }),
+  }
+}
+
+export function memoryOptions(
+  options: MemoryOptions | undefined,
+): Settings & { readonly time: MovedTime | undefined } {
+  const { time, ...sizes } = readFields(options ?? {}, 'options', [...MEMORY_KEYS, 'time'])
+  return {
+    ...settings(sizes),
+    time: time === undefined ? undefined : movedTime(time, 'options.time'),
+  }
+}
+
+export function settings(fields: Fields<(typeof STORE_KEYS)[number]>): Settings {
+  const { readOnly = false, create = true, networkFileSystem = false, upcast, schemas } = fields
+  const number = (key: keyof typeof fields, min: number, max: number): number =>
+    fields[key] === undefined ? Number.NaN : integer(fields[key], `options.${key}`, min, max)
+  return {
+    durability: durabilityNumber(fields.durability, 'options.durability'),
+    readOnly: boolean(readOnly, 'options.readOnly'),
+    create: boolean(create, 'options.create'),
+    fsyncIntervalMs: number('fsyncIntervalMs', 1, 3_600_000),
+    fsyncEventCount: number('fsyncEventCount', 1, MAX_INTEGER),
+    maxInFlightBytes: number('maxInFlightBytes', 1, MAX_INTEGER),
+    maxPayloadBytes: number('maxPayloadBytes', 1, 48 * MIB),
+    segmentMaxBytes: number('segmentMaxBytes', MIB, 4096 * MIB - 1),
+    networkFileSystem: boolean(networkFileSystem, 'options.networkFileSystem'),
+    upcast: optionalFunction<Upcast>(upcast, 'options.upcast'),
+    schemas: schemas === undefined ? undefined : new PayloadSchemas(schemas),
+  }
+}
+
+export interface CheckedRepairOptions extends Watching {
+  readonly dryRun: boolean
+  readonly cut: boolean
+}
+
+export function repairOptions(options: RepairOptions | undefined): CheckedRepairOptions {
+  const given = readFields(options ?? {}, 'options', ['dryRun', 'cut', 'signal', 'onProgress'])
+  return {
+    dryRun: given.dryRun === undefined ? false : boolean(given.dryRun, 'options.dryRun'),
+    cut: given.cut === undefined ? false : boolean(given.cut, 'options.cut'),
+    signal: optionalSignal(given.signal),
+    onProgress: progressListener(given.onProgress),
+  }
+}
+
+export interface CheckedVerifyOptions extends Pick<Watching, 'signal' | 'onProgress'> {
+  readonly entity: string | undefined
+}
+
+export function verifyOptions(options: VerifyOptions | undefined): CheckedVerifyOptions {
+  const given = readFields(options ?? {}, 'options', ['entity', 'signal', 'onProgress'])
+  return {
+    entity:
+      given.entity === undefined ? undefined : entityName(given.entity, 'verify', 'options.entity'),
+    signal: optionalSignal(given.signal),
+    onProgress: progressListener(given.onProgress),
+  }
+}
+
+export interface CheckedNameOptions {
+  readonly prefix: string
+  readonly after: string | undefined
+  readonly limit: number | undefined
+  readonly signal: AbortSignal | undefined
+}
+
+export function nameOptions(options: NameOptions | undefined): CheckedNameOptions {
+  const given = readFields(options ?? {}, 'options', ['prefix', 'after', 'limit', 'signal'])
+  const { after, limit } = given
+  const prefix = given.prefix === undefined ? '' : wellFormed(given.prefix, 'options.prefix')
+  warnOfStar(
+    prefix,
+    'prefix',
+    (quoted) => `The prefix ${quoted} is taken literally: leave out the '*' at its end.`,
+  )
+  return {
+    prefix,
+    after: after === undefined ? undefined : wellFormed(after, 'options.after'),
+    limit: limit === undefined ? undefined : integer(limit, 'options.limit', 0, MAX_INTEGER),
+    signal: optionalSignal(given.signal),
+  }
+}

@@ -1,0 +1,36 @@
+// Opens the store in a directory, in the way that the options ask for.
+import { resolve } from 'node:path'
+import type { Opening } from './options.js'
+import { hasCode } from '../base/errors.js'
+import { inviteCommands } from './shared/commands.js'
+import { openShared } from './shared/open.js'
+import { openDirectory, tracedOpening } from './embedded.js'
+import type { OpenStore } from '../log/context.js'
+
+export function openPath(path: string, { shared, ...options }: Opening): Promise<OpenStore> {
+  return tracedOpening(path, options.readOnly, () =>
+    shared ? openShared(path, options, false) : openAlone(path, options, false),
+  )
+}
+
+/** Opens a store for a command that changes it: beside its writer if it has one, and for others to join if not. */
+export function openForCommand(
+  path: string,
+  { shared: _, ...options }: Opening,
+): Promise<OpenStore> {
+  return openAlone(path, options, true).catch((error: unknown) => {
+    if (!hasCode(error, 'ERR_LOCKED')) throw error
+    return openShared(path, options, true)
+  })
+}
+
+async function openAlone(
+  path: string,
+  options: Omit<Opening, 'shared'>,
+  mayBeJoined: boolean,
+): Promise<OpenStore> {
+  const directory = resolve(path)
+  const open = await openDirectory(path, options)
+  if (!options.readOnly) open.shutdown.last = inviteCommands(open, directory, mayBeJoined)
+  return open
+}

@@ -1,0 +1,83 @@
+// Repair of a store that nobody has open.
+import type { CheckedRepairOptions } from './options.js'
+import { repair as nativeRepair } from '../native/binding.js'
+import { toDamage } from '../base/errors.js'
+import { parseJson } from '../base/platform.js'
+import type { LostEvents, LostValue, RepairReport } from '../types/index.js'
+import { warnOfForeignFile } from '../log/close.js'
+import { explainClosing } from '../log/closing.js'
+import { watched } from '../native/progress.js'
+
+/** The report as the engine has it. */
+type NativeReport = Omit<RepairReport, 'kept' | 'lost'> & {
+  kept: string | null
+  foreignFile: string | null
+  lost: {
+    replaced: LostEvents
+    whole: number
+    recordedTimes: number
+    cut: { from: number; to: number } | null
+    deletionsSinceUs: number | null
+  }
+  lostValues: readonly (Pick<LostValue, 'kind'> & { readonly name: string | null })[]
+}
+
+export async function repair(
+  directory: string,
+  { dryRun, cut, ...watching }: CheckedRepairOptions,
+): Promise<RepairReport> {
+  // Nothing is undone after an abort. The finished part of the repair loses nothing more than the plan says.
+  const text = await explainClosing(directory, () =>
+    watched(
+      watching,
+      (opening) => nativeRepair(directory, dryRun, cut, opening),
+      async () => {},
+    ),
+  )
+  const report = parseJson(text) as NativeReport
+  const { damage, steps, events, lost, kept, foreignFile } = report
+  warnOfForeignFile(foreignFile)
+  const values = report.lostValues.map(({ kind, name }) =>
+    Object.freeze(name === null ? { kind } : { kind, name: readableName(kind, name) }),
+  )
+  const { deletionsSinceUs } = lost
+  return {
+    dryRun,
+    damage: Object.freeze(damage.map(toDamage)),
+    steps: Object.freeze(steps.map((step) => Object.freeze(step))),
+    events,
+    lost: Object.freeze({
+      ...lostEvents(lost),
+      ...(deletionsSinceUs !== null && { deletionsSince: new Date(deletionsSinceUs / 1000) }),
+      ...(values.length > 0 && { values: Object.freeze(values) }),
+    }),
+    kept: kept ?? undefined,
+  }
+}
+
+/** Sums up the events that are replaced by stubs and those that are cut off. */
+function lostEvents({
+  replaced,
+  cut,
+  whole,
+  recordedTimes,
+}: NativeReport['lost']): RepairReport['lost'] {
+  const [first, last] = [replaced.ranges[0] ?? cut, cut ?? replaced.ranges.at(-1)]
+  return {
+    events: replaced.events + (cut === null ? 0 : cut.to - cut.from + 1),
+    whole,
+    ...(first && last && { positions: { from: first.from, to: last.to } }),
+    ...(replaced.events > 0 && { replaced }),
+    ...(cut !== null && { cut }),
+    ...(recordedTimes > 0 && { recordedTimes }),
+  }
+}
+
+/** Gives the name of a value as people know it: the entity of a snapshot, and a consumer with the key that it has set aside. */
+function readableName(kind: LostValue['kind'], name: string): string {
+  const parts = name.split('\0')
+  if (kind === 'waiting') return parts.join(': ')
+  if (kind !== 'snapshot' && kind !== 'model') return name
+  const [source, of = '', fold = ''] = parts
+  return source === 'entity' ? of : fold
+}

@@ -1,0 +1,126 @@
+// store.serve(): starts a server in a thread of its own, so that neither a busy program stops the clients, nor they the program.
+import { MessageChannel, type MessagePort } from 'node:worker_threads'
+import { type LentSettings, lend } from '../cluster/journal-proxy.js'
+import { closed, invalidArgument } from '../base/errors.js'
+import type { OpenStore } from '../log/context.js'
+import { emitWarning, now } from '../base/platform.js'
+import type { ListenSettings } from '../server/listen.js'
+import type { Serving } from '../types/serving.js'
+import { Channel, LOCAL_MAX_BYTES, overPort } from '../rpc/channel.js'
+import { Connection } from '../rpc/connection.js'
+import { type ErrorData, fromData } from '../base/error-data.js'
+import { startThread } from '../base/threads.js'
+
+/** How the thread gets at the store: as one more opening of a shared directory, or attached to this one. */
+export type Served = { readonly settings: ListenSettings } & (
+  | {
+      readonly shared: Omit<NonNullable<OpenStore['shared']>, 'node'>
+      readonly node: LentSettings | undefined
+    }
+  | { readonly key: string; readonly path: string | undefined; readonly port: MessagePort }
+)
+
+export interface ServerNews {
+  readonly listening?: Omit<Serving, 'close'>
+  readonly error?: ErrorData
+}
+
+/** A server, and a promise that rejects if it ends by itself and cannot be started again. */
+export interface Supervised {
+  readonly serving: Serving
+  readonly failure: Promise<never>
+}
+
+/** A thread that ends more often than this within `RESTART_WINDOW_MS` is not started again. */
+const MAX_RESTARTS = 3
+const RESTART_WINDOW_MS = 60_000
+
+/** Starts a server. If its thread ends by itself, another one takes over, with the same port and token. */
+export async function serve(open: OpenStore, given: ListenSettings): Promise<Supervised> {
+  const { session, shutdown } = open
+  if (session.isRemote)
+    throw invalidArgument('serve()', 'needs the files of the store: call it where they are')
+  if (session.closed || shutdown.isClosing) throw closed()
+  let thread = startServer(open, given)
+  let isClosing = false
+  const close = async (): Promise<void> => {
+    isClosing = true
+    thread.end()
+    await thread.ended
+    forget()
+  }
+  const forget = shutdown.add('servers', close)
+  const { url, token } = await thread.listening.catch((error: unknown) => {
+    forget()
+    throw error
+  })
+  const settings = { ...given, port: Number(/\d+$/.exec(url)), ownToken: token }
+
+  const supervise = async (): Promise<void> => {
+    let restarts: number[] = []
+    for (;;) {
+      const error = (await thread.ended) ?? new Error('its thread was ended')
+      if (isClosing) return
+      restarts = [...restarts.filter((at) => now() - at < RESTART_WINDOW_MS), now()]
+      const givesUp = restarts.length > MAX_RESTARTS
+      emitWarning(`The server has stopped${givesUp ? '' : ', and starts again'}: ${error.stack}`, {
+        type: 'TetralogWarning',
+        code: givesUp ? 'TETRALOG_SERVER_STOPPED' : 'TETRALOG_SERVER_FAILED',
+      })
+      if (givesUp) throw error
+      thread = startServer(open, settings)
+    }
+  }
+  const failure = new Promise<never>((_, reject) => void supervise().catch(reject))
+  failure.catch(forget)
+  return { serving: { url, token, close }, failure }
+}
+
+interface ServerThread {
+  readonly listening: Promise<Omit<Serving, 'close'>>
+  /** Resolves with the error, if there was one. */
+  readonly ended: Promise<Error | undefined>
+  end(): void
+}
+
+function startServer(open: OpenStore, settings: ListenSettings): ServerThread {
+  const { session, shared, path } = open
+  const { port1, port2: port } = new MessageChannel()
+  const { node: own, ...options } = shared ?? {}
+  const node = own && lend(own)
+  const served: Served =
+    shared === undefined
+      ? { settings, key: session.addon.key(), path, port }
+      : { settings, shared: options as typeof shared, node }
+  const worker = startThread(
+    'server',
+    served,
+    shared === undefined ? [port] : node ? [node.port] : [],
+  )
+  const terms = {
+    open,
+    right: 'admin',
+    maxBytes: LOCAL_MAX_BYTES,
+    admit: () => ({ key: session.addon.key() }),
+  } as const
+  const connection =
+    shared === undefined
+      ? new Connection(new Channel(overPort(port1), LOCAL_MAX_BYTES), terms)
+      : undefined
+  let reason: Error | undefined
+  worker.on('error', (error) => {
+    reason = error
+  })
+  const ended = new Promise((resolve) => worker.on('exit', resolve))
+    .then(() => connection?.close())
+    .then(() => reason)
+  const listening = new Promise<Omit<Serving, 'close'>>((resolve, reject) => {
+    worker.on('message', ({ listening, error }: ServerNews) => {
+      if (listening !== undefined) resolve(listening)
+      if (error !== undefined) reason = fromData(error)
+    })
+    void ended.then((error) => reject(error ?? closed()))
+  })
+  listening.catch(() => {})
+  return { listening, ended, end: () => worker.postMessage('end') }
+}

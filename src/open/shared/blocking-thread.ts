@@ -1,0 +1,38 @@
+// The thread that appends for appendSync() of a shared store, while the program's thread waits.
+
+import { workerData } from 'node:worker_threads'
+import { APPEND_CALL } from '../../log/calls.js'
+import type { Blocking, BlockingAnswer, BlockingCall } from './blocking.js'
+import { toData } from '../../base/error-data.js'
+import { joinDirectory } from './joining.js'
+import type { Link } from '../../rpc/client.js'
+import { end, toldToEnd } from '../../base/parent-thread.js'
+
+const { directory, options, timeoutMs, port, answered } = workerData as Blocking
+let link: Link | undefined
+
+async function append({ id, earlier, submission }: BlockingCall): Promise<BlockingAnswer> {
+  try {
+    link ??= await joinDirectory(
+      directory,
+      { ...options, create: false },
+      { lockTimeoutMs: timeoutMs },
+      false,
+    )
+    // Their outcomes reach the program over its own link.
+    for (const one of earlier) link.call(APPEND_CALL, one, { isRepeated: true }).catch(() => {})
+    return { id, outcome: new Uint8Array(await link.call(APPEND_CALL, submission)) }
+  } catch (error) {
+    return { id, error: toData(error) }
+  }
+}
+
+port.on('message', async (call: BlockingCall) => {
+  port.postMessage(await append(call))
+  Atomics.store(answered, 0, call.id)
+  Atomics.notify(answered, 0)
+})
+
+await toldToEnd
+await link?.close()
+end({})

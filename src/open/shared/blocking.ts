@@ -1,0 +1,93 @@
+// appendSync() of a shared store. The link needs the event loop, so a thread with a link of its own appends while this one waits.
+import {
+  MessageChannel,
+  type MessagePort,
+  receiveMessageOnPort,
+  type Worker,
+} from 'node:worker_threads'
+import { hasError } from '../../log/append/receipt.js'
+import type { NativeOptions } from '../../native/binding.js'
+import { type ErrorData, fromData } from '../../base/error-data.js'
+import type { Link } from '../../rpc/client.js'
+import { startThread } from '../../base/threads.js'
+
+export interface Blocking {
+  readonly directory: string
+  readonly options: NativeOptions
+  readonly timeoutMs: number
+  readonly port: MessagePort
+  /** Its only number is that of the last call that was answered. */
+  readonly answered: Int32Array
+}
+
+export interface BlockingCall {
+  readonly id: number
+  /** Appends without outcomes, which have to be stored before it. */
+  readonly earlier: readonly Uint8Array[]
+  readonly submission: Uint8Array
+}
+
+export type BlockingAnswer = { readonly id: number } & (
+  | { readonly outcome: Uint8Array }
+  | { readonly error: ErrorData }
+)
+
+/** The thread gives up by itself. This much later it counts as gone. */
+const MARGIN_MS = 30_000
+
+export class BlockingAppends {
+  readonly #link: Link
+  readonly #where: Omit<Blocking, 'port' | 'answered'>
+  readonly #answered = new Int32Array(new SharedArrayBuffer(4))
+  #thread:
+    | { readonly worker: Worker; readonly port: MessagePort; readonly ended: Promise<unknown> }
+    | undefined
+  #lastId = 0
+
+  constructor(link: Link, where: Omit<Blocking, 'port' | 'answered'>) {
+    this.#link = link
+    this.#where = where
+  }
+
+  append(submission: Uint8Array): Uint8Array {
+    const direct = this.#link.directEngine?.appendSync(submission, new Uint8Array(0))
+    if (direct != null && !hasError(direct, 'ERR_CLOSED')) return direct
+    this.#thread ??= this.#start()
+    const { port } = this.#thread
+    const id = ++this.#lastId
+    const earlier = this.#link.lendAppends().map((bytes) => new Uint8Array(bytes))
+    port.postMessage({ id, earlier, submission: new Uint8Array(submission) } satisfies BlockingCall)
+    for (;;) {
+      const seen = Atomics.load(this.#answered, 0)
+      const answer = receiveMessageOnPort(port)?.message as BlockingAnswer | undefined
+      if (answer?.id === id) {
+        if ('error' in answer) throw fromData(answer.error)
+        return answer.outcome
+      }
+      const waitMs = 2 * this.#where.timeoutMs + MARGIN_MS
+      if (answer === undefined && Atomics.wait(this.#answered, 0, seen, waitMs) === 'timed-out') {
+        throw fromData({ ...this.#link.silence, written: 'unknown' })
+      }
+    }
+  }
+
+  #start() {
+    const { port1, port2: port } = new MessageChannel()
+    const worker = startThread(
+      'blocking',
+      { ...this.#where, port, answered: this.#answered } satisfies Blocking,
+      [port],
+    )
+    const ended = new Promise((resolve) => worker.on('error', () => {}).on('exit', resolve))
+    worker.unref()
+    return { worker, port: port1, ended }
+  }
+
+  async close(): Promise<void> {
+    if (this.#thread === undefined) return
+    const { worker, ended } = this.#thread
+    worker.ref()
+    worker.postMessage('end')
+    await ended
+  }
+}

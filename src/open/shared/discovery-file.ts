@@ -1,0 +1,87 @@
+// The file LINK, in which the writer of a directory says where it listens.
+import { open, readFile, rm, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { parseJson, pid, stringifyJson } from '../../base/platform.js'
+
+const NAME = 'LINK'
+
+export interface LinkFile {
+  /** The name of a socket in the directory, or with `isOutside` its whole address. */
+  readonly socket: string
+  readonly isOutside: boolean
+  readonly pid: number
+  /** Whether stores that are opened with `shared` may join. Commands may join any writer. */
+  readonly isShared: boolean
+  /** A connection begins with the secret, and the writer answers with the proof. */
+  readonly secret: string
+  readonly proof: string
+  /** Set while a shared writer opens the store, and does not listen yet. */
+  readonly isOpening?: boolean
+}
+
+/** Gives undefined if there is none, or none that is whole. Rejects if this process may not read it. */
+export async function readLinkFile(directory: string): Promise<LinkFile | undefined> {
+  try {
+    const file = parseJson(await readFile(join(directory, NAME), 'utf8')) as LinkFile
+    return typeof file.socket === 'string' ? file : undefined
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'EACCES') throw error
+    return undefined
+  }
+}
+
+/** The owner and group of a store's files, and a mode by which only those who may write them get in. */
+export async function writersOf(
+  directory: string,
+): Promise<{ readonly uid: number; readonly gid: number; readonly mode: number }> {
+  const { uid, gid, mode } = await stat(join(directory, 'MANIFEST'))
+  const writing = (mode & 0o222) | 0o200
+  return { uid, gid, mode: writing | (writing << 1) }
+}
+
+/** Only the holder of the store's lock calls this. */
+export async function writeLinkFile(directory: string, content: LinkFile): Promise<void> {
+  const { uid, gid, mode } = await writersOf(directory)
+  await removeLinkFile(directory)
+  const file = await open(join(directory, NAME), 'wx', 0o600)
+  try {
+    // Only root may give files away. Others may choose among their own groups.
+    await file.chown(uid, gid).catch(() => file.chown(-1, gid).catch(() => {}))
+    const isOfGroup = (await file.stat()).gid === gid
+    await file.chmod(isOfGroup ? mode : mode & 0o606).catch(() => {})
+    await file.writeFile(`${stringifyJson(content)}\n`)
+  } finally {
+    await file.close()
+  }
+}
+
+/** Tells the others that the holder of the lock shares the directory, so that they wait for it. */
+export async function announceOpening(directory: string): Promise<void> {
+  // The listener removes the old socket.
+  const { socket = '' } = (await readLinkFile(directory).catch(() => undefined)) ?? {}
+  const nobody = { socket, isOutside: true, secret: '', proof: '' }
+  await writeLinkFile(directory, { ...nobody, pid, isShared: true, isOpening: true })
+}
+
+export function removeLinkFile(directory: string): Promise<void> {
+  return rm(join(directory, NAME), { force: true })
+}
+
+/** Gives what tells a directory from its copies, which have the same `LINK` and the same store. */
+export async function identityOf(directory: string): Promise<string> {
+  const { dev, ino } = await stat(directory, { bigint: true })
+  return `${dev}:${ino}`
+}
+
+/**
+ * Gives the address of the socket that `LINK` names, until `close`. Node.js cuts long paths of sockets without a word, so one
+ * in the directory is reached through a handle of that.
+ */
+export async function addressOf(
+  directory: string,
+  { socket, isOutside }: Pick<LinkFile, 'socket' | 'isOutside'>,
+): Promise<{ readonly address: string; close(): Promise<void> }> {
+  if (isOutside) return { address: socket, close: async () => {} }
+  const handle = await open(directory, 'r')
+  return { address: `/proc/self/fd/${handle.fd}/${socket}`, close: () => handle.close() }
+}

@@ -1,0 +1,84 @@
+// Opens a directory that several processes write. Each reads the files itself, and sends the writer what it wants to change.
+import { resolve } from 'node:path'
+import { AppendQueue } from '../../log/append/append-queue.js'
+import type { Opening, Settings } from '../options.js'
+import { withoutJournal } from '../../cluster/errors.js'
+import { openNative } from '../../native/binding.js'
+import type { Info } from '../../log/info.js'
+import { openEngine } from '../embedded.js'
+import type { OpenStore } from '../../log/context.js'
+import { parseJson } from '../../base/platform.js'
+import { Session } from '../../log/read/session.js'
+import type { AppendSettings } from '../../log/append/packed.js'
+import type { Writer } from '../../log/writer.js'
+import { BlockingAppends } from './blocking.js'
+import { joinDirectory } from './joining.js'
+import { DEFAULT_IN_FLIGHT_BYTES, linkedParts, linkedWriter } from '../remote.js'
+import { PATIENCE_MS } from './dialer.js'
+
+const DEFAULT_PAYLOAD_BYTES = 16 << 20
+const SYNC = 1
+
+/** Gives the options of an opening that go with each of its appends. */
+export function appendSettingsOf({
+  maxPayloadBytes,
+  durability,
+}: Pick<Settings, keyof AppendSettings>): AppendSettings {
+  return {
+    maxPayloadBytes: maxPayloadBytes || DEFAULT_PAYLOAD_BYTES,
+    durability: durability || SYNC,
+  }
+}
+
+/** With `joinsAny` it also joins a writer that does not share the directory, as commands do. */
+export async function openShared(
+  path: string,
+  given: Omit<Opening, 'shared'>,
+  joinsAny = false,
+): Promise<OpenStore> {
+  const { upcast, schemas, signal, onProgress, lockTimeoutMs, node, ...options } = given
+  // The process may change its directory.
+  const directory = resolve(path)
+  const waiting = lockTimeoutMs === undefined ? {} : { lockTimeoutMs }
+  const link = await joinDirectory(
+    directory,
+    { ...options, node },
+    { signal, onProgress, ...waiting },
+    joinsAny,
+  )
+  try {
+    const { isNode } = parseJson(link.info) as Info
+    if (node !== undefined && !isNode) throw withoutJournal(directory)
+    const queue = new AppendQueue(options.maxPayloadBytes, path, schemas)
+    const reading = { ...options, readOnly: true }
+    const reader = await openEngine({ signal, onProgress }, (opening) =>
+      openNative(directory, reading, opening, queue.onOutcomes),
+    )
+    const blocking = new BlockingAppends(link, {
+      directory,
+      options,
+      timeoutMs: lockTimeoutMs || PATIENCE_MS,
+    })
+    const linked = linkedWriter(link)
+    const writer: Writer = {
+      ...linked,
+      async call(declared, args, call) {
+        const result = await linked.call(declared, args, call)
+        // The numbers of deletions and expiries are read without a look at the files.
+        if (declared.hides) await reader.head().catch(() => {})
+        return result
+      },
+      close: () => link.close().finally(() => blocking.close()),
+    }
+    const parts = linkedParts(new Session(reader, upcast, path), queue, writer, {
+      link,
+      settings: appendSettingsOf(options),
+      maxInFlightBytes: options.maxInFlightBytes || DEFAULT_IN_FLIGHT_BYTES,
+      appendSync: (submission) => blocking.append(submission),
+    })
+    return { ...parts, shared: { ...options, ...waiting, directory, node } }
+  } catch (error) {
+    await link.close().catch(() => {})
+    throw error
+  }
+}

@@ -1,0 +1,41 @@
+// The work of the thread that has the lock of a shared directory.
+import { attach, type NativeStore } from '../../native/binding.js'
+import { closeStore } from '../../log/close.js'
+import { becomeNode, openOwn } from '../embedded.js'
+import { systemTime } from '../../base/loop/time.js'
+import type { WritingOptions } from './dialer.js'
+import { listenLocally } from './listener.js'
+
+/** Takes the calls of all processes, until `toEnd` resolves or one of them asks for the lock. Gives whether one has. */
+export async function writeForAll(
+  locked: NativeStore,
+  directory: string,
+  options: WritingOptions,
+  toEnd: Promise<void>,
+): Promise<boolean> {
+  const settings = { ...options, upcast: undefined, schemas: undefined }
+  const watching = { signal: undefined, onProgress: undefined }
+  const open = await openOwn(
+    settings,
+    directory,
+    watching,
+    systemTime,
+    async (_, onOutcomes) => attach(locked.key(), onOutcomes) as NativeStore,
+  )
+  locked.detach()
+  if (options.node !== undefined) await becomeNode(open, options.node, watching)
+  let resign = (): void => {}
+  const resigned = new Promise<true>((resolve) => {
+    resign = () => resolve(true)
+  })
+  let hasResigned = false
+  try {
+    const listening = await listenLocally({ directory, open: () => open, isShared: true, resign })
+    hasResigned = (await Promise.race([resigned, toEnd])) === true
+    await listening.close()
+  } finally {
+    // Whoever has asked a poisoned writer for the lock knows its error.
+    await closeStore(open).catch((error: unknown) => hasResigned || Promise.reject(error))
+  }
+  return hasResigned
+}

@@ -1,0 +1,462 @@
+// The server's side of one connection of the link: runs its calls, as far as its right allows.
+
+import {
+  closed,
+  fromNative,
+  hasCode,
+  invalidArgument,
+  isWriterAway,
+  overloaded,
+} from '../base/errors.js'
+import type { OpenStore } from '../log/context.js'
+import { type MemoryBudget, Reservation } from '../base/loop/memory-budget.js'
+import { within } from '../base/loop/time.js'
+import { clearTimeout, setTimeout, stringifyJson } from '../base/platform.js'
+import { demand, type Right } from '../base/permissions.js'
+import { APPEND_CALL } from '../log/calls.js'
+import { WRITER_CALLS } from '../open/handlers.js'
+import { type AppendSettings, restamp } from '../log/append/packed.js'
+import { APPENDING_RESERVED, hasReserved } from '../log/append/reserved.js'
+import type { Call, CallDeclaration, RetryHeader } from '../log/writer.js'
+import type { Channel, Receiver } from './channel.js'
+import { type ErrorData, fromData, toData, unknownCall } from '../base/error-data.js'
+import type { Greeting, Status, Welcome } from './handshake.js'
+import { EngineBytes, encode, KIND, type Message, VERSION } from './messages.js'
+import { Reads } from './open-reads.js'
+import { READING_CALLS, type ReadingCall } from './reading-calls.js'
+import { hashAt, reachSeen } from './seen.js'
+import { borrow } from './spare-buffers.js'
+
+/** The most bytes of a greeting, and the time for it. */
+export const GREETING_BYTES = 4096
+const GREETING_MS = 60_000
+/** Calls of a connection at a time. Each subscription, consumer and read model has one or two. */
+const MOST_CALLS = 16_384
+/** Reads of a connection that make batches at a time, and the unsent bytes from which on none begins. */
+const MOST_READING = 4
+const FULL_BYTES = 2 << 20
+/** Unsent bytes, and bytes of calls under way, from which on nothing more is taken from a connection. */
+const PAUSE_BYTES = 64 << 20
+/** What a connection may hold in answers and filters without a share of the server's memory. */
+const UNCOUNTED_BYTES = 8 << 20
+/** The time that a connection has to take its last answers. */
+const LAST_MS = 2000
+
+/** What a listener says of its connections. */
+export interface Terms {
+  readonly open: OpenStore
+  readonly right: Right
+  /** The most bytes of a message. */
+  readonly maxBytes: number
+  /** Set for clients on the network: these count for their appends, whatever they say. They read here too. */
+  readonly settings?: AppendSettings
+  /** The memory of all clients of a server. Large answers are reserved in it. */
+  readonly memory?: MemoryBudget
+  /** Throws if a greeting is not that of a process of this directory. Gives what proves the same in return. */
+  admit?(greeting: Greeting): Pick<Welcome, 'proof' | 'key'>
+  /** Gives up the lock of a shared directory. */
+  resign?(): void
+  /** Ends the connection that a client has had before. Resolves when its calls have ended. */
+  replace?(client: string): Promise<void>
+}
+
+class ServedCall implements Call<unknown> {
+  readonly isLinked = true
+  readonly isRepeated: boolean
+  retry: RetryHeader | undefined
+  readonly ask: (question: unknown) => Promise<unknown>
+  /** Whether it may last for ever. */
+  readonly mayLast: boolean
+  /** Made when it is asked for, because most calls do not. */
+  #controller: AbortController | undefined
+
+  constructor(isRepeated: boolean, mayLast: boolean, ask: ServedCall['ask']) {
+    this.isRepeated = isRepeated
+    this.mayLast = mayLast
+    this.ask = ask
+  }
+
+  get signal(): AbortSignal {
+    this.#controller ??= new AbortController()
+    return this.#controller.signal
+  }
+
+  stop(reason?: string): void {
+    this.#controller ??= new AbortController()
+    this.#controller.abort(reason)
+  }
+}
+
+type CallMessage = [name: string, args: unknown, retry?: RetryHeader]
+
+interface Question {
+  readonly of: number
+  resolve(answer: unknown): void
+  reject(error: unknown): void
+}
+
+export class Connection implements Receiver {
+  /** Resolves when the connection has ended, and its calls too. */
+  readonly done: Promise<void>
+  readonly #channel: Channel
+  readonly #terms: Terms
+  readonly #reads: Reads
+  readonly #calls = new Map<number, ServedCall>()
+  readonly #questions = new Map<number, Question>()
+  #lastQuestion = 0
+  isGreeted = false
+  #isClosing = false
+  #info = ''
+  #newest: Pick<Status, 'newest' | 'hash'> = { newest: -1 }
+  /** The last status that the client has for certain. Until its first call, it may ignore one. */
+  #sentStatus: string | undefined
+  #hasCalled = false
+  #reading = 0
+  readonly #waitingForRoom: (() => void)[] = []
+  /** Bytes of the calls under way. A pause frees only those that pass. */
+  readonly #callBytes = { passing: 0, standing: 0 }
+  /** Holds the large answers that have not left, and the filters of standing calls. */
+  readonly #reservation: Reservation | undefined
+  #unwatch: (() => void) | undefined
+  #onDone!: () => void
+
+  constructor(channel: Channel, terms: Terms) {
+    this.#channel = channel
+    this.#terms = terms
+    this.#reads = new Reads(terms.open.session, (work) => this.#whenRoom(work))
+    this.#reservation = terms.memory && new Reservation(terms.memory)
+    this.done = new Promise((resolve) => {
+      this.#onDone = resolve
+    })
+    channel.receiver = this
+    Connection.#endUnlessGreeted(new WeakRef(this))
+  }
+
+  static #endUnlessGreeted(own: WeakRef<Connection>): void {
+    setTimeout(() => {
+      const connection = own.deref()
+      if (connection !== undefined && !connection.isGreeted) connection.#channel.destroy()
+    }, GREETING_MS).unref()
+  }
+
+  /** The bytes of its calls that will end by themselves. */
+  get callBytes(): number {
+    return this.#callBytes.passing
+  }
+
+  receive({ kind, id, value, bytes }: Message): void {
+    if (kind === KIND.call || kind === KIND.repeat) {
+      const [name, given] = value as CallMessage
+      this.#hasCalled = this.isGreeted
+      if (!this.isGreeted) void this.#welcome(id, name, given as Greeting)
+      // What a closing server does not answer is sent to the next one, in order.
+      else if (!this.#isClosing)
+        void this.#run(id, value as CallMessage, kind === KIND.repeat, bytes)
+    } else if (kind === KIND.stop) this.#stop(id, typeof value === 'string' ? value : undefined)
+    else if (kind === KIND.ping) this.#send(KIND.pong, 0, null)
+    else if (kind === KIND.answer || kind === KIND.refusal) {
+      const question = this.#questions.get(id)
+      this.#questions.delete(id)
+      if (kind === KIND.answer) question?.resolve(value)
+      else question?.reject(fromData({ ...(value as ErrorData) }))
+    }
+  }
+
+  async #welcome(id: number, name: string, greeting: Greeting | null): Promise<void> {
+    const { right, maxBytes, admit, resign, replace } = this.#terms
+    if (name !== 'hello' || typeof greeting?.version !== 'number' || !(greeting.version >= 0)) {
+      this.#channel.destroy()
+      return
+    }
+    try {
+      const proofs = admit?.(greeting)
+      if (typeof greeting.client === 'string') await replace?.(greeting.client)
+      const { session } = this.#terms.open
+      const hasDiverged = greeting.seen !== undefined && !(await reachSeen(session, greeting.seen))
+      const version = Math.min(greeting.version, VERSION)
+      const welcome = {
+        version,
+        right,
+        status: this.#status(),
+        node: session.health.node,
+        canResign: resign !== undefined,
+        hasDiverged,
+        ...proofs,
+      }
+      this.#send(KIND.result, id, welcome)
+      this.isGreeted = true
+      this.#channel.maxBytes = maxBytes
+      if (this.#channel.isOpen && session.health.node !== undefined)
+        this.#unwatch ??= session.health.watch(() => this.#sendStatus())
+    } catch (error) {
+      // A node that is behind says so. Else it is a listener of another store, or one that closes. The client goes on to the next.
+      if (!isWriterAway(error) || greeting.seen?.hasValues === undefined)
+        return this.#channel.destroy()
+      this.#send(KIND.error, id, toData(error))
+      this.#channel.end()
+    }
+  }
+
+  #status(): Status {
+    const { session, info: known } = this.#terms.open
+    const { native } = session
+    native.catchUpNow()
+    const { forgettings, expiries, hasExpired } = native
+    const { problem } = session.health
+    const info = known.text
+    const isNews = info !== this.#info
+    this.#info = info
+    const newest = native.newest()
+    if (newest !== this.#newest.newest) this.#newest = { newest, hash: hashAt(session, newest) }
+    return {
+      ...this.#newest,
+      forgettings,
+      expiries,
+      hasExpired,
+      hasLost: hasExpired && native.hasLost,
+      ...(isNews && { info }),
+      ...(problem !== undefined && { problem }),
+    }
+  }
+
+  #sendStatus(): void {
+    // Over the network, a new status goes before any message.
+    if (this.#terms.settings !== undefined) this.#send(KIND.pong, 0, null)
+    else if (!this.#terms.open.session.closed) this.#send(KIND.status, 0, this.#status())
+  }
+
+  first(): Buffer | undefined {
+    const { open, settings } = this.#terms
+    if (settings === undefined || !this.isGreeted || open.session.closed) return undefined
+    const status = this.#status()
+    const text = stringifyJson(status)
+    if (text === this.#sentStatus) return undefined
+    if (this.#hasCalled) this.#sentStatus = text
+    return encode(KIND.status, 0, status)
+  }
+
+  async #run(
+    id: number,
+    [name, given, retry]: CallMessage,
+    isRepeated: boolean,
+    bytes: number,
+  ): Promise<void> {
+    if (name === 'resign') return this.#terms.resign?.()
+    const row = WRITER_CALLS.get(name)?.declared
+    const reading = Object.hasOwn(READING_CALLS, name)
+      ? READING_CALLS[name as ReadingCall]
+      : undefined
+    const kind = row ?? reading
+    if (kind === undefined)
+      return this.#send(KIND.error, id, unknownCall(String(name).slice(0, 100)))
+    if (this.#calls.has(id)) return this.#channel.destroy()
+    const call = new ServedCall(isRepeated, 'lasts' in kind, (question) => this.#ask(id, question))
+    call.retry = retry ?? undefined
+    const span = 'lasts' in kind && kind.lasts === 'standing' ? 'standing' : 'passing'
+    this.#calls.set(id, call)
+    this.#callBytes[span] += bytes
+    let value: unknown
+    try {
+      if (this.#calls.size > MOST_CALLS || this.#callBytes.standing > PAUSE_BYTES) {
+        throw overloaded(
+          `A connection may have ${MOST_CALLS} calls and subscriptions at a time, with ${PAUSE_BYTES >> 20} MiB of filters: end some, or connect once more.`,
+        )
+      }
+      demand(this.#terms.right, row?.right ?? 'read', row?.action ?? 'Reading')
+      if (span === 'standing') this.#reserve(0)
+      this.#pauseIfFull()
+      const result =
+        row === undefined
+          ? reading?.run(this.#reads, given as never, call)
+          : this.#write(row, given, call)
+      value = await result
+      if (reading !== undefined && (value instanceof Uint8Array || value instanceof EngineBytes))
+        this.#reserve(value.length)
+      this.#send(KIND.result, id, value)
+    } catch (error) {
+      this.#refuse(id, fromNative(error), call)
+    } finally {
+      if (value instanceof EngineBytes) value.batch.release()
+      this.#calls.delete(id)
+      this.#callBytes[span] -= bytes
+      this.#dropQuestions(id)
+      this.#pauseIfFull()
+      this.#endIfDone()
+    }
+  }
+
+  /** Refuses a large answer, or a standing call with large filters, for which the server has no memory. */
+  #reserve(answerBytes: number): void {
+    if (this.#reservation?.growTo(this.#heldBytes(answerBytes)) !== false) return
+    const { limit, used } = this.#terms.memory as MemoryBudget
+    throw overloaded(
+      `The clients of the server hold its ${limit} bytes for large calls and answers: try again later.`,
+      used,
+    )
+  }
+
+  /** Ordinary batches and filters are not counted, so they are never refused. */
+  #heldBytes(answerBytes = 0): number {
+    const bytes = this.#channel.unsentBytes + this.#callBytes.standing + answerBytes
+    return this.#channel.isOpen && bytes > UNCOUNTED_BYTES ? bytes : 0
+  }
+
+  #write(
+    declared: CallDeclaration<never, unknown, never>,
+    given: unknown,
+    call: ServedCall,
+  ): Promise<unknown> {
+    const { open, settings } = this.#terms
+    if (declared.appendsOf !== undefined) {
+      const appends = declared.appendsOf(given as never)
+      if (!(appends instanceof Uint8Array)) throw invalidArgument('submission', 'is missing')
+      restamp(appends, call.isRepeated, settings)
+    }
+    if (declared !== APPEND_CALL) return open.writer.call(declared, given as never, call as never)
+    const { right } = this.#terms
+    if (right !== 'admin' && hasReserved(given as Uint8Array))
+      demand(right, 'admin', APPENDING_RESERVED)
+    // An append is never stopped.
+    return open.writer.call(APPEND_CALL, given as Uint8Array)
+  }
+
+  #refuse(id: number, error: unknown, call: ServedCall): void {
+    if (this.#isClosing && call.signal.aborted) return
+    // The store has closed. Later appends must not pass this one, so the connection takes nothing more.
+    if (hasCode(error, 'ERR_CLOSED') && this.#terms.open.session.closed) void this.close()
+    else this.#send(KIND.error, id, toData(error))
+  }
+
+  #send(kind: number, id: number, value: unknown): void {
+    // A call that a closing server has stopped has not ended for its caller.
+    if (
+      kind === KIND.result &&
+      this.#isClosing &&
+      this.#calls.get(id)?.mayLast &&
+      this.#calls.get(id)?.signal.aborted
+    )
+      return
+    this.#channel.send(encode(kind, id, value, borrow))
+    this.#pauseIfFull()
+  }
+
+  #ask(of: number, question: unknown): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      if (this.#calls.get(of)?.signal.aborted !== false) throw closed()
+      this.#lastQuestion = (this.#lastQuestion % 0xffff_ffff) + 1
+      this.#questions.set(this.#lastQuestion, { of, resolve, reject })
+      this.#send(KIND.question, this.#lastQuestion, [of, question])
+    })
+  }
+
+  #stop(id: number, reason?: string): void {
+    this.#calls.get(id)?.stop(reason)
+    this.#dropQuestions(id)
+  }
+
+  #dropQuestions(call: number): void {
+    for (const [id, { of, reject }] of this.#questions) {
+      if (of === call && this.#questions.delete(id)) reject(closed())
+    }
+  }
+
+  #hasRoom(): boolean {
+    const channel = this.#channel
+    return !channel.isOpen || (this.#reading < MOST_READING && channel.unsentBytes < FULL_BYTES)
+  }
+
+  /** So a client that does not read costs no memory, however much it asks for. */
+  async #whenRoom<T>(work: () => T | Promise<T>): Promise<T> {
+    if (this.#waitingForRoom.length > 0 || !this.#hasRoom()) {
+      await new Promise<void>((resolve) => this.#waitingForRoom.push(resolve))
+    } else this.#reading++
+    try {
+      if (!this.#channel.isOpen) throw closed()
+      return await work()
+    } finally {
+      this.#reading--
+      this.#makeRoom()
+    }
+  }
+
+  #makeRoom(): void {
+    while (this.#waitingForRoom.length > 0 && this.#hasRoom()) {
+      this.#reading++
+      this.#waitingForRoom.shift()?.()
+    }
+  }
+
+  sent(): void {
+    this.#makeRoom()
+    this.#pauseIfFull()
+  }
+
+  #pauseIfFull(): void {
+    const isFull = this.#channel.unsentBytes > PAUSE_BYTES || this.#callBytes.passing > PAUSE_BYTES
+    this.#channel.pause('calls', isFull)
+    this.#reservation?.setTo(this.#heldBytes())
+  }
+
+  ended(): void {
+    this.#unwatch?.()
+    this.#reservation?.release()
+    for (const id of this.#calls.keys()) this.#stop(id)
+    this.#makeRoom()
+    this.#endIfDone()
+  }
+
+  /** Ends it at once, and stops its calls. */
+  destroy(): Promise<void> {
+    this.#channel.destroy()
+    return this.done
+  }
+
+  /** Takes no more calls, lets short ones finish, and stops the others, which the client makes again elsewhere. */
+  close(): Promise<void> {
+    if (this.#isClosing) return this.done
+    this.#isClosing = true
+    const timer = setTimeout(() => this.#channel.destroy(), LAST_MS)
+    void this.done.then(() => clearTimeout(timer))
+    for (const [id, call] of this.#calls) if (call.mayLast) this.#stop(id)
+    this.#endIfDone()
+    return this.done
+  }
+
+  #endIfDone(): void {
+    if (this.#calls.size > 0) return
+    if (!this.#channel.isOpen) {
+      this.#reads.close()
+      this.#onDone()
+    } else if (this.#isClosing) this.#channel.end()
+  }
+}
+
+/** The connections of a listener. */
+export class Connections {
+  readonly #all = new Set<Connection>()
+  /** The newest one of each client. */
+  readonly #ofClients = new Map<string, Connection>()
+
+  add(channel: Channel, terms: Terms): Connection {
+    let own: string | undefined
+    // Bytes of a connection that its client has given up may still come. They must not be run after those of the next one.
+    const replace = async (client: string): Promise<void> => {
+      if (own !== undefined) throw new Error('greeted twice')
+      own = client
+      const before = this.#ofClients.get(client)
+      this.#ofClients.set(client, connection)
+      if (before !== undefined) await within(LAST_MS, before.destroy(), undefined)
+    }
+    const connection = new Connection(channel, { ...terms, replace })
+    this.#all.add(connection)
+    void connection.done.then(() => {
+      this.#all.delete(connection)
+      if (own !== undefined && this.#ofClients.get(own) === connection) this.#ofClients.delete(own)
+    })
+    return connection
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([...this.#all].map((connection) => connection.close()))
+  }
+}

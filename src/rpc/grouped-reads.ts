@@ -1,0 +1,98 @@
+// The streams that a client begins to read in one tick. They travel in groups, so that the server answers many from one reused
+// buffer. An answer is one byte string: for each read a u32 with the length of its first batch, then the batches. A length of 0
+// says that the read has to be made alone: it failed, would wait, or found no room.
+import { hasCode } from '../base/errors.js'
+import { TickGroups } from '../base/loop/tick-groups.js'
+import { TurnBudget } from '../base/loop/turn-budget.js'
+import { ANSWER_BYTES } from '../log/read/session.js'
+import type { Link } from './client.js'
+import { EngineBytes } from './messages.js'
+import type { Reads } from './open-reads.js'
+import { borrow, giveBack } from './spare-buffers.js'
+
+/** With several groups under way, client and server work at the same time. */
+const MOST_READS = 16
+/** The bytes of batches after which the other reads of a group are left out. */
+const FULL_BYTES = 256 << 10
+const LENGTH_BYTES = 4
+
+/** Errors of the group as such. An older server may have taken the connection's place. */
+const OF_GROUP = ['ERR_FORMAT', 'ERR_OVERLOADED', 'ERR_LIMIT_EXCEEDED'] as const
+
+/** The server's time for groups in one turn of its event loop. */
+const budget = new TurnBudget(0.75)
+
+/** The reads, and their specs one after the other. */
+export type Group = readonly [sizes: readonly [id: number, specBytes: number][], specs: Uint8Array]
+
+interface Waiting {
+  readonly id: number
+  readonly spec: Uint8Array
+  resolve(batch: Uint8Array | undefined): void
+  reject(error: unknown): void
+}
+
+export class GroupedReads {
+  readonly #link: Link
+  readonly #groups = new TickGroups<Waiting>(MOST_READS, (group) => this.#send(group))
+
+  constructor(link: Link) {
+    this.#link = link
+  }
+
+  /** Gives the first batch of a read, or undefined if it has to be read alone. */
+  first(id: number, spec: Uint8Array): Promise<Uint8Array | undefined> | undefined {
+    if (this.#link.welcome.version < 2 || this.#groups.goesAlone()) return undefined
+    return new Promise((resolve, reject) => this.#groups.add({ id, spec, resolve, reject }))
+  }
+
+  #send(group: readonly Waiting[]): void {
+    const given: Group = [
+      group.map(({ id, spec }) => [id, spec.length]),
+      Buffer.concat(group.map(({ spec }) => spec)),
+    ]
+    this.#link.call<Group, Uint8Array>({ name: 'readGroup' }, given).then(
+      (answer) => {
+        const view = new DataView(answer.buffer, answer.byteOffset)
+        let end = group.length * LENGTH_BYTES
+        for (const [nth, { resolve }] of group.entries()) {
+          const start = end
+          end += view.getUint32(nth * LENGTH_BYTES, true)
+          resolve(end > start ? answer.subarray(start, end) : undefined)
+        }
+      },
+      (error: unknown) => {
+        for (const { resolve, reject } of group)
+          if (OF_GROUP.some((code) => hasCode(error, code))) resolve(undefined)
+          else reject(error)
+      },
+    )
+  }
+}
+
+/** The server's side. A read that fails is left out, so that its error reaches only its own caller. */
+export async function answerGroup(reads: Reads, [sizes, specs]: Group): Promise<EngineBytes> {
+  const group = sizes.slice(0, MOST_READS)
+  const out = borrow(FULL_BYTES + ANSWER_BYTES)
+  let [specAt, end] = [0, group.length * LENGTH_BYTES]
+  const read = (id: number, spec: Uint8Array): number => {
+    try {
+      return reads.firstInto(out.subarray(end, end + ANSWER_BYTES), spec, id)
+    } catch {
+      return 0
+    }
+  }
+  for (const [nth, [id, specBytes]] of group.entries()) {
+    if (budget.isSpent()) await budget.nextTurn()
+    const length = end < FULL_BYTES ? read(id, specs.subarray(specAt, specAt + specBytes)) : 0
+    out.writeUInt32LE(length, nth * LENGTH_BYTES)
+    specAt += specBytes
+    end += length
+  }
+  return new EngineBytes({
+    length: end,
+    isLast: true,
+    copyTo: (target) => target.set(out.subarray(0, end)),
+    release: () => giveBack(out),
+  })
+}

@@ -1,0 +1,91 @@
+// The first call of each connection, and its answer.
+import type { Right } from '../base/permissions.js'
+import type { Channel } from './channel.js'
+import { type ErrorData, fromData } from '../base/error-data.js'
+import { encode, KIND, VERSION } from './messages.js'
+
+export interface Greeting {
+  readonly version: number
+  /** Between processes of a directory: the secret from `LINK`, and what tells the directory from its copies. */
+  readonly secret?: string
+  readonly directory?: string
+  /** Over the network: a random word that is the same for all connections of a client. */
+  readonly client?: string
+  readonly seen?: Seen | undefined
+}
+
+/** What a client has seen over its last connection. A client of version 1 names only the event. */
+export interface Seen extends Pick<Status, 'newest' | 'hash'> {
+  readonly forgettings?: number
+  readonly expiries?: number
+  readonly node?: string | undefined
+  /** Whether it has read or written values. */
+  readonly hasValues?: boolean
+}
+
+export function seenOf(status: Status, { node }: Welcome, hasValues: boolean): Seen {
+  const { newest, hash, forgettings, expiries } = status
+  return { newest, hash, forgettings, expiries, node, hasValues }
+}
+
+/** What a client has to know at once of a server's engine. It comes before all answers that are as new. */
+export interface Status {
+  readonly newest: number
+  /** The first bytes of that event's link, if they are known. */
+  readonly hash?: string | undefined
+  readonly forgettings: number
+  readonly expiries: number
+  readonly hasExpired: boolean
+  /** Older servers leave it out. */
+  readonly hasLost?: boolean | undefined
+  /** The store's id and state as JSON, if that has changed. */
+  readonly info?: string | undefined
+  /** Set while a node does not follow its journal. */
+  readonly problem?: string
+}
+
+export interface Welcome {
+  readonly version: number
+  readonly right: Right
+  readonly status: Status & { readonly info: string }
+  /** Between processes of a directory: the proof from `LINK`, and the key for threads of the writer's own process. */
+  readonly proof?: string | undefined
+  readonly key?: string | undefined
+  /** The id of the node, if the store is one. */
+  readonly node?: string | undefined
+  /** Whether it gives up the lock when it is asked for it. */
+  readonly canResign?: boolean
+  /** Whether the log lacks the event that the client has seen last, as after a restore. */
+  readonly hasDiverged?: boolean
+}
+
+/** A channel whose other side has answered. */
+export interface Greeted {
+  readonly channel: Channel
+  readonly welcome: Welcome
+}
+
+/** Greets the other side. Gives undefined if the channel ends before it answers, and rejects if it refuses. */
+export function greet(
+  channel: Channel,
+  greeting: Omit<Greeting, 'version'>,
+  signal: AbortSignal,
+): Promise<Greeted | undefined> {
+  const stop = (): void => channel.destroy()
+  return new Promise<Greeted | undefined>((resolve, reject) => {
+    channel.receiver = {
+      receive({ kind, value }) {
+        if (kind === KIND.result) return resolve({ channel, welcome: value as Welcome })
+        if (kind === KIND.error) reject(fromData(value as ErrorData))
+        if (kind !== KIND.status) channel.destroy()
+      },
+      ended: () => resolve(undefined),
+    }
+    signal.addEventListener('abort', stop)
+    if (signal.aborted || !channel.isOpen) {
+      stop()
+      resolve(undefined)
+    }
+    channel.send(encode(KIND.call, 0, ['hello', { ...greeting, version: VERSION }]))
+  }).finally(() => signal.removeEventListener('abort', stop))
+}

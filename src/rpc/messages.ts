@@ -1,0 +1,168 @@
+// The messages of the link, as bytes. docs/internals/link.md has the layout, and what each kind means.
+import { isDate, isUint8Array } from 'node:util/types'
+import type { NativeBatch } from '../native/binding.js'
+import { parseJson, stringifyJson } from '../base/platform.js'
+
+/** The newest version of the link. Both sides name theirs, and use the smaller one. */
+export const VERSION = 2
+
+export const KIND = {
+  call: 1,
+  /** A call that was sent before, over a connection that was lost. */
+  repeat: 2,
+  stop: 3,
+  result: 4,
+  error: 5,
+  question: 6,
+  answer: 7,
+  refusal: 8,
+  status: 9,
+  ping: 10,
+  pong: 11,
+} as const
+
+export interface Message {
+  readonly kind: number
+  /** The number of the call or question that it belongs to. */
+  readonly id: number
+  readonly value: unknown
+  /** Its length. */
+  readonly bytes: number
+}
+
+const AT = { length: 0, kind: 4, id: 8, textLength: 12 } as const
+const HEADER = 16
+
+/** Where a value stands that JSON has no form for, and which: a number of bytes, a date, or undefined. */
+type Patch = readonly [path: readonly (string | number)[], what: number | string | null]
+
+/** Bytes that are copied from the engine straight into a message. They are decoded as a `Uint8Array`. */
+export class EngineBytes {
+  readonly batch: NativeBatch
+  readonly length: number
+
+  constructor(batch: NativeBatch) {
+    this.batch = batch
+    this.length = batch.length
+  }
+}
+
+export function encode(
+  kind: number,
+  id: number,
+  value: unknown,
+  allocate: (length: number) => Buffer = Buffer.allocUnsafe,
+): Buffer {
+  const patches: Patch[] = []
+  const parts: (Uint8Array | EngineBytes)[] = []
+  const path: (string | number)[] = []
+  const patch = (what: Patch[1]): null => {
+    patches.push([[...path], what])
+    return null
+  }
+  const at = (key: string | number, member: unknown): unknown => {
+    path.push(key)
+    const made = plain(member)
+    path.pop()
+    return made
+  }
+  const plain = (one: unknown): unknown => {
+    if (one === undefined) return patch(null)
+    if (typeof one !== 'object' || one === null) return one
+    if (isUint8Array(one) || one instanceof EngineBytes) {
+      parts.push(one)
+      return patch(one.length)
+    }
+    if (isDate(one)) return patch(one.toISOString())
+    if (Array.isArray(one)) return one.map((member, nth) => at(nth, member))
+    return Object.fromEntries(Object.entries(one).map(([key, member]) => [key, at(key, member)]))
+  }
+  const text = stringifyJson([plain(value), patches])
+  const textLength = Buffer.byteLength(text)
+  const bytes = allocate(parts.reduce((sum, { length }) => sum + length, HEADER + textLength))
+  bytes.writeUInt32LE(bytes.length, AT.length)
+  bytes.writeUInt32LE(kind, AT.kind)
+  bytes.writeUInt32LE(id, AT.id)
+  bytes.writeUInt32LE(textLength, AT.textLength)
+  let end = HEADER + bytes.write(text, HEADER)
+  for (const part of parts) {
+    if (part instanceof EngineBytes) part.batch.copyTo(bytes.subarray(end))
+    else bytes.set(part, end)
+    end += part.length
+  }
+  return bytes
+}
+
+/** Turns an encoded call into its repetition. The bytes of the first one may still be on their way, so they stay. */
+export function asRepeat(call: Buffer): Buffer {
+  if (call.readUInt32LE(AT.kind) === KIND.repeat) return call
+  const copy = Buffer.from(call)
+  copy.writeUInt32LE(KIND.repeat, AT.kind)
+  return copy
+}
+
+/** Decodes one message. Bytes in its value are views of the given ones. Throws if it is malformed. */
+export function decode(bytes: Buffer): Message {
+  let end = HEADER + bytes.readUInt32LE(AT.textLength)
+  const root = parseJson(bytes.toString('utf8', HEADER, end)) as [unknown, Patch[]]
+  for (const [path, what] of root[1]) {
+    let [holder, key]: [Record<string | number, unknown>, string | number] = [root as never, 0]
+    for (const next of path) {
+      holder = holder[key] as typeof holder
+      key = next
+      if (!Object.hasOwn(holder, key))
+        throw new RangeError('a message names a member that it lacks')
+    }
+    if (typeof what === 'number') {
+      if (!(what >= 0 && end + what <= bytes.length))
+        throw new RangeError('a message is shorter than it says')
+      holder[key] = new Uint8Array(bytes.buffer, bytes.byteOffset + end, what)
+      end += what
+    } else holder[key] = what === null ? undefined : new Date(what)
+  }
+  return {
+    kind: bytes.readUInt32LE(AT.kind),
+    id: bytes.readUInt32LE(AT.id),
+    value: root[0],
+    bytes: bytes.length,
+  }
+}
+
+/** Cuts a stream of bytes into messages. */
+export class Splitter {
+  /** The most bytes of a message. */
+  limit: number
+  #parts: Buffer[] = []
+  #bytes = 0
+  /** Bytes from which on the first message, or its length, is there. */
+  #needed = HEADER
+
+  constructor(limit: number) {
+    this.limit = limit
+  }
+
+  /** The bytes of a message that is not whole yet. */
+  get partialBytes(): number {
+    return this.#bytes
+  }
+
+  /** Adds bytes, and calls back with each message that is whole by now. Throws if one is malformed or too long. */
+  add(chunk: Buffer, onMessage: (bytes: Buffer) => void): void {
+    this.#parts.push(chunk)
+    this.#bytes += chunk.length
+    if (this.#bytes < this.#needed) return
+    const bytes = this.#parts.length === 1 ? chunk : Buffer.concat(this.#parts, this.#bytes)
+    let at = 0
+    for (this.#needed = HEADER; at + HEADER <= bytes.length; this.#needed = HEADER) {
+      this.#needed = bytes.readUInt32LE(at + AT.length)
+      if (this.#needed < HEADER || this.#needed > this.limit) {
+        throw new RangeError(`a message has ${this.#needed} bytes, and may have ${this.limit}`)
+      }
+      if (at + this.#needed > bytes.length) break
+      at += this.#needed
+      onMessage(bytes.subarray(at - this.#needed, at))
+    }
+    this.#parts = at < bytes.length ? [bytes.subarray(at)] : []
+    this.#bytes = bytes.length - at
+  }
+}

@@ -1,0 +1,285 @@
+// Makes connections to a server, or to one of several nodes.
+import type { IncomingMessage } from 'node:http'
+import type { Socket } from 'node:net'
+import type { ClientOptions, WebSocket } from 'ws'
+import { checkedToken } from './address.js'
+import type { Connecting } from '../open/connect-options.js'
+import { messageOf } from '../base/describe.js'
+import { forbidden, hasCode, overloaded } from '../base/errors.js'
+import type { Info } from '../log/info.js'
+import { offAbort, onAbort, unlessAborted } from '../base/loop/abort.js'
+import { clearTimeout, now, parseJson, pause, setTimeout } from '../base/platform.js'
+import { Channel, NETWORK_MAX_BYTES } from './channel.js'
+import type { Dialer } from './dialer.js'
+import { type ErrorData, fromData, otherStore, unreachable } from '../base/error-data.js'
+import { type Greeted, type Greeting, greet, type Seen } from './handshake.js'
+import { FRAME_BYTES, loadWebSocket, overWebSocket, SUBPROTOCOL } from './web-socket.js'
+
+const TIMEOUT_MS = 30_000
+/** The time for one try to connect, if it is the only address and if there are others. */
+const CONNECT_MS = { alone: 10_000, amongOthers: 4000 } as const
+/** The first and the longest pause between two tries. */
+const PAUSES_MS = [20, 2000] as const
+/** The time that the server has to confirm the end of a connection. The process stays alive meanwhile. */
+const CLOSE_MS = 1000
+/** The most bytes of a refusal that are read. */
+const REFUSAL_BYTES = 4096
+/** The codes of OpenSSL for a certificate that no known authority has signed. */
+const UNTRUSTED = /SELF_SIGNED|^UNABLE_TO_(GET_ISSUER|VERIFY)/
+const NO_TLS = 'it does not speak TLS, so its address may begin with http://'
+const SILENT = 'it does not answer'
+
+type Servers = Pick<Connecting, 'urls' | 'token' | 'ca'> &
+  Partial<Pick<Connecting, 'timeoutMs' | 'connectTimeoutMs'>>
+
+const mayPass = (error: unknown): boolean =>
+  hasCode(error, 'ERR_UNREACHABLE') || hasCode(error, 'ERR_OVERLOADED')
+
+const isHealthy = ({ welcome }: Greeted): boolean => welcome.status.problem === undefined
+
+export class NetworkDialer implements Dialer {
+  readonly timeoutMs: number
+  readonly isNetwork = true
+  readonly canTakeOver = false
+  readonly hasAlternatives: boolean
+  /** The server that is connected, or was tried last. */
+  url: URL
+  readonly #to: Servers
+  readonly #connectMs: number
+  readonly #Socket: typeof WebSocket = loadWebSocket()
+  readonly #client = crypto.randomUUID()
+  #storeId: string | undefined
+  /** The address that is tried first. */
+  #next = 0
+  #connectedAt = 0
+  /** The connections in a row that have ended soon. */
+  #shortLived = 0
+  /** Why the last try has failed. */
+  #failure: ErrorData | undefined
+
+  constructor(to: Servers) {
+    this.#to = to
+    this.url = to.urls[0] as URL
+    this.hasAlternatives = to.urls.length > 1
+    this.timeoutMs = to.timeoutMs ?? TIMEOUT_MS
+    const usualMs = this.hasAlternatives ? CONNECT_MS.amongOthers : CONNECT_MS.alone
+    this.#connectMs = to.connectTimeoutMs ?? Math.min(usualMs, this.timeoutMs)
+  }
+
+  silence(): ErrorData {
+    return this.#failure ?? unreachable(this.url.href, SILENT)
+  }
+
+  async dial(signal: AbortSignal, seen: Seen): Promise<Greeted> {
+    this.#failure = unreachable(
+      this.url.href,
+      'the connection has ended, and no new one is made yet',
+    )
+    // Connections that keep ending at once are not made again at full speed.
+    this.#shortLived = now() - this.#connectedAt < PAUSES_MS[1] ? this.#shortLived + 1 : 0
+    if (this.#shortLived > 1) await pause(Math.min(this.#shortLived, 10) * PAUSES_MS[0])
+    for (const pauses = backoff(PAUSES_MS[0]); ; await pause(pauses.next().value)) {
+      try {
+        return await this.tryEach(signal, seen)
+      } catch (error) {
+        if (!mayPass(error)) throw error
+      }
+    }
+  }
+
+  /** Tries each server once. A node that does not follow its journal is taken only if no other one answers. */
+  async tryEach(signal: AbortSignal | undefined, seen?: Seen): Promise<Greeted> {
+    const { urls } = this.#to
+    let degraded: { readonly greeted: Greeted; readonly url: URL } | undefined
+    let failure: unknown
+    for (const url of [...urls.slice(this.#next), ...urls.slice(0, this.#next)]) {
+      try {
+        const greeted = await this.#connect(url, signal, { client: this.#client, seen })
+        degraded?.greeted.channel.destroy()
+        if (isHealthy(greeted)) return this.#take(greeted, url)
+        degraded = { greeted, url }
+      } catch (error) {
+        // Another node may know a token that one has refused, as while their files of tokens are being changed.
+        if (failure === undefined || mayPass(error)) failure = error
+        if (signal?.aborted) break
+        this.url = url
+        if (mayPass(error)) this.#failure = unreachableBy(url, error)
+      }
+    }
+    if (degraded !== undefined && !signal?.aborted)
+      return this.#take(degraded.greeted, degraded.url)
+    degraded?.greeted.channel.destroy()
+    signal?.throwIfAborted()
+    throw failure
+  }
+
+  #take(greeted: Greeted, url: URL): Greeted {
+    const { urls } = this.#to
+    this.url = url
+    this.#failure = undefined
+    this.#connectedAt = now()
+    // When this connection is lost, its server comes last.
+    this.#next = (urls.indexOf(url) + 1) % urls.length
+    return greeted
+  }
+
+  async findHealthy(signal: AbortSignal, seen: Seen): Promise<void> {
+    const { urls } = this.#to
+    // A single address may be that of a load balancer.
+    const others = urls.filter((url) => url !== this.url || !this.hasAlternatives)
+    for (const pauseMs of backoff(PAUSES_MS[1] / 4)) {
+      for (const url of others) {
+        // Without the client's id, this replaces no connection. A node answers only when it has caught up.
+        const greeted = await this.#connect(url, signal, { seen }).catch(() => undefined)
+        greeted?.channel.destroy()
+        signal.throwIfAborted()
+        if (greeted === undefined || !isHealthy(greeted)) continue
+        this.#next = urls.indexOf(url)
+        return
+      }
+      await pause(pauseMs)
+    }
+  }
+
+  async #connect(
+    url: URL,
+    signal: AbortSignal | undefined,
+    greeting: Omit<Greeting, 'version'>,
+  ): Promise<Greeted> {
+    signal?.throwIfAborted()
+    const stop = new AbortController()
+    const abort = (): void => stop.abort()
+    const timer = setTimeout(abort, this.#connectMs)
+    // The first try is what the program waits for. Later ones are made for calls, which keep it alive themselves.
+    if (this.#storeId !== undefined) timer.unref()
+    onAbort(signal, abort)
+    try {
+      const channel = await this.#open(url, await this.#token(url, stop.signal), stop.signal)
+      const greeted = await greet(channel, greeting, stop.signal).catch((error: unknown) => {
+        throw fromData(unreachable(url.href, messageOf(error)))
+      })
+      if (greeted !== undefined) return this.#ofSameStore(greeted, url)
+      throw fromData(unreachable(url.href, SILENT))
+    } finally {
+      clearTimeout(timer)
+      offAbort(signal, abort)
+    }
+  }
+
+  /** A function that fails counts as an outage, because the service that issues tokens may have one. */
+  async #token(url: URL, signal: AbortSignal): Promise<string | undefined> {
+    const { token } = this.#to
+    if (typeof token !== 'function') return token
+    let given: unknown
+    try {
+      given = await unlessAborted(Promise.resolve(token()), signal)
+    } catch (cause) {
+      const problem = signal.aborted
+        ? 'has not returned in time'
+        : `has failed: ${messageOf(cause)}`
+      const message = `No connection to ${url.href} was made, because options.token() ${problem}`
+      throw Object.assign(fromData({ ...unreachable(url.href, ''), message }), { cause })
+    }
+    return checkedToken(given ?? null, 'options.token()')
+  }
+
+  #open(url: URL, token: string | undefined, signal: AbortSignal): Promise<Channel> {
+    const { ca } = this.#to
+    let raw: Socket
+    const options: ClientOptions & { readonly closeTimeout: number } = {
+      headers: token === undefined ? {} : { authorization: `Bearer ${token}` },
+      ...(ca !== undefined && { ca }),
+      perMessageDeflate: false,
+      maxPayload: FRAME_BYTES,
+      closeTimeout: CLOSE_MS,
+      // Masks guard proxies against pages in browsers. Without one, no byte has to be touched.
+      generateMask: (mask) => void mask.fill(0),
+      finishRequest(request) {
+        request.on('socket', (own) => {
+          raw = own.unref()
+        })
+        request.end()
+      },
+    }
+    const address = `${url.origin.replace('http', 'ws')}${url.pathname.replace(/\/$/, '')}/link`
+    const socket = new this.#Socket(address, SUBPROTOCOL, options)
+    return new Promise((resolve, reject) => {
+      onAbort(signal, () => socket.terminate())
+      socket.on('open', () => resolve(new Channel(overWebSocket(socket, raw), NETWORK_MAX_BYTES)))
+      socket.on('unexpected-response', async (_, response) => {
+        reject(refusalOf(url, response, await problemIn(response)))
+        socket.terminate()
+      })
+      socket.on('error', ({ message, code = '' }: NodeJS.ErrnoException) => {
+        const advice = UNTRUSTED.test(code) ? ' (options.ca takes a certificate to trust)' : ''
+        const reason = code === 'EPROTO' ? NO_TLS : `${message || code}${advice}`
+        reject(fromData(unreachable(url.href, signal.aborted ? SILENT : reason)))
+      })
+    })
+  }
+
+  #ofSameStore(greeted: Greeted, url: URL): Greeted {
+    const { id } = parseJson(greeted.welcome.status.info) as Info
+    this.#storeId ??= id
+    if (id === this.#storeId) return greeted
+    greeted.channel.destroy()
+    const problem = `the server has the store ${id} now, and not ${this.#storeId}: connect again`
+    throw fromData(otherStore(url.href, problem))
+  }
+
+  async close(): Promise<void> {}
+}
+
+/** Yields growing pauses. They vary by chance, so that the clients of a server that is back do not all come at once. */
+function* backoff(firstMs: number): Generator<number, never> {
+  for (let ms = firstMs; ; ms = Math.min(2 * ms, PAUSES_MS[1])) yield ms * (0.5 + Math.random() / 2)
+}
+
+const unreachableBy = (url: URL, error: unknown): ErrorData => ({
+  ...unreachable(url.href, ''),
+  message: messageOf(error),
+})
+
+/** The body with which a server of Tetralog refuses a request. */
+interface Problem {
+  readonly code: string
+  readonly detail: string
+}
+
+/** Returns undefined if the response is somebody else's, such as a proxy's. */
+async function problemIn(response: IncomingMessage): Promise<Problem | undefined> {
+  if (!response.headers['content-type']?.startsWith('application/problem+json')) return undefined
+  try {
+    let text = ''
+    for await (const part of response.setEncoding('utf8')) {
+      text += part
+      if (text.length > REFUSAL_BYTES) return undefined
+    }
+    const problem = parseJson(text) as Problem
+    return /^ERR_/.test(problem.code) ? problem : undefined
+  } catch {
+    return undefined
+  }
+}
+
+/** Only the server's own refusal is final. A proxy's status is an outage, whichever it is. */
+function refusalOf(
+  { href }: URL,
+  { statusCode = 0, statusMessage }: IncomingMessage,
+  problem: Problem | undefined,
+): Error {
+  const status = `it answers ${statusCode} ${statusMessage}`
+  if (problem === undefined) {
+    const scheme = href.startsWith('http:') ? ', and a port with TLS needs https://' : ''
+    const reason =
+      statusCode >= 502
+        ? `a proxy answers ${statusCode} ${statusMessage} in its place`
+        : `${status}, and not as a server of Tetralog does. A proxy has to pass on WebSockets${scheme}`
+    return fromData(unreachable(href, reason))
+  }
+  if (statusCode === 401 || statusCode === 403)
+    return forbidden(`Connecting to ${href}`, 'read', undefined)
+  if (statusCode === 429 || statusCode === 503)
+    return overloaded(`The server at ${href} takes no more connections: try again later.`)
+  return fromData(unreachable(href, `${status}. ${String(problem.detail).replace(/\.$/, '')}`))
+}

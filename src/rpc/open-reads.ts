@@ -1,0 +1,109 @@
+// The reads that one connection has open at a server.
+import type { AddonRead, NativeBatch, NativeVerify } from '../native/binding.js'
+import { isLast } from '../log/read/batch.js'
+import type { Session } from '../log/read/session.js'
+import { asWhole, orderOf } from '../log/read/spec.js'
+import { EngineBytes } from './messages.js'
+import { ReadAhead } from './read-ahead.js'
+
+/** The oldest read ends when there are more, and its client resumes it. */
+const MOST_OPEN = 256
+
+/** A batch as it is sent, or null at the end of a read. */
+export type SentBatch = Uint8Array | EngineBytes | null
+
+export class Reads {
+  readonly session: Session
+  /** Runs work that makes a batch, when the client has taken those before. */
+  readonly whenRoom: <T>(work: () => T | Promise<T>) => T | Promise<T>
+  /** In the order of their last use. */
+  readonly #open = new Map<number, AddonRead | NativeVerify>()
+  /** Reads that their client can resume after any batch. Only these are read ahead. */
+  readonly #resumable = new WeakSet<AddonRead>()
+  readonly #ahead: ReadAhead
+
+  constructor(session: Session, whenRoom: Reads['whenRoom']) {
+    this.session = session
+    this.whenRoom = whenRoom
+    this.#ahead = new ReadAhead(session, (id) => this.end(id))
+  }
+
+  /** Returns the first batch of a read. With an `id` the read stays open for the next ones. */
+  first(spec: Uint8Array, id?: number): SentBatch | Promise<SentBatch> {
+    const { addon, answer } = this.session
+    const length = addon.readNow(asWhole(spec), answer)
+    const bytes = length < 0 ? undefined : answer.slice(0, length)
+    if (bytes !== undefined && isLast(bytes)) return bytes
+    const read = addon.begun()
+    if (id !== undefined) {
+      this.#keepNew(id, read, spec)
+      return bytes ?? this.next(read, id)
+    }
+    if (bytes === undefined) return onlyBatchOf(read)
+    read.cancel()
+    return bytes
+  }
+
+  /** Like `first`, if the batch is there at once. Returns its length in `room`, or 0 if the read has not begun. */
+  firstInto(room: Uint8Array, spec: Uint8Array, id: number): number {
+    const { addon } = this.session
+    const length = addon.readNow(asWhole(spec), room)
+    if (length < 0) addon.begun().cancel()
+    else if (!isLast(room)) this.#keepNew(id, addon.begun(), spec)
+    return Math.max(length, 0)
+  }
+
+  #keepNew(id: number, read: AddonRead, spec: Uint8Array): void {
+    this.keep(id, read)
+    if (orderOf(spec) !== undefined) this.#resumable.add(read)
+  }
+
+  async next(read: AddonRead, id: number): Promise<SentBatch> {
+    let batch: NativeBatch | null = null
+    try {
+      batch = await (this.#ahead.take(id) ?? read.nextNative())
+      return batch && new EngineBytes(batch)
+    } finally {
+      // The client may have used the id for another read meanwhile.
+      const isOpen = this.#open.get(id) === read
+      if (isOpen && (batch === null || batch.isLast)) this.end(id)
+      else if (isOpen && this.#resumable.has(read)) this.#ahead.begin(id, read, batch?.length ?? 0)
+    }
+  }
+
+  keep<T extends AddonRead | NativeVerify>(id: number, read: T): T {
+    if (this.#open.get(id) === read) this.#open.delete(id)
+    else this.end(id)
+    this.#open.set(id, read)
+    if (this.#open.size > MOST_OPEN) this.end(this.#open.keys().next().value as number)
+    return read
+  }
+
+  /** Returns a read, unless it has ended, or its next batch may have events that are hidden by now. */
+  get(id: number): AddonRead | NativeVerify | undefined {
+    if (this.#ahead.isOutdated(id)) this.end(id)
+    const read = this.#open.get(id)
+    return read && this.keep(id, read)
+  }
+
+  end(id: number): void {
+    const read = this.#open.get(id)
+    this.#open.delete(id)
+    this.#ahead.drop(id)
+    if (read !== undefined && 'cancel' in read) read.cancel()
+    else read?.end()
+  }
+
+  close(): void {
+    for (const id of [...this.#open.keys()]) this.end(id)
+  }
+}
+
+async function onlyBatchOf(read: AddonRead): Promise<SentBatch> {
+  try {
+    const batch = await read.nextNative()
+    return batch && new EngineBytes(batch)
+  } finally {
+    read.cancel()
+  }
+}

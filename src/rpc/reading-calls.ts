@@ -1,0 +1,141 @@
+// The calls by which a client reads a server's store. All need the right `read`.
+import type { Engine, EngineCall } from '../native/engine.js'
+import { closed } from '../base/errors.js'
+import type { Waiting } from '../log/read/wake-ups.js'
+import { offAbort, onAbort } from '../base/loop/abort.js'
+import type { Call, CallDeclaration } from '../log/writer.js'
+import { answerGroup, type Group } from './grouped-reads.js'
+import type { Reads, SentBatch } from './open-reads.js'
+
+interface Row extends Pick<CallDeclaration, 'lasts'> {
+  run(reads: Reads, given: never, call: Call): unknown
+}
+
+/** The answer for a read that the server does not have open. */
+export const NOT_OPEN = 'not open'
+
+function ofEngine<N extends EngineCall | 'hasExpiredBy' | 'linkStart'>(name: N) {
+  return {
+    run: ({ session, whenRoom }: Reads, given: Parameters<Engine[N]>) =>
+      whenRoom<ReturnType<Engine[N]>>(() =>
+        (session.native[name] as (...given: unknown[]) => ReturnType<Engine[N]>)(...given),
+      ),
+  }
+}
+
+/** Runs a whole read, which ends when its call is stopped. */
+function whole(step: 'count' | 'explain') {
+  return {
+    run: ({ session, whenRoom }: Reads, spec: Uint8Array, { signal }: Call) =>
+      whenRoom(async () => {
+        signal?.throwIfAborted()
+        const read = session.addon.read(spec)
+        const stop = (): void => read.cancel()
+        onAbort(signal, stop)
+        try {
+          return await read[step]()
+        } finally {
+          offAbort(signal, stop)
+          stop()
+        }
+      }),
+  }
+}
+
+/** A follower that waits, as its client describes it. */
+export interface Followed extends Pick<Waiting, 'position' | 'isUrgent'> {
+  readonly spec: Uint8Array
+  readonly tellAt: number
+}
+
+/** Waits until there are events for a follower, or its place has moved as far as it wants to know. Gives the next batch. */
+async function follow(
+  reads: Reads,
+  { spec, position, tellAt, isUrgent }: Followed,
+  { signal }: Call,
+): Promise<SentBatch> {
+  const { session } = reads
+  const { wakeUps } = session
+  await new Promise<void>((resolve, reject) => {
+    let place = position
+    const end = (): void => {
+      offAbort(signal, waiting.fail)
+      session.done(waiting)
+      wakeUps.stop(waiting)
+      waiting.isUrgent = false
+      wakeUps.updatePosition(waiting)
+    }
+    const waiting = {
+      id: wakeUps.newId(),
+      tellAt,
+      isUrgent,
+      get position() {
+        return Math.max(place, wakeUps.upTo)
+      },
+      wake() {
+        end()
+        resolve()
+      },
+      fail(): void {
+        end()
+        reject(closed())
+      },
+    }
+    // A place that the log lacks is refused by the read.
+    place = position > session.native.newest() ? Number.NaN : wakeUps.wait(waiting, spec)
+    if (Number.isNaN(place)) return resolve()
+    session.wait(waiting)
+    onAbort(signal, waiting.fail)
+    wakeUps.updatePosition(waiting)
+  })
+  return reads.whenRoom(() => (signal?.aborted ? null : reads.first(spec)))
+}
+
+export const READING_CALLS = {
+  head: ofEngine('head'),
+  newest: { run: ({ session }) => session.native.newest() },
+  versionAsync: ofEngine('versionAsync'),
+  appended: ofEngine('appended'),
+  entitiesFor: ofEngine('entitiesFor'),
+  identify: ofEngine('identify'),
+  missed: ofEngine('missed'),
+  isChangedSince: ofEngine('isChangedSince'),
+  newestExpired: ofEngine('newestExpired'),
+  mayHaveExpired: ofEngine('mayHaveExpired'),
+  newestLost: ofEngine('newestLost'),
+  hasExpiredBy: ofEngine('hasExpiredBy'),
+  linkStart: ofEngine('linkStart'),
+  stats: ofEngine('stats'),
+  stateGet: ofEngine('stateGet'),
+  stateList: ofEngine('stateList'),
+  count: whole('count'),
+  explain: whole('explain'),
+  read: {
+    run: (reads, [id, spec]: [number, Uint8Array]) => reads.whenRoom(() => reads.first(spec, id)),
+  },
+  readGroup: {
+    run: (reads, group: Group) => reads.whenRoom(() => answerGroup(reads, group)),
+  },
+  next: {
+    run: (reads, id: number) =>
+      reads.whenRoom<SentBatch | typeof NOT_OPEN>(() => {
+        const read = reads.get(id)
+        return read !== undefined && 'next' in read ? reads.next(read, id) : NOT_OPEN
+      }),
+  },
+  verify: {
+    run: (reads, [id, entity]: [number, string | null]) =>
+      reads.whenRoom(() => {
+        const open = reads.get(id)
+        return (
+          open !== undefined && 'step' in open
+            ? open
+            : reads.keep(id, reads.session.addon.verify(entity))
+        ).step()
+      }),
+  },
+  end: { run: (reads, id: number) => reads.end(id) },
+  follow: { lasts: 'standing', run: follow },
+} as const satisfies Readonly<Record<string, Row> & Record<EngineCall, Row>>
+
+export type ReadingCall = keyof typeof READING_CALLS

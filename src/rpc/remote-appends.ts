@@ -1,0 +1,151 @@
+// The way of appends over the link, for the queue that packs them. Their outcomes come back in order, whatever happens.
+
+import type { Appending } from '../log/append/append-queue.js'
+import { failedOutcomes, Outcomes } from '../log/append/receipt.js'
+import type { OnOutcomes } from '../native/binding.js'
+import { overloaded } from '../base/errors.js'
+import { APPEND_CALL } from '../log/calls.js'
+import {
+  type AppendSettings,
+  beginsWithdrawn,
+  countWanted,
+  joinStaged,
+  sequencesOf,
+  stamped,
+  withdrawFrom,
+} from '../log/append/packed.js'
+import { toData } from '../base/error-data.js'
+import type { Link } from './client.js'
+
+export interface LinkedAppendsParts {
+  readonly link: Link
+  readonly settings: AppendSettings
+  readonly maxInFlightBytes: number
+  /** Gives a position that the log has reached. */
+  newest(): number
+  readonly onOutcomes: OnOutcomes
+  /** Appends while the thread waits, and gives the packed outcome. */
+  appendSync(submission: Uint8Array): Uint8Array
+}
+
+/** The most bytes of appends that wait for further ones of their tick. */
+const GATHERED_BYTES = 256 << 10
+
+interface Submitted {
+  readonly packed: Uint8Array
+  readonly sequences: readonly number[]
+  /** Whether it has left this thread. */
+  isSent: boolean
+  /** The number of its appends that were aborted since. */
+  aborted: number
+  outcomes: Uint8Array | undefined
+}
+
+export class LinkedAppends implements Appending {
+  readonly #parts: LinkedAppendsParts
+  /** The submissions whose outcomes were not handed on, in order. */
+  readonly #sent: Submitted[] = []
+  #bytes = 0
+  /** A position of a recent receipt. A process that only appends knows no other, and the search for a repetition ends there. */
+  #stored = -1
+  #staged: Uint8Array[] = []
+  /** Stamped parts of this tick. They would leave together anyway, and one call costs less than several, and shares a sync. */
+  #gathered: Uint8Array[] = []
+  #gatheredBytes = 0
+
+  constructor(parts: LinkedAppendsParts) {
+    this.#parts = parts
+  }
+
+  forgetReceipts(): void {
+    this.#stored = -1
+  }
+
+  stamp(submission: Uint8Array): Uint8Array {
+    return stamped(
+      submission,
+      Math.max(this.#parts.newest(), this.#stored) + 1,
+      this.#parts.settings,
+    )
+  }
+
+  submit(packed: Uint8Array, more: boolean): void {
+    if (this.#gatheredBytes + packed.length > GATHERED_BYTES) this.#sendGathered()
+    if (packed.length > 0) {
+      this.#gathered.push(this.stamp(packed))
+      this.#gatheredBytes += packed.length
+    }
+    if (!more || this.#gatheredBytes > GATHERED_BYTES) this.#sendGathered()
+  }
+
+  #sendGathered(): void {
+    const parts = this.#gathered
+    const packed = parts.length > 1 ? Buffer.concat(parts) : parts[0]
+    if (packed === undefined) return
+    const length = this.#gatheredBytes
+    this.#gathered = []
+    this.#gatheredBytes = 0
+    const { link, maxInFlightBytes, onOutcomes } = this.#parts
+    const sequences = sequencesOf(packed)
+    const own: Submitted = { packed, sequences, isSent: false, aborted: 0, outcomes: undefined }
+    const onSend = (): void => {
+      own.isSent = true
+    }
+    const settle = (outcomes: unknown): void => {
+      own.outcomes = outcomes as Uint8Array
+      this.#bytes -= length
+      const first = new Outcomes(own.outcomes)
+      if (first.count > 0) this.#stored = Math.max(this.#stored, first.receipt('').lastPosition)
+      while (this.#sent[0]?.outcomes !== undefined)
+        onOutcomes(this.#sent.shift()?.outcomes as Uint8Array)
+    }
+    const isTooMuch = this.#bytes > 0 && this.#bytes + length > maxInFlightBytes
+    const problem =
+      'wait for the writer, which is more than maxInFlightBytes: try again when earlier appends have settled.'
+    const answer = isTooMuch
+      ? Promise.reject(overloaded(`${this.#bytes} bytes ${problem}`, this.#bytes))
+      : link.call(APPEND_CALL, packed, { onSend })
+    this.#bytes += length
+    this.#sent.push(own)
+    answer.then(settle, (error: unknown) => settle(failedOutcomes(sequences, toData(error))))
+    if (beginsWithdrawn(packed)) this.#dropUnwanted(own)
+  }
+
+  withdraw(sequence: number): boolean {
+    if (this.#gathered.some((packed) => withdrawFrom(packed, sequence))) return true
+    const own = this.#sent.find(({ sequences }) => sequences.includes(sequence))
+    if (own === undefined || own.outcomes !== undefined) return false
+    if (own.isSent) own.aborted++
+    else withdrawFrom(own.packed, sequence)
+    this.#dropUnwanted(own)
+    return !own.isSent
+  }
+
+  /** A call for which nobody waits must not keep the process alive, or hold up `close()`. */
+  #dropUnwanted({ packed, aborted }: Submitted): void {
+    if (countWanted(packed) === aborted) this.#parts.link.drop(packed)
+  }
+
+  stage(part: Uint8Array): void {
+    this.#staged.push(new Uint8Array(part))
+  }
+
+  submitStaged(): void {
+    const append = joinStaged(this.#staged)
+    this.#staged = []
+    this.submit(append, false)
+  }
+
+  unstage(): void {
+    this.#staged = []
+  }
+
+  appendSync(submission: Uint8Array): Uint8Array {
+    this.#sendGathered()
+    return this.#parts.appendSync(this.stamp(submission))
+  }
+
+  /** The link keeps the process alive while it has calls. */
+  ref(): void {}
+  unref(): void {}
+}

@@ -1,0 +1,131 @@
+// The engine of a server, and the wake-ups of its followers, as its clients have them.
+import type { Engine } from '../native/engine.js'
+import type { Waiting, WakeUps } from '../log/read/wake-ups.js'
+import { KeepAlive } from '../base/loop/alive.js'
+import { isStream } from '../log/read/spec.js'
+import { GroupedReads } from './grouped-reads.js'
+import type { Link } from './client.js'
+import type { Followed, ReadingCall } from './reading-calls.js'
+import { newReadId, RemoteRead } from './remote-read.js'
+
+export function remoteEngine(link: Link): Engine {
+  const grouped = new GroupedReads(link)
+  const remote =
+    (name: ReadingCall) =>
+    (...given: unknown[]): Promise<never> =>
+      link.call({ name }, given) as Promise<never>
+  const ofValues =
+    (name: ReadingCall) =>
+    (...given: unknown[]): Promise<never> => {
+      link.hasUsedValues = true
+      return remote(name)(...given)
+    }
+  return {
+    head: remote('head'),
+    askNewest: remote('newest'),
+    guardLog: () => link.guardLog(),
+    versionAsync: remote('versionAsync'),
+    appended: remote('appended'),
+    entitiesFor: remote('entitiesFor'),
+    identify: remote('identify'),
+    missed: remote('missed'),
+    isChangedSince: remote('isChangedSince'),
+    newestExpired: remote('newestExpired'),
+    mayHaveExpired: remote('mayHaveExpired'),
+    newestLost: remote('newestLost'),
+    hasExpiredBy: remote('hasExpiredBy'),
+    linkStart: remote('linkStart'),
+    stats: remote('stats'),
+    stateGet: ofValues('stateGet'),
+    stateList: ofValues('stateList'),
+    info: () => link.info,
+    newest: () => link.status.newest,
+    catchUpNow: () => false,
+    get forgettings() {
+      return link.status.forgettings
+    },
+    get expiries() {
+      return link.status.expiries
+    },
+    get hasExpired() {
+      return link.status.hasExpired
+    },
+    get hasLost() {
+      return link.status.hasLost === true
+    },
+    read: (spec) => new RemoteRead(link, spec, isStream(spec) ? grouped : undefined),
+    verify(entity) {
+      const id = newReadId()
+      return { step: () => remote('verify')(id, entity), end: () => link.tell('end', id) }
+    },
+    close: async () => null,
+  }
+}
+
+/** Positions without a match after which a follower learns that its place has moved, at the latest. */
+const MOST_PASSED = 4096
+
+const FOLLOW = { name: 'follow', lasts: 'standing' } as const
+
+/** Each follower waits in a call of its own, which is answered with its next batch. */
+export class RemoteWakeUps implements WakeUps {
+  /** Nothing is known of all followers together. */
+  readonly upTo = -1
+  readonly #link: Link
+  readonly #waits = new Map<number, AbortController>()
+  readonly #alive = new KeepAlive()
+  #keeping = 0
+  #lastId = 0
+
+  constructor(link: Link) {
+    this.#link = link
+  }
+
+  newId(): number {
+    return ++this.#lastId
+  }
+
+  wait(one: Waiting, packed: Uint8Array): number {
+    const { id, position, isUrgent } = one
+    const spec = new Uint8Array(packed)
+    const followed: Followed = {
+      spec,
+      position,
+      isUrgent,
+      tellAt: Math.min(one.tellAt, position + MOST_PASSED),
+    }
+    const stop = new AbortController()
+    this.#waits.set(id, stop)
+    const wake = (first: unknown): void => {
+      if (this.#waits.get(id) !== stop) return
+      this.#waits.delete(id)
+      one.wake(
+        position,
+        true,
+        first instanceof Uint8Array ? new RemoteRead(this.#link, spec, first) : undefined,
+      )
+    }
+    // After an error the follower reads, and that tells what is wrong.
+    this.#link.call(FOLLOW, followed, { signal: stop.signal }).then(wake, wake)
+    return position
+  }
+
+  stop({ id }: Waiting): void {
+    this.#waits.get(id)?.abort()
+    this.#waits.delete(id)
+  }
+
+  keepProcessAlive(): void {
+    this.#alive.set(++this.#keeping > 0)
+  }
+
+  release(): void {
+    this.#alive.set(--this.#keeping > 0)
+  }
+
+  /** The server knows of all events. */
+  notify(): void {}
+
+  /** The server wakes a follower within 10 ms when its place has moved. */
+  updatePosition(): void {}
+}

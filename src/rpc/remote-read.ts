@@ -1,0 +1,116 @@
+// A read of a server's store. It goes on after its last batch if the server has lost it.
+
+import type { NativeRead } from '../native/binding.js'
+import { closed, hasCode } from '../base/errors.js'
+import { wait } from '../base/platform.js'
+import { isLast, readUpTo } from '../log/read/batch.js'
+import { continued, isFollowing, orderOf } from '../log/read/spec.js'
+import { fromData } from '../base/error-data.js'
+import { GroupedReads } from './grouped-reads.js'
+import type { Link } from './client.js'
+import { NOT_OPEN } from './reading-calls.js'
+
+const OVERLOADED_MS = 500
+
+let lastId = 0
+
+export const newReadId = (): number => ++lastId
+
+/** The first batch of a read, if it came with a wake-up; or the way to ask for it in a group. */
+type Beginning = Uint8Array | GroupedReads
+
+export class RemoteRead implements NativeRead {
+  readonly #link: Link
+  readonly #id = newReadId()
+  readonly #refuseOtherLog: () => void
+  /** Describes what is left to be read; undefined if that cannot be said. */
+  #rest: Uint8Array | undefined
+  #first: Beginning | undefined
+  #isOpen = false
+  #isCancelled = false
+  #stop: AbortController | undefined
+
+  constructor(link: Link, spec: Uint8Array, first?: Beginning) {
+    this.#link = link
+    this.#refuseOtherLog = link.guardLog()
+    this.#rest = new Uint8Array(spec)
+    this.#first = first
+  }
+
+  async next(): Promise<Uint8Array | null> {
+    const first = this.#first instanceof GroupedReads ? this.#askIn(this.#first) : this.#first
+    this.#first = undefined
+    const bytes =
+      (first && (await first)) ?? (await this.#ask().catch((error) => this.#askAgain(error)))
+    if (bytes === null || isLast(bytes)) this.#isOpen = false
+    else if (this.#rest !== undefined) {
+      const order = orderOf(this.#rest)
+      this.#rest = order && continued(this.#rest, readUpTo(bytes, order))
+    }
+    return bytes
+  }
+
+  #askIn(group: GroupedReads): Promise<Uint8Array | undefined> | undefined {
+    return group.first(this.#id, this.#rest as Uint8Array)?.then((bytes) => {
+      this.#isOpen = bytes !== undefined && !isLast(bytes)
+      if (this.#isCancelled) this.cancel()
+      return bytes
+    })
+  }
+
+  /** A follower waits until the server has memory for a large batch. */
+  async #askAgain(error: unknown): Promise<Uint8Array | null> {
+    const rest = this.#rest
+    if (!hasCode(error, 'ERR_OVERLOADED') || rest === undefined || !isFollowing(rest)) throw error
+    this.#isOpen = false
+    await wait(OVERLOADED_MS)
+    return this.#ask().catch((next) => this.#askAgain(next))
+  }
+
+  async #ask(): Promise<Uint8Array | null> {
+    const rest = this.#rest
+    this.#refuseOtherLog()
+    // Followers wait for their server however long it is away.
+    const call =
+      rest !== undefined && isFollowing(rest) ? { isPatient: true, signal: this.#signal() } : {}
+    if (this.#isOpen) {
+      const bytes = await this.#link.call({ name: 'next' }, this.#id, call)
+      if (bytes !== NOT_OPEN) return bytes as Uint8Array | null
+    }
+    if (this.#isCancelled) throw closed()
+    if (rest === undefined) {
+      const message =
+        'The connection was lost in the middle of a list, or of a read by clock: read it again.'
+      throw fromData({ ...this.#link.silence, message })
+    }
+    this.#isOpen = true
+    return (await this.#link.call({ name: 'read' }, [this.#id, rest], call)) as Uint8Array | null
+  }
+
+  #signal(): AbortSignal {
+    this.#stop ??= new AbortController()
+    return this.#stop.signal
+  }
+
+  count(): Promise<number> {
+    return this.#link.call({ name: 'count' }, this.#rest, {
+      signal: this.#signal(),
+    }) as Promise<number>
+  }
+
+  explain(): Promise<string> {
+    return this.#link.call({ name: 'explain' }, this.#rest, {
+      signal: this.#signal(),
+    }) as Promise<string>
+  }
+
+  /** Whole batches have them. */
+  wantPreviousLinks(): void {}
+
+  cancel(): void {
+    this.#isCancelled = true
+    this.#stop?.abort()
+    if (this.#isOpen) this.#link.tell('end', this.#id)
+    this.#isOpen = false
+  }
+}

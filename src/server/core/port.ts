@@ -1,0 +1,274 @@
+// One port for all protocols. The first bytes of a connection tell HTTP/1 from HTTP/2; with TLS, ALPN does.
+import { once } from 'node:events'
+import { createServer as createHttp1, type IncomingMessage, type ServerResponse } from 'node:http'
+import {
+  createServer as createHttp2,
+  type IncomingHttpHeaders,
+  type ServerHttp2Session,
+  type ServerHttp2Stream,
+} from 'node:http2'
+import { type AddressInfo, createServer, type Server, type Socket } from 'node:net'
+import type { TLSSocket, Server as TlsServer } from 'node:tls'
+import { invalidArgument } from '../../base/errors.js'
+import type { AcceptGate } from '../../base/loop/accept-gate.js'
+import { clearTimeout, setTimeout } from '../../base/platform.js'
+import { Connection } from './connection.js'
+import { Refusal, refuseSocket } from '../http/problem.js'
+import { RESET_OPTIONS, resetWatcher } from './http2-resets.js'
+import type { Limits } from './limits.js'
+import { warn } from './watched-files.js'
+
+/** Those who answer what comes in. */
+export interface Answerer {
+  request(connection: Connection, request: IncomingMessage, response: ServerResponse): void
+  webSocket(connection: Connection, request: IncomingMessage, socket: Socket, head: Buffer): void
+  stream(
+    connection: Connection,
+    stream: ServerHttp2Stream,
+    headers: IncomingHttpHeaders,
+    rawHeaders: string[],
+  ): void
+  /** Ends all calls over HTTP/2 with an error. */
+  resetStreams(): void
+}
+
+const HTTP2_PREFACE = Buffer.from('PRI * HTTP/2.0')
+const TLS_HANDSHAKE = 0x16
+/** Room for a thousand subscribers who come back at once. */
+const BACKLOG = 4096
+/** Time for the resets of streams to leave before their connection is cut. */
+const RESETS_MS = 1000
+
+const ignore = (): void => {}
+
+export class Port {
+  readonly #answerer: Answerer
+  readonly #limits: Limits
+  readonly #gate: AcceptGate
+  readonly #tls: TlsServer | undefined
+  readonly #listeners: Server[] = []
+  /** By their addresses, which are all that a socket has in common with the one of TLS above it. */
+  readonly #connections = new Map<string, Connection>()
+  readonly #ofSocket = new WeakMap<object, Connection>()
+  readonly #http1
+  readonly #http2
+  #surplus = 0
+  #onEmpty = ignore
+
+  constructor(answerer: Answerer, limits: Limits, gate: AcceptGate, tls: TlsServer | undefined) {
+    this.#answerer = answerer
+    this.#limits = limits
+    this.#gate = gate
+    this.#tls = tls
+    tls?.on('secureConnection', (socket: TLSSocket) => {
+      const connection = this.#connections.get(addressesOf(socket))
+      socket.on('error', ignore)
+      if (connection === undefined) socket.destroy()
+      else this.#speak(connection, socket, socket.alpnProtocol === 'h2')
+    })
+
+    const of = (socket: object): Connection => this.#ofSocket.get(socket) as Connection
+    const answer = (request: IncomingMessage, response: ServerResponse): void =>
+      answerer.request(of(request.socket), request, response)
+    const http1Options = {
+      maxHeaderSize: limits.headerBytes,
+      requireHostHeader: false,
+      // The server times requests by their progress.
+      requestTimeout: 0,
+      headersTimeout: 0,
+      // Newer versions of Node.js parse the body of an upgrade themselves, so it could not be read again below.
+      shouldUpgradeCallback: isWebSocket,
+    }
+    this.#http1 = createHttp1(http1Options)
+    this.#http1.keepAliveTimeout = limits.idleMs
+    this.#http1.on('request', answer).on('checkContinue', answer).on('checkExpectation', answer)
+    this.#http1.on('upgrade', (request: IncomingMessage, socket: Socket, head: Buffer) => {
+      const connection = of(request.socket)
+      // An answer that is under way would run into the new protocol.
+      if (connection.isBusy) connection.cut()
+      else if (isWebSocket(request)) {
+        answerer.webSocket(connection, request, socket, head)
+      } else {
+        // Java and curl offer HTTP/2 in this way. The request is read again without the offer.
+        socket.unshift(Buffer.concat([headWithoutUpgrade(request), head]))
+        this.#http1.emit('connection', socket)
+      }
+    })
+    this.#http1.on('clientError', (error: NodeJS.ErrnoException, socket: Socket) => {
+      if (of(socket).isBusy || !error.code?.startsWith('HPE_')) socket.destroy()
+      else refuseSocket(socket, this.#unreadable(error))
+    })
+
+    this.#http2 = createHttp2({
+      settings: {
+        // More than the limits, so that a caller is refused with a reason, and does not wait in its own queue.
+        maxConcurrentStreams: limits.streams + limits.requests + 100,
+        maxHeaderListSize: limits.headerBytes,
+        initialWindowSize: limits.streamWindowBytes,
+      },
+      // In MB. What waits for slow readers counts, and with the default of 10 they would lock out new streams.
+      maxSessionMemory: 1024,
+      ...RESET_OPTIONS,
+    })
+    this.#http2.on('session', (session: ServerHttp2Session) => {
+      const connection = this.#connections.get(addressesOf(session.socket))
+      if (connection === undefined) return session.destroy()
+      connection.http2 = session
+      session.setLocalWindowSize(limits.connectionWindowBytes)
+      const watchResets = resetWatcher(() => connection.leave())
+      session.on('stream', (stream, headers, _: number, rawHeaders: string[] = []) => {
+        stream.on('error', ignore)
+        watchResets?.(stream)
+        answerer.stream(connection, stream, headers, rawHeaders)
+      })
+    })
+  }
+
+  get connections(): number {
+    return this.#connections.size
+  }
+
+  /** Listens on an address, or on both loopbacks. Gives the port. */
+  async listen(host: string | undefined, port: number): Promise<number> {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        const bound = await this.#bind(host ?? '127.0.0.1', port)
+        if (host === undefined) await this.#bind('::1', bound).catch(unlessWithoutIpv6)
+        return bound
+      } catch (error) {
+        for (const listener of this.#listeners.splice(0)) listener.close()
+        // The port that the system has chosen for one loopback may be taken on the other.
+        if (port !== 0 || attempt === 5) throw cannotListen(error as Error, host, port)
+      }
+    }
+  }
+
+  /** Resolves when all connections have closed. Those that take too long are cut. */
+  async close(): Promise<void> {
+    for (const listener of this.#listeners.splice(0)) listener.close()
+    if (this.#connections.size === 0) return
+    const cutAll = (sparesHttp2: boolean): void => {
+      for (const connection of this.#connections.values()) {
+        if (!sparesHttp2 || connection.http2 === undefined) connection.cut()
+      }
+    }
+    let timer = setTimeout(() => {
+      // After a GOAWAY, clients take the end of the connection for the end of its responses.
+      this.#answerer.resetStreams()
+      cutAll(true)
+      timer = setTimeout(cutAll, RESETS_MS, false)
+    }, this.#limits.stopMs)
+    await new Promise<void>((resolve) => {
+      this.#onEmpty = resolve
+      for (const connection of this.#connections.values()) connection.leave()
+    })
+    clearTimeout(timer)
+  }
+
+  async #bind(host: string, port: number): Promise<number> {
+    const options = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 60_000 }
+    const listener = createServer(options, (socket) => this.#accept(socket))
+    await once(listener.listen({ host, port, backlog: BACKLOG, exclusive: true }), 'listening')
+    listener.on('error', ({ message }) => {
+      warn('TETRALOG_SERVER_FAILED', `The server could not take a connection: ${message}.`)
+    })
+    this.#listeners.push(listener)
+    return (listener.address() as AddressInfo).port
+  }
+
+  #accept(socket: Socket): void {
+    socket.on('error', ignore)
+    this.#gate.accepted()
+    const isSurplus = this.#connections.size - this.#surplus >= this.#limits.connections
+    const isTooMany = isSurplus && this.#surplus >= this.#limits.refusedConnections
+    const addresses = addressesOf(socket)
+    if (isTooMany || socket.remotePort === undefined) return void socket.destroy()
+    // One that had the same addresses is dead, although that was not noticed yet.
+    this.#connections.get(addresses)?.cut()
+    const connection = new Connection(socket, this.#limits, isSurplus)
+    this.#connections.set(addresses, connection)
+    if (isSurplus) this.#surplus++
+    socket.once('close', () => {
+      if (isSurplus) this.#surplus--
+      if (this.#connections.get(addresses) === connection) this.#connections.delete(addresses)
+      if (this.#connections.size === 0) this.#onEmpty()
+    })
+    firstBytes(socket, (bytes) => {
+      if (this.#tls === undefined) this.#speak(connection, socket, mayBeHttp2(bytes))
+      else if (bytes[0] === TLS_HANDSHAKE) this.#tls.emit('connection', socket)
+      else {
+        const detail = 'This server speaks TLS: call it with https://.'
+        refuseSocket(socket, new Refusal(400, 'ERR_INVALID_ARGUMENT', detail))
+      }
+    })
+  }
+
+  #speak(connection: Connection, socket: Socket, isHttp2: boolean): void {
+    if (isHttp2) return void this.#http2.emit('connection', socket)
+    connection.http1 = socket
+    this.#ofSocket.set(socket, connection)
+    this.#http1.emit('connection', socket)
+    socket.resume()
+  }
+
+  #unreadable({ code }: NodeJS.ErrnoException): Refusal {
+    if (code !== 'HPE_HEADER_OVERFLOW') {
+      const detail = `This is no request of HTTP (${code}): spaces and other signs in an address must be written as %20 and the like.`
+      return new Refusal(400, 'ERR_INVALID_ARGUMENT', detail)
+    }
+    const limit = this.#limits.headerBytes
+    const detail = `The address and the headers have more than ${limit} bytes: send fewer.`
+    return new Refusal(431, 'ERR_LIMIT_EXCEEDED', detail, { argument: 'headers', limit })
+  }
+}
+
+function addressesOf({ localAddress, remoteAddress, remotePort }: Socket): string {
+  return `${localAddress} ${remoteAddress} ${remotePort}`
+}
+
+function isWebSocket({ headers }: IncomingMessage): boolean {
+  const hasBody = Number(headers['content-length']) > 0 || 'transfer-encoding' in headers
+  return headers.upgrade?.toLowerCase() === 'websocket' && !hasBody
+}
+
+function mayBeHttp2(bytes: Buffer): boolean {
+  const length = Math.min(bytes.length, HTTP2_PREFACE.length)
+  return HTTP2_PREFACE.compare(bytes, 0, length, 0, length) === 0
+}
+
+/** Calls back with enough bytes to tell the protocol. They stay in the socket, which is paused. */
+function firstBytes(socket: Socket, tell: (bytes: Buffer) => void): void {
+  let bytes = Buffer.alloc(0)
+  socket.on('data', function take(chunk: Buffer) {
+    bytes = Buffer.concat([bytes, chunk])
+    if (bytes.length < HTTP2_PREFACE.length && mayBeHttp2(bytes)) return
+    socket.off('data', take).pause().unshift(bytes)
+    tell(bytes)
+  })
+}
+
+function headWithoutUpgrade({ method, url, httpVersion, rawHeaders }: IncomingMessage): Buffer {
+  let head = `${method} ${url} HTTP/${httpVersion}\r\n`
+  for (let at = 0; at < rawHeaders.length; at += 2) {
+    const name = rawHeaders[at] as string
+    if (name.toLowerCase() !== 'upgrade') head += `${name}: ${rawHeaders[at + 1]}\r\n`
+  }
+  return Buffer.from(`${head}\r\n`, 'latin1')
+}
+
+function unlessWithoutIpv6(error: NodeJS.ErrnoException): void {
+  if (error.code === 'EADDRINUSE') throw error
+}
+
+function cannotListen(cause: NodeJS.ErrnoException, host: string | undefined, port: number): Error {
+  const refuse = (option: string, problem: string): Error =>
+    invalidArgument(`options.${option}`, problem, undefined, { cause })
+  if (cause.code === 'EADDRINUSE') {
+    return refuse('port', `is ${port}, where another program listens: stop it, or choose another`)
+  }
+  if (cause.code === 'EACCES') {
+    return refuse('port', `is ${port}, which this user may not open: choose one above 1023`)
+  }
+  const problem = `is '${host ?? 'localhost'}', where the server cannot listen (${cause.code}): give an address of this machine`
+  return refuse('host', problem)
+}

@@ -1,0 +1,23 @@
+// Whether a balancer should send callers to a store.
+import type { Store } from '../../store.js'
+import type { NodeProblem } from '../../types/index.js'
+
+export const NODE_PROBLEMS: readonly NodeProblem['reason'][] = [
+  'away',
+  'shortened',
+  'changed',
+  'behind',
+  'newer',
+  'local',
+]
+
+/**
+ * Gives the reason why a node does not follow its journal, and whether it is stuck until somebody acts. A journal that is away
+ * is so for all nodes at once, and taking them all out would end the reads too.
+ */
+export async function troubleOf(
+  store: Store,
+): Promise<{ reason: NodeProblem['reason'] | undefined; isStuck: boolean }> {
+  const reason = (await store.stats()).cluster?.problem?.reason
+  return { reason, isStuck: reason !== undefined && reason !== 'away' }
+}

@@ -1,0 +1,70 @@
+// Whether an append that the store takes for a duplicate has the same events as the first one. The store compares only ids.
+import { PAYLOAD_KIND } from '../../native/layouts.js'
+import { storedFields } from '../../log/read/event.js'
+import type { Store } from '../../store.js'
+import { jsonLine } from '../../features/transfer/format.js'
+import { withoutSpaces } from '../../features/transfer/json-text.js'
+import type { Bytes, NewEvent, Receipt, RecordedEvent } from '../../types/index.js'
+import { JsonText } from '../../log/codec/json.js'
+import { NIL_UUID, uuidFrom } from '../../log/codec/uuid.js'
+
+/** What typed languages send for an id that is not set: the nil UUID, or the number 0. */
+const ZERO_IDS: readonly unknown[] = [NIL_UUID, uuidFrom('0')]
+
+/** Returns the index of an event whose id was probably never set, if a new append would be dropped for it; or -1. */
+export async function indexOfUnsetId(
+  store: Store,
+  events: readonly NewEvent[],
+  duplicate: Receipt,
+): Promise<number> {
+  const index = events.findIndex(({ id }) => ZERO_IDS.includes(id))
+  return index < 0 || (await isRepetition(store, events, duplicate)) ? -1 : index
+}
+
+/** What was deleted or redacted since cannot be compared, and counts as the same. */
+export async function isRepetition(
+  store: Store,
+  events: readonly NewEvent[],
+  { position, lastPosition, count, versions, deleted }: Receipt,
+): Promise<boolean> {
+  if (count !== events.length) return false
+  const entities = new Set(events.map(({ entity }) => entity))
+  if (deleted && [...versions.keys()].some((entity) => !entities.has(entity))) return false
+  for await (const stored of store.all({ from: position, asOf: lastPosition })) {
+    if (!isSame(events[stored.position - position] as NewEvent, stored)) return false
+  }
+  return true
+}
+
+function isSame(given: NewEvent, stored: RecordedEvent): boolean {
+  const tags = new Set(given.tags)
+  const { kind, payload, metadata } = storedFields(stored)
+  const isSameContent = (): boolean =>
+    (given.contentType === undefined
+      ? kind === kindOfValue(given.payload)
+      : given.contentType === stored.contentType) &&
+    isSameValue(given.payload, payload) &&
+    isSameValue(given.metadata, metadata)
+  return (
+    given.entity === stored.entity &&
+    given.fact === stored.fact &&
+    (given.scope ?? '') === stored.scope &&
+    (given.clock === undefined || isSameValue(given.clock, stored.clock)) &&
+    tags.size === stored.tags.length &&
+    stored.tags.every((tag) => tags.has(tag)) &&
+    (stored.redacted || isSameContent())
+  )
+}
+
+function kindOfValue(value: unknown): number {
+  if (value === undefined) return PAYLOAD_KIND.none
+  if (value instanceof JsonText) return PAYLOAD_KIND.json
+  return typeof value === 'string' ? PAYLOAD_KIND.text : PAYLOAD_KIND.bytes
+}
+
+function isSameValue(given: unknown, stored: Bytes): boolean {
+  const bytes = Buffer.from(stored.buffer, stored.byteOffset, stored.length)
+  if (!(given instanceof JsonText)) return bytes.equals(Buffer.from((given ?? '') as string))
+  const line = jsonLine(stored)
+  return line !== undefined && withoutSpaces(line) === withoutSpaces(given.rawJSON)
+}

@@ -1,0 +1,27 @@
+// Senders that stall. A request may take any time while bytes arrive.
+import type { Socket } from 'node:net'
+import { setInterval } from '../../base/platform.js'
+import type { Limits } from './limits.js'
+
+export type SendLimits = Pick<Limits, 'sendMs' | 'sendBytes'>
+
+/**
+ * Calls `onSlow` with a message whenever a socket has brought too little, until the returned interval is cleared. The whole
+ * connection counts, because over HTTP/2 a request may have to wait behind others.
+ */
+export function watchSender(
+  socket: Pick<Socket, 'bytesRead'>,
+  { sendMs, sendBytes }: SendLimits,
+  onSlow: (message: string) => void,
+): NodeJS.Timeout {
+  let before = socket.bytesRead
+  return setInterval(() => {
+    const { bytesRead } = socket
+    if (bytesRead - before < sendBytes) {
+      onSlow(
+        `The request has not arrived, and less than ${sendBytes} bytes came in ${sendMs / 1000} seconds: send it again, whole.`,
+      )
+    }
+    before = bytesRead
+  }, sendMs)
+}

@@ -1,0 +1,102 @@
+// The tokens that a server knows.
+import { hash, randomBytes } from 'node:crypto'
+import { invalidArgument } from '../../base/errors.js'
+import { RIGHTS, type Right } from '../../base/permissions.js'
+import { readTexts, warn, watchTexts } from './watched-files.js'
+
+export const TOKEN = /^[\w.~+/=-]{16,512}$/
+
+/** Words, each with a short number at most, as in `billing-k8s-eu1`. Random tokens do not look so. */
+const WORD = /^(?:[A-Z]+|[A-Z]?[a-z]*)(?:\d{1,4}[a-z]*)?$/
+const looksLikeName = (token: string): boolean =>
+  token.split(/[._/-]|(?<=[a-z]{3})(?=[A-Z][a-z]{2})/).every((word) => WORD.test(word))
+
+export const newToken = (): string => randomBytes(24).toString('base64url')
+
+const digest = (text: string): string => hash('sha256', text, 'base64url')
+
+/** Gives what a cookie has in the place of a token. It holds as long as the token, in every process that knows that. */
+export const cookieValueOf = (token: string): string => digest(`cookie ${token}`)
+
+export class Tokens {
+  /** The token for `admin` that is made at the start. */
+  readonly own: string
+  /** By a digest of the cookie's value, so that the time of a search says nothing of a secret. */
+  #rights = new Map<string, Right>()
+
+  /** `ofNodes` has the right `admin` unless a file is followed. */
+  constructor(own: string, ofNodes: string | undefined) {
+    this.own = own
+    this.#take(ofNodes === undefined ? [] : [[ofNodes, 'admin']])
+  }
+
+  ofToken(token: string): Right | undefined {
+    return this.ofCookie(cookieValueOf(token))
+  }
+
+  ofCookie(value: string): Right | undefined {
+    return this.#rights.get(digest(value))
+  }
+
+  /** Reads a file, now and whenever it changes. Gives the function that ends this. */
+  async follow(path: string, lookMs: number, onChange: () => void): Promise<() => void> {
+    const texts = await readTexts([path])
+    const { entries, mistakes, doubts } = entriesOf(texts.join())
+    if (mistakes.length > 0) {
+      throw invalidArgument('options.tokens', `names ${path}, where ${mistakes[0]}`)
+    }
+    const warnOf = (problem: string | undefined): void => {
+      if (problem !== undefined) warn('TETRALOG_SERVER_FILE', `In ${path}, ${problem}.`)
+    }
+    this.#take(entries)
+    warnOf(doubts[0])
+    return watchTexts([path], texts, lookMs, (changed) => {
+      // The other lines count, or a mistake would keep a token alive that was taken out with it.
+      const { entries, mistakes, doubts } = entriesOf(changed.join())
+      this.#take(entries)
+      onChange()
+      warnOf(mistakes.length > 0 ? `${mistakes[0]}. Such lines do not count` : doubts[0])
+    })
+  }
+
+  #take(entries: Iterable<readonly [token: string, right: Right]>): void {
+    const all = [...entries, [this.own, 'admin'] as const]
+    this.#rights = new Map(all.map(([token, right]) => [digest(cookieValueOf(token)), right]))
+  }
+}
+
+/** Mistakes, and doubts about lines that count, quote nothing: any word may be a secret. */
+export function entriesOf(text: string): {
+  entries: Map<string, Right>
+  mistakes: string[]
+  doubts: string[]
+} {
+  const entries = new Map<string, Right>()
+  const mistakes: string[] = []
+  const doubts: string[] = []
+  for (const [index, line] of text.split('\n').entries()) {
+    const [word = '', gap = '', token = '', name] = line.trim().split(/(\s+)/)
+    if (word === '' || word.startsWith('#')) continue
+    const right = RIGHTS.find((right) => right === word)
+    const place = `line ${index + 1}`
+    // `echo "admin $TOKEN deployment-pipeline"` with an empty variable leaves a name alone, after two spaces.
+    const isNameAlone = name === undefined && looksLikeName(token)
+    const noToken = `${place} seems to have a name but no token, as after an empty variable: put a token from 'openssl rand -hex 24' before the name`
+    if (right === undefined) {
+      mistakes.push(`${place} must begin with read, append or admin, as in 'append TOKEN shop'`)
+    } else if (!TOKEN.test(token)) {
+      mistakes.push(
+        `${place} must have a token of 16 to 512 letters, digits or ._~+/=- after the right: 'openssl rand -hex 24' makes one`,
+      )
+    } else if (entries.has(token)) mistakes.push(`${place} has the token of an earlier line`)
+    else if (isNameAlone && gap.length > 1) mistakes.push(noToken)
+    else {
+      entries.set(token, right)
+      if (isNameAlone) doubts.push(noToken)
+    }
+  }
+  if (entries.size === 0) {
+    doubts.push("there is no token, so callers are refused: add a line like 'append TOKEN shop'")
+  }
+  return { entries, mistakes, doubts }
+}

@@ -1,0 +1,54 @@
+// Files that are read again when they change. Their contents are compared, because notices and times of files say nothing
+// where links are exchanged, as in the volumes of Kubernetes.
+import { readFile } from 'node:fs/promises'
+import { fromSystem } from '../../base/errors.js'
+import { clearTimeout, emitWarning, setTimeout } from '../../base/platform.js'
+import { decodeFile } from '../../features/transfer/text.js'
+
+export function warn(code: string, message: string): void {
+  emitWarning(message, { type: 'TetralogWarning', code })
+}
+
+export function readTexts(paths: readonly string[]): Promise<string[]> {
+  const read = (path: string): Promise<string> =>
+    readFile(path).then(decodeFile, (error: unknown) => {
+      throw fromSystem(path, error)
+    })
+  return Promise.all(paths.map(read))
+}
+
+/**
+ * Calls `take` with texts that differ from the last ones, once two looks have found the same: a file may be half written.
+ * What cannot be read or taken is told once. Gives the function that ends this.
+ */
+export function watchTexts(
+  paths: readonly string[],
+  first: readonly string[],
+  lookMs: number,
+  take: (texts: string[]) => void,
+): () => void {
+  let taken = first.join('\0')
+  let seen = taken
+  let isEnded = false
+  const look = async (): Promise<void> => {
+    const texts = await readTexts(paths).catch((error: Error) => error)
+    if (isEnded) return
+    const before = seen
+    seen = Array.isArray(texts) ? texts.join('\0') : texts.message
+    timer.refresh()
+    if (seen !== before || seen === taken) return
+    taken = seen
+    try {
+      if (!Array.isArray(texts)) throw texts
+      take(texts)
+    } catch (error) {
+      const { message } = error as Error
+      warn('TETRALOG_SERVER_FILE', `${message} The server goes on with what it has read before.`)
+    }
+  }
+  const timer = setTimeout(look, lookMs).unref()
+  return () => {
+    isEnded = true
+    clearTimeout(timer)
+  }
+}

@@ -1,0 +1,129 @@
+// The call Append.
+import { isUtf8 } from 'node:buffer'
+import { TetralogError } from '../../base/errors.js'
+import type { Store } from '../../store.js'
+import { isJson } from '../../features/transfer/json-scanner.js'
+import type { NewEvent, Receipt } from '../../types/index.js'
+import { JsonText } from '../../log/codec/json.js'
+import { indexOfUnsetId } from '../core/repetition.js'
+import type { Exchange } from '../grpc/exchange.js'
+import { Writer } from '../grpc/protobuf.js'
+import { appendRequest, type Expected, type ProposedEvent } from './requests.js'
+import { Refusal } from '../grpc/status.js'
+import { usualUuid } from './uuids.js'
+
+const MAX_TYPE_BYTES = 256
+/** Type, metadata and payload together. The store takes more, but a program is to behave alike on both servers. */
+const MAX_EVENT_BYTES = 65_462
+
+const invalid = (message: string): Refusal => new Refusal('INVALID_ARGUMENT', message)
+
+/** The checks come in EventfoldDB's order, which decides the status of a request with two faults. */
+export async function append(store: Store, request: Buffer, exchange: Exchange): Promise<void> {
+  const { stream, expected, events } = appendRequest(request)
+  const entity = usualUuid(stream, 'stream_id')
+  if (expected === undefined) {
+    throw invalid('expected_version is missing: give any, no_stream or exact.')
+  }
+  if (events.length === 0) throw invalid('events is empty: give at least one.')
+  for (const [index, event] of events.entries()) {
+    event.id = usualUuid(event.id, `events[${index}].event_id`)
+  }
+  refuseSameIds(events)
+  const fault = faultOf(events)
+  const receipt = await (fault === undefined
+    ? appendEvents(
+        store,
+        events.map((event) => newEvent(entity, event)),
+        expected,
+      )
+    : earlierReceipt(store, entity, expected, events, fault))
+
+  exchange.session?.saw(receipt.lastPosition)
+  const writer = new Writer()
+  const start = writer.beginMessage()
+  writer.uint64(1, receipt.version)
+  writer.uint64(2, receipt.lastVersion)
+  writer.uint64(3, receipt.position)
+  writer.uint64(4, receipt.lastPosition)
+  writer.endMessage(start)
+  await exchange.answer(writer.take())
+}
+
+async function appendEvents(store: Store, events: NewEvent[], expect: Expected): Promise<Receipt> {
+  const receipt = await store.append(events, { expect })
+  const unset = receipt.duplicate ? await indexOfUnsetId(store, events, receipt) : -1
+  if (unset < 0) return receipt
+  throw invalid(
+    `events[${unset}].event_id is the nil UUID, like that of another event of the stream: give each its own.`,
+  )
+}
+
+function refuseSameIds(events: readonly ProposedEvent[]): void {
+  const seen = new Set<string>()
+  for (const [index, { id }] of events.entries()) {
+    if (seen.has(id)) {
+      throw invalid(`events[${index}].event_id is that of an earlier event: give each its own.`)
+    }
+    seen.add(id)
+  }
+}
+
+function faultOf(events: readonly ProposedEvent[]): Refusal | undefined {
+  for (const [index, { type, metadata, payload }] of events.entries()) {
+    const typeBytes = Buffer.byteLength(type)
+    if (typeBytes === 0 || typeBytes > MAX_TYPE_BYTES || type.includes('\0')) {
+      return invalid(
+        `events[${index}].event_type must have 1 to ${MAX_TYPE_BYTES} bytes, and no NUL.`,
+      )
+    }
+    const bytes = typeBytes + metadata.length + payload.length
+    if (bytes > MAX_EVENT_BYTES) {
+      return invalid(
+        `events[${index}] has ${bytes} bytes in type, metadata and payload, over the limit of ${MAX_EVENT_BYTES}: store it in parts, or elsewhere.`,
+      )
+    }
+  }
+  return undefined
+}
+
+/**
+ * Answers an append with a faulty event. A repetition and a wrong version come before the fault. The store tells both for
+ * an append of the same ids that expects a version which no stream reaches, so that it writes nothing.
+ */
+async function earlierReceipt(
+  store: Store,
+  entity: string,
+  expected: Expected,
+  events: readonly ProposedEvent[],
+  fault: Refusal,
+): Promise<Receipt> {
+  try {
+    const sameIds = events.map(({ id }) => ({ entity, id, fact: 'refused' }))
+    return await store.append(sameIds, { expect: Number.MAX_SAFE_INTEGER })
+  } catch (error) {
+    if (!(error instanceof TetralogError) || error.code !== 'ERR_WRONG_EXPECTED_VERSION')
+      throw fault
+    const { actual } = error
+    if (expected === 'any' || actual === (expected === 'none' ? -1 : expected)) throw fault
+    const found = actual < 0 ? 'has no events' : `is at version ${actual}`
+    const message = `ERR_WRONG_EXPECTED_VERSION: The stream ${entity} ${found}: read it, and decide again.`
+    throw new Refusal('FAILED_PRECONDITION', message)
+  }
+}
+
+/** Both payload and metadata keep their bytes. What is JSON is marked so, for filters and for other readers. */
+function newEvent(entity: string, { id, type, metadata, payload }: ProposedEvent): NewEvent {
+  return {
+    entity,
+    id,
+    fact: type,
+    payload: unlessEmpty(payload),
+    contentType: hasJson(payload) ? 'application/json' : undefined,
+    metadata: hasJson(metadata) ? new JsonText(metadata.toString()) : unlessEmpty(metadata),
+  }
+}
+
+const unlessEmpty = (bytes: Buffer): Buffer | undefined => (bytes.length > 0 ? bytes : undefined)
+
+const hasJson = (bytes: Buffer): boolean => bytes.length > 0 && isUtf8(bytes) && isJson(bytes)

@@ -1,0 +1,31 @@
+// Stored events as the message RecordedEvent.
+import { storedBytes } from '../../log/read/event.js'
+import type { RecordedEvent } from '../../types/index.js'
+import { delimitedSize, uint64Size, type Writer } from '../grpc/protobuf.js'
+import { UUID_LENGTH } from './uuids.js'
+
+/** Writes an event of a stream as field 1, where all responses have it. Payload and metadata are the stored bytes. */
+export function writeEvent(writer: Writer, event: RecordedEvent): void {
+  const { payload, metadata } = storedBytes(event)
+  const { fact, version, position } = event
+  const factLength = Buffer.byteLength(fact)
+  const recordedAt = Math.floor(event.recordedAtUs / 1000)
+  const length =
+    2 * delimitedSize(UUID_LENGTH) +
+    uint64Size(version) +
+    uint64Size(position) +
+    delimitedSize(factLength) +
+    delimitedSize(metadata.length) +
+    delimitedSize(payload.length) +
+    uint64Size(recordedAt)
+  writer.reserve(delimitedSize(length))
+  writer.delimited(1, length)
+  writer.string(1, event.id, UUID_LENGTH)
+  writer.string(2, event.entity, UUID_LENGTH)
+  writer.uint64(3, version)
+  writer.uint64(4, position)
+  writer.string(5, fact, factLength)
+  writer.bytes(6, metadata)
+  writer.bytes(7, payload)
+  writer.uint64(8, recordedAt)
+}

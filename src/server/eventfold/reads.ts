@@ -1,0 +1,124 @@
+// The calls ReadStream, ReadAll and ListStreams. Each answers with one message, which is whole or refused: clients take
+// what they get for all there is.
+import type { Store } from '../../store.js'
+import type { SessionRequest } from '../core/session-reads.js'
+import { writeEvent } from './events.js'
+import type { Exchange } from '../grpc/exchange.js'
+import { delimitedSize, PREFIX_BYTES, uint64Size, Writer } from '../grpc/protobuf.js'
+import { plainRequest } from './requests.js'
+import { Refusal } from '../grpc/status.js'
+import { isStream, UUID_LENGTH, usualUuid } from './uuids.js'
+
+const READ_LESS = 'read in parts, with a smaller max_count'
+
+/** A caller that reads a stream from a version has seen the one before. */
+export async function beforeStreamRead(
+  store: Store,
+  session: SessionRequest,
+  entity: string,
+  from: number,
+): Promise<void> {
+  await session.beforeRead()
+  if (session.isStale) session.refuseIfStale((await store.version(entity)) < from - 1)
+}
+
+export async function readStream(store: Store, request: Buffer, exchange: Exchange): Promise<void> {
+  const { name, from, count } = plainRequest(request, 'name', 'from', 'count')
+  const entity = usualUuid(name, 'stream_id')
+  if (exchange.session) await beforeStreamRead(store, exchange.session, entity, from)
+  const answer = new Answer(exchange, READ_LESS)
+  for await (const events of store.stream(entity, { from, limit: count }).batches()) {
+    if (exchange.isOver) return
+    for (const event of events) writeEvent(answer.writer, event)
+    answer.check()
+  }
+  if (answer.isEmpty && !(await store.exists(entity))) {
+    throw new Refusal('NOT_FOUND', `The stream ${entity} has no events.`)
+  }
+  await answer.send()
+}
+
+export async function readAll(store: Store, request: Buffer, exchange: Exchange): Promise<void> {
+  const { from, count } = plainRequest(request, 'from', 'count')
+  await exchange.session?.beforeRead(from - 1)
+  const answer = new Answer(exchange, READ_LESS)
+  let left = count
+  /** Gives the number of events that it has looked at, and the position after them. */
+  const read = async (start: number, limit: number): Promise<[seen: number, next: number]> => {
+    let seen = 0
+    let next = start
+    for await (const events of store.all({ from: start, limit }).batches()) {
+      for (const event of events) {
+        if (left === 0 || !isStream(event.entity)) continue
+        writeEvent(answer.writer, event)
+        left--
+      }
+      answer.check()
+      seen += events.length
+      next = (events.at(-1)?.position ?? next) + 1
+      if (left === 0 || exchange.isOver) break
+    }
+    return [seen, next]
+  }
+  // The limit keeps a small page cheap. Only if events of other entities were among them does the read go on.
+  const [seen, next] = await read(from, count)
+  if (seen === count && left > 0 && !exchange.isOver) await read(next, Number.MAX_SAFE_INTEGER)
+  await answer.send()
+}
+
+export async function listStreams(
+  store: Store,
+  request: Buffer,
+  exchange: Exchange,
+): Promise<void> {
+  plainRequest(request)
+  await exchange.session?.beforeRead()
+  const answer = new Answer(exchange, 'page through GET /entities of the HTTP API')
+  const { writer } = answer
+  for await (const rows of store.entities().batches()) {
+    if (exchange.isOver) return
+    for (const { entity, version } of rows) {
+      if (!isStream(entity)) continue
+      writer.delimited(
+        1,
+        delimitedSize(UUID_LENGTH) + uint64Size(version + 1) + uint64Size(version),
+      )
+      writer.string(1, entity, UUID_LENGTH)
+      writer.uint64(2, version + 1)
+      writer.uint64(3, version)
+    }
+    answer.check()
+  }
+  await answer.send()
+}
+
+/** A message that grows by batches, within the limits. */
+class Answer {
+  readonly writer = new Writer()
+  readonly #start = this.writer.beginMessage()
+  readonly #exchange: Exchange
+  readonly #advice: string
+
+  constructor(exchange: Exchange, advice: string) {
+    this.#exchange = exchange
+    this.#advice = advice
+  }
+
+  get isEmpty(): boolean {
+    return this.writer.length === PREFIX_BYTES
+  }
+
+  check(): void {
+    const { answerBytes } = this.#exchange.shared.limits
+    if (this.writer.length - PREFIX_BYTES > answerBytes) {
+      const message = `The answer would have more than ${answerBytes} bytes: ${this.#advice}.`
+      throw new Refusal('RESOURCE_EXHAUSTED', message)
+    }
+    this.#exchange.hold(this.writer.length)
+  }
+
+  send(): Promise<void> {
+    this.writer.endMessage(this.#start)
+    return this.#exchange.answer(this.writer.take())
+  }
+}

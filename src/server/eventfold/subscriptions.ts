@@ -1,0 +1,123 @@
+// The calls SubscribeAll and SubscribeStream. They never end with OK, after which clients subscribe again without a pause.
+
+import { closed } from '../../base/errors.js'
+import { isAtEnd } from '../../log/subscribe/subscription.js'
+import { clearTimeout, setTimeout } from '../../base/platform.js'
+import type { Store } from '../../store.js'
+import type { Filter, RecordedEvent } from '../../types/index.js'
+import { writeEvent } from './events.js'
+import type { Exchange } from '../grpc/exchange.js'
+import { PIECE_BYTES } from '../grpc/limits.js'
+import { Writer } from '../grpc/protobuf.js'
+import { beforeStreamRead } from './reads.js'
+import { plainRequest } from './requests.js'
+import { cutOff, stopping } from '../grpc/status.js'
+import { isStream, usualUuid } from './uuids.js'
+
+export async function subscribeAll(
+  store: Store,
+  request: Buffer,
+  exchange: Exchange,
+): Promise<void> {
+  const { from } = plainRequest(request, 'from')
+  exchange.whenStopping(() => exchange.fail(stopping()))
+  await exchange.session?.beforeRead(from - 1)
+  // The store refuses a place that the log has not reached. These clients wait for it.
+  const start = Math.min(from, (await store.head()) + 1)
+  const isWanted = (event: RecordedEvent) => event.position >= from && isStream(event.entity)
+  await new Feed(store, exchange, undefined, isWanted, start).run()
+}
+
+export async function subscribeStream(
+  store: Store,
+  request: Buffer,
+  exchange: Exchange,
+): Promise<void> {
+  const { name, from } = plainRequest(request, 'name', 'from')
+  const entity = usualUuid(name, 'stream_id')
+  exchange.whenStopping(() => exchange.fail(stopping()))
+  if (exchange.session) await beforeStreamRead(store, exchange.session, entity, from)
+  const start = await positionOf(store, entity, from)
+  await new Feed(store, exchange, { entity }, (event) => event.version >= from, start).run()
+}
+
+/** Gives a position before which a stream has nothing from a version on. */
+async function positionOf(store: Store, entity: string, version: number): Promise<number> {
+  // The head is taken first, so that an event which the read does not find lies after it.
+  const head = await store.head()
+  const first = await store.stream(entity, { from: version, limit: 1 }).first()
+  return first?.position ?? head + 1
+}
+
+/** Sends events as fast as a subscriber takes them. */
+class Feed {
+  readonly #store: Store
+  readonly #exchange: Exchange
+  readonly #filter: Filter | undefined
+  readonly #isWanted: (event: RecordedEvent) => boolean
+  /** The position after the last event that was sent or passed. */
+  #next: number
+  #isCaughtUp = false
+  #sending: Promise<void> | undefined
+
+  constructor(
+    store: Store,
+    exchange: Exchange,
+    filter: Filter | undefined,
+    isWanted: (event: RecordedEvent) => boolean,
+    start: number,
+  ) {
+    this.#store = store
+    this.#exchange = exchange
+    this.#filter = filter
+    this.#isWanted = isWanted
+    this.#next = start
+  }
+
+  async run(): Promise<void> {
+    const { session, shared, signal } = this.#exchange
+    session?.whenCutOff(shared.limits.cutOffMs, signal, () => this.#exchange.fail(cutOff()))
+    while (!this.#exchange.isOver) {
+      await this.#followUntilStalled()
+      await this.#sending
+    }
+  }
+
+  /** Its return frees the subscription with its batches, so a subscriber that does not read costs one write. */
+  async #followUntilStalled(): Promise<void> {
+    const options = { from: this.#next, signal: this.#exchange.signal }
+    const subscription = this.#store.subscribe(this.#filter, options)
+    const writer = new Writer()
+    for await (const events of subscription.batches()) {
+      for (const event of events) {
+        this.#next = event.position + 1
+        if (!this.#isWanted(event)) continue
+        const start = writer.beginMessage()
+        writeEvent(writer, event)
+        writer.endMessage(start)
+        if (writer.length >= PIECE_BYTES / 2 && !(await this.#isTaken(writer))) return
+      }
+      if (isAtEnd(subscription) && !this.#isCaughtUp) {
+        this.#isCaughtUp = true
+        const start = writer.beginMessage()
+        writer.delimited(2, 0)
+        writer.endMessage(start)
+      }
+      if (writer.length > 0 && !(await this.#isTaken(writer))) return
+    }
+    throw closed()
+  }
+
+  /** Sends what was written. Gives false if the subscriber has not taken it soon, or is gone. */
+  #isTaken(writer: Writer): Promise<boolean> {
+    const exchange = this.#exchange
+    return new Promise((resolve, reject) => {
+      const timer = setTimeout(resolve, exchange.shared.limits.stalledMs, false)
+      this.#sending = exchange.send(writer.take())
+      this.#sending.then(() => {
+        clearTimeout(timer)
+        resolve(!exchange.isOver)
+      }, reject)
+    })
+  }
+}

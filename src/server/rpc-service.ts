@@ -1,0 +1,66 @@
+// A server's side of the link over the network.
+
+import type { IncomingMessage } from 'node:http'
+import type { Socket } from 'node:net'
+import { WebSocketServer } from 'ws'
+import { partsOf } from '../event-log.js'
+import type { AcceptGate } from '../base/loop/accept-gate.js'
+import type { MemoryBudget } from '../base/loop/memory-budget.js'
+import type { Right } from '../base/permissions.js'
+import type { Store } from '../store.js'
+import { Channel, NETWORK_MAX_BYTES, type Transport } from '../rpc/channel.js'
+import { Connections, GREETING_BYTES, type Terms } from '../rpc/connection.js'
+import { ServedSockets } from './rpc-sockets.js'
+import { appendSettingsOf } from '../open/shared/open.js'
+import { FRAME_BYTES, overWebSocket, SUBPROTOCOL } from '../rpc/web-socket.js'
+
+/** Takes the clients of `Store.connect()`. */
+export class LinkService {
+  readonly #terms: Omit<Terms, 'right'>
+  readonly #gate: AcceptGate
+  readonly #sockets: ServedSockets
+  readonly #connections = new Connections()
+  readonly #server = new WebSocketServer({
+    noServer: true,
+    clientTracking: false,
+    maxPayload: FRAME_BYTES,
+    handleProtocols: (offered) => offered.has(SUBPROTOCOL) && SUBPROTOCOL,
+  })
+
+  constructor(store: Store, gate: AcceptGate, memory: MemoryBudget) {
+    this.#gate = gate
+    this.#sockets = new ServedSockets(memory)
+    const open = partsOf(store, 'serve')
+    const settings =
+      open.shared === undefined
+        ? { maxPayloadBytes: 0, durability: 0 }
+        : appendSettingsOf(open.shared)
+    this.#terms = { open, settings, memory, maxBytes: NETWORK_MAX_BYTES }
+  }
+
+  accept(request: IncomingMessage, socket: Socket, head: Buffer, right: Right): void {
+    this.#server.handleUpgrade(request, socket, head, (client) => {
+      const channel = new Channel(behind(this.#gate, overWebSocket(client, socket)), GREETING_BYTES)
+      if (client.protocol !== SUBPROTOCOL)
+        return client.close(1002, `the subprotocol is ${SUBPROTOCOL}`)
+      const connection = this.#connections.add(channel, { ...this.#terms, right })
+      this.#sockets.add(client, socket, channel, connection)
+    })
+  }
+
+  close(): Promise<void> {
+    this.#server.close()
+    return this.#connections.close()
+  }
+}
+
+function behind(gate: AcceptGate, transport: Transport): Transport {
+  return {
+    ...transport,
+    listen: (onBytes, onEnd) =>
+      transport.listen(
+        (bytes) => gate.run(() => onBytes(bytes)),
+        () => gate.run(onEnd),
+      ),
+  }
+}

@@ -1,0 +1,127 @@
+// The sockets of a server's RPC clients: acknowledges their uploads, keeps them within the server's memory, and ends dead ones.
+import type { Socket } from 'node:net'
+import type { WebSocket } from 'ws'
+import { type MemoryBudget, Reservation, SMALL_CALL_BYTES } from '../base/loop/memory-budget.js'
+import { clearInterval, setInterval } from '../base/platform.js'
+import type { Channel } from '../rpc/channel.js'
+import type { Connection } from '../rpc/connection.js'
+import { encode, KIND } from '../rpc/messages.js'
+
+const TICK_MS = 200
+/** Pings keep proxies from ending an idle connection. */
+const PING_TICKS = 20_000 / TICK_MS
+/** Pings in a row without progress after which a client counts as gone. */
+const MOST_SILENT = 2
+/** The least progress between two pings of a client whose large upload takes memory. */
+const UPLOAD_BYTES = 16 << 10
+
+interface Served {
+  readonly client: WebSocket
+  readonly socket: Socket
+  readonly channel: Channel
+  readonly connection: Connection
+  readonly reservation: Reservation
+  /** The socket's bytes when a frame was last complete. The rest is in the buffers of the WebSocket. */
+  framedBytes: number
+  atTick: { readonly received: number; readonly sent: number }
+  receivedAtPing: number
+  ticks: number
+  silentPings: number
+}
+
+export class ServedSockets {
+  readonly #memory: MemoryBudget
+  readonly #all = new Set<Served>()
+  /** Those in the middle of a large message, the oldest first. */
+  readonly #uploading = new Set<Served>()
+  #ticker: NodeJS.Timeout | undefined
+
+  constructor(memory: MemoryBudget) {
+    this.#memory = memory
+  }
+
+  add(client: WebSocket, socket: Socket, channel: Channel, connection: Connection): void {
+    const { bytesRead } = socket
+    const served: Served = {
+      ...{ client, socket, channel, connection, reservation: new Reservation(this.#memory) },
+      ...{ framedBytes: bytesRead, receivedAtPing: bytesRead, ticks: 0, silentPings: 0 },
+      atTick: { received: bytesRead, sent: 0 },
+    }
+    this.#all.add(served)
+    this.#ticker ??= setInterval(() => this.#tick(), TICK_MS).unref()
+    client.on('message', () => {
+      served.framedBytes = socket.bytesRead
+    })
+    socket.on('data', () => this.#account(served))
+    void connection.done.then(() => this.#remove(served))
+  }
+
+  #remove(served: Served): void {
+    this.#all.delete(served)
+    this.#uploading.delete(served)
+    served.reservation.release()
+    if (this.#all.size > 0) return
+    clearInterval(this.#ticker)
+    this.#ticker = undefined
+  }
+
+  /**
+   * Stops reading from a client that holds much while memory is short. The oldest upload goes on, because parts of messages
+   * free nothing, unless whole calls have taken the memory.
+   */
+  #account(served: Served): void {
+    const { socket, channel, connection, reservation } = served
+    if (!this.#all.has(served)) return
+    const partial = channel.isOpen
+      ? socket.bytesRead - served.framedBytes + channel.partialBytes
+      : 0
+    if (partial > SMALL_CALL_BYTES) this.#uploading.add(served)
+    else if (this.#uploading.size > 0) this.#uploading.delete(served)
+    const held = partial + connection.callBytes
+    reservation.setTo(held)
+    const isShort = held > SMALL_CALL_BYTES && this.#memory.used > this.#memory.limit
+    channel.pause('memory', isShort && !this.#hasPriority(served))
+  }
+
+  #hasPriority(served: Served): boolean {
+    if (this.#uploading.values().next().value !== served) return false
+    let callBytes = 0
+    for (const { connection } of this.#all) callBytes += connection.callBytes
+    return callBytes <= this.#memory.limit
+  }
+
+  #tick(): void {
+    for (const served of this.#all) {
+      const { socket, channel, atTick } = served
+      this.#account(served)
+      const [received, sent] = [socket.bytesRead, channel.sentBytes]
+      // A client cannot see that its bytes arrive, or that they are not read on purpose.
+      const isDue = (received !== atTick.received || channel.isPaused) && sent === atTick.sent
+      if (isDue && channel.unsentBytes === 0) this.#pong(served)
+      if (received !== atTick.received || channel.sentBytes !== atTick.sent)
+        served.atTick = { received, sent: channel.sentBytes }
+      // One that does not read its answers is paused too, and that is its own doing.
+      if (channel.isPaused && channel.unsentBytes < SMALL_CALL_BYTES) served.silentPings = 0
+      if (++served.ticks % PING_TICKS === 0) this.#ping(served)
+    }
+  }
+
+  #pong({ channel, connection }: Served): void {
+    if (connection.isGreeted) channel.send(encode(KIND.pong, 0, null))
+  }
+
+  #ping(served: Served): void {
+    const { client, socket, channel } = served
+    const leastBytes = this.#uploading.has(served) ? UPLOAD_BYTES : 1
+    const hasProgressed = socket.bytesRead - served.receivedAtPing >= leastBytes
+    served.receivedAtPing = socket.bytesRead
+    served.silentPings = hasProgressed ? 0 : served.silentPings + 1
+    if (served.silentPings > MOST_SILENT) {
+      channel.destroy()
+      return
+    }
+    client.ping()
+    // The status goes with it, so that the appends of an idle client name a recent position.
+    this.#pong(served)
+  }
+}

@@ -1,0 +1,93 @@
+// The thread of a server.
+
+import { type MessagePort, workerData } from 'node:worker_threads'
+import { AppendQueue } from '../log/append/append-queue.js'
+import { borrow } from '../cluster/journal-proxy.js'
+import { attach } from '../native/binding.js'
+import { closed } from '../base/errors.js'
+import { TURN, type TurnCall } from '../features/folds/calls.js'
+import { Turns } from '../log/decision-locks.js'
+import type { OpenStore } from '../log/context.js'
+import { Session } from '../log/read/session.js'
+import { listen } from './listen.js'
+import { storeOf } from '../store.js'
+import type { Writer } from '../log/writer.js'
+import { Channel, LOCAL_MAX_BYTES, overPort } from '../rpc/channel.js'
+import { singleConnection } from '../rpc/dialer.js'
+import { toData } from '../base/error-data.js'
+import { greet } from '../rpc/handshake.js'
+import { Link } from '../rpc/client.js'
+import { DEFAULT_IN_FLIGHT_BYTES, linkedParts, linkedWriter } from '../open/remote.js'
+import type { Served, ServerNews } from '../open/serve.js'
+import { openShared } from '../open/shared/open.js'
+import { end, parent, toldToEnd } from '../base/parent-thread.js'
+
+/** The program's thread answers in the end, however busy it is, and no other one can. */
+const PROGRAM = singleConnection({
+  timeoutMs: Number.POSITIVE_INFINITY,
+  isNetwork: false,
+  silence: () => toData(closed()),
+})
+
+/** Reads and appends through the program's engine. What else changes the store is done by the program's thread. */
+async function attachTo(
+  key: string,
+  path: string | undefined,
+  port: MessagePort,
+): Promise<OpenStore> {
+  const queue = new AppendQueue(Number.NaN, path)
+  const greeted = await greet(
+    new Channel(overPort(port), LOCAL_MAX_BYTES),
+    {},
+    new AbortController().signal,
+  )
+  const native = attach(key, queue.onOutcomes)
+  if (greeted === undefined || native === null) throw closed()
+  native.close = async () => {
+    native.detach()
+    return null
+  }
+  const link = new Link(PROGRAM, greeted)
+  const [program, turns] = [linkedWriter(link), new Turns()]
+  const writer: Writer = {
+    ...program,
+    call: (declared, args, call) =>
+      // Among nodes the lock is taken through the journal, which the program's thread has.
+      declared.name === TURN.name && greeted.welcome.node === undefined
+        ? (turns.hold(args as string, call as TurnCall) as never)
+        : program.call(declared, args, call),
+  }
+  return linkedParts(new Session(native, undefined, path), queue, writer, {
+    link,
+    settings: { maxPayloadBytes: 0, durability: 0 },
+    maxInFlightBytes: DEFAULT_IN_FLIGHT_BYTES,
+    appendSync: (submission) => native.appendSync(submission, new Uint8Array(0)) as Uint8Array,
+  })
+}
+
+function open(served: Served): Promise<OpenStore> {
+  if (!('shared' in served)) return attachTo(served.key, served.path, served.port)
+  const { directory, ...options } = served.shared
+  const none = { upcast: undefined, schemas: undefined, signal: undefined, onProgress: undefined }
+  return openShared(directory, {
+    ...options,
+    ...none,
+    create: false,
+    node: served.node && borrow(served.node),
+  })
+}
+
+async function run(served: Served): Promise<ServerNews> {
+  const store = storeOf(await open(served))
+  try {
+    const { close, ...listening } = await listen(store, served.settings)
+    parent.postMessage({ listening } satisfies ServerNews)
+    await toldToEnd
+    await close()
+    return {}
+  } finally {
+    await store.close()
+  }
+}
+
+end(await run(workerData as Served).catch((error: unknown) => ({ error: toData(error) })))

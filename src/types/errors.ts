@@ -1,0 +1,90 @@
+// The codes of errors, each with its fields.
+import type { Damage, ExpectedVersion, JournalReason, PayloadIssue } from './index.js'
+
+/** The fields that an error has beside `code`, `written` and `retryable`, by its code. */
+export interface ErrorDetails {
+  /**
+   * The entity has another version than expected. `index` is the event's index in the append, if the event expected it.
+   */
+  ERR_WRONG_EXPECTED_VERSION: {
+    entity: string
+    expected: ExpectedVersion
+    actual: number
+    index: number | undefined
+  }
+  /** An event matches `unless[index]`. The first one stands at `position`. Read again and retry. */
+  ERR_CONDITION_FAILED: { position: number; index: number }
+  /**
+   * Some of the append's ids are stored already, but not all of them in this order. `stored` says for each event
+   * whether its id is, and `deleted` whether that event was deleted. The first stored one has `index`.
+   */
+  ERR_ID_CONFLICT: {
+    entity: string
+    id: string
+    index: number
+    stored: readonly boolean[]
+    deleted: readonly boolean[]
+  }
+  /** An argument is wrong. The call did nothing. `issues` is there if the schema of a fact has refused a payload. */
+  ERR_INVALID_ARGUMENT: {
+    argument: string
+    suggestion: string | undefined
+    issues?: readonly PayloadIssue[]
+  }
+  /** An argument is larger than the store accepts. */
+  ERR_LIMIT_EXCEEDED: { argument: string; limit: number; actual: number }
+  /** The stored bytes do not fit the content type. `event.bytes()` gives them. */
+  ERR_PAYLOAD_DECODE: { position: number; contentType: string }
+  /** The store's option `upcast` has thrown the `cause` at this event. */
+  ERR_UPCAST: { position: number; entity: string; version: number }
+  /** The position lies past the newest event. `index` is the condition's index in `unless`, if its `after` is wrong. */
+  ERR_POSITION_AHEAD: { position: number; head: number; index: number | undefined }
+  /** The log is damaged where it was read. */
+  ERR_CORRUPT: { damage: readonly Damage[] }
+  /** Another writer has the store open. */
+  ERR_LOCKED: { path: string; pid: number | undefined }
+  /** The directory is not a store, or one of a format that this version cannot read. */
+  ERR_FORMAT: { path: string }
+  /** More than `maxInFlightBytes` wait for the writer. Try again when earlier appends have settled. */
+  ERR_OVERLOADED: { pendingBytes: number }
+  /** The log has another event at the checkpoint's position, or none. */
+  ERR_CHECKPOINT_DIVERGED: { position: number }
+  /**
+   * The file of an import has a mistake at this place, counted from 1. The events before it are stored, so the import
+   * goes on there when the file is corrected. If the events were given as objects, `line` is the number of the wrong one, and
+   * `column` is 0.
+   */
+  ERR_IMPORT: { path: string | undefined; line: number; column: number }
+  /**
+   * The state log was lost or damaged, or belongs to another state of the log, and with it the value of the name `lost`.
+   * Setting it again ends that.
+   */
+  ERR_STATE_LOST: { lost: string }
+  /**
+   * A retention rule has hidden events of the entity that no snapshot contains. `version` is the newest of them. The
+   * option `partial` makes a state from the events that are left. `entity` is empty if a compaction has removed its name.
+   */
+  ERR_HISTORY_HIDDEN: { entity: string; version: number }
+  /** The operating system refused to read or write. */
+  ERR_IO: { path: string; errno: string }
+  /** The disk is full. */
+  ERR_DISK_FULL: { path: string }
+  /** A sync failed, so the store takes no more appends: open it again. */
+  ERR_POISONED: Record<never, never>
+  /** The store was opened read-only, or is read-only because of damage. */
+  ERR_READ_ONLY: Record<never, never>
+  /** A consumer of this name is running. A name belongs to one at a time. */
+  ERR_CONSUMER_RUNNING: { consumer: string; pid: number | undefined }
+  /** The server does not know the token, or the call needs a right that the token does not give. */
+  ERR_FORBIDDEN: { needed: 'read' | 'append' | 'admin' }
+  /** The server does not answer. */
+  ERR_UNREACHABLE: { url: string }
+  /** The `signal` of an append was aborted, with the reason in `cause`. `written` says whether the append may be stored. */
+  ERR_ABORTED: Record<never, never>
+  /** A call was retried for more than an hour, and is too old to be deduplicated. The writer knows no calls up to `horizon`. */
+  ERR_CALL_EXPIRED: { horizon: number | undefined }
+  /** A node cannot write, because of its journal. `item` is the first one that is missing or wrong, if there is one. */
+  ERR_JOURNAL: { reason: JournalReason; item: number | undefined }
+  /** The store is closed. */
+  ERR_CLOSED: Record<never, never>
+}
