@@ -69,7 +69,9 @@ export function runtimeFiles(ending) {
       folder,
       `../tetralog-${process.platform}-${process.arch}${ending}/tetralog.${ending}.node`,
     ),
-    join(folder, 'dist/src/link/threads'),
+    join(folder, 'dist/src/open/shared/writer-thread.js'),
+    join(folder, 'dist/src/open/shared/blocking-thread.js'),
+    join(folder, 'dist/src/server/thread.js'),
     join(folder, 'console'),
   ]
 }

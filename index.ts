@@ -1,6 +1,8 @@
 export { type ErrorCode, type ErrorDetails, TetralogError } from './src/base/errors.js'
-export { manualTime } from './src/native/manual-time.js'
+export { clock } from './src/log/codec/clock.js'
+export { uuidFrom } from './src/log/codec/uuid.js'
 export { verifyLinks } from './src/log/read/links.js'
+export { manualTime } from './src/native/manual-time.js'
 export { Store } from './src/store.js'
 export type {
   AppendCondition,
@@ -117,5 +119,3 @@ export type {
   VerifyReport,
   Where,
 } from './src/types/index.js'
-export { clock } from './src/log/codec/clock.js'
-export { uuidFrom } from './src/log/codec/uuid.js'

@@ -1,72 +1,122 @@
-// A store, and all that it can do:
-//
-// - open, close and repair it; subscribe; load states, execute commands and project; consume; keep `meta` and
-//   `snapshots`: the class `Store` in this file
-// - append, read single events, streams, queries and entities; verify, sync and stats: `EventLog` in event-log.ts
-// - back up, export and import; delete, redact and undelete; retention and compaction: `KeptLog` in kept-log.ts
-//
-// Store extends KeptLog, which extends EventLog.
-
+// The public class. Its methods validate their arguments, and leave the work to the layers below.
 import { inspect } from 'node:util'
+import { fromNative, invalidArgument } from './base/errors.js'
+import { withCallerStack } from './base/rejection.js'
 import { strictMethods } from './base/validate/arity.js'
-import { connectOptions } from './open/connect-options.js'
-import { directoryOf } from './base/validate/directory.js'
-import { serveOptions } from './open/serve-options.js'
-import { memoryOptions, repairOptions, storeOptions } from './open/options.js'
+import { directoryOf, fileOrStream } from './base/validate/directory.js'
+import { entityName, entityNames } from './base/validate/entity-name.js'
+import { integer } from './base/validate/options.js'
 import { consume } from './features/consumers/consume.js'
 import { consumersOf } from './features/consumers/consumers.js'
-import { invalidArgument } from './base/errors.js'
-import { EventLog, partsOf } from './event-log.js'
+import { compactStore } from './features/deletion/compact.js'
+import { deleteEvents, redactEvents, undeleteEvents } from './features/deletion/delete.js'
+import { deletionReading } from './features/deletion/deletions.js'
+import { retentionOf } from './features/deletion/retention.js'
 import { executeOn } from './features/folds/execute.js'
 import { load } from './features/folds/load.js'
 import { project } from './features/folds/projection.js'
-import { subscribe } from './log/subscribe/subscription.js'
-import { type Inspecting, shown } from './log/read/inspection.js'
-import { KeptLog } from './kept-log.js'
-import { closeStore } from './log/close.js'
-import { openMemory } from './open/embedded.js'
+import { snapshotsOf } from './features/snapshots/snapshots.js'
+import { backUp } from './features/transfer/backup.js'
+import { exportEvents } from './features/transfer/export.js'
+import { importEvents } from './features/transfer/import.js'
+import {
+  backupOptions,
+  exportOptions,
+  importOptions,
+  importSource,
+} from './features/transfer/options.js'
+import { closeStore, syncStore } from './log/close.js'
 import type { OpenStore } from './log/context.js'
+import { readStats } from './log/info.js'
+import { metaOf } from './log/meta.js'
+import { checkFilters, EVERYTHING } from './log/read/filter.js'
+import { type Inspecting, shown } from './log/read/inspection.js'
+import { nameOptions, verifyOptions } from './log/read/options.js'
+import { allReading, nameReading, streamReading } from './log/read/plain-readings.js'
+import { LogQuery } from './log/read/query.js'
+import {
+  readEachLatest,
+  readEvent,
+  readHead,
+  readLatest,
+  readVersion,
+} from './log/read/single-events.js'
+import { verify } from './log/read/verify.js'
+import { queryWindow, readWindow } from './log/read/window.js'
+import { subscribe } from './log/subscribe/subscription.js'
+import { connectOptions } from './open/connect-options.js'
+import { connectTo } from './open/connected.js'
+import { openMemory } from './open/embedded.js'
+import { memoryOptions, repairOptions, storeOptions } from './open/options.js'
 import { openPath } from './open/path.js'
 import { repair } from './open/repair.js'
-import { connectTo } from './open/connected.js'
 import { serve } from './open/serve.js'
-import { metaOf } from './log/state/meta.js'
-import { snapshotsOf } from './features/snapshots/snapshots.js'
+import { serveOptions } from './open/serve-options.js'
 import type {
   AnyEvents,
+  AppendOptions,
+  Backup,
+  BackupOptions,
+  Compacted,
+  CompactOptions,
   Connection,
   ConnectOptions,
   Consumer,
   ConsumerOptions,
   Consumers,
+  Damage,
+  Deleted,
+  DeleteOptions,
+  Deletion,
   Delivery,
+  EntityInfo,
+  EntityOrMatch,
   EventsOf,
   EventType,
   Execute,
+  ExportOptions,
+  FactInfo,
   Filter,
   Fold,
   FoldAbout,
+  ImportSource,
   Loaded,
   LoadedOver,
   LoadOptions,
   MemoryOptions,
   Meta,
+  NameOptions,
+  NewEvent,
   OneOrMore,
   Own,
   Picked,
   Projection,
   ProjectOptions,
   Query,
+  QueryOptions,
+  Reading,
+  ReadOptions,
+  Receipt,
   RecordedEvent,
+  Recovery,
+  RedactOptions,
   RepairOptions,
   RepairReport,
+  Retention,
   Schemas,
+  ScopeInfo,
   ServeOptions,
   Serving,
   Snapshots,
   StoreOptions,
+  StoreStats,
   SubscribeOptions,
   Subscription,
+  TagInfo,
+  TransferOptions,
+  Transferred,
+  VerifyOptions,
+  VerifyReport,
 } from './types/index.js'
 
 // Keeps the constructor private at run time too.
@@ -74,6 +124,8 @@ const INTERNAL = Symbol('internal')
 
 /** Makes the store of its parts, for commands and threads that open it in their own way. */
 export let storeOf: (open: OpenStore) => Store
+/** Returns the context of a store, for the server and the commands. `method` is named in the error if it is no store. */
+export let partsOf: (store: unknown, method: string) => OpenStore
 
 /**
  * An event store: one log, and an index for each of an event's four coordinates.
@@ -88,17 +140,17 @@ export let storeOf: (open: OpenStore) => Store
  * await store.close()
  * ```
  */
-export class Store<Events extends EventType = AnyEvents>
-  extends KeptLog<Events>
-  implements AsyncDisposable
-{
+export class Store<Events extends EventType = AnyEvents> implements AsyncDisposable {
   /** Small durable values of the application, by name. */
   readonly meta: Meta
   /** Saved states of entities. */
   readonly snapshots: Snapshots
+  readonly #open: OpenStore
+  #retention: Retention | undefined
   #closing: Promise<void> | undefined
 
   static {
+    partsOf = Store.#of
     storeOf = (open) => new Store(INTERNAL, open)
   }
 
@@ -106,7 +158,7 @@ export class Store<Events extends EventType = AnyEvents>
     if (internal !== INTERNAL) {
       throw invalidArgument('new Store()', 'is not how stores are made: use Store.open(path)')
     }
-    super(open)
+    this.#open = open
     this.meta = strictMethods(metaOf(open))
     this.snapshots = strictMethods(snapshotsOf(open))
   }
@@ -249,6 +301,356 @@ export class Store<Events extends EventType = AnyEvents>
     return await repair(directoryOf(path), repairOptions(options))
   }
 
+  /** A UUID made with the store. Keep it beside every checkpoint. */
+  get id(): string {
+    return this.#open.info.id
+  }
+
+  /** Whether the store refuses appends, because it was opened so or is damaged. */
+  get readOnly(): boolean {
+    return this.#open.info.readOnly
+  }
+
+  /** The damage found when opening or since. Empty in a healthy store. */
+  get damage(): readonly Damage[] {
+    return this.#open.info.damage
+  }
+
+  /** A report of the work that opening had to do. */
+  get recovery(): Recovery {
+    return this.#open.info.recovery
+  }
+
+  /**
+   * Appends one event or a batch, all or nothing. Resolves when it is as durable as the store's
+   * `durability` says. Appends settle in the order of the calls.
+   *
+   * Up to 32 events are copied before the call returns, if no payload has more than a MiB. They may be changed then.
+   * Larger appends may be copied over several turns of the event loop, so that none of them takes long. Their events,
+   * and the bytes in them, must stay as they are until the append settles. (The list may change.)
+   *
+   * An append whose ids are all stored already gets the original receipt, with `duplicate: true`. So after an unknown
+   * outcome, append the same ids again.
+   *
+   * Limits: 65,536 events, 16 MiB a payload (`maxPayloadBytes`), 64 MiB altogether.
+   *
+   * @param events One event or a list of them. Each needs an entity and a fact.
+   * @param options `expect` and `unless` say when it is refused, `durability` when it resolves.
+   *
+   * @example
+   * ```ts
+   * import { Store } from 'tetralog'
+   *
+   * const store = await Store.memory()
+   * const receipt = await store.append(
+   *   [
+   *     { entity: 'order:1', fact: 'placed', scope: 'org:acme', payload: { total: 3 } },
+   *     { entity: 'order:1', fact: 'paid' },
+   *   ],
+   *   { expect: 'none' },
+   * )
+   * console.log(receipt.lastVersion) // 1
+   * await store.close()
+   * ```
+   * @throws {TetralogError} ERR_WRONG_EXPECTED_VERSION, ERR_CONDITION_FAILED, ERR_ID_CONFLICT,
+   * ERR_INVALID_ARGUMENT, ERR_LIMIT_EXCEEDED, ERR_OVERLOADED, ERR_READ_ONLY, ERR_DISK_FULL,
+   * ERR_POISONED, ERR_CLOSED. `written` says whether it may be stored all the same.
+   */
+  append<E extends EventType = Own<Events>>(
+    events: OneOrMore<NewEvent<E>>,
+    options?: AppendOptions,
+  ): Promise<Receipt> {
+    return Store.#answer(this, 'append', ({ session, queue }) => {
+      session.refuseIfClosed()
+      return queue.append(events, options)
+    })
+  }
+
+  /**
+   * Appends like {@link Store.append}, but blocks the thread until the append is durable. It is for scripts, and for
+   * the last moment before a process ends. Earlier appends go before it.
+   *
+   * @param events One event or a list of them. Each needs an entity and a fact.
+   * @param options `expect` and `unless` say when it is refused, `durability` when it resolves.
+   */
+  appendSync<E extends EventType = Own<Events>>(
+    events: OneOrMore<NewEvent<E>>,
+    options?: AppendOptions,
+  ): Receipt {
+    const { session, queue } = Store.#of(this, 'appendSync')
+    session.refuseIfClosed()
+    if (session.catchUp !== undefined) {
+      throw invalidArgument(
+        'appendSync()',
+        'would stop the program until the journal answers: use await append()',
+      )
+    }
+    return queue.appendSync(events, options)
+  }
+
+  /**
+   * Gives the newest event of each of some entities, in their order, with `undefined` for those that have none. All are of one
+   * moment of the log. A store on a server is asked once.
+   *
+   * @param entities Their names, taken literally; 65,536 at most.
+   *
+   * @example
+   * ```ts
+   * import { Store } from 'tetralog'
+   *
+   * const store = await Store.memory()
+   * await store.append({ entity: 'order:1', fact: 'placed' })
+   * const [one, two] = await store.latest(['order:1', 'order:2'])
+   * console.log(one?.fact, two) // placed undefined
+   * await store.close()
+   * ```
+   */
+  latest<E extends EventType = Own<Events>>(
+    entities: readonly string[],
+  ): Promise<(RecordedEvent<E> | undefined)[]>
+  /**
+   * Gives the newest event of an entity, or `undefined` if it has none. The name is taken literally, never as a
+   * pattern.
+   *
+   * @param entity Its name.
+   *
+   * @example
+   * ```ts
+   * import { Store } from 'tetralog'
+   *
+   * const store = await Store.memory()
+   * console.log(await store.latest('order:1')) // undefined
+   * await store.close()
+   * ```
+   */
+  latest<E extends EventType = Own<Events>>(entity: string): Promise<RecordedEvent<E> | undefined>
+  latest<E extends EventType>(entity: string | readonly string[]): Promise<unknown> {
+    return Store.#answer<unknown>(this, 'latest', ({ session }) => {
+      const named = entityNames(entity, 'latest')
+      return typeof named === 'string'
+        ? readLatest<E>(session, named)
+        : readEachLatest<E>(session, named)
+    })
+  }
+
+  /**
+   * Gives the event at a position, or `undefined` past the newest event.
+   *
+   * @param position Its place in the log, from 0.
+   */
+  event<E extends EventType = Own<Events>>(
+    position: number,
+  ): Promise<RecordedEvent<E> | undefined> {
+    return Store.#answer(this, 'event', (open) =>
+      readEvent<E>(open.session, integer(position, 'position', 0, Number.MAX_SAFE_INTEGER)),
+    )
+  }
+
+  /**
+   * Gives the version of an entity's newest event, or -1 if it has none.
+   *
+   * @param entity Its name, taken literally.
+   */
+  version(entity: string): Promise<number> {
+    return Store.#answer(this, 'version', (open) =>
+      readVersion(open.session, entityName(entity, 'version')),
+    )
+  }
+
+  /**
+   * Whether an entity has events.
+   *
+   * @param entity Its name, taken literally.
+   */
+  async exists(entity: string): Promise<boolean> {
+    Store.#of(this, 'exists')
+    return (await this.version(entity)) >= 0
+  }
+
+  /** Gives the newest visible position, or -1 if there is none. */
+  head(): Promise<number> {
+    return Store.#answer(this, 'head', (open) => readHead(open.session))
+  }
+
+  /**
+   * Reads the events of one entity, by version. The name is taken literally, never as a pattern; `from`
+   * and `after` are versions. An unknown entity has no events.
+   *
+   * @param entity Its name.
+   * @param options Where to begin, how many events, and in which direction.
+   *
+   * @example
+   * ```ts
+   * import { Store } from 'tetralog'
+   *
+   * const store = await Store.memory()
+   * await store.append({ entity: 'order:1', fact: 'placed' })
+   * for await (const event of store.stream('order:1', { backwards: true, limit: 10 })) {
+   *   console.log(event.version, event.fact)
+   * }
+   * await store.close()
+   * ```
+   * @throws {TetralogError} ERR_INVALID_ARGUMENT, at the call.
+   */
+  stream<E extends EventType = Own<Events>>(
+    entity: string,
+    options?: ReadOptions,
+  ): Reading<RecordedEvent<E>> {
+    const { session } = Store.#of(this, 'stream')
+    return streamReading<E>(session, entityName(entity, 'stream'), readWindow(options))
+  }
+
+  /**
+   * Reads all events, by position.
+   *
+   * @param options Where to begin, how many events, and in which direction.
+   * @throws {TetralogError} ERR_INVALID_ARGUMENT, at the call.
+   */
+  all<E extends EventType = Own<Events>>(options?: ReadOptions): Reading<RecordedEvent<E>> {
+    return allReading<E>(Store.#of(this, 'all').session, readWindow(options))
+  }
+
+  /**
+   * Reads events by their coordinates. An event must match the filter, or one filter of a list. Without a filter all
+   * events match.
+   *
+   * @param filter Coordinates that an event must have, and members of its payload or metadata.
+   * @param options Where to begin, how many events, in which direction and order.
+   *
+   * @example
+   * ```ts
+   * import { Store } from 'tetralog'
+   *
+   * const store = await Store.memory()
+   * await store.append({ entity: 'order:1', fact: 'placed', scope: 'org:acme/eng' })
+   * const recent = await store
+   *   .query({ scope: 'org:acme/*', fact: 'placed' })
+   *   .since(new Date(Date.now() - 60_000))
+   *   .limit(10)
+   *   .toArray()
+   * console.log(recent.length) // 1
+   * await store.close()
+   * ```
+   * @throws {TetralogError} ERR_INVALID_ARGUMENT, at the call.
+   */
+  // `_` is never given. It keeps calls with one type argument out of this overload.
+  query<const F extends OneOrMore<Filter<Own<Events>>>, _>(
+    filter: F,
+    options?: QueryOptions,
+  ): Query<Picked<Own<Events>, F>>
+  /**
+   * Reads events by their coordinates. An event must match the filter, or one filter of a list. Without a filter all
+   * events match.
+   *
+   * @param filter Coordinates that an event must have, and members of its payload or metadata.
+   * @param options Where to begin, how many events, in which direction and order.
+   */
+  query<E extends EventType = Own<Events>>(
+    filter?: OneOrMore<Filter<E>>,
+    options?: QueryOptions,
+  ): Query<E>
+  query<E extends EventType>(filter?: OneOrMore<Filter<E>>, options?: QueryOptions): Query<E> {
+    const { session } = Store.#of(this, 'query')
+    const filters = filter === undefined ? EVERYTHING : checkFilters(filter, 'filter')
+    const window = queryWindow(options)
+    session.refuseIfClosed()
+    return new LogQuery<E>(session, filters, window)
+  }
+
+  /**
+   * Lists the entities that have events, in bytewise order of their names.
+   *
+   * @param options How the names begin, and a page of them.
+   */
+  entities(options?: NameOptions): Reading<EntityInfo> {
+    const { session } = Store.#of(this, 'entities')
+    return nameReading(session, 'entity', nameOptions(options), (row): EntityInfo => {
+      const { name: entity, events, version, position } = row
+      return { entity, events, version, position }
+    })
+  }
+
+  /**
+   * Lists the facts in the store, in bytewise order, each with the number of its events.
+   *
+   * @param options How the names begin, and a page of them.
+   *
+   * @example
+   * ```ts
+   * import { Store } from 'tetralog'
+   *
+   * const store = await Store.memory()
+   * await store.append([
+   *   { entity: 'order:1', fact: 'placed' },
+   *   { entity: 'order:2', fact: 'placed' },
+   * ])
+   * console.log(await store.facts().toArray()) // [ { fact: 'placed', events: 2 } ]
+   * await store.close()
+   * ```
+   * @throws {TetralogError} ERR_INVALID_ARGUMENT, at the call. The reading throws ERR_CORRUPT if events are lost, because
+   * they would be missing in the numbers.
+   */
+  facts(options?: NameOptions): Reading<FactInfo> {
+    const { session } = Store.#of(this, 'facts')
+    return nameReading(session, 'fact', nameOptions(options), ({ name: fact, events }) => {
+      return { fact, events }
+    })
+  }
+
+  /**
+   * Lists the scopes that events are in, like {@link EventLog.facts}.
+   *
+   * @param options How the names begin, and a page of them.
+   */
+  scopes(options?: NameOptions): Reading<ScopeInfo> {
+    const { session } = Store.#of(this, 'scopes')
+    return nameReading(session, 'scope', nameOptions(options), ({ name: scope, events }) => {
+      return { scope, events }
+    })
+  }
+
+  /**
+   * Lists the tags that events have, like {@link EventLog.facts}.
+   *
+   * @param options How the names begin, and a page of them.
+   */
+  tags(options?: NameOptions): Reading<TagInfo> {
+    const { session } = Store.#of(this, 'tags')
+    return nameReading(session, 'tag', nameOptions(options), ({ name: tag, events }) => {
+      return { tag, events }
+    })
+  }
+
+  /**
+   * Reads the whole store again, or one entity, and checks its checksums, digests and links. Damage is reported, not
+   * thrown.
+   *
+   * @param options `entity` verifies only the events of one.
+   *
+   * @example
+   * ```ts
+   * import { Store } from 'tetralog'
+   *
+   * const store = await Store.memory()
+   * const report = await store.verify()
+   * console.log(report.ok) // true
+   * await store.close()
+   * ```
+   */
+  async verify(options?: VerifyOptions): Promise<VerifyReport> {
+    return await verify(Store.#of(this, 'verify').session, verifyOptions(options))
+  }
+
+  /** Gives the present counts and sizes. */
+  async stats(): Promise<StoreStats> {
+    return await readStats(Store.#of(this, 'stats'))
+  }
+
+  /** Resolves when every earlier append is on the device, for any durability. */
+  async sync(): Promise<void> {
+    return await syncStore(Store.#of(this, 'sync'))
+  }
+
   /**
    * Follows the log: gives the events that match, first those that are stored, then each one soon after it is stored.
    * Takes what `query()` takes, or a query without a window.
@@ -300,7 +702,7 @@ export class Store<Events extends EventType = AnyEvents>
     match?: Query<E> | OneOrMore<Filter<E>>,
     options?: SubscribeOptions,
   ): Subscription<E> {
-    return subscribe<E>(partsOf(this, 'subscribe').session, match, options)
+    return subscribe<E>(Store.#of(this, 'subscribe').session, match, options)
   }
 
   /**
@@ -371,7 +773,7 @@ export class Store<Events extends EventType = AnyEvents>
     over: unknown,
     options?: LoadOptions,
   ): Promise<Loaded<unknown> | LoadedOver<unknown>> {
-    return await load(partsOf(this, 'load'), fold as Fold<unknown>, over, options)
+    return await load(Store.#of(this, 'load'), fold as Fold<unknown>, over, options)
   }
 
   /**
@@ -394,7 +796,7 @@ export class Store<Events extends EventType = AnyEvents>
    * @throws {TetralogError} What `append` throws, and what `decide` throws.
    */
   get execute(): Execute<Events> {
-    return executeOn(partsOf(this, 'execute'))
+    return executeOn(Store.#of(this, 'execute'))
   }
 
   /**
@@ -439,7 +841,7 @@ export class Store<Events extends EventType = AnyEvents>
     options?: ProjectOptions,
   ): Projection<S>
   project(fold: unknown, over?: unknown, options?: ProjectOptions): Projection<unknown> {
-    return project(partsOf(this, 'project'), fold as Fold<unknown>, over, options)
+    return project(Store.#of(this, 'project'), fold as Fold<unknown>, over, options)
   }
 
   /**
@@ -510,17 +912,188 @@ export class Store<Events extends EventType = AnyEvents>
     handler: unknown,
     options?: ConsumerOptions,
   ): Promise<Consumer> {
-    return await consume(partsOf(this, 'consume'), name, match, handler, options)
+    return await consume(Store.#of(this, 'consume'), name, match, handler, options)
   }
 
   /** The state of the connection, for a store of `Store.connect()`. Undefined for all others. */
   get connection(): Connection | undefined {
-    return partsOf(this, 'connection').connection?.()
+    return Store.#of(this, 'connection').connection?.()
   }
 
   /** The consumers of the store, running or not: their places, and what is parked. */
   get consumers(): Consumers {
-    return strictMethods(consumersOf(partsOf(this, 'consumers')))
+    return strictMethods(consumersOf(Store.#of(this, 'consumers')))
+  }
+
+  /**
+   * Copies the store to a directory while it is in use. The copy has the events of one moment, and opens as a store. A
+   * later backup to the same directory copies only what is new. Until it is done, the directory has the backup before.
+   *
+   * @param target The directory of the backup.
+   * @param options A signal that stops it, and a listener for the progress.
+   *
+   * @example
+   * ```ts
+   * import { Store } from 'tetralog'
+   *
+   * const store = await Store.open('./data')
+   * await store.append({ entity: 'order:1', fact: 'placed' })
+   * const { position } = await store.backup('./backup')
+   * console.log(position) // 0
+   * await store.close()
+   * ```
+   * @throws {TetralogError} ERR_FORMAT if the directory has anything but an older state of this store; ERR_CORRUPT if
+   * the store is damaged; ERR_LOCKED, ERR_IO, ERR_DISK_FULL, ERR_INVALID_ARGUMENT.
+   */
+  async backup(target: string | URL, options?: BackupOptions): Promise<Backup> {
+    const open = Store.#of(this, 'backup')
+    return await backUp(open, directoryOf(target, 'target'), backupOptions(options))
+  }
+
+  /**
+   * Writes events to a file or stream, in the order of the log, up to the newest event when it begins. A file is replaced
+   * when the export is whole. A stream is ended.
+   *
+   * @param target A path, a `file:` URL or a stream.
+   * @param options Which events, and the format.
+   *
+   * @example
+   * ```ts
+   * import { Store } from 'tetralog'
+   *
+   * const store = await Store.memory()
+   * await store.append({ entity: 'order:1', fact: 'placed' })
+   * console.log(await store.export('./events.ndjson')) // { events: 1, skipped: 0 }
+   * await store.close()
+   * ```
+   * @throws {TetralogError} ERR_IO, ERR_DISK_FULL, ERR_CORRUPT, ERR_CLOSED, ERR_INVALID_ARGUMENT.
+   */
+  async export(
+    target: string | URL | NodeJS.WritableStream,
+    options?: ExportOptions<Own<Events>>,
+  ): Promise<Transferred> {
+    const open = Store.#of(this, 'export')
+    return await exportEvents(open, fileOrStream(target), exportOptions(options))
+  }
+
+  /**
+   * Appends the events of a file, of a stream of its text, or of a list, a cursor or another store. Those that are stored
+   * already are skipped, so an import that was interrupted goes on when it is run again.
+   *
+   * @param source A path, a `file:` URL, a stream, or events themselves.
+   * @param options The format, a signal that stops it, and a listener for the progress.
+   *
+   * @example
+   * ```ts
+   * import { Readable } from 'node:stream'
+   * import { Store } from 'tetralog'
+   *
+   * const store = await Store.memory()
+   * const lines = '{"entity":"order:1","fact":"placed"}\n{"entity":"order:1","fact":"paid"}\n'
+   * console.log(await store.import(Readable.from(lines))) // { events: 2, skipped: 0 }
+   * console.log(await store.import(Readable.from(lines))) // { events: 0, skipped: 2 }
+   * console.log(await store.import([{ entity: 'order:2', fact: 'placed' }])) // { events: 1, skipped: 0 }
+   * await store.close()
+   * ```
+   * @throws {TetralogError} ERR_IMPORT with the place of a mistake, and the errors of {@link KeptLog.append}.
+   */
+  async import(source: ImportSource<Own<Events>>, options?: TransferOptions): Promise<Transferred> {
+    const open = Store.#of(this, 'import')
+    return await importEvents(open, importSource(source), importOptions(options))
+  }
+
+  /**
+   * Hides the events of an entity, or those that match, from every read, in one synced commit. The name of an entity is
+   * taken literally. The events stay in the files until the store is compacted. {@link KeptLog.undelete} brings them back.
+   *
+   * Versions and positions are never given again: the next event of an entity that was deleted at version 5 gets 6.
+   *
+   * @param entityOrMatch The name of an entity, a filter, several of which one must match, or a query.
+   * @param options `dryRun` only counts, `archive` exports the events before, `append` stores others in the same
+   * commit.
+   *
+   * @example
+   * ```ts
+   * import { Store } from 'tetralog'
+   *
+   * const store = await Store.memory()
+   * await store.append({ entity: 'customer:1', fact: 'registered' })
+   * const { events } = await store.delete('customer:1')
+   * console.log(events, await store.exists('customer:1')) // 1 false
+   * await store.close()
+   * ```
+   * @throws {TetralogError} ERR_WRONG_EXPECTED_VERSION, ERR_POSITION_AHEAD, ERR_INVALID_ARGUMENT, also for a filter that
+   * matches everything; ERR_READ_ONLY, ERR_DISK_FULL, ERR_POISONED, ERR_CLOSED.
+   */
+  async delete(entityOrMatch: EntityOrMatch<Events>, options?: DeleteOptions): Promise<Deleted> {
+    return await deleteEvents(Store.#of(this, 'delete'), entityOrMatch, options)
+  }
+
+  /**
+   * Removes payload and metadata of events, or members of these, for every reader. The events stay, with everything else.
+   *
+   * @param entityOrMatch The name of an entity, a filter, several of which one must match, or a query.
+   * @param options `members` are removed, or all if there are none.
+   *
+   * @example
+   * ```ts
+   * import { Store } from 'tetralog'
+   *
+   * const store = await Store.memory()
+   * await store.append({ entity: 'order:1', fact: 'placed', payload: { cents: 300, name: 'Ada' } })
+   * await store.redact('order:1', { members: ['name'] })
+   * console.log((await store.latest('order:1'))?.payload) // { cents: 300 }
+   * await store.close()
+   * ```
+   * @throws {TetralogError} What {@link KeptLog.delete} throws.
+   */
+  async redact(entityOrMatch: EntityOrMatch<Events>, options?: RedactOptions): Promise<Deleted> {
+    return await redactEvents(Store.#of(this, 'redact'), entityOrMatch, options)
+  }
+
+  /**
+   * Takes a deletion or redaction back. Events that another deletion covers stay hidden.
+   *
+   * @param id That of the deletion, as `delete()` and `deletions()` give it.
+   * @throws {TetralogError} ERR_INVALID_ARGUMENT if no deletion has this id, or it was taken back.
+   */
+  async undelete(id: string): Promise<Deleted> {
+    return await undeleteEvents(Store.#of(this, 'undelete'), id)
+  }
+
+  /** Lists the deletions and redactions that are in force, newest first. */
+  deletions(): Reading<Deletion> {
+    return deletionReading(Store.#of(this, 'deletions').session)
+  }
+
+  /** Rules that hide events by their age or number, for good. */
+  get retention(): Retention<Events> {
+    this.#retention ??= strictMethods(retentionOf(Store.#of(this, 'retention')))
+    return this.#retention
+  }
+
+  /**
+   * Removes from the files what was deleted or redacted, and everything else that no reader sees: outdated snapshots and
+   * values, and, if the store ever hid an event or a part of one, the copies that recovery and repair have kept. What is
+   * removed cannot be restored. Reads and appends go on meanwhile.
+   *
+   * @param options `dryRun` only tells how much would be removed.
+   *
+   * @example
+   * ```ts
+   * import { Store } from 'tetralog'
+   *
+   * const store = await Store.open('./data')
+   * await store.append({ entity: 'customer:1', fact: 'registered', payload: { name: 'Ada' } })
+   * await store.delete('customer:1')
+   * await store.compact()
+   * await store.close()
+   * ```
+   * @throws {TetralogError} ERR_READ_ONLY, also if the store is damaged; ERR_DISK_FULL, ERR_IO, ERR_CLOSED,
+   * ERR_INVALID_ARGUMENT.
+   */
+  async compact(options?: CompactOptions): Promise<Compacted> {
+    return await compactStore(Store.#of(this, 'compact'), options)
   }
 
   /**
@@ -531,7 +1104,7 @@ export class Store<Events extends EventType = AnyEvents>
    * @throws {TetralogError} ERR_IO if a file cannot be read; ERR_INVALID_ARGUMENT, also if the port is taken.
    */
   async serve(options?: ServeOptions): Promise<Serving> {
-    const { serving } = await serve(partsOf(this, 'serve'), serveOptions(options))
+    const { serving } = await serve(Store.#of(this, 'serve'), serveOptions(options))
     return strictMethods(serving)
   }
 
@@ -540,7 +1113,7 @@ export class Store<Events extends EventType = AnyEvents>
    * that were read stay valid. A second call gives the same promise.
    */
   close(): Promise<void> {
-    const open = partsOf(this, 'close')
+    const open = Store.#of(this, 'close')
     this.#closing ??= closeStore(open)
     return this.#closing
   }
@@ -553,7 +1126,7 @@ export class Store<Events extends EventType = AnyEvents>
   /** Shows the store as `console.log` does. */
   [inspect.custom](...inspecting: Inspecting): string {
     const fieldsOf = (): object => {
-      const { session, info, path } = partsOf(this, 'inspect')
+      const { session, info, path } = Store.#of(this, 'inspect')
       const { id, readOnly, damage } = info
       const found = damage.length > 0 ? damage : undefined
       return {
@@ -566,7 +1139,26 @@ export class Store<Events extends EventType = AnyEvents>
     }
     return shown('Store', fieldsOf, inspecting)
   }
+
+  /** Gives the parts of a store. Throws if a method was taken off it, as by `const { append } = store`. */
+  static #of(store: unknown, method: string): OpenStore {
+    if (typeof store === 'object' && store !== null && #open in store) return store.#open
+    throw invalidArgument(`${method}()`, `must be called on its store, as store.${method}(…)`)
+  }
+
+  /** Turns an error of the call into a rejection. Its stack begins with the caller of the method. */
+  static #answer<T>(
+    store: unknown,
+    method: 'append' | 'latest' | 'event' | 'version' | 'head',
+    answer: (open: OpenStore) => Promise<T>,
+  ): Promise<T> {
+    try {
+      return answer(Store.#of(store, method))
+    } catch (error) {
+      return Promise.reject(withCallerStack(fromNative(error), Store.prototype[method]))
+    }
+  }
 }
 
-for (const target of [Store, Store.prototype, KeptLog.prototype, EventLog.prototype])
-  strictMethods(target)
+strictMethods(Store)
+strictMethods(Store.prototype)

@@ -4,9 +4,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, describe, test } from 'vitest'
 import { type RecordedEvent, Store, type StoreOptions } from '../../index.js'
+import type { WritingStore } from '../../src/open/context.js'
 import { serveOptions } from '../../src/open/serve-options.js'
-import { partsOf } from '../../src/event-log.js'
-import type { WritingStore } from '../../src/log/context.js'
+import { partsOf } from '../../src/store.js'
 
 const stores = new Set<Store>()
 const folders = new Set<string>()

@@ -103,7 +103,7 @@ export function olderPackage(lacks: string): string {
     symlinkSync(join(root, name), join(folder, name))
   }
   const change = (name: string, from: RegExp, to: string): void => {
-    const path = join(folder, 'dist/src/link', name)
+    const path = join(folder, 'dist/src/rpc', name)
     const text = readFileSync(path, 'utf8')
     if (!from.test(text)) throw new Error(`${name} has no ${from}`)
     writeFileSync(path, text.replace(from, to))
@@ -111,8 +111,8 @@ export function olderPackage(lacks: string): string {
   change('messages.js', /const VERSION = \d+/, 'const VERSION = 0')
   change(
     'connection.js',
-    /WRITER_CALLS\.get\(name\)/,
-    `WRITER_CALLS.get(name === '${lacks}' ? '' : name)`,
+    /terms\.calls\.get\(name\)/,
+    `terms.calls.get(name === '${lacks}' ? '' : name)`,
   )
   return pathToFileURL(join(folder, 'dist/src/store.js')).href
 }

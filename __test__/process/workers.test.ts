@@ -174,9 +174,8 @@ describe('a store that nobody closes', () => {
 
   test('is collected although it has a retention rule, unless something still reads from it', async () => {
     const ended = await run(
-      `import { partsOf } from './dist/src/event-log.js'
-      import { manualTime } from './dist/src/native/manual-time.js'
-      import { Store as Unjoined } from './dist/src/store.js'
+      `import { manualTime } from './dist/src/native/manual-time.js'
+      import { partsOf, Store as Unjoined } from './dist/src/store.js'
       const time = manualTime()
       const used = []
       async function forget(use) {

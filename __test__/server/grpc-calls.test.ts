@@ -3,7 +3,8 @@ import { randomUUID } from 'node:crypto'
 import fc from 'fast-check'
 import { describe, expect, test, vi } from 'vitest'
 import { fromNativeText } from '../../src/base/errors.js'
-import { CALLS } from '../../src/server/eventfold/calls.js'
+import { EVENTFOLD } from '../../src/server/eventfold/methods.js'
+import { healthOf } from '../../src/server/grpc/health.js'
 import { cases } from '../helpers/seeded.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import {
@@ -340,7 +341,10 @@ test('each call needs its right', async () => {
     Watch: ['OK', 'OK', 'OK', 'OK'],
   }
   const names = Object.keys(table) as Name[]
-  expect([...CALLS.keys()].sort()).toEqual(names.map((name) => METHODS[name].path).sort())
+  const paths = [EVENTFOLD, healthOf([])].flatMap(({ service, methods }) =>
+    Object.keys(methods).map((name) => `/${service}/${name}`),
+  )
+  expect(paths.sort()).toEqual(names.map((name) => METHODS[name].path).sort())
   for (const [index, right] of ['none', 'read', 'append', 'admin'].entries()) {
     const { call, follow } = clientOf(url, { headers: { right } })
     for (const name of names) {

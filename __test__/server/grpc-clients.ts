@@ -25,9 +25,9 @@ import { onTestFinished } from 'vitest'
 import type { Store } from '../../index.js'
 import { AcceptGate } from '../../src/base/loop/accept-gate.js'
 import { MemoryBudget } from '../../src/base/loop/memory-budget.js'
+import { RIGHTS } from '../../src/base/permissions.js'
 import { LIMITS, type Limits } from '../../src/server/grpc/limits.js'
 import { GrpcService } from '../../src/server/grpc/service.js'
-import { RIGHTS } from '../../src/base/permissions.js'
 import { memoryStore } from '../helpers/stores.js'
 
 const definitions = loadSync(

@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import { text } from 'node:stream/consumers'
 import { expect, test, vi } from 'vitest'
-import { partsOf } from '../../src/event-log.js'
+import { partsOf } from '../../src/store.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { deafWay, hold, nodeOf, problemOf } from '../cluster/nodes.js'
 import { appending, clientOf, proposed, requestOf, statusOf } from './grpc-clients.js'

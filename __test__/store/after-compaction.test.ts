@@ -3,9 +3,9 @@ import { truncateSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeEach, describe, expect, test } from 'vitest'
 import { type Fold, Store, uuidFrom } from '../../index.js'
-import { partsOf } from '../../src/event-log.js'
 import { ExpiredSpace } from '../../src/features/deletion/expired-space.js'
 import { watched } from '../../src/native/progress.js'
+import { partsOf } from '../../src/store.js'
 import { openStore, temporaryFolder, testOfWriter, WAY } from '../helpers/stores.js'
 
 const all: Fold<number> = { initial: () => 0, apply: (count) => count + 1 }

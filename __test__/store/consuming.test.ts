@@ -1,7 +1,7 @@
 import { setImmediate } from 'node:timers/promises'
 import { describe, expect, test, vi } from 'vitest'
 import { type Failure, manualTime, type RecordedEvent, Store } from '../../index.js'
-import { partsOf } from '../../src/event-log.js'
+import { partsOf } from '../../src/store.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import {
   eventsOf,

@@ -1,7 +1,7 @@
 // Read models beside retention rules: what a rule hides, their saved states have.
 import { beforeEach, describe, expect, test } from 'vitest'
 import { type Fold, manualTime, type RecordedEvent, Store } from '../../index.js'
-import { partsOf } from '../../src/event-log.js'
+import { partsOf } from '../../src/store.js'
 import {
   eventsOf,
   openStore,

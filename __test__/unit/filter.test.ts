@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
+import { Packer } from '../../src/log/codec/packer.js'
 import { checkFilters, FILTER_KEYS } from '../../src/log/read/filter.js'
 import { writeFilters } from '../../src/log/read/filter-packer.js'
-import { Packer } from '../../src/log/codec/packer.js'
 import { PackedReader, readFilters } from '../helpers/packed.js'
 import { refusedArgument } from '../helpers/refusals.js'
 

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { checkFilters } from '../../src/log/read/filter.js'
 import { filtersOf, keyOf } from '../../src/features/consumers/key.js'
-import { partsOf } from '../../src/event-log.js'
+import { checkFilters } from '../../src/log/read/filter.js'
 import { LogQuery } from '../../src/log/read/query.js'
+import { partsOf } from '../../src/store.js'
 import { memoryStore, positions } from '../helpers/stores.js'
 
 const NAMES = ['a', 'ab', 'a/b', 'a/b/c', 'a//b', 'b', 'a-b']

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { Store } from '../../index.js'
 import { appendOnce, receiptFor } from '../../src/log/append/idempotency.js'
-import { partsOf } from '../../src/event-log.js'
+import { partsOf } from '../../src/store.js'
 import { rejectedArgument } from '../helpers/refusals.js'
 import { eventsOf, memoryStore } from '../helpers/stores.js'
 

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
 import { readFields } from '../../src/base/validate/options.js'
-import { memoryOptions, storeOptions } from '../../src/open/options.js'
 import { editDistance, suggest } from '../../src/base/validate/suggestion.js'
 import { queryWindow, readWindow } from '../../src/log/read/window.js'
+import { memoryOptions, storeOptions } from '../../src/open/options.js'
 import type { StoreOptions } from '../../src/types/index.js'
 import { refusedArgument } from '../helpers/refusals.js'
 

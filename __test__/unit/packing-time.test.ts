@@ -1,7 +1,7 @@
 // The time that packing takes of a turn of the event loop, by a clock that only events move.
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
-import { AppendQueue } from '../../src/log/append/append-queue.js'
 import { now } from '../../src/base/platform.js'
+import { AppendQueue } from '../../src/log/append/append-queue.js'
 import { FakeNative } from '../helpers/fake-native.js'
 import { readSubmission } from '../helpers/packed.js'
 

@@ -2,14 +2,14 @@
 
 import { setTimeout } from 'node:timers/promises'
 import { expect, test } from 'vitest'
+import { systemTime } from '../../src/base/loop/time.js'
 import { type Readers, RetentionRules } from '../../src/features/deletion/retention.js'
 import type { StoreInfo } from '../../src/log/info.js'
-import { MovedTime } from '../../src/native/manual-time.js'
-import { systemTime } from '../../src/base/loop/time.js'
 import type { Session } from '../../src/log/read/session.js'
 import { encodeRecord } from '../../src/log/state/records.js'
-import type { NewValue, StateLog } from '../../src/log/state/state-log.js'
-import type { Effect } from '../../src/log/writer.js'
+import type { StateLog } from '../../src/log/state/state-log.js'
+import type { Effect, NewValue } from '../../src/log/writer.js'
+import { MovedTime } from '../../src/native/manual-time.js'
 
 const readers: Readers = { hide: async () => 1 }
 

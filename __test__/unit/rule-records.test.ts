@@ -1,9 +1,10 @@
 // Rules that older versions have applied: the log has only their names.
 import { expect, test } from 'vitest'
-import type { CheckedRule } from '../../src/features/deletion/retention-options.js'
-import { RuleRecords } from '../../src/log/state/rule-records.js'
 import { encodeRecord } from '../../src/log/state/records.js'
-import type { NewValue, StateLog } from '../../src/log/state/state-log.js'
+import type { CheckedRule } from '../../src/log/state/rule-records.js'
+import { RuleRecords } from '../../src/log/state/rule-records.js'
+import type { StateLog } from '../../src/log/state/state-log.js'
+import type { NewValue } from '../../src/log/writer.js'
 
 const rule = (match: object[], more = {}) =>
   ({ name: 'old', match, maxCount: 1, ...more }) as unknown as CheckedRule

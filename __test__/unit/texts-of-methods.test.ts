@@ -4,9 +4,8 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 
 const source = (path: string) => join('dist/src', path)
-const classes = ['store.d.ts', 'event-log.d.ts', 'kept-log.d.ts'].map(source)
 const types = readdirSync(source('types')).filter((name) => name.endsWith('.d.ts'))
-const files = [...classes, ...types.map((name) => source(join('types', name)))]
+const files = [source('store.d.ts'), ...types.map((name) => source(join('types', name)))]
 
 /** A method, or a call of a function type, at the top of a class or interface. */
 const SIGNATURE = /^ {4}(?!private|protected|constructor)(?:static )?(?:\w+|\[Symbol\.\w+\])?[<(]/

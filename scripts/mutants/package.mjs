@@ -21,13 +21,19 @@ export const packageMutants = [
       'whatever handlers do, every event is handled in order, and its effect is stored once',
     ),
     edits: [
-      ['src/features/consumers/handling.ts', 'found.filter((event) => event.position <= seen)', 'found'],
+      [
+        'src/features/consumers/handling.ts',
+        'found.filter((event) => event.position <= seen)',
+        'found',
+      ],
     ],
   },
   {
     name: 'a consumer forgets what came for a key that was aside',
     ...typescript('unit/schedule', 'reads a key again that got events while it was aside'),
-    edits: [['src/features/consumers/schedule.ts', 'key.seen = Math.max(key.seen, event.position)', '']],
+    edits: [
+      ['src/features/consumers/schedule.ts', 'key.seen = Math.max(key.seen, event.position)', ''],
+    ],
   },
   {
     name: 'a state as of a position contains later events of its snapshot',
@@ -60,7 +66,11 @@ export const packageMutants = [
     name: 'a subscription says that it has passed events which it has yet to hand out',
     ...typescript('store/subscribing', 'its place is after the last event that was handed out'),
     edits: [
-      ['src/log/subscribe/subscription.ts', '(this.#last()?.position ?? position)', 'this.#batch.upTo'],
+      [
+        'src/log/subscribe/subscription.ts',
+        '(this.#last()?.position ?? position)',
+        'this.#batch.upTo',
+      ],
     ],
   },
   {
@@ -77,7 +87,9 @@ export const packageMutants = [
   {
     name: 'an import rounds numbers',
     ...typescript('store/transfer', 'a number keeps all its digits'),
-    edits: [['src/features/transfer/ndjson.ts', 'payload : new JsonText(json)', 'payload : payload']],
+    edits: [
+      ['src/features/transfer/ndjson.ts', 'payload : new JsonText(json)', 'payload : payload'],
+    ],
   },
   {
     name: 'an import stores an event twice that stands twice in its file',

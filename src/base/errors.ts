@@ -2,9 +2,9 @@
 import process from 'node:process'
 import { inspect } from 'node:util'
 import { isNativeError } from 'node:util/types'
-import { parseJson } from './platform.js'
-import type { Damage, PayloadIssue } from '../types/index.js'
 import type { ErrorDetails } from '../types/errors.js'
+import type { Damage, PayloadIssue } from '../types/index.js'
+import { parseJson } from './platform.js'
 
 export type { ErrorDetails }
 

@@ -4,7 +4,6 @@ import {
   type TracingChannel,
   tracingChannel,
 } from 'node:diagnostics_channel'
-import { now } from './platform.js'
 import type {
   AppendTrace,
   BackupTrace,
@@ -21,6 +20,7 @@ import type {
   SnapshotTrace,
   SubscriptionTrace,
 } from '../types/index.js'
+import { now } from './platform.js'
 
 type Channel<T extends object> = TracingChannel<unknown, T>
 /** A trace while its work goes on. */

@@ -1,10 +1,10 @@
 // Events as rows of a table, and as lines for programs.
 
-import { PAYLOAD_KIND } from '../native/layouts.js'
 import { writeLine } from '../features/transfer/ndjson.js'
-import type { RecordedEvent } from '../types/index.js'
 import { clock } from '../log/codec/clock.js'
 import { kindOf } from '../log/codec/payload.js'
+import { PAYLOAD_KIND } from '../native/layouts.js'
+import type { RecordedEvent } from '../types/index.js'
 import { type Cell, Table } from './table.js'
 import type { Terminal } from './terminal.js'
 

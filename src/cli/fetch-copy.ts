@@ -2,9 +2,9 @@
 import { once } from 'node:events'
 import { get as getPlain, type IncomingMessage } from 'node:http'
 import { get as getSecure } from 'node:https'
-import { receiveCopy } from './cluster/copy-receiver.js'
-import { COPY_TYPE } from '../cluster/copy-stream.js'
 import { parseJson } from '../base/platform.js'
+import { COPY_TYPE } from '../cluster/copy-stream.js'
+import { receiveCopy } from './cluster/copy-receiver.js'
 import type { Call } from './command.js'
 import { type SERVER, type Servers, serversOf } from './servers.js'
 

@@ -1,6 +1,7 @@
 // Values that several options take: filters, times, places, numbers.
-import { NS_PER_MS, readTime } from '../base/validate/time.js'
+
 import { parseJson } from '../base/platform.js'
+import { NS_PER_MS, readTime } from '../base/validate/time.js'
 import type { Filter, JsonMatch, Pattern } from '../types/index.js'
 import { type Options, UsageError, type Values } from './command.js'
 

@@ -1,8 +1,14 @@
 // `journal check`: reads the copies that are named, walks the journal, and says what to run next.
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { isServerUrl } from '../rpc/address.js'
+import { offAbort, onAbort } from '../base/loop/abort.js'
+import { stringifyJson } from '../base/platform.js'
+import { GuardedJournal } from '../cluster/guarded-journal.js'
+import { NODE_FILE } from '../cluster/node-id.js'
 import { JOURNAL_TIMEOUT_MS } from '../cluster/options.js'
+import { isServerUrl } from '../rpc/address.js'
+import { partsOf } from '../store.js'
+import type { Journal } from '../types/index.js'
 import {
   type Checked,
   type Copy,
@@ -10,13 +16,7 @@ import {
   isSameExtent,
   type Verdict,
 } from './cluster/check.js'
-import { GuardedJournal } from '../cluster/guarded-journal.js'
-import { NODE_FILE } from '../cluster/node-id.js'
 import { isComplete, placeOf, runningNode } from './cluster/status.js'
-import { partsOf } from '../event-log.js'
-import { offAbort, onAbort } from '../base/loop/abort.js'
-import { stringifyJson } from '../base/platform.js'
-import type { Journal } from '../types/index.js'
 import { type Call, DAMAGED, FAILED, UsageError } from './command.js'
 import { type JOURNAL, journalWords, neededJournal, ofCommand } from './journals.js'
 import type { SERVER } from './servers.js'

@@ -1,9 +1,9 @@
 // A store that a command makes, and takes away again if the command fails before anybody has used it.
 import { readdir, rm, rmdir } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import type { Opening } from '../open/options.js'
 import { hasCode } from '../base/errors.js'
 import { openDirectory } from '../open/embedded.js'
+import type { Opening } from '../open/options.js'
 import { type Store, storeOf } from '../store.js'
 
 interface Made {

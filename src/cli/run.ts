@@ -1,8 +1,8 @@
 // Finds the command that was typed, runs it, and tells what went wrong.
 import { constants } from 'node:os'
-import { isServerUrl } from '../rpc/address.js'
 import { suggest } from '../base/validate/suggestion.js'
 import { version } from '../native/binding.js'
+import { isServerUrl } from '../rpc/address.js'
 import { type Command, FAILED, readWords, UsageError } from './command.js'
 import { append } from './commands/append.js'
 import { backup } from './commands/backup.js'

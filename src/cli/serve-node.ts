@@ -1,7 +1,7 @@
 // The part of `serve` for a node: it reads its options, and tells how it is.
 import { env } from 'node:process'
-import { checkedAddress } from '../rpc/address.js'
 import { clearInterval, setInterval } from '../base/platform.js'
+import { checkedAddress } from '../rpc/address.js'
 import { entriesOf, TOKEN } from '../server/core/tokens.js'
 import { readTexts } from '../server/core/watched-files.js'
 import type { Store } from '../store.js'

@@ -1,8 +1,8 @@
 // A server in the place of a directory. No message here shows a token, or a URL that may have one.
 import { readFile } from 'node:fs/promises'
 import { env } from 'node:process'
-import { isServerUrl } from '../rpc/address.js'
 import { TetralogError } from '../base/errors.js'
+import { isServerUrl } from '../rpc/address.js'
 import { Store } from '../store.js'
 import { type Call, type Options, UsageError } from './command.js'
 

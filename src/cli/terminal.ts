@@ -1,7 +1,7 @@
 // The terminal or the pipe that a command writes to.
 import { Writable } from 'node:stream'
-import { outputIsClosed } from '../native/binding.js'
 import { now, setInterval, stringifyJson } from '../base/platform.js'
+import { outputIsClosed } from '../native/binding.js'
 import type { Progress } from '../types/index.js'
 import { printable, printableLines } from './text.js'
 

@@ -1,11 +1,11 @@
 // How a store becomes a node: it begins a journal, or finds its place in one.
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import type { NativeNode, NativeOrigin } from '../native/binding.js'
 import { invalidArgument } from '../base/errors.js'
 import { dateNow, now, parseJson, stringifyJson, wait } from '../base/platform.js'
-import type { Journal } from '../types/index.js'
 import { writeUuid } from '../log/codec/uuid.js'
+import type { NativeNode, NativeOrigin } from '../native/binding.js'
+import type { Journal } from '../types/index.js'
 import { type Beginning, beginningOf, type Place } from './chain.js'
 import { away, behind, isAway, nameOf, ofAnother, pruned, withAdvice } from './errors.js'
 import { FIRST_ITEM } from './guarded-journal.js'

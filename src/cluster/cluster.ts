@@ -1,24 +1,24 @@
 // A store as a node: joins its work with the journal to the parts above the log.
 
-import type { NodeSettings } from './options.js'
 import { invalidArgument } from '../base/errors.js'
-import { Turns } from '../log/decision-locks.js'
-import { compactFinal } from '../features/deletion/compact.js'
-import type { WritingStore } from '../log/context.js'
 import { within } from '../base/loop/time.js'
 import { clearInterval, dateNow, emitWarning, now, setInterval } from '../base/platform.js'
+import { compactFinal } from '../features/deletion/compact.js'
+import type { DeletionContext } from '../features/deletion/context.js'
+import { Turns } from '../log/decision-locks.js'
+import type { NodeSettings } from '../log/node-settings.js'
 import type { ClusterStats } from '../types/index.js'
 import type { Joining } from './bootstrap.js'
 import type { Forwarded, ForwardedOutcomes } from './calls.js'
 import type { Change, Place } from './chain.js'
-import { CLAIMS, Claims } from './leases.js'
 import { problemOf } from './errors.js'
 import type { GuardedJournal } from './guarded-journal.js'
+import { CLAIMS, Claims } from './leases.js'
 import { type Members, REPORTS } from './members.js'
 import { Node } from './node.js'
 import { noteBackup, prune } from './pruning.js'
-import { QUESTIONS, Questions } from './requests.js'
 import { type ChangedValues, Replica, type Saved } from './replica.js'
+import { QUESTIONS, Questions } from './requests.js'
 import { TICKETS, Tickets } from './tickets.js'
 
 const TICK_MS = 1000
@@ -41,7 +41,7 @@ export class Cluster {
   readonly tickets: Tickets
   /** The turns of all callers of this node. Those of its own program have taken one in their store before. */
   readonly turns = new Turns()
-  readonly #open: WritingStore
+  readonly #open: DeletionContext
   readonly #journal: GuardedJournal
   /** The lag from which on the node counts as not following its journal, even without an error. */
   readonly #stalledMs: number
@@ -54,7 +54,7 @@ export class Cluster {
   #hasWarned = false
 
   constructor(
-    open: WritingStore,
+    open: DeletionContext,
     own: Joining & { readonly journal: GuardedJournal },
     saved: Saved,
     members: Members,

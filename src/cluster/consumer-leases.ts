@@ -1,12 +1,19 @@
-// Who runs which consumer among the nodes of a store: the holder on the node that has claimed its name.
-import type { Claim } from './leases.js'
-import type { Cluster } from './cluster.js'
+// Decides which node runs a consumer: the one that has the lease of its name.
+
 import { consumerRunning, hasCode } from '../base/errors.js'
 import { aborted } from '../base/loop/abort.js'
 import { within } from '../base/loop/time.js'
 import { now } from '../base/platform.js'
-import type { Guard } from '../log/state/state-log.js'
-import type { HolderAnswer, HolderCall, RunningQuestion } from '../features/consumers/owners.js'
+import type {
+  AskHere,
+  ConsumerLeases,
+  HolderAnswer,
+  HolderCall,
+  RunningQuestion,
+} from '../features/consumers/owners.js'
+import type { Guard } from '../log/writer.js'
+import type { Cluster } from './cluster.js'
+import type { Claim } from './leases.js'
 
 const PREFIX = 'consumer/'
 /** A change waits this long for a lease before it asks whether a consumer runs, and this long for the answer. */
@@ -23,16 +30,12 @@ interface Moved {
   readonly given: string
 }
 
-export class AmongNodes {
+export class NodeConsumerLeases implements ConsumerLeases {
   readonly #cluster: Cluster
   /** Ends the lease of a holder that runs here, by its holding. */
   readonly #leases = new Map<string, AbortController>()
 
-  /** `askHere` calls a consumer that runs on this node. */
-  constructor(
-    cluster: Cluster,
-    askHere: (name: string, question: RunningQuestion) => Promise<HolderAnswer>,
-  ) {
+  constructor(cluster: Cluster, askHere: AskHere) {
     this.#cluster = cluster
     cluster.questions.onQuestion = async (claimed, given) => {
       const [name, question] = [claimed.slice(PREFIX.length), given as RunningQuestion | Moved]
@@ -45,7 +48,6 @@ export class AmongNodes {
     }
   }
 
-  /** Gives the guard for what a consumer saves, if this node has its name. */
   guardOf(name: string): Guard | undefined {
     return this.#cluster.claims.guardOf(PREFIX + name)
   }
@@ -54,7 +56,6 @@ export class AmongNodes {
     return (await this.#cluster.claims.elsewhere(PREFIX + name)) !== undefined
   }
 
-  /** Lets a holder run whenever this node has the name, and stand by otherwise, until the call is stopped. */
   async run(
     name: string,
     holding: string,
@@ -108,7 +109,6 @@ export class AmongNodes {
     }
   }
 
-  /** Changes a consumer that runs on no node, and keeps it from starting meanwhile. */
   async whileStopped<T>(name: string, change: () => Promise<T>): Promise<T> {
     const claim = await this.#takeUnlessRunning(name)
     try {
@@ -132,7 +132,6 @@ export class AmongNodes {
     }
   }
 
-  /** Calls a consumer that runs on another node. Gives undefined if it does not, or does not answer in time. */
   ask(
     name: string,
     question: RunningQuestion | Moved,

@@ -1,15 +1,17 @@
 // Sends a node's appends to the node that writes at the moment, so that the two do not race for each item. Whatever goes
 // wrong with that, the node puts them itself: their stamps keep them from being stored twice.
 
-import { Outcomes } from '../log/append/receipt.js'
-import type { CheckedLink } from './options.js'
-import type { NativeNode } from '../native/binding.js'
 import type { TetralogError } from '../base/errors.js'
-import { linkTo } from '../open/connected.js'
-import type { Link } from '../rpc/client.js'
-import { isWriterFailure } from '../rpc/written.js'
 import { within } from '../base/loop/time.js'
 import { emitWarning, now } from '../base/platform.js'
+import { Outcomes } from '../log/append/receipt.js'
+import type { CheckedLink } from '../log/node-settings.js'
+import type { NativeNode } from '../native/binding.js'
+import type { Address } from '../rpc/address.js'
+import { Link } from '../rpc/client.js'
+import { singleConnection } from '../rpc/dialer.js'
+import { NetworkDialer } from '../rpc/network-dialer.js'
+import { isWriterFailure } from '../rpc/written.js'
 import { FORWARD } from './calls.js'
 
 /** The time for connecting, and for the answer to a call. */
@@ -105,4 +107,15 @@ function verdictsOf(bytes: Uint8Array): Uint8Array {
   )
     outcomes.next()
   return bytes.subarray(0, outcomes.offset)
+}
+
+/** Connects to another node. Its calls fail when the connection is lost, because their caller has another way. */
+async function linkTo({ url, ...credentials }: Address, signal: AbortSignal): Promise<Link> {
+  const dialer = new NetworkDialer({ urls: [url], ...credentials })
+  const greeted = await dialer.tryEach(signal)
+  const silence = () => dialer.silence()
+  return new Link(
+    singleConnection({ timeoutMs: dialer.timeoutMs, isNetwork: true, silence }),
+    greeted,
+  )
 }

@@ -2,7 +2,7 @@
 import { isUint8Array } from 'node:util/types'
 import { MessageChannel, type MessagePort } from 'node:worker_threads'
 import { messageOf } from '../base/describe.js'
-import type { NodeSettings } from './options.js'
+import type { NodeSettings } from '../log/node-settings.js'
 import type { Journal, JournalCallOptions, JournalItem } from '../types/index.js'
 import { tryWatch } from './guarded-journal.js'
 

@@ -1,9 +1,8 @@
 // The work of a node, one step after the other: it reads the journal, and puts or forwards what waits. What is safe rests
 // on the journal's order alone. The times here only decide who waits for how long.
-import type { CheckedLink } from './options.js'
-import type { NativeNode } from '../native/binding.js'
-import { closed, fromNative, hasCode } from '../base/errors.js'
+
 import { fromData, toData } from '../base/error-data.js'
+import { closed, fromNative, hasCode } from '../base/errors.js'
 import {
   clearInterval,
   clearTimeout,
@@ -16,10 +15,12 @@ import {
   wait,
 } from '../base/platform.js'
 import { publishNodeChange } from '../base/telemetry.js'
+import type { CheckedLink } from '../log/node-settings.js'
+import type { NativeNode } from '../native/binding.js'
+import { Gaps } from './backoff.js'
 import type { Joining } from './bootstrap.js'
 import { away, isAway, problemOf } from './errors.js'
 import { Forwarding } from './forwarding.js'
-import { Gaps } from './backoff.js'
 import type { GuardedJournal } from './guarded-journal.js'
 import { Putting } from './proposer.js'
 import type { Replica } from './replica.js'

@@ -1,23 +1,16 @@
 // The options of Store.open() that make a store a node, checked.
-import { invalidArgument } from '../base/errors.js'
-import type { Journal } from '../types/index.js'
-import { type Address, checkedAddress, checkedCredentials } from '../rpc/address.js'
+
 import { describe } from '../base/describe.js'
+import { invalidArgument } from '../base/errors.js'
 import { type Fields, integer, readFields } from '../base/validate/options.js'
+import type { NodeSettings } from '../log/node-settings.js'
+import { checkedAddress, checkedCredentials } from '../rpc/address.js'
+import type { Journal } from '../types/index.js'
 
 export const NODE_KEYS = ['journal', 'journalTimeoutMs', 'link'] as const
 export const JOURNAL_TIMEOUT_MS = 10_000
 const MOST_TIMEOUT_MS = 2 ** 31 - 1
 const METHODS = ['put', 'read', 'last', 'prune', 'close'] as const
-
-/** The address of this node, with what it needs to reach the others. */
-export type CheckedLink = Address
-
-export interface NodeSettings {
-  readonly journal: Journal
-  readonly timeoutMs: number
-  readonly link: CheckedLink | undefined
-}
 
 export function checkedJournal(journal: unknown, argument: string): Journal {
   const missing = METHODS.find(

@@ -1,8 +1,9 @@
 // Puts what waits on a node into the journal, one change at a time, and settles what became of it.
-import type { NativeNode, NativeProposal } from '../native/binding.js'
+
 import { fromNative, hasCode } from '../base/errors.js'
 import { now, wait } from '../base/platform.js'
 import { channels, traced } from '../base/telemetry.js'
+import type { NativeNode, NativeProposal } from '../native/binding.js'
 import type { Journal, JournalItem } from '../types/index.js'
 import { BatchSize } from './batch-size.js'
 import type { Joining } from './bootstrap.js'

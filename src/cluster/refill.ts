@@ -1,7 +1,8 @@
 // A node whose repair has replaced events by stubs gets them back from its journal, if that has the whole log.
-import { emptyLog, type NativeOpening, type NativeStore } from '../native/binding.js'
-import type { Info } from '../log/info.js'
+
 import { emitWarning, parseJson } from '../base/platform.js'
+import type { Info } from '../log/info.js'
+import { emptyLog, type NativeOpening, type NativeStore } from '../native/binding.js'
 import type { Journal } from '../types/index.js'
 import { beginningOf, placeIn } from './chain.js'
 

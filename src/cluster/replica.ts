@@ -1,8 +1,9 @@
 // A node's copy, as far as it has come in the journal. Its calls must not overlap.
-import type { NativeNode } from '../native/binding.js'
+
 import { fromNative, hasCode } from '../base/errors.js'
 import { now, parseJson, stringifyJson, wait } from '../base/platform.js'
-import type { StateKind } from '../log/state/state-log.js'
+import type { StateKind } from '../log/writer.js'
+import type { NativeNode } from '../native/binding.js'
 import type { Journal, JournalItem } from '../types/index.js'
 import { type Joining, restoredPlace } from './bootstrap.js'
 import { type Chain, type Change, chainAt, follow, type Place } from './chain.js'

@@ -4,8 +4,8 @@ import { type ErrorData, fromData, toData } from '../base/error-data.js'
 import { within } from '../base/loop/time.js'
 import { decodeRecord, encodeRecord } from '../log/state/records.js'
 import type { StateLog } from '../log/state/state-log.js'
-import type { Claims } from './leases.js'
 import { randomId } from './items.js'
+import type { Claims } from './leases.js'
 
 export const QUESTIONS = 'question/'
 /** Who waits for an answer looks this often whether the other node still has the name. */

@@ -7,10 +7,10 @@ import {
   type NatsConnection,
   type TlsOptions,
 } from '@nats-io/transport-node'
-import { refuseExtraArguments } from '../base/validate/arity.js'
-import { readFields } from '../base/validate/options.js'
 import { invalidArgument } from '../base/errors.js'
 import { pause, stringifyJson } from '../base/platform.js'
+import { refuseExtraArguments } from '../base/validate/arity.js'
+import { readFields } from '../base/validate/options.js'
 import type { Journal, JournalItem } from '../types/cluster.js'
 import {
   addressOf,

@@ -3,13 +3,13 @@
 // Appends keep their order in their queue. Every other writing call begins when all calls before it have settled, and later calls
 // wait until it has settled. So a client has at most one of them in flight, which deduplication relies on.
 
-import type { AppendQueue } from './append/append-queue.js'
-import type { Barrier } from './append/held-appends.js'
 import { CodedError, isUnreachable, isWriterAway } from '../base/errors.js'
-import type { ShutdownSteps } from './shutdown-steps.js'
 import { unlessAborted } from '../base/loop/abort.js'
 import { Locks } from '../base/loop/locks.js'
+import type { AppendQueue } from './append/append-queue.js'
+import type { Barrier } from './append/held-appends.js'
 import { newestPosition, type Session } from './read/session.js'
+import type { ShutdownSteps } from './shutdown-steps.js'
 
 /** A call whose predecessors have settled. */
 export interface Slot {

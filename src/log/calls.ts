@@ -1,6 +1,7 @@
 // The calls of the writer that the log itself makes. Each feature declares its own in a file of this name.
+
 import type { ClusterStats, StoreStats } from '../types/index.js'
-import type { CallDeclaration } from './writer.js'
+import type { Call, CallDeclaration } from './writer.js'
 
 /** Takes a packed submission, and returns the packed outcomes. */
 export const APPEND_CALL: CallDeclaration<Uint8Array, Uint8Array> = {
@@ -55,4 +56,14 @@ export const NOTE_BACKUP: CallDeclaration<AppliedIndex, void> = {
   action: 'backup()',
   right: 'admin',
   writes: 'checkpoint',
+}
+
+export type TurnCall = Call<'go', 'conflict' | undefined>
+
+/** Locks what `execute()` decides on, from a callback until its reply. After the reply `conflict` a node calls back once more. */
+export const TURN: CallDeclaration<string, void, TurnCall> = {
+  name: 'turn',
+  action: 'execute()',
+  right: 'append',
+  lasts: 'long',
 }

@@ -1,26 +1,22 @@
-// The parts of an open store.
+// The context of an open store: what its methods and features share.
 
-import type { AppendQueue } from './append/append-queue.js'
-import type { NodeSettings } from '../cluster/options.js'
-import type { Cluster } from '../cluster/cluster.js'
-import type { Holders } from '../features/consumers/owners.js'
-import type { NativeOptions, NativeStore } from '../native/binding.js'
-import type { ReadModels } from '../features/folds/read-models.js'
-import type { RecentStates } from './recent-states.js'
-import type { Turns } from './decision-locks.js'
-import type { RetentionRules } from '../features/deletion/retention.js'
 import type { Locks } from '../base/loop/locks.js'
 import type { Time } from '../base/loop/time.js'
+import type { NativeOptions, NativeStore } from '../native/binding.js'
+import type { Connection } from '../types/index.js'
+import type { AppendQueue } from './append/append-queue.js'
+import type { Submissions } from './append/submissions.js'
+import type { CallOrder } from './call-order.js'
+import type { Turns } from './decision-locks.js'
+import type { Deduplication } from './deduplication.js'
+import type { StoreInfo } from './info.js'
+import type { NodeSettings } from './node-settings.js'
 import type { Session } from './read/session.js'
+import type { RecentStates } from './recent-states.js'
+import type { ShutdownSteps } from './shutdown-steps.js'
 import type { StateKey } from './state/saved-states.js'
 import type { StateLog } from './state/state-log.js'
-import type { ClusterStats, Connection } from '../types/index.js'
-import type { CallOrder } from './call-order.js'
-import type { Deduplication } from './deduplication.js'
-import type { Submissions } from './append/submissions.js'
 import type { Writer } from './writer.js'
-import type { StoreInfo } from './info.js'
-import type { ShutdownSteps } from './shutdown-steps.js'
 
 /** A read model that runs through this opening. */
 export interface OwnModel {
@@ -64,19 +60,12 @@ export interface OpenStore {
   }
 }
 
-/** An opening that is its own writer, with what guards the calls of all processes against each other. */
-export interface WritingStore extends OpenStore {
+/** The context of a store that is its own writer. A feature extends it with what its handlers need. */
+export interface WriterContext extends OpenStore {
   /** The engine, also for what was called before the store began to close. */
   readonly addon: NativeStore
-  readonly retention: RetentionRules
-  readonly models: ReadModels
-  readonly holders: Holders
   readonly submissions: Submissions
   readonly deduplication: Deduplication
   /** Held from comparing a client's snapshot with the newest one until it is stored. */
   readonly snapshotLocks: Locks
-  /** Set if the store is a node. */
-  cluster?: Cluster
-  /** The figures of a node that was damaged when it was opened, and so has no `cluster`. */
-  damagedNode?: ClusterStats
 }

@@ -2,8 +2,8 @@
 
 import { aborted, unlessAborted } from '../base/loop/abort.js'
 import { systemTime } from '../base/loop/time.js'
+import { TURN, type TurnCall } from './calls.js'
 import type { Writer } from './writer.js'
-import { TURN, type TurnCall } from '../features/folds/calls.js'
 
 /** The longest time for which others wait for a caller. It goes on beside the next one then. */
 const TURN_MS = 1000

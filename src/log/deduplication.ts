@@ -9,8 +9,8 @@ import { afterAppend, callExpired, invalidArgument, isOutdatedDecision } from '.
 import { Locks } from '../base/loop/locks.js'
 import { dateNow, now } from '../base/platform.js'
 import { decodeRecord, encodeRecord } from './state/records.js'
-import { COMMIT_VALUES, type Guard, type NewValue, type StateLog } from './state/state-log.js'
-import type { Effect, RetryHeader } from './writer.js'
+import { COMMIT_VALUES, type StateLog } from './state/state-log.js'
+import type { Effect, Guard, NewValue, RetryHeader } from './writer.js'
 
 const CLIENTS = 'client/'
 /** The newest `time` of all records that were pruned. A call up to this time may have lost its record. */

@@ -2,10 +2,10 @@
 
 import { fromNative, toDamage } from '../base/errors.js'
 import { parseJson, stringifyJson } from '../base/platform.js'
-import type { Session } from './read/session.js'
 import type { Damage, Recovery, StoreStats } from '../types/index.js'
 import { CLUSTER_STATS, UNSYNCED } from './calls.js'
 import type { OpenStore } from './context.js'
+import type { Session } from './read/session.js'
 
 export interface Info {
   readonly id: string

@@ -1,7 +1,31 @@
 // The writer of a store, as everything above the log calls it: in this thread, or over RPC.
 
 import type { Right } from '../base/permissions.js'
-import type { Guard, NewValue } from './state/state-log.js'
+
+/** The part of the store that a value belongs to. */
+export type StateKind =
+  | 'meta'
+  | 'snapshot'
+  | 'consumer'
+  | 'waiting'
+  | 'retention'
+  | 'model'
+  | 'node'
+
+/** A value to be set, or to be removed if it is undefined. */
+export interface NewValue {
+  readonly kind: StateKind
+  readonly name: string
+  readonly value: Uint8Array | undefined
+  readonly restsOn: number
+}
+
+/** A value that has to be as it was read, when it is the turn of a set on a node. Elsewhere nobody else sets values. */
+export interface Guard {
+  readonly kind: StateKind
+  readonly name: string
+  readonly value: Uint8Array | undefined
+}
 
 /** Identifies one attempt of a call that has to take effect once. */
 export interface RetryHeader {

@@ -1,15 +1,15 @@
 // A time that only a test moves, for stores in memory.
 
-import { refuseExtraArguments, strictMethods } from '../base/validate/arity.js'
-import { isDateValue, MAX_MS, nsOfMs } from '../base/validate/clock.js'
 import { describe } from '../base/describe.js'
-import { integer } from '../base/validate/options.js'
-import { NativeTime } from './binding.js'
 import { invalidArgument } from '../base/errors.js'
-import { dateNow, now, setImmediate } from '../base/platform.js'
-import type { ManualTime } from '../types/index.js'
 import type { Time, Timer } from '../base/loop/time.js'
 import { answering } from '../base/loop/turn-budget.js'
+import { dateNow, now, setImmediate } from '../base/platform.js'
+import { refuseExtraArguments, strictMethods } from '../base/validate/arity.js'
+import { isDateValue, MAX_MS, nsOfMs } from '../base/validate/clock.js'
+import { integer } from '../base/validate/options.js'
+import type { ManualTime } from '../types/index.js'
+import { NativeTime } from './binding.js'
 
 interface Alarm {
   readonly dueAt: number

@@ -1,10 +1,18 @@
 // Progress reports, aborts and waiting for the lock, while a store is opened or repaired.
-import type { Watching } from '../open/options.js'
-import { NativeOpening } from './binding.js'
+
 import { fromNative, type TetralogError } from '../base/errors.js'
 import { offAbort, onAbort } from '../base/loop/abort.js'
 import { clearInterval, now, parseJson, setInterval, wait } from '../base/platform.js'
 import type { OpenProgress } from '../types/index.js'
+import { NativeOpening } from './binding.js'
+
+/** How a caller watches and stops the opening or repair of a store. */
+export interface Watching {
+  readonly signal: AbortSignal | undefined
+  readonly onProgress: ((progress: OpenProgress) => void) | undefined
+  /** How long to wait for another writer to close the store; 0 if left out. */
+  readonly lockTimeoutMs?: number
+}
 
 const REPORT_MS = 100
 /** The pause between two tries to open a store that another writer has open. */

@@ -1,18 +1,17 @@
 // The arguments of Store.connect(), checked.
 
-import { invalidArgument, wrapThrown } from '../base/errors.js'
-import type { ConnectOptions } from '../types/index.js'
-import { type Address, checkedAddress, checkedCredentials } from '../rpc/address.js'
 import { describe } from '../base/describe.js'
+import { invalidArgument, wrapThrown } from '../base/errors.js'
 import { integer, optionalSignal, readFields } from '../base/validate/options.js'
+import { checkedAddress, checkedCredentials } from '../rpc/address.js'
+import type { Servers } from '../rpc/network-dialer.js'
+import type { ConnectOptions } from '../types/index.js'
 import { type Settings, settings } from './options.js'
 
 export interface Connecting
   extends Pick<Settings, 'upcast' | 'schemas'>,
-    Pick<Address, 'ca'>,
-    Pick<ConnectOptions, 'token' | 'timeoutMs' | 'connectTimeoutMs' | 'onConnectionChange'> {
-  /** One server, or some nodes of a cluster. */
-  readonly urls: readonly URL[]
+    Servers,
+    Pick<ConnectOptions, 'onConnectionChange'> {
   readonly signal: AbortSignal | undefined
 }
 

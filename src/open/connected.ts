@@ -1,31 +1,19 @@
 // Store.connect(): a store that a server has open.
-import { AppendQueue } from '../log/append/append-queue.js'
-import type { Address } from '../rpc/address.js'
-import type { Connecting } from './connect-options.js'
+
 import { invalidArgument } from '../base/errors.js'
-import type { OpenStore } from '../log/context.js'
 import { clearInterval, emitWarning, queueMicrotask, setInterval } from '../base/platform.js'
+import { AppendQueue } from '../log/append/append-queue.js'
+import type { OpenStore } from '../log/context.js'
 import { Session } from '../log/read/session.js'
-import type { Connection } from '../types/index.js'
-import { singleConnection } from '../rpc/dialer.js'
 import { Link } from '../rpc/client.js'
-import { DEFAULT_IN_FLIGHT_BYTES, linkedParts, linkedWriter } from './remote.js'
 import { NetworkDialer } from '../rpc/network-dialer.js'
 import { RemoteWakeUps, remoteEngine } from '../rpc/remote-engine.js'
+import type { Connection } from '../types/index.js'
+import type { Connecting } from './connect-options.js'
+import { DEFAULT_IN_FLIGHT_BYTES, linkedParts, linkedWriter } from './remote.js'
 
 /** The length of an outage from which on a warning names it, unless calls time out sooner. */
 const WARN_MS = 10_000
-
-/** Connects to another node. Its calls fail when the connection is lost, because their caller has another way. */
-export async function linkTo({ url, ...credentials }: Address, signal: AbortSignal): Promise<Link> {
-  const dialer = new NetworkDialer({ urls: [url], ...credentials })
-  const greeted = await dialer.tryEach(signal)
-  const silence = () => dialer.silence()
-  return new Link(
-    singleConnection({ timeoutMs: dialer.timeoutMs, isNetwork: true, silence }),
-    greeted,
-  )
-}
 
 export async function connectTo(to: Connecting): Promise<OpenStore> {
   const dialer = new NetworkDialer(to)

@@ -1,28 +1,28 @@
 // Binds each declared call to its handler. A call runs as a whole where the store is written, because the locks are there.
 
-import { checkFilters } from '../log/read/filter.js'
-import { retentionRule } from '../features/deletion/retention-options.js'
+import { fromNative, invalidArgument } from '../base/errors.js'
+import { parseJson } from '../base/platform.js'
 import { FORWARD } from '../cluster/calls.js'
 import type { Cluster } from '../cluster/cluster.js'
 import * as consumerCalls from '../features/consumers/calls.js'
 import { noteHandover } from '../features/consumers/handover.js'
 import * as consumers from '../features/consumers/managing.js'
-import { fromNative, invalidArgument } from '../base/errors.js'
-import * as foldCalls from '../features/folds/calls.js'
-import { runModel } from '../features/folds/running-model.js'
-import { saveModel, saveState } from '../features/folds/saving.js'
 import * as deletionCalls from '../features/deletion/calls.js'
 import { compactHere } from '../features/deletion/compact.js'
 import { forgetHere, unforgetHere } from '../features/deletion/delete.js'
-import type { WritingStore } from '../log/context.js'
-import { parseJson } from '../base/platform.js'
-import { DELETE_SNAPSHOTS, SET_VALUES } from '../log/state/calls.js'
+import { retentionRule } from '../features/deletion/retention-options.js'
+import * as foldCalls from '../features/folds/calls.js'
+import { runModel } from '../features/folds/running-model.js'
+import { saveModel, saveState } from '../features/folds/saving.js'
 import { deleteSnapshots } from '../features/snapshots/snapshots.js'
-import { setValues } from '../log/state/values.js'
-import type { StoreStats } from '../types/index.js'
 import * as logCalls from '../log/calls.js'
-import { appendHere } from '../log/append/own-append.js'
+import { appendHere } from '../log/own-append.js'
+import { checkFilters } from '../log/read/filter.js'
+import { setValues } from '../log/set-values.js'
+import { DELETE_SNAPSHOTS, SET_VALUES } from '../log/state/calls.js'
 import type { Call, CallDeclaration, Effect, Writer } from '../log/writer.js'
+import type { StoreStats } from '../types/index.js'
+import type { WritingStore } from './context.js'
 
 interface Handler {
   readonly declared: CallDeclaration<never, unknown, never>
@@ -107,7 +107,7 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
     retention.delete(name, effect),
   ),
 
-  handle(foldCalls.TURN, ({ turns, cluster }, key, call) =>
+  handle(logCalls.TURN, ({ turns, cluster }, key, call) =>
     (cluster?.turns ?? turns).hold(key, call, cluster?.tickets),
   ),
   handle(foldCalls.SAVE_STATE, saveState),

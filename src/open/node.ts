@@ -1,9 +1,28 @@
 // Opens a store as a node, begins a new journal from one, and makes one an ordinary store again.
+
 import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import type { NodeSettings } from '../cluster/options.js'
-import { settings, type Watching } from './options.js'
+import { fromNative } from '../base/errors.js'
+import { emitWarning, now, parseJson, wait } from '../base/platform.js'
+import {
+  beginAnew,
+  describe,
+  findPlace,
+  type Joining,
+  originOf,
+  patiently,
+} from '../cluster/bootstrap.js'
+import { Cluster } from '../cluster/cluster.js'
+import { NodeConsumerLeases } from '../cluster/consumer-leases.js'
+import { isAway } from '../cluster/errors.js'
+import { GuardedJournal } from '../cluster/guarded-journal.js'
+import { Members } from '../cluster/members.js'
+import { NODE_FILE, nodeIdOf } from '../cluster/node-id.js'
+import { canRefill, prepareRefill } from '../cluster/refill.js'
+import type { Saved } from '../cluster/replica.js'
+import type { Info } from '../log/info.js'
+import type { NodeSettings } from '../log/node-settings.js'
 import {
   type NativeNode,
   type NativeOpening,
@@ -12,20 +31,10 @@ import {
   type OnOutcomes,
   openNative,
 } from '../native/binding.js'
-import { fromNative } from '../base/errors.js'
-import type { Info } from '../log/info.js'
-import type { WritingStore } from '../log/context.js'
-import { watched } from '../native/progress.js'
-import { emitWarning, now, parseJson, wait } from '../base/platform.js'
+import { type Watching, watched } from '../native/progress.js'
 import type { Journal } from '../types/index.js'
-import { beginAnew, describe, findPlace, type Joining, originOf, patiently } from '../cluster/bootstrap.js'
-import { Cluster } from '../cluster/cluster.js'
-import { isAway } from '../cluster/errors.js'
-import { GuardedJournal } from '../cluster/guarded-journal.js'
-import { Members } from '../cluster/members.js'
-import { NODE_FILE, nodeIdOf } from '../cluster/node-id.js'
-import { canRefill, prepareRefill } from '../cluster/refill.js'
-import type { Saved } from '../cluster/replica.js'
+import type { WritingStore } from './context.js'
+import { settings } from './options.js'
 
 /** An opening waits this long for a sign of life from the journal. Reads need none. */
 const FIRST_ANSWER_MS = 2000
@@ -112,7 +121,7 @@ export async function joinCluster(
     watching.signal?.removeEventListener('abort', abort)
   }
   open.cluster = cluster
-  open.holders.among(cluster)
+  open.holders.useLeases((askHere) => new NodeConsumerLeases(cluster, askHere))
   open.retention.isFit = () => cluster.isFit()
   open.shutdown.add('node', () => cluster.leave())
   await caughtUp(cluster, journal, given.timeoutMs, open.addon, watching)

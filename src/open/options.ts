@@ -1,57 +1,32 @@
-// Options of the calls that concern a whole store: opening, repairing, verifying, listing its names.
-import { PayloadSchemas } from '../log/append/payload-schemas.js'
-import type { NativeOptions } from '../native/binding.js'
+// Validates the options of opening and repairing a store.
+
 import { invalidArgument } from '../base/errors.js'
-import { DURABILITY } from '../native/layouts.js'
-import { type MovedTime, movedTime } from '../native/manual-time.js'
-import type {
-  Durability,
-  MemoryOptions,
-  NameOptions,
-  OpenProgress,
-  RepairOptions,
-  StoreOptions,
-  Upcast,
-  VerifyOptions,
-} from '../types/index.js'
-import { entityName } from '../base/validate/entity-name.js'
-import { warnOfStar } from '../base/validate/no-pattern.js'
-import { NODE_KEYS, type NodeSettings, nodeSettings } from '../cluster/options.js'
 import {
   boolean,
   type Fields,
   integer,
-  oneOf,
   optionalFunction,
   optionalSignal,
   progressListener,
   readFields,
 } from '../base/validate/options.js'
-import { wellFormed } from '../base/validate/text.js'
+import { NODE_KEYS, nodeSettings } from '../cluster/options.js'
+import { durabilityNumber } from '../log/append/durability.js'
+import { PayloadSchemas } from '../log/append/payload-schemas.js'
+import type { NodeSettings } from '../log/node-settings.js'
+import type { NativeOptions } from '../native/binding.js'
+import { DURABILITY } from '../native/layouts.js'
+import { type MovedTime, movedTime } from '../native/manual-time.js'
+import type { Watching } from '../native/progress.js'
+import type { MemoryOptions, RepairOptions, StoreOptions, Upcast } from '../types/index.js'
 
 const MIB = 1024 * 1024
 const MAX_INTEGER = Number.MAX_SAFE_INTEGER
-
-const DURABILITIES: readonly Durability[] = ['sync', 'interval', 'none']
-
-/** The engine's number of a durability; 0 if none is given, which means the store's own or the default. */
-export function durabilityNumber(value: unknown, argument: string): number {
-  if (value === undefined) return DURABILITY.notGiven
-  return DURABILITY[oneOf(value, argument, DURABILITIES)]
-}
 
 /** The settings of a store, of which the engine knows all but `upcast` and `schemas`. */
 export interface Settings extends NativeOptions {
   readonly upcast: Upcast | undefined
   readonly schemas: PayloadSchemas | undefined
-}
-
-/** How a caller watches and stops the opening or repair of a store. */
-export interface Watching {
-  readonly signal: AbortSignal | undefined
-  readonly onProgress: ((progress: OpenProgress) => void) | undefined
-  /** How long to wait for another writer to close the store; 0 if left out. */
-  readonly lockTimeoutMs?: number
 }
 
 const MEMORY_KEYS = ['maxPayloadBytes', 'segmentMaxBytes', 'upcast', 'schemas'] as const
@@ -150,43 +125,5 @@ export function repairOptions(options: RepairOptions | undefined): CheckedRepair
     cut: given.cut === undefined ? false : boolean(given.cut, 'options.cut'),
     signal: optionalSignal(given.signal),
     onProgress: progressListener(given.onProgress),
-  }
-}
-
-export interface CheckedVerifyOptions extends Pick<Watching, 'signal' | 'onProgress'> {
-  readonly entity: string | undefined
-}
-
-export function verifyOptions(options: VerifyOptions | undefined): CheckedVerifyOptions {
-  const given = readFields(options ?? {}, 'options', ['entity', 'signal', 'onProgress'])
-  return {
-    entity:
-      given.entity === undefined ? undefined : entityName(given.entity, 'verify', 'options.entity'),
-    signal: optionalSignal(given.signal),
-    onProgress: progressListener(given.onProgress),
-  }
-}
-
-export interface CheckedNameOptions {
-  readonly prefix: string
-  readonly after: string | undefined
-  readonly limit: number | undefined
-  readonly signal: AbortSignal | undefined
-}
-
-export function nameOptions(options: NameOptions | undefined): CheckedNameOptions {
-  const given = readFields(options ?? {}, 'options', ['prefix', 'after', 'limit', 'signal'])
-  const { after, limit } = given
-  const prefix = given.prefix === undefined ? '' : wellFormed(given.prefix, 'options.prefix')
-  warnOfStar(
-    prefix,
-    'prefix',
-    (quoted) => `The prefix ${quoted} is taken literally: leave out the '*' at its end.`,
-  )
-  return {
-    prefix,
-    after: after === undefined ? undefined : wellFormed(after, 'options.after'),
-    limit: limit === undefined ? undefined : integer(limit, 'options.limit', 0, MAX_INTEGER),
-    signal: optionalSignal(given.signal),
   }
 }

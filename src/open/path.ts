@@ -1,11 +1,11 @@
 // Opens the store in a directory, in the way that the options ask for.
 import { resolve } from 'node:path'
-import type { Opening } from './options.js'
 import { hasCode } from '../base/errors.js'
+import type { OpenStore } from '../log/context.js'
+import { openDirectory, tracedOpening } from './embedded.js'
+import type { Opening } from './options.js'
 import { inviteCommands } from './shared/commands.js'
 import { openShared } from './shared/open.js'
-import { openDirectory, tracedOpening } from './embedded.js'
-import type { OpenStore } from '../log/context.js'
 
 export function openPath(path: string, { shared, ...options }: Opening): Promise<OpenStore> {
   return tracedOpening(path, options.readOnly, () =>

@@ -1,19 +1,19 @@
 // The parts of a store whose writer is behind the link.
 
-import type { AppendQueue } from '../log/append/append-queue.js'
-import type { Info, OfWriter } from '../log/info.js'
-import { StoreInfo } from '../log/info.js'
-import { newParts } from './embedded.js'
-import type { OpenStore } from '../log/context.js'
 import { systemTime } from '../base/loop/time.js'
 import { parseJson } from '../base/platform.js'
+import type { AppendQueue } from '../log/append/append-queue.js'
+import { CATCH_UP } from '../log/calls.js'
+import type { OpenStore } from '../log/context.js'
+import type { Info, OfWriter } from '../log/info.js'
+import { StoreInfo } from '../log/info.js'
 import type { Session } from '../log/read/session.js'
 import { StateLog } from '../log/state/state-log.js'
 import { overLink } from '../log/state/values.js'
-import { CATCH_UP } from '../log/calls.js'
 import type { Call, Writer } from '../log/writer.js'
 import type { Link } from '../rpc/client.js'
 import { LinkedAppends, type LinkedAppendsParts } from '../rpc/remote-appends.js'
+import { newParts } from './embedded.js'
 
 export const DEFAULT_IN_FLIGHT_BYTES = 256 << 20
 

@@ -1,12 +1,13 @@
 // Repair of a store that nobody has open.
-import type { CheckedRepairOptions } from './options.js'
-import { repair as nativeRepair } from '../native/binding.js'
+
 import { toDamage } from '../base/errors.js'
 import { parseJson } from '../base/platform.js'
-import type { LostEvents, LostValue, RepairReport } from '../types/index.js'
 import { warnOfForeignFile } from '../log/close.js'
 import { explainClosing } from '../log/closing.js'
+import { repair as nativeRepair } from '../native/binding.js'
 import { watched } from '../native/progress.js'
+import type { LostEvents, LostValue, RepairReport } from '../types/index.js'
+import type { CheckedRepairOptions } from './options.js'
 
 /** The report as the engine has it. */
 type NativeReport = Omit<RepairReport, 'kept' | 'lost'> & {

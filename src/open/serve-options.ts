@@ -1,8 +1,8 @@
 // The options of a server, checked.
 import { BlockList, isIP } from 'node:net'
 import { resolve } from 'node:path'
-import { invalidArgument } from '../base/errors.js'
 import { describe } from '../base/describe.js'
+import { invalidArgument } from '../base/errors.js'
 import { boolean, integer, readFields } from '../base/validate/options.js'
 
 const DEFAULT_PORT = 2113
@@ -70,4 +70,11 @@ function pathOf(value: unknown, argument: string): string {
     throw invalidArgument(argument, 'must be the path of a file, not what is in it')
   }
   return resolve(value)
+}
+
+export interface ListenSettings extends ServeSettings {
+  /** The token for `admin` that the server has without a file. Default: a new one. */
+  readonly ownToken?: string | undefined
+  /** Only the command has one. */
+  readonly nodeToken?: string | undefined
 }

@@ -1,15 +1,17 @@
 // store.serve(): starts a server in a thread of its own, so that neither a busy program stops the clients, nor they the program.
+
 import { MessageChannel, type MessagePort } from 'node:worker_threads'
-import { type LentSettings, lend } from '../cluster/journal-proxy.js'
+import { type ErrorData, fromData } from '../base/error-data.js'
 import { closed, invalidArgument } from '../base/errors.js'
-import type { OpenStore } from '../log/context.js'
 import { emitWarning, now } from '../base/platform.js'
-import type { ListenSettings } from '../server/listen.js'
-import type { Serving } from '../types/serving.js'
+import { type LentSettings, lend } from '../cluster/journal-proxy.js'
+import type { OpenStore } from '../log/context.js'
 import { Channel, LOCAL_MAX_BYTES, overPort } from '../rpc/channel.js'
 import { Connection } from '../rpc/connection.js'
-import { type ErrorData, fromData } from '../base/error-data.js'
-import { startThread } from '../base/threads.js'
+import type { Serving } from '../types/serving.js'
+import { WRITER_CALLS } from './handlers.js'
+import type { ListenSettings } from './serve-options.js'
+import { startThread } from './threads.js'
 
 /** How the thread gets at the store: as one more opening of a shared directory, or attached to this one. */
 export type Served = { readonly settings: ListenSettings } & (
@@ -99,6 +101,7 @@ function startServer(open: OpenStore, settings: ListenSettings): ServerThread {
   )
   const terms = {
     open,
+    calls: WRITER_CALLS,
     right: 'admin',
     maxBytes: LOCAL_MAX_BYTES,
     admit: () => ({ key: session.addon.key() }),

@@ -1,9 +1,9 @@
 // The address of a server and what it takes to connect to it, checked.
 
+import { describe } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import { getBuiltinModule } from '../base/platform.js'
 import { isUint8 } from '../base/validate/bytes.js'
-import { describe } from '../base/describe.js'
 import type { Fields } from '../base/validate/options.js'
 
 export interface Address {

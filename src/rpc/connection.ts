@@ -1,5 +1,6 @@
 // The server's side of one connection of the link: runs its calls, as far as its right allows.
 
+import { type ErrorData, fromData, toData, unknownCall } from '../base/error-data.js'
 import {
   closed,
   fromNative,
@@ -8,18 +9,16 @@ import {
   isWriterAway,
   overloaded,
 } from '../base/errors.js'
-import type { OpenStore } from '../log/context.js'
 import { type MemoryBudget, Reservation } from '../base/loop/memory-budget.js'
 import { within } from '../base/loop/time.js'
-import { clearTimeout, setTimeout, stringifyJson } from '../base/platform.js'
 import { demand, type Right } from '../base/permissions.js'
-import { APPEND_CALL } from '../log/calls.js'
-import { WRITER_CALLS } from '../open/handlers.js'
+import { clearTimeout, setTimeout, stringifyJson } from '../base/platform.js'
 import { type AppendSettings, restamp } from '../log/append/packed.js'
 import { APPENDING_RESERVED, hasReserved } from '../log/append/reserved.js'
+import { APPEND_CALL } from '../log/calls.js'
+import type { OpenStore } from '../log/context.js'
 import type { Call, CallDeclaration, RetryHeader } from '../log/writer.js'
 import type { Channel, Receiver } from './channel.js'
-import { type ErrorData, fromData, toData, unknownCall } from '../base/error-data.js'
 import type { Greeting, Status, Welcome } from './handshake.js'
 import { EngineBytes, encode, KIND, type Message, VERSION } from './messages.js'
 import { Reads } from './open-reads.js'
@@ -45,6 +44,8 @@ const LAST_MS = 2000
 /** What a listener says of its connections. */
 export interface Terms {
   readonly open: OpenStore
+  /** The calls of the writer, by name. */
+  readonly calls: ReadonlyMap<string, { readonly declared: CallDeclaration<never, unknown, never> }>
   readonly right: Right
   /** The most bytes of a message. */
   readonly maxBytes: number
@@ -242,7 +243,7 @@ export class Connection implements Receiver {
     bytes: number,
   ): Promise<void> {
     if (name === 'resign') return this.#terms.resign?.()
-    const row = WRITER_CALLS.get(name)?.declared
+    const row = this.#terms.calls.get(name)?.declared
     const reading = Object.hasOwn(READING_CALLS, name)
       ? READING_CALLS[name as ReadingCall]
       : undefined

@@ -1,7 +1,8 @@
 // The first call of each connection, and its answer.
+
+import { type ErrorData, fromData } from '../base/error-data.js'
 import type { Right } from '../base/permissions.js'
 import type { Channel } from './channel.js'
-import { type ErrorData, fromData } from '../base/error-data.js'
 import { encode, KIND, VERSION } from './messages.js'
 
 export interface Greeting {

@@ -1,7 +1,7 @@
 // The messages of the link, as bytes. docs/internals/link.md has the layout, and what each kind means.
 import { isDate, isUint8Array } from 'node:util/types'
-import type { NativeBatch } from '../native/binding.js'
 import { parseJson, stringifyJson } from '../base/platform.js'
+import type { NativeBatch } from '../native/binding.js'
 
 /** The newest version of the link. Both sides name theirs, and use the smaller one. */
 export const VERSION = 2

@@ -1,17 +1,18 @@
 // Makes connections to a server, or to one of several nodes.
+
 import type { IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
 import type { ClientOptions, WebSocket } from 'ws'
-import { checkedToken } from './address.js'
-import type { Connecting } from '../open/connect-options.js'
 import { messageOf } from '../base/describe.js'
+import { type ErrorData, fromData, otherStore, unreachable } from '../base/error-data.js'
 import { forbidden, hasCode, overloaded } from '../base/errors.js'
-import type { Info } from '../log/info.js'
 import { offAbort, onAbort, unlessAborted } from '../base/loop/abort.js'
 import { clearTimeout, now, parseJson, pause, setTimeout } from '../base/platform.js'
+import type { Info } from '../log/info.js'
+import type { ConnectOptions } from '../types/index.js'
+import { type Address, checkedToken } from './address.js'
 import { Channel, NETWORK_MAX_BYTES } from './channel.js'
 import type { Dialer } from './dialer.js'
-import { type ErrorData, fromData, otherStore, unreachable } from '../base/error-data.js'
 import { type Greeted, type Greeting, greet, type Seen } from './handshake.js'
 import { FRAME_BYTES, loadWebSocket, overWebSocket, SUBPROTOCOL } from './web-socket.js'
 
@@ -29,8 +30,12 @@ const UNTRUSTED = /SELF_SIGNED|^UNABLE_TO_(GET_ISSUER|VERIFY)/
 const NO_TLS = 'it does not speak TLS, so its address may begin with http://'
 const SILENT = 'it does not answer'
 
-type Servers = Pick<Connecting, 'urls' | 'token' | 'ca'> &
-  Partial<Pick<Connecting, 'timeoutMs' | 'connectTimeoutMs'>>
+export interface Servers
+  extends Pick<Address, 'ca'>,
+    Pick<ConnectOptions, 'token' | 'timeoutMs' | 'connectTimeoutMs'> {
+  /** One server, or some nodes of a cluster. */
+  readonly urls: readonly URL[]
+}
 
 const mayPass = (error: unknown): boolean =>
   hasCode(error, 'ERR_UNREACHABLE') || hasCode(error, 'ERR_OVERLOADED')

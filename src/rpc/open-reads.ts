@@ -1,8 +1,9 @@
 // The reads that one connection has open at a server.
-import type { AddonRead, NativeBatch, NativeVerify } from '../native/binding.js'
+
 import { isLast } from '../log/read/batch.js'
 import type { Session } from '../log/read/session.js'
 import { asWhole, orderOf } from '../log/read/spec.js'
+import type { AddonRead, NativeBatch, NativeVerify } from '../native/binding.js'
 import { EngineBytes } from './messages.js'
 import { ReadAhead } from './read-ahead.js'
 

@@ -1,7 +1,8 @@
 // Batches that a server makes before their clients ask, so that both sides work at the same time.
-import type { AddonRead, NativeBatch } from '../native/binding.js'
+
 import { now } from '../base/platform.js'
 import type { Session } from '../log/read/session.js'
+import type { AddonRead, NativeBatch } from '../native/binding.js'
 
 /** The most batches of one connection, and of all. */
 const MOST_OF_CONNECTION = 2

@@ -1,9 +1,10 @@
 // The calls by which a client reads a server's store. All need the right `read`.
-import type { Engine, EngineCall } from '../native/engine.js'
+
 import { closed } from '../base/errors.js'
-import type { Waiting } from '../log/read/wake-ups.js'
 import { offAbort, onAbort } from '../base/loop/abort.js'
+import type { Waiting } from '../log/read/wake-ups.js'
 import type { Call, CallDeclaration } from '../log/writer.js'
+import type { Engine, EngineCall } from '../native/engine.js'
 import { answerGroup, type Group } from './grouped-reads.js'
 import type { Reads, SentBatch } from './open-reads.js'
 

@@ -1,10 +1,8 @@
 // The way of appends over the link, for the queue that packs them. Their outcomes come back in order, whatever happens.
 
-import type { Appending } from '../log/append/append-queue.js'
-import { failedOutcomes, Outcomes } from '../log/append/receipt.js'
-import type { OnOutcomes } from '../native/binding.js'
+import { toData } from '../base/error-data.js'
 import { overloaded } from '../base/errors.js'
-import { APPEND_CALL } from '../log/calls.js'
+import type { Appending } from '../log/append/append-queue.js'
 import {
   type AppendSettings,
   beginsWithdrawn,
@@ -14,7 +12,9 @@ import {
   stamped,
   withdrawFrom,
 } from '../log/append/packed.js'
-import { toData } from '../base/error-data.js'
+import { failedOutcomes, Outcomes } from '../log/append/receipt.js'
+import { APPEND_CALL } from '../log/calls.js'
+import type { OnOutcomes } from '../native/binding.js'
 import type { Link } from './client.js'
 
 export interface LinkedAppendsParts {

@@ -1,10 +1,11 @@
 // The engine of a server, and the wake-ups of its followers, as its clients have them.
-import type { Engine } from '../native/engine.js'
-import type { Waiting, WakeUps } from '../log/read/wake-ups.js'
+
 import { KeepAlive } from '../base/loop/alive.js'
 import { isStream } from '../log/read/spec.js'
-import { GroupedReads } from './grouped-reads.js'
+import type { Waiting, WakeUps } from '../log/read/wake-ups.js'
+import type { Engine } from '../native/engine.js'
 import type { Link } from './client.js'
+import { GroupedReads } from './grouped-reads.js'
 import type { Followed, ReadingCall } from './reading-calls.js'
 import { newReadId, RemoteRead } from './remote-read.js'
 

@@ -1,13 +1,13 @@
 // A read of a server's store. It goes on after its last batch if the server has lost it.
 
-import type { NativeRead } from '../native/binding.js'
+import { fromData } from '../base/error-data.js'
 import { closed, hasCode } from '../base/errors.js'
 import { wait } from '../base/platform.js'
 import { isLast, readUpTo } from '../log/read/batch.js'
 import { continued, isFollowing, orderOf } from '../log/read/spec.js'
-import { fromData } from '../base/error-data.js'
-import { GroupedReads } from './grouped-reads.js'
+import type { NativeRead } from '../native/binding.js'
 import type { Link } from './client.js'
+import { GroupedReads } from './grouped-reads.js'
 import { NOT_OPEN } from './reading-calls.js'
 
 const OVERLOADED_MS = 500

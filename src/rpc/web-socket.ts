@@ -1,8 +1,8 @@
 // The link over the network: a WebSocket, which proxies pass on.
 import type { Socket } from 'node:net'
 import type { WebSocket } from 'ws'
-import type { Transport } from './channel.js'
 import { requireInstalled } from '../base/installed.js'
+import type { Transport } from './channel.js'
 
 export const SUBPROTOCOL = 'tetralog.1'
 /** The most bytes of a frame. Longer messages go in several, so that a stranger cannot make a server wait for a large one. */

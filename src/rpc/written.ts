@@ -1,6 +1,7 @@
 // What the error of a remote call says in `written`.
-import { failedOutcomes, Outcomes } from '../log/append/receipt.js'
+
 import { type ErrorData, toData } from '../base/error-data.js'
+import { failedOutcomes, Outcomes } from '../log/append/receipt.js'
 
 /** Errors that are about the writer that has answered. They say nothing about the call, or about its earlier attempts. */
 const OF_THE_WRITER: ReadonlySet<string> = new Set([

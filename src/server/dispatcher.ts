@@ -1,4 +1,5 @@
 // What happens to each call: its route is found, its caller judged, the limits are kept, and it is counted.
+
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import {
   Http2ServerRequest,
@@ -7,27 +8,28 @@ import {
   type ServerHttp2Stream,
 } from 'node:http2'
 import type { Socket } from 'node:net'
-import { LinkService } from './rpc-service.js'
 import type { AcceptGate } from '../base/loop/accept-gate.js'
 import { MemoryBudget } from '../base/loop/memory-budget.js'
+import { demand, RIGHTS, type Right } from '../base/permissions.js'
 import { now } from '../base/platform.js'
 import type { Store } from '../store.js'
 import type { Access, Asking, Caller } from './core/access.js'
 import type { Connection } from './core/connection.js'
+import type { Limits } from './core/limits.js'
+import type { Answerer } from './core/port.js'
+import { Refusal, refusalOf, refuseSocket, stopping, tooMany } from './core/problem.js'
+import { SESSION_HEADER, SessionReads } from './core/session-reads.js'
 import { CALLS } from './eventfold/calls.js'
+import { EVENTFOLD } from './eventfold/methods.js'
 import { LIMITS as GRPC_LIMITS } from './grpc/limits.js'
 import { GrpcService } from './grpc/service.js'
 import { Exchange } from './http/exchange.js'
 import { Followers } from './http/followers.js'
 import { Metrics } from './http/metrics.js'
 import { readParameters, refusePreconditions } from './http/parameters.js'
-import { Refusal, refusalOf, refuseSocket, stopping, tooMany } from './http/problem.js'
 import type { Load, Route, Shared } from './http/route.js'
 import { findRoute, LINK } from './http/routes.js'
-import type { Limits } from './core/limits.js'
-import type { Answerer } from './core/port.js'
-import { demand, RIGHTS, type Right } from '../base/permissions.js'
-import { SESSION_HEADER, SessionReads } from './core/session-reads.js'
+import { LinkService } from './rpc-service.js'
 
 const GRPC_UNAVAILABLE = 14
 
@@ -60,7 +62,12 @@ export class Dispatcher implements Answerer {
     this.#gate = gate
     const sessions = SessionReads.of(store)
     this.#sessions = sessions
-    this.#grpc = new GrpcService(store, { limits: GRPC_LIMITS, memory, gate, sessions })
+    this.#grpc = new GrpcService(store, [EVENTFOLD], {
+      limits: GRPC_LIMITS,
+      memory,
+      gate,
+      sessions,
+    })
     this.#link = new LinkService(store, gate, memory)
     const load = { requests: 0, streams: 0, anonymous: 0 }
     const metrics = new Metrics(load, memory, connections)

@@ -1,22 +1,16 @@
 // A server for a store: puts its parts together, and takes them apart.
+
 import { isIPv6 } from 'node:net'
-import type { ServeSettings } from '../open/serve-options.js'
 import { AcceptGate } from '../base/loop/accept-gate.js'
+import type { ListenSettings, ServeSettings } from '../open/serve-options.js'
 import type { Store } from '../store.js'
 import type { Serving } from '../types/serving.js'
 import { Access } from './core/access.js'
 import { tlsServer } from './core/certificates.js'
-import { Dispatcher } from './dispatcher.js'
 import { LIMITS, type Limits } from './core/limits.js'
 import { Port } from './core/port.js'
 import { newToken, Tokens } from './core/tokens.js'
-
-export interface ListenSettings extends ServeSettings {
-  /** The token for `admin` that the server has without a file. Default: a new one. */
-  readonly ownToken?: string | undefined
-  /** Only the command has one. */
-  readonly nodeToken?: string | undefined
-}
+import { Dispatcher } from './dispatcher.js'
 
 /** Serves a store until `close()`, which leaves the store open. Only tests pass `limits`. */
 export async function listen(

@@ -3,16 +3,17 @@
 import type { IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
 import { WebSocketServer } from 'ws'
-import { partsOf } from '../event-log.js'
 import type { AcceptGate } from '../base/loop/accept-gate.js'
 import type { MemoryBudget } from '../base/loop/memory-budget.js'
 import type { Right } from '../base/permissions.js'
-import type { Store } from '../store.js'
+import { WRITER_CALLS } from '../open/handlers.js'
+import { appendSettingsOf } from '../open/shared/open.js'
 import { Channel, NETWORK_MAX_BYTES, type Transport } from '../rpc/channel.js'
 import { Connections, GREETING_BYTES, type Terms } from '../rpc/connection.js'
-import { ServedSockets } from './rpc-sockets.js'
-import { appendSettingsOf } from '../open/shared/open.js'
 import { FRAME_BYTES, overWebSocket, SUBPROTOCOL } from '../rpc/web-socket.js'
+import type { Store } from '../store.js'
+import { partsOf } from '../store.js'
+import { ServedSockets } from './rpc-sockets.js'
 
 /** Takes the clients of `Store.connect()`. */
 export class LinkService {
@@ -35,7 +36,7 @@ export class LinkService {
       open.shared === undefined
         ? { maxPayloadBytes: 0, durability: 0 }
         : appendSettingsOf(open.shared)
-    this.#terms = { open, settings, memory, maxBytes: NETWORK_MAX_BYTES }
+    this.#terms = { open, calls: WRITER_CALLS, settings, memory, maxBytes: NETWORK_MAX_BYTES }
   }
 
   accept(request: IncomingMessage, socket: Socket, head: Buffer, right: Right): void {

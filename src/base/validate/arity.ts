@@ -1,8 +1,8 @@
 // Arguments that a public call does not take are refused: an option in the wrong place, like `{ dryRun: true }`, would be
 // ignored without a word. Extra arguments that arrays and emitters pass to their callbacks are harmless, and are let through.
 import { isAsyncFunction } from 'node:util/types'
-import { invalidArgument } from '../errors.js'
 import { describe, isRecord } from '../describe.js'
+import { invalidArgument } from '../errors.js'
 
 type Method = (...args: never[]) => unknown
 

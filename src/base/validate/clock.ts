@@ -1,10 +1,10 @@
 // Clocks as callers give them, and the bytes that they become. All of them compare with each other, because a date has
 // the encoding of the store's own clock, a big-endian u64 of nanoseconds since 1970.
 import { isDate } from 'node:util/types'
-import { invalidArgument, wrapThrown } from '../errors.js'
 import type { Bytes, ClockRange } from '../../types/index.js'
-import { isBytes } from './bytes.js'
 import { describe } from '../describe.js'
+import { invalidArgument, wrapThrown } from '../errors.js'
+import { isBytes } from './bytes.js'
 import { NS_PER_MS, readTime } from './time.js'
 
 export const MAX_NS = 0xffff_ffff_ffff_ffffn

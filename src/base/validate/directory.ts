@@ -3,8 +3,8 @@ import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import process from 'node:process'
 import { fileURLToPath } from 'node:url'
-import { invalidArgument } from '../errors.js'
 import { describe } from '../describe.js'
+import { invalidArgument } from '../errors.js'
 import { wellFormed } from './text.js'
 
 /** Gives the absolute path, because the process may change its directory while the store is open. */

@@ -1,8 +1,9 @@
 // Objects of options, and the kinds of values that several of them take. Each known key is read once, unknown keys are
 // refused.
+
+import { describe, isRecord } from '../describe.js'
 import { invalidArgument, wrapThrown } from '../errors.js'
 import { inPresentContext } from '../loop/context.js'
-import { describe, isRecord } from '../describe.js'
 import { suggest } from './suggestion.js'
 
 /** The fields of an object that a caller gave, before their values are checked. */

@@ -1,11 +1,18 @@
 // Walks a whole journal, and compares copies of its store with it. It puts nothing.
 import { crc32 } from 'node:zlib'
 import { wait } from '../../base/platform.js'
-import type { Journal, JournalItem, Progress } from '../../types/index.js'
-import { type Beginning, beginningOf, type Chain, chainAt, follow, type Place } from '../../cluster/chain.js'
+import {
+  type Beginning,
+  beginningOf,
+  type Chain,
+  chainAt,
+  follow,
+  type Place,
+} from '../../cluster/chain.js'
 import { away, type JournalError } from '../../cluster/errors.js'
 import { FIRST_ITEM } from '../../cluster/guarded-journal.js'
 import { decodeItem, hashOf } from '../../cluster/items.js'
+import type { Journal, JournalItem, Progress } from '../../types/index.js'
 
 /** Reads in a row that may bring nothing although the journal has more, as those of a replica that lags. */
 const MOST_EMPTY_READS = 20

@@ -3,9 +3,9 @@ import { existsSync } from 'node:fs'
 import { mkdir, open, readdir, readFile, rename, rm, rmdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isAlive, pid, platform } from '../../base/platform.js'
+import { COPIED } from '../../cluster/copy-stream.js'
 import { Store } from '../../store.js'
 import type { Progress } from '../../types/index.js'
-import { COPIED } from '../../cluster/copy-stream.js'
 import { isComplete, placeOf } from './status.js'
 
 /** Beside this file the engine neither opens nor makes a store, unless there is a manifest. A clone writes its pid into it. */

@@ -1,21 +1,21 @@
 // Where a copy stands in its journal: what its files say, and what its node says if that runs.
 
 import { connect } from 'node:net'
-import { partsOf } from '../../event-log.js'
-import { Channel, LOCAL_MAX_BYTES, overSocket } from '../../rpc/channel.js'
-import { singleConnection } from '../../rpc/dialer.js'
 import { writerSilent } from '../../base/error-data.js'
-import { greet } from '../../rpc/handshake.js'
-import { Link } from '../../rpc/client.js'
-import { addressOf, identityOf, readLinkFile } from '../../open/shared/discovery-file.js'
-import { linkedWriter } from '../../open/remote.js'
 import { clearInterval, setInterval } from '../../base/platform.js'
-import type { Store } from '../../store.js'
-import type { ClusterStats, NodeInfo } from '../../types/index.js'
-import { CLUSTER_STATS } from '../../log/calls.js'
-import type { Writer } from '../../log/writer.js'
 import { type Place, placeIn } from '../../cluster/chain.js'
 import { Members } from '../../cluster/members.js'
+import { CLUSTER_STATS } from '../../log/calls.js'
+import type { Writer } from '../../log/writer.js'
+import { linkedWriter } from '../../open/remote.js'
+import { addressOf, identityOf, readLinkFile } from '../../open/shared/discovery-file.js'
+import { Channel, LOCAL_MAX_BYTES, overSocket } from '../../rpc/channel.js'
+import { Link } from '../../rpc/client.js'
+import { singleConnection } from '../../rpc/dialer.js'
+import { greet } from '../../rpc/handshake.js'
+import type { Store } from '../../store.js'
+import { partsOf } from '../../store.js'
+import type { ClusterStats, NodeInfo } from '../../types/index.js'
 
 const PATIENCE_MS = 5000
 

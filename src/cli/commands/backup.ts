@@ -1,5 +1,5 @@
-import { askWriter, placeOf } from '../cluster/status.js'
 import { NOTE_BACKUP, SAVED_INDEX } from '../../log/calls.js'
+import { askWriter, placeOf } from '../cluster/status.js'
 import { command, OUTPUT } from '../command.js'
 import { withReader } from '../stores.js'
 import { size } from '../terminal.js'

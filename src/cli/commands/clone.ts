@@ -1,7 +1,7 @@
 import { isServerUrl } from '../../rpc/address.js'
+import type { Store } from '../../store.js'
 import { cloneInto } from '../cluster/clone.js'
 import { placeOf } from '../cluster/status.js'
-import type { Store } from '../../store.js'
 import { command, OUTPUT, UsageError } from '../command.js'
 import { copyFromServer } from '../fetch-copy.js'
 import { isJournalUrl } from '../journals.js'

@@ -1,10 +1,10 @@
 // Events that a consumer has passed under the filters of one release, while another release that wants them stood by.
 
-import { placeBefore } from '../../log/subscribe/follower.js'
 import { emitWarning } from '../../base/platform.js'
-import { LogQuery } from '../../log/read/query.js'
-import type { RecordedEvent } from '../../types/index.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
+import { LogQuery } from '../../log/read/query.js'
+import { placeBefore } from '../../log/subscribe/follower.js'
+import type { RecordedEvent } from '../../types/index.js'
 import { type Handover, idOf, type Period, sendNote } from './handover.js'
 import { Key, type KeyRecord, keyOf, triedAnew } from './key.js'
 import { type ConsumerRecord, readRecord } from './records.js'

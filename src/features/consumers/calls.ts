@@ -1,7 +1,7 @@
 // The calls of the writer about consumers.
 import type { FollowStart } from '../../log/subscribe/follower.js'
-import type { ConsumerInfo, Parked } from '../../types/index.js'
 import type { CallDeclaration } from '../../log/writer.js'
+import type { ConsumerInfo, Parked } from '../../types/index.js'
 import type { Noted } from './handover.js'
 import type { HolderCall } from './owners.js'
 import type { Holder } from './records.js'

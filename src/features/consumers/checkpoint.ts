@@ -1,9 +1,10 @@
 // The place of a consumer in the state log, with the keys that were set aside. It is saved at most ten times a second.
-import type { Missed } from '../../log/read/missed.js'
-import { syncStore } from '../../log/close.js'
-import type { OpenStore } from '../../log/context.js'
+
 import type { Timer } from '../../base/loop/time.js'
 import { emitWarning, stringifyJson } from '../../base/platform.js'
+import { syncStore } from '../../log/close.js'
+import type { OpenStore } from '../../log/context.js'
+import type { Missed } from '../../log/read/missed.js'
 import { readEvent, readHead } from '../../log/read/single-events.js'
 import { encodeRecord } from '../../log/state/records.js'
 import type { Saved } from './calls.js'

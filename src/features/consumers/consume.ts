@@ -1,16 +1,16 @@
 // store.consume(): checks the call, and takes the name.
 import { hostname } from 'node:os'
-import { consumerName, consumerOptions, handlerOf } from './options.js'
-import { followedFilters } from '../../log/subscribe/options.js'
 import { closed, consumerRunning, readOnly } from '../../base/errors.js'
-import { presentStart } from '../../log/subscribe/follower.js'
-import type { OpenStore } from '../../log/context.js'
 import { inPresentContext } from '../../base/loop/context.js'
 import { pid, timeOrigin } from '../../base/platform.js'
-import { refuseInvalid } from '../../log/read/query.js'
 import { channels, traced } from '../../base/telemetry.js'
+import type { OpenStore } from '../../log/context.js'
+import { refuseInvalid } from '../../log/read/query.js'
+import { presentStart } from '../../log/subscribe/follower.js'
+import { followedFilters } from '../../log/subscribe/options.js'
 import type { Consumer } from '../../types/index.js'
 import type { Handler } from './handling.js'
+import { consumerName, consumerOptions, handlerOf } from './options.js'
 import { HeldConsumer } from './owned-consumer.js'
 
 export async function consume(

@@ -1,15 +1,14 @@
 // store.consumers: looks at consumers and changes them, whether they run or not, and wherever.
 
-import { consumerName } from './options.js'
-import { boolean, readFields } from '../../base/validate/options.js'
-import { startOf } from '../../log/subscribe/options.js'
-import { wellFormed } from '../../base/validate/text.js'
 import { consumerRunning, invalidArgument } from '../../base/errors.js'
-import type { OpenStore } from '../../log/context.js'
 import { pid } from '../../base/platform.js'
+import { boolean, readFields } from '../../base/validate/options.js'
+import { wellFormed } from '../../base/validate/text.js'
+import type { OpenStore } from '../../log/context.js'
 import { Listing } from '../../log/read/listing.js'
-import type { Consumers } from '../../types/index.js'
+import { startOf } from '../../log/subscribe/options.js'
 import type { Writer } from '../../log/writer.js'
+import type { Consumers } from '../../types/index.js'
 import {
   DELETE_CONSUMER,
   GET_CONSUMER,
@@ -18,6 +17,7 @@ import {
   RETRY_PARKED,
   SKIP_PARKED,
 } from './calls.js'
+import { consumerName } from './options.js'
 import { listAllRecords } from './records.js'
 
 export function consumersOf(open: OpenStore): Consumers {

@@ -1,17 +1,17 @@
 // The second argument of handlers: appends and decisions that are made once.
 import { inspect } from 'node:util'
+import { describe, isRecord } from '../../base/describe.js'
+import { invalidArgument } from '../../base/errors.js'
+import { stringifyJson } from '../../base/platform.js'
+import { refuseExtraArguments } from '../../base/validate/arity.js'
+import { refuseUnknownKeys } from '../../base/validate/options.js'
 import { APPEND_OPTIONS } from '../../log/append/append-options.js'
 import { appendOnce } from '../../log/append/idempotency.js'
-import { refuseExtraArguments } from '../../base/validate/arity.js'
-import { describe, isRecord } from '../../base/describe.js'
-import { refuseUnknownKeys } from '../../base/validate/options.js'
-import { invalidArgument } from '../../base/errors.js'
-import { executeOn } from '../folds/execute.js'
-import { type Inspecting, shown } from '../../log/read/inspection.js'
 import type { OpenStore } from '../../log/context.js'
-import { stringifyJson } from '../../base/platform.js'
 import { asStored } from '../../log/read/event.js'
+import { type Inspecting, shown } from '../../log/read/inspection.js'
 import type { Delivery, Execute, Fold, RecordedEvent } from '../../types/index.js'
+import { executeOn } from '../folds/execute.js'
 
 /** The consumer that an append is made for. */
 export interface Origin {

@@ -1,7 +1,9 @@
 // Records of keys, without what is in them of events that were deleted or redacted: names of entities, and messages of errors.
-import { isOutdated } from '../snapshots/outdated.js'
-import type { OpenStore, WritingStore } from '../../log/context.js'
+
+import type { OpenStore } from '../../log/context.js'
 import { LogQuery } from '../../log/read/query.js'
+import { isOutdated } from '../snapshots/outdated.js'
+import type { ConsumerContext } from './context.js'
 import { filtersOf, type KeyRecord, triedAnew } from './key.js'
 import { type ConsumerRecord, encodeKey, keyRecordName, listKeys, listRecords } from './records.js'
 
@@ -28,7 +30,7 @@ export async function withoutDeleted(
 }
 
 /** Lets consumers go on behind deleted events, erases messages, and removes the records of keys that have no others. */
-export async function passDeletedEvents(open: WritingStore): Promise<void> {
+export async function passDeletedEvents(open: ConsumerContext): Promise<void> {
   const { state } = open
   for await (const page of listRecords(state)) {
     for (const [name, consumer] of page) {

@@ -1,19 +1,25 @@
 // Hands events to the handler of a consumer, and tries again what has failed.
 import { inspect } from 'node:util'
 import { isNativeError } from 'node:util/types'
-import type { CheckedConsumerOptions } from './options.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
 import { systemTime } from '../../base/loop/time.js'
 import { answering } from '../../base/loop/turn-budget.js'
 import { emitWarning, queueMicrotask } from '../../base/platform.js'
-import { asStored } from '../../log/read/event.js'
-import { LogQuery } from '../../log/read/query.js'
 import { publishChange } from '../../base/telemetry.js'
-import type { Checkpoint, ConsumerChange, Delivery, Failure, RecordedEvent } from '../../types/index.js'
 import { isThenable } from '../../base/thenable.js'
+import { asStored } from '../../log/read/event.js'
+import type { CheckedFilter } from '../../log/read/filter.js'
+import { LogQuery } from '../../log/read/query.js'
+import type {
+  Checkpoint,
+  ConsumerChange,
+  Delivery,
+  Failure,
+  RecordedEvent,
+} from '../../types/index.js'
 import type { Crashes } from './crashes.js'
 import { EventDelivery, type Origin } from './delivery.js'
 import { filtersOf, type Key } from './key.js'
+import type { CheckedConsumerOptions } from './options.js'
 import { Outage, pauseAfter } from './outage.js'
 import type { Schedule } from './schedule.js'
 import type { Timers } from './timers.js'

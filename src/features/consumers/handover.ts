@@ -1,13 +1,15 @@
 // What the processes that have a consumer leave for its next owner. Only the owner may write the consumer's record, so this
 // is a value of its own.
+
 import { createHash } from 'node:crypto'
-import type { CheckedFilter } from '../../log/read/filter.js'
-import type { OpenStore, WritingStore } from '../../log/context.js'
 import { stringifyJson } from '../../base/platform.js'
+import type { OpenStore } from '../../log/context.js'
+import type { CheckedFilter } from '../../log/read/filter.js'
 import { decodeRecord, encodeRecord } from '../../log/state/records.js'
 import type { StateLog } from '../../log/state/state-log.js'
 import type { Checkpoint } from '../../types/index.js'
 import { NOTE_HANDOVER } from './calls.js'
+import type { ConsumerContext } from './context.js'
 import { readRecord } from './records.js'
 
 const MOST_FINISHED = 64
@@ -94,7 +96,7 @@ export interface Noted {
 
 /** The writer's side. A note that comes twice changes nothing. */
 export function noteHandover(
-  { state, holders }: WritingStore,
+  { state, holders }: ConsumerContext,
   { name, since, note }: Noted,
 ): Promise<void> {
   return holders.inOrder(async () => {

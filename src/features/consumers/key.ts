@@ -1,7 +1,8 @@
 // One key of a consumer: an entity, a scope, or the whole log. Its events are handled one after the other.
-import type { Order } from './options.js'
+
 import type { CheckedFilter } from '../../log/read/filter.js'
 import type { Pattern, RecordedEvent } from '../../types/index.js'
+import type { Order } from './options.js'
 
 export interface Positioned {
   readonly position: number

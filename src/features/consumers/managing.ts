@@ -1,10 +1,6 @@
 // The writer's calls about consumers. What concerns one that runs is done by that one.
 
-import { AGAIN } from '../../log/append/payload-schemas.js'
-import { consumerName } from './options.js'
 import { describe } from '../../base/describe.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
-import { suggest } from '../../base/validate/suggestion.js'
 import {
   fromNative,
   hasCode,
@@ -12,22 +8,23 @@ import {
   isOutdatedDecision,
   isStateLost,
 } from '../../base/errors.js'
-import type { WritingStore } from '../../log/context.js'
 import { unlessAborted } from '../../base/loop/abort.js'
 import { now, wait } from '../../base/platform.js'
+import { suggest } from '../../base/validate/suggestion.js'
+import { AGAIN } from '../../log/append/payload-schemas.js'
+import { positionOf } from '../../log/codec/checkpoint.js'
+import { appendHere } from '../../log/own-append.js'
+import type { CheckedFilter } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
 import { readHead } from '../../log/read/single-events.js'
 import { querySpec } from '../../log/read/spec.js'
 import { encodeRecord } from '../../log/state/records.js'
-import type { NewValue } from '../../log/state/state-log.js'
+import type { Call, Effect, NewValue } from '../../log/writer.js'
 import type { ConsumerInfo, Parked } from '../../types/index.js'
-import { positionOf } from '../../log/codec/checkpoint.js'
-import { appendHere } from '../../log/append/own-append.js'
-import type { Call, Effect } from '../../log/writer.js'
 import type { AwaitedPosition, Hold, ParkedKey, Reset, SavedBy } from './calls.js'
+import type { ConsumerContext } from './context.js'
 import { removeHandover } from './handover.js'
-import type { HolderCall, Progress } from './owners.js'
 import {
   filtersOf,
   isSelected,
@@ -36,6 +33,8 @@ import {
   type ParkedSelection,
   triedAnew,
 } from './key.js'
+import { consumerName } from './options.js'
+import type { HolderCall, Progress } from './owners.js'
 import {
   type ConsumerRecord,
   encodeKey,
@@ -47,7 +46,7 @@ import {
 import { checkStart, placeOf, resetsOf } from './start.js'
 
 export function hold(
-  { holders }: WritingStore,
+  { holders }: ConsumerContext,
   { name, holder }: Hold,
   call: HolderCall,
 ): Promise<void> {
@@ -55,7 +54,7 @@ export function hold(
 }
 
 export function save(
-  { holders }: WritingStore,
+  { holders }: ConsumerContext,
   { name, holding, keys = [], record, restsOn }: SavedBy,
 ): Promise<void> {
   return holders.whileHeld(name, holding, (state) =>
@@ -67,13 +66,13 @@ export function save(
 }
 
 /** Lets all that run save their places. One that cannot tells its owner. */
-export async function saveAll({ holders }: WritingStore): Promise<void> {
+export async function saveAll({ holders }: ConsumerContext): Promise<void> {
   await Promise.allSettled(holders.names.map((name) => holders.ask(name, 'saved')))
 }
 
 /** Waits until the holder of a name has done everything up to a position. Gives false if there is none, or it ends before. */
 export async function awaitPosition(
-  { holders }: WritingStore,
+  { holders }: ConsumerContext,
   { name, position }: AwaitedPosition,
   { signal }: Call,
 ): Promise<boolean> {
@@ -85,7 +84,7 @@ export async function awaitPosition(
   )
 }
 
-export async function get(open: WritingStore, name: string): Promise<ConsumerInfo | undefined> {
+export async function get(open: ConsumerContext, name: string): Promise<ConsumerInfo | undefined> {
   const record = await readRecord(open.state, name)
   if (record === undefined) return undefined
   const running = (await open.holders.ask(name, 'progress'))?.value
@@ -105,7 +104,7 @@ export async function get(open: WritingStore, name: string): Promise<ConsumerInf
   }
 }
 
-export async function parked(open: WritingStore, name: string): Promise<Parked[]> {
+export async function parked(open: ConsumerContext, name: string): Promise<Parked[]> {
   await open.holders.ask(name, 'saved')
   const consumer = await readRecord(open.state, name)
   if (consumer === undefined) throw await noConsumer(open, name)
@@ -127,13 +126,13 @@ export async function parked(open: WritingStore, name: string): Promise<Parked[]
 }
 
 export const retry = (
-  open: WritingStore,
+  open: ConsumerContext,
   parked: ParkedKey<string | undefined>,
   effect: Effect,
 ): Promise<number> => unpark(open, 'retry', parked, effect)
 
 export async function skip(
-  open: WritingStore,
+  open: ConsumerContext,
   parked: ParkedKey,
   effect: Effect,
   { isRepeated, retry }: Call,
@@ -152,7 +151,7 @@ const UNPARK_MS = 5000
 
 /** Takes up the events that are parked now, in the consumer where it runs or else in its records. Returns their number. */
 async function unpark(
-  open: WritingStore,
+  open: ConsumerContext,
   how: 'retry' | 'skip',
   parked: ParkedKey<string | undefined>,
   effect: Effect,
@@ -175,7 +174,7 @@ async function unpark(
 }
 
 export function reset(
-  open: WritingStore,
+  open: ConsumerContext,
   { name, start, isAgain, since }: Reset,
   effect: Effect,
 ): Promise<void> {
@@ -207,7 +206,7 @@ export function reset(
   })
 }
 
-export function remove(open: WritingStore, name: string, effect: Effect): Promise<boolean> {
+export function remove(open: ConsumerContext, name: string, effect: Effect): Promise<boolean> {
   return open.holders.whileStopped(name, async () => {
     if ((await readRecord(open.state, name).catch(nullIfLost)) === undefined) return false
     await effect.commit([{ kind: 'consumer', name, value: undefined, restsOn: -1 }], true)
@@ -222,7 +221,7 @@ function throwUnknown(error: unknown): never {
 }
 
 /** Makes the error for a name that no consumer has ever had. */
-async function noConsumer({ state }: WritingStore, name: string): Promise<Error> {
+async function noConsumer({ state }: ConsumerContext, name: string): Promise<Error> {
   const names: string[] = []
   for await (const page of listRecords(state)) names.push(...page.map(([known]) => known))
   return invalidArgument(
@@ -239,7 +238,7 @@ function nullIfLost(error: unknown): null {
 }
 
 async function savedProgress(
-  open: WritingStore,
+  open: ConsumerContext,
   name: string,
   record: ConsumerRecord,
 ): Promise<Progress> {
@@ -271,7 +270,11 @@ async function missedAfter(
   }
 }
 
-async function savedKeys({ state }: WritingStore, name: string, since: string): Promise<OpenKeys> {
+async function savedKeys(
+  { state }: ConsumerContext,
+  name: string,
+  since: string,
+): Promise<OpenKeys> {
   const keys = new OpenKeys()
   for await (const page of listKeys(state, name, since)) {
     for (const [, record] of page) if (record !== undefined) keys.add(record)
@@ -280,7 +283,7 @@ async function savedKeys({ state }: WritingStore, name: string, since: string): 
 }
 
 async function* parkedKeys(
-  { state }: WritingStore,
+  { state }: ConsumerContext,
   name: string,
   since: string,
 ): AsyncGenerator<readonly [key: string, record: KeyRecord], void> {
@@ -291,7 +294,7 @@ async function* parkedKeys(
 
 /** Finds the parked events of one key, or of all. */
 async function selectParked(
-  open: WritingStore,
+  open: ConsumerContext,
   { name, key: one }: ParkedKey<string | undefined>,
 ): Promise<ParkedSelection> {
   // A running consumer also has parked keys without a record, whose events were deleted.
@@ -309,7 +312,7 @@ async function selectParked(
 
 /** Takes up parked keys of a consumer that does not run, and skips so many events of each. */
 async function changeParked(
-  open: WritingStore,
+  open: ConsumerContext,
   { name, key: one }: ParkedKey<string | undefined>,
   only: ParkedSelection,
   effect: Effect,
@@ -329,7 +332,7 @@ async function changeParked(
 }
 
 /** Removes the records of keys that do not belong to the consumer as it is. */
-async function removeKeys({ state }: WritingStore, name: string, since: string): Promise<void> {
+async function removeKeys({ state }: ConsumerContext, name: string, since: string): Promise<void> {
   await removeHandover(state, name)
   for await (const page of listKeys(state, name, since)) {
     const old = page.filter(([, record]) => record === undefined)

@@ -1,12 +1,19 @@
 // The arguments of consumers, checked.
-import { invalidArgument } from '../../base/errors.js'
-import type { FollowStart } from '../../log/subscribe/follower.js'
-import { inPresentContext } from '../../base/loop/context.js'
-import type { ConsumerOptions, Failure } from '../../types/index.js'
+
 import { describe } from '../../base/describe.js'
-import { integer, oneOf, optionalFunction, optionalSignal, readFields } from '../../base/validate/options.js'
-import { startOf } from '../../log/subscribe/options.js'
+import { invalidArgument } from '../../base/errors.js'
+import { inPresentContext } from '../../base/loop/context.js'
+import {
+  integer,
+  oneOf,
+  optionalFunction,
+  optionalSignal,
+  readFields,
+} from '../../base/validate/options.js'
 import { wellFormed } from '../../base/validate/text.js'
+import type { FollowStart } from '../../log/subscribe/follower.js'
+import { startOf } from '../../log/subscribe/options.js'
+import type { ConsumerOptions, Failure } from '../../types/index.js'
 
 const KEYS = [
   'from',

@@ -1,14 +1,12 @@
 // Who runs which consumer, as the writer knows it. A name has one holder at a time, in whatever process; the others stand by.
 
 import { hostname } from 'node:os'
-import type { Cluster } from '../../cluster/cluster.js'
 import { consumerRunning, hasCode, isOutdatedDecision } from '../../base/errors.js'
 import { aborted, offAbort, onAbort } from '../../base/loop/abort.js'
 import { within } from '../../base/loop/time.js'
 import { isAlive, now, setTimeout } from '../../base/platform.js'
 import type { Setting, StateLog } from '../../log/state/state-log.js'
-import type { Call } from '../../log/writer.js'
-import { AmongNodes } from '../../cluster/consumer-leases.js'
+import type { Call, Guard } from '../../log/writer.js'
 import type { ParkedSelection } from './key.js'
 import { type Holder, readRecord } from './records.js'
 
@@ -55,6 +53,22 @@ export type HolderAnswer = { readonly value: unknown } | undefined
 
 export type HolderCall = Call<HolderQuestion, HolderAnswer>
 
+/** The leases of consumers among the nodes of a cluster. A consumer runs only on the node that has its lease. */
+export interface ConsumerLeases {
+  /** Returns the fencing token for what a consumer saves, if this node has its lease. */
+  guardOf(name: string): Guard | undefined
+  runsElsewhere(name: string): Promise<boolean>
+  /** Lets an owner run whenever this node has the lease, and keeps it on standby otherwise, until the call is stopped. */
+  run(name: string, holding: string, call: HolderCall, begin: () => Promise<void>): Promise<void>
+  /** Changes a consumer that runs on no node, and keeps it from starting meanwhile. */
+  whileStopped<T>(name: string, change: () => Promise<T>): Promise<T>
+  /** Calls a consumer that runs on another node. Returns undefined if it does not, or does not reply in time. */
+  ask(name: string, question: RunningQuestion, timeoutMs: number | undefined): Promise<HolderAnswer>
+}
+
+/** Calls a consumer that runs on this node. */
+export type AskHere = (name: string, question: RunningQuestion) => Promise<HolderAnswer>
+
 /** A name that is taken: by a holder, or for a change. */
 interface Taken {
   readonly holder?: Holder
@@ -70,16 +84,16 @@ export class Holders {
   readonly #freeSince = new Map<string, number>()
   readonly #beganAt = now()
   readonly #onFree = new Set<() => void>()
-  #nodes: AmongNodes | undefined
+  #nodes: ConsumerLeases | undefined
   #lastChange: Promise<unknown> = Promise.resolve()
 
   constructor(state: StateLog) {
     this.#state = state
   }
 
-  /** Lets a holder run only while this node has the name among all nodes. */
-  among(cluster: Cluster): void {
-    this.#nodes = new AmongNodes(cluster, (name, question) => this.#askHere(name, question))
+  /** Lets an owner run only while this node has the lease of its name. */
+  useLeases(create: (askHere: AskHere) => ConsumerLeases): void {
+    this.#nodes = create((name, question) => this.#askHere(name, question))
   }
 
   /** Whether a consumer runs on another node. */

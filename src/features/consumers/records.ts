@@ -1,12 +1,13 @@
 // Records of consumers in the state log, as JSON. A consumer has a record of its own, and one for each key that was set
 // aside.
-import type { Order } from './options.js'
+
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { decodeRecord, encodeRecord } from '../../log/state/records.js'
 import type { StateEntry, StateLog } from '../../log/state/state-log.js'
 import type { Checkpoint } from '../../types/index.js'
 import type { RunMarker } from './crashes.js'
 import type { KeyRecord } from './key.js'
+import type { Order } from './options.js'
 
 export interface ConsumerRecord {
   /** Everything up to here is done, but for the keys that are aside. */

@@ -1,7 +1,7 @@
 // The calls of the writer about deletions, retention rules and compaction.
-import type { CheckedRule } from './retention-options.js'
-import type { Compacted, Deleted, Progress } from '../../types/index.js'
+import type { CheckedRule } from '../../log/state/rule-records.js'
 import type { Call, CallDeclaration } from '../../log/writer.js'
+import type { Compacted, Deleted, Progress } from '../../types/index.js'
 
 /** A deletion or redaction, as the writer gets it. */
 export interface Removal {

@@ -1,12 +1,16 @@
 // Compaction: takes what readers do not see any more out of the files. The engine does it, but for saved states, of which
 // only the folds know what they contain.
 
-import { boolean, optionalSignal, progressListener, readFields } from '../../base/validate/options.js'
-import { passDeletedEvents } from '../consumers/erasure.js'
-import type { OpenStore, WritingStore } from '../../log/context.js'
-import { watched } from '../../native/progress.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { emitWarning, parseJson } from '../../base/platform.js'
+import { channels, traced } from '../../base/telemetry.js'
+import {
+  boolean,
+  optionalSignal,
+  progressListener,
+  readFields,
+} from '../../base/validate/options.js'
+import type { OpenStore } from '../../log/context.js'
 import type { Session } from '../../log/read/session.js'
 import {
   decodeHead,
@@ -16,12 +20,14 @@ import {
   STATES_OF_ENTITIES,
   type StateKey,
 } from '../../log/state/saved-states.js'
-import { channels, traced } from '../../base/telemetry.js'
-import type { Compacted, Progress } from '../../types/index.js'
 import type { Call } from '../../log/writer.js'
-import { COMPACT, COMPACT_DRY_RUN } from './calls.js'
+import { watched } from '../../native/progress.js'
+import type { Compacted, Progress } from '../../types/index.js'
+import { passDeletedEvents } from '../consumers/erasure.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import { renewStates } from '../snapshots/renewal.js'
+import { COMPACT, COMPACT_DRY_RUN } from './calls.js'
+import type { DeletionContext } from './context.js'
 
 interface Watching {
   readonly signal?: AbortSignal | undefined
@@ -69,7 +75,7 @@ export async function compactStore(open: OpenStore, options: unknown): Promise<C
 }
 
 export async function compactHere(
-  open: WritingStore,
+  open: DeletionContext,
   dryRun: boolean,
   call: Call<Progress>,
 ): Promise<Compacted> {
@@ -106,7 +112,11 @@ export function compactExpired(session: Session): Promise<Compacted> {
 }
 
 /** Removes from the files of a node what the compaction of any node has made final. */
-export async function compactFinal({ session, models, recentStates }: WritingStore): Promise<void> {
+export async function compactFinal({
+  session,
+  models,
+  recentStates,
+}: DeletionContext): Promise<void> {
   await models.renew()
   await traced(channels.compaction, { path: session.path }, () =>
     compactFiles(session, 'final', false, {}),
@@ -139,7 +149,7 @@ async function compactFiles(
  * number of deletions of now, because nobody can tell what a removed event matched.
  */
 async function removeOutdatedStates(
-  open: WritingStore,
+  open: DeletionContext,
   dryRun: boolean,
   signal: AbortSignal | undefined,
 ): Promise<number> {

@@ -1,23 +1,30 @@
 // Deletions and redactions: what to hide is checked and packed here, and decided by the engine.
 
 import { stat } from 'node:fs/promises'
-import { matchFilters } from '../../log/append/conditions.js'
-import { directoryOf } from '../../base/validate/directory.js'
-import { entityName } from '../../base/validate/entity-name.js'
-import { checkStrings } from '../../log/read/filter.js'
-import { boolean, type Fields, integer, optionalSignal, readFields } from '../../base/validate/options.js'
 import { afterAppend, fromNative, invalidArgument, mayBeWritten } from '../../base/errors.js'
-import type { OpenStore, WritingStore } from '../../log/context.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { parseJson } from '../../base/platform.js'
-import { querySpec, streamSpec } from '../../log/read/spec.js'
 import { channels, traced } from '../../base/telemetry.js'
-import { exportEvents } from '../transfer/export.js'
-import type { Deleted } from '../../types/index.js'
-import { writeUuid } from '../../log/codec/uuid.js'
+import { directoryOf } from '../../base/validate/directory.js'
+import { entityName } from '../../base/validate/entity-name.js'
+import {
+  boolean,
+  type Fields,
+  integer,
+  optionalSignal,
+  readFields,
+} from '../../base/validate/options.js'
+import { matchFilters } from '../../log/append/conditions.js'
 import type { Slot } from '../../log/call-order.js'
+import { writeUuid } from '../../log/codec/uuid.js'
+import type { OpenStore } from '../../log/context.js'
+import { checkStrings } from '../../log/read/filter.js'
+import { querySpec, streamSpec } from '../../log/read/spec.js'
 import type { Call, Effect } from '../../log/writer.js'
+import type { Deleted } from '../../types/index.js'
+import { exportEvents } from '../transfer/export.js'
 import { DELETE, DELETE_DRY_RUN, type Removal, UNDELETE } from './calls.js'
+import type { DeletionContext } from './context.js'
 import { modelsAtRisk, withLostModels } from './lost-models.js'
 import { type DeletedWithRisk, withLostStates } from './lost-states.js'
 
@@ -123,7 +130,7 @@ async function forget(
 }
 
 export async function forgetHere(
-  open: WritingStore,
+  open: DeletionContext,
   { spec, members, append, id }: Removal,
   { guards }: Pick<Effect, 'guards'>,
   { signal, isRepeated = false }: Call,
@@ -163,7 +170,7 @@ export async function undeleteEvents(
 }
 
 export async function unforgetHere(
-  open: WritingStore,
+  open: DeletionContext,
   id: Uint8Array,
   { guards }: Effect,
   { isRepeated }: Call,
@@ -177,7 +184,7 @@ export async function unforgetHere(
 
 /** Adds to the engine's result the states that are lost. `wouldChange` is given for a dry run. */
 async function resultOf(
-  open: WritingStore,
+  open: DeletionContext,
   text: string,
   models: Parameters<typeof withLostModels>[2],
   wouldChange?: Parameters<typeof withLostModels>[3],

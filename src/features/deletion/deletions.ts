@@ -1,11 +1,12 @@
 // The list of deletions.
-import { DELETION_KIND, DELETION_ROW, LIST } from '../../native/layouts.js'
+
+import { readUuid } from '../../log/codec/uuid.js'
 import { type Decoded, listHeader } from '../../log/read/batch.js'
 import { PlainReading } from '../../log/read/reading.js'
 import type { Session } from '../../log/read/session.js'
 import { deletionsSpec } from '../../log/read/spec.js'
+import { DELETION_KIND, DELETION_ROW, LIST } from '../../native/layouts.js'
 import type { Deletion, Reading } from '../../types/index.js'
-import { readUuid } from '../../log/codec/uuid.js'
 
 const KINDS = Object.keys(DELETION_KIND) as (keyof typeof DELETION_KIND)[]
 

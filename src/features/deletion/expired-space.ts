@@ -2,8 +2,8 @@
 import { now } from '../../base/platform.js'
 import type { Session } from '../../log/read/session.js'
 import type { StateLog } from '../../log/state/state-log.js'
-import { compactExpired } from './compact.js'
 import { renewStates } from '../snapshots/renewal.js'
+import { compactExpired } from './compact.js'
 
 /** After a compaction, this many times as long passes before the next one. */
 const REST = 100

@@ -1,12 +1,13 @@
 // Read models whose state is lost with a deletion: only the saved state had what a retention rule has hidden, and it may
 // have what was deleted too.
-import { EVERYTHING } from '../../log/read/filter.js'
-import type { StateRecord } from '../folds/state-records.js'
+
 import type { OpenStore } from '../../log/context.js'
+import { EVERYTHING } from '../../log/read/filter.js'
 import { querySpec } from '../../log/read/spec.js'
 import { decodeRecord } from '../../log/state/records.js'
 import { decodeHead, type SavedHead, STATES_OF_QUERIES } from '../../log/state/saved-states.js'
 import type { Deleted } from '../../types/index.js'
+import type { StateRecord } from '../folds/state-records.js'
 import { isOutdated } from '../snapshots/outdated.js'
 
 /** Gives the saved states of read models that are of use, and alone have events that rules have hidden. */

@@ -1,20 +1,15 @@
 // Retention rules, checked.
-import { matchFilters } from '../../log/append/conditions.js'
+
 import { invalidArgument } from '../../base/errors.js'
-import type { RetentionRule } from '../../types/index.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
 import { integer, oneOf, readFields } from '../../base/validate/options.js'
 import { snapshotName, wellFormed } from '../../base/validate/text.js'
+import { matchFilters } from '../../log/append/conditions.js'
+import type { CheckedRule } from '../../log/state/rule-records.js'
 
 const KEYS = ['name', 'match', 'maxAgeMs', 'ageOf', 'maxCount', 'behindSnapshot'] as const
 const AGES = ['recorded', 'clock'] as const
 const NAME_MAX_BYTES = 1000
 const MAX = Number.MAX_SAFE_INTEGER
-
-/** A rule that belongs to the store. */
-export interface CheckedRule extends RetentionRule {
-  readonly match: readonly CheckedFilter[]
-}
 
 export function ruleName(value: unknown, argument: string): string {
   const name = wellFormed(value, argument)

@@ -1,23 +1,23 @@
 // store.retention: the rules, and when they are applied. The engine finds what a rule hides.
 
-import { type CheckedRule, retentionRule, ruleName } from './retention-options.js'
-import type { NativeExpiry } from '../../native/binding.js'
 import { fromNative, isOutdatedDecision, isStateLost } from '../../base/errors.js'
-import type { StoreInfo } from '../../log/info.js'
-import type { OpenStore } from '../../log/context.js'
 import type { Time, Timer } from '../../base/loop/time.js'
 import { emitWarning, now, setTimeout } from '../../base/platform.js'
+import { channels, traced } from '../../base/telemetry.js'
+import type { OpenStore } from '../../log/context.js'
+import type { StoreInfo } from '../../log/info.js'
 import { Listing } from '../../log/read/listing.js'
 import { refuseInvalid } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
 import { querySpec } from '../../log/read/spec.js'
+import { type CheckedRule, type RuleRecords, ruleRecords } from '../../log/state/rule-records.js'
 import type { StateLog } from '../../log/state/state-log.js'
-import { channels, traced } from '../../base/telemetry.js'
-import type { Retention } from '../../types/index.js'
 import type { Effect } from '../../log/writer.js'
+import type { NativeExpiry } from '../../native/binding.js'
+import type { Retention } from '../../types/index.js'
 import { DELETE_RULE, SET_RULE } from './calls.js'
 import { ExpiredSpace } from './expired-space.js'
-import { type RuleRecords, ruleRecords } from '../../log/state/rule-records.js'
+import { retentionRule, ruleName } from './retention-options.js'
 
 /** Time from the opening to the first application, so that neither opening nor short programs wait for it. */
 const BEGIN_MS = 1000

@@ -4,16 +4,6 @@ import type { CopiedState, StateKey } from '../../log/state/saved-states.js'
 import type { Call, CallDeclaration } from '../../log/writer.js'
 import type { ModelAnswer, ModelQuestion } from './running-model.js'
 
-export type TurnCall = Call<'go', 'conflict' | undefined>
-
-/** Locks what `execute()` decides on, from a callback until its reply. After the reply `conflict` a node calls back once more. */
-export const TURN: CallDeclaration<string, void, TurnCall> = {
-  name: 'turn',
-  action: 'execute()',
-  right: 'append',
-  lasts: 'long',
-}
-
 export interface EncodedState {
   readonly key: StateKey
   readonly fold: string

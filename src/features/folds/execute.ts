@@ -1,13 +1,16 @@
 // Decisions that rest on a state: load it, decide, and append only if nothing has changed meanwhile.
-import { appendOnce, receiptFor } from '../../log/append/idempotency.js'
-import { extraArgumentError } from '../../base/validate/arity.js'
+
 import { describe, isRecord } from '../../base/describe.js'
-import { boolean, integer, optionalSignal, readFields } from '../../base/validate/options.js'
 import { afterAppend, invalidArgument, TetralogError } from '../../base/errors.js'
-import type { OpenStore } from '../../log/context.js'
 import { unlessAborted } from '../../base/loop/abort.js'
 import { inPresentContext } from '../../base/loop/context.js'
 import { stringifyJson } from '../../base/platform.js'
+import { extraArgumentError } from '../../base/validate/arity.js'
+import { boolean, integer, optionalSignal, readFields } from '../../base/validate/options.js'
+import { appendOnce, receiptFor } from '../../log/append/idempotency.js'
+import { readUuid, writeUuid } from '../../log/codec/uuid.js'
+import type { OpenStore } from '../../log/context.js'
+import { SharedTurn } from '../../log/decision-locks.js'
 import type {
   AppendOptions,
   EventType,
@@ -17,12 +20,10 @@ import type {
   Fold,
   Receipt,
 } from '../../types/index.js'
-import { readUuid, writeUuid } from '../../log/codec/uuid.js'
 import { checkFold, checkFunction } from './fold.js'
 import { EntityInput, type FoldInput, inputOf, type Placed } from './input.js'
 import { goOn, loadState } from './load.js'
 import { decideAs, presentDecision, refuseNested } from './nesting.js'
-import { SharedTurn } from '../../log/decision-locks.js'
 
 const ATTEMPTS = 10
 

@@ -1,9 +1,9 @@
 // Folds, checked and applied.
 import { describe } from '../../base/describe.js'
-import { checkFacts } from '../../log/read/filter.js'
+import { invalidArgument } from '../../base/errors.js'
 import { integer } from '../../base/validate/options.js'
 import { wellFormed } from '../../base/validate/text.js'
-import { invalidArgument } from '../../base/errors.js'
+import { checkFacts } from '../../log/read/filter.js'
 import type { Cursor } from '../../log/read/reading.js'
 import { applyAll } from '../../log/read/reduce.js'
 import type { EventType, Fold, RecordedEvent } from '../../types/index.js'

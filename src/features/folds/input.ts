@@ -2,19 +2,19 @@
 // and a condition that fails an append if it has gone on from a place.
 
 import { describe } from '../../base/describe.js'
-import { entityName } from '../../base/validate/entity-name.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
-import { followedFilters } from '../../log/subscribe/options.js'
-import type { Window } from '../../log/read/window.js'
 import { hasCode, historyHidden, invalidArgument, type TetralogError } from '../../base/errors.js'
-import { lossAmong, newestExpired, newestNeeded } from '../snapshots/expired.js'
-import type { OpenStore } from '../../log/context.js'
 import { stringifyJson } from '../../base/platform.js'
+import { entityName } from '../../base/validate/entity-name.js'
+import type { OpenStore } from '../../log/context.js'
 import { eventRequest } from '../../log/read/event-request.js'
+import type { CheckedFilter } from '../../log/read/filter.js'
 import { Cursor } from '../../log/read/reading.js'
 import { querySpec, streamSpec } from '../../log/read/spec.js'
+import type { Window } from '../../log/read/window.js'
 import { keyOfEntity, keyOfFilters, type StateKey } from '../../log/state/saved-states.js'
+import { followedFilters } from '../../log/subscribe/options.js'
 import type { AppendCondition, AppendOptions, EventType, RecordedEvent } from '../../types/index.js'
+import { lossAmong, newestExpired, newestNeeded } from '../snapshots/expired.js'
 import { REFUSE_LOST_STATE } from './calls.js'
 
 /** Where a read of events ends, and what stops it. */

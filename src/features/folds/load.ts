@@ -1,8 +1,9 @@
 // Loads states that are folded from events.
+
+import { isThenable } from '../../base/thenable.js'
 import { boolean, integer, readFields } from '../../base/validate/options.js'
 import type { OpenStore } from '../../log/context.js'
 import type { EventType, Fold, Loaded, LoadedOver } from '../../types/index.js'
-import { isThenable } from '../../base/thenable.js'
 import { applyRead, checkFold } from './fold.js'
 import { type Bounds, EntityInput, type FoldInput, inputOf, type Placed } from './input.js'
 import { keepState, type Made, newestSnapshot, savedSnapshot } from './snapshots.js'

@@ -1,5 +1,8 @@
 // States that follow the log in this process.
 import { inspect } from 'node:util'
+import { closed, projectionClosed } from '../../base/errors.js'
+import { inPresentContext } from '../../base/loop/context.js'
+import { rejectTraced, withCallerStack } from '../../base/rejection.js'
 import { strictMethods } from '../../base/validate/arity.js'
 import {
   boolean,
@@ -8,14 +11,11 @@ import {
   progressListener,
   readFields,
 } from '../../base/validate/options.js'
-import { followedFilters } from '../../log/subscribe/options.js'
-import { closed, projectionClosed } from '../../base/errors.js'
-import { rejectTraced, withCallerStack } from '../../base/rejection.js'
-import { type FollowedBatch, Follower } from '../../log/subscribe/follower.js'
-import { type Inspecting, shown, shownFilters } from '../../log/read/inspection.js'
 import type { OpenStore } from '../../log/context.js'
-import { inPresentContext } from '../../base/loop/context.js'
+import { type Inspecting, shown, shownFilters } from '../../log/read/inspection.js'
 import { readHead } from '../../log/read/single-events.js'
+import { type FollowedBatch, Follower } from '../../log/subscribe/follower.js'
+import { followedFilters } from '../../log/subscribe/options.js'
 import type { EventType, Fold, Projection, ProjectOptions } from '../../types/index.js'
 import { applyEvents, checkFold } from './fold.js'
 import { MatchInput, type Placed } from './input.js'

@@ -1,16 +1,17 @@
 // Read models are kept whole: before a retention rule hides events, each state that project() makes of them has them, and
 // is saved if it has a name. A rule spares the events that a state still lacks.
-import type { CheckedFilter } from '../../log/read/filter.js'
-import type { NativeExpiry, NativeFound } from '../../native/binding.js'
+
 import { modelHistoryHidden, type TetralogError } from '../../base/errors.js'
-import type { StoreInfo } from '../../log/info.js'
 import { type Time, within } from '../../base/loop/time.js'
 import { emitWarning, now, wait } from '../../base/platform.js'
+import type { StoreInfo } from '../../log/info.js'
+import type { CheckedFilter } from '../../log/read/filter.js'
 import type { Session } from '../../log/read/session.js'
 import { readEvent } from '../../log/read/single-events.js'
 import { querySpec } from '../../log/read/spec.js'
 import { isPartOf, keyOfPart, type StateKey } from '../../log/state/saved-states.js'
 import type { StateLog } from '../../log/state/state-log.js'
+import type { NativeExpiry, NativeFound } from '../../native/binding.js'
 import type { RunningModel } from './running-model.js'
 import {
   DAY_MS,

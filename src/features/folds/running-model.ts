@@ -1,12 +1,12 @@
 // A read model that runs, as the writer knows it. It may run in another process, so it is asked for all that changes.
 
-import { type CheckedFilter, checkFilters } from '../../log/read/filter.js'
-import type { WritingStore } from '../../log/context.js'
 import { aborted } from '../../base/loop/abort.js'
 import { within } from '../../base/loop/time.js'
+import { type CheckedFilter, checkFilters } from '../../log/read/filter.js'
 import type { StateKey } from '../../log/state/saved-states.js'
 import type { Call } from '../../log/writer.js'
 import type { ModelDescription } from './calls.js'
+import type { FoldContext } from './context.js'
 
 /** The writer waits this long for an answer. A rule then spares the events until the next time. */
 const SOON_MS = 5000
@@ -59,7 +59,7 @@ export class RunningModel {
 
 /** Lets rules know of a read model until the call is stopped. A reason that is text says what has broken it. */
 export async function runModel(
-  { models }: WritingStore,
+  { models }: FoldContext,
   described: ModelDescription,
   call: Call<ModelQuestion, ModelAnswer>,
 ): Promise<void> {

@@ -1,7 +1,5 @@
 // Saves the states of folds where the store is written. Several processes may save states of one fold, in any order.
 
-import { isOutdated } from '../snapshots/outdated.js'
-import type { WritingStore } from '../../log/context.js'
 import {
   decodeHead,
   entityOfState,
@@ -13,11 +11,13 @@ import {
 } from '../../log/state/saved-states.js'
 import type { Setting } from '../../log/state/state-log.js'
 import type { Call } from '../../log/writer.js'
+import { isOutdated } from '../snapshots/outdated.js'
 import type { EncodedState, ModelCopy } from './calls.js'
+import type { FoldContext } from './context.js'
 
 /** Saves a state that `load()` or `execute()` has made. */
 export async function saveState(
-  open: WritingStore,
+  open: FoldContext,
   { key, fold, bytes, restsOn }: EncodedState,
   { isLinked }: Call,
 ): Promise<void> {
@@ -36,7 +36,7 @@ export async function saveState(
 }
 
 /** Saves the state of a read model. */
-export function saveModel(open: WritingStore, given: ModelCopy, { isLinked }: Call): Promise<void> {
+export function saveModel(open: FoldContext, given: ModelCopy, { isLinked }: Call): Promise<void> {
   const { models, cluster, state } = open
   return models.whileSaving(async () => {
     if (cluster === undefined) return saveUnlessAhead(open, state, given, isLinked === true)
@@ -48,7 +48,7 @@ export function saveModel(open: WritingStore, given: ModelCopy, { isLinked }: Ca
 }
 
 async function saveUnlessAhead(
-  open: WritingStore,
+  open: FoldContext,
   state: Setting,
   { key, copy }: ModelCopy,
   hasOthers: boolean,
@@ -70,7 +70,7 @@ async function saveUnlessAhead(
 
 /** Whether the saved state is of a higher revision than a new one, or goes further. */
 async function isAhead(
-  { session }: WritingStore,
+  { session }: FoldContext,
   key: StateKey,
   bytes: Uint8Array,
   head: SavedHead | undefined,

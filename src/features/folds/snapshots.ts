@@ -1,10 +1,8 @@
 // Snapshots of folds, which are used in place of the events that they contain. They only save time, so no call fails
 // because of them.
 
-import type { NativeStore } from '../../native/binding.js'
-import { isOutdated } from '../snapshots/outdated.js'
-import type { OpenStore } from '../../log/context.js'
 import { emitWarning } from '../../base/platform.js'
+import type { OpenStore } from '../../log/context.js'
 import {
   type CopiedState,
   newestState,
@@ -13,11 +11,13 @@ import {
   stateOf,
   withHead,
 } from '../../log/state/saved-states.js'
+import type { NativeStore } from '../../native/binding.js'
 import type { EventType, Fold } from '../../types/index.js'
+import { isOutdated } from '../snapshots/outdated.js'
 import { SAVE_STATE } from './calls.js'
 import { copied } from './copying.js'
-import { type Bounds, EntityInput, type FoldInput, MatchInput, type Placed } from './input.js'
 import { doubtAbout, makerOf, OTHER_FUNCTIONS } from './fingerprint.js'
+import { type Bounds, EntityInput, type FoldInput, MatchInput, type Placed } from './input.js'
 
 const REVISION = 1
 const EVERY_EVENTS = 200

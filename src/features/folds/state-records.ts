@@ -1,7 +1,8 @@
 // What is known of each saved state over a query. It stands beside the states, because these may be large, and tells what
 // was lost when one of them is gone.
-import { type CheckedFilter, EVERYTHING } from '../../log/read/filter.js'
+
 import type { Time } from '../../base/loop/time.js'
+import { type CheckedFilter, EVERYTHING } from '../../log/read/filter.js'
 import type { Session } from '../../log/read/session.js'
 import { querySpec } from '../../log/read/spec.js'
 import { decodeRecord, encodeRecord } from '../../log/state/records.js'

@@ -1,20 +1,13 @@
 // Events that retention rules have hidden, or that were lost with damage.
-import type { CheckedFilter } from '../../log/read/filter.js'
-import type { Window } from '../../log/read/window.js'
-import type { NativeNeeds } from '../../native/binding.js'
+
 import { fromNative, historyLost, type TetralogError } from '../../base/errors.js'
 import type { OpenStore } from '../../log/context.js'
+import type { CheckedFilter } from '../../log/read/filter.js'
 import type { Session } from '../../log/read/session.js'
 import { querySpec } from '../../log/read/spec.js'
-import { ruleRecords } from '../../log/state/rule-records.js'
-
-/** A state of an entity, as far as that decides which hidden events it needs. */
-export interface Needing {
-  /** The name of its snapshots. */
-  readonly name?: string | undefined
-  /** The facts that it is about, if these are not all. */
-  readonly facts?: readonly string[] | undefined
-}
+import type { Window } from '../../log/read/window.js'
+import { type Needing, ruleRecords } from '../../log/state/rule-records.js'
+import type { NativeNeeds } from '../../native/binding.js'
 
 /**
  * Gives the newest version later than `after`, and up to the position `asOf`, that only a retention rule hides; -1 if

@@ -1,6 +1,7 @@
 // Whether a saved state has events that readers do not see any more, or lacks some that were brought back.
-import { EVERYTHING } from '../../log/read/filter.js'
+
 import { fromNative } from '../../base/errors.js'
+import { EVERYTHING } from '../../log/read/filter.js'
 import type { Session } from '../../log/read/session.js'
 import { querySpec, streamSpec } from '../../log/read/spec.js'
 import type { SavedHead } from '../../log/state/saved-states.js'

@@ -1,18 +1,14 @@
 // store.snapshots: saved states of entities, for the application.
 
 import { describe, isRecord } from '../../base/describe.js'
+import { invalidArgument, snapshotNeeded, stateLost, wrapThrown } from '../../base/errors.js'
 import { entityName } from '../../base/validate/entity-name.js'
 import { integer, readFields, refuseUnknownKeys } from '../../base/validate/options.js'
 import { snapshotName } from '../../base/validate/text.js'
-import { invalidArgument, snapshotNeeded, stateLost, wrapThrown } from '../../base/errors.js'
-import { newestNeeded } from './expired.js'
-import { isOutdated } from './outdated.js'
-import type { OpenStore, WritingStore } from '../../log/context.js'
+import type { OpenStore, WriterContext } from '../../log/context.js'
 import { Listing } from '../../log/read/listing.js'
 import { streamReading } from '../../log/read/plain-readings.js'
 import type { Session } from '../../log/read/session.js'
-import type { NewSnapshot, Snapshot, Snapshots } from '../../types/index.js'
-import type { Effect } from '../../log/writer.js'
 import { DELETE_SNAPSHOTS, type SnapshotSelection } from '../../log/state/calls.js'
 import {
   decodeHead,
@@ -27,7 +23,15 @@ import {
   saveEncoded,
   statesOf,
 } from '../../log/state/saved-states.js'
-import type { Guard, StateEntry, StateLog } from '../../log/state/state-log.js'
+import type { StateEntry, StateLog } from '../../log/state/state-log.js'
+import type { Effect, Guard } from '../../log/writer.js'
+import type { NewSnapshot, Snapshot, Snapshots } from '../../types/index.js'
+import { newestNeeded } from './expired.js'
+import { isOutdated } from './outdated.js'
+
+interface SnapshotContext extends WriterContext {
+  readonly retention: { whileAtRest<T>(change: () => Promise<T>): Promise<T> }
+}
 
 const MAX = Number.MAX_SAFE_INTEGER
 
@@ -138,7 +142,7 @@ const EXPIRY = 'expiry'
 
 /** Deletes snapshots where the store is written, because retention rules rest on them. Gives their number. */
 export function deleteSnapshots(
-  open: WritingStore,
+  open: SnapshotContext,
   which: SnapshotSelection,
   effect: Effect,
 ): Promise<number> {
@@ -147,7 +151,7 @@ export function deleteSnapshots(
 
 /** Rejects with an outdated decision if the rule of another node has hidden events meanwhile. */
 async function deleteUnlessNeeded(
-  open: WritingStore,
+  open: SnapshotContext,
   { entity: of, version, name }: SnapshotSelection,
   effect: Effect,
 ): Promise<number> {

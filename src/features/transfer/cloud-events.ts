@@ -1,16 +1,16 @@
 // CloudEvents 1.0 in JSON: the fact is the type, the entity the subject, the scope the source, the clock the time. What
 // these cannot hold stands in attributes of its own.
 import { isUtf8 } from 'node:buffer'
-import { nsOfClock } from '../../base/validate/clock.js'
 import { describe, isRecord } from '../../base/describe.js'
-import { isoTime } from '../../base/validate/time.js'
-import { METADATA_KIND, PAYLOAD_KIND } from '../../native/layouts.js'
 import { parseJson, stringifyJson } from '../../base/platform.js'
-import { storedFields } from '../../log/read/event.js'
-import type { Bytes, NewEvent, RecordedEvent } from '../../types/index.js'
+import { nsOfClock } from '../../base/validate/clock.js'
+import { isoTime } from '../../base/validate/time.js'
 import { JsonText } from '../../log/codec/json.js'
 import { kindOf } from '../../log/codec/payload.js'
 import { NIL_UUID, uuidFrom } from '../../log/codec/uuid.js'
+import { storedFields } from '../../log/read/event.js'
+import { METADATA_KIND, PAYLOAD_KIND } from '../../native/layouts.js'
+import type { Bytes, NewEvent, RecordedEvent } from '../../types/index.js'
 import {
   base64Of,
   bytesOfBase64,

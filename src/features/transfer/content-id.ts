@@ -1,9 +1,10 @@
 // Ids of events that come without one, or with another text than a UUID.
-import { isUint8 } from '../../base/validate/bytes.js'
+
 import { describe, isRecord } from '../../base/describe.js'
 import { stringifyJson } from '../../base/platform.js'
-import type { Bytes } from '../../types/index.js'
+import { isUint8 } from '../../base/validate/bytes.js'
 import { NIL_UUID, uuidFrom } from '../../log/codec/uuid.js'
+import type { Bytes } from '../../types/index.js'
 import { base64Of, type Incoming, uuidOf } from './format.js'
 import { Mistake } from './json-text.js'
 import { Repeats } from './repeats.js'

@@ -1,11 +1,12 @@
 // Exports: events of a store, written to a file or stream.
-import type { exportOptions } from './options.js'
-import type { OpenStore } from '../../log/context.js'
+
 import { answering } from '../../base/loop/turn-budget.js'
+import type { OpenStore } from '../../log/context.js'
 import { LogQuery } from '../../log/read/query.js'
 import { readHead } from '../../log/read/single-events.js'
 import type { Transferred } from '../../types/index.js'
 import { FORMATS } from './formats.js'
+import type { exportOptions } from './options.js'
 import { ProgressReport } from './progress.js'
 import { writeTo } from './target.js'
 import { untilStopped } from './until-stopped.js'

@@ -1,12 +1,12 @@
 // The formats that events are exported in, and the parts that they share.
 
 import { isUtf8 } from 'node:buffer'
-import { clockBytes, clockOfNs, isDateValue, MAX_NS } from '../../base/validate/clock.js'
 import { describe } from '../../base/describe.js'
-import { readTime, type TextTime } from '../../base/validate/time.js'
 import { parseJson } from '../../base/platform.js'
-import type { Bytes, NewEvent, RecordedEvent } from '../../types/index.js'
+import { clockBytes, clockOfNs, isDateValue, MAX_NS } from '../../base/validate/clock.js'
+import { readTime, type TextTime } from '../../base/validate/time.js'
 import { uuidFrom } from '../../log/codec/uuid.js'
+import type { Bytes, NewEvent, RecordedEvent } from '../../types/index.js'
 import { isJson } from './json-scanner.js'
 import { inOneLine, Mistake } from './json-text.js'
 

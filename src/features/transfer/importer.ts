@@ -1,11 +1,11 @@
 // The appends of an import, one after the other. The next one is prepared while the store writes.
 
-import { Exported } from '../../log/append/payload-schemas.js'
 import { fromNative, TetralogError } from '../../base/errors.js'
-import type { OpenStore } from '../../log/context.js'
 import { clearTimeout, now, setTimeout, wait } from '../../base/platform.js'
-import { readEvent } from '../../log/read/single-events.js'
+import { Exported } from '../../log/append/payload-schemas.js'
 import { uuidBytes } from '../../log/codec/uuid.js'
+import type { OpenStore } from '../../log/context.js'
+import { readEvent } from '../../log/read/single-events.js'
 import type { Incoming } from './format.js'
 import { Mistake } from './json-text.js'
 import type { Origin } from './pieces.js'

@@ -2,14 +2,20 @@
 import { existsSync } from 'node:fs'
 import { Readable } from 'node:stream'
 import type { ReadableStream } from 'node:stream/web'
-import { matchFilters } from '../../log/append/conditions.js'
-import { invalidArgument } from '../../base/errors.js'
-import type { BackupOptions, ExportOptions, Progress, TransferOptions } from '../../types/index.js'
-import { isUint8 } from '../../base/validate/bytes.js'
 import { describe } from '../../base/describe.js'
+import { invalidArgument } from '../../base/errors.js'
+import { isUint8 } from '../../base/validate/bytes.js'
 import { directoryOf, isUrl } from '../../base/validate/directory.js'
+import {
+  type Fields,
+  oneOf,
+  optionalSignal,
+  progressListener,
+  readFields,
+} from '../../base/validate/options.js'
+import { matchFilters } from '../../log/append/conditions.js'
 import { type CheckedFilter, EVERYTHING } from '../../log/read/filter.js'
-import { type Fields, oneOf, optionalSignal, progressListener, readFields } from '../../base/validate/options.js'
+import type { BackupOptions, ExportOptions, Progress, TransferOptions } from '../../types/index.js'
 
 export interface CheckedBackup {
   readonly signal: AbortSignal | undefined

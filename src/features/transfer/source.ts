@@ -1,6 +1,7 @@
 // What an import reads from: a file, a stream of its text, or events as objects.
-import { isUint8 } from '../../base/validate/bytes.js'
+
 import { stringifyJson } from '../../base/platform.js'
+import { isUint8 } from '../../base/validate/bytes.js'
 import type { Mistake } from './json-text.js'
 import { Misplaced, type Origin, type Piece, piecesOf } from './pieces.js'
 import type { ProgressReport } from './progress.js'

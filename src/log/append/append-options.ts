@@ -1,24 +1,19 @@
 // The options of an append, checked and packed.
 import { describe, isRecord } from '../../base/describe.js'
+import { appendAborted, invalidArgument } from '../../base/errors.js'
+import { stringifyJson } from '../../base/platform.js'
 import { entityName } from '../../base/validate/entity-name.js'
-import {
-  expectationKind,
-  kindOfExpectation,
-  NO_EXPECTATION,
-  refuseNoMap,
-} from './expectation.js'
 import {
   type Fields,
   hasMoreKeys,
   optionalSignal,
   refuseUnknownKeys,
 } from '../../base/validate/options.js'
-import { durabilityNumber } from '../../open/options.js'
-import { appendAborted, invalidArgument } from '../../base/errors.js'
 import { APPEND, EXPECT } from '../../native/layouts.js'
-import { stringifyJson } from '../../base/platform.js'
 import type { Packer } from '../codec/packer.js'
 import { writeConditions } from './conditions.js'
+import { durabilityNumber } from './durability.js'
+import { expectationKind, kindOfExpectation, NO_EXPECTATION, refuseNoMap } from './expectation.js'
 
 export const APPEND_OPTIONS = ['expect', 'unless', 'durability', 'signal'] as const
 

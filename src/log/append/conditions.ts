@@ -1,11 +1,11 @@
 // The conditions of an append (`options.unless`), checked and packed.
 import { describe, isRecord } from '../../base/describe.js'
-import { type CheckedFilter, checkFilter, checkFilters, FILTER_KEYS } from '../read/filter.js'
-import { integer, refuseUnknownKeys } from '../../base/validate/options.js'
 import { invalidArgument } from '../../base/errors.js'
+import { integer, refuseUnknownKeys } from '../../base/validate/options.js'
+import type { Packer } from '../codec/packer.js'
+import { type CheckedFilter, checkFilter, checkFilters, FILTER_KEYS } from '../read/filter.js'
 import { writeFilters } from '../read/filter-packer.js'
 import { LogQuery } from '../read/query.js'
-import type { Packer } from '../codec/packer.js'
 
 /** Writes the conditions, and gives their number. */
 export function writeConditions(packer: Packer, unless: unknown): number {

@@ -1,16 +1,17 @@
 // Events of an append, checked and packed one by one.
+
+import { describe, isRecord } from '../../base/describe.js'
+import { invalidArgument, limitExceeded, PAYLOAD_MAX_BYTES } from '../../base/errors.js'
 import { isUint8, refuseDetached } from '../../base/validate/bytes.js'
 import { isDateValue, refusedClock, writeDate } from '../../base/validate/clock.js'
-import { describe, isRecord } from '../../base/describe.js'
-import { kindOfExpectation, NO_EXPECTATION, refusedExpectation } from './expectation.js'
 import { type Fields, hasMoreKeys, refuseUnknownKeys } from '../../base/validate/options.js'
 import { notUnicode } from '../../base/validate/text.js'
-import { invalidArgument, limitExceeded, PAYLOAD_MAX_BYTES } from '../../base/errors.js'
 import { EVENT, EVENT_FLAG, EXPECT, METADATA_KIND, PAYLOAD_KIND } from '../../native/layouts.js'
 import { JsonWriter } from '../codec/json.js'
 import type { Packer } from '../codec/packer.js'
 import { checkPayloadKind, kindOf } from '../codec/payload.js'
 import { writeUuid } from '../codec/uuid.js'
+import { kindOfExpectation, NO_EXPECTATION, refusedExpectation } from './expectation.js'
 import type { PayloadSchemas } from './payload-schemas.js'
 
 // A payload of more bytes is not copied at the call, if the append may go on later.

@@ -1,9 +1,10 @@
 // Expected versions, as the engine takes them: a kind, and a version for one of the kinds.
-import { invalidArgument } from '../../base/errors.js'
-import { EXPECT } from '../../native/layouts.js'
+
 import { describe, isRecord } from '../../base/describe.js'
+import { invalidArgument } from '../../base/errors.js'
 import { numberAdvice } from '../../base/validate/options.js'
 import { suggest } from '../../base/validate/suggestion.js'
+import { EXPECT } from '../../native/layouts.js'
 
 /** The answer for a value that is no expected version. */
 export const NO_EXPECTATION = -1

@@ -1,8 +1,8 @@
 // Holds packed appends back while a call that was made before them, such as a deletion, has not taken effect.
 import { type CodedError, isUnreachable, overloaded } from '../../base/errors.js'
 import { APPEND } from '../../native/layouts.js'
-import { endsOf, isAtOrAfter, joinStaged, viewOf, withdrawFrom } from './packed.js'
 import type { Appending } from './append-queue.js'
+import { endsOf, isAtOrAfter, joinStaged, viewOf, withdrawFrom } from './packed.js'
 import type { Outcomes } from './receipt.js'
 
 /** The most bytes that are held. */

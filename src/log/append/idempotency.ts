@@ -1,10 +1,11 @@
 // Appends that are made once for a purpose, like a command or a step of a job. The ids of their events are derived from
 // the purpose. The first append for a purpose stands, whatever a later one contains.
-import { deriveIds } from '../../native/binding.js'
+
 import { afterAppend, fromNative } from '../../base/errors.js'
 import { parseJson } from '../../base/platform.js'
-import type { Session } from '../read/session.js'
+import { deriveIds } from '../../native/binding.js'
 import type { Receipt } from '../../types/index.js'
+import type { Session } from '../read/session.js'
 import type { AppendQueue } from './append-queue.js'
 import { type EarlierAppend, earlierReceipt } from './receipt.js'
 

@@ -1,9 +1,9 @@
 // An append that takes longer to pack than the event loop may be held. It is handed over in parts, one in each turn of
 // the loop. The engine sees it when it has the last part.
 import { AsyncResource } from 'node:async_hooks'
-import type { NativeStore } from '../../native/binding.js'
 import { invalidArgument } from '../../base/errors.js'
 import type { TurnBudget } from '../../base/loop/turn-budget.js'
+import type { NativeStore } from '../../native/binding.js'
 import type { UncopiedPayload } from './event-packer.js'
 import type { Submission } from './submission.js'
 

@@ -2,17 +2,17 @@
 // packed. What is read was checked then, or is older than the schemas, and is never checked.
 import { isUtf8 } from 'node:buffer'
 import { isDeepStrictEqual } from 'node:util'
-import { isBytes } from '../../base/validate/bytes.js'
 import { describe, isRecord } from '../../base/describe.js'
-import { suggest } from '../../base/validate/suggestion.js'
 import { invalidArgument, payloadRefused, wrapThrown } from '../../base/errors.js'
-import { PAYLOAD_KIND } from '../../native/layouts.js'
 import { packing } from '../../base/loop/turn-budget.js'
 import { parseJson } from '../../base/platform.js'
+import { isThenable } from '../../base/thenable.js'
+import { isBytes } from '../../base/validate/bytes.js'
+import { suggest } from '../../base/validate/suggestion.js'
+import { PAYLOAD_KIND } from '../../native/layouts.js'
 import type { Receipt, Schemas, StandardSchemaResult, StandardSchemaV1 } from '../../types/index.js'
 import { isRawJson, memberPath } from '../codec/json.js'
 import { kindOf } from '../codec/payload.js'
-import { isThenable } from '../../base/thenable.js'
 
 /** The fact that the store appends by itself, when the effects of a consumer are to be made again. It has no payload. */
 export const AGAIN = '$again'

@@ -1,8 +1,8 @@
 // Appends that have not settled, in the order of their calls, and the outcomes that settle them.
 
-import { rejectTraced } from '../../base/rejection.js'
 import { answering } from '../../base/loop/turn-budget.js'
 import { queueMicrotask, setImmediate } from '../../base/platform.js'
+import { rejectTraced } from '../../base/rejection.js'
 import type { Receipt } from '../../types/index.js'
 import { isAtOrAfter } from './packed.js'
 import type { Outcomes } from './receipt.js'

@@ -1,7 +1,7 @@
 // Outcomes of appends, as the engine packs them, and the receipts made of them.
 import { type ErrorCode, fromNativeText, hasCode } from '../../base/errors.js'
-import { OUTCOME, OUTCOME_STATUS } from '../../native/layouts.js'
 import { stringifyJson } from '../../base/platform.js'
+import { OUTCOME, OUTCOME_STATUS } from '../../native/layouts.js'
 import type { Receipt } from '../../types/index.js'
 
 /** What a receipt says of events that were deleted; nothing of others. */

@@ -1,10 +1,10 @@
 // Appends, packed one after another into one growing buffer, each of them whole or not at all. A large one can
 // pause, so that other work of the event loop gets its turn, and continues where it was.
 import { describe } from '../../base/describe.js'
-import { deriveIds } from '../../native/binding.js'
 import { invalidArgument, limitExceeded, wrapThrown } from '../../base/errors.js'
-import { APPEND, APPEND_FLAG } from '../../native/layouts.js'
 import type { TurnBudget } from '../../base/loop/turn-budget.js'
+import { deriveIds } from '../../native/binding.js'
+import { APPEND, APPEND_FLAG } from '../../native/layouts.js'
 import { Packer } from '../codec/packer.js'
 import { writeOptions } from './append-options.js'
 import { EventPacker, type UncopiedPayload } from './event-packer.js'

@@ -1,9 +1,10 @@
 // Submissions of others, handed to the engine as they are. Each gets its own outcomes back.
-import { hasError, Outcomes } from './receipt.js'
-import { attach, type NativeStore } from '../../native/binding.js'
+
 import { closed } from '../../base/errors.js'
 import { nextTick } from '../../base/platform.js'
+import { attach, type NativeStore } from '../../native/binding.js'
 import { endsOf } from './packed.js'
+import { hasError, Outcomes } from './receipt.js'
 
 /** A submission whose outcomes have not all come. */
 interface Open {

@@ -1,5 +1,7 @@
 // The public helper for clocks of 8 bytes.
 
+import { describe } from '../../base/describe.js'
+import { invalidArgument } from '../../base/errors.js'
 import { strictMethods } from '../../base/validate/arity.js'
 import { isBytes } from '../../base/validate/bytes.js'
 import {
@@ -10,9 +12,7 @@ import {
   nsOfClock,
   nsOfMs,
 } from '../../base/validate/clock.js'
-import { describe } from '../../base/describe.js'
 import { NS_PER_MS } from '../../base/validate/time.js'
-import { invalidArgument } from '../../base/errors.js'
 import type { Bytes } from '../../types/index.js'
 
 /** Reads a clock that a caller gave. */

@@ -18,10 +18,10 @@ import {
   isWeakSet,
 } from 'node:util/types'
 import { describe } from '../../base/describe.js'
-import { NOT_UNICODE } from '../../base/validate/text.js'
 import { invalidArgument, wrapThrown } from '../../base/errors.js'
-import { stringifyJson } from '../../base/platform.js'
 import { NotAwaited } from '../../base/not-awaited.js'
+import { stringifyJson } from '../../base/platform.js'
+import { NOT_UNICODE } from '../../base/validate/text.js'
 import type { Packer } from './packer.js'
 
 const MAX_DEPTH = 1000

@@ -1,7 +1,8 @@
 // A growing buffer of packed values, little-endian. A writer notes where it begins and goes back there when it fails,
 // so nothing half-written is handed over.
-import { notUnicode } from '../../base/validate/text.js'
+
 import { limitExceeded } from '../../base/errors.js'
+import { notUnicode } from '../../base/validate/text.js'
 
 const INITIAL_BYTES = 64 * 1024
 // A buffer up to this size is kept, which has room for an append of 8 MiB. Fresh memory costs more than the copy into

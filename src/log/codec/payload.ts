@@ -2,8 +2,8 @@
 import { isUtf8 } from 'node:buffer'
 import { describe } from '../../base/describe.js'
 import { invalidArgument, payloadDecode } from '../../base/errors.js'
-import { PAYLOAD_KIND } from '../../native/layouts.js'
 import { parseJson } from '../../base/platform.js'
+import { PAYLOAD_KIND } from '../../native/layouts.js'
 
 const JSON_TYPE = 'application/json'
 const BYTES_TYPE = 'application/octet-stream'

@@ -1,10 +1,10 @@
 // Ids of events: a UUID of upper or lower case becomes 16 bytes, and 16 bytes become a UUID of lower case. Any other text
 // becomes a UUID by its hash.
 import { hash } from 'node:crypto'
-import { refuseExtraArguments } from '../../base/validate/arity.js'
 import { describe } from '../../base/describe.js'
-import { wellFormed } from '../../base/validate/text.js'
 import { invalidArgument } from '../../base/errors.js'
+import { refuseExtraArguments } from '../../base/validate/arity.js'
+import { wellFormed } from '../../base/validate/text.js'
 
 export const NIL_UUID = '00000000-0000-0000-0000-000000000000'
 

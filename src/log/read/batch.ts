@@ -13,11 +13,11 @@ import {
   ROW,
   ROW_FLAG,
 } from '../../native/layouts.js'
-import type { Gap } from './missed.js'
 import type { Bytes, Checkpoint, Upcast } from '../../types/index.js'
 import { checkpointOf } from '../codec/checkpoint.js'
 import { kindOf } from '../codec/payload.js'
 import { readUuid } from '../codec/uuid.js'
+import type { Gap } from './missed.js'
 import { partLink, SupplementTexts, supplementAt } from './supplement.js'
 import type { Texts } from './texts.js'
 

@@ -1,10 +1,11 @@
 // Reads that give events.
-import type { Window } from './window.js'
+
 import type { EventType, RecordedEvent } from '../../types/index.js'
 import type { Decoded } from './batch.js'
 import { decodeEvents } from './event.js'
 import type { ReadRequest } from './reading.js'
 import type { Session } from './session.js'
+import type { Window } from './window.js'
 
 /** Describes a read of events. `spec` packs it for the engine. */
 export function eventRequest<E extends EventType>(

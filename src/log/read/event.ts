@@ -1,12 +1,19 @@
 // Events as light views over their batch. A field is decoded when it is read.
 import { type InspectOptions, inspect } from 'node:util'
+import { upcastFailed } from '../../base/errors.js'
 import { strictMethods } from '../../base/validate/arity.js'
 import { nsOfClock } from '../../base/validate/clock.js'
 import { syncResult } from '../../base/validate/options.js'
 import { isoTime, NS_PER_MS } from '../../base/validate/time.js'
-import { upcastFailed } from '../../base/errors.js'
 import { BATCH, METADATA_KIND, PAYLOAD_KIND, ROW } from '../../native/layouts.js'
-import type { Bytes, Checkpoint, EventJson, EventView, RecordedEvent, Upcast } from '../../types/index.js'
+import type {
+  Bytes,
+  Checkpoint,
+  EventJson,
+  EventView,
+  RecordedEvent,
+  Upcast,
+} from '../../types/index.js'
 import { checkpointOf } from '../codec/checkpoint.js'
 import { decodeJson, decodeText } from '../codec/payload.js'
 import { type BatchSource, batchOf, type Decoded, type EventBatch } from './batch.js'

@@ -1,8 +1,9 @@
 // Events that were exported from a store, as they were read or as their toJSON() gave them.
-import { invalidArgument } from '../../base/errors.js'
-import type { EventJson, RecordedEvent } from '../../types/index.js'
-import { isUint8 } from '../../base/validate/bytes.js'
+
 import { describe, isRecord } from '../../base/describe.js'
+import { invalidArgument } from '../../base/errors.js'
+import { isUint8 } from '../../base/validate/bytes.js'
+import type { EventJson, RecordedEvent } from '../../types/index.js'
 
 export type Exported = RecordedEvent | EventJson
 

@@ -1,9 +1,10 @@
 // Filters, packed for the engine.
-import type { CheckedFilter } from './filter.js'
-import { FILTER_HAS, PATTERN_KIND, RANGE_HAS } from '../../native/layouts.js'
+
 import { stringifyJson } from '../../base/platform.js'
+import { FILTER_HAS, PATTERN_KIND, RANGE_HAS } from '../../native/layouts.js'
 import type { Pattern } from '../../types/index.js'
 import type { Packer } from '../codec/packer.js'
+import type { CheckedFilter } from './filter.js'
 
 /** A filter that matches nothing. */
 const NOTHING: CheckedFilter = Object.freeze({ fact: Object.freeze([]) })

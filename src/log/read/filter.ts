@@ -1,13 +1,13 @@
 // Filters, checked and copied at the call.
 import { inspect } from 'node:util'
-import { invalidArgument, wrapThrown } from '../../base/errors.js'
-import type { Bytes, ClockRange, Filter, Pattern } from '../../types/index.js'
-import { clockBound } from '../../base/validate/clock.js'
 import { describe, isRecord } from '../../base/describe.js'
-import { checkJsonMatch } from './json-match.js'
+import { invalidArgument, wrapThrown } from '../../base/errors.js'
+import { clockBound } from '../../base/validate/clock.js'
 import { warnOfStar } from '../../base/validate/no-pattern.js'
 import { type Fields, refuseUnknownKeys } from '../../base/validate/options.js'
 import { wellFormed } from '../../base/validate/text.js'
+import type { Bytes, ClockRange, Filter, Pattern } from '../../types/index.js'
+import { checkJsonMatch } from './json-match.js'
 
 export const FILTER_KEYS = [
   'entity',

@@ -1,9 +1,9 @@
 // What console.log() shows of the objects of this package. Until then it costs nothing, and then nothing is read.
 import type { InspectOptions, inspect } from 'node:util'
 import { nsOfClock } from '../../base/validate/clock.js'
-import type { CheckedFilter } from './filter.js'
 import { NS_PER_MS } from '../../base/validate/time.js'
 import type { Bytes } from '../../types/index.js'
+import type { CheckedFilter } from './filter.js'
 
 /** Levels that are shown, so that most filters are whole. */
 const FILTER_DEPTH = 6

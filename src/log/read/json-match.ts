@@ -1,8 +1,9 @@
 // Conditions on the members of stored JSON, checked and copied at the call.
-import { invalidArgument } from '../../base/errors.js'
-import type { JsonMatch, Scalar } from '../../types/index.js'
-import { isDateValue } from '../../base/validate/clock.js'
+
 import { describe, isRecord } from '../../base/describe.js'
+import { invalidArgument } from '../../base/errors.js'
+import { isDateValue } from '../../base/validate/clock.js'
+import type { JsonMatch, Scalar } from '../../types/index.js'
 
 // The engine has the same limit. It also ends objects that contain themselves.
 const MAX_DEPTH = 100

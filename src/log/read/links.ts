@@ -1,17 +1,17 @@
 // Verification of exported events without their store. Exported events have every field that their links cover.
 
-import { refuseExtraArguments } from '../../base/validate/arity.js'
-import { isUint8 } from '../../base/validate/bytes.js'
 import { describe } from '../../base/describe.js'
-import { type Exported, exportedEvent, exportedEvents } from './exported-event.js'
-import { linkOf } from '../../native/binding.js'
 import { invalidArgument, wrapThrown } from '../../base/errors.js'
-import { METADATA_KIND, PAYLOAD_KIND } from '../../native/layouts.js'
 import { answering } from '../../base/loop/turn-budget.js'
 import { stringifyJson } from '../../base/platform.js'
+import { refuseExtraArguments } from '../../base/validate/arity.js'
+import { isUint8 } from '../../base/validate/bytes.js'
+import { linkOf } from '../../native/binding.js'
+import { METADATA_KIND, PAYLOAD_KIND } from '../../native/layouts.js'
 import type { BrokenLink, LinkReport } from '../../types/index.js'
 import { kindOf } from '../codec/payload.js'
 import { writeUuid } from '../codec/uuid.js'
+import { type Exported, exportedEvent, exportedEvents } from './exported-event.js'
 
 const NO_BYTES = new Uint8Array(0)
 const LINK_DIGITS = 64

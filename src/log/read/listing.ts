@@ -1,9 +1,9 @@
 // Readings of what is not in the log, as values of the state log or infos of consumers. They come in pages.
 import { inspect } from 'node:util'
-import { strictMethods } from '../../base/validate/arity.js'
-import { type Inspecting, shown } from './inspection.js'
-import type { Apply, Reading } from '../../types/index.js'
 import { NotAwaited } from '../../base/not-awaited.js'
+import { strictMethods } from '../../base/validate/arity.js'
+import type { Apply, Reading } from '../../types/index.js'
+import { type Inspecting, shown } from './inspection.js'
 import { reduceBatches } from './reduce.js'
 
 /** A reading of pages that a function makes anew for each use. */

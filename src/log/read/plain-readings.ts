@@ -1,12 +1,13 @@
 // The readings that are no queries: one entity's events, all events, and the names of entities, facts, scopes and tags.
-import type { CheckedNameOptions } from '../../open/options.js'
-import type { Window } from './window.js'
+
 import type { EventType, Reading, RecordedEvent } from '../../types/index.js'
 import { decodeNames, type NameInfo } from './batch.js'
 import { eventRequest } from './event-request.js'
+import type { CheckedNameOptions } from './options.js'
 import { PlainReading } from './reading.js'
 import type { Session } from './session.js'
 import { allSpec, type Coordinate, namesSpec, streamSpec } from './spec.js'
+import type { Window } from './window.js'
 
 export function streamReading<E extends EventType>(
   session: Session,

@@ -1,19 +1,10 @@
 // The query builder. Queries are immutable, so each method gives a new one.
 import { inspect } from 'node:util'
+import { fromNative, invalidArgument } from '../../base/errors.js'
+import { parseJson } from '../../base/platform.js'
 import { strictMethods } from '../../base/validate/arity.js'
 import { clockBound } from '../../base/validate/clock.js'
-import {
-  type CheckedFilter,
-  checkFacts,
-  checkPatterns,
-  checkScopes,
-  checkTagList,
-} from './filter.js'
-import { checkWindow, refuseTwoStarts, type Window } from './window.js'
 import { checkRead } from '../../native/binding.js'
-import { fromNative, invalidArgument } from '../../base/errors.js'
-import { type Inspecting, shown, shownFilters } from './inspection.js'
-import { parseJson } from '../../base/platform.js'
 import type {
   AppendCondition,
   Checkpoint,
@@ -24,9 +15,18 @@ import type {
   RecordedEvent,
 } from '../../types/index.js'
 import { eventRequest } from './event-request.js'
+import {
+  type CheckedFilter,
+  checkFacts,
+  checkPatterns,
+  checkScopes,
+  checkTagList,
+} from './filter.js'
+import { type Inspecting, shown, shownFilters } from './inspection.js'
 import { BaseReading, Cursor, type ReadRequest, readAll } from './reading.js'
 import type { Session } from './session.js'
 import { querySpec } from './spec.js'
+import { checkWindow, refuseTwoStarts, type Window } from './window.js'
 
 type Coordinate = 'entity' | 'fact' | 'scope'
 

@@ -1,9 +1,9 @@
 // Applies what is read to a state.
 import { isNativeError } from 'node:util/types'
 import { describe } from '../../base/describe.js'
-import { syncResult } from '../../base/validate/options.js'
 import { invalidArgument } from '../../base/errors.js'
 import { emitWarning } from '../../base/platform.js'
+import { syncResult } from '../../base/validate/options.js'
 import type { Apply, RecordedEvent } from '../../types/index.js'
 
 /** Applies items to a state, and gives the next one. */

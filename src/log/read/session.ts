@@ -1,16 +1,16 @@
 // The part of an open store that its reads share: the native handle, memory for answers, and whether it is closed.
 
+import { closed, fromNative, hasCode } from '../../base/errors.js'
+import { platform } from '../../base/platform.js'
 import { lendSlab, type NativeStore } from '../../native/binding.js'
 import type { Engine } from '../../native/engine.js'
-import { closed, fromNative, hasCode } from '../../base/errors.js'
-import { AddonWakeUps, type WakeUps } from './wake-ups.js'
-import { platform } from '../../base/platform.js'
 import type { Checkpoint, Upcast } from '../../types/index.js'
 import { checkpointOf } from '../codec/checkpoint.js'
 import type { BatchSource } from './batch.js'
 import { Health } from './health.js'
 import { PointReads } from './point-reads.js'
 import { SharedSource, wholeSource } from './source.js'
+import { AddonWakeUps, type WakeUps } from './wake-ups.js'
 
 /** A read that waits for the engine. `fail` ends it when the store closes. */
 export interface WaitingRead {

@@ -1,8 +1,8 @@
 // Reads of one event or version. The engine answers at once, unless it would have to wait for the disk. The answers of
 // one turn of the event loop have a limited time; the others wait for a later turn.
 import { fromNative } from '../../base/errors.js'
-import { withCallerStack } from '../../base/rejection.js'
 import { answering } from '../../base/loop/turn-budget.js'
+import { withCallerStack } from '../../base/rejection.js'
 import type { EventType, RecordedEvent } from '../../types/index.js'
 import type { BatchSource } from './batch.js'
 import { decodeEvent } from './event.js'

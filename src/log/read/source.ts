@@ -1,6 +1,7 @@
 // The sources of events: where they get what their batches lack.
-import type { NativeSource } from '../../native/binding.js'
+
 import { fromNative, previousLinkLost } from '../../base/errors.js'
+import type { NativeSource } from '../../native/binding.js'
 import type { Bytes, Checkpoint, Upcast } from '../../types/index.js'
 import { checkpointOf } from '../codec/checkpoint.js'
 import type { BatchSource } from './batch.js'

@@ -1,10 +1,11 @@
 // Descriptions of reads, packed for the engine, little-endian: a header, then the entity or the filters.
-import type { CheckedFilter } from './filter.js'
-import type { Window } from './window.js'
+
 import { COORDINATE, SPEC, SPEC_FLAG, SPEC_KIND } from '../../native/layouts.js'
 import { linkStartOf, positionOf } from '../codec/checkpoint.js'
 import { Packer } from '../codec/packer.js'
+import type { CheckedFilter } from './filter.js'
 import { writeFilters } from './filter-packer.js'
+import type { Window } from './window.js'
 
 const LINK_BYTES = 8
 

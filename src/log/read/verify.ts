@@ -1,11 +1,12 @@
 // Verification of a store, in slices of work, so that it can be watched and stopped.
-import type { CheckedVerifyOptions } from '../../open/options.js'
-import type { NativeVerify } from '../../native/binding.js'
+
 import { closed, fromNative, toDamage } from '../../base/errors.js'
-import { rejectTraced } from '../../base/rejection.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { parseJson } from '../../base/platform.js'
+import { rejectTraced } from '../../base/rejection.js'
+import type { NativeVerify } from '../../native/binding.js'
 import type { OpenProgress, VerifyReport } from '../../types/index.js'
+import type { CheckedVerifyOptions } from './options.js'
 import type { Session } from './session.js'
 
 type Step = OpenProgress & ({ readonly done: false } | { done: true; report: VerifyReport })

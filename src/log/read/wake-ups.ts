@@ -1,8 +1,9 @@
 // Wakes the followers that wait when there are events for them. The engine knows what each of them wants, and looks at
 // new events once for all. So those that nothing concerns cost little, however many there are.
-import type { NativeRead, NativeStore } from '../../native/binding.js'
+
 import { FOREVER_MS } from '../../base/loop/alive.js'
 import { clearInterval, setInterval, setTimeout } from '../../base/platform.js'
+import type { NativeRead, NativeStore } from '../../native/binding.js'
 
 /** A follower that waits. */
 export interface Waiting {

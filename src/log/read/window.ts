@@ -1,8 +1,16 @@
 // Windows of reads, checked: where a read starts, where it ends, and in which direction it goes.
-import { invalidArgument } from '../../base/errors.js'
-import type { Checkpoint } from '../../types/index.js'
+
 import { describe } from '../../base/describe.js'
-import { abortSignal, boolean, integer, numberAdvice, oneOf, readFields } from '../../base/validate/options.js'
+import { invalidArgument } from '../../base/errors.js'
+import {
+  abortSignal,
+  boolean,
+  integer,
+  numberAdvice,
+  oneOf,
+  readFields,
+} from '../../base/validate/options.js'
+import type { Checkpoint } from '../../types/index.js'
 
 export interface Window {
   readonly from?: number

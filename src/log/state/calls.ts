@@ -1,6 +1,5 @@
 // The calls of the writer about values and snapshots.
-import type { CallDeclaration } from '../writer.js'
-import type { NewValue } from './state-log.js'
+import type { CallDeclaration, NewValue } from '../writer.js'
 
 export interface SentValue extends NewValue {
   /** Only in protocol version 1: the value of `meta` before the call, or null if there was none. */

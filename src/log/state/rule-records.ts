@@ -1,14 +1,26 @@
 // Retention rules as the state log has them. The log itself says what a rule has hidden, and whose states need that. Events
 // that older versions have hidden name only their rule, so what rules of that name took stays noted here.
 
-import type { CheckedFilter } from '../read/filter.js'
-import type { CheckedRule } from '../../features/deletion/retention-options.js'
 import { isStateLost } from '../../base/errors.js'
+import type { RetentionRule } from '../../types/index.js'
+import type { CheckedFilter } from '../read/filter.js'
 import type { Session } from '../read/session.js'
+import type { Effect } from '../writer.js'
 import { decodeRecord, encodeRecord } from './records.js'
 import type { StateEntry, StateLog } from './state-log.js'
-import type { Effect } from '../writer.js'
-import type { Needing } from '../../features/snapshots/expired.js'
+
+/** A rule that belongs to the store. */
+export interface CheckedRule extends RetentionRule {
+  readonly match: readonly CheckedFilter[]
+}
+
+/** A state of an entity, as far as that decides which hidden events it needs. */
+export interface Needing {
+  /** The name of its snapshots. */
+  readonly name?: string | undefined
+  /** The facts that it is about, if these are not all. */
+  readonly facts?: readonly string[] | undefined
+}
 
 type Committing = Pick<Effect, 'commit'>
 type Taking = Pick<CheckedRule, 'match' | 'behindSnapshot'>

@@ -1,9 +1,8 @@
 // Saved states of folds, in the state log. Each fold has one newest state of an entity, or over filters, which is
 // replaced. States that the application saves are kept beside it, under their versions.
 import { deserialize, serialize } from 'node:v8'
-import type { CheckedFilter } from '../read/filter.js'
-import type { OpenStore } from '../context.js'
 import { channels, traced } from '../../base/telemetry.js'
+import type { CheckedFilter } from '../read/filter.js'
 import type { Setting, StateLog, Unless } from './state-log.js'
 
 export interface SavedHead {
@@ -114,7 +113,8 @@ export async function newestState(log: StateLog, key: StateKey): Promise<SavedSt
 }
 
 /** Where states are saved. */
-interface Saving extends Pick<OpenStore, 'path'> {
+interface Saving {
+  readonly path: string | undefined
   readonly state: Setting
 }
 

@@ -1,5 +1,6 @@
 // Small durable values by name, for everything above the log. The engine has their rules (crates/core/src/state).
-import type { Engine } from '../../native/engine.js'
+
+import { type StateKind } from '../writer.js'
 import {
   fromNative,
   hasCode,
@@ -10,17 +11,9 @@ import {
   stateLost,
 } from '../../base/errors.js'
 import { rejectTraced } from '../../base/rejection.js'
+import type { Engine } from '../../native/engine.js'
 import type { Session } from '../read/session.js'
-
-/** The part of the store that a value belongs to. */
-export type StateKind =
-  | 'meta'
-  | 'snapshot'
-  | 'consumer'
-  | 'waiting'
-  | 'retention'
-  | 'model'
-  | 'node'
+import type { Guard, NewValue } from '../writer.js'
 
 export interface StateEntry {
   readonly name: string
@@ -29,21 +22,6 @@ export interface StateEntry {
 
 /** A value of a list, or the name of one that is lost. */
 export interface FoundEntry {
-  readonly name: string
-  readonly value: Uint8Array | undefined
-}
-
-/** A value to be set, or to be removed if it is undefined. */
-export interface NewValue {
-  readonly kind: StateKind
-  readonly name: string
-  readonly value: Uint8Array | undefined
-  readonly restsOn: number
-}
-
-/** A value that has to be as it was read, when it is the turn of a set on a node. Elsewhere nobody else sets values. */
-export interface Guard {
-  readonly kind: StateKind
   readonly name: string
   readonly value: Uint8Array | undefined
 }

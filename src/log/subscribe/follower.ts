@@ -1,18 +1,19 @@
 // Follows the log: reads what is after its place, then waits for news. Catching up and live are one path, so there is
 // neither a gap nor a duplicate between them.
-import type { CheckedFilter } from '../read/filter.js'
-import type { NativeRead } from '../../native/binding.js'
+
 import { fromNative } from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
+import { isThenable } from '../../base/thenable.js'
+import type { NativeRead } from '../../native/binding.js'
+import type { Checkpoint, EventType, RecordedEvent } from '../../types/index.js'
+import { positionOf } from '../codec/checkpoint.js'
 import { type BatchPart, decodeParts } from '../read/batch.js'
 import { eventRequest } from '../read/event-request.js'
+import type { CheckedFilter } from '../read/filter.js'
+import { type Gap, Missed } from '../read/missed.js'
 import { Cursor, type ReadRequest } from '../read/reading.js'
 import type { Session } from '../read/session.js'
 import { allSpec, querySpec } from '../read/spec.js'
-import type { Checkpoint, EventType, RecordedEvent } from '../../types/index.js'
-import { positionOf } from '../codec/checkpoint.js'
-import { isThenable } from '../../base/thenable.js'
-import { type Gap, Missed } from '../read/missed.js'
 import type { Waiting } from '../read/wake-ups.js'
 
 /** The first event that may come, by its position. */

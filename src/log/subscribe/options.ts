@@ -1,12 +1,13 @@
 // Checks of what a subscription follows, and of where it begins.
-import { invalidArgument } from '../../base/errors.js'
-import type { FollowStart } from './follower.js'
-import { LogQuery } from '../read/query.js'
-import { isDateValue } from '../../base/validate/clock.js'
+
 import { describe } from '../../base/describe.js'
-import { type CheckedFilter, checkFilters, EVERYTHING } from '../read/filter.js'
+import { invalidArgument } from '../../base/errors.js'
+import { isDateValue } from '../../base/validate/clock.js'
 import { integer, numberAdvice, optionalSignal, readFields } from '../../base/validate/options.js'
+import { type CheckedFilter, checkFilters, EVERYTHING } from '../read/filter.js'
+import { LogQuery } from '../read/query.js'
 import { checkWindow, refuseTwoStarts } from '../read/window.js'
+import type { FollowStart } from './follower.js'
 
 /** Gives the filters of what can be followed: a query, a filter, a list of filters, or nothing, which is everything. */
 export function followedFilters(value: unknown, argument: string): readonly CheckedFilter[] {

@@ -1,13 +1,11 @@
 // A subscription: hands out what a follower reads, as events or in batches, and knows its place.
 import { EventEmitter } from 'node:events'
 import { inspect } from 'node:util'
-import { strictMethods } from '../../base/validate/arity.js'
-import { followedFilters, subscribeOptions } from './options.js'
 import { invalidArgument, subscriptionClosed } from '../../base/errors.js'
-import { type Inspecting, shown, shownFilters } from '../read/inspection.js'
 import { inPresentContext } from '../../base/loop/context.js'
-import type { Session } from '../read/session.js'
 import { channels, traced } from '../../base/telemetry.js'
+import { isThenable } from '../../base/thenable.js'
+import { strictMethods } from '../../base/validate/arity.js'
 import type {
   Checkpoint,
   EventType,
@@ -15,8 +13,10 @@ import type {
   Subscription,
   SubscriptionTrace,
 } from '../../types/index.js'
-import { isThenable } from '../../base/thenable.js'
+import { type Inspecting, shown, shownFilters } from '../read/inspection.js'
+import type { Session } from '../read/session.js'
 import { type FollowedBatch, Follower, placeBefore, presentStart } from './follower.js'
+import { followedFilters, subscribeOptions } from './options.js'
 
 type Happening = 'caughtUp' | 'fellBehind'
 type Listener = (position: number) => void

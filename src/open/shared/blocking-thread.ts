@@ -1,12 +1,12 @@
 // The thread that appends for appendSync() of a shared store, while the program's thread waits.
 
 import { workerData } from 'node:worker_threads'
-import { APPEND_CALL } from '../../log/calls.js'
-import type { Blocking, BlockingAnswer, BlockingCall } from './blocking.js'
 import { toData } from '../../base/error-data.js'
-import { joinDirectory } from './joining.js'
+import { APPEND_CALL } from '../../log/calls.js'
 import type { Link } from '../../rpc/client.js'
-import { end, toldToEnd } from '../../base/parent-thread.js'
+import { end, toldToEnd } from '../parent-thread.js'
+import type { Blocking, BlockingAnswer, BlockingCall } from './blocking.js'
+import { joinDirectory } from './joining.js'
 
 const { directory, options, timeoutMs, port, answered } = workerData as Blocking
 let link: Link | undefined

@@ -5,11 +5,11 @@ import {
   receiveMessageOnPort,
   type Worker,
 } from 'node:worker_threads'
+import { type ErrorData, fromData } from '../../base/error-data.js'
 import { hasError } from '../../log/append/receipt.js'
 import type { NativeOptions } from '../../native/binding.js'
-import { type ErrorData, fromData } from '../../base/error-data.js'
 import type { Link } from '../../rpc/client.js'
-import { startThread } from '../../base/threads.js'
+import { startThread } from '../threads.js'
 
 export interface Blocking {
   readonly directory: string

@@ -1,6 +1,7 @@
 // Lets the commands that change a store work beside a program that has opened it for itself.
-import type { WritingStore } from '../../log/context.js'
+
 import { clearTimeout, setTimeout } from '../../base/platform.js'
+import type { WritingStore } from '../context.js'
 import { type Invitation, type Listening, listenLocally } from './listener.js'
 
 /** Time from the opening to the listening, so that neither the opening nor a short program waits for it. */

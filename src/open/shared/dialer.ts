@@ -1,19 +1,19 @@
 // Finds the writer of a shared directory, or lets this process become it.
 import { connect } from 'node:net'
 import type { Worker } from 'node:worker_threads'
-import type { NodeSettings } from '../../cluster/options.js'
-import { lend } from '../../cluster/journal-proxy.js'
-import type { NativeOptions } from '../../native/binding.js'
+import { type ErrorData, fromData, toData, writerSilent } from '../../base/error-data.js'
 import { fromSystem } from '../../base/errors.js'
 import { now, pause } from '../../base/platform.js'
-import type { OpenProgress } from '../../types/index.js'
+import { lend } from '../../cluster/journal-proxy.js'
+import type { NodeSettings } from '../../log/node-settings.js'
+import type { NativeOptions } from '../../native/binding.js'
 import { Channel, LOCAL_MAX_BYTES, overSocket } from '../../rpc/channel.js'
 import type { Dialer } from '../../rpc/dialer.js'
-import { type ErrorData, fromData, toData, writerSilent } from '../../base/error-data.js'
 import { type Greeted, greet } from '../../rpc/handshake.js'
+import type { OpenProgress } from '../../types/index.js'
+import { startThread } from '../threads.js'
 import { addressOf, identityOf, type LinkFile, readLinkFile } from './discovery-file.js'
 import type { Candidacy, WriterNews } from './writer-thread.js'
-import { startThread } from '../../base/threads.js'
 
 export const PATIENCE_MS = 30_000
 const TRY_MS = 10

@@ -2,11 +2,11 @@
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Watching } from '../options.js'
+import { fromData } from '../../base/error-data.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { KeepAlive } from '../../base/loop/alive.js'
 import { now, wait } from '../../base/platform.js'
-import { fromData } from '../../base/error-data.js'
+import type { Watching } from '../../native/progress.js'
 import { Link } from '../../rpc/client.js'
 import { LocalDialer, PATIENCE_MS, type WritingOptions } from './dialer.js'
 

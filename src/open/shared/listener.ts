@@ -1,15 +1,17 @@
 // The socket on which the writer of a directory takes the calls of other processes.
+
 import cluster from 'node:cluster'
 import { randomUUID } from 'node:crypto'
 import { chmod, chown, readdir, rm } from 'node:fs/promises'
 import { connect, createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
 import { fromSystem } from '../../base/errors.js'
-import type { WritingStore } from '../../log/context.js'
 import { pid, platform } from '../../base/platform.js'
 import { Channel, LOCAL_MAX_BYTES, overSocket } from '../../rpc/channel.js'
 import { Connections, GREETING_BYTES } from '../../rpc/connection.js'
 import type { Greeting } from '../../rpc/handshake.js'
+import type { WritingStore } from '../context.js'
+import { WRITER_CALLS } from '../handlers.js'
 import {
   addressOf,
   identityOf,
@@ -103,6 +105,7 @@ export async function listenLocally({
     }
     const terms = {
       open: store,
+      calls: WRITER_CALLS,
       right: 'admin',
       maxBytes: LOCAL_MAX_BYTES,
       admit,

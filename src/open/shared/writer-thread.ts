@@ -1,15 +1,15 @@
 // The thread that tries for the lock of a shared directory, and writes for all its processes if it gets it. Several processes
 // start one at the same time, so it loads little until it has the lock.
 import { workerData } from 'node:worker_threads'
+import { type ErrorData, toData } from '../../base/error-data.js'
+import { hasCode } from '../../base/errors.js'
+import { wait } from '../../base/platform.js'
 import { borrow, type LentSettings } from '../../cluster/journal-proxy.js'
 import { type NativeOptions, type NativeStore, openNative } from '../../native/binding.js'
-import { hasCode } from '../../base/errors.js'
 import { watched } from '../../native/progress.js'
-import { wait } from '../../base/platform.js'
 import type { OpenProgress } from '../../types/index.js'
-import { type ErrorData, toData } from '../../base/error-data.js'
+import { end, parent, toldToEnd } from '../parent-thread.js'
 import { announceOpening } from './discovery-file.js'
-import { end, parent, toldToEnd } from '../../base/parent-thread.js'
 
 export interface Candidacy {
   readonly directory: string

@@ -1,8 +1,9 @@
 // The work of the thread that has the lock of a shared directory.
-import { attach, type NativeStore } from '../../native/binding.js'
-import { closeStore } from '../../log/close.js'
-import { becomeNode, openOwn } from '../embedded.js'
+
 import { systemTime } from '../../base/loop/time.js'
+import { closeStore } from '../../log/close.js'
+import { attach, type NativeStore } from '../../native/binding.js'
+import { becomeNode, openOwn } from '../embedded.js'
 import type { WritingOptions } from './dialer.js'
 import { listenLocally } from './listener.js'
 

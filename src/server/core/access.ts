@@ -1,8 +1,8 @@
 // Who calls: the right of a request, from its token, its cookie, or the place that it comes from.
 import type { IncomingHttpHeaders } from 'node:http'
 import { isIP } from 'node:net'
-import { isLoopback, type ServeSettings } from '../../open/serve-options.js'
 import type { Right } from '../../base/permissions.js'
+import { isLoopback, type ServeSettings } from '../../open/serve-options.js'
 import { cookieValueOf, type Tokens } from './tokens.js'
 
 /** What tells of a caller. */

@@ -2,8 +2,8 @@
 import type { ServerHttp2Session } from 'node:http2'
 import type { Socket } from 'node:net'
 import { clearTimeout, setTimeout } from '../../base/platform.js'
-import { Refusal, refuseSocket } from '../http/problem.js'
 import type { Limits } from './limits.js'
+import { Refusal, refuseSocket } from './problem.js'
 
 /** Time for the last bytes of a connection to leave. */
 const PARTING_MS = 2000

@@ -13,9 +13,9 @@ import { invalidArgument } from '../../base/errors.js'
 import type { AcceptGate } from '../../base/loop/accept-gate.js'
 import { clearTimeout, setTimeout } from '../../base/platform.js'
 import { Connection } from './connection.js'
-import { Refusal, refuseSocket } from '../http/problem.js'
 import { RESET_OPTIONS, resetWatcher } from './http2-resets.js'
 import type { Limits } from './limits.js'
+import { Refusal, refuseSocket } from './problem.js'
 import { warn } from './watched-files.js'
 
 /** Those who answer what comes in. */

@@ -1,12 +1,13 @@
 // Whether an append that the store takes for a duplicate has the same events as the first one. The store compares only ids.
-import { PAYLOAD_KIND } from '../../native/layouts.js'
-import { storedFields } from '../../log/read/event.js'
-import type { Store } from '../../store.js'
+
 import { jsonLine } from '../../features/transfer/format.js'
 import { withoutSpaces } from '../../features/transfer/json-text.js'
-import type { Bytes, NewEvent, Receipt, RecordedEvent } from '../../types/index.js'
 import { JsonText } from '../../log/codec/json.js'
 import { NIL_UUID, uuidFrom } from '../../log/codec/uuid.js'
+import { storedFields } from '../../log/read/event.js'
+import { PAYLOAD_KIND } from '../../native/layouts.js'
+import type { Store } from '../../store.js'
+import type { Bytes, NewEvent, Receipt, RecordedEvent } from '../../types/index.js'
 
 /** What typed languages send for an id that is not set: the nil UUID, or the number 0. */
 const ZERO_IDS: readonly unknown[] = [NIL_UUID, uuidFrom('0')]

@@ -5,16 +5,16 @@
 // its own copy, unless the caller shows that it has seen more: by a position, or by the session token of an earlier response.
 
 import { describe } from '../../base/describe.js'
-import { staleCopy } from '../../cluster/errors.js'
 import { invalidArgument } from '../../base/errors.js'
-import { partsOf } from '../../event-log.js'
-import type { OpenStore } from '../../log/context.js'
 import { aborted } from '../../base/loop/abort.js'
 import { within } from '../../base/loop/time.js'
 import { clearInterval, setInterval } from '../../base/platform.js'
-import type { Store } from '../../store.js'
-import type { NodeProblem } from '../../types/index.js'
+import { staleCopy } from '../../cluster/errors.js'
 import { CLUSTER_STATS } from '../../log/calls.js'
+import type { OpenStore } from '../../log/context.js'
+import type { Store } from '../../store.js'
+import { partsOf } from '../../store.js'
+import type { NodeProblem } from '../../types/index.js'
 
 export const SESSION_HEADER = 'tetralog-session'
 const STALE_HEADER = 'tetralog-stale'

@@ -1,15 +1,15 @@
 // The call Append.
 import { isUtf8 } from 'node:buffer'
 import { TetralogError } from '../../base/errors.js'
-import type { Store } from '../../store.js'
 import { isJson } from '../../features/transfer/json-scanner.js'
-import type { NewEvent, Receipt } from '../../types/index.js'
 import { JsonText } from '../../log/codec/json.js'
+import type { Store } from '../../store.js'
+import type { NewEvent, Receipt } from '../../types/index.js'
 import { indexOfUnsetId } from '../core/repetition.js'
 import type { Exchange } from '../grpc/exchange.js'
 import { Writer } from '../grpc/protobuf.js'
-import { appendRequest, type Expected, type ProposedEvent } from './requests.js'
 import { Refusal } from '../grpc/status.js'
+import { appendRequest, type Expected, type ProposedEvent } from './requests.js'
 import { usualUuid } from './uuids.js'
 
 const MAX_TYPE_BYTES = 256

@@ -2,11 +2,11 @@
 // what they get for all there is.
 import type { Store } from '../../store.js'
 import type { SessionRequest } from '../core/session-reads.js'
-import { writeEvent } from './events.js'
 import type { Exchange } from '../grpc/exchange.js'
+import { plainRequest } from '../grpc/plain-request.js'
 import { delimitedSize, PREFIX_BYTES, uint64Size, Writer } from '../grpc/protobuf.js'
-import { plainRequest } from './requests.js'
 import { Refusal } from '../grpc/status.js'
+import { writeEvent } from './events.js'
 import { isStream, UUID_LENGTH, usualUuid } from './uuids.js'
 
 const READ_LESS = 'read in parts, with a smaller max_count'

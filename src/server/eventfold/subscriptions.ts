@@ -2,16 +2,16 @@
 
 import { closed } from '../../base/errors.js'
 import { isAtEnd } from '../../log/subscribe/subscription.js'
-import { clearTimeout, setTimeout } from '../../base/platform.js'
 import type { Store } from '../../store.js'
 import type { Filter, RecordedEvent } from '../../types/index.js'
-import { writeEvent } from './events.js'
+import { type IsTaken, sendWithBackpressure } from '../core/backpressure.js'
 import type { Exchange } from '../grpc/exchange.js'
 import { PIECE_BYTES } from '../grpc/limits.js'
+import { plainRequest } from '../grpc/plain-request.js'
 import { Writer } from '../grpc/protobuf.js'
-import { beforeStreamRead } from './reads.js'
-import { plainRequest } from './requests.js'
 import { cutOff, stopping } from '../grpc/status.js'
+import { writeEvent } from './events.js'
+import { beforeStreamRead } from './reads.js'
 import { isStream, usualUuid } from './uuids.js'
 
 export async function subscribeAll(
@@ -58,7 +58,6 @@ class Feed {
   /** The position after the last event that was sent or passed. */
   #next: number
   #isCaughtUp = false
-  #sending: Promise<void> | undefined
 
   constructor(
     store: Store,
@@ -77,17 +76,21 @@ class Feed {
   async run(): Promise<void> {
     const { session, shared, signal } = this.#exchange
     session?.whenCutOff(shared.limits.cutOffMs, signal, () => this.#exchange.fail(cutOff()))
-    while (!this.#exchange.isOver) {
-      await this.#followUntilStalled()
-      await this.#sending
-    }
+    if (this.#exchange.isOver) return
+    await sendWithBackpressure({
+      stalledMs: shared.limits.stalledMs,
+      send: (isTaken) => this.#followUntilStalled(isTaken),
+      isOver: () => this.#exchange.isOver,
+    })
   }
 
   /** Its return frees the subscription with its batches, so a subscriber that does not read costs one write. */
-  async #followUntilStalled(): Promise<void> {
+  async #followUntilStalled(isTaken: IsTaken): Promise<void> {
     const options = { from: this.#next, signal: this.#exchange.signal }
     const subscription = this.#store.subscribe(this.#filter, options)
     const writer = new Writer()
+    const isSent = async (): Promise<boolean> =>
+      (await isTaken(this.#exchange.send(writer.take()))) && !this.#exchange.isOver
     for await (const events of subscription.batches()) {
       for (const event of events) {
         this.#next = event.position + 1
@@ -95,7 +98,7 @@ class Feed {
         const start = writer.beginMessage()
         writeEvent(writer, event)
         writer.endMessage(start)
-        if (writer.length >= PIECE_BYTES / 2 && !(await this.#isTaken(writer))) return
+        if (writer.length >= PIECE_BYTES / 2 && !(await isSent())) return
       }
       if (isAtEnd(subscription) && !this.#isCaughtUp) {
         this.#isCaughtUp = true
@@ -103,21 +106,8 @@ class Feed {
         writer.delimited(2, 0)
         writer.endMessage(start)
       }
-      if (writer.length > 0 && !(await this.#isTaken(writer))) return
+      if (writer.length > 0 && !(await isSent())) return
     }
     throw closed()
-  }
-
-  /** Sends what was written. Gives false if the subscriber has not taken it soon, or is gone. */
-  #isTaken(writer: Writer): Promise<boolean> {
-    const exchange = this.#exchange
-    return new Promise((resolve, reject) => {
-      const timer = setTimeout(resolve, exchange.shared.limits.stalledMs, false)
-      this.#sending = exchange.send(writer.take())
-      this.#sending.then(() => {
-        clearTimeout(timer)
-        resolve(!exchange.isOver)
-      }, reject)
-    })
   }
 }

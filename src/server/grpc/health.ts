@@ -1,30 +1,49 @@
 // The service grpc.health.v1.Health.
+
 import { describe } from '../../base/describe.js'
-import { partsOf } from '../../event-log.js'
 import { pause } from '../../base/platform.js'
 import type { Store } from '../../store.js'
+import { partsOf } from '../../store.js'
 import { troubleOf } from '../core/readiness.js'
 import type { Exchange } from './exchange.js'
+import type { Method, MethodTable } from './methods.js'
+import { plainRequest } from './plain-request.js'
 import { Writer } from './protobuf.js'
-import { plainRequest } from '../eventfold/requests.js'
 import { Refusal, stopping } from './status.js'
 
-const SERVICES = ['', 'eventfold.EventStore']
 const LOOK_MS = 1000
 const SERVING = 1
 const NOT_SERVING = 2
 
-export async function check(store: Store, request: Buffer, exchange: Exchange): Promise<void> {
-  await exchange.answer(response(await isServing(store, request, exchange)))
+/** Returns the health service of a server that has these other services. */
+export function healthOf(services: readonly string[]): MethodTable {
+  const known = ['', ...services]
+  const method = (run: (store: Store, exchange: Exchange) => Promise<void>): Method => ({
+    needs: 'nothing',
+    async run(store, request, exchange) {
+      const { name } = plainRequest(request, 'name')
+      if (known.includes(name)) return run(store, exchange)
+      const names = known.map((one) => `'${one}'`).join(' or ')
+      throw new Refusal('NOT_FOUND', `There is no service ${describe(name)}: ask for ${names}.`)
+    },
+  })
+  return {
+    service: 'grpc.health.v1.Health',
+    methods: { Check: method(check), Watch: method(watch) },
+  }
 }
 
-export async function watch(store: Store, request: Buffer, exchange: Exchange): Promise<void> {
+async function check(store: Store, exchange: Exchange): Promise<void> {
+  await exchange.answer(response(await isServing(store, exchange)))
+}
+
+async function watch(store: Store, exchange: Exchange): Promise<void> {
   const goodbye = (): void => {
     // A message of one piece is written before send() returns.
     exchange.send(response(false)).catch(() => {})
     exchange.fail(stopping())
   }
-  let told = await isServing(store, request, exchange)
+  let told = await isServing(store, exchange)
   const { isNode } = partsOf(store, 'stats').info
   if (!told && !isNode) return goodbye()
   exchange.whenStopping(goodbye)
@@ -32,18 +51,13 @@ export async function watch(store: Store, request: Buffer, exchange: Exchange): 
   // A node may get stuck, and come free again.
   while (isNode && !exchange.isOver) {
     await pause(LOOK_MS)
-    const present = await isServing(store, request, exchange)
+    const present = await isServing(store, exchange)
     if (present !== told && !exchange.isOver) await exchange.send(response(present))
     told = present
   }
 }
 
-async function isServing(store: Store, request: Buffer, { shared }: Exchange): Promise<boolean> {
-  const { name } = plainRequest(request, 'name')
-  if (!SERVICES.includes(name)) {
-    const message = `There is no service ${describe(name)}: ask for '' or 'eventfold.EventStore'.`
-    throw new Refusal('NOT_FOUND', message)
-  }
+async function isServing(store: Store, { shared }: Exchange): Promise<boolean> {
   try {
     const { isStuck } = await troubleOf(store)
     return !isStuck && !shared.isStopping

@@ -20,7 +20,7 @@ export const NO_BYTES: Buffer = Buffer.alloc(0)
 function malformed(problem: string): Refusal {
   return new Refusal(
     'INTERNAL',
-    `The request is no message of this call: ${problem}. Make the client from eventfold.proto.`,
+    `The request is no message of this call: ${problem}. Generate the client from the service's .proto file.`,
   )
 }
 

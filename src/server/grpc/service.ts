@@ -1,15 +1,16 @@
-// EventfoldDB's protocol: gRPC on the streams of node:http2. docs/eventfold.md says what callers see.
+// gRPC on the streams of node:http2. Each protocol is a table of methods.
 import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
 import { describe } from '../../base/describe.js'
 import { forbidden } from '../../base/errors.js'
 import { answering } from '../../base/loop/turn-budget.js'
-import type { Store } from '../../store.js'
 import { demand, type Right } from '../../base/permissions.js'
+import type { Store } from '../../store.js'
 import { SESSION_HEADER } from '../core/session-reads.js'
-import { CALLS } from '../eventfold/calls.js'
 import { Exchange, type Shared } from './exchange.js'
 import { httpRefusal, refuseCompression, timeoutOf } from './headers.js'
+import { healthOf } from './health.js'
 import { PIECE_BYTES } from './limits.js'
+import type { Method, MethodTable } from './methods.js'
 import { Refusal, stopping } from './status.js'
 
 interface Caller {
@@ -21,11 +22,20 @@ interface Caller {
 export class GrpcService {
   readonly #store: Store
   readonly #shared: Shared
+  /** By their paths. */
+  readonly #methods = new Map<string, Method>()
+  readonly #services: readonly string[]
   readonly #open = new Set<Exchange>()
   #closing: Promise<void> | undefined
   #onIdle: (() => void) | undefined
 
-  constructor(store: Store, shared: Omit<Shared, 'isStopping'>) {
+  /** Serves the tables, and the health service for them. */
+  constructor(store: Store, tables: readonly MethodTable[], shared: Omit<Shared, 'isStopping'>) {
+    const all = [...tables, healthOf(tables.map(({ service }) => service))]
+    for (const { service, methods } of all)
+      for (const [name, method] of Object.entries(methods))
+        this.#methods.set(`/${service}/${name}`, method)
+    this.#services = all.map(({ service }) => service)
     this.#store = store
     this.#shared = { ...shared, isStopping: false }
   }
@@ -77,9 +87,9 @@ export class GrpcService {
     const status = httpRefusal(headers)
     if (status !== undefined) return exchange.refuse(status)
     const path = headers[':path'] ?? ''
-    const call = CALLS.get(path)
+    const call = this.#methods.get(path)
     if (call === undefined) {
-      const message = `There is no call ${describe(path)}: the services are eventfold.EventStore and grpc.health.v1.Health.`
+      const message = `There is no call ${describe(path)}: the services are ${this.#services.join(' and ')}.`
       throw new Refusal('UNIMPLEMENTED', message)
     }
     const { limits, gate, sessions, isStopping } = this.#shared

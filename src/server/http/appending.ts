@@ -1,18 +1,19 @@
 // Appends over HTTP. Nothing is kept for an Idempotency-Key but the ids of its events, which are derived from it. So a
 // repetition is known at any age and in any process, and is compared with the stored events.
-import { appendOnce } from '../../log/append/idempotency.js'
+
 import { invalidArgument } from '../../base/errors.js'
-import { partsOf } from '../../event-log.js'
-import { stringifyJson } from '../../base/platform.js'
-import type { Store } from '../../store.js'
-import type { AppendOptions, NewEvent, Receipt } from '../../types/index.js'
-import { APPENDING_RESERVED, isReserved } from '../../log/append/reserved.js'
-import { indexOfUnsetId, isRepetition } from '../core/repetition.js'
 import { demand } from '../../base/permissions.js'
+import { stringifyJson } from '../../base/platform.js'
+import { appendOnce } from '../../log/append/idempotency.js'
+import { APPENDING_RESERVED, isReserved } from '../../log/append/reserved.js'
+import type { Store } from '../../store.js'
+import { partsOf } from '../../store.js'
+import type { AppendOptions, NewEvent, Receipt } from '../../types/index.js'
+import { Refusal } from '../core/problem.js'
+import { indexOfUnsetId, isRepetition } from '../core/repetition.js'
 import { readPosted } from './bodies.js'
 import { refuseCostlyConditions } from './conditions.js'
 import { numberOrText } from './parameters.js'
-import { Refusal } from './problem.js'
 import type { Call } from './route.js'
 
 const KEY = 'Idempotency-Key'

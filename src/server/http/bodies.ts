@@ -1,10 +1,10 @@
 // Bodies of requests. They are JSON whatever their content type says, because curl calls everything a form.
 import { isUtf8 } from 'node:buffer'
 import { describe, isRecord } from '../../base/describe.js'
-import { type Fields, readFields } from '../../base/validate/options.js'
 import { invalidArgument, limitExceeded } from '../../base/errors.js'
 import { answering } from '../../base/loop/turn-budget.js'
 import { parseJson } from '../../base/platform.js'
+import { type Fields, readFields } from '../../base/validate/options.js'
 import { givenId, hasId } from '../../features/transfer/content-id.js'
 import { Mistake } from '../../features/transfer/json-text.js'
 import { fieldsOfLine, refuseUnknownMembers } from '../../features/transfer/ndjson.js'

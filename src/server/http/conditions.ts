@@ -2,7 +2,7 @@
 import { isRecord } from '../../base/describe.js'
 import type { Fields } from '../../base/validate/options.js'
 import type { Store } from '../../store.js'
-import { Refusal } from './problem.js'
+import { Refusal } from '../core/problem.js'
 
 /** So many filters may search payloads in a log of any length. */
 const FREE_SEARCHES = 8

@@ -2,8 +2,8 @@
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
+import { Refusal } from '../core/problem.js'
 import { readObject } from './bodies.js'
-import { Refusal } from './problem.js'
 import type { Call } from './route.js'
 
 export async function listConsumers({ store, exchange }: Call): Promise<void> {

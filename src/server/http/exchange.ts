@@ -4,9 +4,9 @@ import type { Http2ServerRequest, Http2ServerResponse, ServerHttp2Stream } from 
 import { Reservation } from '../../base/loop/memory-budget.js'
 import { clearInterval, clearTimeout, setTimeout, stringifyJson } from '../../base/platform.js'
 import type { Connection } from '../core/connection.js'
+import { LINGER_MS, Refusal, tooMany } from '../core/problem.js'
 import type { SessionRequest } from '../core/session-reads.js'
 import { watchSender } from '../core/slow-sender.js'
-import { LINGER_MS, Refusal, tooMany } from './problem.js'
 import type { Shared } from './route.js'
 
 type Headers = Readonly<Record<string, string | number>>

@@ -1,6 +1,6 @@
 // The OpenAPI document, made of the table of routes.
 import { version } from '../../native/binding.js'
-import { PROBLEM_TYPE } from './problem.js'
+import { PROBLEM_TYPE } from '../core/problem.js'
 import type { Answer, Parameter, Route, Schema } from './route.js'
 import { ref, SCHEMAS, TEXT } from './schemas.js'
 

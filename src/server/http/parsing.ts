@@ -5,8 +5,8 @@ import { parseJson } from '../../base/platform.js'
 import { findMistake, JsonScanner, type Member } from '../../features/transfer/json-scanner.js'
 import { inOneLine, memberTexts } from '../../features/transfer/json-text.js'
 import type { Piece } from '../../features/transfer/pieces.js'
+import { Refusal } from '../core/problem.js'
 import { SLICE_BYTES } from './exchange.js'
-import { Refusal } from './problem.js'
 
 /** Members that are needed as text. */
 const TEXT_MEMBERS = ['payload', 'metadata', 'events']

@@ -1,11 +1,11 @@
-// Long answers, at the pace of their readers. When a reader stalls, the read is given up with all that it holds, and
-// another one goes on after the last item once the reader is back.
+// Writes the items of a read as the text of a response.
+
 import { answering } from '../../base/loop/turn-budget.js'
-import { clearTimeout, setTimeout } from '../../base/platform.js'
+import { type IsTaken, sendWithBackpressure } from '../core/backpressure.js'
 import { type Exchange, SLICE_BYTES } from './exchange.js'
 
-/** Time for which a read waits for its reader. */
-const PATIENCE_MS = 50
+/** The time for which a read waits for its reader. */
+const STALLED_MS = 50
 
 export interface Source<T> {
   /** Begins a read after the last item that `textOf` was given. */
@@ -26,12 +26,11 @@ export async function pump<T>(
   source: Source<T>,
   begin: () => void,
 ): Promise<void> {
-  for (;;) {
-    const stall = await pumpUntilStall(exchange, source, begin)
-    if (stall === undefined) break
-    await stall.written
-    if (exchange.isAbandoned || source.isDone?.()) return
-  }
+  await sendWithBackpressure({
+    stalledMs: STALLED_MS,
+    send: (isTaken) => pumpUntilStall(exchange, source, begin, isTaken),
+    isOver: () => exchange.isAbandoned || source.isDone?.() === true,
+  })
   if (!exchange.hasBegun && !exchange.isAbandoned) begin()
 }
 
@@ -39,7 +38,8 @@ async function pumpUntilStall<T>(
   exchange: Exchange,
   source: Source<T>,
   begin: () => void,
-): Promise<{ written: Promise<void> } | undefined> {
+  isTaken: IsTaken,
+): Promise<void> {
   for await (const items of source.read()) {
     if (exchange.isAbandoned) break
     if (!exchange.hasBegun) begin()
@@ -52,20 +52,8 @@ async function pumpUntilStall<T>(
       }
       const written = exchange.write(text)
       text = ''
-      if (!(await isSoon(written))) return { written }
-      if (exchange.isAbandoned || source.isDone?.()) return undefined
+      if (!(await isTaken(written)) || exchange.isAbandoned || source.isDone?.()) return
       if (at < items.length && answering.isSpent()) await answering.nextTurn()
     } while (at < items.length)
   }
-  return undefined
-}
-
-function isSoon(written: Promise<void>): Promise<boolean> {
-  return new Promise((resolve, reject) => {
-    const timer = setTimeout(resolve, PATIENCE_MS, false)
-    written.then(() => {
-      clearTimeout(timer)
-      resolve(true)
-    }, reject)
-  })
 }

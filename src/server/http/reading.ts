@@ -1,13 +1,14 @@
 // Reads over HTTP: events, the stream of them, and lists of names.
-import { checkWindow } from '../../log/read/window.js'
+
 import { invalidArgument } from '../../base/errors.js'
 import { clearInterval, setInterval, stringifyJson } from '../../base/platform.js'
 import { writeLine } from '../../features/transfer/ndjson.js'
-import type { Checkpoint, Filter, RecordedEvent } from '../../types/index.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
+import { checkWindow } from '../../log/read/window.js'
+import type { Checkpoint, Filter, RecordedEvent } from '../../types/index.js'
+import { Refusal, refusalOf, stopping } from '../core/problem.js'
 import type { Exchange } from './exchange.js'
 import { countOf, flagOf, numberOrText } from './parameters.js'
-import { Refusal, refusalOf, stopping } from './problem.js'
 import { pump, type Source } from './pump.js'
 import type { Call } from './route.js'
 

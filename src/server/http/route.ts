@@ -1,9 +1,9 @@
 // What a route is, and what its answer is given.
 import type { MemoryBudget } from '../../base/loop/memory-budget.js'
+import type { Right } from '../../base/permissions.js'
 import type { Store } from '../../store.js'
 import type { Access } from '../core/access.js'
 import type { Limits } from '../core/limits.js'
-import type { Right } from '../../base/permissions.js'
 import type { Exchange } from './exchange.js'
 import type { Followers } from './followers.js'
 import type { Metrics } from './metrics.js'

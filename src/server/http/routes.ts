@@ -1,16 +1,16 @@
 // The table of all routes, with the right that each needs. Routing, the OpenAPI document and the test of rights are made
 // of it. The link and gRPC judge each of their calls again.
 import { describe } from '../../base/describe.js'
-import { suggest } from '../../base/validate/suggestion.js'
 import { within } from '../../base/loop/time.js'
-import { consoleFile } from './console.js'
+import { suggest } from '../../base/validate/suggestion.js'
+import { Refusal, stopping } from '../core/problem.js'
 import { troubleOf } from '../core/readiness.js'
 import { appendEvents, MAX_KEY_LENGTH } from './appending.js'
+import { consoleFile } from './console.js'
 import { listConsumers, listParked, retryParked, skipParked } from './consumers.js'
 import { sendCopy } from './copying.js'
 import { METRICS_TYPE } from './metrics.js'
 import { openApiOf } from './openapi.js'
-import { Refusal, stopping } from './problem.js'
 import {
   EVENT_STREAM,
   followEvents,

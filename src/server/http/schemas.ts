@@ -1,6 +1,7 @@
 // The JSON Schemas of what goes over HTTP.
-import { NODE_PROBLEMS } from '../core/readiness.js'
+
 import { RIGHTS } from '../../base/permissions.js'
+import { NODE_PROBLEMS } from '../core/readiness.js'
 import type { Schema } from './route.js'
 
 export const ref = (name: string): Schema => ({ $ref: `#/components/schemas/${name}` })

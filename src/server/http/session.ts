@@ -1,7 +1,7 @@
 // The cookie, for browsers: an EventSource cannot send a token.
 import { invalidArgument } from '../../base/errors.js'
+import { Refusal } from '../core/problem.js'
 import { readObject } from './bodies.js'
-import { Refusal } from './problem.js'
 import type { Call } from './route.js'
 
 export function showSession({ exchange, right }: Call): void {

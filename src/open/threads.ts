@@ -1,9 +1,9 @@
-// Starts the threads of the link.
+// Starts the worker threads of shared and served stores.
 import { join } from 'node:path'
 import process from 'node:process'
 import { type TransferListItem, Worker } from 'node:worker_threads'
-import { emitWarning } from './platform.js'
-import { requireInstalled } from './installed.js'
+import { requireInstalled } from '../base/installed.js'
+import { emitWarning } from '../base/platform.js'
 
 /** A warning of a thread, which the program would not hear of there. */
 export interface ThreadWarning {
@@ -14,16 +14,23 @@ export interface ThreadWarning {
   }
 }
 
-function programOf(name: string): string {
+/** Paths in the package. `runtimeFiles()` in binding.mjs lists them too. */
+const PROGRAMS = {
+  writer: 'dist/src/open/shared/writer-thread.js',
+  blocking: 'dist/src/open/shared/blocking-thread.js',
+  server: 'dist/src/server/thread.js',
+} as const
+
+function programOf(name: keyof typeof PROGRAMS): string {
   const { resolve } = requireInstalled(
     name === 'server' ? 'serve()' : 'options.shared',
     'needs threads, whose programs are not in a bundle',
   )
-  return join(resolve('tetralog/package.json'), `../dist/src/link/threads/${name}.js`)
+  return join(resolve('tetralog/package.json'), '..', PROGRAMS[name])
 }
 
 export function startThread(
-  name: 'writer' | 'blocking' | 'server',
+  name: keyof typeof PROGRAMS,
   workerData: unknown,
   transferList: TransferListItem[] = [],
 ): Worker {

@@ -3,7 +3,7 @@ import { STATUS_CODES } from 'node:http'
 import type { Socket } from 'node:net'
 import { type ErrorCode, TetralogError } from '../../base/errors.js'
 import { setTimeout, stringifyJson } from '../../base/platform.js'
-import { warn } from '../core/watched-files.js'
+import { warn } from './watched-files.js'
 
 /** The codes of the library, and those that only HTTP has. */
 type Code =

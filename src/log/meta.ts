@@ -1,13 +1,13 @@
 // store.meta: small values of the application, as JSON.
 
-import { readFields } from '../../base/validate/options.js'
-import { wellFormed } from '../../base/validate/text.js'
-import type { OpenStore } from '../context.js'
-import { parseJson } from '../../base/platform.js'
-import { Listing } from '../read/listing.js'
-import type { Meta } from '../../types/index.js'
-import { JsonWriter } from '../codec/json.js'
-import { Packer } from '../codec/packer.js'
+import { parseJson } from '../base/platform.js'
+import { readFields } from '../base/validate/options.js'
+import { wellFormed } from '../base/validate/text.js'
+import type { Meta } from '../types/index.js'
+import { JsonWriter } from './codec/json.js'
+import { Packer } from './codec/packer.js'
+import type { OpenStore } from './context.js'
+import { Listing } from './read/listing.js'
 
 export function metaOf({ state, order }: OpenStore): Meta {
   const encode = encoder()

@@ -1,12 +1,12 @@
 // Appends of the writer itself.
 
-import { Outcomes } from './receipt.js'
-import type { WritingStore } from '../context.js'
-import { KeepAlive } from '../../base/loop/alive.js'
+import { KeepAlive } from '../base/loop/alive.js'
+import { Outcomes } from './append/receipt.js'
+import type { WriterContext } from './context.js'
 
 /** Appends for a handler. The queue of the program's appends may be waiting for the handler's own call. */
 export async function appendHere(
-  { queue, submissions }: WritingStore,
+  { queue, submissions }: WriterContext,
   events: object,
 ): Promise<void> {
   // Submissions are usually those of other processes, and keep this one alive no more than a socket does.

@@ -1,0 +1,8 @@
+import type { ConsumerContext } from '../consumers/context.js'
+import type { FoldContext } from '../folds/context.js'
+import type { RetentionRules } from './retention.js'
+
+/** What the handlers of deletions and compactions need: they also erase events from saved states and consumer records. */
+export interface DeletionContext extends ConsumerContext, FoldContext {
+  readonly retention: RetentionRules
+}

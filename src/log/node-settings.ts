@@ -1,0 +1,16 @@
+import type { Journal } from '../types/index.js'
+
+/** The peer address of a node, with its credentials for the other nodes. */
+export interface CheckedLink {
+  readonly url: URL
+  readonly token: string | undefined
+  /** In PEM. */
+  readonly ca: string | undefined
+}
+
+/** The validated options that make a store a node. */
+export interface NodeSettings {
+  readonly journal: Journal
+  readonly timeoutMs: number
+  readonly link: CheckedLink | undefined
+}

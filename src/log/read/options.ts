@@ -1,0 +1,51 @@
+// Validates the options of verify() and of the lists of names.
+import { entityName } from '../../base/validate/entity-name.js'
+import { warnOfStar } from '../../base/validate/no-pattern.js'
+import {
+  integer,
+  optionalSignal,
+  progressListener,
+  readFields,
+} from '../../base/validate/options.js'
+import { wellFormed } from '../../base/validate/text.js'
+import type { Watching } from '../../native/progress.js'
+import type { NameOptions, VerifyOptions } from '../../types/index.js'
+
+export interface CheckedVerifyOptions extends Pick<Watching, 'signal' | 'onProgress'> {
+  readonly entity: string | undefined
+}
+
+export function verifyOptions(options: VerifyOptions | undefined): CheckedVerifyOptions {
+  const given = readFields(options ?? {}, 'options', ['entity', 'signal', 'onProgress'])
+  return {
+    entity:
+      given.entity === undefined ? undefined : entityName(given.entity, 'verify', 'options.entity'),
+    signal: optionalSignal(given.signal),
+    onProgress: progressListener(given.onProgress),
+  }
+}
+
+export interface CheckedNameOptions {
+  readonly prefix: string
+  readonly after: string | undefined
+  readonly limit: number | undefined
+  readonly signal: AbortSignal | undefined
+}
+
+export function nameOptions(options: NameOptions | undefined): CheckedNameOptions {
+  const given = readFields(options ?? {}, 'options', ['prefix', 'after', 'limit', 'signal'])
+  const { after, limit } = given
+  const prefix = given.prefix === undefined ? '' : wellFormed(given.prefix, 'options.prefix')
+  warnOfStar(
+    prefix,
+    'prefix',
+    (quoted) => `The prefix ${quoted} is taken literally: leave out the '*' at its end.`,
+  )
+  return {
+    prefix,
+    after: after === undefined ? undefined : wellFormed(after, 'options.after'),
+    limit:
+      limit === undefined ? undefined : integer(limit, 'options.limit', 0, Number.MAX_SAFE_INTEGER),
+    signal: optionalSignal(given.signal),
+  }
+}

@@ -1,0 +1,62 @@
+// The handler of the call by which other processes set values.
+import { invalidArgument } from '../base/errors.js'
+import type { WriterContext } from './context.js'
+import type { SentValue } from './state/calls.js'
+import { hasHigherVersion, isKeyOfNewest } from './state/saved-states.js'
+import type { StateLog } from './state/state-log.js'
+import type { Call, Effect, Guard, NewValue } from './writer.js'
+
+export async function setValues(
+  { state, snapshotLocks }: WriterContext,
+  values: readonly SentValue[],
+  effect: Effect,
+  { isRepeated }: Call,
+): Promise<void> {
+  // The other kinds have calls of their own, with their rights.
+  if (!values.every(({ kind }) => kind === 'meta' || kind === 'snapshot')) {
+    throw invalidArgument('kind', 'is of values that only the writer sets')
+  }
+  const due = isRepeated ? await withoutReplaced(state, values) : values
+  await snapshotLocks.runAll(
+    due.filter(isNewestSnapshot).map(({ name }) => name),
+    async () => {
+      const { kept, guards } = await withoutOlderSnapshots(state, due)
+      await effect.commit(kept, undefined, guards)
+    },
+  )
+}
+
+const isNewestSnapshot = ({ kind, name }: NewValue): boolean =>
+  kind === 'snapshot' && isKeyOfNewest(name)
+
+/** The newest snapshot of an entity stays, also if another client has saved it since this one has looked. */
+async function withoutOlderSnapshots(state: StateLog, values: readonly NewValue[]) {
+  const [kept, guards] = [[] as NewValue[], [] as Guard[]]
+  for (const { kind, name, value, restsOn } of values) {
+    if (value !== undefined && isNewestSnapshot({ kind, name, value, restsOn })) {
+      const present = await state.get(kind, name)
+      guards.push({ kind, name, value: present })
+      if (present !== undefined && hasHigherVersion(present, value)) continue
+    }
+    kept.push({ kind, name, value, restsOn })
+  }
+  return { kept, guards }
+}
+
+/** A client of protocol version 1 has no retry header. Its retry is left out if the name has another value than before the call. */
+async function withoutReplaced(
+  state: StateLog,
+  values: readonly SentValue[],
+): Promise<readonly SentValue[]> {
+  const isDue = async ({ name, before }: SentValue): Promise<boolean> => {
+    if (before === undefined) return true
+    await state.settled()
+    return state.get('meta', name).then(
+      (now) => (now && before ? Buffer.compare(now, before) === 0 : (now ?? null) === before),
+      // Setting a value is the way to replace one that cannot be read.
+      () => true,
+    )
+  }
+  const found = await Promise.all(values.map(isDue))
+  return values.filter((_, nth) => found[nth])
+}
