@@ -9,22 +9,22 @@ const ALL = [
   'scripts/**/*.test.mjs',
 ]
 
-/** The tests of the store that run again over the link. The others are about files, opening, or parts of one process. */
-const OF_WRITING = `call-order checkpoints compacting consumer-effects consumer-restarts consumer-signs consuming executing forgetting
-  loading meta missed own-consumer projecting read-models retention snapshots subscribing turns`
-const OVER_LINK = {
+/** The tests of the store that run again over RPC. The others are about files, opening, or parts of one process. */
+const OF_WRITING = `call-order checkpoints compacting consumer-effects consumer-restarts consumer-signs consuming executing deleting
+  loading meta missed own-consumer projecting read-models retention snapshots subscribing decision-locks`
+const OVER_RPC = {
   shared: `${OF_WRITING} erasing waking`,
-  connected: `${OF_WRITING} after-compaction appending cloud-events date-bounds event-values facts import-objects latest query
+  connected: `${OF_WRITING} after-compaction append-conditions appending cloud-events date-bounds event-values facts import-objects latest query
     reading schemas transfer upcasting values`,
 }
 
-const way = process.env.TETRALOG_WAY as keyof typeof OVER_LINK | undefined
+const way = process.env.TETRALOG_WAY as keyof typeof OVER_RPC | undefined
 const filesOf = (names: string): string[] =>
   names.split(/\s+/).map((name) => `__test__/store/${name}.test.ts`)
 
 export default defineConfig({
   test: {
-    include: way === undefined ? ALL : filesOf(OVER_LINK[way]),
+    include: way === undefined ? ALL : filesOf(OVER_RPC[way]),
     // `npm run test:package` runs these: they install bundlers, compilers and a registry.
     exclude: process.env.TETRALOG_PACKAGE === 'full' ? [] : ['__test__/package/full/**'],
     // A crash in the addon must not take the whole run with it.

@@ -26,7 +26,7 @@ import {
   importSource,
 } from './features/transfer/options.js'
 import { closeStore, syncStore } from './log/close.js'
-import type { OpenStore } from './log/context.js'
+import type { StoreContext } from './log/context.js'
 import { readStats } from './log/info.js'
 import { metaOf } from './log/meta.js'
 import { checkFilters, EVERYTHING } from './log/read/filter.js'
@@ -123,9 +123,9 @@ import type {
 const INTERNAL = Symbol('internal')
 
 /** Makes the store of its parts, for commands and threads that open it in their own way. */
-export let storeOf: (open: OpenStore) => Store
+export let storeOf: (open: StoreContext) => Store
 /** Returns the context of a store, for the server and the commands. `method` is named in the error if it is no store. */
-export let partsOf: (store: unknown, method: string) => OpenStore
+export let contextOf: (store: unknown, method: string) => StoreContext
 
 /**
  * An event store: one log, and an index for each of an event's four coordinates.
@@ -145,16 +145,16 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   readonly meta: Meta
   /** Saved states of entities. */
   readonly snapshots: Snapshots
-  readonly #open: OpenStore
+  readonly #open: StoreContext
   #retention: Retention | undefined
   #closing: Promise<void> | undefined
 
   static {
-    partsOf = Store.#of
+    contextOf = Store.#of
     storeOf = (open) => new Store(INTERNAL, open)
   }
 
-  private constructor(internal: symbol, open: OpenStore) {
+  private constructor(internal: symbol, open: StoreContext) {
     if (internal !== INTERNAL) {
       throw invalidArgument('new Store()', 'is not how stores are made: use Store.open(path)')
     }
@@ -1141,7 +1141,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /** Gives the parts of a store. Throws if a method was taken off it, as by `const { append } = store`. */
-  static #of(store: unknown, method: string): OpenStore {
+  static #of(store: unknown, method: string): StoreContext {
     if (typeof store === 'object' && store !== null && #open in store) return store.#open
     throw invalidArgument(`${method}()`, `must be called on its store, as store.${method}(…)`)
   }
@@ -1150,7 +1150,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   static #answer<T>(
     store: unknown,
     method: 'append' | 'latest' | 'event' | 'version' | 'head',
-    answer: (open: OpenStore) => Promise<T>,
+    answer: (open: StoreContext) => Promise<T>,
   ): Promise<T> {
     try {
       return answer(Store.#of(store, method))

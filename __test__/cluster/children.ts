@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import type { Journal } from '../../index.js'
 import { temporaryFolder } from '../helpers/stores.js'
-import { atEnd } from '../link/processes.js'
+import { atEnd } from '../rpc/processes.js'
 
 const PROGRAM = fileURLToPath(new URL('./child-node.mjs', import.meta.url))
 

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import type { Consumer, RecordedEvent, Store } from '../../index.js'
-import { eventsOf, temporaryFolder, writingPartsOf } from '../helpers/stores.js'
+import { embeddedContextOf, eventsOf, temporaryFolder } from '../helpers/stores.js'
 import { eventually } from '../server/servers.js'
 import { childNode } from './children.js'
 import { MemoryJournal } from './memory-journal.js'
@@ -118,7 +118,7 @@ test('a reset waits while the lease is taken for another change, here or on anot
   await consumer.upTo((await a.store.append(EVENT)).position)
   await consumer.close()
   const entered = gate()
-  const change = writingPartsOf(a.store).holders.whileStopped('work', () => {
+  const change = embeddedContextOf(a.store).owners.whileStopped('work', () => {
     entered.resolve()
     return sleep(2500)
   })

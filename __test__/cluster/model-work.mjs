@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { openSync, writeSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { randomOf } from '../link/random.mjs'
+import { randomOf } from '../rpc/random.mjs'
 
 const counter = { name: 'counter', snapshotEvery: 5, initial: () => 0, apply: (n) => n + 1 }
 const samples = { name: 'samples', initial: () => 0, apply: (n) => n + 1 }

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { expect } from 'vitest'
 import type { Store, StoreOptions } from '../../index.js'
 import type { Cluster } from '../../src/cluster/cluster.js'
-import { openStore, temporaryFolder, writingPartsOf } from '../helpers/stores.js'
+import { embeddedContextOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
 import { served, TOKENS, tokensFile } from '../server/servers.js'
 import { MemoryJournal, type Way } from './memory-journal.js'
@@ -49,7 +49,7 @@ export async function servedNode(journal: MemoryJournal) {
   return { ...node, proxy }
 }
 
-export const clusterOf = (store: Store): Cluster => writingPartsOf(store).cluster as Cluster
+export const clusterOf = (store: Store): Cluster => embeddedContextOf(store).cluster as Cluster
 
 export const problemOf = async (store: Store) => (await store.stats()).cluster?.problem
 

@@ -4,9 +4,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, describe, test } from 'vitest'
 import { type RecordedEvent, Store, type StoreOptions } from '../../index.js'
-import type { WritingStore } from '../../src/open/context.js'
+import type { EmbeddedContext } from '../../src/open/context.js'
 import { serveOptions } from '../../src/open/serve-options.js'
-import { partsOf } from '../../src/store.js'
+import { contextOf } from '../../src/store.js'
 
 const stores = new Set<Store>()
 const folders = new Set<string>()
@@ -63,7 +63,7 @@ async function inWay(store: Store, { upcast, schemas }: StoreOptions = {}): Prom
 }
 
 /** Gives the parts of a store that writes in this thread. */
-export const writingPartsOf = (store: Store) => partsOf(store, 'test') as WritingStore
+export const embeddedContextOf = (store: Store) => contextOf(store, 'test') as EmbeddedContext
 
 function keep(store: Store): Store {
   stores.add(store)
@@ -71,9 +71,9 @@ function keep(store: Store): Store {
 }
 
 /** Runs the same tests for a store on disk and for one in memory. */
-export function onEachBackend(claims: (make: () => Promise<Store>) => void): void {
-  describe('on disk', () => claims(() => openStore(temporaryFolder(), { durability: 'none' })))
-  if (WAY === undefined) describe('in memory', () => claims(() => memoryStore()))
+export function onEachBackend(leases: (make: () => Promise<Store>) => void): void {
+  describe('on disk', () => leases(() => openStore(temporaryFolder(), { durability: 'none' })))
+  if (WAY === undefined) describe('in memory', () => leases(() => memoryStore()))
 }
 
 export const positions = (events: readonly { position: number }[]): number[] =>

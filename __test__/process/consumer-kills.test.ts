@@ -1,5 +1,5 @@
 // Kills processes whose consumer appends. Its handler decides otherwise each time, so a second effect of an event would
-// show. `npm run proof:consumers` is the long form.
+// show. `npm run proof consumers` is the long form.
 import { expect, test } from 'vitest'
 import { run } from '../helpers/child.js'
 import { SEED } from '../helpers/seeded.js'
@@ -12,7 +12,7 @@ const JOBS = 20
 const PROGRAM = `
 const [, folder, round] = process.argv
 const store = await Store.open(folder)
-const { randomOf } = await import('${new URL('../link/random.mjs', import.meta.url)}')
+const { randomOf } = await import('${new URL('../rpc/random.mjs', import.meta.url)}')
 const random = randomOf(${SEED} * 1000 + Number(round))
 const kill = () => process.kill(process.pid, 'SIGKILL')
 await store.append(Array.from({ length: ${JOBS} }, (_, n) => ({ entity: 'job:' + n % 7, fact: 'asked' })))

@@ -1,7 +1,7 @@
 // Retention rules of processes that end in any way.
 import { describe, expect, test } from 'vitest'
 import { run } from '../helpers/child.js'
-import { openStore, temporaryFolder, writingPartsOf } from '../helpers/stores.js'
+import { embeddedContextOf, openStore, temporaryFolder } from '../helpers/stores.js'
 
 const SET_RULE = `
   const store = await Store.open(process.argv[1], { segmentMaxBytes: 1 << 20 })
@@ -22,7 +22,7 @@ describe('a process with a retention rule', () => {
     expect(await store.all().count()).toBe(2)
     const bytes = async () => (await store.stats()).bytes
     expect(await bytes()).toBeGreaterThan(3.9e6)
-    writingPartsOf(store).retention.begin(0)
+    embeddedContextOf(store).retention.begin(0)
     await expect.poll(bytes, { timeout: 10_000 }).toBeLessThan(1.5e6)
     expect(await store.version('sensor')).toBe(39)
     expect(await store.verify()).toMatchObject({ ok: true })

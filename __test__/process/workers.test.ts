@@ -175,14 +175,14 @@ describe('a store that nobody closes', () => {
   test('is collected although it has a retention rule, unless something still reads from it', async () => {
     const ended = await run(
       `import { manualTime } from './dist/src/native/manual-time.js'
-      import { partsOf, Store as Unjoined } from './dist/src/store.js'
+      import { contextOf, Store as Unjoined } from './dist/src/store.js'
       const time = manualTime()
       const used = []
       async function forget(use) {
         const store = await Unjoined.memory({ time })
         await store.retention.set({ name: 'old', match: {}, maxAgeMs: 60_000 })
         used.push(use(store))
-        return new WeakRef(partsOf(store, 'test').retention)
+        return new WeakRef(contextOf(store, 'test').retention)
       }
       const rules = [await forget(() => {}), await forget((store) => store.subscribe())]
       for (let i = 0; i < 5; i++) {

@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { RIGHTS } from '../../src/base/permissions.js'
+import { PERMISSIONS } from '../../src/base/permissions.js'
 import { serveOptions } from '../../src/open/serve-options.js'
 import { ROUTES } from '../../src/server/http/routes.js'
 import { temporaryFolder } from '../helpers/stores.js'
@@ -39,7 +39,7 @@ test('only these routes are open, and only these change something', () => {
 
 test.each([1, 2] as const)('each route needs the right of its row, over HTTP/%i', async (http) => {
   const { call } = await served({ http, tokens: tokensFile() })
-  const callers = [{}, bearer('unknown'), ...RIGHTS.map((right) => bearer(TOKENS[right]))]
+  const callers = [{}, bearer('unknown'), ...PERMISSIONS.map((right) => bearer(TOKENS[right]))]
   for (const { method, path, right } of ROUTES) {
     const statuses: (number | 'in')[] = []
     for (const headers of callers) {

@@ -1,4 +1,5 @@
 // The gRPC service on a port of its own, and two clients: @grpc/grpc-js, and bare HTTP/2 for what no library would send.
+
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import {
@@ -25,7 +26,8 @@ import { onTestFinished } from 'vitest'
 import type { Store } from '../../index.js'
 import { AcceptGate } from '../../src/base/loop/accept-gate.js'
 import { MemoryBudget } from '../../src/base/loop/memory-budget.js'
-import { RIGHTS } from '../../src/base/permissions.js'
+import { PERMISSIONS } from '../../src/base/permissions.js'
+import { EVENTFOLD } from '../../src/server/eventfold/methods.js'
 import { LIMITS, type Limits } from '../../src/server/grpc/limits.js'
 import { GrpcService } from '../../src/server/grpc/service.js'
 import { memoryStore } from '../helpers/stores.js'
@@ -196,7 +198,7 @@ function bareCall(session: ClientHttp2Session, name: Name, given?: OutgoingHttpH
 /** The header `right` says what a caller may do; without it, everything. */
 export async function served(limits?: Partial<Limits & { heldBytes: number }>, given?: Store) {
   const store = given ?? (await memoryStore())
-  const service = new GrpcService(store, {
+  const service = new GrpcService(store, [EVENTFOLD], {
     limits: { ...LIMITS, ...limits },
     memory: new MemoryBudget(limits?.heldBytes ?? 2 ** 28),
     gate: new AcceptGate(),
@@ -210,7 +212,7 @@ export async function served(limits?: Partial<Limits & { heldBytes: number }>, g
   })
   server.on('stream', (stream, headers) => {
     streams.add(stream)
-    const right = RIGHTS.find((right) => right === (headers.right ?? 'admin'))
+    const right = PERMISSIONS.find((right) => right === (headers.right ?? 'admin'))
     void service.handle(stream, headers, { right, connection })
     stream.on('close', () => streams.delete(stream))
   })

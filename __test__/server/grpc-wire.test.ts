@@ -9,7 +9,7 @@ import { appendRequest } from '../../src/server/eventfold/requests.js'
 import { timeoutOf } from '../../src/server/grpc/headers.js'
 import { PIECE_BYTES } from '../../src/server/grpc/limits.js'
 import { plainRequest } from '../../src/server/grpc/plain-request.js'
-import { Refusal } from '../../src/server/grpc/status.js'
+import { GrpcError } from '../../src/server/grpc/status.js'
 import { cases } from '../helpers/seeded.js'
 import { eventsOf } from '../helpers/stores.js'
 import {
@@ -64,7 +64,7 @@ describe('bytes of strangers', () => {
         try {
           read(bytes)
         } catch (error) {
-          if (!(error instanceof Refusal)) throw error
+          if (!(error instanceof GrpcError)) throw error
         }
       }),
       cases(10_000),
@@ -113,7 +113,7 @@ describe('bytes of strangers', () => {
     ['the end of another group', '7b74'],
     ['groups without a bottom', '7b'.repeat(100_000)],
   ])('%s is refused', (_, hex) => {
-    expect(() => plainRequest(Buffer.from(hex, 'hex'), 'name', 'from')).toThrow(Refusal)
+    expect(() => plainRequest(Buffer.from(hex, 'hex'), 'name', 'from')).toThrow(GrpcError)
   })
 
   test('every call ends with a status, and none with a fault of the server', async () => {

@@ -98,7 +98,7 @@ interface Setup extends ServeOptions {
 export async function served(setup: Setup = {}): Promise<Served> {
   const { store = await memoryStore(), limits, http = 1, ...options } = setup
   const settings = serveOptions({ port: 0, ...options })
-  const serving = await listen(store, settings, { ...LIMITS, lookMs: 20, ...limits })
+  const serving = await listen(store, settings, { ...LIMITS, pollMs: 20, ...limits })
   const port = Number(new URL(serving.url).port)
   const callers: { destroy(): void }[] = []
   onTestFinished(async () => {

@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import { text } from 'node:stream/consumers'
 import { expect, test, vi } from 'vitest'
-import { partsOf } from '../../src/store.js'
+import { contextOf } from '../../src/store.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { deafWay, hold, nodeOf, problemOf } from '../cluster/nodes.js'
 import { appending, clientOf, proposed, requestOf, statusOf } from './grpc-clients.js'
@@ -64,7 +64,7 @@ test('every read at one node has what another has acknowledged', async () => {
 test('reads that wait together share their round trips', async () => {
   const { two, way } = await twoServers()
   const catchUp = vi.spyOn(
-    partsOf(two.store, '').session as { catchUp(): Promise<void> },
+    contextOf(two.store, '').session as { catchUp(): Promise<void> },
     'catchUp',
   )
   const release = hold(way)

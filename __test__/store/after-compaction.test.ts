@@ -5,7 +5,7 @@ import { beforeEach, describe, expect, test } from 'vitest'
 import { type Fold, Store, uuidFrom } from '../../index.js'
 import { ExpiredSpace } from '../../src/features/deletion/expired-space.js'
 import { watched } from '../../src/native/progress.js'
-import { partsOf } from '../../src/store.js'
+import { contextOf } from '../../src/store.js'
 import { openStore, temporaryFolder, testOfWriter, WAY } from '../helpers/stores.js'
 
 const all: Fold<number> = { initial: () => 0, apply: (count) => count + 1 }
@@ -94,7 +94,7 @@ describe('the only snapshot of a fold with facts', () => {
   testOfWriter('outlives it when rules give space back', async () => {
     await store.retention.set({ name: 'n', match: { fact: 'n' }, maxCount: 1 })
     await store.delete({ fact: 'n' })
-    const { session, state } = partsOf(store, 'test')
+    const { session, state } = contextOf(store, 'test')
     await new ExpiredSpace(session, state).giveBack()
     // Rules leave the newest file alone, so the engine is told to write it again.
     await watched(

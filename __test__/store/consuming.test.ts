@@ -1,7 +1,7 @@
 import { setImmediate } from 'node:timers/promises'
 import { describe, expect, test, vi } from 'vitest'
 import { type Failure, manualTime, type RecordedEvent, Store } from '../../index.js'
-import { partsOf } from '../../src/store.js'
+import { contextOf } from '../../src/store.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import {
   eventsOf,
@@ -102,7 +102,7 @@ test('a new consumer begins at the start, now, or at a position', async () => {
 test('a place is saved when events are handled, not for each event that goes by', async () => {
   const time = manualTime()
   const store = await Store.memory({ time })
-  const set = vi.spyOn(partsOf(store, 'consume').state, 'set')
+  const set = vi.spyOn(contextOf(store, 'consume').state, 'set')
   const consumer = await store.consume('c', { entity: 'a' }, () => {})
   const savesAfter = async (entity: string): Promise<number> => {
     set.mockClear()

@@ -1,14 +1,14 @@
 // Read models beside retention rules: what a rule hides, their saved states have.
 import { beforeEach, describe, expect, test } from 'vitest'
 import { type Fold, manualTime, type RecordedEvent, Store } from '../../index.js'
-import { partsOf } from '../../src/store.js'
+import { contextOf } from '../../src/store.js'
 import {
+  embeddedContextOf,
   eventsOf,
   openStore,
   temporaryFolder,
   testOfWriter,
   testWithFiles,
-  writingPartsOf,
 } from '../helpers/stores.js'
 import { warningsOf } from '../helpers/warnings.js'
 
@@ -76,7 +76,7 @@ describe('before a rule hides events', () => {
     await store.retention.set(last)
     expect(await seen()).toBe(3)
     expect(await store.project(count).upTo()).toEqual({ events: 9 })
-    writingPartsOf(store).retention.begin(0)
+    embeddedContextOf(store).retention.begin(0)
     await expect.poll(() => seen()).toBe(1)
     await reopen()
     expect(await store.project(count).upTo()).toEqual({ events: 9 })
@@ -219,7 +219,7 @@ test('of states over queries that change with each call, a few are kept', async 
   const since = (ms: number) => store.query().since(new Date(ms))
   const saved = async () => {
     let states = 0
-    for await (const page of partsOf(store, 'test').state.list('snapshot', ''))
+    for await (const page of contextOf(store, 'test').state.list('snapshot', ''))
       states += page.length
     return states
   }

@@ -3,13 +3,13 @@ import { beforeEach, describe, expect, test } from 'vitest'
 import { type Deleted, type DeleteOptions, type Fold, manualTime, Store } from '../../index.js'
 import { rejectedArgument } from '../helpers/refusals.js'
 import {
+  embeddedContextOf,
   eventsOf,
   openStore,
   positions,
   temporaryFolder,
   testOfWriter,
   testWithFiles,
-  writingPartsOf,
 } from '../helpers/stores.js'
 
 const DAY_MS = 24 * 3_600_000
@@ -73,7 +73,7 @@ describe('store.retention', () => {
     await store.append(eventsOf('a', 1))
     await store.close()
     store = await openStore(path)
-    writingPartsOf(store).retention.begin(0)
+    embeddedContextOf(store).retention.begin(0)
     await expect.poll(() => left(), PATIENTLY).toEqual([3, 4, 5, 6])
   })
 

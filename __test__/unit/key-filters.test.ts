@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { filtersOf, keyOf } from '../../src/features/consumers/key.js'
 import { checkFilters } from '../../src/log/read/filter.js'
 import { LogQuery } from '../../src/log/read/query.js'
-import { partsOf } from '../../src/store.js'
+import { contextOf } from '../../src/store.js'
 import { memoryStore, positions } from '../helpers/stores.js'
 
 const NAMES = ['a', 'ab', 'a/b', 'a/b/c', 'a//b', 'b', 'a-b']
@@ -20,7 +20,7 @@ const PATTERNS = [
 
 test('filters narrowed to a key match what the filters match, of this key', async () => {
   const store = await memoryStore()
-  const { session } = partsOf(store, 'consume')
+  const { session } = contextOf(store, 'consume')
   const scopes = ['', ...NAMES]
   await store.append(
     NAMES.flatMap((entity) =>

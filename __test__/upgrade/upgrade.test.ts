@@ -14,7 +14,7 @@ import {
 } from '../helpers/journal-servers.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
-import { atEnd } from '../link/processes.js'
+import { atEnd } from '../rpc/processes.js'
 import { hasNginx, startNginx } from '../server/documented.js'
 import { eventually, TOKENS, tokensFile } from '../server/servers.js'
 

@@ -53,7 +53,7 @@ async function again(way, follow) {
   }
 }
 
-async function overLink(url, group) {
+async function overRpc(url, group) {
   const store = await Store.connect(url)
   over.addEventListener('abort', () => store.close())
   const follow = async (one) => {
@@ -126,7 +126,7 @@ function overGrpc(url, group) {
 }
 
 const WAYS = [
-  ['the link', overLink],
+  ['RPC', overRpc],
   ['server-sent events', overEventStream],
   ['gRPC', overGrpc],
 ]

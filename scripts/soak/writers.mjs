@@ -18,7 +18,7 @@ const acknowledged = new Map()
 /** Marks of events whose writer was told that they may be stored. */
 const unknown = new Set()
 
-async function overLink(url) {
+async function overRpc(url) {
   const store = await Store.connect(url)
   return { append: (events) => store.append(events), close: () => store.close() }
 }
@@ -72,7 +72,7 @@ export async function connectWriters(direct, relayed) {
   const all = []
   for (let number = 0; number < WRITERS; number++) {
     const url = number % 4 < 2 ? direct : relayed
-    const [way, open] = number % 2 === 0 ? ['the link', overLink] : ['HTTP', overHttp]
+    const [way, open] = number % 2 === 0 ? ['RPC', overRpc] : ['HTTP', overHttp]
     all.push([number, way, await open(url)])
   }
   return () => Promise.all(all.map((writer) => write(...writer)))

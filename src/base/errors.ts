@@ -347,7 +347,7 @@ export function hasCode(error: unknown, code: ErrorCode): boolean {
 }
 
 /** Whether a call has failed because its writer, its server or its journal does not answer. */
-export function isWriterAway(error: unknown): boolean {
+export function isWriterUnavailable(error: unknown): boolean {
   const isJournal = hasCode(error, 'ERR_JOURNAL') && (error as CodedError).retryable
   return isJournal || isUnreachable(error)
 }

@@ -2,11 +2,11 @@
 import { forbidden } from './errors.js'
 
 /** Each right includes those before it. */
-export const RIGHTS = ['read', 'append', 'admin'] as const
-export type Right = (typeof RIGHTS)[number]
+export const PERMISSIONS = ['read', 'append', 'admin'] as const
+export type Permission = (typeof PERMISSIONS)[number]
 
 /** Throws ERR_FORBIDDEN unless a right includes the one that a call needs. Who is not known has none. */
-export function demand(has: Right | undefined, needed: Right, call: string): void {
-  if (has !== undefined && RIGHTS.indexOf(has) >= RIGHTS.indexOf(needed)) return
+export function demand(has: Permission | undefined, needed: Permission, call: string): void {
+  if (has !== undefined && PERMISSIONS.indexOf(has) >= PERMISSIONS.indexOf(needed)) return
   throw forbidden(call, needed, has)
 }

@@ -1,4 +1,5 @@
 // `journal check`: reads the copies that are named, walks the journal, and says what to run next.
+
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { offAbort, onAbort } from '../base/loop/abort.js'
@@ -7,7 +8,7 @@ import { GuardedJournal } from '../cluster/guarded-journal.js'
 import { NODE_FILE } from '../cluster/node-id.js'
 import { JOURNAL_TIMEOUT_MS } from '../cluster/options.js'
 import { isServerUrl } from '../rpc/address.js'
-import { partsOf } from '../store.js'
+import { contextOf } from '../store.js'
 import type { Journal } from '../types/index.js'
 import {
   type Checked,
@@ -16,7 +17,7 @@ import {
   isSameExtent,
   type Verdict,
 } from './cluster/check.js'
-import { isComplete, placeOf, runningNode } from './cluster/status.js'
+import { isComplete, runningNode, savedIndexOf } from './cluster/status.js'
 import { type Call, DAMAGED, FAILED, UsageError } from './command.js'
 import { type JOURNAL, journalWords, neededJournal, ofCommand } from './journals.js'
 import type { SERVER } from './servers.js'
@@ -37,7 +38,7 @@ interface Found extends Copy {
   readonly hasLosses: boolean
 }
 
-type Judged = Found & { readonly verdict: Verdict }
+type Assessed = Found & { readonly verdict: Verdict }
 
 /** A thing to do, and the command that does it. */
 interface Step {
@@ -151,7 +152,7 @@ export function check(call: Checking, words: readonly string[]): Promise<number 
 function readCopy(call: Checking, name: string): Promise<Found> {
   const own = { ...call, words: [name], values: isServerUrl(name) ? call.values : {} }
   return withReader(own, async (store) => {
-    const place = await placeOf(store)
+    const place = await savedIndexOf(store)
     if (place === undefined) throw new Error('it is no node of a cluster, and no backup of one')
     const node = await runningNode(store)
     const { ok, damage } = await store.verify({
@@ -164,7 +165,7 @@ function readCopy(call: Checking, name: string): Promise<Found> {
       link: Buffer.from(event.link).toString('hex', 0, 8),
     }
     const [item, events] = [Math.max(place.n, node?.item ?? 0), (await store.head()) + 1]
-    const { native } = partsOf(store, 'stats').session
+    const { native } = contextOf(store, 'stats').session
     const extent = { events, forgettings: native.forgettings + native.expiries }
     const health = {
       running: node !== undefined,
@@ -179,7 +180,7 @@ function readCopy(call: Checking, name: string): Promise<Found> {
 
 const isIntact = ({ damage, hasLosses }: Found): boolean => damage === undefined && !hasLosses
 
-const isFit = (copy: Judged): boolean => copy.verdict === 'fits' && isIntact(copy)
+const isFit = (copy: Assessed): boolean => copy.verdict === 'fits' && isIntact(copy)
 
 function flawOf({ damage, hasLosses }: Found): string {
   if (damage !== undefined) return `, but it is damaged (${damage})`
@@ -190,7 +191,7 @@ function flawOf({ damage, hasLosses }: Found): string {
  * A saved place may lag behind the log, so the log counts first. Of copies with the same log an intact one comes first,
  * although it may lack a few newer values. A journal that was replaced has no say.
  */
-function furthestOf(copies: readonly Judged[]): Judged | undefined {
+function furthestOf(copies: readonly Assessed[]): Assessed | undefined {
   const own = copies.filter(({ verdict }) => verdict !== 'foreign' && verdict !== 'elsewhere')
   return own.sort(
     (one, other) =>
@@ -202,7 +203,7 @@ function furthestOf(copies: readonly Judged[]): Judged | undefined {
 }
 
 /** Returns the step that replaces a copy which cannot go on. A backup is never replaced: it may be the last good copy. */
-function replacing(copy: Judged, source: string): Step {
+function replacing(copy: Assessed, source: string): Step {
   const { name, running, isBackup } = copy
   if (isBackup) {
     return {
@@ -217,8 +218,8 @@ function replacing(copy: Judged, source: string): Step {
 
 function stepsOf(
   { fault, last }: Checked,
-  copies: readonly Judged[],
-  furthest: Judged | undefined,
+  copies: readonly Assessed[],
+  furthest: Assessed | undefined,
   values: Checking['values'],
 ): Step[] {
   if (fault?.kind === 'newer') return [{ step: 'Upgrade Tetralog, and check again' }]

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { env } from 'node:process'
 import { pathToFileURL } from 'node:url'
-import { isAway, withAdvice } from '../cluster/errors.js'
+import { isUnavailable, withAdvice } from '../cluster/errors.js'
 import { checkedJournal } from '../cluster/options.js'
 import type { Journal } from '../types/index.js'
 import { type Options, UsageError, type Values } from './command.js'
@@ -103,7 +103,7 @@ async function journalIn(path: string, source: string): Promise<Journal> {
 
 /** Words the error of a journal that is away for a command that ends with it. */
 export function ofCommand(error: unknown): unknown {
-  if (!isAway(error)) return error
+  if (!isUnavailable(error)) return error
   const advice = 'Check its address, and run this again when it is back.'
   return new Error(withAdvice(error, advice).message, { cause: error })
 }

@@ -3,7 +3,7 @@ import { readdir, rm, rmdir } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { hasCode } from '../base/errors.js'
 import { openDirectory } from '../open/embedded.js'
-import type { Opening } from '../open/options.js'
+import type { OpenOptions } from '../open/options.js'
 import { type Store, storeOf } from '../store.js'
 
 interface Made {
@@ -14,7 +14,7 @@ interface Made {
 /** Gives undefined if another process was faster. */
 export async function makeStore(
   path: string,
-  { shared: _, ...options }: Opening,
+  { shared: _, ...options }: OpenOptions,
 ): Promise<Made | undefined> {
   const { listenLocally } = await import('../open/shared/listener.js')
   const before = await readdir(path).catch(() => undefined)

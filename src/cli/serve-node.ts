@@ -10,7 +10,7 @@ import { type Options, UsageError, type Values, wholeNumber } from './command.js
 import { JOURNAL, journalOf } from './journals.js'
 import type { Terminal } from './terminal.js'
 
-const LOOK_MS = 500
+const POLL_MS = 500
 
 export const NODE = {
   ...JOURNAL,
@@ -63,7 +63,7 @@ function linkOf({
 }
 
 /** Says why nodes with these options cannot pass appends to each other, if that is so. */
-export async function lackOfLink(
+export async function peerProblem(
   { token }: NodeLink,
   tokens: string | undefined,
 ): Promise<string | undefined> {
@@ -100,6 +100,6 @@ export function tellChanges(store: Store, first: ClusterStats, terminal: Termina
     const stats = await store.stats().catch(() => undefined)
     isAsking = false
     if (stats?.cluster !== undefined) tell(stats.cluster)
-  }, LOOK_MS)
+  }, POLL_MS)
   return () => clearInterval(timer)
 }

@@ -6,9 +6,9 @@ import { offAbort, onAbort } from '../base/loop/abort.js'
 import { directoryOf } from '../base/validate/directory.js'
 import { storeOptions } from '../open/options.js'
 import { openForCommand } from '../open/path.js'
-import { readLinkFile } from '../open/shared/discovery-file.js'
+import { readDiscoveryFile } from '../open/shared/discovery-file.js'
 import { isServerUrl } from '../rpc/address.js'
-import { partsOf, Store, storeOf } from '../store.js'
+import { contextOf, Store, storeOf } from '../store.js'
 import { isUnfinishedClone } from './cluster/clone.js'
 import type { Call } from './command.js'
 import { makeStore } from './new-store.js'
@@ -73,7 +73,7 @@ async function withStore<T>(
   call.terminal.clearProgress()
   // Not every call takes a signal, and closing ends the wait for a writer that does not answer.
   const close = (): Promise<void> => store.close().catch(() => {})
-  const signal = partsOf(store, 'close').writer.isLinked ? call.signal : undefined
+  const signal = contextOf(store, 'close').writer.isOverRpc ? call.signal : undefined
   onAbort(signal, close)
   try {
     const result = await work(store)
@@ -114,7 +114,7 @@ async function problemOf(directory: string, error: unknown): Promise<string> {
     }
     if (error.code === 'ERR_LOCKED') {
       const holder = error.pid === undefined ? 'another process' : `process ${error.pid}`
-      const found = await readLinkFile(directory).catch(() => undefined)
+      const found = await readDiscoveryFile(directory).catch(() => undefined)
       const reason =
         found === undefined
           ? 'takes no commands: it has an older release of Tetralog, repairs the store, or is still busy with its start. Try again later, or end it first'

@@ -21,7 +21,7 @@ export interface Streams {
 // Characters that are written at once.
 const CHUNK = 64 * 1024
 const REPORT_MS = 200
-const LOOK_MS = 200
+const POLL_MS = 200
 
 export class Terminal {
   /** Whether a person reads the output. */
@@ -67,7 +67,7 @@ export class Terminal {
     const look = (): void => {
       if (outputIsClosed()) this.#stop.abort(new OutputClosed())
     }
-    setInterval(look, LOOK_MS).unref()
+    setInterval(look, POLL_MS).unref()
   }
 
   #fail(error: NodeJS.ErrnoException): void {

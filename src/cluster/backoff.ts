@@ -9,7 +9,7 @@ const PUTS = 6
 const LONGER = 4
 const MOST_MS = 200
 
-export class Gaps {
+export class Backoff {
   #turnMs: number = TURN_MS[0]
   #since = now()
   #count = 0

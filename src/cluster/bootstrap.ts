@@ -6,15 +6,23 @@ import { dateNow, now, parseJson, stringifyJson, wait } from '../base/platform.j
 import { writeUuid } from '../log/codec/uuid.js'
 import type { NativeNode, NativeOrigin } from '../native/binding.js'
 import type { Journal } from '../types/index.js'
-import { type Beginning, beginningOf, type Place } from './chain.js'
-import { away, behind, isAway, nameOf, ofAnother, pruned, withAdvice } from './errors.js'
+import { type AppliedIndex, type BootstrapEntry, bootstrapEntryOf } from './chain.js'
+import {
+  behind,
+  isUnavailable,
+  nameOf,
+  ofAnother,
+  pruned,
+  unavailable,
+  withAdvice,
+} from './errors.js'
 import { FIRST_ITEM } from './guarded-journal.js'
 import { encodeItem, randomId } from './items.js'
 
 const PAUSE_MS = 100
 
 /** The engine's description of its log. */
-export interface Described extends Pick<Beginning, 'events' | 'forgettings' | 'recordedUs'> {
+export interface Described extends Pick<BootstrapEntry, 'events' | 'forgettings' | 'recordedUs'> {
   readonly isMarked: boolean
   /** Number of events that repairs have replaced by stubs. */
   readonly stubs: number
@@ -30,13 +38,13 @@ export interface Joining {
   readonly id: string
 }
 
-type First = ReturnType<typeof beginningOf>
+type First = ReturnType<typeof bootstrapEntryOf>
 
 export const describe = async (native: NativeNode): Promise<Described> =>
   parseJson(await native.describe()) as Described
 
 /** Does a step again while the journal is away, for some time. */
-export async function patiently<T>(
+export async function retryWhileUnavailable<T>(
   timeoutMs: number,
   signal: AbortSignal | undefined,
   step: () => Promise<T>,
@@ -47,7 +55,7 @@ export async function patiently<T>(
       return await step()
     } catch (error) {
       signal?.throwIfAborted()
-      if (!isAway(error)) throw error
+      if (!isUnavailable(error)) throw error
       if (now() >= until)
         throw withAdvice(error, 'Check its address and credentials, and that its server runs.')
     }
@@ -59,11 +67,15 @@ async function readFirst(journal: Journal): Promise<First | undefined> {
   const [first] = await journal.read(0, FIRST_ITEM)
   if (first === undefined) return undefined
   if (first.n > 1) throw pruned(journal, 1, first.n)
-  return beginningOf(journal, first.item)
+  return bootstrapEntryOf(journal, first.item)
 }
 
 /** Puts item 1. Gives the one that is there afterwards, which may be another node's. */
-async function putFirst(journal: Journal, author: string, beginning: Beginning): Promise<First> {
+async function putFirst(
+  journal: Journal,
+  author: string,
+  beginning: BootstrapEntry,
+): Promise<First> {
   const body = Buffer.from(stringifyJson(beginning))
   const fields = {
     kind: 'beginning',
@@ -74,10 +86,10 @@ async function putFirst(journal: Journal, author: string, beginning: Beginning):
     expires: false,
   } as const
   const item = encodeItem({ ...fields, journal: randomId(), author, body })
-  if (await journal.put(1, item, new Uint8Array())) return beginningOf(journal, item)
+  if (await journal.put(1, item, new Uint8Array())) return bootstrapEntryOf(journal, item)
   const first = await readFirst(journal)
   if (first === undefined)
-    throw away(
+    throw unavailable(
       journal,
       'it has no items, but refuses the first one. If it was emptied, use a new name',
     )
@@ -100,7 +112,7 @@ export async function originOf(journal: Journal): Promise<NativeOrigin> {
 }
 
 /** Finds the place of a store that has none. It begins the journal if that is empty. */
-export async function findPlace(own: Joining): Promise<Place> {
+export async function findAppliedIndex(own: Joining): Promise<AppliedIndex> {
   const { journal, native, store, id } = own
   const log = await describe(native)
   const first = await readFirst(journal)
@@ -135,7 +147,10 @@ export async function findPlace(own: Joining): Promise<Place> {
 }
 
 /** Begins a journal that is empty with a store as it is. `before` is its place in the journal that it had. */
-export async function beginAnew(own: Joining, before: Place | undefined): Promise<Place> {
+export async function beginAnew(
+  own: Joining,
+  before: AppliedIndex | undefined,
+): Promise<AppliedIndex> {
   const { journal, native } = own
   const log = await describe(native)
   const first = (await journal.last()) === 0 ? await begin(own, log, before?.chain) : undefined
@@ -162,13 +177,13 @@ async function begin(
 }
 
 /** Gives the place in a journal that was restored from a copy like this one. Throws if it was from another copy. */
-export async function restoredPlace(
+export async function restoredAppliedIndex(
   { journal, native, store }: Joining,
-  own: Place,
-): Promise<Place | undefined> {
+  own: AppliedIndex,
+): Promise<AppliedIndex | undefined> {
   const [item] = await journal.read(0, FIRST_ITEM)
   if (item?.n !== 1) return undefined
-  const { beginning, place } = beginningOf(journal, item.item)
+  const { beginning, place } = bootstrapEntryOf(journal, item.item)
   if (place.journal === own.journal) return undefined
   if (beginning.store !== store)
     throw ofAnother(

@@ -5,7 +5,7 @@ import { changed, newer, ofAnother, pruned } from './errors.js'
 import { decodeItem, hashOf, type Item } from './items.js'
 
 /** The place after an item. */
-export interface Place {
+export interface AppliedIndex {
   /** The id of the journal. */
   readonly journal: string
   readonly n: number
@@ -15,10 +15,10 @@ export interface Place {
 }
 
 export interface Chain {
-  readonly place: Place
+  readonly place: AppliedIndex
   /** The parts of a change that is not whole yet, and the place before them, from which a node goes on after a restart. */
   readonly parts: readonly Uint8Array[]
-  readonly settled: Place
+  readonly settled: AppliedIndex
 }
 
 /** A whole change, with the item that ends it. */
@@ -27,7 +27,7 @@ export interface Change extends Pick<Item, 'author' | 'hasAppends' | 'expires'> 
 }
 
 /** The first item of a journal: the store as it was then. */
-export interface Beginning {
+export interface BootstrapEntry {
   readonly store: string
   readonly events: number
   readonly forgettings: number
@@ -39,7 +39,7 @@ export interface Beginning {
   readonly from?: string | undefined
 }
 
-export const chainAt = (place: Place): Chain => ({ place, parts: [], settled: place })
+export const chainAt = (place: AppliedIndex): Chain => ({ place, parts: [], settled: place })
 
 /** Gives the chain after the next item, and the change that this ends. Throws if it is not the next one. */
 export function follow(
@@ -69,16 +69,16 @@ export function follow(
 }
 
 /** Reads item 1. */
-export function beginningOf(
+export function bootstrapEntryOf(
   journal: Journal,
   bytes: Uint8Array,
-): { readonly beginning: Beginning; readonly author: string; readonly place: Place } {
+): { readonly beginning: BootstrapEntry; readonly author: string; readonly place: AppliedIndex } {
   const [item, hash] = [decodeItem(bytes), hashOf(bytes)]
   if (item === 'newer') throw newer(journal, 1)
   if (item === 'stray') throw ofAnother(journal, 'begins with a message that is not of Tetralog')
   try {
     if (item === 'damaged' || item.kind !== 'beginning') throw new Error('no beginning')
-    const beginning = parseJson(Buffer.from(item.body).toString()) as Beginning
+    const beginning = parseJson(Buffer.from(item.body).toString()) as BootstrapEntry
     return {
       beginning,
       author: item.author,
@@ -93,5 +93,5 @@ export function beginningOf(
 const EXTENT_BYTES = 16
 
 /** Decodes the value that a node saves its place in. */
-export const placeIn = (value: Uint8Array): Place =>
-  parseJson(Buffer.from(value.subarray(EXTENT_BYTES)).toString()) as Place
+export const appliedIndexIn = (value: Uint8Array): AppliedIndex =>
+  parseJson(Buffer.from(value.subarray(EXTENT_BYTES)).toString()) as AppliedIndex

@@ -2,23 +2,24 @@
 
 import { invalidArgument } from '../base/errors.js'
 import { within } from '../base/loop/time.js'
-import { clearInterval, dateNow, emitWarning, now, setInterval } from '../base/platform.js'
+import { clearInterval, dateNow, now, setInterval } from '../base/platform.js'
+import { warn } from '../base/warnings.js'
 import { compactFinal } from '../features/deletion/compact.js'
 import type { DeletionContext } from '../features/deletion/context.js'
-import { Turns } from '../log/decision-locks.js'
+import { DecisionLocks } from '../log/decision-locks.js'
 import type { NodeSettings } from '../log/node-settings.js'
 import type { ClusterStats } from '../types/index.js'
 import type { Joining } from './bootstrap.js'
 import type { Forwarded, ForwardedOutcomes } from './calls.js'
-import type { Change, Place } from './chain.js'
+import type { AppliedIndex, Change } from './chain.js'
 import { problemOf } from './errors.js'
 import type { GuardedJournal } from './guarded-journal.js'
-import { CLAIMS, Claims } from './leases.js'
+import { LEASES, Leases } from './leases.js'
 import { type Members, REPORTS } from './members.js'
 import { Node } from './node.js'
 import { noteBackup, prune } from './pruning.js'
 import { type ChangedValues, Replica, type Saved } from './replica.js'
-import { QUESTIONS, Questions } from './requests.js'
+import { NodeRequests, REQUESTS } from './requests.js'
 import { TICKETS, Tickets } from './tickets.js'
 
 const TICK_MS = 1000
@@ -36,11 +37,11 @@ export class Cluster {
   readonly node: Node
   readonly replica: Replica
   readonly members: Members
-  readonly claims: Claims
-  readonly questions: Questions
+  readonly leases: Leases
+  readonly requests: NodeRequests
   readonly tickets: Tickets
   /** The turns of all callers of this node. Those of its own program have taken one in their store before. */
-  readonly turns = new Turns()
+  readonly decisionLocks = new DecisionLocks()
   readonly #open: DeletionContext
   readonly #journal: GuardedJournal
   /** The lag from which on the node counts as not following its journal, even without an error. */
@@ -49,7 +50,7 @@ export class Cluster {
   #reporting: Promise<void> | undefined
   #reportedAt = Number.NEGATIVE_INFINITY
   #pruneAt = now() + PRUNE_MS.first
-  #isTending = false
+  #isMaintaining = false
   #isCompacting = false
   #hasWarned = false
 
@@ -69,7 +70,7 @@ export class Cluster {
       applied: (changes, values) => this.#unlessClosed(() => this.#applied(changes, values)),
       part: () => members.forgive(),
     })
-    this.claims = new Claims({
+    this.leases = new Leases({
       state,
       members,
       catchUp: () => this.node.catchUp(),
@@ -79,7 +80,7 @@ export class Cluster {
           ? undefined
           : this.report(),
     })
-    this.questions = new Questions(state, this.claims, own.id)
+    this.requests = new NodeRequests(state, this.leases, own.id)
     this.tickets = new Tickets(state)
     const urlOf = (id: string): string | undefined => members.urlOf(id)
     this.node = new Node(
@@ -130,8 +131,8 @@ export class Cluster {
       values.filter(([kind]) => kind === 'node').map(([, name]) => name),
     )) {
       if (name.startsWith(REPORTS)) await this.members.changed(name, isFresh)
-      else if (name.startsWith(CLAIMS)) await this.claims.changed(name)
-      else if (name.startsWith(QUESTIONS)) await this.questions.changed(name)
+      else if (name.startsWith(LEASES)) await this.leases.changed(name)
+      else if (name.startsWith(REQUESTS)) await this.requests.changed(name)
       else if (name.startsWith(TICKETS)) await this.tickets.changed(name)
       else if (name === FINAL) void this.#compact()
     }
@@ -140,7 +141,7 @@ export class Cluster {
   /** Tells the others of this node. Calls share a report that is under way. */
   report(): Promise<void> {
     this.#reporting ??= this.members
-      .report(this.savedPlace)
+      .report(this.savedIndex)
       .then(() => {
         this.#reportedAt = now()
       })
@@ -151,7 +152,7 @@ export class Cluster {
   }
 
   /** The place up to which this node's disk has everything. */
-  get savedPlace(): Pick<Place, 'journal' | 'n'> {
+  get savedIndex(): Pick<AppliedIndex, 'journal' | 'n'> {
     return { journal: this.replica.place.journal, n: this.replica.saved }
   }
 
@@ -166,25 +167,25 @@ export class Cluster {
 
   #tick(): void {
     this.#updateHealth()
-    const everyMs = this.claims.hasAny ? REPORT_MS.claiming : REPORT_MS.usual
+    const everyMs = this.leases.hasAny ? REPORT_MS.claiming : REPORT_MS.usual
     if (this.node.failure !== undefined || now() - this.#reportedAt < everyMs - TICK_MS / 2) return
     // The time in a report would be old when the node has caught up.
     const { known, place, progress } = this.replica
     if (known > place.n && now() - progress.readAt < TICK_MS) return
     // A task that fails is done again with the next tick.
     this.report().then(
-      () => this.#tend(),
+      () => this.#maintain(),
       () => {},
     )
   }
 
-  async #tend(): Promise<void> {
-    if (this.#isTending) return
-    this.#isTending = true
+  async #maintain(): Promise<void> {
+    if (this.#isMaintaining) return
+    this.#isMaintaining = true
     void this.#compact()
     try {
-      await this.claims.sweep()
-      await this.questions.sweep()
+      await this.leases.sweep()
+      await this.requests.sweep()
       await this.tickets.sweep()
       if (now() < this.#pruneAt || this.members.isClockOff) return
       this.#pruneAt = now() + PRUNE_MS.later
@@ -192,7 +193,7 @@ export class Cluster {
     } catch (error) {
       if (this.node.failure === undefined) this.#warn('prune the journal', error)
     } finally {
-      this.#isTending = false
+      this.#isMaintaining = false
     }
   }
 
@@ -200,7 +201,7 @@ export class Cluster {
     return prune(this.#journal, this.#open.state, this.members.reports, this.replica.place, time)
   }
 
-  noteBackup(place: Pick<Place, 'journal' | 'n'>): Promise<void> {
+  noteBackup(place: Pick<AppliedIndex, 'journal' | 'n'>): Promise<void> {
     return place.journal === this.replica.place.journal
       ? noteBackup(this.#open.state, place)
       : Promise.resolve()
@@ -228,14 +229,14 @@ export class Cluster {
   #warn(task: string, error: unknown): void {
     if (this.#hasWarned || this.#ticker === undefined) return
     this.#hasWarned = true
-    emitWarning(`The node could not ${task}, and will try again: ${(error as Error).message}`, {
-      type: 'TetralogWarning',
-      code: 'TETRALOG_NODE_UPKEEP',
-    })
+    warn(
+      'TETRALOG_NODE_UPKEEP',
+      `The node could not ${task}, and will try again: ${(error as Error).message}`,
+    )
   }
 
   /** Judges the appends of another node. */
-  async judge({ to, journal, submission }: Forwarded): Promise<ForwardedOutcomes> {
+  async validate({ to, journal, submission }: Forwarded): Promise<ForwardedOutcomes> {
     if (to !== this.members.id || journal !== this.replica.place.journal) {
       throw invalidArgument(
         'options.link.url',
@@ -268,7 +269,7 @@ export class Cluster {
     if (this.node.failure !== undefined) return
     await within(
       LEAVING_MS,
-      this.members.report(this.savedPlace, true).catch(() => {}),
+      this.members.report(this.savedIndex, true).catch(() => {}),
       undefined,
     )
   }

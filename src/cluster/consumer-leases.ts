@@ -7,13 +7,13 @@ import { now } from '../base/platform.js'
 import type {
   AskHere,
   ConsumerLeases,
-  HolderAnswer,
-  HolderCall,
-  RunningQuestion,
+  ConsumerRequest,
+  OwnerCall,
+  OwnerReply,
 } from '../features/consumers/owners.js'
 import type { Guard } from '../log/writer.js'
 import type { Cluster } from './cluster.js'
-import type { Claim } from './leases.js'
+import type { Lease } from './leases.js'
 
 const PREFIX = 'consumer/'
 /** A change waits this long for a lease before it asks whether a consumer runs, and this long for the answer. */
@@ -33,40 +33,40 @@ interface Moved {
 export class NodeConsumerLeases implements ConsumerLeases {
   readonly #cluster: Cluster
   /** Ends the lease of a holder that runs here, by its holding. */
-  readonly #leases = new Map<string, AbortController>()
+  readonly #endings = new Map<string, AbortController>()
 
   constructor(cluster: Cluster, askHere: AskHere) {
     this.#cluster = cluster
-    cluster.questions.onQuestion = async (claimed, given) => {
-      const [name, question] = [claimed.slice(PREFIX.length), given as RunningQuestion | Moved]
-      if (question.to === 'moved') return { value: this.#leases.get(question.given)?.abort() }
-      const answer = await askHere(name, question)
+    cluster.requests.onRequest = async (leased, given) => {
+      const [name, request] = [leased.slice(PREFIX.length), given as ConsumerRequest | Moved]
+      if (request.to === 'moved') return { value: this.#endings.get(request.given)?.abort() }
+      const answer = await askHere(name, request)
       // Who has asked sees of the consumer only what is saved.
-      if (answer !== undefined && question.to !== 'saved')
+      if (answer !== undefined && request.to !== 'saved')
         await askHere(name, { to: 'saved', given: undefined })
       return answer
     }
   }
 
   guardOf(name: string): Guard | undefined {
-    return this.#cluster.claims.guardOf(PREFIX + name)
+    return this.#cluster.leases.guardOf(PREFIX + name)
   }
 
   async runsElsewhere(name: string): Promise<boolean> {
-    return (await this.#cluster.claims.elsewhere(PREFIX + name)) !== undefined
+    return (await this.#cluster.leases.elsewhere(PREFIX + name)) !== undefined
   }
 
   async run(
     name: string,
     holding: string,
-    call: HolderCall,
+    call: OwnerCall,
     begin: () => Promise<void>,
   ): Promise<void> {
     const { signal } = call
-    let standsBy = false
+    let isStandby = false
     const standBy = async (): Promise<void> => {
-      if (!standsBy && !signal?.aborted) await call.ask?.({ to: 'standBy' })
-      standsBy = true
+      if (!isStandby && !signal?.aborted) await call.ask?.({ to: 'standBy' })
+      isStandby = true
     }
     // One that comes back has to read its place again, because another node may have run it meanwhile.
     if (call.isRepeated || !this.#cluster.node.hasCaughtUp) await standBy()
@@ -75,34 +75,34 @@ export class NodeConsumerLeases implements ConsumerLeases {
     while (!signal?.aborted) {
       const taking = this.#take(name)
       if ((await within(TAKING_MS, taking, 'late')) === 'late') await standBy().catch(() => {})
-      const claim = await taking
-      if (claim === undefined) {
+      const lease = await taking
+      if (lease === undefined) {
         await standBy()
-        await this.#cluster.claims.change(PREFIX + name, signal)
+        await this.#cluster.leases.change(PREFIX + name, signal)
         continue
       }
-      const lease = new AbortController()
-      this.#leases.set(holding, lease)
+      const ending = new AbortController()
+      this.#endings.set(holding, ending)
       try {
-        standsBy = false
+        isStandby = false
         const ended = aborted(
-          AbortSignal.any([lease.signal, claim.lost, ...(signal ? [signal] : [])]),
+          AbortSignal.any([ending.signal, lease.lost, ...(signal ? [signal] : [])]),
         )
-        await Promise.race([begin(), aborted(lease.signal)])
+        await Promise.race([begin(), aborted(ending.signal)])
         await ended
       } finally {
-        if (this.#leases.get(holding) === lease) this.#leases.delete(holding)
-        void claim.release()
+        if (this.#endings.get(holding) === ending) this.#endings.delete(holding)
+        void lease.release()
       }
       await standBy()
     }
   }
 
   /** Gives undefined also while the node cannot write. */
-  async #take(name: string): Promise<Claim | undefined> {
-    const { claims, node } = this.#cluster
+  async #take(name: string): Promise<Lease | undefined> {
+    const { leases, node } = this.#cluster
     try {
-      return node.failure === undefined ? await claims.take(PREFIX + name) : undefined
+      return node.failure === undefined ? await leases.take(PREFIX + name) : undefined
     } catch (error) {
       if (hasCode(error, 'ERR_JOURNAL') || node.failure !== undefined) return undefined
       throw error
@@ -110,34 +110,34 @@ export class NodeConsumerLeases implements ConsumerLeases {
   }
 
   async whileStopped<T>(name: string, change: () => Promise<T>): Promise<T> {
-    const claim = await this.#takeUnlessRunning(name)
+    const lease = await this.#takeUnlessRunning(name)
     try {
       return await change()
     } finally {
-      await claim.release()
+      await lease.release()
     }
   }
 
   /** Another node may have the lease for a change of its own, or be releasing it: `close()` does not wait for that. */
-  async #takeUnlessRunning(name: string): Promise<Claim> {
-    const { claims } = this.#cluster
-    const question = { to: 'progress', given: undefined } as const
-    for (const since = now(); ; await claims.change(PREFIX + name, undefined)) {
-      const claim = await claims.take(PREFIX + name)
-      if (claim !== undefined) return claim
+  async #takeUnlessRunning(name: string): Promise<Lease> {
+    const { leases } = this.#cluster
+    const request = { to: 'progress', given: undefined } as const
+    for (const since = now(); ; await leases.change(PREFIX + name, undefined)) {
+      const lease = await leases.take(PREFIX + name)
+      if (lease !== undefined) return lease
       const waitedMs = now() - since
       if (waitedMs < ASK_AFTER_MS) continue
-      if (waitedMs > LEASE_WAIT_MS || (await this.ask(name, question, ANSWER_MS)) !== undefined)
+      if (waitedMs > LEASE_WAIT_MS || (await this.ask(name, request, ANSWER_MS)) !== undefined)
         throw consumerRunning(name, undefined, 'node')
     }
   }
 
   ask(
     name: string,
-    question: RunningQuestion | Moved,
+    request: ConsumerRequest | Moved,
     limitMs: number | undefined,
-  ): Promise<HolderAnswer> {
+  ): Promise<OwnerReply> {
     const signal = limitMs === undefined ? undefined : AbortSignal.timeout(limitMs)
-    return this.#cluster.questions.ask(PREFIX + name, question, signal)
+    return this.#cluster.requests.ask(PREFIX + name, request, signal)
   }
 }

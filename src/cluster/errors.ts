@@ -6,7 +6,7 @@ import type { Journal, JournalReason, NodeProblem } from '../types/index.js'
 
 export type JournalError = TetralogError<'ERR_JOURNAL'>
 
-const MEND =
+const RECOVERY =
   "Nothing is written until that is mended: 'tetralog journal check' says which copy is furthest, and 'tetralog journal restore' begins a new journal from it."
 const RETRY = 'Reads go on; write again when it is back.'
 const CLONE =
@@ -21,7 +21,7 @@ function journalError(reason: JournalReason, message: string, item?: number): Jo
 }
 
 /** `cause` is what a call of the journal has thrown, or words for why it is of no use. */
-export function away(journal: Journal, cause: unknown): JournalError {
+export function unavailable(journal: Journal, cause: unknown): JournalError {
   const code = isNativeError(cause) ? (cause as NodeJS.ErrnoException).code : undefined
   const why = String(messageOf(cause) || code || 'it has failed').replace(/\.$/, '')
   return journalError('away', `${nameOf(journal)} is away: ${why}. ${RETRY}`)
@@ -42,7 +42,7 @@ export function staleCopy(reason: NodeProblem['reason']): JournalError {
 export function shortened(journal: Journal, last: number, item: number): JournalError {
   return journalError(
     'shortened',
-    `${nameOf(journal)} ends at item ${last}, but this node has applied item ${item}: it has lost its end, or is another one. ${MEND}`,
+    `${nameOf(journal)} ends at item ${last}, but this node has applied item ${item}: it has lost its end, or is another one. ${RECOVERY}`,
     last + 1,
   )
 }
@@ -51,7 +51,7 @@ export function shortened(journal: Journal, last: number, item: number): Journal
 export function shorterThanLog(journal: Journal, last: number, found: string): JournalError {
   return journalError(
     'shortened',
-    `${nameOf(journal)} has lost what came after item ${last}: ${found}. ${MEND}`,
+    `${nameOf(journal)} has lost what came after item ${last}: ${found}. ${RECOVERY}`,
     last + 1,
   )
 }
@@ -59,7 +59,7 @@ export function shorterThanLog(journal: Journal, last: number, found: string): J
 export function changed(journal: Journal, item: number, found: string): JournalError {
   return journalError(
     'changed',
-    `${nameOf(journal)} has changed at item ${item} or before: ${found}. ${MEND}`,
+    `${nameOf(journal)} has changed at item ${item} or before: ${found}. ${RECOVERY}`,
     item,
   )
 }
@@ -100,7 +100,7 @@ export function withoutJournal(path: string): JournalError {
   )
 }
 
-export const isAway = (error: unknown): boolean =>
+export const isUnavailable = (error: unknown): boolean =>
   hasCode(error, 'ERR_JOURNAL') && (error as JournalError).reason === 'away'
 
 export function problemOf(error: Error): NodeProblem {

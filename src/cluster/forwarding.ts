@@ -3,12 +3,13 @@
 
 import type { TetralogError } from '../base/errors.js'
 import { within } from '../base/loop/time.js'
-import { emitWarning, now } from '../base/platform.js'
+import { now } from '../base/platform.js'
+import { warn } from '../base/warnings.js'
 import { Outcomes } from '../log/append/receipt.js'
-import type { CheckedLink } from '../log/node-settings.js'
+import type { PeerAddress } from '../log/node-settings.js'
 import type { NativeNode } from '../native/binding.js'
 import type { Address } from '../rpc/address.js'
-import { Link } from '../rpc/client.js'
+import { RpcClient } from '../rpc/client.js'
 import { singleConnection } from '../rpc/dialer.js'
 import { NetworkDialer } from '../rpc/network-dialer.js'
 import { isWriterFailure } from '../rpc/written.js'
@@ -25,15 +26,15 @@ export class Forwarding {
   /** Whether appends are with another node. Later ones wait for them. */
   isBusy = false
   readonly #native: NativeNode
-  readonly #settings: CheckedLink
+  readonly #settings: PeerAddress
   readonly #reach: (item: number) => Promise<void>
-  readonly #links = new Map<string, Link>()
+  readonly #clients = new Map<string, RpcClient>()
   readonly #avoided = new Map<string, number>()
   readonly #warned = new Set<string>()
   readonly #closing = new AbortController()
 
   /** `reach` resolves when this node's copy has an item. */
-  constructor(native: NativeNode, settings: CheckedLink, reach: (item: number) => Promise<void>) {
+  constructor(native: NativeNode, settings: PeerAddress, reach: (item: number) => Promise<void>) {
     this.#native = native
     this.#settings = settings
     this.#reach = reach
@@ -48,8 +49,8 @@ export class Forwarding {
     this.isBusy = true
     let outcomes: Uint8Array = NOTHING
     try {
-      const link = this.#links.get(url) ?? (await this.#dial(url))
-      const call = link.call(FORWARD, { to, journal, submission: this.#native.lend() })
+      const rpc = this.#clients.get(url) ?? (await this.#dial(url))
+      const call = rpc.call(FORWARD, { to, journal, submission: this.#native.lend() })
       const answer = await within(ANSWER_MS, call, undefined)
       if (answer === undefined) throw new Error('no answer')
       // Its callers read what they have written, and decide again on what has refused them.
@@ -64,17 +65,17 @@ export class Forwarding {
     if (!this.#closing.signal.aborted) this.#native.takeBack(outcomes)
   }
 
-  async #dial(url: string): Promise<Link> {
+  async #dial(url: string): Promise<RpcClient> {
     const signal = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(DIAL_MS)])
-    const link = await linkTo({ ...this.#settings, url: new URL(url) }, signal)
-    this.#links.set(url, link)
-    return link
+    const rpc = await connectToNode({ ...this.#settings, url: new URL(url) }, signal)
+    this.#clients.set(url, rpc)
+    return rpc
   }
 
   #avoid(url: string): void {
     this.#avoided.set(url, now() + AVOID_MS)
-    void this.#links.get(url)?.close()
-    this.#links.delete(url)
+    void this.#clients.get(url)?.close()
+    this.#clients.delete(url)
   }
 
   /** Tells once of a mistake in the settings. A node that is down is none. */
@@ -83,18 +84,15 @@ export class Forwarding {
       code === 'ERR_FORBIDDEN' || code === 'ERR_FORMAT' || code === 'ERR_INVALID_ARGUMENT'
     if (!isMistake || this.#warned.has(url)) return
     this.#warned.add(url)
-    emitWarning(
+    warn(
+      'TETRALOG_NODE_LINK',
       `Appends cannot be sent to the node at ${url}, so this node takes turns with it, which is slower. ${message}`,
-      {
-        type: 'TetralogWarning',
-        code: 'TETRALOG_NODE_LINK',
-      },
     )
   }
 
   close(): void {
     this.#closing.abort()
-    for (const url of this.#links.keys()) this.#avoid(url)
+    for (const url of this.#clients.keys()) this.#avoid(url)
   }
 }
 
@@ -110,12 +108,15 @@ function verdictsOf(bytes: Uint8Array): Uint8Array {
 }
 
 /** Connects to another node. Its calls fail when the connection is lost, because their caller has another way. */
-async function linkTo({ url, ...credentials }: Address, signal: AbortSignal): Promise<Link> {
+async function connectToNode(
+  { url, ...credentials }: Address,
+  signal: AbortSignal,
+): Promise<RpcClient> {
   const dialer = new NetworkDialer({ urls: [url], ...credentials })
-  const greeted = await dialer.tryEach(signal)
+  const established = await dialer.tryEach(signal)
   const silence = () => dialer.silence()
-  return new Link(
+  return new RpcClient(
     singleConnection({ timeoutMs: dialer.timeoutMs, isNetwork: true, silence }),
-    greeted,
+    established,
   )
 }

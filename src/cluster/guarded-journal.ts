@@ -4,7 +4,7 @@ import { closed } from '../base/errors.js'
 import { clearTimeout, now, setTimeout } from '../base/platform.js'
 import type { Journal, JournalCallOptions, JournalItem } from '../types/index.js'
 import { BatchSize } from './batch-size.js'
-import { away } from './errors.js'
+import { unavailable } from './errors.js'
 
 /** The least time that a call gets. One that is given up is made again, and then waits for the same server. */
 const LEAST_MS = 10_000
@@ -146,7 +146,7 @@ export class GuardedJournal implements Journal {
         this.#calls.delete(fail)
         reject(error)
       }
-      const timer = setTimeout(() => fail(away(this, 'it does not answer')), limitMs)
+      const timer = setTimeout(() => fail(unavailable(this, 'it does not answer')), limitMs)
       const onProgress = (): void => {
         if (!this.#calls.has(fail)) return
         this.hasAnswered = true
@@ -156,14 +156,17 @@ export class GuardedJournal implements Journal {
       const take = (value: T): void => {
         this.hasAnswered = true
         if (isAnswer(value)) resolve(value)
-        else reject(away(this, `its ${name}() has given something else than the type Journal says`))
+        else
+          reject(
+            unavailable(this, `its ${name}() has given something else than the type Journal says`),
+          )
         clearTimeout(timer)
         this.#calls.delete(fail)
       }
       this.#calls.add(fail)
       const options = { timeoutMs: this.#timeoutMs, onProgress }
       new Promise<T>((answer) => answer(call(options))).then(take, (error) =>
-        fail(away(this, error)),
+        fail(unavailable(this, error)),
       )
     })
   }

@@ -22,7 +22,7 @@ type Reply =
   | 'wake'
 
 /** The settings of a node as they cross to a thread. The port has to be transferred. */
-export interface LentSettings {
+export interface ProxiedSettings {
   readonly port: MessagePort
   readonly label: string | undefined
   readonly maxItemBytes: number | undefined
@@ -37,7 +37,7 @@ export interface LentSettings {
 const own = (bytes: Uint8Array): Uint8Array =>
   bytes.length === bytes.buffer.byteLength ? bytes : new Uint8Array(bytes)
 
-export function lend({ journal, timeoutMs, link }: NodeSettings): LentSettings {
+export function proxyJournal({ journal, timeoutMs, link }: NodeSettings): ProxiedSettings {
   const { port1: here, port2: port } = new MessageChannel()
   let unwatch: (() => void) | undefined
   const reply = (message: Reply): void => here.postMessage(message)
@@ -76,14 +76,14 @@ export function lend({ journal, timeoutMs, link }: NodeSettings): LentSettings {
   }
 }
 
-export function borrow({
+export function journalFromProxy({
   port,
   label,
   maxItemBytes,
   canWatch,
   timeoutMs,
   link,
-}: LentSettings): NodeSettings {
+}: ProxiedSettings): NodeSettings {
   const calls = new Map<
     number,
     {

@@ -11,19 +11,19 @@ import type { Guard } from '../log/writer.js'
 import { randomId } from './items.js'
 import type { Members } from './members.js'
 
-export const CLAIMS = 'claim/'
+export const LEASES = 'claim/'
 /** Who waits for a name looks this often whether its node has gone silent. */
-const LOOK_MS = 500
+const POLL_MS = 500
 
 interface Stored {
   readonly node: string
   readonly run: string
   /** Differs each time that the name is taken. */
-  readonly claim: string
+  readonly lease: string
 }
 
 /** A name that this node has. */
-export interface Claim {
+export interface Lease {
   readonly guard: Guard
   /** Aborted when another node has taken it. */
   readonly lost: AbortSignal
@@ -37,7 +37,7 @@ interface Held {
   users: number
 }
 
-export interface ClaimsParts {
+export interface LeasesOptions {
   readonly state: StateLog
   readonly members: Members
   /** When the copy last had all items. */
@@ -47,13 +47,13 @@ export interface ClaimsParts {
   catchUp(): Promise<void>
 }
 
-export class Claims {
-  readonly #parts: ClaimsParts
+export class Leases {
+  readonly #parts: LeasesOptions
   readonly #held = new Map<string, Held>()
   readonly #locks = new Locks()
   readonly #listeners = new Set<(name: string) => void>()
 
-  constructor(parts: ClaimsParts) {
+  constructor(parts: LeasesOptions) {
     this.#parts = parts
   }
 
@@ -68,20 +68,20 @@ export class Claims {
 
   /** Gives a word for the claim of another node that runs, if one has the name. */
   async elsewhere(name: string): Promise<string | undefined> {
-    return this.#liveClaim(await this.#parts.state.get('node', CLAIMS + name))
+    return this.#liveLease(await this.#parts.state.get('node', LEASES + name))
   }
 
-  #liveClaim(value: Uint8Array | undefined): string | undefined {
+  #liveLease(value: Uint8Array | undefined): string | undefined {
     if (value === undefined) return undefined
     const { members, currentAt } = this.#parts
-    const { node, run, claim } = decodeRecord(value) as Stored
-    return run === members.run || members.isGone(node, run, currentAt()) ? undefined : claim
+    const { node, run, lease } = decodeRecord(value) as Stored
+    return run === members.run || members.isGone(node, run, currentAt()) ? undefined : lease
   }
 
   /** Takes a name. Gives undefined if another node has it. */
-  take(name: string): Promise<Claim | undefined> {
+  take(name: string): Promise<Lease | undefined> {
     return this.#locks.run(name, async () => {
-      const held = this.#held.get(name) ?? (await this.#claim(name))
+      const held = this.#held.get(name) ?? (await this.#lease(name))
       if (held === undefined) return undefined
       held.users++
       const release = (): Promise<void> => this.#locks.run(name, () => this.#release(name, held))
@@ -92,38 +92,38 @@ export class Claims {
   /** Does some work with a name, when that is free. It begins again if the name is lost meanwhile. */
   async during(name: string, work: (guard: Guard) => Promise<void>): Promise<void> {
     for (;;) {
-      const claim = await this.take(name)
-      if (claim === undefined) {
+      const lease = await this.take(name)
+      if (lease === undefined) {
         await this.change(name, undefined)
         // Fails when the journal is away, so that this does not wait for ever.
         await this.#parts.catchUp()
         continue
       }
       try {
-        return await work(claim.guard)
+        return await work(lease.guard)
       } catch (error) {
         if (!isOutdatedDecision(error)) throw error
       } finally {
-        await claim.release()
+        await lease.release()
       }
     }
   }
 
-  async #claim(name: string): Promise<Held | undefined> {
+  async #lease(name: string): Promise<Held | undefined> {
     const { state, members, reported } = this.#parts
     const value = encodeRecord({
       node: members.id,
       run: members.run,
-      claim: randomId(),
+      lease: randomId(),
     } satisfies Stored)
     if ((await this.elsewhere(name)) !== undefined) return undefined
     await reported()
-    const stored = await state.change('node', CLAIMS + name, (present) =>
-      this.#liveClaim(present) ? present : value,
+    const stored = await state.change('node', LEASES + name, (present) =>
+      this.#liveLease(present) ? present : value,
     )
     if (stored !== value) return undefined
     const held = {
-      guard: { kind: 'node', name: CLAIMS + name, value } as const,
+      guard: { kind: 'node', name: LEASES + name, value } as const,
       lost: new AbortController(),
       users: 0,
     }
@@ -153,7 +153,7 @@ export class Claims {
     const listener = (changed: string): void => void (changed === name && done.abort())
     this.#listeners.add(listener)
     await within(
-      LOOK_MS,
+      POLL_MS,
       aborted(signal ? AbortSignal.any([signal, done.signal]) : done.signal),
       undefined,
     )
@@ -162,7 +162,7 @@ export class Claims {
 
   /** Looks at a claim that has changed. */
   async changed(valueName: string): Promise<void> {
-    const name = valueName.slice(CLAIMS.length)
+    const name = valueName.slice(LEASES.length)
     const held = this.#held.get(name)
     const present = held && (await this.#parts.state.get('node', valueName))
     const isLost =
@@ -178,9 +178,9 @@ export class Claims {
   /** Removes the claims of this node that nobody here uses, as after a call whose outcome was unknown. */
   async sweep(): Promise<void> {
     const { state, members } = this.#parts
-    for await (const page of state.list('node', CLAIMS)) {
+    for await (const page of state.list('node', LEASES)) {
       for (const { name, value } of page) {
-        const own = name.slice(CLAIMS.length)
+        const own = name.slice(LEASES.length)
         if (
           (decodeRecord(value) as Stored).node !== members.id ||
           this.#held.has(own) ||

@@ -1,10 +1,12 @@
 // The nodes of a store, as each reports itself in a value of the state log.
+
 import { hostname } from 'node:os'
-import { dateNow, emitWarning, now } from '../base/platform.js'
+import { dateNow, now } from '../base/platform.js'
+import { warn } from '../base/warnings.js'
 import { decodeRecord, encodeRecord } from '../log/state/records.js'
 import type { StateLog } from '../log/state/state-log.js'
 import type { NodeInfo } from '../types/index.js'
-import type { Place } from './chain.js'
+import type { AppliedIndex } from './chain.js'
 import { ITEM_FORMAT, randomId } from './items.js'
 
 export const REPORTS = 'report/'
@@ -61,9 +63,9 @@ export class Members {
     this.#note(name, await this.#state.get('node', name), isFresh)
     if (this.#hasWarned || !this.isClockOff) return
     this.#hasWarned = true
-    emitWarning(
+    warn(
+      'TETRALOG_CLOCK_OFF',
       `The clock of this machine is more than ${SKEW_MS / 1000} seconds off those of the other nodes: set it. Until then this node applies no retention rules.`,
-      { type: 'TetralogWarning', code: 'TETRALOG_CLOCK_OFF' },
     )
   }
 
@@ -78,7 +80,10 @@ export class Members {
     this.#known.set(id, { report, seenAt: now(), aheadMs })
   }
 
-  report({ journal, n: item }: Pick<Place, 'journal' | 'n'>, isClosed?: true): Promise<void> {
+  report(
+    { journal, n: item }: Pick<AppliedIndex, 'journal' | 'n'>,
+    isClosed?: true,
+  ): Promise<void> {
     const own = { run: this.run, host: hostname(), url: this.#url, format: ITEM_FORMAT }
     const report: Report = { ...own, item, journal, at: dateNow(), isClosed }
     return this.#state.set('node', REPORTS + this.id, encodeRecord(report), -1)

@@ -6,7 +6,6 @@ import { closed, fromNative, hasCode } from '../base/errors.js'
 import {
   clearInterval,
   clearTimeout,
-  emitWarning,
   now,
   setImmediate,
   setInterval,
@@ -15,14 +14,15 @@ import {
   wait,
 } from '../base/platform.js'
 import { publishNodeChange } from '../base/telemetry.js'
-import type { CheckedLink } from '../log/node-settings.js'
+import { warn } from '../base/warnings.js'
+import type { PeerAddress } from '../log/node-settings.js'
 import type { NativeNode } from '../native/binding.js'
-import { Gaps } from './backoff.js'
+import { Backoff } from './backoff.js'
 import type { Joining } from './bootstrap.js'
-import { away, isAway, problemOf } from './errors.js'
+import { isUnavailable, problemOf, unavailable } from './errors.js'
 import { Forwarding } from './forwarding.js'
 import type { GuardedJournal } from './guarded-journal.js'
-import { Putting } from './proposer.js'
+import { Proposer } from './proposer.js'
 import type { Replica } from './replica.js'
 
 /** An idle node makes sure this often that the journal is as it was. */
@@ -39,10 +39,10 @@ const PART_MS = 2000
 const TICK_MS = 50
 const NEVER_MS = 2 ** 32 - 1
 
-export interface NodeParts extends Joining {
+export interface NodeDependencies extends Joining {
   readonly journal: GuardedJournal
   readonly timeoutMs: number
-  readonly link: CheckedLink | undefined
+  readonly link: PeerAddress | undefined
   /** Gives the address of another node. */
   urlOf(node: string): string | undefined
   /** Called when the node follows the journal again after a problem. */
@@ -60,12 +60,12 @@ interface Waiter {
 export class Node {
   /** The error that keeps it from following the journal. */
   failure: Error | undefined
-  readonly #parts: NodeParts
+  readonly #parts: NodeDependencies
   readonly #native: NativeNode
   readonly #replica: Replica
-  readonly #putting: Putting
+  readonly #proposer: Proposer
   readonly #forwarding: Forwarding | undefined
-  readonly #gaps = new Gaps()
+  readonly #backoff = new Backoff()
   readonly #waiters = new Set<Waiter>()
   readonly #running: Promise<void>
   readonly #unwatch: (() => void) | undefined
@@ -82,12 +82,12 @@ export class Node {
   #isStopped = false
   #warned: string | undefined
 
-  constructor(parts: NodeParts, replica: Replica) {
+  constructor(parts: NodeDependencies, replica: Replica) {
     const { native, link, journal } = parts
     this.#parts = parts
     this.#native = native
     this.#replica = replica
-    this.#putting = new Putting(parts, replica, replica.progress)
+    this.#proposer = new Proposer(parts, replica, replica.progress)
     journal.onReading = replica.progress.read
     this.#forwarding = link && new Forwarding(native, link, (item) => this.catchUp(item))
     this.#unwatch = journal.tryWatch(() => {
@@ -144,14 +144,14 @@ export class Node {
 
   async #step(): Promise<void> {
     const replica = this.#replica
-    if (this.#putting.unsettledSince !== undefined) return this.#settle()
+    if (this.#proposer.unsettledSince !== undefined) return this.#settle()
     if (this.#checkAt === 0) return this.#check()
     await this.#answerWaiters()
     const [appends = 0, decisions = 0] = this.#native.waiting()
     const withAppends = appends > 0 && !this.#forwards()
     const isHeld = replica.isWithinChange && now() - replica.partAt < PART_MS
     if (
-      (withAppends || decisions > 0 || this.#putting.isBusy) &&
+      (withAppends || decisions > 0 || this.#proposer.isBusy) &&
       !isHeld &&
       replica.known <= replica.place.n
     ) {
@@ -168,7 +168,7 @@ export class Node {
       ),
       true,
     )
-    if (now() - idleAt > 4 * this.#putting.putMs) this.#gaps.rested()
+    if (now() - idleAt > 4 * this.#proposer.putMs) this.#backoff.rested()
     this.#hasNews ||= !this.#isWoken
   }
 
@@ -176,19 +176,19 @@ export class Node {
   async #settle(): Promise<void> {
     const { progress } = this.#replica
     // A change may be dropped only when its callers have their errors. Otherwise it could be stored twice.
-    const since = Math.max(this.#putting.unsettledSince ?? 0, progress.forWriters)
+    const since = Math.max(this.#proposer.unsettledSince ?? 0, progress.forWriters)
     if (
       this.failure !== undefined &&
-      !(isAway(this.failure) && now() - since < this.#parts.timeoutMs)
+      !(isUnavailable(this.failure) && now() - since < this.#parts.timeoutMs)
     ) {
       this.#giveUp()
-      return this.#putting.drop()
+      return this.#proposer.drop()
     }
     progress.setBack('reads')
     // The put cannot tell a journal that has lost its place from one that is slow.
     await this.#replica.lastOfJournal()
     await this.#replica.compare(true)
-    await this.#putting.putNext(false)
+    await this.#proposer.putNext(false)
   }
 
   async #check(): Promise<void> {
@@ -200,9 +200,13 @@ export class Node {
         this.#answerReached()
       })
       await replica.compare(false)
-      if (this.#checkAt === 0) await this.#putting.checkLog()
+      if (this.#checkAt === 0) await this.#proposer.checkLog()
     } catch (error) {
-      if (!hasCode(error, 'ERR_JOURNAL') || isAway(error) || !(await replica.followRestored()))
+      if (
+        !hasCode(error, 'ERR_JOURNAL') ||
+        isUnavailable(error) ||
+        !(await replica.followRestored())
+      )
         throw error
       return
     }
@@ -215,7 +219,7 @@ export class Node {
     this.#hasNews = false
     const hasRead = await this.#replica.readOn()
     this.#emptyReads = hasRead ? 0 : this.#emptyReads + 1
-    if (hasRead) this.#gaps.used()
+    if (hasRead) this.#backoff.used()
     // A read may give a part of what is there. A journal that has more, and gives nothing, is asked in earnest.
     if (hasRead) this.#hasNews = true
     if (!hasRead && this.#replica.known > n) this.#checkAt = now()
@@ -223,19 +227,19 @@ export class Node {
   }
 
   async #put(withAppends: boolean): Promise<void> {
-    if (!(await this.#putting.putNext(withAppends))) {
-      this.#gaps.used()
+    if (!(await this.#proposer.putNext(withAppends))) {
+      this.#backoff.used()
       if (now() < this.#checkAt) return
       // A node that is far behind would otherwise send its change again after each read.
       this.#replica.progress.setBack('reads')
       return this.#check()
     }
     this.#progressAt = now()
-    const gapMs = this.#gaps.after(this.#putting.putMs)
+    const gapMs = this.#backoff.after(this.#proposer.putMs)
     // The callers that have got their outcomes append again meanwhile, and share the next item.
     if (gapMs === 0) return new Promise((resolve) => setImmediate(resolve))
     await wait(gapMs)
-    this.#gaps.rested()
+    this.#backoff.rested()
   }
 
   /** Whether the appends that wait are for another node, to which they are then sent. */
@@ -245,7 +249,7 @@ export class Node {
     const { writer, place } = this.#replica
     const isOther =
       writer !== undefined && writer.id !== this.#parts.id && now() - writer.at < WRITER_MS
-    const url = isOther && !this.#putting.isBusy ? this.#parts.urlOf(writer.id) : undefined
+    const url = isOther && !this.#proposer.isBusy ? this.#parts.urlOf(writer.id) : undefined
     if (writer === undefined || url === undefined || !forwarding.mayTry(url)) return false
     void forwarding
       .forward(url, writer.id, place.journal)
@@ -317,12 +321,9 @@ export class Node {
     const isLasting = problem.reason !== 'away' || now() - this.#progressAt >= this.#parts.timeoutMs
     if (stays || !isLasting || this.#warned === problem.reason) return
     this.#warned = problem.reason
-    emitWarning(
+    warn(
+      'TETRALOG_JOURNAL',
       `The node in ${this.#parts.directory} does not follow its journal. ${problem.message}`,
-      {
-        type: 'TetralogWarning',
-        code: 'TETRALOG_JOURNAL',
-      },
     )
   }
 
@@ -334,7 +335,7 @@ export class Node {
     const { progress } = this.#replica
     const isOverdue = now() - Math.max(this.#closingAt, this.#progressAt) >= timeoutMs
     const afterMs = (progressAt: number): number => {
-      if (failure !== undefined && !isAway(failure)) return 0
+      if (failure !== undefined && !isUnavailable(failure)) return 0
       return now() - progressAt < timeoutMs ? NEVER_MS : isOverdue ? 0 : timeoutMs
     }
     const [, , all = 0] = this.#native.waiting()
@@ -349,7 +350,7 @@ export class Node {
       lag > 0
         ? `this node has ${lag} of its items still to apply`
         : `it has taken no item of this node for ${timeoutMs} ms`
-    const error = toData(failure ?? away(journal, why))
+    const error = toData(failure ?? unavailable(journal, why))
     const unknown = {
       ...error,
       written: 'unknown',

@@ -7,7 +7,7 @@ import type { NativeNode, NativeProposal } from '../native/binding.js'
 import type { Journal, JournalItem } from '../types/index.js'
 import { BatchSize } from './batch-size.js'
 import type { Joining } from './bootstrap.js'
-import { away, shorterThanLog } from './errors.js'
+import { shorterThanLog, unavailable } from './errors.js'
 import { bodyAt, encodeItem, ITEM_MAX_BYTES } from './items.js'
 import type { Progress } from './progress.js'
 import type { Replica } from './replica.js'
@@ -32,7 +32,7 @@ interface UnderWay {
   next?: { readonly item: JournalItem; readonly end: number } | undefined
 }
 
-export class Putting {
+export class Proposer {
   /** Milliseconds that the last put has taken. */
   putMs = 0
   readonly #own: Joining
@@ -166,7 +166,7 @@ export class Putting {
       if (first !== undefined)
         return first.n === n && Buffer.compare(first.item, item) === 0 ? false : items
       if (refusals === MOST_REFUSALS)
-        throw away(this.#journal, `it refuses item ${n}, and has none in that place`)
+        throw unavailable(this.#journal, `it refuses item ${n}, and has none in that place`)
       await wait(refusals * 5)
     }
   }

@@ -2,7 +2,7 @@
 import { decodeRecord, encodeRecord } from '../log/state/records.js'
 import type { StateLog } from '../log/state/state-log.js'
 import type { Journal } from '../types/index.js'
-import type { Place } from './chain.js'
+import type { AppliedIndex } from './chain.js'
 import { REPORTS, type Report } from './members.js'
 
 const DAY_MS = 24 * 3_600_000
@@ -35,7 +35,7 @@ function changeNotes(
 /** Notes that a backup has everything up to a place. */
 export async function noteBackup(
   state: StateLog,
-  { journal, n }: Pick<Place, 'journal' | 'n'>,
+  { journal, n }: Pick<AppliedIndex, 'journal' | 'n'>,
 ): Promise<void> {
   await changeNotes(state, journal, (notes) => ({
     ...notes,
@@ -48,7 +48,7 @@ export async function prune(
   journal: Journal,
   state: StateLog,
   reports: ReadonlyMap<string, Report>,
-  place: Place,
+  place: AppliedIndex,
   now: number,
 ): Promise<void> {
   const isOld = ([at]: Notes['ends'][number]): boolean => now - at >= KEPT_MS

@@ -1,10 +1,11 @@
 // A node whose repair has replaced events by stubs gets them back from its journal, if that has the whole log.
 
-import { emitWarning, parseJson } from '../base/platform.js'
+import { parseJson } from '../base/platform.js'
+import { warn } from '../base/warnings.js'
 import type { Info } from '../log/info.js'
 import { emptyLog, type NativeOpening, type NativeStore } from '../native/binding.js'
 import type { Journal } from '../types/index.js'
-import { beginningOf, placeIn } from './chain.js'
+import { appliedIndexIn, bootstrapEntryOf } from './chain.js'
 
 /** Whether a node has lost events since it joined a journal that has all that the node has applied. */
 export async function canRefill(engine: NativeStore, journal: Journal): Promise<boolean> {
@@ -14,7 +15,7 @@ export async function canRefill(engine: NativeStore, journal: Journal): Promise<
   if (complete || !saved) return false
   const [first] = await journal.read(0)
   if (first?.n !== 1) return false
-  const [own, { beginning, place }] = [placeIn(saved), beginningOf(journal, first.item)]
+  const [own, { beginning, place }] = [appliedIndexIn(saved), bootstrapEntryOf(journal, first.item)]
   return (
     beginning.isEmpty &&
     beginning.store === (parseJson(engine.info()) as Info).id &&
@@ -26,8 +27,8 @@ export async function canRefill(engine: NativeStore, journal: Journal): Promise<
 /** Empties the log of a closed node, so that it reads its journal from the start. */
 export async function prepareRefill(path: string, opening: NativeOpening): Promise<void> {
   const kept = await emptyLog(path, opening)
-  emitWarning(
+  warn(
+    'TETRALOG_JOURNAL',
     `The node in ${path} has lost events with damage, so it reads its whole journal again. Its old files are in ${kept}.`,
-    { type: 'TetralogWarning', code: 'TETRALOG_JOURNAL' },
   )
 }

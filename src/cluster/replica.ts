@@ -5,9 +5,9 @@ import { now, parseJson, stringifyJson, wait } from '../base/platform.js'
 import type { StateKind } from '../log/writer.js'
 import type { NativeNode } from '../native/binding.js'
 import type { Journal, JournalItem } from '../types/index.js'
-import { type Joining, restoredPlace } from './bootstrap.js'
-import { type Chain, type Change, chainAt, follow, type Place } from './chain.js'
-import { away, changed, isAway, pruned, shortened } from './errors.js'
+import { type Joining, restoredAppliedIndex } from './bootstrap.js'
+import { type AppliedIndex, type Chain, type Change, chainAt, follow } from './chain.js'
+import { changed, isUnavailable, pruned, shortened, unavailable } from './errors.js'
 import { FIRST_ITEM } from './guarded-journal.js'
 import { decodeItem, hashOf } from './items.js'
 import { Progress } from './progress.js'
@@ -30,7 +30,7 @@ export interface Hearing {
 }
 
 /** A node's place as it is saved, with its last compaction. */
-export interface Saved extends Place {
+export interface Saved extends AppliedIndex {
   /** Tells the last compaction of any node that this one has followed. */
   readonly compacted?: string | undefined
 }
@@ -72,7 +72,7 @@ export class Replica {
     this.saved = place.n
   }
 
-  get place(): Place {
+  get place(): AppliedIndex {
     return this.#chain.place
   }
 
@@ -110,7 +110,7 @@ export class Replica {
         onStep?.()
       } else if (++empty < MOST_EMPTY_READS) await wait(empty)
       else
-        throw away(
+        throw unavailable(
           this.#journal,
           `it has ${last} items, but does not give item ${this.place.n + 1}`,
         )
@@ -136,8 +136,8 @@ export class Replica {
 
   /** Goes on in a journal that was restored from a copy like this one, if that is what it has become. */
   async followRestored(): Promise<boolean> {
-    const place = await restoredPlace(this.#own, this.place).catch((error: unknown) => {
-      if (!isAway(error)) throw error
+    const place = await restoredAppliedIndex(this.#own, this.place).catch((error: unknown) => {
+      if (!isUnavailable(error)) throw error
     })
     if (place === undefined) return false
     this.#chain = chainAt(place)
@@ -171,7 +171,7 @@ export class Replica {
   async #beforeStray(): Promise<void> {
     for (let empty = 1; !(await this.compare(true)); await wait(empty++)) {
       if (empty === MOST_EMPTY_READS)
-        throw away(this.#journal, `it does not give item ${this.place.n} again`)
+        throw unavailable(this.#journal, `it does not give item ${this.place.n} again`)
     }
   }
 

@@ -5,46 +5,46 @@ import { within } from '../base/loop/time.js'
 import { decodeRecord, encodeRecord } from '../log/state/records.js'
 import type { StateLog } from '../log/state/state-log.js'
 import { randomId } from './items.js'
-import type { Claims } from './leases.js'
+import type { Leases } from './leases.js'
 
-export const QUESTIONS = 'question/'
+export const REQUESTS = 'question/'
 /** Who waits for an answer looks this often whether the other node still has the name. */
-const LOOK_MS = 500
+const POLL_MS = 500
 
 /** Undefined says that nobody is there to answer. */
-export type Answer = { readonly value: unknown } | undefined
+export type Reply = { readonly value: unknown } | undefined
 
 /** The answer takes the place of the question, and who has asked removes it. */
 type Stored =
   | { readonly name: string; readonly question: unknown }
-  | { readonly answer?: Answer; readonly error?: ErrorData }
+  | { readonly answer?: Reply; readonly error?: ErrorData }
 
-export class Questions {
+export class NodeRequests {
   /** Answers a question about a name that this node has. */
-  onQuestion: ((name: string, question: unknown) => Promise<Answer>) | undefined
+  onRequest: ((name: string, question: unknown) => Promise<Reply>) | undefined
   readonly #state: StateLog
-  readonly #claims: Claims
+  readonly #leases: Leases
   readonly #prefix: string
   /** The questions of this node that are open, each with the function that wakes its caller. */
   readonly #open = new Map<string, () => void>()
 
-  constructor(state: StateLog, claims: Claims, node: string) {
+  constructor(state: StateLog, leases: Leases, node: string) {
     this.#state = state
-    this.#claims = claims
-    this.#prefix = `${QUESTIONS}${node}/`
+    this.#leases = leases
+    this.#prefix = `${REQUESTS}${node}/`
   }
 
   /** Asks the node that has a name. Gives undefined if none has, or it loses the name before it answers. */
-  async ask(name: string, question: unknown, signal: AbortSignal | undefined): Promise<Answer> {
-    const claim = await this.#claims.elsewhere(name)
-    if (claim === undefined) return undefined
+  async ask(name: string, question: unknown, signal: AbortSignal | undefined): Promise<Reply> {
+    const lease = await this.#leases.elsewhere(name)
+    if (lease === undefined) return undefined
     const own = this.#prefix + randomId()
     this.#open.set(own, () => {})
     try {
       await this.#state.set('node', own, encodeRecord({ name, question } satisfies Stored), -1)
       while (!signal?.aborted) {
         const changed = new Promise<void>((resolve) => this.#open.set(own, resolve))
-        const hasIt = (await this.#claims.elsewhere(name)) === claim
+        const hasIt = (await this.#leases.elsewhere(name)) === lease
         const bytes = await this.#state.get('node', own)
         const stored = bytes && (decodeRecord(bytes) as Stored)
         if (stored !== undefined && !('name' in stored)) {
@@ -52,7 +52,7 @@ export class Questions {
           return stored.answer
         }
         if (!hasIt) break
-        await within(LOOK_MS, changed, undefined)
+        await within(POLL_MS, changed, undefined)
       }
       return undefined
     } finally {
@@ -65,16 +65,16 @@ export class Questions {
   /** Looks at a question or an answer that has come. */
   async changed(name: string): Promise<void> {
     if (name.startsWith(this.#prefix)) return this.#open.get(name)?.()
-    const value = this.#claims.hasAny ? await this.#state.get('node', name) : undefined
+    const value = this.#leases.hasAny ? await this.#state.get('node', name) : undefined
     const stored = value && (decodeRecord(value) as Stored)
     if (
       stored === undefined ||
       !('name' in stored) ||
-      this.#claims.guardOf(stored.name) === undefined
+      this.#leases.guardOf(stored.name) === undefined
     )
       return
     // Not awaited, because the node has to go on with the journal for it.
-    void Promise.resolve(this.onQuestion?.(stored.name, stored.question))
+    void Promise.resolve(this.onRequest?.(stored.name, stored.question))
       .then(
         (answer): Stored => ({ answer }),
         (error: unknown): Stored => ({ error: toData(error) }),

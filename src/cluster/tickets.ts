@@ -11,7 +11,7 @@ import { randomId } from './items.js'
 
 export const TICKETS = 'ticket/'
 /** The others go on after a ticket has been first for this long, because its node may be gone. */
-const TURN_MS = 3000
+const HOLD_MS = 3000
 const PRESENT = new Uint8Array(1)
 
 /** The tickets of one key. */
@@ -51,7 +51,7 @@ export class Tickets {
       for (let queue = this.#queues.get(prefix); queue?.tickets.has(own); ) {
         const [first = own] = queue.tickets
         if (first === own) break
-        const leftMs = queue.firstSince + TURN_MS - now()
+        const leftMs = queue.firstSince + HOLD_MS - now()
         const { onChange } = queue
         if (leftMs <= 0) this.#remove(first)
         else
@@ -98,7 +98,7 @@ export class Tickets {
   /** Removes the tickets that nodes have left behind. */
   async sweep(): Promise<void> {
     for (const { tickets, firstSince } of [...this.#queues.values()]) {
-      if (now() - firstSince >= 2 * TURN_MS) for (const name of [...tickets]) this.#remove(name)
+      if (now() - firstSince >= 2 * HOLD_MS) for (const name of [...tickets]) this.#remove(name)
     }
     // Those from before this node was opened are removed by the next sweep.
     for await (const page of this.#state.list('node', TICKETS))

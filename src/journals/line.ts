@@ -14,7 +14,7 @@ export interface Session {
   traffic: () => Traffic
 }
 
-export interface LineParts<C> {
+export interface LineOptions<C> {
   open(session: Session): Promise<C>
   /** How long callers wait without progress. */
   timeoutMs(): number
@@ -35,7 +35,7 @@ interface Call<C> {
 const noAnswer = (ms: number) => new Error(`no answer within ${Math.round(ms / 100) / 10} seconds`)
 
 export class Line<C> {
-  readonly #parts: LineParts<C>
+  readonly #parts: LineOptions<C>
   readonly #calls = new Set<Call<C>>()
   #open: { readonly session: Session; readonly connection: C } | undefined
   /** Attempts to connect, oldest first. */
@@ -47,7 +47,7 @@ export class Line<C> {
   #silentMs = 0
   #isReceiving = false
 
-  constructor(parts: LineParts<C>) {
+  constructor(parts: LineOptions<C>) {
     this.#parts = parts
   }
 

@@ -86,7 +86,7 @@ function optionsOf({ host, options }: Server, offersTls: boolean): ConnectionOpt
  * Resolves with whether a server's greeting offers TLS. The client cannot end a connection that still waits for one: with a frozen
  * server each attempt would leave a socket, and the process could not exit.
  */
-function greeting({ host, options }: Server, signal: AbortSignal): Promise<boolean> {
+function handshakeRequest({ host, options }: Server, signal: AbortSignal): Promise<boolean> {
   if (options.tls?.handshakeFirst) return Promise.resolve(true)
   const socket = createConnection(Number(new URL(`nats://${host}`).port || 4222), hostnameOf(host))
   signal.addEventListener('abort', () => socket.destroy())
@@ -110,7 +110,7 @@ async function dial(
   const attempts: Promise<[Server, NatsConnection]>[] = []
   for (const server of servers) {
     if (isDone || signal.aborted) break
-    const attempt = greeting(server, signal)
+    const attempt = handshakeRequest(server, signal)
       .then((offersTls) => connect(optionsOf(server, offersTls)))
       .then(
         (client): [Server, NatsConnection] => {

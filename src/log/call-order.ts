@@ -3,7 +3,7 @@
 // Appends keep their order in their queue. Every other writing call begins when all calls before it have settled, and later calls
 // wait until it has settled. So a client has at most one of them in flight, which deduplication relies on.
 
-import { CodedError, isUnreachable, isWriterAway } from '../base/errors.js'
+import { CodedError, isUnreachable, isWriterUnavailable } from '../base/errors.js'
 import { unlessAborted } from '../base/loop/abort.js'
 import { Locks } from '../base/loop/locks.js'
 import type { AppendQueue } from './append/append-queue.js'
@@ -73,7 +73,12 @@ export class CallOrder {
       }
       return await (subject === undefined ? begin() : this.#subjects.run(subject, begin))
     } catch (error) {
-      if (isWriterAway(error) && step === this.#steps[0] && !step.hasFailed && !signal?.aborted)
+      if (
+        isWriterUnavailable(error) &&
+        step === this.#steps[0] &&
+        !step.hasFailed &&
+        !signal?.aborted
+      )
         this.#failWaiting(step, error as CodedError)
       throw error
     } finally {

@@ -38,30 +38,30 @@ export const UNSYNCED: CallDeclaration<
 > = { name: 'unsettled', action: 'stats()', right: 'read' }
 
 /** An entry of a journal. */
-export interface AppliedIndex {
+export interface EntryId {
   readonly journal: string
   readonly n: number
 }
 
 /** Returns the applied index that a node has on its disk. */
-export const SAVED_INDEX: CallDeclaration<undefined, AppliedIndex | undefined> = {
+export const SAVED_INDEX: CallDeclaration<undefined, EntryId | undefined> = {
   name: 'savedPlace',
   action: 'backup()',
   right: 'read',
 }
 
 /** Records that a backup has the journal up to an entry, which may be pruned then. */
-export const NOTE_BACKUP: CallDeclaration<AppliedIndex, void> = {
+export const NOTE_BACKUP: CallDeclaration<EntryId, void> = {
   name: 'noteBackup',
   action: 'backup()',
   right: 'admin',
   writes: 'checkpoint',
 }
 
-export type TurnCall = Call<'go', 'conflict' | undefined>
+export type LockCall = Call<'go', 'conflict' | undefined>
 
 /** Locks what `execute()` decides on, from a callback until its reply. After the reply `conflict` a node calls back once more. */
-export const TURN: CallDeclaration<string, void, TurnCall> = {
+export const LOCK: CallDeclaration<string, void, LockCall> = {
   name: 'turn',
   action: 'execute()',
   right: 'append',

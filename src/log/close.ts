@@ -1,13 +1,13 @@
 // Waiting for the appends that are on their way, and closing.
 
 import { fromNative } from '../base/errors.js'
-import { emitWarning } from '../base/platform.js'
 import { channels, traced } from '../base/telemetry.js'
+import { warn } from '../base/warnings.js'
 import { SYNC } from './calls.js'
 import { noteClosing } from './closing.js'
-import type { OpenStore } from './context.js'
+import type { StoreContext } from './context.js'
 
-export async function syncStore({ session, queue, order, writer }: OpenStore): Promise<void> {
+export async function syncStore({ session, queue, order, writer }: StoreContext): Promise<void> {
   session.refuseIfClosed()
   const handedOver = queue.handedOver()
   await order.settled()
@@ -15,16 +15,16 @@ export async function syncStore({ session, queue, order, writer }: OpenStore): P
   await writer.call(SYNC, undefined)
 }
 
-export function closeStore(open: OpenStore): Promise<void> {
+export function closeStore(open: StoreContext): Promise<void> {
   const { path } = open
-  if (path === undefined) return closeParts(open)
+  if (path === undefined) return closeContext(open)
   const { readOnly } = open.info
-  const closed = traced(channels.closing, { path, readOnly }, () => closeParts(open))
+  const closed = traced(channels.closing, { path, readOnly }, () => closeContext(open))
   if (!readOnly) noteClosing(path, closed)
   return closed
 }
 
-async function closeParts(open: OpenStore): Promise<void> {
+async function closeContext(open: StoreContext): Promise<void> {
   const { session, queue, info, state, writer } = open
   writer.beginClosing()
   // Without anything to wait for, the store refuses calls at once.
@@ -42,7 +42,7 @@ async function closeParts(open: OpenStore): Promise<void> {
   await open.order.settled()
   await open.shutdown.last?.()
   await state.settled()
-  if (writer.isLinked) await queue.drained()
+  if (writer.isOverRpc) await queue.drained()
   try {
     await writer.close().finally(async () => warnOfForeignFile(await native.close()))
   } catch (error) {
@@ -57,8 +57,8 @@ async function closeParts(open: OpenStore): Promise<void> {
 /** Tells that the owner of a store cannot go on with it, because of a file that this process has made there. */
 export function warnOfForeignFile(path: string | null): void {
   if (path === null) return
-  emitWarning(
+  warn(
+    'TETRALOG_FOREIGN_FILE',
     `The owner of the store cannot write to ${path}, which belongs to the user of this process. Give the store's files to the owner with 'chown -R', and run this as the owner or as root.`,
-    { type: 'TetralogWarning', code: 'TETRALOG_FOREIGN_FILE' },
   )
 }

@@ -7,7 +7,7 @@ import type { Connection } from '../types/index.js'
 import type { AppendQueue } from './append/append-queue.js'
 import type { Submissions } from './append/submissions.js'
 import type { CallOrder } from './call-order.js'
-import type { Turns } from './decision-locks.js'
+import type { DecisionLocks } from './decision-locks.js'
 import type { Deduplication } from './deduplication.js'
 import type { StoreInfo } from './info.js'
 import type { NodeSettings } from './node-settings.js'
@@ -28,7 +28,7 @@ export interface OwnModel {
 }
 
 /** The parts that every opening has. It reads through its session, and changes the store through its queue and its writer. */
-export interface OpenStore {
+export interface StoreContext {
   readonly session: Session
   readonly queue: AppendQueue
   readonly writer: Writer
@@ -37,7 +37,7 @@ export interface OpenStore {
   readonly info: StoreInfo
   /** The clock and timers of everything above the log. */
   readonly time: Time
-  readonly turns: Turns
+  readonly decisionLocks: DecisionLocks
   readonly recentStates: RecentStates
   /** Small durable values by name. */
   readonly state: StateLog
@@ -61,7 +61,7 @@ export interface OpenStore {
 }
 
 /** The context of a store that is its own writer. A feature extends it with what its handlers need. */
-export interface WriterContext extends OpenStore {
+export interface WriterContext extends StoreContext {
   /** The engine, also for what was called before the store began to close. */
   readonly addon: NativeStore
   readonly submissions: Submissions

@@ -2,25 +2,25 @@
 
 import { aborted, unlessAborted } from '../base/loop/abort.js'
 import { systemTime } from '../base/loop/time.js'
-import { TURN, type TurnCall } from './calls.js'
+import { LOCK, type LockCall } from './calls.js'
 import type { Writer } from './writer.js'
 
 /** The longest time for which others wait for a caller. It goes on beside the next one then. */
-const TURN_MS = 1000
+const HOLD_MS = 1000
 
 /** The turns of the nodes of a cluster. */
-export interface NodeTurns {
+export interface NodeLocks {
   isContended(key: string): boolean
   /** Waits for the turn of this node, and returns the function that ends it. */
   take(key: string, signal: AbortSignal | undefined): Promise<() => void>
 }
 
-export class Turns {
+export class DecisionLocks {
   /** The end of the last turn, by what is decided on. */
   readonly #ends = new Map<string, Promise<void>>()
 
   /** Tells a caller of the writer when it is its turn, which lasts until it replies. On a node, `nodes` makes that fair. */
-  async hold(key: string, call: TurnCall, nodes?: NodeTurns): Promise<void> {
+  async hold(key: string, call: LockCall, nodes?: NodeLocks): Promise<void> {
     const { signal } = call
     const go = () => Promise.race([aborted(signal), call.ask?.('go')])
     const end = await this.begin(key, signal)
@@ -52,7 +52,7 @@ export class Turns {
       throw error
     }
     // The machine's time, because a caller that waits for its own turn would stop a test whose time stands still.
-    const timer = systemTime.after(TURN_MS, finish)
+    const timer = systemTime.after(HOLD_MS, finish)
     return () => {
       timer.cancel()
       finish()
@@ -61,7 +61,7 @@ export class Turns {
 }
 
 /** A turn among all processes and nodes of a store. */
-export class SharedTurn {
+export class SharedLock {
   /** Settles with the writer's call. */
   readonly #ended: Promise<void>
   #onGo: (() => void) | undefined
@@ -73,10 +73,10 @@ export class SharedTurn {
     writer: Writer,
     key: string,
     signal: AbortSignal | undefined,
-  ): Promise<SharedTurn> {
-    const turn = new SharedTurn(writer, key, signal)
-    await turn.#next()
-    return turn
+  ): Promise<SharedLock> {
+    const lock = new SharedLock(writer, key, signal)
+    await lock.#next()
+    return lock
   }
 
   private constructor(writer: Writer, key: string, signal: AbortSignal | undefined) {
@@ -92,7 +92,7 @@ export class SharedTurn {
     }
     // The writer may call back before `#next()` listens.
     this.#ended = Promise.resolve()
-      .then(() => writer.call(TURN, key, { signal, ask }))
+      .then(() => writer.call(LOCK, key, { signal, ask }))
       .then(() => signal?.throwIfAborted())
   }
 

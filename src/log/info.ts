@@ -4,7 +4,7 @@ import { fromNative, toDamage } from '../base/errors.js'
 import { parseJson, stringifyJson } from '../base/platform.js'
 import type { Damage, Recovery, StoreStats } from '../types/index.js'
 import { CLUSTER_STATS, UNSYNCED } from './calls.js'
-import type { OpenStore } from './context.js'
+import type { StoreContext } from './context.js'
 import type { Session } from './read/session.js'
 
 export interface Info {
@@ -85,7 +85,7 @@ export async function readStats({
   writer,
   shared,
   info,
-}: OpenStore): Promise<StoreStats> {
+}: StoreContext): Promise<StoreStats> {
   try {
     const { native } = session
     const stats = parseJson(native.statsNow?.() ?? (await native.stats())) as StoreStats

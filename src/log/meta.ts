@@ -6,10 +6,10 @@ import { wellFormed } from '../base/validate/text.js'
 import type { Meta } from '../types/index.js'
 import { JsonWriter } from './codec/json.js'
 import { Packer } from './codec/packer.js'
-import type { OpenStore } from './context.js'
+import type { StoreContext } from './context.js'
 import { Listing } from './read/listing.js'
 
-export function metaOf({ state, order }: OpenStore): Meta {
+export function metaOf({ state, order }: StoreContext): Meta {
   const encode = encoder()
   return {
     async get<T>(name: string): Promise<T | undefined> {

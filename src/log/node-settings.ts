@@ -1,7 +1,7 @@
 import type { Journal } from '../types/index.js'
 
 /** The peer address of a node, with its credentials for the other nodes. */
-export interface CheckedLink {
+export interface PeerAddress {
   readonly url: URL
   readonly token: string | undefined
   /** In PEM. */
@@ -12,5 +12,5 @@ export interface CheckedLink {
 export interface NodeSettings {
   readonly journal: Journal
   readonly timeoutMs: number
-  readonly link: CheckedLink | undefined
+  readonly link: PeerAddress | undefined
 }

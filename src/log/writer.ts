@@ -1,6 +1,6 @@
 // The writer of a store, as everything above the log calls it: in this thread, or over RPC.
 
-import type { Right } from '../base/permissions.js'
+import type { Permission } from '../base/permissions.js'
 
 /** The part of the store that a value belongs to. */
 export type StateKind =
@@ -56,17 +56,17 @@ export interface Effect {
 }
 
 /** One call, as its caller has made it. */
-export interface Call<Question = never, Answer = unknown> {
+export interface Call<Request = never, Reply = unknown> {
   /** Ends it early. A reason that is text crosses the link. */
   readonly signal?: AbortSignal | undefined
   /** Whether it was sent before, over a connection that was lost, and so may have been done. */
   readonly isRepeated?: boolean | undefined
   /** Whether it came over the link, from one of several processes. */
-  readonly isLinked?: boolean | undefined
+  readonly isOverRpc?: boolean | undefined
   /** Set if a client has sent it with one. */
   readonly retry?: RetryHeader | undefined
   /** Tells or asks the caller something while the call goes on. */
-  ask?(question: Question): Answer | Promise<Answer>
+  ask?(request: Request): Reply | Promise<Reply>
 }
 
 /** All that clients and servers know of a call. The feature that makes the call declares it, and `handlers.ts` binds its handler. */
@@ -75,9 +75,9 @@ export interface CallDeclaration<Args = never, Result = unknown, C = Call> {
   readonly name: string
   /** What the program has tried, as the subject of an error message. */
   readonly action: string
-  readonly right: Right
+  readonly right: Permission
   /** A `long` call may wait for others. A `standing` one lasts until it is stopped, and keeps no process alive. */
-  readonly lasts?: 'long' | 'standing'
+  readonly lasts?: 'long' | 'long-lived'
   /** Whether a standing call times out like a short one until its first callback. */
   readonly timesOutAtFirst?: true
   /**
@@ -102,7 +102,7 @@ export interface CallDeclaration<Args = never, Result = unknown, C = Call> {
 
 export interface Writer {
   /** Whether other processes call it too. */
-  readonly isLinked: boolean
+  readonly isOverRpc: boolean
   /** Makes a call. Its arguments must stay as they are until it settles. */
   call<Args, Result, C>(
     declared: CallDeclaration<Args, Result, C>,

@@ -78,7 +78,7 @@ export interface NativeStore {
   /** Gives the append that holds a derived id as JSON, in the form of `EarlierAppend`. */
   appended(id: Uint8Array): Promise<string | null>
   /** Gives the entity of each event of the append for a purpose, with names that `appended` lacks after a compaction. */
-  entitiesFor(purpose: Uint8Array): Promise<string[]>
+  entitiesFor(idempotencyKey: Uint8Array): Promise<string[]>
   /** Gives for each event whether the store has it: 0 no, 1 yes, 2 it is deleted, 3 another event has its id. */
   identify(events: readonly NativeIdentity[]): Promise<Uint8Array>
   read(spec: Uint8Array): NativeRead
@@ -365,7 +365,7 @@ interface Tools {
   /** Lends memory, which is used again when the array is collected. */
   lendSlab(): Uint8Array
   /** Derives the ids of the events of an append from its purpose, 16 bytes each. */
-  deriveIds(purpose: Uint8Array, count: number): Uint8Array
+  deriveIds(idempotencyKey: Uint8Array, count: number): Uint8Array
   /** Gives the version of the addon, which is that of the package. */
   version(): string
   /** Whether nobody reads the standard output any more. */

@@ -14,15 +14,15 @@ import { NativeTime } from './binding.js'
 interface Alarm {
   readonly dueAt: number
   readonly callback: () => void
-  readonly kind: 'upkeep' | undefined
+  readonly kind: 'maintenance' | undefined
 }
 
 /** Turns of the event loop without work after which the stores are at rest. */
 const CALM_TURNS = 5
 /** Real milliseconds after which a program that never rests, as one that appends all the time, is not waited for. */
-const PATIENCE_MS = 5000
+const TIMEOUT_MS = 5000
 /** The same before upkeep, on which no outcome of a program depends. */
-const UPKEEP_PATIENCE_MS = 100
+const MAINTENANCE_TIMEOUT_MS = 100
 
 /** The parts of a time that stores use. */
 export class MovedTime implements Time {
@@ -54,7 +54,7 @@ export class MovedTime implements Time {
     return this.#isCalling ? this.#now : this.#set
   }
 
-  after(ms: number, callback: () => void, kind?: 'upkeep'): Timer {
+  after(ms: number, callback: () => void, kind?: 'maintenance'): Timer {
     const alarm = { dueAt: this.#now + ms, callback, kind }
     this.#alarms.add(alarm)
     // Only the test can end the waiting, so there is nothing to keep the process alive for.
@@ -98,8 +98,8 @@ export class MovedTime implements Time {
     const startedAt = now()
     for (let turns = 0; turns < CALM_TURNS; turns++) {
       await new Promise<void>((resolve) => setImmediate(resolve))
-      const patience = this.#next()?.kind === 'upkeep' ? UPKEEP_PATIENCE_MS : PATIENCE_MS
-      if (now() - startedAt > patience) return
+      const timeoutMs = this.#next()?.kind === 'maintenance' ? MAINTENANCE_TIMEOUT_MS : TIMEOUT_MS
+      if (now() - startedAt > timeoutMs) return
       if (this.#working > 0 || answering.isAwaited) turns = -1
     }
   }

@@ -7,7 +7,7 @@ import type { OpenProgress } from '../types/index.js'
 import { NativeOpening } from './binding.js'
 
 /** How a caller watches and stops the opening or repair of a store. */
-export interface Watching {
+export interface ProgressOptions {
   readonly signal: AbortSignal | undefined
   readonly onProgress: ((progress: OpenProgress) => void) | undefined
   /** How long to wait for another writer to close the store; 0 if left out. */
@@ -23,7 +23,7 @@ const LOCK_POLL_MS = 20
  * opening. `discard` gets a store that is open by then.
  */
 export async function watched<T>(
-  { signal, onProgress, lockTimeoutMs = 0 }: Watching,
+  { signal, onProgress, lockTimeoutMs = 0 }: ProgressOptions,
   open: (opening: NativeOpening) => Promise<T>,
   discard: (opened: T) => Promise<void>,
 ): Promise<T> {

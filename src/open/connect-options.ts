@@ -6,10 +6,10 @@ import { integer, optionalSignal, readFields } from '../base/validate/options.js
 import { checkedAddress, checkedCredentials } from '../rpc/address.js'
 import type { Servers } from '../rpc/network-dialer.js'
 import type { ConnectOptions } from '../types/index.js'
-import { type Settings, settings } from './options.js'
+import { type EngineOptions, settings } from './options.js'
 
 export interface Connecting
-  extends Pick<Settings, 'upcast' | 'schemas'>,
+  extends Pick<EngineOptions, 'upcast' | 'schemas'>,
     Servers,
     Pick<ConnectOptions, 'onConnectionChange'> {
   readonly signal: AbortSignal | undefined

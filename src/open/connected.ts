@@ -1,30 +1,31 @@
 // Store.connect(): a store that a server has open.
 
 import { invalidArgument } from '../base/errors.js'
-import { clearInterval, emitWarning, queueMicrotask, setInterval } from '../base/platform.js'
+import { clearInterval, queueMicrotask, setInterval } from '../base/platform.js'
+import { warn } from '../base/warnings.js'
 import { AppendQueue } from '../log/append/append-queue.js'
-import type { OpenStore } from '../log/context.js'
+import type { StoreContext } from '../log/context.js'
 import { Session } from '../log/read/session.js'
-import { Link } from '../rpc/client.js'
+import { RpcClient } from '../rpc/client.js'
 import { NetworkDialer } from '../rpc/network-dialer.js'
 import { RemoteWakeUps, remoteEngine } from '../rpc/remote-engine.js'
 import type { Connection } from '../types/index.js'
 import type { Connecting } from './connect-options.js'
-import { DEFAULT_IN_FLIGHT_BYTES, linkedParts, linkedWriter } from './remote.js'
+import { DEFAULT_IN_FLIGHT_BYTES, remoteContext, remoteWriter } from './remote.js'
 
 /** The length of an outage from which on a warning names it, unless calls time out sooner. */
 const WARN_MS = 10_000
 
-export async function connectTo(to: Connecting): Promise<OpenStore> {
+export async function connectTo(to: Connecting): Promise<StoreContext> {
   const dialer = new NetworkDialer(to)
-  const link = new Link(dialer, await dialer.tryEach(to.signal))
-  const session = new Session(remoteEngine(link), to.upcast, undefined, new RemoteWakeUps(link))
-  const parts = linkedParts(
+  const rpc = new RpcClient(dialer, await dialer.tryEach(to.signal))
+  const session = new Session(remoteEngine(rpc), to.upcast, undefined, new RemoteWakeUps(rpc))
+  const parts = remoteContext(
     session,
     new AppendQueue(Number.NaN, undefined, to.schemas),
-    linkedWriter(link),
+    remoteWriter(rpc),
     {
-      link,
+      rpc,
       settings: { maxPayloadBytes: 0, durability: 0 },
       maxInFlightBytes: DEFAULT_IN_FLIGHT_BYTES,
       appendSync() {
@@ -36,12 +37,12 @@ export async function connectTo(to: Connecting): Promise<OpenStore> {
     },
   )
   const connection = (): Connection =>
-    Object.freeze({ state: link.state, url: dialer.url.href, problem: link.problem })
-  const notify = to.onConnectionChange ?? warnOfOutages(link, Math.min(WARN_MS, dialer.timeoutMs))
-  let { state } = link
-  link.watch(() => {
-    if (link.state === state) return
-    state = link.state
+    Object.freeze({ state: rpc.state, url: dialer.url.href, problem: rpc.problem })
+  const notify = to.onConnectionChange ?? warnOfOutages(rpc, Math.min(WARN_MS, dialer.timeoutMs))
+  let { state } = rpc
+  rpc.watch(() => {
+    if (rpc.state === state) return
+    state = rpc.state
     const changed = connection()
     // What the listener throws is an unhandled rejection, and not the connection's failure.
     queueMicrotask(() => notify(changed))
@@ -50,19 +51,19 @@ export async function connectTo(to: Connecting): Promise<OpenStore> {
 }
 
 /** Returns a listener that warns once of each long outage during which something waits. */
-function warnOfOutages(link: Link, afterMs: number): (connection: Connection) => void {
+function warnOfOutages(rpc: RpcClient, afterMs: number): (connection: Connection) => void {
   let timer: NodeJS.Timeout | undefined
-  const warn = (): void => {
-    if (!link.isNeeded) return
+  const check = (): void => {
+    if (!rpc.isNeeded) return
     clearInterval(timer)
-    emitWarning(
-      `Subscriptions, read models and consumers of a connected store receive nothing, and go on when that has passed. ${link.problem}`,
-      { type: 'TetralogWarning', code: 'TETRALOG_CONNECTION' },
+    warn(
+      'TETRALOG_CONNECTION',
+      `Subscriptions, read models and consumers of a connected store receive nothing, and go on when that has passed. ${rpc.problem}`,
     )
   }
   return ({ state }) => {
     if (state === 'reconnecting' || state === 'degraded')
-      timer ??= setInterval(warn, afterMs).unref()
+      timer ??= setInterval(check, afterMs).unref()
     else {
       clearInterval(timer)
       timer = undefined

@@ -3,7 +3,7 @@
 import { Locks } from '../base/loop/locks.js'
 import { systemTime, type Time } from '../base/loop/time.js'
 import { channels, traced } from '../base/telemetry.js'
-import { Holders } from '../features/consumers/owners.js'
+import { ConsumerOwners } from '../features/consumers/owners.js'
 import { RetentionRules } from '../features/deletion/retention.js'
 import { ReadModels } from '../features/folds/read-models.js'
 import { AppendQueue } from '../log/append/append-queue.js'
@@ -12,8 +12,8 @@ import { CallOrder } from '../log/call-order.js'
 import { CATCH_UP } from '../log/calls.js'
 import { closeStore } from '../log/close.js'
 import { explainClosing } from '../log/closing.js'
-import type { OpenStore, OwnModel } from '../log/context.js'
-import { Turns } from '../log/decision-locks.js'
+import type { OwnModel, StoreContext } from '../log/context.js'
+import { DecisionLocks } from '../log/decision-locks.js'
 import { Deduplication } from '../log/deduplication.js'
 import { StoreInfo } from '../log/info.js'
 import type { NodeSettings } from '../log/node-settings.js'
@@ -31,17 +31,17 @@ import {
 } from '../native/binding.js'
 import type { MovedTime } from '../native/manual-time.js'
 import { observed } from '../native/observed-engine.js'
-import type { Watching } from '../native/progress.js'
+import type { ProgressOptions } from '../native/progress.js'
 import { watched } from '../native/progress.js'
-import type { WritingStore } from './context.js'
+import type { EmbeddedContext } from './context.js'
 import { ownWriter } from './handlers.js'
 import { joinCluster, openNodeEngine } from './node.js'
-import type { Opening, Settings } from './options.js'
+import type { EngineOptions, OpenOptions } from './options.js'
 
-const UNWATCHED: Watching = { signal: undefined, onProgress: undefined }
+const NO_PROGRESS: ProgressOptions = { signal: undefined, onProgress: undefined }
 
 /** Tells listeners of the opening of a directory. They get what it had to do, and no parts of the store. */
-export function tracedOpening<T extends OpenStore>(
+export function tracedOpening<T extends StoreContext>(
   path: string,
   readOnly: boolean,
   open: () => Promise<T>,
@@ -56,8 +56,8 @@ export function tracedOpening<T extends OpenStore>(
 
 export async function openDirectory(
   path: string,
-  options: Omit<Opening, 'shared'>,
-): Promise<WritingStore> {
+  options: Omit<OpenOptions, 'shared'>,
+): Promise<EmbeddedContext> {
   const { node, signal } = options
   const open = await openOwn(options, path, options, systemTime, (opening, onOutcomes) =>
     node === undefined
@@ -70,12 +70,12 @@ export async function openDirectory(
 
 /** Lets a store that was opened as a node follow its journal, or closes it. */
 export async function becomeNode(
-  open: WritingStore,
+  open: EmbeddedContext,
   node: NodeSettings,
-  watching: Watching,
+  progressOptions: ProgressOptions,
 ): Promise<void> {
   try {
-    await joinCluster(open, node, watching)
+    await joinCluster(open, node, progressOptions)
   } catch (error) {
     await closeStore(open).catch(() => {})
     throw error
@@ -83,10 +83,10 @@ export async function becomeNode(
 }
 
 export function openMemory(
-  options: Settings & { readonly time: MovedTime | undefined },
-): Promise<WritingStore> {
+  options: EngineOptions & { readonly time: MovedTime | undefined },
+): Promise<EmbeddedContext> {
   const { time, maxPayloadBytes, segmentMaxBytes } = options
-  return openOwn(options, undefined, UNWATCHED, time ?? systemTime, async (_, onOutcomes) => {
+  return openOwn(options, undefined, NO_PROGRESS, time ?? systemTime, async (_, onOutcomes) => {
     const native = await nativeStore.memory(
       maxPayloadBytes,
       segmentMaxBytes,
@@ -99,17 +99,17 @@ export function openMemory(
 
 /** Opens an engine, with reports of the progress. One that is open when that is stopped is closed again. */
 export function openEngine(
-  watching: Watching,
+  progressOptions: ProgressOptions,
   open: (opening: NativeOpening) => Promise<NativeStore>,
 ): Promise<NativeStore> {
-  return watched(watching, open, async (native) => void (await native.close()))
+  return watched(progressOptions, open, async (native) => void (await native.close()))
 }
 
 /** Makes the parts that begin empty. */
-export function newParts(session: Session, queue: AppendQueue) {
+export function newContext(session: Session, queue: AppendQueue) {
   const shutdown = new ShutdownSteps()
   return {
-    turns: new Turns(),
+    decisionLocks: new DecisionLocks(),
     recentStates: new RecentStates(),
     shutdown,
     order: new CallOrder(session, queue, shutdown),
@@ -119,14 +119,14 @@ export function newParts(session: Session, queue: AppendQueue) {
 }
 
 export async function openOwn(
-  { maxPayloadBytes, upcast, schemas, readOnly }: Settings,
+  { maxPayloadBytes, upcast, schemas, readOnly }: EngineOptions,
   path: string | undefined,
-  watching: Watching,
+  progressOptions: ProgressOptions,
   time: Time,
   open: (opening: NativeOpening, onOutcomes: OnOutcomes) => Promise<NativeStore>,
-): Promise<WritingStore> {
+): Promise<EmbeddedContext> {
   const queue = new AppendQueue(maxPayloadBytes, path, schemas)
-  const native = await openEngine(watching, (opening) => open(opening, queue.onOutcomes))
+  const native = await openEngine(progressOptions, (opening) => open(opening, queue.onOutcomes))
   const session = new Session(native, upcast, path)
   queue.attach(native, session.wakeUps)
   const info = new StoreInfo(session)
@@ -135,7 +135,7 @@ export async function openOwn(
   const retention = new RetentionRules(session, state, info, time, models)
   // A store in memory begins without rules.
   if (path !== undefined) retention.begin()
-  const parts: WritingStore = {
+  const parts: EmbeddedContext = {
     session,
     queue,
     info,
@@ -146,12 +146,12 @@ export async function openOwn(
     addon: native,
     retention,
     models,
-    holders: new Holders(state),
+    owners: new ConsumerOwners(state),
     submissions: new Submissions(() => native.key()),
     snapshotLocks: new Locks(),
     deduplication: new Deduplication(state),
     writer: ownWriter(() => parts),
-    ...newParts(session, queue),
+    ...newContext(session, queue),
   }
   if (info.isNode) session.catchUp = () => parts.writer.call(CATCH_UP, undefined)
   return parts

@@ -9,7 +9,7 @@ import { noteHandover } from '../features/consumers/handover.js'
 import * as consumers from '../features/consumers/managing.js'
 import * as deletionCalls from '../features/deletion/calls.js'
 import { compactHere } from '../features/deletion/compact.js'
-import { forgetHere, unforgetHere } from '../features/deletion/delete.js'
+import { deleteHere, undeleteHere } from '../features/deletion/delete.js'
 import { retentionRule } from '../features/deletion/retention-options.js'
 import * as foldCalls from '../features/folds/calls.js'
 import { runModel } from '../features/folds/running-model.js'
@@ -22,23 +22,23 @@ import { setValues } from '../log/set-values.js'
 import { DELETE_SNAPSHOTS, SET_VALUES } from '../log/state/calls.js'
 import type { Call, CallDeclaration, Effect, Writer } from '../log/writer.js'
 import type { StoreStats } from '../types/index.js'
-import type { WritingStore } from './context.js'
+import type { EmbeddedContext } from './context.js'
 
 interface Handler {
   readonly declared: CallDeclaration<never, unknown, never>
-  run(open: WritingStore, args: never, call: never): Promise<unknown>
+  run(open: EmbeddedContext, args: never, call: never): Promise<unknown>
 }
 
 const handle = <Args, Result, C>(
   declared: CallDeclaration<Args, Result, C>,
-  run: (open: WritingStore, args: NoInfer<Args>, call: NoInfer<C>) => Promise<NoInfer<Result>>,
+  run: (open: EmbeddedContext, args: NoInfer<Args>, call: NoInfer<C>) => Promise<NoInfer<Result>>,
 ): readonly [string, Handler] => [declared.name, { declared, run }]
 
 /** Binds a call that takes effect once. `finish` ends the work after the effect, if the first attempt may not have. */
 const handleOnce = <Args, Result, C extends Call<never>>(
   declared: CallDeclaration<Args, Result, C>,
-  run: (open: WritingStore, args: Args, effect: Effect, call: C) => Promise<NoInfer<Result>>,
-  finish?: (open: WritingStore, args: Args) => Promise<void>,
+  run: (open: EmbeddedContext, args: Args, effect: Effect, call: C) => Promise<NoInfer<Result>>,
+  finish?: (open: EmbeddedContext, args: Args) => Promise<void>,
 ): readonly [string, Handler] =>
   handle(declared, async (open, args, call) => {
     const result = await open.deduplication.run(call.retry, (effect) =>
@@ -48,12 +48,12 @@ const handleOnce = <Args, Result, C extends Call<never>>(
     return result
   })
 
-function clusterOf({ cluster }: WritingStore): Cluster {
+function clusterOf({ cluster }: EmbeddedContext): Cluster {
   if (cluster === undefined) throw invalidArgument('store', 'is no node of a cluster')
   return cluster
 }
 
-async function sync(open: WritingStore): Promise<void> {
+async function sync(open: EmbeddedContext): Promise<void> {
   if (open.cluster !== undefined) {
     // An append of nothing has its outcome after all before it, when the copy has what the journal has.
     await appendHere(open, []).catch((error: Error) => {
@@ -72,22 +72,22 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
     logCalls.CLUSTER_STATS,
     async ({ cluster, damagedNode }) => cluster?.stats() ?? damagedNode,
   ),
-  handle(logCalls.SAVED_INDEX, async ({ cluster }) => cluster?.savedPlace),
+  handle(logCalls.SAVED_INDEX, async ({ cluster }) => cluster?.savedIndex),
   handle(logCalls.NOTE_BACKUP, (open, place) => clusterOf(open).noteBackup(place)),
   handle(logCalls.UNSYNCED, async ({ addon }) => {
     const { syncedPosition, pendingBytes } = parseJson(await addon.stats()) as StoreStats
     return { syncedPosition, pendingBytes }
   }),
-  handle(FORWARD, (open, forwarded) => clusterOf(open).judge(forwarded)),
+  handle(FORWARD, (open, forwarded) => clusterOf(open).validate(forwarded)),
 
   handleOnce(SET_VALUES, setValues),
   handleOnce(DELETE_SNAPSHOTS, deleteSnapshots),
 
-  handleOnce(deletionCalls.DELETE, forgetHere),
+  handleOnce(deletionCalls.DELETE, deleteHere),
   handle(deletionCalls.DELETE_DRY_RUN, (open, removal, call) =>
-    forgetHere(open, { ...removal, append: null }, { guards: [] }, call),
+    deleteHere(open, { ...removal, append: null }, { guards: [] }, call),
   ),
-  handleOnce(deletionCalls.UNDELETE, unforgetHere),
+  handleOnce(deletionCalls.UNDELETE, undeleteHere),
   handleOnce(deletionCalls.COMPACT, async (open, dryRun, effect, call) => {
     const compacted = await compactHere(open, dryRun, call)
     // Without the record, as on a full disk, a retry compacts once more.
@@ -107,8 +107,8 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
     retention.delete(name, effect),
   ),
 
-  handle(logCalls.TURN, ({ turns, cluster }, key, call) =>
-    (cluster?.turns ?? turns).hold(key, call, cluster?.tickets),
+  handle(logCalls.LOCK, ({ decisionLocks, cluster }, key, call) =>
+    (cluster?.decisionLocks ?? decisionLocks).hold(key, call, cluster?.tickets),
   ),
   handle(foldCalls.SAVE_STATE, saveState),
   handle(foldCalls.RUN_MODEL, runModel),
@@ -136,9 +136,9 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
 ])
 
 /** Gives the writer of a store that is written in this thread, or only read. */
-export function ownWriter(openOf: () => WritingStore): Writer {
+export function ownWriter(openOf: () => EmbeddedContext): Writer {
   return {
-    isLinked: false,
+    isOverRpc: false,
     async call({ name, decides }, args, call) {
       const { run } = WRITER_CALLS.get(name) as Handler
       const open = openOf()

@@ -4,18 +4,19 @@ import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { fromNative } from '../base/errors.js'
-import { emitWarning, now, parseJson, wait } from '../base/platform.js'
+import { now, parseJson, wait } from '../base/platform.js'
+import { warn } from '../base/warnings.js'
 import {
   beginAnew,
   describe,
-  findPlace,
+  findAppliedIndex,
   type Joining,
   originOf,
-  patiently,
+  retryWhileUnavailable,
 } from '../cluster/bootstrap.js'
 import { Cluster } from '../cluster/cluster.js'
 import { NodeConsumerLeases } from '../cluster/consumer-leases.js'
-import { isAway } from '../cluster/errors.js'
+import { isUnavailable } from '../cluster/errors.js'
 import { GuardedJournal } from '../cluster/guarded-journal.js'
 import { Members } from '../cluster/members.js'
 import { NODE_FILE, nodeIdOf } from '../cluster/node-id.js'
@@ -31,14 +32,14 @@ import {
   type OnOutcomes,
   openNative,
 } from '../native/binding.js'
-import { type Watching, watched } from '../native/progress.js'
+import { type ProgressOptions, watched } from '../native/progress.js'
 import type { Journal } from '../types/index.js'
-import type { WritingStore } from './context.js'
+import type { EmbeddedContext } from './context.js'
 import { settings } from './options.js'
 
 /** An opening waits this long for a sign of life from the journal. Reads need none. */
 const FIRST_ANSWER_MS = 2000
-const LOOK_MS = 2
+const POLL_MS = 2
 const PROGRESS_MS = 100
 
 /** A store whose making was cut short has `segments` already, and is made again. One that has lost its manifest has more. */
@@ -62,17 +63,19 @@ export async function openNodeEngine(
   const abort = (): void => void guarded.close()
   if (isNew) signal?.addEventListener('abort', abort)
   try {
-    const origin = isNew ? await patiently(timeoutMs, signal, () => originOf(guarded)) : undefined
+    const origin = isNew
+      ? await retryWhileUnavailable(timeoutMs, signal, () => originOf(guarded))
+      : undefined
     const open = () => openNative(path, options, opening, onOutcomes, true, origin)
     const engine = await open()
     if (!engine.hasLost) return engine
-    const refills = await patiently(timeoutMs, signal, () => canRefill(engine, guarded)).catch(
-      async (error: unknown) => {
-        await engine.close()
-        await guarded.close()
-        throw error
-      },
-    )
+    const refills = await retryWhileUnavailable(timeoutMs, signal, () =>
+      canRefill(engine, guarded),
+    ).catch(async (error: unknown) => {
+      await engine.close()
+      await guarded.close()
+      throw error
+    })
     if (!refills) return engine
     await engine.close()
     await prepareRefill(path, opening)
@@ -90,27 +93,29 @@ const savedOf = (bytes: Uint8Array | null): Saved | undefined =>
 
 /** Makes an open store a node. Resolves when it has caught up, or knows that it cannot. */
 export async function joinCluster(
-  open: WritingStore,
+  open: EmbeddedContext,
   given: NodeSettings,
-  watching: Watching,
+  progressOptions: ProgressOptions,
 ): Promise<void> {
   const directory = resolve(open.path as string)
   const journal = new GuardedJournal(given.journal, given.timeoutMs)
   let cluster: Cluster | undefined
   let native: NativeNode | undefined
   const abort = (): void => void journal.close()
-  watching.signal?.addEventListener('abort', abort)
+  progressOptions.signal?.addEventListener('abort', abort)
   try {
     native = open.addon.node(() => cluster?.node.notify())
     const own = { journal, native, directory, store: open.info.id, id: await nodeIdOf(directory) }
     const saved =
       savedOf(await native.resume()) ??
-      (await patiently(given.timeoutMs, watching.signal, () => findPlace(own)))
+      (await retryWhileUnavailable(given.timeoutMs, progressOptions.signal, () =>
+        findAppliedIndex(own),
+      ))
     // A repair may have made the manifest anew.
     await native.mark(true)
     const members = new Members(open.state, own.id, given.link?.url.href)
     await members.load()
-    watching.signal?.throwIfAborted()
+    progressOptions.signal?.throwIfAborted()
     cluster = new Cluster(open, own, saved, members, given)
   } catch (error) {
     native?.stop()
@@ -118,17 +123,17 @@ export async function joinCluster(
     if (open.info.damage.length === 0) throw fromNative(error)
     return leaveDamaged(open, directory, journal)
   } finally {
-    watching.signal?.removeEventListener('abort', abort)
+    progressOptions.signal?.removeEventListener('abort', abort)
   }
   open.cluster = cluster
-  open.holders.useLeases((askHere) => new NodeConsumerLeases(cluster, askHere))
+  open.owners.useLeases((askHere) => new NodeConsumerLeases(cluster, askHere))
   open.retention.isFit = () => cluster.isFit()
   open.shutdown.add('node', () => cluster.leave())
-  await caughtUp(cluster, journal, given.timeoutMs, open.addon, watching)
+  await caughtUp(cluster, journal, given.timeoutMs, open.addon, progressOptions)
 }
 
 /** Lets a damaged node be read, like any damaged store, and says that it stands still. */
-function leaveDamaged(open: WritingStore, directory: string, { label = '' }: Journal): void {
+function leaveDamaged(open: EmbeddedContext, directory: string, { label = '' }: Journal): void {
   const message = `The copy in ${directory} is damaged, so it gets no new events: make this node anew with 'tetralog clone', or try Store.repair().`
   const problem = { reason: 'local', message } as const
   open.session.health.problem = message
@@ -142,7 +147,7 @@ function leaveDamaged(open: WritingStore, directory: string, { label = '' }: Jou
     nodes: [],
     problem,
   }
-  emitWarning(message, { type: 'TetralogWarning', code: 'TETRALOG_JOURNAL' })
+  warn('TETRALOG_JOURNAL', message)
 }
 
 /** Waits for the node's first report, which it puts when it has all items, as long as it comes further. */
@@ -151,7 +156,7 @@ async function caughtUp(
   journal: GuardedJournal,
   timeoutMs: number,
   engine: NativeStore,
-  { signal, onProgress }: Watching,
+  { signal, onProgress }: ProgressOptions,
 ): Promise<void> {
   const { node, replica } = cluster
   const [first, head] = [replica.place.n, engine.newest()]
@@ -168,13 +173,13 @@ async function caughtUp(
   const isWorthWaiting = (): boolean => {
     const { failure, hasCaughtUp } = node
     // A journal that has answered is there, however slow it is, and a lost connection is made again.
-    if (journal.hasAnswered && !hasCaughtUp && (failure === undefined || isAway(failure)))
+    if (journal.hasAnswered && !hasCaughtUp && (failure === undefined || isUnavailable(failure)))
       return (
         now() - Math.max(movedAt, replica.progress.readAt) < Math.max(timeoutMs, FIRST_ANSWER_MS)
       )
     return failure === undefined && now() - movedAt < FIRST_ANSWER_MS
   }
-  for (; !hasReported && isWorthWaiting(); await wait(LOOK_MS)) {
+  for (; !hasReported && isWorthWaiting(); await wait(POLL_MS)) {
     signal?.throwIfAborted()
     if (node.hasCaughtUp && reporting === undefined) [reporting, movedAt] = [report(), now()]
     if (replica.place.n === item) continue

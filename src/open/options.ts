@@ -17,14 +17,14 @@ import type { NodeSettings } from '../log/node-settings.js'
 import type { NativeOptions } from '../native/binding.js'
 import { DURABILITY } from '../native/layouts.js'
 import { type MovedTime, movedTime } from '../native/manual-time.js'
-import type { Watching } from '../native/progress.js'
+import type { ProgressOptions } from '../native/progress.js'
 import type { MemoryOptions, RepairOptions, StoreOptions, Upcast } from '../types/index.js'
 
 const MIB = 1024 * 1024
 const MAX_INTEGER = Number.MAX_SAFE_INTEGER
 
 /** The settings of a store, of which the engine knows all but `upcast` and `schemas`. */
-export interface Settings extends NativeOptions {
+export interface EngineOptions extends NativeOptions {
   readonly upcast: Upcast | undefined
   readonly schemas: PayloadSchemas | undefined
 }
@@ -40,19 +40,19 @@ const STORE_KEYS = [
   'maxInFlightBytes',
   'networkFileSystem',
 ] as const
-const WATCHING_KEYS = ['signal', 'onProgress', 'lockTimeoutMs'] as const
+const PROGRESS_KEYS = ['signal', 'onProgress', 'lockTimeoutMs'] as const
 
 /** The options of `Store.open()`, checked. */
-export interface Opening extends Settings, Watching {
+export interface OpenOptions extends EngineOptions, ProgressOptions {
   readonly shared: boolean
   /** Set if the store is a node. */
   readonly node?: NodeSettings | undefined
 }
 
-export function storeOptions(options: StoreOptions | undefined): Opening {
+export function storeOptions(options: StoreOptions | undefined): OpenOptions {
   const fields = readFields(options ?? {}, 'options', [
     ...STORE_KEYS,
-    ...WATCHING_KEYS,
+    ...PROGRESS_KEYS,
     ...NODE_KEYS,
     'shared',
   ])
@@ -86,7 +86,7 @@ export function storeOptions(options: StoreOptions | undefined): Opening {
 
 export function memoryOptions(
   options: MemoryOptions | undefined,
-): Settings & { readonly time: MovedTime | undefined } {
+): EngineOptions & { readonly time: MovedTime | undefined } {
   const { time, ...sizes } = readFields(options ?? {}, 'options', [...MEMORY_KEYS, 'time'])
   return {
     ...settings(sizes),
@@ -94,7 +94,7 @@ export function memoryOptions(
   }
 }
 
-export function settings(fields: Fields<(typeof STORE_KEYS)[number]>): Settings {
+export function settings(fields: Fields<(typeof STORE_KEYS)[number]>): EngineOptions {
   const { readOnly = false, create = true, networkFileSystem = false, upcast, schemas } = fields
   const number = (key: keyof typeof fields, min: number, max: number): number =>
     fields[key] === undefined ? Number.NaN : integer(fields[key], `options.${key}`, min, max)
@@ -113,7 +113,7 @@ export function settings(fields: Fields<(typeof STORE_KEYS)[number]>): Settings 
   }
 }
 
-export interface CheckedRepairOptions extends Watching {
+export interface CheckedRepairOptions extends ProgressOptions {
   readonly dryRun: boolean
   readonly cut: boolean
 }

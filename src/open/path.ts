@@ -1,13 +1,13 @@
 // Opens the store in a directory, in the way that the options ask for.
 import { resolve } from 'node:path'
 import { hasCode } from '../base/errors.js'
-import type { OpenStore } from '../log/context.js'
+import type { StoreContext } from '../log/context.js'
 import { openDirectory, tracedOpening } from './embedded.js'
-import type { Opening } from './options.js'
+import type { OpenOptions } from './options.js'
 import { inviteCommands } from './shared/commands.js'
 import { openShared } from './shared/open.js'
 
-export function openPath(path: string, { shared, ...options }: Opening): Promise<OpenStore> {
+export function openPath(path: string, { shared, ...options }: OpenOptions): Promise<StoreContext> {
   return tracedOpening(path, options.readOnly, () =>
     shared ? openShared(path, options, false) : openAlone(path, options, false),
   )
@@ -16,8 +16,8 @@ export function openPath(path: string, { shared, ...options }: Opening): Promise
 /** Opens a store for a command that changes it: beside its writer if it has one, and for others to join if not. */
 export function openForCommand(
   path: string,
-  { shared: _, ...options }: Opening,
-): Promise<OpenStore> {
+  { shared: _, ...options }: OpenOptions,
+): Promise<StoreContext> {
   return openAlone(path, options, true).catch((error: unknown) => {
     if (!hasCode(error, 'ERR_LOCKED')) throw error
     return openShared(path, options, true)
@@ -26,9 +26,9 @@ export function openForCommand(
 
 async function openAlone(
   path: string,
-  options: Omit<Opening, 'shared'>,
+  options: Omit<OpenOptions, 'shared'>,
   mayBeJoined: boolean,
-): Promise<OpenStore> {
+): Promise<StoreContext> {
   const directory = resolve(path)
   const open = await openDirectory(path, options)
   if (!options.readOnly) open.shutdown.last = inviteCommands(open, directory, mayBeJoined)

@@ -4,76 +4,76 @@ import { systemTime } from '../base/loop/time.js'
 import { parseJson } from '../base/platform.js'
 import type { AppendQueue } from '../log/append/append-queue.js'
 import { CATCH_UP } from '../log/calls.js'
-import type { OpenStore } from '../log/context.js'
+import type { StoreContext } from '../log/context.js'
 import type { Info, OfWriter } from '../log/info.js'
 import { StoreInfo } from '../log/info.js'
 import type { Session } from '../log/read/session.js'
 import { StateLog } from '../log/state/state-log.js'
-import { overLink } from '../log/state/values.js'
+import { overRpc } from '../log/state/values.js'
 import type { Call, Writer } from '../log/writer.js'
-import type { Link } from '../rpc/client.js'
-import { LinkedAppends, type LinkedAppendsParts } from '../rpc/remote-appends.js'
-import { newParts } from './embedded.js'
+import type { RpcClient } from '../rpc/client.js'
+import { RemoteAppends, type RemoteAppendsOptions } from '../rpc/remote-appends.js'
+import { newContext } from './embedded.js'
 
 export const DEFAULT_IN_FLIGHT_BYTES = 256 << 20
 
-export function linkedWriter(link: Link): Writer {
+export function remoteWriter(rpc: RpcClient): Writer {
   return {
-    isLinked: true,
+    isOverRpc: true,
     call(declared, args, call) {
       const own = (call ?? {}) as Call<never>
-      const ask = own.ask && ((question: never) => own.ask?.(question))
-      const { signal, isRepeated, isLinked, retry } = own
-      if (declared.writes === 'once') link.hasUsedValues = true
-      return link.call(declared, args, { signal, isRepeated, isLinked, retry, ...(ask && { ask }) })
+      const ask = own.ask && ((request: never) => own.ask?.(request))
+      const { signal, isRepeated, isOverRpc, retry } = own
+      if (declared.writes === 'once') rpc.hasUsedValues = true
+      return rpc.call(declared, args, { signal, isRepeated, isOverRpc, retry, ...(ask && { ask }) })
     },
-    beginClosing: () => link.hurry(),
-    close: () => link.close(),
+    beginClosing: () => rpc.hurry(),
+    close: () => rpc.close(),
   }
 }
 
-export function linkedParts(
+export function remoteContext(
   session: Session,
   queue: AppendQueue,
   writer: Writer,
-  appends: Omit<LinkedAppendsParts, 'newest' | 'onOutcomes'>,
-): OpenStore {
-  const { link } = appends
+  appends: Omit<RemoteAppendsOptions, 'newest' | 'onOutcomes'>,
+): StoreContext {
+  const { rpc } = appends
   const { native, path } = session
   const onOutcomes = (outcomes: Uint8Array): void => queue.receive(outcomes)
-  const linked = new LinkedAppends({ ...appends, newest: () => native.newest(), onOutcomes })
-  queue.attach(linked, session.wakeUps)
-  const parts = newParts(session, queue)
-  link.onDiverged = () => {
+  const remote = new RemoteAppends({ ...appends, newest: () => native.newest(), onOutcomes })
+  queue.attach(remote, session.wakeUps)
+  const parts = newContext(session, queue)
+  rpc.onDiverged = () => {
     parts.recentStates.clear()
-    linked.forgetReceipts()
+    remote.clearReceipts()
   }
-  const info = session.isRemote ? new StoreInfo(session) : new StoreInfo(session, ofWriter(link))
+  const info = session.isRemote ? new StoreInfo(session) : new StoreInfo(session, ofWriter(rpc))
   if (info.isNode) session.catchUp = () => writer.call(CATCH_UP, undefined)
   // Without its writer, a shared store that is no node still reads all that is stored.
   if (session.isRemote || info.isNode) {
     const update = (): void => {
-      session.health.node = link.welcome.node
-      session.health.problem = link.problem
+      session.health.node = rpc.peer.node
+      session.health.problem = rpc.problem
     }
     update()
-    link.watch(update)
+    rpc.watch(update)
   }
   return {
     ...{ session, queue, writer, path, info, time: systemTime, ...parts },
-    state: new StateLog(session, overLink(writer)),
-    mayAppend: link.welcome.right !== 'read',
+    state: new StateLog(session, overRpc(writer)),
+    mayAppend: rpc.peer.right !== 'read',
   }
 }
 
-function ofWriter(link: Link): () => OfWriter {
+function ofWriter(rpc: RpcClient): () => OfWriter {
   let text: string | undefined
   let known: OfWriter
   return () => {
-    if (text !== link.info) {
-      const { readOnly, isNode, recovery } = parseJson(link.info) as Info
+    if (text !== rpc.info) {
+      const { readOnly, isNode, recovery } = parseJson(rpc.info) as Info
       known = { readOnly, isNode, recovery: Object.freeze(recovery) }
-      text = link.info
+      text = rpc.info
     }
     return known
   }

@@ -25,12 +25,12 @@ type NativeReport = Omit<RepairReport, 'kept' | 'lost'> & {
 
 export async function repair(
   directory: string,
-  { dryRun, cut, ...watching }: CheckedRepairOptions,
+  { dryRun, cut, ...progressOptions }: CheckedRepairOptions,
 ): Promise<RepairReport> {
   // Nothing is undone after an abort. The finished part of the repair loses nothing more than the plan says.
   const text = await explainClosing(directory, () =>
     watched(
-      watching,
+      progressOptions,
       (opening) => nativeRepair(directory, dryRun, cut, opening),
       async () => {},
     ),

@@ -3,9 +3,10 @@
 import { MessageChannel, type MessagePort } from 'node:worker_threads'
 import { type ErrorData, fromData } from '../base/error-data.js'
 import { closed, invalidArgument } from '../base/errors.js'
-import { emitWarning, now } from '../base/platform.js'
-import { type LentSettings, lend } from '../cluster/journal-proxy.js'
-import type { OpenStore } from '../log/context.js'
+import { now } from '../base/platform.js'
+import { warn } from '../base/warnings.js'
+import { type ProxiedSettings, proxyJournal } from '../cluster/journal-proxy.js'
+import type { StoreContext } from '../log/context.js'
 import { Channel, LOCAL_MAX_BYTES, overPort } from '../rpc/channel.js'
 import { Connection } from '../rpc/connection.js'
 import type { Serving } from '../types/serving.js'
@@ -16,8 +17,8 @@ import { startThread } from './threads.js'
 /** How the thread gets at the store: as one more opening of a shared directory, or attached to this one. */
 export type Served = { readonly settings: ListenSettings } & (
   | {
-      readonly shared: Omit<NonNullable<OpenStore['shared']>, 'node'>
-      readonly node: LentSettings | undefined
+      readonly shared: Omit<NonNullable<StoreContext['shared']>, 'node'>
+      readonly node: ProxiedSettings | undefined
     }
   | { readonly key: string; readonly path: string | undefined; readonly port: MessagePort }
 )
@@ -38,7 +39,7 @@ const MAX_RESTARTS = 3
 const RESTART_WINDOW_MS = 60_000
 
 /** Starts a server. If its thread ends by itself, another one takes over, with the same port and token. */
-export async function serve(open: OpenStore, given: ListenSettings): Promise<Supervised> {
+export async function serve(open: StoreContext, given: ListenSettings): Promise<Supervised> {
   const { session, shutdown } = open
   if (session.isRemote)
     throw invalidArgument('serve()', 'needs the files of the store: call it where they are')
@@ -49,11 +50,11 @@ export async function serve(open: OpenStore, given: ListenSettings): Promise<Sup
     isClosing = true
     thread.end()
     await thread.ended
-    forget()
+    unregister()
   }
-  const forget = shutdown.add('servers', close)
+  const unregister = shutdown.add('servers', close)
   const { url, token } = await thread.listening.catch((error: unknown) => {
-    forget()
+    unregister()
     throw error
   })
   const settings = { ...given, port: Number(/\d+$/.exec(url)), ownToken: token }
@@ -65,16 +66,16 @@ export async function serve(open: OpenStore, given: ListenSettings): Promise<Sup
       if (isClosing) return
       restarts = [...restarts.filter((at) => now() - at < RESTART_WINDOW_MS), now()]
       const givesUp = restarts.length > MAX_RESTARTS
-      emitWarning(`The server has stopped${givesUp ? '' : ', and starts again'}: ${error.stack}`, {
-        type: 'TetralogWarning',
-        code: givesUp ? 'TETRALOG_SERVER_STOPPED' : 'TETRALOG_SERVER_FAILED',
-      })
+      warn(
+        givesUp ? 'TETRALOG_SERVER_STOPPED' : 'TETRALOG_SERVER_FAILED',
+        `The server has stopped${givesUp ? '' : ', and starts again'}: ${error.stack}`,
+      )
       if (givesUp) throw error
       thread = startServer(open, settings)
     }
   }
   const failure = new Promise<never>((_, reject) => void supervise().catch(reject))
-  failure.catch(forget)
+  failure.catch(unregister)
   return { serving: { url, token, close }, failure }
 }
 
@@ -85,11 +86,11 @@ interface ServerThread {
   end(): void
 }
 
-function startServer(open: OpenStore, settings: ListenSettings): ServerThread {
+function startServer(open: StoreContext, settings: ListenSettings): ServerThread {
   const { session, shared, path } = open
   const { port1, port2: port } = new MessageChannel()
   const { node: own, ...options } = shared ?? {}
-  const node = own && lend(own)
+  const node = own && proxyJournal(own)
   const served: Served =
     shared === undefined
       ? { settings, key: session.addon.key(), path, port }

@@ -11,7 +11,7 @@ import { Submissions } from '../log/append/submissions.js'
 import { APPEND_CALL } from '../log/calls.js'
 import type { ConnectionState } from '../types/index.js'
 import type { Dialer } from './dialer.js'
-import { type Greeted, type Status, seenOf, type Welcome } from './handshake.js'
+import { type Established, type HandshakeResponse, type Status, seenOf } from './handshake.js'
 import { Heartbeat } from './heartbeat.js'
 import { encode, KIND, type Message } from './messages.js'
 import { PendingCall, type RemoteCall, type RemoteOptions } from './pending-call.js'
@@ -35,9 +35,9 @@ const STALLED_MS = 10_000
 /** Failures after which another node may be able to write. */
 const OF_A_NODE = ['ERR_JOURNAL', 'ERR_DISK_FULL', 'ERR_POISONED', 'ERR_READ_ONLY'] as const
 
-export class Link {
+export class RpcClient {
   /** What the other side has said at the last connection, and since. */
-  welcome!: Welcome
+  peer!: HandshakeResponse
   status!: Status
   info!: string
   /** Called when the log behind the link is no longer the one that this side has seen. */
@@ -49,7 +49,7 @@ export class Link {
   readonly #headers = new RetryHeaders()
   readonly #listeners: (() => void)[] = []
   #timeoutMs: number
-  #greeted: Greeted | undefined
+  #established: Established | undefined
   #heartbeat: Heartbeat | undefined
   /** The way past the connection, if the writer is a thread of this process. */
   #direct: Submissions | undefined
@@ -69,7 +69,7 @@ export class Link {
   #alive = 0
   #ticker: NodeJS.Timeout | undefined
 
-  constructor(dialer: Dialer, first: Greeted) {
+  constructor(dialer: Dialer, first: Established) {
     this.#dialer = dialer
     this.#timeoutMs = dialer.timeoutMs
     this.#use(first)
@@ -77,14 +77,15 @@ export class Link {
 
   get state(): ConnectionState {
     if (this.#closing.signal.aborted) return 'closed'
-    if (this.#greeted !== undefined) return this.problem === undefined ? 'connected' : 'degraded'
+    if (this.#established !== undefined)
+      return this.problem === undefined ? 'connected' : 'degraded'
     return this.#dialing === undefined ? 'disconnected' : 'reconnecting'
   }
 
   /** Why this side may not receive what others write. */
   get problem(): string | undefined {
     if (this.#closing.signal.aborted) return closed().message
-    if (this.#greeted === undefined) return (this.#refusal ?? this.silence).message
+    if (this.#established === undefined) return (this.#refusal ?? this.silence).message
     const isStalled = !this.#dialer.isNetwork && (this.#heartbeat?.silentMs ?? 0) >= STALLED_MS
     return isStalled ? 'The process of the node is busy or stopped.' : this.status.problem
   }
@@ -111,7 +112,7 @@ export class Link {
       const pending = new PendingCall(this.#nextId(), declared, args, options)
       pending.resolve = resolve
       pending.reject = reject
-      if (declared.writes === 'once' && !options.isLinked)
+      if (declared.writes === 'once' && !options.isOverRpc)
         pending.ownHeader = this.#headers.next(declared.runsBeside === true)
       this.#pending.set(pending.id, pending)
       this.#unsent.add(pending)
@@ -120,8 +121,8 @@ export class Link {
         onAbort(signal, pending.onAbort)
       }
       const ticker = this.#startTicker()
-      if (declared.lasts !== 'standing' && this.#alive++ === 0) ticker.ref()
-      if (this.#greeted === undefined) this.#redial()
+      if (declared.lasts !== 'long-lived' && this.#alive++ === 0) ticker.ref()
+      if (this.#established === undefined) this.#redial()
       else if (declared.lasts === undefined) this.#sendSome()
       else this.#send(pending)
     })
@@ -143,7 +144,7 @@ export class Link {
 
   /** Makes a call that matters only to the present connection, and whose answer nobody needs. */
   tell(name: string, given?: unknown): void {
-    this.#greeted?.channel.send(encode(KIND.call, this.#nextId(), [name, given]))
+    this.#established?.channel.send(encode(KIND.call, this.#nextId(), [name, given]))
   }
 
   #nextId(): number {
@@ -171,31 +172,31 @@ export class Link {
     return this.#unsent.size === 0 ? (this.#direct?.native ?? null) : null
   }
 
-  #use(greeted: Greeted): void {
-    const { channel, welcome } = greeted
-    if (welcome.hasDiverged === true) {
+  #use(established: Established): void {
+    const { channel, peer } = established
+    if (peer.hasDiverged === true) {
       // All that waits rests on events that are gone.
       this.onDiverged?.()
       this.#divergence = diverged(this.status.newest)
       for (const pending of this.#pending.values()) this.#fail(pending, this.#divergence)
     }
-    this.#greeted = greeted
+    this.#established = established
     this.#heartbeat = new Heartbeat(channel)
-    this.welcome = welcome
-    this.#takeStatus(welcome.status)
-    const { key } = welcome
+    this.peer = peer
+    this.#takeStatus(peer.status)
+    const { key } = peer
     const direct = key === undefined ? undefined : new Submissions(() => key)
     this.#direct = direct?.native === null ? undefined : direct
     channel.receiver = {
-      receive: (message) => this.#receive(message, greeted),
-      ended: () => this.#lose(greeted),
+      receive: (message) => this.#receive(message, established),
+      ended: () => this.#lose(established),
     }
     if (!channel.isOpen) {
-      this.#lose(greeted)
+      this.#lose(established)
       return
     }
     for (const pending of this.#unsent)
-      if (pending.declared.lasts === 'standing') this.#send(pending)
+      if (pending.declared.lasts === 'long-lived') this.#send(pending)
     for (const pending of this.#unsent) {
       if (pending.declared.lasts !== undefined || this.#underWay < MOST_UNDER_WAY)
         this.#send(pending)
@@ -211,25 +212,25 @@ export class Link {
 
   /** Looks for another node while this one does not follow its journal. */
   #changed(): void {
-    const greeted = this.#greeted
-    if (greeted === undefined || this.status.problem === undefined) {
+    const established = this.#established
+    if (established === undefined || this.status.problem === undefined) {
       this.#search?.abort()
       this.#search = undefined
     } else if (this.#search === undefined) {
       this.#search = new AbortController()
       const { signal } = this.#search
-      const seen = seenOf(this.status, this.welcome, this.hasUsedValues)
+      const seen = seenOf(this.status, this.peer, this.hasUsedValues)
       this.#dialer.findHealthy?.(signal, seen).then(
-        () => signal.aborted || greeted.channel.destroy(),
+        () => signal.aborted || established.channel.destroy(),
         () => {},
       )
     }
     for (const listener of this.#listeners) listener()
   }
 
-  #lose(greeted: Greeted): void {
-    if (this.#greeted !== greeted) return
-    this.#greeted = undefined
+  #lose(established: Established): void {
+    if (this.#established !== established) return
+    this.#established = undefined
     this.#heartbeat = undefined
     this.#direct?.close()
     this.#direct = undefined
@@ -251,12 +252,12 @@ export class Link {
     const { signal } = this.#closing
     if (signal.aborted || this.#dialing !== undefined) return
     this.#refusal = undefined
-    const seen = seenOf(this.status, this.welcome, this.hasUsedValues)
+    const seen = seenOf(this.status, this.peer, this.hasUsedValues)
     this.#dialing = this.#dialer.dial(signal, seen).then(
-      (greeted) => {
+      (established) => {
         this.#dialing = undefined
-        if (signal.aborted) greeted.channel.destroy()
-        else this.#use(greeted)
+        if (signal.aborted) established.channel.destroy()
+        else this.#use(established)
       },
       (error: unknown) => {
         // The next call tries again.
@@ -264,10 +265,10 @@ export class Link {
         this.#refusal = toData(error)
         const mayPass = hasCode(error, 'ERR_DISK_FULL')
         for (const pending of this.#pending.values()) {
-          if (!mayPass || !pending.isPatient) this.#fail(pending, toData(error))
+          if (!mayPass || !pending.hasNoTimeout) this.#fail(pending, toData(error))
         }
         if (this.#pending.size > 0)
-          void pause(REDIAL_MS).then(() => this.#greeted ?? this.#redial())
+          void pause(REDIAL_MS).then(() => this.#established ?? this.#redial())
         this.#changed()
       },
     )
@@ -282,14 +283,14 @@ export class Link {
   }
 
   #send(pending: PendingCall): void {
-    const greeted = this.#greeted
-    if (greeted === undefined) return
+    const established = this.#established
+    if (established === undefined) return
     const isAppend = pending.declared === APPEND_CALL
     const direct = isAppend ? this.#direct : undefined
     let bytes: Uint8Array
     try {
       bytes = direct === undefined ? pending.encode() : (pending.args as Uint8Array)
-      const { maxBytes } = greeted.channel
+      const { maxBytes } = established.channel
       if (bytes.length > maxBytes)
         throw limitExceeded(isAppend ? 'events' : 'value', 'bytes', maxBytes, bytes.length)
     } catch (error) {
@@ -303,12 +304,12 @@ export class Link {
     pending.options.onSend?.()
     if (pending.declared.lasts === undefined) this.#underWay++
     if (direct === undefined) {
-      greeted.channel.send(bytes as Buffer)
+      established.channel.send(bytes as Buffer)
       return
     }
     if (isRepeated) restamp(bytes, true)
     const answer = (kind: number, value: unknown): void =>
-      this.#receive({ kind, id: pending.id, value }, greeted)
+      this.#receive({ kind, id: pending.id, value }, established)
     direct.append(bytes).then(
       (outcomes) => answer(KIND.result, outcomes),
       // A writer that closes ends the connection too.
@@ -316,13 +317,13 @@ export class Link {
     )
   }
 
-  #receive({ kind, id, value }: Omit<Message, 'bytes'>, greeted: Greeted): void {
-    if (this.#greeted !== greeted) return
+  #receive({ kind, id, value }: Omit<Message, 'bytes'>, established: Established): void {
+    if (this.#established !== established) return
     if (kind === KIND.status) {
       const { problem } = this.status
       this.#takeStatus(value as Status)
       if (this.status.problem !== problem) this.#changed()
-    } else if (kind === KIND.question) void this.#answer(id, value as [number, never], greeted)
+    } else if (kind === KIND.callback) void this.#answer(id, value as [number, never], established)
     else {
       const pending = this.#pending.get(id)
       if (pending !== undefined && kind === KIND.result) this.#takeResult(pending, value)
@@ -342,14 +343,14 @@ export class Link {
     this.#settle(pending).resolve(
       (pending.attempts > 1 ? outcomesAfterRetry(outcomes) : outcomes) as never,
     )
-    if (this.welcome.canResign && hasError(outcomes, 'ERR_POISONED')) this.#leavePoisoned()
+    if (this.peer.canResign && hasError(outcomes, 'ERR_POISONED')) this.#leavePoisoned()
     else if (this.#dialer.hasAlternatives && OF_A_NODE.some((code) => hasError(outcomes, code)))
-      this.#greeted?.channel.destroy()
+      this.#established?.channel.destroy()
   }
 
   #takeError(pending: PendingCall, error: ErrorData): void {
     const { ownHeader, attempts, declared, options } = pending
-    if (this.welcome.canResign && error.isUnknownCall === true) this.tell('resign')
+    if (this.peer.canResign && error.isUnknownCall === true) this.tell('resign')
     else if (ownHeader !== undefined && attempts === 1 && typeof error.horizon === 'number') {
       // It has not run, and no other attempt exists.
       pending.ownHeader = this.#headers.after(error.horizon, ownHeader)
@@ -360,23 +361,27 @@ export class Link {
       const known = attempts > 1 && declared.writes !== undefined ? afterRetry(error) : error
       this.#reject(pending, known, options.signal?.aborted)
       const isOfNode = declared.writes !== undefined && OF_A_NODE.includes(error.code as never)
-      if (isOfNode && this.#dialer.hasAlternatives) this.#greeted?.channel.destroy()
+      if (isOfNode && this.#dialer.hasAlternatives) this.#established?.channel.destroy()
     }
   }
 
   /** A writer that is poisoned writes nothing more. The next one recovers the log, and gets all further calls. */
   #leavePoisoned(): void {
-    const greeted = this.#greeted as Greeted
+    const established = this.#established as Established
     this.tell('resign')
-    greeted.channel.end()
-    this.#lose(greeted)
+    established.channel.end()
+    this.#lose(established)
   }
 
-  async #answer(id: number, [of, question]: [number, never], { channel }: Greeted): Promise<void> {
+  async #answer(
+    id: number,
+    [of, request]: [number, never],
+    { channel }: Established,
+  ): Promise<void> {
     const pending = this.#pending.get(of)
-    if (pending?.declared.lasts === 'standing') pending.isPatient = true
+    if (pending?.declared.lasts === 'long-lived') pending.hasNoTimeout = true
     try {
-      channel.send(encode(KIND.answer, id, await pending?.options.ask?.(question)))
+      channel.send(encode(KIND.reply, id, await pending?.options.ask?.(request)))
     } catch (error) {
       channel.send(encode(KIND.refusal, id, toData(error)))
     }
@@ -384,15 +389,15 @@ export class Link {
 
   /** Stops a call. One that is under way may be done all the same, so its answer is waited for. */
   #stop(pending: PendingCall): void {
-    const { signal, isPatient } = pending.options
+    const { signal, hasNoTimeout } = pending.options
     const reason: unknown = signal?.reason
     if (pending.isSent) {
-      this.#greeted?.channel.send(
+      this.#established?.channel.send(
         encode(KIND.stop, pending.id, typeof reason === 'string' ? reason : undefined),
       )
     }
-    if (pending.declared.lasts === 'standing') this.#settle(pending).resolve(undefined as never)
-    else if (!pending.isSent || isPatient) this.#fail(pending, this.silence, true)
+    if (pending.declared.lasts === 'long-lived') this.#settle(pending).resolve(undefined as never)
+    else if (!pending.isSent || hasNoTimeout) this.#fail(pending, this.silence, true)
   }
 
   #settle(pending: PendingCall): PendingCall {
@@ -400,7 +405,7 @@ export class Link {
     this.#unsent.delete(pending)
     if (pending.onAbort !== undefined) offAbort(pending.options.signal, pending.onAbort)
     if (pending.isSent && pending.declared.lasts === undefined) this.#underWay--
-    if (pending.declared.lasts !== 'standing' && --this.#alive === 0) this.#ticker?.unref()
+    if (pending.declared.lasts !== 'long-lived' && --this.#alive === 0) this.#ticker?.unref()
     return pending
   }
 
@@ -419,7 +424,7 @@ export class Link {
 
   /** Whether the connection is pinged also while no call waits, so that `state` is true. */
   get #isWatched(): boolean {
-    return this.#greeted !== undefined && (this.#dialer.isNetwork || !!this.welcome.node)
+    return this.#established !== undefined && (this.#dialer.isNetwork || !!this.peer.node)
   }
 
   #startTicker(): NodeJS.Timeout {
@@ -436,7 +441,7 @@ export class Link {
     const { timeoutMs, isNetwork, hasAlternatives } = this.#dialer
     const [tickMs, channel, heartbeat] = [
       tickOf(timeoutMs),
-      this.#greeted?.channel,
+      this.#established?.channel,
       this.#heartbeat,
     ]
     const load = this.#alive > 0 ? 'calls' : this.#pending.size > 0 ? 'followers' : 'nothing'
@@ -444,12 +449,12 @@ export class Link {
     for (const pending of this.#pending.values()) {
       if (!hasProgressed) pending.waitedMs += tickMs
       else if (pending.attempts <= FREE_ATTEMPTS) pending.waitedMs = 0
-      if (pending.waitedMs < this.#timeoutMs || pending.isPatient) continue
+      if (pending.waitedMs < this.#timeoutMs || pending.hasNoTimeout) continue
       if (pending.isSent) channel?.send(encode(KIND.stop, pending.id, undefined))
       this.#fail(pending, this.#dialer.silence())
     }
     // A server of version 1 does not acknowledge uploads, so it seems silent for as long as they take.
-    const isReplaceable = this.welcome.version > 1 || hasAlternatives
+    const isReplaceable = this.peer.version > 1 || hasAlternatives
     const limitMs = isReplaceable ? silenceLimitOf(timeoutMs) : timeoutMs
     if (isNetwork && (heartbeat?.silentMs ?? 0) >= limitMs) channel?.destroy()
     this.#changed()
@@ -466,8 +471,8 @@ export class Link {
     clearInterval(this.#ticker)
     for (const pending of this.#pending.values()) this.#fail(pending, toData(closed()))
     this.#direct?.close()
-    this.#greeted?.channel.end()
-    this.#greeted = undefined
+    this.#established?.channel.end()
+    this.#established = undefined
     this.#changed()
     await this.#dialer.close()
   }

@@ -6,20 +6,20 @@ import {
   fromNative,
   hasCode,
   invalidArgument,
-  isWriterAway,
+  isWriterUnavailable,
   overloaded,
 } from '../base/errors.js'
 import { type MemoryBudget, Reservation } from '../base/loop/memory-budget.js'
 import { within } from '../base/loop/time.js'
-import { demand, type Right } from '../base/permissions.js'
+import { demand, type Permission } from '../base/permissions.js'
 import { clearTimeout, setTimeout, stringifyJson } from '../base/platform.js'
 import { type AppendSettings, restamp } from '../log/append/packed.js'
 import { APPENDING_RESERVED, hasReserved } from '../log/append/reserved.js'
 import { APPEND_CALL } from '../log/calls.js'
-import type { OpenStore } from '../log/context.js'
+import type { StoreContext } from '../log/context.js'
 import type { Call, CallDeclaration, RetryHeader } from '../log/writer.js'
 import type { Channel, Receiver } from './channel.js'
-import type { Greeting, Status, Welcome } from './handshake.js'
+import type { HandshakeRequest, HandshakeResponse, Status } from './handshake.js'
 import { EngineBytes, encode, KIND, type Message, VERSION } from './messages.js'
 import { Reads } from './open-reads.js'
 import { READING_CALLS, type ReadingCall } from './reading-calls.js'
@@ -27,8 +27,8 @@ import { hashAt, reachSeen } from './seen.js'
 import { borrow } from './spare-buffers.js'
 
 /** The most bytes of a greeting, and the time for it. */
-export const GREETING_BYTES = 4096
-const GREETING_MS = 60_000
+export const HANDSHAKE_BYTES = 4096
+const HANDSHAKE_MS = 60_000
 /** Calls of a connection at a time. Each subscription, consumer and read model has one or two. */
 const MOST_CALLS = 16_384
 /** Reads of a connection that make batches at a time, and the unsent bytes from which on none begins. */
@@ -42,11 +42,11 @@ const UNCOUNTED_BYTES = 8 << 20
 const LAST_MS = 2000
 
 /** What a listener says of its connections. */
-export interface Terms {
-  readonly open: OpenStore
+export interface ConnectionOptions {
+  readonly open: StoreContext
   /** The calls of the writer, by name. */
   readonly calls: ReadonlyMap<string, { readonly declared: CallDeclaration<never, unknown, never> }>
-  readonly right: Right
+  readonly right: Permission
   /** The most bytes of a message. */
   readonly maxBytes: number
   /** Set for clients on the network: these count for their appends, whatever they say. They read here too. */
@@ -54,7 +54,7 @@ export interface Terms {
   /** The memory of all clients of a server. Large answers are reserved in it. */
   readonly memory?: MemoryBudget
   /** Throws if a greeting is not that of a process of this directory. Gives what proves the same in return. */
-  admit?(greeting: Greeting): Pick<Welcome, 'proof' | 'key'>
+  admit?(handshakeRequest: HandshakeRequest): Pick<HandshakeResponse, 'proof' | 'key'>
   /** Gives up the lock of a shared directory. */
   resign?(): void
   /** Ends the connection that a client has had before. Resolves when its calls have ended. */
@@ -62,10 +62,10 @@ export interface Terms {
 }
 
 class ServedCall implements Call<unknown> {
-  readonly isLinked = true
+  readonly isOverRpc = true
   readonly isRepeated: boolean
   retry: RetryHeader | undefined
-  readonly ask: (question: unknown) => Promise<unknown>
+  readonly ask: (request: unknown) => Promise<unknown>
   /** Whether it may last for ever. */
   readonly mayLast: boolean
   /** Made when it is asked for, because most calls do not. */
@@ -90,7 +90,7 @@ class ServedCall implements Call<unknown> {
 
 type CallMessage = [name: string, args: unknown, retry?: RetryHeader]
 
-interface Question {
+interface Callback {
   readonly of: number
   resolve(answer: unknown): void
   reject(error: unknown): void
@@ -100,12 +100,12 @@ export class Connection implements Receiver {
   /** Resolves when the connection has ended, and its calls too. */
   readonly done: Promise<void>
   readonly #channel: Channel
-  readonly #terms: Terms
+  readonly #options: ConnectionOptions
   readonly #reads: Reads
   readonly #calls = new Map<number, ServedCall>()
-  readonly #questions = new Map<number, Question>()
-  #lastQuestion = 0
-  isGreeted = false
+  readonly #callbacks = new Map<number, Callback>()
+  #lastCallback = 0
+  isEstablished = false
   #isClosing = false
   #info = ''
   #newest: Pick<Status, 'newest' | 'hash'> = { newest: -1 }
@@ -115,67 +115,76 @@ export class Connection implements Receiver {
   #reading = 0
   readonly #waitingForRoom: (() => void)[] = []
   /** Bytes of the calls under way. A pause frees only those that pass. */
-  readonly #callBytes = { passing: 0, standing: 0 }
+  readonly #callBytes = { short: 0, longLived: 0 }
   /** Holds the large answers that have not left, and the filters of standing calls. */
   readonly #reservation: Reservation | undefined
   #unwatch: (() => void) | undefined
   #onDone!: () => void
 
-  constructor(channel: Channel, terms: Terms) {
+  constructor(channel: Channel, terms: ConnectionOptions) {
     this.#channel = channel
-    this.#terms = terms
+    this.#options = terms
     this.#reads = new Reads(terms.open.session, (work) => this.#whenRoom(work))
     this.#reservation = terms.memory && new Reservation(terms.memory)
     this.done = new Promise((resolve) => {
       this.#onDone = resolve
     })
     channel.receiver = this
-    Connection.#endUnlessGreeted(new WeakRef(this))
+    Connection.#endUnlessEstablished(new WeakRef(this))
   }
 
-  static #endUnlessGreeted(own: WeakRef<Connection>): void {
+  static #endUnlessEstablished(own: WeakRef<Connection>): void {
     setTimeout(() => {
       const connection = own.deref()
-      if (connection !== undefined && !connection.isGreeted) connection.#channel.destroy()
-    }, GREETING_MS).unref()
+      if (connection !== undefined && !connection.isEstablished) connection.#channel.destroy()
+    }, HANDSHAKE_MS).unref()
   }
 
   /** The bytes of its calls that will end by themselves. */
   get callBytes(): number {
-    return this.#callBytes.passing
+    return this.#callBytes.short
   }
 
   receive({ kind, id, value, bytes }: Message): void {
     if (kind === KIND.call || kind === KIND.repeat) {
       const [name, given] = value as CallMessage
-      this.#hasCalled = this.isGreeted
-      if (!this.isGreeted) void this.#welcome(id, name, given as Greeting)
+      this.#hasCalled = this.isEstablished
+      if (!this.isEstablished) void this.#handshake(id, name, given as HandshakeRequest)
       // What a closing server does not answer is sent to the next one, in order.
       else if (!this.#isClosing)
         void this.#run(id, value as CallMessage, kind === KIND.repeat, bytes)
     } else if (kind === KIND.stop) this.#stop(id, typeof value === 'string' ? value : undefined)
     else if (kind === KIND.ping) this.#send(KIND.pong, 0, null)
-    else if (kind === KIND.answer || kind === KIND.refusal) {
-      const question = this.#questions.get(id)
-      this.#questions.delete(id)
-      if (kind === KIND.answer) question?.resolve(value)
-      else question?.reject(fromData({ ...(value as ErrorData) }))
+    else if (kind === KIND.reply || kind === KIND.refusal) {
+      const request = this.#callbacks.get(id)
+      this.#callbacks.delete(id)
+      if (kind === KIND.reply) request?.resolve(value)
+      else request?.reject(fromData({ ...(value as ErrorData) }))
     }
   }
 
-  async #welcome(id: number, name: string, greeting: Greeting | null): Promise<void> {
-    const { right, maxBytes, admit, resign, replace } = this.#terms
-    if (name !== 'hello' || typeof greeting?.version !== 'number' || !(greeting.version >= 0)) {
+  async #handshake(
+    id: number,
+    name: string,
+    handshakeRequest: HandshakeRequest | null,
+  ): Promise<void> {
+    const { right, maxBytes, admit, resign, replace } = this.#options
+    if (
+      name !== 'hello' ||
+      typeof handshakeRequest?.version !== 'number' ||
+      !(handshakeRequest.version >= 0)
+    ) {
       this.#channel.destroy()
       return
     }
     try {
-      const proofs = admit?.(greeting)
-      if (typeof greeting.client === 'string') await replace?.(greeting.client)
-      const { session } = this.#terms.open
-      const hasDiverged = greeting.seen !== undefined && !(await reachSeen(session, greeting.seen))
-      const version = Math.min(greeting.version, VERSION)
-      const welcome = {
+      const proofs = admit?.(handshakeRequest)
+      if (typeof handshakeRequest.client === 'string') await replace?.(handshakeRequest.client)
+      const { session } = this.#options.open
+      const hasDiverged =
+        handshakeRequest.seen !== undefined && !(await reachSeen(session, handshakeRequest.seen))
+      const version = Math.min(handshakeRequest.version, VERSION)
+      const peer = {
         version,
         right,
         status: this.#status(),
@@ -184,14 +193,14 @@ export class Connection implements Receiver {
         hasDiverged,
         ...proofs,
       }
-      this.#send(KIND.result, id, welcome)
-      this.isGreeted = true
+      this.#send(KIND.result, id, peer)
+      this.isEstablished = true
       this.#channel.maxBytes = maxBytes
       if (this.#channel.isOpen && session.health.node !== undefined)
         this.#unwatch ??= session.health.watch(() => this.#sendStatus())
     } catch (error) {
       // A node that is behind says so. Else it is a listener of another store, or one that closes. The client goes on to the next.
-      if (!isWriterAway(error) || greeting.seen?.hasValues === undefined)
+      if (!isWriterUnavailable(error) || handshakeRequest.seen?.hasValues === undefined)
         return this.#channel.destroy()
       this.#send(KIND.error, id, toData(error))
       this.#channel.end()
@@ -199,7 +208,7 @@ export class Connection implements Receiver {
   }
 
   #status(): Status {
-    const { session, info: known } = this.#terms.open
+    const { session, info: known } = this.#options.open
     const { native } = session
     native.catchUpNow()
     const { forgettings, expiries, hasExpired } = native
@@ -222,13 +231,13 @@ export class Connection implements Receiver {
 
   #sendStatus(): void {
     // Over the network, a new status goes before any message.
-    if (this.#terms.settings !== undefined) this.#send(KIND.pong, 0, null)
-    else if (!this.#terms.open.session.closed) this.#send(KIND.status, 0, this.#status())
+    if (this.#options.settings !== undefined) this.#send(KIND.pong, 0, null)
+    else if (!this.#options.open.session.closed) this.#send(KIND.status, 0, this.#status())
   }
 
   first(): Buffer | undefined {
-    const { open, settings } = this.#terms
-    if (settings === undefined || !this.isGreeted || open.session.closed) return undefined
+    const { open, settings } = this.#options
+    if (settings === undefined || !this.isEstablished || open.session.closed) return undefined
     const status = this.#status()
     const text = stringifyJson(status)
     if (text === this.#sentStatus) return undefined
@@ -242,8 +251,8 @@ export class Connection implements Receiver {
     isRepeated: boolean,
     bytes: number,
   ): Promise<void> {
-    if (name === 'resign') return this.#terms.resign?.()
-    const row = this.#terms.calls.get(name)?.declared
+    if (name === 'resign') return this.#options.resign?.()
+    const row = this.#options.calls.get(name)?.declared
     const reading = Object.hasOwn(READING_CALLS, name)
       ? READING_CALLS[name as ReadingCall]
       : undefined
@@ -251,20 +260,20 @@ export class Connection implements Receiver {
     if (kind === undefined)
       return this.#send(KIND.error, id, unknownCall(String(name).slice(0, 100)))
     if (this.#calls.has(id)) return this.#channel.destroy()
-    const call = new ServedCall(isRepeated, 'lasts' in kind, (question) => this.#ask(id, question))
+    const call = new ServedCall(isRepeated, 'lasts' in kind, (request) => this.#ask(id, request))
     call.retry = retry ?? undefined
-    const span = 'lasts' in kind && kind.lasts === 'standing' ? 'standing' : 'passing'
+    const span = 'lasts' in kind && kind.lasts === 'long-lived' ? 'longLived' : 'short'
     this.#calls.set(id, call)
     this.#callBytes[span] += bytes
     let value: unknown
     try {
-      if (this.#calls.size > MOST_CALLS || this.#callBytes.standing > PAUSE_BYTES) {
+      if (this.#calls.size > MOST_CALLS || this.#callBytes.longLived > PAUSE_BYTES) {
         throw overloaded(
           `A connection may have ${MOST_CALLS} calls and subscriptions at a time, with ${PAUSE_BYTES >> 20} MiB of filters: end some, or connect once more.`,
         )
       }
-      demand(this.#terms.right, row?.right ?? 'read', row?.action ?? 'Reading')
-      if (span === 'standing') this.#reserve(0)
+      demand(this.#options.right, row?.right ?? 'read', row?.action ?? 'Reading')
+      if (span === 'longLived') this.#reserve(0)
       this.#pauseIfFull()
       const result =
         row === undefined
@@ -280,7 +289,7 @@ export class Connection implements Receiver {
       if (value instanceof EngineBytes) value.batch.release()
       this.#calls.delete(id)
       this.#callBytes[span] -= bytes
-      this.#dropQuestions(id)
+      this.#dropCallbacks(id)
       this.#pauseIfFull()
       this.#endIfDone()
     }
@@ -289,7 +298,7 @@ export class Connection implements Receiver {
   /** Refuses a large answer, or a standing call with large filters, for which the server has no memory. */
   #reserve(answerBytes: number): void {
     if (this.#reservation?.growTo(this.#heldBytes(answerBytes)) !== false) return
-    const { limit, used } = this.#terms.memory as MemoryBudget
+    const { limit, used } = this.#options.memory as MemoryBudget
     throw overloaded(
       `The clients of the server hold its ${limit} bytes for large calls and answers: try again later.`,
       used,
@@ -298,7 +307,7 @@ export class Connection implements Receiver {
 
   /** Ordinary batches and filters are not counted, so they are never refused. */
   #heldBytes(answerBytes = 0): number {
-    const bytes = this.#channel.unsentBytes + this.#callBytes.standing + answerBytes
+    const bytes = this.#channel.unsentBytes + this.#callBytes.longLived + answerBytes
     return this.#channel.isOpen && bytes > UNCOUNTED_BYTES ? bytes : 0
   }
 
@@ -307,14 +316,14 @@ export class Connection implements Receiver {
     given: unknown,
     call: ServedCall,
   ): Promise<unknown> {
-    const { open, settings } = this.#terms
+    const { open, settings } = this.#options
     if (declared.appendsOf !== undefined) {
       const appends = declared.appendsOf(given as never)
       if (!(appends instanceof Uint8Array)) throw invalidArgument('submission', 'is missing')
       restamp(appends, call.isRepeated, settings)
     }
     if (declared !== APPEND_CALL) return open.writer.call(declared, given as never, call as never)
-    const { right } = this.#terms
+    const { right } = this.#options
     if (right !== 'admin' && hasReserved(given as Uint8Array))
       demand(right, 'admin', APPENDING_RESERVED)
     // An append is never stopped.
@@ -324,7 +333,7 @@ export class Connection implements Receiver {
   #refuse(id: number, error: unknown, call: ServedCall): void {
     if (this.#isClosing && call.signal.aborted) return
     // The store has closed. Later appends must not pass this one, so the connection takes nothing more.
-    if (hasCode(error, 'ERR_CLOSED') && this.#terms.open.session.closed) void this.close()
+    if (hasCode(error, 'ERR_CLOSED') && this.#options.open.session.closed) void this.close()
     else this.#send(KIND.error, id, toData(error))
   }
 
@@ -341,23 +350,23 @@ export class Connection implements Receiver {
     this.#pauseIfFull()
   }
 
-  #ask(of: number, question: unknown): Promise<unknown> {
+  #ask(of: number, request: unknown): Promise<unknown> {
     return new Promise((resolve, reject) => {
       if (this.#calls.get(of)?.signal.aborted !== false) throw closed()
-      this.#lastQuestion = (this.#lastQuestion % 0xffff_ffff) + 1
-      this.#questions.set(this.#lastQuestion, { of, resolve, reject })
-      this.#send(KIND.question, this.#lastQuestion, [of, question])
+      this.#lastCallback = (this.#lastCallback % 0xffff_ffff) + 1
+      this.#callbacks.set(this.#lastCallback, { of, resolve, reject })
+      this.#send(KIND.callback, this.#lastCallback, [of, request])
     })
   }
 
   #stop(id: number, reason?: string): void {
     this.#calls.get(id)?.stop(reason)
-    this.#dropQuestions(id)
+    this.#dropCallbacks(id)
   }
 
-  #dropQuestions(call: number): void {
-    for (const [id, { of, reject }] of this.#questions) {
-      if (of === call && this.#questions.delete(id)) reject(closed())
+  #dropCallbacks(call: number): void {
+    for (const [id, { of, reject }] of this.#callbacks) {
+      if (of === call && this.#callbacks.delete(id)) reject(closed())
     }
   }
 
@@ -393,7 +402,7 @@ export class Connection implements Receiver {
   }
 
   #pauseIfFull(): void {
-    const isFull = this.#channel.unsentBytes > PAUSE_BYTES || this.#callBytes.passing > PAUSE_BYTES
+    const isFull = this.#channel.unsentBytes > PAUSE_BYTES || this.#callBytes.short > PAUSE_BYTES
     this.#channel.pause('calls', isFull)
     this.#reservation?.setTo(this.#heldBytes())
   }
@@ -438,7 +447,7 @@ export class Connections {
   /** The newest one of each client. */
   readonly #ofClients = new Map<string, Connection>()
 
-  add(channel: Channel, terms: Terms): Connection {
+  add(channel: Channel, terms: ConnectionOptions): Connection {
     let own: string | undefined
     // Bytes of a connection that its client has given up may still come. They must not be run after those of the next one.
     const replace = async (client: string): Promise<void> => {

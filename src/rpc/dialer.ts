@@ -1,10 +1,10 @@
 import { type ErrorData, fromData } from '../base/error-data.js'
-import type { Greeted, Seen } from './handshake.js'
+import type { Established, Seen } from './handshake.js'
 
 /** Finds the other side of an RPC client: a server, the writer of a shared directory, or another thread. */
 export interface Dialer {
   /** Makes a connection, and tries until it has one or the signal is aborted. Rejects if trying again is of no use. */
-  dial(signal: AbortSignal, seen: Seen): Promise<Greeted>
+  dial(signal: AbortSignal, seen: Seen): Promise<Established>
   /** Resolves when a node that follows its journal answers, which the next `dial()` then tries first. */
   findHealthy?(signal: AbortSignal, seen: Seen): Promise<void>
   /** How long calls wait while nothing comes. */

@@ -5,7 +5,7 @@ import { hasCode } from '../base/errors.js'
 import { TickGroups } from '../base/loop/tick-groups.js'
 import { TurnBudget } from '../base/loop/turn-budget.js'
 import { ANSWER_BYTES } from '../log/read/session.js'
-import type { Link } from './client.js'
+import type { RpcClient } from './client.js'
 import { EngineBytes } from './messages.js'
 import type { Reads } from './open-reads.js'
 import { borrow, giveBack } from './spare-buffers.js'
@@ -33,16 +33,16 @@ interface Waiting {
 }
 
 export class GroupedReads {
-  readonly #link: Link
+  readonly #rpc: RpcClient
   readonly #groups = new TickGroups<Waiting>(MOST_READS, (group) => this.#send(group))
 
-  constructor(link: Link) {
-    this.#link = link
+  constructor(rpc: RpcClient) {
+    this.#rpc = rpc
   }
 
   /** Gives the first batch of a read, or undefined if it has to be read alone. */
   first(id: number, spec: Uint8Array): Promise<Uint8Array | undefined> | undefined {
-    if (this.#link.welcome.version < 2 || this.#groups.goesAlone()) return undefined
+    if (this.#rpc.peer.version < 2 || this.#groups.goesAlone()) return undefined
     return new Promise((resolve, reject) => this.#groups.add({ id, spec, resolve, reject }))
   }
 
@@ -51,7 +51,7 @@ export class GroupedReads {
       group.map(({ id, spec }) => [id, spec.length]),
       Buffer.concat(group.map(({ spec }) => spec)),
     ]
-    this.#link.call<Group, Uint8Array>({ name: 'readGroup' }, given).then(
+    this.#rpc.call<Group, Uint8Array>({ name: 'readGroup' }, given).then(
       (answer) => {
         const view = new DataView(answer.buffer, answer.byteOffset)
         let end = group.length * LENGTH_BYTES

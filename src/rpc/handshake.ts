@@ -1,11 +1,11 @@
 // The first call of each connection, and its answer.
 
 import { type ErrorData, fromData } from '../base/error-data.js'
-import type { Right } from '../base/permissions.js'
+import type { Permission } from '../base/permissions.js'
 import type { Channel } from './channel.js'
 import { encode, KIND, VERSION } from './messages.js'
 
-export interface Greeting {
+export interface HandshakeRequest {
   readonly version: number
   /** Between processes of a directory: the secret from `LINK`, and what tells the directory from its copies. */
   readonly secret?: string
@@ -24,7 +24,7 @@ export interface Seen extends Pick<Status, 'newest' | 'hash'> {
   readonly hasValues?: boolean
 }
 
-export function seenOf(status: Status, { node }: Welcome, hasValues: boolean): Seen {
+export function seenOf(status: Status, { node }: HandshakeResponse, hasValues: boolean): Seen {
   const { newest, hash, forgettings, expiries } = status
   return { newest, hash, forgettings, expiries, node, hasValues }
 }
@@ -45,9 +45,9 @@ export interface Status {
   readonly problem?: string
 }
 
-export interface Welcome {
+export interface HandshakeResponse {
   readonly version: number
-  readonly right: Right
+  readonly right: Permission
   readonly status: Status & { readonly info: string }
   /** Between processes of a directory: the proof from `LINK`, and the key for threads of the writer's own process. */
   readonly proof?: string | undefined
@@ -61,22 +61,22 @@ export interface Welcome {
 }
 
 /** A channel whose other side has answered. */
-export interface Greeted {
+export interface Established {
   readonly channel: Channel
-  readonly welcome: Welcome
+  readonly peer: HandshakeResponse
 }
 
 /** Greets the other side. Gives undefined if the channel ends before it answers, and rejects if it refuses. */
-export function greet(
+export function handshake(
   channel: Channel,
-  greeting: Omit<Greeting, 'version'>,
+  handshakeRequest: Omit<HandshakeRequest, 'version'>,
   signal: AbortSignal,
-): Promise<Greeted | undefined> {
+): Promise<Established | undefined> {
   const stop = (): void => channel.destroy()
-  return new Promise<Greeted | undefined>((resolve, reject) => {
+  return new Promise<Established | undefined>((resolve, reject) => {
     channel.receiver = {
       receive({ kind, value }) {
-        if (kind === KIND.result) return resolve({ channel, welcome: value as Welcome })
+        if (kind === KIND.result) return resolve({ channel, peer: value as HandshakeResponse })
         if (kind === KIND.error) reject(fromData(value as ErrorData))
         if (kind !== KIND.status) channel.destroy()
       },
@@ -87,6 +87,6 @@ export function greet(
       stop()
       resolve(undefined)
     }
-    channel.send(encode(KIND.call, 0, ['hello', { ...greeting, version: VERSION }]))
+    channel.send(encode(KIND.call, 0, ['hello', { ...handshakeRequest, version: VERSION }]))
   }).finally(() => signal.removeEventListener('abort', stop))
 }

@@ -13,7 +13,7 @@ import type { ConnectOptions } from '../types/index.js'
 import { type Address, checkedToken } from './address.js'
 import { Channel, NETWORK_MAX_BYTES } from './channel.js'
 import type { Dialer } from './dialer.js'
-import { type Greeted, type Greeting, greet, type Seen } from './handshake.js'
+import { type Established, type HandshakeRequest, handshake, type Seen } from './handshake.js'
 import { FRAME_BYTES, loadWebSocket, overWebSocket, SUBPROTOCOL } from './web-socket.js'
 
 const TIMEOUT_MS = 30_000
@@ -40,7 +40,7 @@ export interface Servers
 const mayPass = (error: unknown): boolean =>
   hasCode(error, 'ERR_UNREACHABLE') || hasCode(error, 'ERR_OVERLOADED')
 
-const isHealthy = ({ welcome }: Greeted): boolean => welcome.status.problem === undefined
+const isHealthy = ({ peer }: Established): boolean => peer.status.problem === undefined
 
 export class NetworkDialer implements Dialer {
   readonly timeoutMs: number
@@ -75,7 +75,7 @@ export class NetworkDialer implements Dialer {
     return this.#failure ?? unreachable(this.url.href, SILENT)
   }
 
-  async dial(signal: AbortSignal, seen: Seen): Promise<Greeted> {
+  async dial(signal: AbortSignal, seen: Seen): Promise<Established> {
     this.#failure = unreachable(
       this.url.href,
       'the connection has ended, and no new one is made yet',
@@ -93,16 +93,16 @@ export class NetworkDialer implements Dialer {
   }
 
   /** Tries each server once. A node that does not follow its journal is taken only if no other one answers. */
-  async tryEach(signal: AbortSignal | undefined, seen?: Seen): Promise<Greeted> {
+  async tryEach(signal: AbortSignal | undefined, seen?: Seen): Promise<Established> {
     const { urls } = this.#to
-    let degraded: { readonly greeted: Greeted; readonly url: URL } | undefined
+    let degraded: { readonly established: Established; readonly url: URL } | undefined
     let failure: unknown
     for (const url of [...urls.slice(this.#next), ...urls.slice(0, this.#next)]) {
       try {
-        const greeted = await this.#connect(url, signal, { client: this.#client, seen })
-        degraded?.greeted.channel.destroy()
-        if (isHealthy(greeted)) return this.#take(greeted, url)
-        degraded = { greeted, url }
+        const established = await this.#connect(url, signal, { client: this.#client, seen })
+        degraded?.established.channel.destroy()
+        if (isHealthy(established)) return this.#take(established, url)
+        degraded = { established, url }
       } catch (error) {
         // Another node may know a token that one has refused, as while their files of tokens are being changed.
         if (failure === undefined || mayPass(error)) failure = error
@@ -112,20 +112,20 @@ export class NetworkDialer implements Dialer {
       }
     }
     if (degraded !== undefined && !signal?.aborted)
-      return this.#take(degraded.greeted, degraded.url)
-    degraded?.greeted.channel.destroy()
+      return this.#take(degraded.established, degraded.url)
+    degraded?.established.channel.destroy()
     signal?.throwIfAborted()
     throw failure
   }
 
-  #take(greeted: Greeted, url: URL): Greeted {
+  #take(established: Established, url: URL): Established {
     const { urls } = this.#to
     this.url = url
     this.#failure = undefined
     this.#connectedAt = now()
     // When this connection is lost, its server comes last.
     this.#next = (urls.indexOf(url) + 1) % urls.length
-    return greeted
+    return established
   }
 
   async findHealthy(signal: AbortSignal, seen: Seen): Promise<void> {
@@ -135,10 +135,10 @@ export class NetworkDialer implements Dialer {
     for (const pauseMs of backoff(PAUSES_MS[1] / 4)) {
       for (const url of others) {
         // Without the client's id, this replaces no connection. A node answers only when it has caught up.
-        const greeted = await this.#connect(url, signal, { seen }).catch(() => undefined)
-        greeted?.channel.destroy()
+        const established = await this.#connect(url, signal, { seen }).catch(() => undefined)
+        established?.channel.destroy()
         signal.throwIfAborted()
-        if (greeted === undefined || !isHealthy(greeted)) continue
+        if (established === undefined || !isHealthy(established)) continue
         this.#next = urls.indexOf(url)
         return
       }
@@ -149,8 +149,8 @@ export class NetworkDialer implements Dialer {
   async #connect(
     url: URL,
     signal: AbortSignal | undefined,
-    greeting: Omit<Greeting, 'version'>,
-  ): Promise<Greeted> {
+    handshakeRequest: Omit<HandshakeRequest, 'version'>,
+  ): Promise<Established> {
     signal?.throwIfAborted()
     const stop = new AbortController()
     const abort = (): void => stop.abort()
@@ -160,10 +160,12 @@ export class NetworkDialer implements Dialer {
     onAbort(signal, abort)
     try {
       const channel = await this.#open(url, await this.#token(url, stop.signal), stop.signal)
-      const greeted = await greet(channel, greeting, stop.signal).catch((error: unknown) => {
-        throw fromData(unreachable(url.href, messageOf(error)))
-      })
-      if (greeted !== undefined) return this.#ofSameStore(greeted, url)
+      const established = await handshake(channel, handshakeRequest, stop.signal).catch(
+        (error: unknown) => {
+          throw fromData(unreachable(url.href, messageOf(error)))
+        },
+      )
+      if (established !== undefined) return this.#ofSameStore(established, url)
       throw fromData(unreachable(url.href, SILENT))
     } finally {
       clearTimeout(timer)
@@ -223,11 +225,11 @@ export class NetworkDialer implements Dialer {
     })
   }
 
-  #ofSameStore(greeted: Greeted, url: URL): Greeted {
-    const { id } = parseJson(greeted.welcome.status.info) as Info
+  #ofSameStore(established: Established, url: URL): Established {
+    const { id } = parseJson(established.peer.status.info) as Info
     this.#storeId ??= id
-    if (id === this.#storeId) return greeted
-    greeted.channel.destroy()
+    if (id === this.#storeId) return established
+    established.channel.destroy()
     const problem = `the server has the store ${id} now, and not ${this.#storeId}: connect again`
     throw fromData(otherStore(url.href, problem))
   }

@@ -2,7 +2,7 @@
 
 import { isLast } from '../log/read/batch.js'
 import type { Session } from '../log/read/session.js'
-import { asWhole, orderOf } from '../log/read/spec.js'
+import { asSelfContained, orderOf } from '../log/read/spec.js'
 import type { AddonRead, NativeBatch, NativeVerify } from '../native/binding.js'
 import { EngineBytes } from './messages.js'
 import { ReadAhead } from './read-ahead.js'
@@ -32,7 +32,7 @@ export class Reads {
   /** Returns the first batch of a read. With an `id` the read stays open for the next ones. */
   first(spec: Uint8Array, id?: number): SentBatch | Promise<SentBatch> {
     const { addon, answer } = this.session
-    const length = addon.readNow(asWhole(spec), answer)
+    const length = addon.readNow(asSelfContained(spec), answer)
     const bytes = length < 0 ? undefined : answer.slice(0, length)
     if (bytes !== undefined && isLast(bytes)) return bytes
     const read = addon.begun()
@@ -48,7 +48,7 @@ export class Reads {
   /** Like `first`, if the batch is there at once. Returns its length in `room`, or 0 if the read has not begun. */
   firstInto(room: Uint8Array, spec: Uint8Array, id: number): number {
     const { addon } = this.session
-    const length = addon.readNow(asWhole(spec), room)
+    const length = addon.readNow(asSelfContained(spec), room)
     if (length < 0) addon.begun().cancel()
     else if (!isLast(room)) this.#keepNew(id, addon.begun(), spec)
     return Math.max(length, 0)

@@ -10,7 +10,7 @@ export type RemoteCall<Args = unknown, Result = unknown> = Pick<
 
 export interface RemoteOptions extends Call<never> {
   /** Whether it waits for the other side however long that is unavailable. A long-lived call does. */
-  readonly isPatient?: boolean
+  readonly hasNoTimeout?: boolean
   /** Called whenever it leaves this thread. */
   onSend?(): void
 }
@@ -28,7 +28,7 @@ export class PendingCall {
   attempts: number
   /** Milliseconds for which it has waited while nothing came. */
   waitedMs = 0
-  isPatient: boolean
+  hasNoTimeout: boolean
   resolve!: (result: never) => void
   reject!: (error: unknown) => void
   onAbort: (() => void) | undefined
@@ -41,8 +41,8 @@ export class PendingCall {
     this.args = args
     this.options = options
     this.attempts = options.isRepeated ? 1 : 0
-    this.isPatient =
-      options.isPatient ?? (declared.lasts === 'standing' && !declared.timesOutAtFirst)
+    this.hasNoTimeout =
+      options.hasNoTimeout ?? (declared.lasts === 'long-lived' && !declared.timesOutAtFirst)
     if (declared.writes === undefined) this.#message = encode(KIND.call, id, [declared.name, args])
   }
 

@@ -136,7 +136,7 @@ export const READING_CALLS = {
       }),
   },
   end: { run: (reads, id: number) => reads.end(id) },
-  follow: { lasts: 'standing', run: follow },
+  follow: { lasts: 'long-lived', run: follow },
 } as const satisfies Readonly<Record<string, Row> & Record<EngineCall, Row>>
 
 export type ReadingCall = keyof typeof READING_CALLS

@@ -15,10 +15,10 @@ import {
 import { failedOutcomes, Outcomes } from '../log/append/receipt.js'
 import { APPEND_CALL } from '../log/calls.js'
 import type { OnOutcomes } from '../native/binding.js'
-import type { Link } from './client.js'
+import type { RpcClient } from './client.js'
 
-export interface LinkedAppendsParts {
-  readonly link: Link
+export interface RemoteAppendsOptions {
+  readonly rpc: RpcClient
   readonly settings: AppendSettings
   readonly maxInFlightBytes: number
   /** Gives a position that the log has reached. */
@@ -41,8 +41,8 @@ interface Submitted {
   outcomes: Uint8Array | undefined
 }
 
-export class LinkedAppends implements Appending {
-  readonly #parts: LinkedAppendsParts
+export class RemoteAppends implements Appending {
+  readonly #parts: RemoteAppendsOptions
   /** The submissions whose outcomes were not handed on, in order. */
   readonly #sent: Submitted[] = []
   #bytes = 0
@@ -53,11 +53,11 @@ export class LinkedAppends implements Appending {
   #gathered: Uint8Array[] = []
   #gatheredBytes = 0
 
-  constructor(parts: LinkedAppendsParts) {
+  constructor(parts: RemoteAppendsOptions) {
     this.#parts = parts
   }
 
-  forgetReceipts(): void {
+  clearReceipts(): void {
     this.#stored = -1
   }
 
@@ -85,7 +85,7 @@ export class LinkedAppends implements Appending {
     const length = this.#gatheredBytes
     this.#gathered = []
     this.#gatheredBytes = 0
-    const { link, maxInFlightBytes, onOutcomes } = this.#parts
+    const { rpc, maxInFlightBytes, onOutcomes } = this.#parts
     const sequences = sequencesOf(packed)
     const own: Submitted = { packed, sequences, isSent: false, aborted: 0, outcomes: undefined }
     const onSend = (): void => {
@@ -104,7 +104,7 @@ export class LinkedAppends implements Appending {
       'wait for the writer, which is more than maxInFlightBytes: try again when earlier appends have settled.'
     const answer = isTooMuch
       ? Promise.reject(overloaded(`${this.#bytes} bytes ${problem}`, this.#bytes))
-      : link.call(APPEND_CALL, packed, { onSend })
+      : rpc.call(APPEND_CALL, packed, { onSend })
     this.#bytes += length
     this.#sent.push(own)
     answer.then(settle, (error: unknown) => settle(failedOutcomes(sequences, toData(error))))
@@ -123,7 +123,7 @@ export class LinkedAppends implements Appending {
 
   /** A call for which nobody waits must not keep the process alive, or hold up `close()`. */
   #dropUnwanted({ packed, aborted }: Submitted): void {
-    if (countWanted(packed) === aborted) this.#parts.link.drop(packed)
+    if (countWanted(packed) === aborted) this.#parts.rpc.drop(packed)
   }
 
   stage(part: Uint8Array): void {

@@ -4,27 +4,27 @@ import { KeepAlive } from '../base/loop/alive.js'
 import { isStream } from '../log/read/spec.js'
 import type { Waiting, WakeUps } from '../log/read/wake-ups.js'
 import type { Engine } from '../native/engine.js'
-import type { Link } from './client.js'
+import type { RpcClient } from './client.js'
 import { GroupedReads } from './grouped-reads.js'
 import type { Followed, ReadingCall } from './reading-calls.js'
 import { newReadId, RemoteRead } from './remote-read.js'
 
-export function remoteEngine(link: Link): Engine {
-  const grouped = new GroupedReads(link)
+export function remoteEngine(rpc: RpcClient): Engine {
+  const grouped = new GroupedReads(rpc)
   const remote =
     (name: ReadingCall) =>
     (...given: unknown[]): Promise<never> =>
-      link.call({ name }, given) as Promise<never>
+      rpc.call({ name }, given) as Promise<never>
   const ofValues =
     (name: ReadingCall) =>
     (...given: unknown[]): Promise<never> => {
-      link.hasUsedValues = true
+      rpc.hasUsedValues = true
       return remote(name)(...given)
     }
   return {
     head: remote('head'),
     askNewest: remote('newest'),
-    guardLog: () => link.guardLog(),
+    guardLog: () => rpc.guardLog(),
     versionAsync: remote('versionAsync'),
     appended: remote('appended'),
     entitiesFor: remote('entitiesFor'),
@@ -39,25 +39,25 @@ export function remoteEngine(link: Link): Engine {
     stats: remote('stats'),
     stateGet: ofValues('stateGet'),
     stateList: ofValues('stateList'),
-    info: () => link.info,
-    newest: () => link.status.newest,
+    info: () => rpc.info,
+    newest: () => rpc.status.newest,
     catchUpNow: () => false,
     get forgettings() {
-      return link.status.forgettings
+      return rpc.status.forgettings
     },
     get expiries() {
-      return link.status.expiries
+      return rpc.status.expiries
     },
     get hasExpired() {
-      return link.status.hasExpired
+      return rpc.status.hasExpired
     },
     get hasLost() {
-      return link.status.hasLost === true
+      return rpc.status.hasLost === true
     },
-    read: (spec) => new RemoteRead(link, spec, isStream(spec) ? grouped : undefined),
+    read: (spec) => new RemoteRead(rpc, spec, isStream(spec) ? grouped : undefined),
     verify(entity) {
       const id = newReadId()
-      return { step: () => remote('verify')(id, entity), end: () => link.tell('end', id) }
+      return { step: () => remote('verify')(id, entity), end: () => rpc.tell('end', id) }
     },
     close: async () => null,
   }
@@ -66,20 +66,20 @@ export function remoteEngine(link: Link): Engine {
 /** Positions without a match after which a follower learns that its place has moved, at the latest. */
 const MOST_PASSED = 4096
 
-const FOLLOW = { name: 'follow', lasts: 'standing' } as const
+const FOLLOW = { name: 'follow', lasts: 'long-lived' } as const
 
 /** Each follower waits in a call of its own, which is answered with its next batch. */
 export class RemoteWakeUps implements WakeUps {
   /** Nothing is known of all followers together. */
   readonly upTo = -1
-  readonly #link: Link
+  readonly #rpc: RpcClient
   readonly #waits = new Map<number, AbortController>()
   readonly #alive = new KeepAlive()
   #keeping = 0
   #lastId = 0
 
-  constructor(link: Link) {
-    this.#link = link
+  constructor(rpc: RpcClient) {
+    this.#rpc = rpc
   }
 
   newId(): number {
@@ -103,11 +103,11 @@ export class RemoteWakeUps implements WakeUps {
       one.wake(
         position,
         true,
-        first instanceof Uint8Array ? new RemoteRead(this.#link, spec, first) : undefined,
+        first instanceof Uint8Array ? new RemoteRead(this.#rpc, spec, first) : undefined,
       )
     }
     // After an error the follower reads, and that tells what is wrong.
-    this.#link.call(FOLLOW, followed, { signal: stop.signal }).then(wake, wake)
+    this.#rpc.call(FOLLOW, followed, { signal: stop.signal }).then(wake, wake)
     return position
   }
 

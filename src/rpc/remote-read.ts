@@ -6,7 +6,7 @@ import { wait } from '../base/platform.js'
 import { isLast, readUpTo } from '../log/read/batch.js'
 import { continued, isFollowing, orderOf } from '../log/read/spec.js'
 import type { NativeRead } from '../native/binding.js'
-import type { Link } from './client.js'
+import type { RpcClient } from './client.js'
 import { GroupedReads } from './grouped-reads.js'
 import { NOT_OPEN } from './reading-calls.js'
 
@@ -20,7 +20,7 @@ export const newReadId = (): number => ++lastId
 type Beginning = Uint8Array | GroupedReads
 
 export class RemoteRead implements NativeRead {
-  readonly #link: Link
+  readonly #rpc: RpcClient
   readonly #id = newReadId()
   readonly #refuseOtherLog: () => void
   /** Describes what is left to be read; undefined if that cannot be said. */
@@ -30,9 +30,9 @@ export class RemoteRead implements NativeRead {
   #isCancelled = false
   #stop: AbortController | undefined
 
-  constructor(link: Link, spec: Uint8Array, first?: Beginning) {
-    this.#link = link
-    this.#refuseOtherLog = link.guardLog()
+  constructor(rpc: RpcClient, spec: Uint8Array, first?: Beginning) {
+    this.#rpc = rpc
+    this.#refuseOtherLog = rpc.guardLog()
     this.#rest = new Uint8Array(spec)
     this.#first = first
   }
@@ -72,19 +72,19 @@ export class RemoteRead implements NativeRead {
     this.#refuseOtherLog()
     // Followers wait for their server however long it is away.
     const call =
-      rest !== undefined && isFollowing(rest) ? { isPatient: true, signal: this.#signal() } : {}
+      rest !== undefined && isFollowing(rest) ? { hasNoTimeout: true, signal: this.#signal() } : {}
     if (this.#isOpen) {
-      const bytes = await this.#link.call({ name: 'next' }, this.#id, call)
+      const bytes = await this.#rpc.call({ name: 'next' }, this.#id, call)
       if (bytes !== NOT_OPEN) return bytes as Uint8Array | null
     }
     if (this.#isCancelled) throw closed()
     if (rest === undefined) {
       const message =
         'The connection was lost in the middle of a list, or of a read by clock: read it again.'
-      throw fromData({ ...this.#link.silence, message })
+      throw fromData({ ...this.#rpc.silence, message })
     }
     this.#isOpen = true
-    return (await this.#link.call({ name: 'read' }, [this.#id, rest], call)) as Uint8Array | null
+    return (await this.#rpc.call({ name: 'read' }, [this.#id, rest], call)) as Uint8Array | null
   }
 
   #signal(): AbortSignal {
@@ -93,13 +93,13 @@ export class RemoteRead implements NativeRead {
   }
 
   count(): Promise<number> {
-    return this.#link.call({ name: 'count' }, this.#rest, {
+    return this.#rpc.call({ name: 'count' }, this.#rest, {
       signal: this.#signal(),
     }) as Promise<number>
   }
 
   explain(): Promise<string> {
-    return this.#link.call({ name: 'explain' }, this.#rest, {
+    return this.#rpc.call({ name: 'explain' }, this.#rest, {
       signal: this.#signal(),
     }) as Promise<string>
   }
@@ -110,7 +110,7 @@ export class RemoteRead implements NativeRead {
   cancel(): void {
     this.#isCancelled = true
     this.#stop?.abort()
-    if (this.#isOpen) this.#link.tell('end', this.#id)
+    if (this.#isOpen) this.#rpc.tell('end', this.#id)
     this.#isOpen = false
   }
 }

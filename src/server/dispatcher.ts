@@ -10,16 +10,15 @@ import {
 import type { Socket } from 'node:net'
 import type { AcceptGate } from '../base/loop/accept-gate.js'
 import { MemoryBudget } from '../base/loop/memory-budget.js'
-import { demand, RIGHTS, type Right } from '../base/permissions.js'
+import { demand, PERMISSIONS, type Permission } from '../base/permissions.js'
 import { now } from '../base/platform.js'
 import type { Store } from '../store.js'
 import type { Access, Asking, Caller } from './core/access.js'
 import type { Connection } from './core/connection.js'
 import type { Limits } from './core/limits.js'
-import type { Answerer } from './core/port.js'
-import { Refusal, refusalOf, refuseSocket, stopping, tooMany } from './core/problem.js'
+import type { Responder } from './core/port.js'
+import { HttpError, httpErrorOf, refuseSocket, stopping, tooMany } from './core/problem.js'
 import { SESSION_HEADER, SessionReads } from './core/session-reads.js'
-import { CALLS } from './eventfold/calls.js'
 import { EVENTFOLD } from './eventfold/methods.js'
 import { LIMITS as GRPC_LIMITS } from './grpc/limits.js'
 import { GrpcService } from './grpc/service.js'
@@ -29,7 +28,7 @@ import { Metrics } from './http/metrics.js'
 import { readParameters, refusePreconditions } from './http/parameters.js'
 import type { Load, Route, Shared } from './http/route.js'
 import { findRoute, LINK } from './http/routes.js'
-import { LinkService } from './rpc-service.js'
+import { RpcService } from './rpc-service.js'
 
 const GRPC_UNAVAILABLE = 14
 
@@ -38,14 +37,14 @@ const ignore = (): void => {}
 /** A call under way that has a right. */
 interface Granted {
   readonly asking: Asking
-  readonly right: Right
+  readonly right: Permission
   cut(): void
 }
 
-export class Dispatcher implements Answerer {
+export class Dispatcher implements Responder {
   readonly #shared: Shared
   readonly #grpc: GrpcService
-  readonly #link: LinkService
+  readonly #link: RpcService
   readonly #gate: AcceptGate
   readonly #sessions: SessionReads | undefined
   readonly #granted = new Set<Granted>()
@@ -68,7 +67,7 @@ export class Dispatcher implements Answerer {
       gate,
       sessions,
     })
-    this.#link = new LinkService(store, gate, memory)
+    this.#link = new RpcService(store, gate, memory)
     const load = { requests: 0, streams: 0, anonymous: 0 }
     const metrics = new Metrics(load, memory, connections)
     const { signal: stopping } = this.#stop
@@ -113,14 +112,14 @@ export class Dispatcher implements Answerer {
     const asking = { method, headers, isHttp2: false }
     try {
       if (findRoute(method, url).route !== LINK) {
-        throw new Refusal(404, 'ERR_NOT_FOUND', 'The only WebSocket is at /link.')
+        throw new HttpError(404, 'ERR_NOT_FOUND', 'The only WebSocket is at /link.')
       }
-      const right = judge(this.#shared.access.callerOf(asking), LINK) as Right
+      const right = authorize(this.#shared.access.callerOf(asking), LINK) as Permission
       const release = this.#admit(connection, 'streams', asking, right, () => connection.cut())
       connection.begin(release)
       this.#link.accept(request, socket, head, right)
     } catch (error) {
-      refuseSocket(socket, refusalOf(error, method))
+      refuseSocket(socket, httpErrorOf(error, method))
     }
   }
 
@@ -128,7 +127,7 @@ export class Dispatcher implements Answerer {
   cutRevoked(): void {
     for (const { asking, right, cut } of this.#granted) {
       const present = this.#shared.access.callerOf(asking).right
-      if (present === undefined || RIGHTS.indexOf(present) < RIGHTS.indexOf(right)) cut()
+      if (present === undefined || PERMISSIONS.indexOf(present) < PERMISSIONS.indexOf(right)) cut()
     }
   }
 
@@ -170,7 +169,7 @@ export class Dispatcher implements Answerer {
       name = `${route.method} ${route.path}`
       isStream = route.isStream?.(exchange) ?? false
       const caller = shared.access.callerOf(exchange)
-      const right = judge(caller, route)
+      const right = authorize(caller, route)
       // Probes are answered under any load: a server that is killed for being busy makes the others busier.
       if (!route.isProbe) {
         const pool = isStream ? 'streams' : 'requests'
@@ -185,7 +184,7 @@ export class Dispatcher implements Answerer {
       if (!exchange.isAbandoned)
         await route.answer({ ...shared, exchange, right, path, parameters })
     } catch (error) {
-      if (!exchange.isAbandoned) exchange.refuse(refusalOf(error, exchange.method))
+      if (!exchange.isAbandoned) exchange.refuse(httpErrorOf(error, exchange.method))
     }
     if (connection.isSurplus) connection.leave()
     isWorking = false
@@ -197,7 +196,7 @@ export class Dispatcher implements Answerer {
     const { right } = this.#shared.access.callerOf(asking)
     try {
       const cut = (): void => void stream.destroy(new Error('The call was cut.'))
-      const held = CALLS.get(headers[':path'] ?? '')?.needs === 'nothing' ? undefined : right
+      const held = this.#grpc.isPublic(headers) ? undefined : right
       const release = this.#admit(connection, 'streams', asking, held, cut)
       stream.once('close', connection.begin(ignore))
       void this.#grpc.handle(stream, headers, { right, connection }).then(release)
@@ -207,7 +206,7 @@ export class Dispatcher implements Answerer {
         ':status': 200,
         'content-type': 'application/grpc',
         'grpc-status': GRPC_UNAVAILABLE,
-        'grpc-message': encodeURIComponent(refusalOf(error, 'POST').message),
+        'grpc-message': encodeURIComponent(httpErrorOf(error, 'POST').message),
       }
       stream.respond(refusal, { endStream: true })
       stream.resume()
@@ -220,7 +219,7 @@ export class Dispatcher implements Answerer {
     connection: Connection,
     kind: 'requests' | 'streams',
     asking: Asking,
-    right: Right | undefined,
+    right: Permission | undefined,
     cut: () => void,
   ): () => void {
     const { limits, load, metrics } = this.#shared
@@ -245,13 +244,16 @@ export class Dispatcher implements Answerer {
 }
 
 /** Gives the right of a caller who may take a route, or throws. */
-function judge({ right, reason = '', isForeign }: Caller, route: Route): Right | undefined {
+function authorize(
+  { right, reason = '', isForeign }: Caller,
+  route: Route,
+): Permission | undefined {
   const { right: needed, method, path } = route
   if (isForeign && (needed !== null || method !== 'GET')) {
-    throw new Refusal(403, 'ERR_FORBIDDEN', reason, { needed: needed ?? undefined })
+    throw new HttpError(403, 'ERR_FORBIDDEN', reason, { needed: needed ?? undefined })
   }
   if (needed === null) return right
-  if (right === undefined) throw new Refusal(401, 'ERR_FORBIDDEN', reason, { needed })
+  if (right === undefined) throw new HttpError(401, 'ERR_FORBIDDEN', reason, { needed })
   demand(right, needed, `${method} ${path}`)
   return right
 }

@@ -33,9 +33,9 @@ export async function listen(
   try {
     if (settings.tokens !== undefined) {
       const onChange = (): void => dispatcher.cutRevoked()
-      watches.push(await tokens.follow(settings.tokens, limits.lookMs, onChange))
+      watches.push(await tokens.follow(settings.tokens, limits.pollMs, onChange))
     }
-    const tls = settings.tls && (await tlsServer(settings.tls, limits.lookMs))
+    const tls = settings.tls && (await tlsServer(settings.tls, limits.pollMs))
     if (tls !== undefined) watches.push(tls.stop)
     port = new Port(dispatcher, limits, gate, tls?.server)
     const url = urlOf(settings, await port.listen(settings.host, settings.port))

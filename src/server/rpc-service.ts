@@ -5,19 +5,19 @@ import type { Socket } from 'node:net'
 import { WebSocketServer } from 'ws'
 import type { AcceptGate } from '../base/loop/accept-gate.js'
 import type { MemoryBudget } from '../base/loop/memory-budget.js'
-import type { Right } from '../base/permissions.js'
+import type { Permission } from '../base/permissions.js'
 import { WRITER_CALLS } from '../open/handlers.js'
 import { appendSettingsOf } from '../open/shared/open.js'
 import { Channel, NETWORK_MAX_BYTES, type Transport } from '../rpc/channel.js'
-import { Connections, GREETING_BYTES, type Terms } from '../rpc/connection.js'
+import { type ConnectionOptions, Connections, HANDSHAKE_BYTES } from '../rpc/connection.js'
 import { FRAME_BYTES, overWebSocket, SUBPROTOCOL } from '../rpc/web-socket.js'
 import type { Store } from '../store.js'
-import { partsOf } from '../store.js'
+import { contextOf } from '../store.js'
 import { ServedSockets } from './rpc-sockets.js'
 
 /** Takes the clients of `Store.connect()`. */
-export class LinkService {
-  readonly #terms: Omit<Terms, 'right'>
+export class RpcService {
+  readonly #options: Omit<ConnectionOptions, 'right'>
   readonly #gate: AcceptGate
   readonly #sockets: ServedSockets
   readonly #connections = new Connections()
@@ -31,20 +31,23 @@ export class LinkService {
   constructor(store: Store, gate: AcceptGate, memory: MemoryBudget) {
     this.#gate = gate
     this.#sockets = new ServedSockets(memory)
-    const open = partsOf(store, 'serve')
+    const open = contextOf(store, 'serve')
     const settings =
       open.shared === undefined
         ? { maxPayloadBytes: 0, durability: 0 }
         : appendSettingsOf(open.shared)
-    this.#terms = { open, calls: WRITER_CALLS, settings, memory, maxBytes: NETWORK_MAX_BYTES }
+    this.#options = { open, calls: WRITER_CALLS, settings, memory, maxBytes: NETWORK_MAX_BYTES }
   }
 
-  accept(request: IncomingMessage, socket: Socket, head: Buffer, right: Right): void {
+  accept(request: IncomingMessage, socket: Socket, head: Buffer, right: Permission): void {
     this.#server.handleUpgrade(request, socket, head, (client) => {
-      const channel = new Channel(behind(this.#gate, overWebSocket(client, socket)), GREETING_BYTES)
+      const channel = new Channel(
+        behind(this.#gate, overWebSocket(client, socket)),
+        HANDSHAKE_BYTES,
+      )
       if (client.protocol !== SUBPROTOCOL)
         return client.close(1002, `the subprotocol is ${SUBPROTOCOL}`)
-      const connection = this.#connections.add(channel, { ...this.#terms, right })
+      const connection = this.#connections.add(channel, { ...this.#options, right })
       this.#sockets.add(client, socket, channel, connection)
     })
   }

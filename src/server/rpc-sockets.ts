@@ -107,7 +107,7 @@ export class ServedSockets {
   }
 
   #pong({ channel, connection }: Served): void {
-    if (connection.isGreeted) channel.send(encode(KIND.pong, 0, null))
+    if (connection.isEstablished) channel.send(encode(KIND.pong, 0, null))
   }
 
   #ping(served: Served): void {

@@ -3,22 +3,22 @@
 import { type MessagePort, workerData } from 'node:worker_threads'
 import { toData } from '../base/error-data.js'
 import { closed } from '../base/errors.js'
-import { borrow } from '../cluster/journal-proxy.js'
+import { journalFromProxy } from '../cluster/journal-proxy.js'
 import { AppendQueue } from '../log/append/append-queue.js'
-import { TURN, type TurnCall } from '../log/calls.js'
-import type { OpenStore } from '../log/context.js'
-import { Turns } from '../log/decision-locks.js'
+import { LOCK, type LockCall } from '../log/calls.js'
+import type { StoreContext } from '../log/context.js'
+import { DecisionLocks } from '../log/decision-locks.js'
 import { Session } from '../log/read/session.js'
 import type { Writer } from '../log/writer.js'
 import { attach } from '../native/binding.js'
 import { end, parent, toldToEnd } from '../open/parent-thread.js'
-import { DEFAULT_IN_FLIGHT_BYTES, linkedParts, linkedWriter } from '../open/remote.js'
+import { DEFAULT_IN_FLIGHT_BYTES, remoteContext, remoteWriter } from '../open/remote.js'
 import type { Served, ServerNews } from '../open/serve.js'
 import { openShared } from '../open/shared/open.js'
 import { Channel, LOCAL_MAX_BYTES, overPort } from '../rpc/channel.js'
-import { Link } from '../rpc/client.js'
+import { RpcClient } from '../rpc/client.js'
 import { singleConnection } from '../rpc/dialer.js'
-import { greet } from '../rpc/handshake.js'
+import { handshake } from '../rpc/handshake.js'
 import { storeOf } from '../store.js'
 import { listen } from './listen.js'
 
@@ -34,38 +34,38 @@ async function attachTo(
   key: string,
   path: string | undefined,
   port: MessagePort,
-): Promise<OpenStore> {
+): Promise<StoreContext> {
   const queue = new AppendQueue(Number.NaN, path)
-  const greeted = await greet(
+  const established = await handshake(
     new Channel(overPort(port), LOCAL_MAX_BYTES),
     {},
     new AbortController().signal,
   )
   const native = attach(key, queue.onOutcomes)
-  if (greeted === undefined || native === null) throw closed()
+  if (established === undefined || native === null) throw closed()
   native.close = async () => {
     native.detach()
     return null
   }
-  const link = new Link(PROGRAM, greeted)
-  const [program, turns] = [linkedWriter(link), new Turns()]
+  const rpc = new RpcClient(PROGRAM, established)
+  const [program, turns] = [remoteWriter(rpc), new DecisionLocks()]
   const writer: Writer = {
     ...program,
     call: (declared, args, call) =>
       // Among nodes the lock is taken through the journal, which the program's thread has.
-      declared.name === TURN.name && greeted.welcome.node === undefined
-        ? (turns.hold(args as string, call as TurnCall) as never)
+      declared.name === LOCK.name && established.peer.node === undefined
+        ? (turns.hold(args as string, call as LockCall) as never)
         : program.call(declared, args, call),
   }
-  return linkedParts(new Session(native, undefined, path), queue, writer, {
-    link,
+  return remoteContext(new Session(native, undefined, path), queue, writer, {
+    rpc,
     settings: { maxPayloadBytes: 0, durability: 0 },
     maxInFlightBytes: DEFAULT_IN_FLIGHT_BYTES,
     appendSync: (submission) => native.appendSync(submission, new Uint8Array(0)) as Uint8Array,
   })
 }
 
-function open(served: Served): Promise<OpenStore> {
+function open(served: Served): Promise<StoreContext> {
   if (!('shared' in served)) return attachTo(served.key, served.path, served.port)
   const { directory, ...options } = served.shared
   const none = { upcast: undefined, schemas: undefined, signal: undefined, onProgress: undefined }
@@ -73,7 +73,7 @@ function open(served: Served): Promise<OpenStore> {
     ...options,
     ...none,
     create: false,
-    node: served.node && borrow(served.node),
+    node: served.node && journalFromProxy(served.node),
   })
 }
 

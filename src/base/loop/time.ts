@@ -16,7 +16,7 @@ export interface Time {
    * Calls back once, in a later turn of the event loop. A delay of more than 24 days ends after 24 days. Work that may come
    * late is `upkeep`: if a test moves its time by a long step, that is called once, at the end.
    */
-  after(ms: number, callback: () => void, kind?: 'upkeep'): Timer
+  after(ms: number, callback: () => void, kind?: 'maintenance'): Timer
   /** Notes work that goes on, for which a step of a test has to wait before it calls back again. */
   during(work: Promise<unknown>): void
 }

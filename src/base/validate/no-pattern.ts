@@ -1,7 +1,8 @@
 // Warnings of names that end in `*` where names are taken literally. The caller probably means a pattern, and would get
 // nothing without a word.
+
 import { inspect } from 'node:util'
-import { emitWarning } from '../platform.js'
+import { warn } from '../warnings.js'
 
 const STAR = 42
 const warned = new Set<string>()
@@ -11,5 +12,5 @@ export function warnOfStar(name: string, use: string, explain: (quoted: string) 
   if (name.charCodeAt(name.length - 1) !== STAR || warned.has(use)) return
   warned.add(use)
   const quoted = inspect(name.slice(-40))
-  emitWarning(explain(quoted), { type: 'TetralogWarning', code: 'TETRALOG_NO_PATTERN' })
+  warn('TETRALOG_NO_PATTERN', explain(quoted))
 }

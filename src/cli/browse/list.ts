@@ -1,4 +1,5 @@
 // A list that loads its items as somebody moves through them.
+import { Mutex } from '../../base/loop/mutex.js'
 import { aligned, type Cell } from '../table.js'
 
 /** Items that are loaded at once. */
@@ -17,7 +18,7 @@ export abstract class List<T extends Item> {
   /** The first item that is shown. */
   #top = 0
   #height = 1
-  #loading: Promise<void> = Promise.resolve()
+  readonly #loading = new Mutex()
 
   constructor(headings: readonly string[]) {
     this.#headings = headings
@@ -71,9 +72,7 @@ export abstract class List<T extends Item> {
 
   /** Runs one change after the other. */
   #alone(change: () => Promise<void>): Promise<void> {
-    const done = this.#loading.then(change)
-    this.#loading = done.catch(() => {})
-    return done
+    return this.#loading.run(change)
   }
 
   /** Begins anew at the start (`after` nothing) or at the end. */

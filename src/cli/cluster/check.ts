@@ -2,14 +2,14 @@
 import { crc32 } from 'node:zlib'
 import { wait } from '../../base/platform.js'
 import {
-  type Beginning,
-  beginningOf,
+  type AppliedIndex,
+  type BootstrapEntry,
+  bootstrapEntryOf,
   type Chain,
   chainAt,
   follow,
-  type Place,
 } from '../../cluster/chain.js'
-import { away, type JournalError } from '../../cluster/errors.js'
+import { type JournalError, unavailable } from '../../cluster/errors.js'
 import { FIRST_ITEM } from '../../cluster/guarded-journal.js'
 import { decodeItem, hashOf } from '../../cluster/items.js'
 import type { Journal, JournalItem, Progress } from '../../types/index.js'
@@ -29,7 +29,7 @@ export interface Extent {
 /** The facts about a copy. They are read before the journal, so that a node that runs cannot seem to be ahead. */
 export interface Copy extends Extent {
   readonly store: string
-  readonly place: Place
+  readonly place: AppliedIndex
   /** The last item that it is known to have applied, which a node that runs may not have saved. */
   readonly item: number
   /** Its newest event that is not hidden, with the first 8 bytes of its link in hex. */
@@ -74,7 +74,10 @@ export async function checkJournal(
     const items = await journal.read(walk.n)
     empty = items.length === 0 ? empty + 1 : 0
     if (empty >= MOST_EMPTY_READS)
-      throw away(journal, `its last item is ${last}, but it does not give item ${walk.n + 1}`)
+      throw unavailable(
+        journal,
+        `its last item is ${last}, but it does not give item ${walk.n + 1}`,
+      )
     if (empty > 0) await wait(empty)
     if (await isOvertaken(journal, walk.n, items)) {
       walk = new Walk(journal, copies)
@@ -108,7 +111,7 @@ class Walk {
   first = 0
   /** The last item that was found whole. */
   n = 0
-  beginning: Beginning | undefined
+  beginning: BootstrapEntry | undefined
   fault: Fault | undefined
   readonly #journal: Journal
   readonly #copies: readonly Copy[]
@@ -143,7 +146,7 @@ class Walk {
   #follow(one: JournalItem): Fault | undefined {
     const { n } = one
     if (n === 1) {
-      const { beginning, place } = beginningOf(this.#journal, one.item)
+      const { beginning, place } = bootstrapEntryOf(this.#journal, one.item)
       this.beginning = beginning
       this.#extent = beginning
       this.#chain = chainAt(place)

@@ -6,7 +6,7 @@ import { isAlive, pid, platform } from '../../base/platform.js'
 import { COPIED } from '../../cluster/copy-stream.js'
 import { Store } from '../../store.js'
 import type { Progress } from '../../types/index.js'
-import { isComplete, placeOf } from './status.js'
+import { isComplete, savedIndexOf } from './status.js'
 
 /** Beside this file the engine neither opens nor makes a store, unless there is a manifest. A clone writes its pid into it. */
 const MARKER = 'UNFINISHED'
@@ -105,7 +105,7 @@ async function verified(folder: string, watch: Watch): Promise<Cloned> {
         `the copy is damaged (${damage[0]?.reason}): run 'tetralog verify' on the source, and clone another node or backup`,
       )
     }
-    const place = await placeOf(store)
+    const place = await savedIndexOf(store)
     if (place === undefined)
       throw new Error('the copy has no place in a journal: clone another node or backup')
     if (!(await isComplete(store))) {

@@ -1,5 +1,5 @@
 import { NOTE_BACKUP, SAVED_INDEX } from '../../log/calls.js'
-import { askWriter, placeOf } from '../cluster/status.js'
+import { askWriter, savedIndexOf } from '../cluster/status.js'
 import { command, OUTPUT } from '../command.js'
 import { withReader } from '../stores.js'
 import { size } from '../terminal.js'
@@ -17,7 +17,7 @@ before. A backup opens as a store.`,
     const target = words[1] as string
     await withReader({ ...call, values: {} }, async (store) => {
       const directory = words[0] as string
-      const isNode = (await placeOf(store).catch(() => undefined)) !== undefined
+      const isNode = (await savedIndexOf(store).catch(() => undefined)) !== undefined
       const place =
         isNode && (await askWriter(directory, (node) => node.call(SAVED_INDEX, undefined)))
       const result = await store.backup(target, { signal, onProgress: terminal.progress })

@@ -1,7 +1,7 @@
 import { isServerUrl } from '../../rpc/address.js'
 import type { Store } from '../../store.js'
 import { cloneInto } from '../cluster/clone.js'
-import { placeOf } from '../cluster/status.js'
+import { savedIndexOf } from '../cluster/status.js'
 import { command, OUTPUT, UsageError } from '../command.js'
 import { copyFromServer } from '../fetch-copy.js'
 import { isJournalUrl } from '../journals.js'
@@ -34,7 +34,7 @@ and is no store until all has arrived and is verified. 'tetralog serve' with the
     }
     const watch = { signal, onProgress: terminal.progress }
     const fromFiles = async (store: Store) => {
-      if ((await placeOf(store)) === undefined) {
+      if ((await savedIndexOf(store)) === undefined) {
         throw new Error(
           `${source} is no node of a cluster, and no backup of one: serve it with --journal first, or copy it with 'tetralog backup'`,
         )

@@ -3,7 +3,7 @@ import { stringifyJson } from '../../base/platform.js'
 import { isServerUrl } from '../../rpc/address.js'
 import type { Store } from '../../store.js'
 import type { ClusterStats } from '../../types/index.js'
-import { placeOf, reportedNodes, runningNode } from '../cluster/status.js'
+import { reportedNodes, runningNode, savedIndexOf } from '../cluster/status.js'
 import { command, OUTPUT } from '../command.js'
 import { timeOf } from '../events.js'
 import { SERVER } from '../servers.js'
@@ -66,7 +66,7 @@ type Cluster =
 /** Gives undefined if the store is no node. */
 async function clusterOf(store: Store): Promise<Cluster | undefined> {
   // The state log may be damaged, which must not hide the rest.
-  const place = await placeOf(store).catch(() => undefined)
+  const place = await savedIndexOf(store).catch(() => undefined)
   if (place === undefined) return undefined
   const stats = await runningNode(store)
   if (stats !== undefined) return { running: true, ...stats }

@@ -4,7 +4,7 @@ import { suggest } from '../../base/validate/suggestion.js'
 import { JOURNAL_TIMEOUT_MS } from '../../cluster/options.js'
 import { leaveCluster, restoreJournal } from '../../open/node.js'
 import { isServerUrl } from '../../rpc/address.js'
-import { placeOf, runningNode } from '../cluster/status.js'
+import { runningNode, savedIndexOf } from '../cluster/status.js'
 import { type Call, command, DAMAGED, type Options, OUTPUT, UsageError } from '../command.js'
 import { check, withJournal } from '../journal-check.js'
 import { JOURNAL, journalWords } from '../journals.js'
@@ -75,7 +75,7 @@ function look(
 ): Promise<{ events: number; item: number | undefined; running: boolean }> {
   return withReader(call, async (store) => ({
     events: (await store.head()) + 1,
-    item: (await placeOf(store))?.n,
+    item: (await savedIndexOf(store))?.n,
     running: (await runningNode(store)) !== undefined,
   }))
 }

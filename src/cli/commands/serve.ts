@@ -2,12 +2,12 @@ import { once } from 'node:events'
 import { TetralogError } from '../../base/errors.js'
 import { serve as serveInThread } from '../../open/serve.js'
 import { serveOptions } from '../../open/serve-options.js'
-import { partsOf, Store } from '../../store.js'
+import { contextOf, Store } from '../../store.js'
 import type { ServeOptions } from '../../types/serving.js'
 import { isUnfinishedClone } from '../cluster/clone.js'
 import { command, type Options, OUTPUT, UsageError, type Values, wholeNumber } from '../command.js'
 import { ofCommand } from '../journals.js'
-import { lackOfLink, NODE, nodeOptionsOf, tellChanges } from '../serve-node.js'
+import { NODE, nodeOptionsOf, peerProblem, tellChanges } from '../serve-node.js'
 import { isStore, isWithoutJournal, MAX_PAYLOAD_BYTES, unfinishedClone } from '../stores.js'
 
 const OPTIONS = {
@@ -67,7 +67,7 @@ The files are read again when they change. With --journal the store is a node of
     let stopTelling: (() => void) | undefined
     try {
       const settings = { ...serveOptions(options), nodeToken: node.link?.token }
-      const { serving, failure } = await serveInThread(partsOf(store, 'serve'), settings).catch(
+      const { serving, failure } = await serveInThread(contextOf(store, 'serve'), settings).catch(
         (error: unknown) => {
           throw new Error(problemOf(error), { cause: error })
         },
@@ -91,7 +91,7 @@ The files are read again when they change. With --journal the store is a node of
         if (terminal.isTable && token)
           await terminal.say(`Token for admin, until it stops: ${token}`)
         await terminal.flush()
-        const lack = node.link && (await lackOfLink(node.link, values.tokens))
+        const lack = node.link && (await peerProblem(node.link, values.tokens))
         if (lack !== undefined) terminal.note(lack)
         stopTelling = cluster && tellChanges(store, cluster, terminal)
         if (!signal.aborted) await Promise.race([once(signal, 'abort'), failure])

@@ -1,6 +1,6 @@
 // Events that a consumer has passed under the filters of one release, while another release that wants them stood by.
 
-import { emitWarning } from '../../base/platform.js'
+import { warn } from '../../base/warnings.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import { LogQuery } from '../../log/read/query.js'
 import { placeBefore } from '../../log/subscribe/follower.js'
@@ -37,9 +37,9 @@ export async function beginStandby(job: Job, position: number | undefined): Prom
 }
 
 function warnOfOwnProcess(consumer: string): void {
-  emitWarning(
+  warn(
+    'TETRALOG_CONSUMER_TWICE',
     `The consumer '${consumer}' runs in this process already, with another Store, so this handler stands by. After a hot reload, close the earlier consumer or its store first.`,
-    { type: 'TetralogWarning', code: 'TETRALOG_CONSUMER_TWICE' },
   )
 }
 

@@ -3,19 +3,19 @@ import type { FollowStart } from '../../log/subscribe/follower.js'
 import type { CallDeclaration } from '../../log/writer.js'
 import type { ConsumerInfo, Parked } from '../../types/index.js'
 import type { Noted } from './handover.js'
-import type { HolderCall } from './owners.js'
-import type { Holder } from './records.js'
+import type { OwnerCall } from './owners.js'
+import type { Owner } from './records.js'
 
 export interface Hold {
   readonly name: string
-  readonly holder: Holder
+  readonly holder: Owner
 }
 
-export const HOLD_CONSUMER: CallDeclaration<Hold, void, HolderCall> = {
+export const HOLD_CONSUMER: CallDeclaration<Hold, void, OwnerCall> = {
   name: 'holdConsumer',
   action: 'consume()',
   right: 'append',
-  lasts: 'standing',
+  lasts: 'long-lived',
   // consume() waits for the first callback.
   timesOutAtFirst: true,
 }

@@ -1,9 +1,10 @@
 // The place of a consumer in the state log, with the keys that were set aside. It is saved at most ten times a second.
 
 import type { Timer } from '../../base/loop/time.js'
-import { emitWarning, stringifyJson } from '../../base/platform.js'
+import { stringifyJson } from '../../base/platform.js'
+import { warn } from '../../base/warnings.js'
 import { syncStore } from '../../log/close.js'
-import type { OpenStore } from '../../log/context.js'
+import type { StoreContext } from '../../log/context.js'
 import type { Missed } from '../../log/read/missed.js'
 import { readEvent, readHead } from '../../log/read/single-events.js'
 import { encodeRecord } from '../../log/state/records.js'
@@ -20,8 +21,8 @@ const NODE_PAUSE_MS = 1000
 /** Positions that the place moves on without being saved, while no event is handled. */
 const PASSED_EVENTS = 1000
 
-export interface PlaceParts<E extends Positioned> {
-  readonly open: OpenStore
+export interface CheckpointDependencies<E extends Positioned> {
+  readonly open: StoreContext
   readonly name: string
   readonly record: ConsumerRecord
   readonly schedule: Schedule<E>
@@ -33,8 +34,8 @@ export interface PlaceParts<E extends Positioned> {
   readonly fail: (error: unknown) => void
 }
 
-export class Place<E extends Positioned> {
-  readonly #open: OpenStore
+export class ConsumerCheckpoint<E extends Positioned> {
+  readonly #open: StoreContext
   readonly #name: string
   readonly #schedule: Schedule<E>
   readonly #write: (saved: Saved) => Promise<void>
@@ -57,7 +58,16 @@ export class Place<E extends Positioned> {
   #saving: Promise<void> | undefined
   #isClosed = false
 
-  constructor({ open, name, record, schedule, save, marker, missed, fail }: PlaceParts<E>) {
+  constructor({
+    open,
+    name,
+    record,
+    schedule,
+    save,
+    marker,
+    missed,
+    fail,
+  }: CheckpointDependencies<E>) {
     this.#write = save
     this.#marker = marker
     this.#open = open
@@ -94,7 +104,7 @@ export class Place<E extends Positioned> {
     this.#timer = this.#open.time.after(
       this.#open.info.isNode ? NODE_PAUSE_MS : PAUSE_MS,
       () => this.#saveNow(),
-      'upkeep',
+      'maintenance',
     )
     this.#timer.unref()
   }
@@ -190,8 +200,8 @@ export class Place<E extends Positioned> {
 }
 
 function warnOfMissed(consumer: string): void {
-  emitWarning(
+  warn(
+    'TETRALOG_EVENTS_MISSED',
     `The consumer '${consumer}' misses events, because retention rules have hidden them before it came to them, or they were lost with damage. store.consumers.get() says how many. Let it run more often, or the rules keep events for longer.`,
-    { type: 'TetralogWarning', code: 'TETRALOG_EVENTS_MISSED' },
   )
 }

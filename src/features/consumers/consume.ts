@@ -4,17 +4,17 @@ import { closed, consumerRunning, readOnly } from '../../base/errors.js'
 import { inPresentContext } from '../../base/loop/context.js'
 import { pid, timeOrigin } from '../../base/platform.js'
 import { channels, traced } from '../../base/telemetry.js'
-import type { OpenStore } from '../../log/context.js'
+import type { StoreContext } from '../../log/context.js'
 import { refuseInvalid } from '../../log/read/query.js'
 import { presentStart } from '../../log/subscribe/follower.js'
 import { followedFilters } from '../../log/subscribe/options.js'
 import type { Consumer } from '../../types/index.js'
 import type { Handler } from './handling.js'
 import { consumerName, consumerOptions, handlerOf } from './options.js'
-import { HeldConsumer } from './owned-consumer.js'
+import { OwnedConsumer } from './owned-consumer.js'
 
 export async function consume(
-  open: OpenStore,
+  open: StoreContext,
   givenName: unknown,
   match: unknown,
   givenHandler: unknown,
@@ -45,7 +45,10 @@ export async function consume(
       pid,
       startedAt: timeOrigin,
     }
-    return await HeldConsumer.begin({ open, name, filters, handler, options, start, holder }, onEnd)
+    return await OwnedConsumer.begin(
+      { open, name, filters, handler, options, start, holder },
+      onEnd,
+    )
   } catch (error) {
     onEnd()
     throw error

@@ -8,10 +8,10 @@ import { syncStore } from '../../log/close.js'
 import { Follower } from '../../log/subscribe/follower.js'
 import type { EventType, RecordedEvent } from '../../types/index.js'
 import type { Saved } from './calls.js'
-import { Place } from './checkpoint.js'
+import { ConsumerCheckpoint } from './checkpoint.js'
 import { type EventDelivery, presentDelivery } from './delivery.js'
 import { withoutDeleted } from './erasure.js'
-import { Handling, type HandlingParts } from './handling.js'
+import { Handling, type HandlingDependencies } from './handling.js'
 import { sendNote } from './handover.js'
 import { isSelected, type Key, keyOf, OpenKeys, type ParkedSelection } from './key.js'
 import { warnOfLongWait } from './long-wait.js'
@@ -21,9 +21,9 @@ import { Timers } from './timers.js'
 
 export const CLOSING_MS = 5000
 
-export interface ConsumerParts
+export interface ConsumerDependencies
   extends Pick<
-    HandlingParts,
+    HandlingDependencies,
     'origin' | 'filters' | 'handler' | 'options' | 'schedule' | 'crashes' | 'finished'
   > {
   readonly record: ConsumerRecord
@@ -39,9 +39,9 @@ interface Waiter {
 
 export class LogConsumer implements Running {
   readonly stopped: Promise<void>
-  readonly #parts: ConsumerParts
+  readonly #parts: ConsumerDependencies
   readonly #timers: Timers
-  readonly #place: Place<RecordedEvent>
+  readonly #checkpoint: ConsumerCheckpoint<RecordedEvent>
   readonly #handling: Handling
   readonly #follower: Follower<EventType>
   #isLive = false
@@ -54,7 +54,7 @@ export class LogConsumer implements Running {
   readonly #onChange = (): void => {
     const { schedule } = this.#parts
     this.#handling.run()
-    this.#place.changed()
+    this.#checkpoint.changed()
     if (this.#waiters.length > 0) this.#settleWaiters()
     if (this.#onRoom === undefined || !schedule.hasRoom) return
     this.#onRoom()
@@ -65,13 +65,13 @@ export class LogConsumer implements Running {
     this.#ending ??= this.#end(CLOSING_MS, { error })
   }
 
-  constructor(parts: ConsumerParts) {
+  constructor(parts: ConsumerDependencies) {
     const { origin, filters, record, schedule, save } = parts
     const { session, time } = origin.open
     this.#parts = parts
     this.#timers = new Timers(time)
     this.#follower = new Follower(session, filters, record.after)
-    this.#place = new Place({
+    this.#checkpoint = new ConsumerCheckpoint({
       open: origin.open,
       name: origin.name,
       record,
@@ -84,7 +84,7 @@ export class LogConsumer implements Running {
     this.#handling = new Handling({
       ...parts,
       timers: this.#timers,
-      saveNow: () => this.#place.save(),
+      saveNow: () => this.#checkpoint.save(),
       onChange: this.#onChange,
       onFailure: this.#onFailure,
     })
@@ -127,7 +127,7 @@ export class LogConsumer implements Running {
     return {
       position,
       done,
-      missed: this.#place.missed,
+      missed: this.#checkpoint.missed,
       unfinished,
       parked,
       error,
@@ -205,7 +205,7 @@ export class LogConsumer implements Running {
   /** Resolves when the state log has everything that has changed by now. */
   async saved(): Promise<number> {
     const time = this.#timers.now()
-    await this.#place.save()
+    await this.#checkpoint.save()
     return time
   }
 
@@ -241,7 +241,7 @@ export class LogConsumer implements Running {
         for (const event of batch.events) schedule.add(keyOf(options.order, event), event)
         schedule.passed(batch.upTo)
         this.#isLive = batch.live
-        this.#place.noteRead(batch)
+        this.#checkpoint.noteRead(batch)
         this.#onChange()
       }
     } catch (error) {
@@ -277,7 +277,7 @@ export class LogConsumer implements Running {
     this.#timers.cancel()
     await this.#handling.stop(limitMs, closed)
     // The error that stopped the consumer tells more than those that follow from it.
-    const end = await this.#place.close().then(
+    const end = await this.#checkpoint.close().then(
       () => failure,
       async (error: unknown) => {
         if (hasCode(error, 'ERR_CONSUMER_RUNNING')) await this.#handOver()

@@ -4,7 +4,7 @@ import { consumerRunning, invalidArgument } from '../../base/errors.js'
 import { pid } from '../../base/platform.js'
 import { boolean, readFields } from '../../base/validate/options.js'
 import { wellFormed } from '../../base/validate/text.js'
-import type { OpenStore } from '../../log/context.js'
+import type { StoreContext } from '../../log/context.js'
 import { Listing } from '../../log/read/listing.js'
 import { startOf } from '../../log/subscribe/options.js'
 import type { Writer } from '../../log/writer.js'
@@ -20,7 +20,7 @@ import {
 import { consumerName } from './options.js'
 import { listAllRecords } from './records.js'
 
-export function consumersOf(open: OpenStore): Consumers {
+export function consumersOf(open: StoreContext): Consumers {
   const { session, state, order, ownConsumers } = open
   const writer = (): Writer => {
     session.refuseIfClosed()

@@ -1,7 +1,7 @@
 import type { WriterContext } from '../../log/context.js'
-import type { Holders } from './owners.js'
+import type { ConsumerOwners } from './owners.js'
 
 /** What the handlers of consumer calls need. */
 export interface ConsumerContext extends WriterContext {
-  readonly holders: Holders
+  readonly owners: ConsumerOwners
 }

@@ -7,7 +7,7 @@ import { refuseExtraArguments } from '../../base/validate/arity.js'
 import { refuseUnknownKeys } from '../../base/validate/options.js'
 import { APPEND_OPTIONS } from '../../log/append/append-options.js'
 import { appendOnce } from '../../log/append/idempotency.js'
-import type { OpenStore } from '../../log/context.js'
+import type { StoreContext } from '../../log/context.js'
 import { asStored } from '../../log/read/event.js'
 import { type Inspecting, shown } from '../../log/read/inspection.js'
 import type { Delivery, Execute, Fold, RecordedEvent } from '../../types/index.js'
@@ -15,7 +15,7 @@ import { executeOn } from '../folds/execute.js'
 
 /** The consumer that an append is made for. */
 export interface Origin {
-  readonly open: OpenStore
+  readonly open: StoreContext
   readonly name: string
   /** Number of times that its appends were to be made anew. */
   readonly generation: number
@@ -99,8 +99,8 @@ export class EventDelivery implements Delivery {
       if (typeof step !== 'string') {
         throw invalidArgument('options.step', `must be a string, not ${describe(step)}`)
       }
-      return this.#take('options.step', step, (purpose) =>
-        appendOnce(this.#origin.open, purpose, events, rest),
+      return this.#take('options.step', step, (idempotencyKey) =>
+        appendOnce(this.#origin.open, idempotencyKey, events, rest),
       )
     }
   }
@@ -115,8 +115,8 @@ export class EventDelivery implements Delivery {
     ): Promise<unknown> => {
       // Decisions on several entities need no ids of their own.
       const step = ['execute', options?.id ?? null, typeof over === 'string' ? over : null]
-      return this.#take('options.id', step, (purpose) =>
-        (executeOn(this.#origin.open, () => purpose) as typeof call)(
+      return this.#take('options.id', step, (idempotencyKey) =>
+        (executeOn(this.#origin.open, () => idempotencyKey) as typeof call)(
           fold,
           over,
           decide,
@@ -135,23 +135,23 @@ export class EventDelivery implements Delivery {
   async #take<T>(
     argument: string,
     step: unknown,
-    act: (purpose: Uint8Array) => Promise<T>,
+    act: (idempotencyKey: Uint8Array) => Promise<T>,
   ): Promise<T> {
     const { open, name, generation } = this.#origin
     const link = Buffer.from(this.#event.link).toString('hex')
-    const purpose = stringifyJson(['consumer', open.info.id, generation, name, link, step])
+    const idempotencyKey = stringifyJson(['consumer', open.info.id, generation, name, link, step])
     this.#taken ??= new Set()
-    if (this.#taken.has(purpose)) {
+    if (this.#taken.has(idempotencyKey)) {
       throw invalidArgument(
         argument,
         'is the same as in an earlier call of this handler, or missing in both: give each call its own',
       )
     }
-    this.#taken.add(purpose)
+    this.#taken.add(idempotencyKey)
     try {
-      return await act(Buffer.from(purpose))
+      return await act(Buffer.from(idempotencyKey))
     } catch (error) {
-      this.#taken.delete(purpose)
+      this.#taken.delete(idempotencyKey)
       throw error
     }
   }

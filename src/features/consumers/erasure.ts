@@ -1,6 +1,6 @@
 // Records of keys, without what is in them of events that were deleted or redacted: names of entities, and messages of errors.
 
-import type { OpenStore } from '../../log/context.js'
+import type { StoreContext } from '../../log/context.js'
 import { LogQuery } from '../../log/read/query.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import type { ConsumerContext } from './context.js'
@@ -13,7 +13,7 @@ export const ERASED =
 
 /** Gives what is left of a key's record. Undefined if the key has no event that can be seen from there on. */
 export async function withoutDeleted(
-  { session }: OpenStore,
+  { session }: StoreContext,
   { filters, order }: Pick<ConsumerRecord, 'filters' | 'order'>,
   key: string,
   record: KeyRecord,
@@ -34,13 +34,13 @@ export async function passDeletedEvents(open: ConsumerContext): Promise<void> {
   const { state } = open
   for await (const page of listRecords(state)) {
     for (const [name, consumer] of page) {
-      await open.holders.ask(name, 'saved')
+      await open.owners.ask(name, 'saved')
       for await (const keys of listKeys(state, name, consumer.since)) {
         for (const [key, record] of keys) {
           if (record === undefined) continue
           const left = await withoutDeleted(open, consumer, key, record)
           if (left === record) continue
-          if ((await open.holders.ask(name, 'passDeleted', key)) !== undefined) continue
+          if ((await open.owners.ask(name, 'passDeleted', key)) !== undefined) continue
           const value = left && encodeKey(left, consumer.since)
           await state.set('waiting', keyRecordName(name, key), value, -1)
         }

@@ -1,11 +1,13 @@
 // Hands events to the handler of a consumer, and tries again what has failed.
+
 import { inspect } from 'node:util'
 import { isNativeError } from 'node:util/types'
 import { systemTime } from '../../base/loop/time.js'
 import { answering } from '../../base/loop/turn-budget.js'
-import { emitWarning, queueMicrotask } from '../../base/platform.js'
+import { queueMicrotask } from '../../base/platform.js'
 import { publishChange } from '../../base/telemetry.js'
 import { isThenable } from '../../base/thenable.js'
+import { warn } from '../../base/warnings.js'
 import { asStored } from '../../log/read/event.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
@@ -25,7 +27,7 @@ import type { Schedule } from './schedule.js'
 import type { Timers } from './timers.js'
 
 /** A key whose event was begun this long ago is set aside. */
-const PATIENCE_MS = 1000
+const SLOW_MS = 1000
 /** Events of a key that are read again at once. */
 const READ_AGAIN = 64
 const MOST_SLOW_EVENTS = 64
@@ -34,7 +36,7 @@ export type Handler = (event: RecordedEvent, delivery: Delivery) => unknown
 type EventKey = Key<RecordedEvent>
 
 /** The parts of a consumer that the handling of events needs. */
-export interface HandlingParts {
+export interface HandlingDependencies {
   readonly origin: Origin
   readonly filters: readonly CheckedFilter[]
   readonly handler: Handler
@@ -67,7 +69,7 @@ export class Handling {
   readonly slowEvents: Checkpoint[] = []
   /** The save that the next event waits for. */
   saving: Promise<void> | undefined
-  readonly #parts: HandlingParts
+  readonly #parts: HandlingDependencies
   readonly #outage = new Outage()
   /** Undefined while there is no outage. */
   #probe: Probe | undefined
@@ -87,13 +89,13 @@ export class Handling {
   #hasWarned = false
   #onIdle: (() => void) | undefined
 
-  constructor(parts: HandlingParts) {
+  constructor(parts: HandlingDependencies) {
     const { origin, crashes, timers } = parts
     this.#parts = parts
     this.#finished = new Set(parts.finished)
     // In a shared directory, a process keeps its consumers however long it blocks.
     const { info, writer, path } = origin.open
-    this.#hasRivals = info.isNode || (writer.isLinked && path === undefined)
+    this.#hasRivals = info.isNode || (writer.isOverRpc && path === undefined)
     this.noteEpoch()
     if (crashes.searchMs !== undefined) {
       this.#crashes = crashes
@@ -195,7 +197,7 @@ export class Handling {
     const { schedule, timers } = this.#parts
     const probe = this.#probe
     if (probe === undefined) return schedule.take()
-    const isBusy = probe.key?.state === 'running' && timers.now() - probe.begunAt < PATIENCE_MS
+    const isBusy = probe.key?.state === 'running' && timers.now() - probe.begunAt < SLOW_MS
     if (!probe.isDue || isBusy) return undefined
     // Keys that have not been tried take turns with those that have failed.
     const key = schedule.take(probe.count % 2 === 1)
@@ -259,7 +261,7 @@ export class Handling {
     this.#running.set(key, delivery)
     // It may end in this turn. Nobody knows how long others take.
     this.#parts.timers.during(Promise.resolve())
-    this.#watch(PATIENCE_MS)
+    this.#watch(SLOW_MS)
     const end = (settle: () => void): void => {
       // Once nobody waits for it any longer, its event comes again.
       if (!this.#running.delete(key)) return
@@ -302,15 +304,15 @@ export class Handling {
     timers.after(afterMs, () => {
       this.#isWatching = false
       const now = timers.now()
-      const oldest = schedule.setAside(now - PATIENCE_MS)
-      if (oldest !== undefined) this.#watch(Math.max(oldest + PATIENCE_MS - now, 100))
+      const oldest = schedule.setAside(now - SLOW_MS)
+      if (oldest !== undefined) this.#watch(Math.max(oldest + SLOW_MS - now, 100))
       onChange()
     })
   }
 
   #succeeded(key: EventKey, event: RecordedEvent): void {
     const { schedule, timers } = this.#parts
-    if (this.#hasRivals && timers.now() - (key.begunAt ?? 0) >= PATIENCE_MS) {
+    if (this.#hasRivals && timers.now() - (key.begunAt ?? 0) >= SLOW_MS) {
       if (this.slowEvents.push(event.checkpoint) > MOST_SLOW_EVENTS) this.slowEvents.shift()
     }
     this.#crashes?.end()
@@ -346,7 +348,7 @@ export class Handling {
       this.#alone.add(key)
     }
     this.#outage.failed(key.name)
-    this.#watch(PATIENCE_MS)
+    this.#watch(SLOW_MS)
     if (this.#outage.isOn) this.#failedInOutage(key, failure)
     else this.#failedAlone(key, failure)
   }
@@ -356,14 +358,11 @@ export class Handling {
     const { origin, options } = this.#parts
     if (this.#hasWarned || options.onRetry !== undefined) return
     this.#hasWarned = true
-    emitWarning(
+    warn(
+      'TETRALOG_HANDLER_FAILED',
       `The handler of the consumer '${origin.name}' has failed with the event at position ${event.position}: ${text}\n` +
         'This is said once. The option onRetry hears of each failure, and store.consumers.get() says what is unfinished.',
-      {
-        type: 'TetralogWarning',
-        code: 'TETRALOG_HANDLER_FAILED',
-        detail: isNativeError(error) ? (error.stack ?? '') : '',
-      },
+      isNativeError(error) ? (error.stack ?? '') : '',
     )
   }
 
@@ -432,9 +431,9 @@ export class Handling {
 
 /** Warns of a handler that probably waits for what waits for it. */
 function warnOfOwnClose(consumer: string, position: number): void {
-  emitWarning(
+  warn(
+    'TETRALOG_CLOSED_BY_HANDLER',
     `A handler of the consumer '${consumer}' has closed it, or the store, and did not end in time, so the event at position ${position} comes again. The store waits for handlers when it closes: do not await that within one.`,
-    { type: 'TetralogWarning', code: 'TETRALOG_CLOSED_BY_HANDLER' },
   )
 }
 

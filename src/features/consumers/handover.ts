@@ -3,7 +3,7 @@
 
 import { createHash } from 'node:crypto'
 import { stringifyJson } from '../../base/platform.js'
-import type { OpenStore } from '../../log/context.js'
+import type { StoreContext } from '../../log/context.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { decodeRecord, encodeRecord } from '../../log/state/records.js'
 import type { StateLog } from '../../log/state/state-log.js'
@@ -63,7 +63,7 @@ export async function removeHandover(state: StateLog, name: string): Promise<voi
 
 /** Never rejects: a server of an older version lacks the call, and the consumer has to run all the same. */
 export function sendNote(
-  { writer }: OpenStore,
+  { writer }: StoreContext,
   name: string,
   since: string,
   note: HandoverNote,
@@ -96,10 +96,10 @@ export interface Noted {
 
 /** The writer's side. A note that comes twice changes nothing. */
 export function noteHandover(
-  { state, holders }: ConsumerContext,
+  { state, owners }: ConsumerContext,
   { name, since, note }: Noted,
 ): Promise<void> {
-  return holders.inOrder(async () => {
+  return owners.inOrder(async () => {
     const record = await readRecord(state, name)
     if (record?.since !== since || ('waits' in note && note.waits === idOf(record.filters))) return
     await state.change('waiting', nameOf(name), (bytes) =>

@@ -169,7 +169,7 @@ export class Key<E extends Positioned> {
   }
 
   /** Forgets the attempts at an event. */
-  forgetAttempts(): void {
+  clearAttempts(): void {
     this.begunAt = undefined
     this.attempts = 0
     this.countedAttempts = 0

@@ -1,7 +1,8 @@
 // A warning for calls of upTo() that wait long for a handler. The handler may have made the call itself, and then neither
 // ends. Nobody can tell such a call from others, so it is not refused.
+
 import type { Time, Timer } from '../../base/loop/time.js'
-import { emitWarning } from '../../base/platform.js'
+import { warn } from '../../base/warnings.js'
 import type { Handling } from './handling.js'
 
 const LONG_MS = 10_000
@@ -22,9 +23,9 @@ export function warnOfLongWait(
     const slow = before.find((delivery) => running.includes(delivery))
     if (slow === undefined || hasWarned) return
     hasWarned = true
-    emitWarning(
+    warn(
+      'TETRALOG_LONG_WAIT',
       `upTo() of the consumer '${consumer}' has waited 10 seconds for the handler of the event at position ${slow.position}. If this handler awaits upTo() itself, neither ends.`,
-      { type: 'TetralogWarning', code: 'TETRALOG_LONG_WAIT' },
     )
   })
   timer.unref()

@@ -34,7 +34,7 @@ import {
   triedAnew,
 } from './key.js'
 import { consumerName } from './options.js'
-import type { HolderCall, Progress } from './owners.js'
+import type { OwnerCall, Progress } from './owners.js'
 import {
   type ConsumerRecord,
   encodeKey,
@@ -43,21 +43,21 @@ import {
   listRecords,
   readRecord,
 } from './records.js'
-import { checkStart, placeOf, resetsOf } from './start.js'
+import { checkpointOf, checkStart, resetsOf } from './start.js'
 
 export function hold(
-  { holders }: ConsumerContext,
+  { owners }: ConsumerContext,
   { name, holder }: Hold,
-  call: HolderCall,
+  call: OwnerCall,
 ): Promise<void> {
-  return holders.hold(consumerName(name), holder, call)
+  return owners.hold(consumerName(name), holder, call)
 }
 
 export function save(
-  { holders }: ConsumerContext,
+  { owners }: ConsumerContext,
   { name, holding, keys = [], record, restsOn }: SavedBy,
 ): Promise<void> {
-  return holders.whileHeld(name, holding, (state) =>
+  return owners.whileHeld(name, holding, (state) =>
     Promise.all([
       ...keys.map(([key, value]) => state.set('waiting', keyRecordName(name, key), value, restsOn)),
       record && state.set('consumer', name, record, restsOn),
@@ -66,19 +66,19 @@ export function save(
 }
 
 /** Lets all that run save their places. One that cannot tells its owner. */
-export async function saveAll({ holders }: ConsumerContext): Promise<void> {
-  await Promise.allSettled(holders.names.map((name) => holders.ask(name, 'saved')))
+export async function saveAll({ owners }: ConsumerContext): Promise<void> {
+  await Promise.allSettled(owners.names.map((name) => owners.ask(name, 'saved')))
 }
 
 /** Waits until the holder of a name has done everything up to a position. Gives false if there is none, or it ends before. */
 export async function awaitPosition(
-  { holders }: ConsumerContext,
+  { owners }: ConsumerContext,
   { name, position }: AwaitedPosition,
   { signal }: Call,
 ): Promise<boolean> {
   return (
     (await unlessAborted(
-      holders.ask(name, 'upTo', position).catch(() => undefined),
+      owners.ask(name, 'upTo', position).catch(() => undefined),
       signal,
     )) !== undefined
   )
@@ -87,7 +87,7 @@ export async function awaitPosition(
 export async function get(open: ConsumerContext, name: string): Promise<ConsumerInfo | undefined> {
   const record = await readRecord(open.state, name)
   if (record === undefined) return undefined
-  const running = (await open.holders.ask(name, 'progress'))?.value
+  const running = (await open.owners.ask(name, 'progress'))?.value
   const { position, done, missed, unfinished, parked, error, paused } =
     running ?? (await savedProgress(open, name, record))
   return {
@@ -98,14 +98,14 @@ export async function get(open: ConsumerContext, name: string): Promise<Consumer
     unfinished,
     parked,
     error,
-    running: running !== undefined || (await open.holders.runsElsewhere(name)),
+    running: running !== undefined || (await open.owners.runsElsewhere(name)),
     paused,
     filters: record.filters,
   }
 }
 
 export async function parked(open: ConsumerContext, name: string): Promise<Parked[]> {
-  await open.holders.ask(name, 'saved')
+  await open.owners.ask(name, 'saved')
   const consumer = await readRecord(open.state, name)
   if (consumer === undefined) throw await noConsumer(open, name)
   const { filters, order, since } = consumer
@@ -159,7 +159,7 @@ async function unpark(
   const only = await effect.plan(() => selectParked(open, parked))
   for (const until = now() + UNPARK_MS; ; await wait(50)) {
     // An owner that fails to save has acted all the same, and saves later.
-    const running = await open.holders.ask(parked.name, how, parked.key, only).catch(throwUnknown)
+    const running = await open.owners.ask(parked.name, how, parked.key, only).catch(throwUnknown)
     if (running !== undefined || only.count === 0)
       return Math.max(Number(running?.value ?? 0), only.count)
     try {
@@ -178,13 +178,13 @@ export function reset(
   { name, start, isAgain, since }: Reset,
   effect: Effect,
 ): Promise<void> {
-  return open.holders.whileStopped(name, async () => {
+  return open.owners.whileStopped(name, async () => {
     const old = await readRecord(open.state, name).catch(nullIfLost)
     if (old === undefined) throw await noConsumer(open, name)
     // A client without a retry header has sent it before.
     if (old?.since === since) return
     await checkStart(open, start)
-    const after = await placeOf(open, start)
+    const after = await checkpointOf(open, start)
     // With this id, a retry stores no second event.
     if (isAgain) await appendHere(open, { entity: resetsOf(name), fact: AGAIN, id: since })
     const { order = 'entity', filters = [] } = old ?? {}
@@ -207,7 +207,7 @@ export function reset(
 }
 
 export function remove(open: ConsumerContext, name: string, effect: Effect): Promise<boolean> {
-  return open.holders.whileStopped(name, async () => {
+  return open.owners.whileStopped(name, async () => {
     if ((await readRecord(open.state, name).catch(nullIfLost)) === undefined) return false
     await effect.commit([{ kind: 'consumer', name, value: undefined, restsOn: -1 }], true)
     await removeKeys(open, name, '')
@@ -298,7 +298,7 @@ async function selectParked(
   { name, key: one }: ParkedKey<string | undefined>,
 ): Promise<ParkedSelection> {
   // A running consumer also has parked keys without a record, whose events were deleted.
-  const savedAt = (await open.holders.ask(name, 'saved'))?.value ?? Number.MIN_SAFE_INTEGER
+  const savedAt = (await open.owners.ask(name, 'saved'))?.value ?? Number.MIN_SAFE_INTEGER
   const since = (await readRecord(open.state, name))?.since
   if (since === undefined) throw await noConsumer(open, name)
   let selection: ParkedSelection = { count: 0, parkedUpTo: savedAt }
@@ -318,7 +318,7 @@ async function changeParked(
   effect: Effect,
   skipped: 0 | 1,
 ): Promise<void> {
-  return open.holders.whileStopped(name, async () => {
+  return open.owners.whileStopped(name, async () => {
     const since = (await readRecord(open.state, name))?.since
     if (since === undefined) throw await noConsumer(open, name)
     const changes: NewValue[] = []

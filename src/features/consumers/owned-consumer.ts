@@ -1,7 +1,7 @@
 // A consumer as programs have it: it runs while this process holds its name, and stands by while another one does.
 
 import { inspect } from 'node:util'
-import { closed, consumerClosed, hasCode, isWriterAway } from '../../base/errors.js'
+import { closed, consumerClosed, hasCode, isWriterUnavailable } from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { KeepAlive } from '../../base/loop/alive.js'
 import { inPresentContext } from '../../base/loop/context.js'
@@ -16,7 +16,7 @@ import type { Consumer } from '../../types/index.js'
 import { beginStandby, type Standby } from './backfill.js'
 import { AWAIT_CONSUMER, HOLD_CONSUMER } from './calls.js'
 import { CLOSING_MS, LogConsumer } from './consumer.js'
-import type { HolderAnswer, HolderQuestion } from './owners.js'
+import type { OwnerReply, OwnerRequest } from './owners.js'
 import { type Job, prepare } from './start.js'
 
 /** The pause before the writer is asked again for a consumer that nobody runs at the moment. */
@@ -26,9 +26,11 @@ const NOTING_MS = 500
 
 /** Whether an error ends a run, and not the consumer. Events after the saved place come again, here or elsewhere. */
 const isInterruption = (error: unknown): boolean =>
-  isWriterAway(error) || hasCode(error, 'ERR_JOURNAL') || hasCode(error, 'ERR_CONSUMER_RUNNING')
+  isWriterUnavailable(error) ||
+  hasCode(error, 'ERR_JOURNAL') ||
+  hasCode(error, 'ERR_CONSUMER_RUNNING')
 
-export class HeldConsumer implements Consumer {
+export class OwnedConsumer implements Consumer {
   readonly stopped: Promise<void>
   readonly #job: Job
   readonly #onEnd: () => void
@@ -56,12 +58,12 @@ export class HeldConsumer implements Consumer {
 
   /** Resolves when the consumer runs, or stands by. `onEnd` is called when it has ended. */
   static async begin(job: Job, onEnd: () => void): Promise<Consumer> {
-    const consumer = new HeldConsumer(job, onEnd)
+    const consumer = new OwnedConsumer(job, onEnd)
     const { open, name, holder, options } = job
     const begun = new Promise<void>((resolve, reject) => {
       consumer.#begun = { resolve, reject }
     })
-    const ask = inPresentContext((question: HolderQuestion) => consumer.#answer(question))
+    const ask = inPresentContext((request: OwnerRequest) => consumer.#answer(request))
     const abort = (): void => consumer.#fail(options.signal?.reason)
     consumer.#alive.set(true)
     onAbort(options.signal, abort)
@@ -74,7 +76,7 @@ export class HeldConsumer implements Consumer {
     try {
       await begun
     } catch (error) {
-      throw withCallerStack(error, HeldConsumer.begin)
+      throw withCallerStack(error, OwnedConsumer.begin)
     } finally {
       offAbort(options.signal, abort)
     }
@@ -105,14 +107,12 @@ export class HeldConsumer implements Consumer {
     return this.active && this.#running?.live === true
   }
 
-  async #answer(question: HolderQuestion): Promise<HolderAnswer> {
-    if ('given' in question) {
+  async #answer(request: OwnerRequest): Promise<OwnerReply> {
+    if ('given' in request) {
       const running = this.#running
-      return (
-        running && { value: await running[question.to](question.given as never, question.only) }
-      )
+      return running && { value: await running[request.to](request.given as never, request.only) }
     }
-    this.#holds = question.to === 'run'
+    this.#holds = request.to === 'run'
     await this.#change()
     return undefined
   }
@@ -129,7 +129,7 @@ export class HeldConsumer implements Consumer {
     // The writer says what to do when the name has gone to another process.
     if (hasCode(error, 'ERR_CONSUMER_RUNNING')) return
     // A node may be mended while its program runs.
-    const mayPass = isWriterAway(error) || hasCode(error, 'ERR_JOURNAL')
+    const mayPass = isWriterUnavailable(error) || hasCode(error, 'ERR_JOURNAL')
     if (this.#begun === undefined && mayPass) this.#startAgain()
     else this.#fail(error)
   }
@@ -232,7 +232,7 @@ export class HeldConsumer implements Consumer {
   #applyKeepsAlive(): this {
     this.#running?.keepAlive(this.#keepsAlive)
     // One that runs elsewhere keeps it alive while it waits for a server too.
-    const isWaiting = this.#running === undefined || this.#job.open.writer.isLinked
+    const isWaiting = this.#running === undefined || this.#job.open.writer.isOverRpc
     this.#alive.set(this.#keepsAlive && isWaiting && this.#ending === undefined)
     return this
   }
@@ -294,4 +294,4 @@ export class HeldConsumer implements Consumer {
   }
 }
 
-strictMethods(HeldConsumer.prototype, ['upTo', 'ref', 'unref', 'close'])
+strictMethods(OwnedConsumer.prototype, ['upTo', 'ref', 'unref', 'close'])

@@ -3,16 +3,17 @@
 import { hostname } from 'node:os'
 import { consumerRunning, hasCode, isOutdatedDecision } from '../../base/errors.js'
 import { aborted, offAbort, onAbort } from '../../base/loop/abort.js'
+import { Mutex } from '../../base/loop/mutex.js'
 import { within } from '../../base/loop/time.js'
 import { isAlive, now, setTimeout } from '../../base/platform.js'
 import type { Setting, StateLog } from '../../log/state/state-log.js'
 import type { Call, Guard } from '../../log/writer.js'
 import type { ParkedSelection } from './key.js'
-import { type Holder, readRecord } from './records.js'
+import { type Owner, readRecord } from './records.js'
 
 /** A holder that has lost its connection, or its writer, has this long to come back, unless its process is seen to be gone. */
 const GRACE_MS = 3000
-const LOOK_MS = 50
+const POLL_MS = 50
 /** The writer waits this long for the answer of a holder. */
 const ANSWER_MS = 5000
 
@@ -40,18 +41,18 @@ export interface Running {
   upTo(position: number): Promise<void>
 }
 
-export type HolderQuestion = { readonly to: 'standBy' | 'run' } | RunningQuestion
+export type OwnerRequest = { readonly to: 'standBy' | 'run' } | ConsumerRequest
 
-export interface RunningQuestion {
+export interface ConsumerRequest {
   readonly to: keyof Running
   readonly given: unknown
   readonly only?: ParkedSelection | undefined
 }
 
 /** The answer to a question for a consumer; undefined if it does not run any more. */
-export type HolderAnswer = { readonly value: unknown } | undefined
+export type OwnerReply = { readonly value: unknown } | undefined
 
-export type HolderCall = Call<HolderQuestion, HolderAnswer>
+export type OwnerCall = Call<OwnerRequest, OwnerReply>
 
 /** The leases of consumers among the nodes of a cluster. A consumer runs only on the node that has its lease. */
 export interface ConsumerLeases {
@@ -59,23 +60,23 @@ export interface ConsumerLeases {
   guardOf(name: string): Guard | undefined
   runsElsewhere(name: string): Promise<boolean>
   /** Lets an owner run whenever this node has the lease, and keeps it on standby otherwise, until the call is stopped. */
-  run(name: string, holding: string, call: HolderCall, begin: () => Promise<void>): Promise<void>
+  run(name: string, holding: string, call: OwnerCall, begin: () => Promise<void>): Promise<void>
   /** Changes a consumer that runs on no node, and keeps it from starting meanwhile. */
   whileStopped<T>(name: string, change: () => Promise<T>): Promise<T>
   /** Calls a consumer that runs on another node. Returns undefined if it does not, or does not reply in time. */
-  ask(name: string, question: RunningQuestion, timeoutMs: number | undefined): Promise<HolderAnswer>
+  ask(name: string, request: ConsumerRequest, timeoutMs: number | undefined): Promise<OwnerReply>
 }
 
 /** Calls a consumer that runs on this node. */
-export type AskHere = (name: string, question: RunningQuestion) => Promise<HolderAnswer>
+export type AskHere = (name: string, request: ConsumerRequest) => Promise<OwnerReply>
 
 /** A name that is taken: by a holder, or for a change. */
 interface Taken {
-  readonly holder?: Holder
-  readonly call?: HolderCall
+  readonly holder?: Owner
+  readonly call?: OwnerCall
 }
 
-export class Holders {
+export class ConsumerOwners {
   readonly #state: StateLog
   readonly #taken = new Map<string, Taken>()
   /** The last holding of each name that this writer has given; '' after a change. */
@@ -85,7 +86,7 @@ export class Holders {
   readonly #beganAt = now()
   readonly #onFree = new Set<() => void>()
   #nodes: ConsumerLeases | undefined
-  #lastChange: Promise<unknown> = Promise.resolve()
+  readonly #changes = new Mutex()
 
   constructor(state: StateLog) {
     this.#state = state
@@ -93,7 +94,7 @@ export class Holders {
 
   /** Lets an owner run only while this node has the lease of its name. */
   useLeases(create: (askHere: AskHere) => ConsumerLeases): void {
-    this.#nodes = create((name, question) => this.#askHere(name, question))
+    this.#nodes = create((name, request) => this.#askHere(name, request))
   }
 
   /** Whether a consumer runs on another node. */
@@ -106,10 +107,10 @@ export class Holders {
   }
 
   /** Lets a caller run a consumer as soon as its name is free, until the call is stopped. */
-  async hold(name: string, holder: Holder, call: HolderCall): Promise<void> {
+  async hold(name: string, holder: Owner, call: OwnerCall): Promise<void> {
     const { signal } = call
     const own = { holder, call }
-    let standsBy = false
+    let isStandby = false
     while (!signal?.aborted) {
       const previous = (await readRecord(this.#state, name))?.holder
       const taken = this.#taken.get(name)
@@ -119,8 +120,8 @@ export class Holders {
       const mustBeTold = isFree
         ? call.isRepeated === true && !isOwn
         : taken === undefined || taken.holder !== undefined
-      if (mustBeTold && !standsBy) {
-        standsBy = true
+      if (mustBeTold && !isStandby) {
+        isStandby = true
         await call.ask?.({ to: 'standBy' })
       } else if (isFree) return this.#run(name, own)
       else if (taken === undefined || this.#taken.has(name))
@@ -149,7 +150,7 @@ export class Holders {
     }
   }
 
-  #mayComeBack(name: string, previous: Holder | undefined): boolean {
+  #mayComeBack(name: string, previous: Owner | undefined): boolean {
     if (previous === undefined) return false
     if (previous.host === hostname() && !isAlive(previous.pid)) return false
     return now() - (this.#freeSince.get(name) ?? this.#beganAt) < GRACE_MS
@@ -165,7 +166,7 @@ export class Holders {
       }
       this.#onFree.add(end)
       onAbort(signal, end)
-      if (isSoon || signal?.aborted) setTimeout(end, LOOK_MS).unref()
+      if (isSoon || signal?.aborted) setTimeout(end, POLL_MS).unref()
     })
   }
 
@@ -192,9 +193,7 @@ export class Holders {
 
   /** Runs changes one after the other, for a value that several processes read and write. */
   inOrder(change: () => Promise<void>): Promise<void> {
-    const changed = this.#lastChange.then(change)
-    this.#lastChange = changed.catch(() => {})
-    return changed
+    return this.#changes.run(change)
   }
 
   /** Changes a consumer that does not run, and keeps it from starting meanwhile. */
@@ -224,29 +223,29 @@ export class Holders {
     given?: Parameters<Running[N]>[0],
     only?: ParkedSelection,
   ): Promise<{ readonly value: Awaited<ReturnType<Running[N]>> } | undefined> {
-    const question = { to, given, only }
-    if (this.#isHere(name)) return (await this.#askHere(name, question)) as never
+    const request = { to, given, only }
+    if (this.#isHere(name)) return (await this.#askHere(name, request)) as never
     // Figures are asked for often, and the saved ones are at most a second old.
     if (to === 'progress') return undefined
-    return (await this.#nodes?.ask(name, question, to === 'upTo' ? undefined : ANSWER_MS)) as never
+    return (await this.#nodes?.ask(name, request, to === 'upTo' ? undefined : ANSWER_MS)) as never
   }
 
   #isHere(name: string): boolean {
     return this.#nodes === undefined || this.#nodes.guardOf(name) !== undefined
   }
 
-  async #askHere(name: string, question: RunningQuestion): Promise<HolderAnswer> {
+  async #askHere(name: string, request: ConsumerRequest): Promise<OwnerReply> {
     const call = this.#taken.get(name)?.call
     if (call === undefined) return undefined
     // An owner knows these questions by the member `given`, which is dropped on the way between nodes if it is undefined.
-    const answer = Promise.resolve(call.ask?.({ ...question, given: question.given })).catch(
+    const answer = Promise.resolve(call.ask?.({ ...request, given: request.given })).catch(
       (error: unknown) => {
         // One that cannot save has lost the name, and does not run any more.
         if (!call.signal?.aborted && !hasCode(error, 'ERR_CONSUMER_RUNNING')) throw error
         return undefined
       },
     )
-    return question.to === 'upTo' || !call.isLinked ? answer : within(ANSWER_MS, answer, undefined)
+    return request.to === 'upTo' || !call.isOverRpc ? answer : within(ANSWER_MS, answer, undefined)
   }
 
   #running(name: string): Error {

@@ -23,13 +23,13 @@ export interface ConsumerRecord {
   /** Differs after each reset. Records of keys belong to the consumer only if theirs is the same. */
   readonly since: string
   /** Who runs it from another process, until that closes it. The next writer leaves it to that one. */
-  readonly holder?: Holder | undefined
+  readonly holder?: Owner | undefined
   /** Is there while a crash of the run may be the fault of an event. */
   readonly run?: RunMarker | undefined
 }
 
 /** One call of `consume()`. */
-export interface Holder {
+export interface Owner {
   /** Tells it from all others. */
   readonly holding: string
   readonly host: string

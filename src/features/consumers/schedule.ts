@@ -196,7 +196,7 @@ export class Schedule<E extends Positioned> {
       this.#goOnAside(key)
       return false
     }
-    if (next.position !== key.position) key.forgetAttempts()
+    if (next.position !== key.position) key.clearAttempts()
     key.position = next.position
     return true
   }
@@ -207,7 +207,7 @@ export class Schedule<E extends Positioned> {
     const held = key.events.shift() as HeldEvent<E>
     held.isOpen = false
     this.#pass(held.event.position)
-    key.forgetAttempts()
+    key.clearAttempts()
     if (key.isAside) {
       key.position = held.event.position + 1
       this.#goOnAside(key)
@@ -269,7 +269,7 @@ export class Schedule<E extends Positioned> {
   resume(key: Key<E>, skip = false): void {
     this.#parked--
     this.#keysSetAside++
-    key.forgetAttempts()
+    key.clearAttempts()
     if (skip) this.#pass(key.position++)
     this.#goOnAside(key)
   }

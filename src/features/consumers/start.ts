@@ -3,7 +3,7 @@
 import { invalidArgument } from '../../base/errors.js'
 import { RESERVED_PREFIX } from '../../log/append/reserved.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
-import type { OpenStore } from '../../log/context.js'
+import type { StoreContext } from '../../log/context.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { readEvent, readHead, readVersion } from '../../log/read/single-events.js'
 import { encodeRecord } from '../../log/state/records.js'
@@ -12,25 +12,25 @@ import type { Checkpoint, RecordedEvent } from '../../types/index.js'
 import { backfilledKeys, periodOf, type Standby } from './backfill.js'
 import type { Saved } from './calls.js'
 import { SAVE_CONSUMER } from './calls.js'
-import type { ConsumerParts } from './consumer.js'
+import type { ConsumerDependencies } from './consumer.js'
 import { Crashes } from './crashes.js'
 import type { Handler } from './handling.js'
 import { idOf, readHandover, sendNote } from './handover.js'
 import type { KeyRecord } from './key.js'
 import type { CheckedConsumerOptions } from './options.js'
-import { type ConsumerRecord, encodeKey, type Holder, listKeys, readRecord } from './records.js'
+import { type ConsumerRecord, encodeKey, listKeys, type Owner, readRecord } from './records.js'
 import { Schedule } from './schedule.js'
 
 /** A call of `consume()`, checked. */
 export interface Job {
-  readonly open: OpenStore
+  readonly open: StoreContext
   readonly name: string
   readonly filters: readonly CheckedFilter[]
   readonly handler: Handler
   readonly options: CheckedConsumerOptions
   /** Where a new consumer begins. */
   readonly start: FollowStart
-  readonly holder: Holder
+  readonly holder: Owner
 }
 
 /** The entity whose events count how often a consumer's appends were to be made anew. */
@@ -39,11 +39,14 @@ export function resetsOf(consumer: string): string {
 }
 
 /** Reads where the consumer of this name has stopped, and notes that this one goes on. */
-export async function prepare(job: Job, standby: Standby | undefined): Promise<ConsumerParts> {
+export async function prepare(
+  job: Job,
+  standby: Standby | undefined,
+): Promise<ConsumerDependencies> {
   const { open, name, filters, handler, options, start, holder } = job
   const { session, state, writer } = open
   const stored = await readRecord(state, name)
-  const after = stored?.after ?? (await placeOf(open, start))
+  const after = stored?.after ?? (await checkpointOf(open, start))
   const since = stored?.since ?? crypto.randomUUID()
   const ahead = stored?.ahead
   const place = positionOf(after)
@@ -85,7 +88,7 @@ export async function prepare(job: Job, standby: Standby | undefined): Promise<C
     order: options.order,
     filters,
     since,
-    holder: writer.isLinked ? holder : undefined,
+    holder: writer.isOverRpc ? holder : undefined,
     run: crashes.marker,
   }
   const save = (saved: Saved): Promise<void> =>
@@ -104,7 +107,7 @@ export async function prepare(job: Job, standby: Standby | undefined): Promise<C
 }
 
 /** Throws if the log does not have the place where to begin. */
-export async function checkStart({ session }: OpenStore, start: FollowStart): Promise<void> {
+export async function checkStart({ session }: StoreContext, start: FollowStart): Promise<void> {
   // The first step of a follower compares its place with the log. This one finds nothing.
   const follower = new Follower(session, [], start)
   await follower.next()
@@ -112,8 +115,8 @@ export async function checkStart({ session }: OpenStore, start: FollowStart): Pr
 }
 
 /** Gives the place where to begin, as the state log has it. */
-export async function placeOf(
-  { session }: OpenStore,
+export async function checkpointOf(
+  { session }: StoreContext,
   start: FollowStart,
 ): Promise<number | Checkpoint> {
   const place = placeBefore(start)

@@ -2,7 +2,7 @@
 // only the folds know what they contain.
 
 import { offAbort, onAbort } from '../../base/loop/abort.js'
-import { emitWarning, parseJson } from '../../base/platform.js'
+import { parseJson } from '../../base/platform.js'
 import { channels, traced } from '../../base/telemetry.js'
 import {
   boolean,
@@ -10,7 +10,8 @@ import {
   progressListener,
   readFields,
 } from '../../base/validate/options.js'
-import type { OpenStore } from '../../log/context.js'
+import { warn } from '../../base/warnings.js'
+import type { StoreContext } from '../../log/context.js'
 import type { Session } from '../../log/read/session.js'
 import {
   decodeHead,
@@ -29,12 +30,12 @@ import { renewStates } from '../snapshots/renewal.js'
 import { COMPACT, COMPACT_DRY_RUN } from './calls.js'
 import type { DeletionContext } from './context.js'
 
-interface Watching {
+interface ProgressOptions {
   readonly signal?: AbortSignal | undefined
   readonly onProgress?: ((progress: Progress) => void) | undefined
 }
 
-export async function compactStore(open: OpenStore, options: unknown): Promise<Compacted> {
+export async function compactStore(open: StoreContext, options: unknown): Promise<Compacted> {
   const fields = readFields(options ?? {}, 'options', ['dryRun', 'signal', 'onProgress'])
   const dryRun = fields.dryRun !== undefined && boolean(fields.dryRun, 'options.dryRun')
   const signal = optionalSignal(fields.signal)
@@ -99,9 +100,9 @@ export async function compactHere(
 }
 
 function warnOfFilesLeft(files: number): void {
-  emitWarning(
+  warn(
+    'TETRALOG_FILES_LEFT',
     `The compaction could not remove ${files} of the old files, which still have what was deleted. They go at the next opening or compaction, when no read and no other process uses them.`,
-    { type: 'TetralogWarning', code: 'TETRALOG_FILES_LEFT' },
   )
 }
 
@@ -128,7 +129,7 @@ async function compactFiles(
   session: Session,
   what: 'all' | 'expired' | 'final',
   dryRun: boolean,
-  { signal, onProgress }: Watching,
+  { signal, onProgress }: ProgressOptions,
 ): Promise<Compacted> {
   const report = ({ bytes, share }: Progress): void => {
     // Else the files that were replaced take up space to the end.

@@ -17,7 +17,7 @@ import {
 import { matchFilters } from '../../log/append/conditions.js'
 import type { Slot } from '../../log/call-order.js'
 import { writeUuid } from '../../log/codec/uuid.js'
-import type { OpenStore } from '../../log/context.js'
+import type { StoreContext } from '../../log/context.js'
 import { checkStrings } from '../../log/read/filter.js'
 import { querySpec, streamSpec } from '../../log/read/spec.js'
 import type { Call, Effect } from '../../log/writer.js'
@@ -33,17 +33,17 @@ const UUID_BYTES = 16
 
 /** Hides the events of an entity, or those that match. */
 export async function deleteEvents(
-  open: OpenStore,
+  open: StoreContext,
   subject: unknown,
   options: unknown,
 ): Promise<Deleted> {
   const fields = readFields(options ?? {}, 'options', KEYS)
-  return tracedUnlessDry(open, 'delete', fields, () => forget(open, subject, fields, null))
+  return tracedUnlessDry(open, 'delete', fields, () => hide(open, subject, fields, null))
 }
 
 /** Hides payload and metadata of events, or members of these. */
 export async function redactEvents(
-  open: OpenStore,
+  open: StoreContext,
   subject: unknown,
   options: unknown,
 ): Promise<Deleted> {
@@ -52,12 +52,12 @@ export async function redactEvents(
   if (members !== undefined && names.length === 0) {
     throw invalidArgument('options.members', 'is empty: leave it out to redact everything')
   }
-  return tracedUnlessDry(open, 'redact', fields, () => forget(open, subject, fields, names.sort()))
+  return tracedUnlessDry(open, 'redact', fields, () => hide(open, subject, fields, names.sort()))
 }
 
 /** Tells listeners of the work, unless it changes nothing. */
 function tracedUnlessDry(
-  { path }: OpenStore,
+  { path }: StoreContext,
   kind: 'delete' | 'redact',
   { dryRun }: Fields<'dryRun'>,
   work: () => Promise<Deleted>,
@@ -65,8 +65,8 @@ function tracedUnlessDry(
   return dryRun === true ? work() : traced(channels.deletion, { path, kind }, work)
 }
 
-async function forget(
-  open: OpenStore,
+async function hide(
+  open: StoreContext,
   subject: unknown,
   fields: Fields<(typeof KEYS)[number]>,
   members: string[] | null,
@@ -129,7 +129,7 @@ async function forget(
   }
 }
 
-export async function forgetHere(
+export async function deleteHere(
   open: DeletionContext,
   { spec, members, append, id }: Removal,
   { guards }: Pick<Effect, 'guards'>,
@@ -160,7 +160,7 @@ export async function forgetHere(
 
 /** Takes a deletion or redaction back. */
 export async function undeleteEvents(
-  { path, order, writer }: OpenStore,
+  { path, order, writer }: StoreContext,
   id: unknown,
 ): Promise<Deleted> {
   const bytes = uuidBytes(id)
@@ -169,7 +169,7 @@ export async function undeleteEvents(
   )
 }
 
-export async function unforgetHere(
+export async function undeleteHere(
   open: DeletionContext,
   id: Uint8Array,
   { guards }: Effect,

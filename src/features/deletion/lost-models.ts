@@ -1,7 +1,7 @@
 // Read models whose state is lost with a deletion: only the saved state had what a retention rule has hidden, and it may
 // have what was deleted too.
 
-import type { OpenStore } from '../../log/context.js'
+import type { StoreContext } from '../../log/context.js'
 import { EVERYTHING } from '../../log/read/filter.js'
 import { querySpec } from '../../log/read/spec.js'
 import { decodeRecord } from '../../log/state/records.js'
@@ -11,7 +11,10 @@ import type { StateRecord } from '../folds/state-records.js'
 import { isOutdated } from '../snapshots/outdated.js'
 
 /** Gives the saved states of read models that are of use, and alone have events that rules have hidden. */
-export async function modelsAtRisk({ session, state }: OpenStore): Promise<readonly SavedHead[]> {
+export async function modelsAtRisk({
+  session,
+  state,
+}: StoreContext): Promise<readonly SavedHead[]> {
   const heads: SavedHead[] = []
   if (!session.native.hasExpired) return heads
   for await (const page of state.list('model', STATES_OF_QUERIES)) {
@@ -27,7 +30,7 @@ export async function modelsAtRisk({ session, state }: OpenStore): Promise<reado
 
 /** Tells of a deletion which of these states are lost with it. A dry run says with `wouldChange` which would be. */
 export async function withLostModels(
-  { session }: OpenStore,
+  { session }: StoreContext,
   deleted: Deleted,
   atRisk: readonly SavedHead[],
   wouldChange?: (queries: Uint8Array[]) => Promise<readonly boolean[]>,

@@ -1,6 +1,6 @@
 // Entities whose state is lost with a deletion: only a snapshot had what a retention rule has hidden, and it has what was
 // deleted too.
-import type { OpenStore } from '../../log/context.js'
+import type { StoreContext } from '../../log/context.js'
 import { decodeHead, keyOfEntity, statesOf } from '../../log/state/saved-states.js'
 import type { Deleted } from '../../types/index.js'
 import { newestNeeded } from '../snapshots/expired.js'
@@ -18,7 +18,7 @@ export type DeletedWithRisk = Deleted & { readonly atRisk: readonly AtRisk[] }
 
 /** Tells of a deletion which states are lost with it, or would be if it is a dry run. */
 export async function withLostStates(
-  open: OpenStore,
+  open: StoreContext,
   { atRisk, ...deleted }: DeletedWithRisk,
   dryRun: boolean,
 ): Promise<Deleted> {
@@ -31,7 +31,7 @@ export async function withLostStates(
 
 /** Whether the newest state of a fold has all that it needs and only rules hide, and is of no use with the deletion. */
 async function isLost(
-  open: OpenStore,
+  open: StoreContext,
   { entity, changed }: AtRisk,
   dryRun: boolean,
 ): Promise<boolean> {

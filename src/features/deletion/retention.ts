@@ -1,10 +1,12 @@
 // store.retention: the rules, and when they are applied. The engine finds what a rule hides.
 
 import { fromNative, isOutdatedDecision, isStateLost } from '../../base/errors.js'
+import { Mutex } from '../../base/loop/mutex.js'
 import type { Time, Timer } from '../../base/loop/time.js'
-import { emitWarning, now, setTimeout } from '../../base/platform.js'
+import { now, setTimeout } from '../../base/platform.js'
 import { channels, traced } from '../../base/telemetry.js'
-import type { OpenStore } from '../../log/context.js'
+import { warn } from '../../base/warnings.js'
+import type { StoreContext } from '../../log/context.js'
 import type { StoreInfo } from '../../log/info.js'
 import { Listing } from '../../log/read/listing.js'
 import { refuseInvalid } from '../../log/read/query.js'
@@ -35,7 +37,7 @@ export interface Readers {
   hide(rule: string, expiry: NativeExpiry): Promise<number>
 }
 
-export function retentionOf({ session, state, writer, order, ownModels }: OpenStore): Retention {
+export function retentionOf({ session, state, writer, order, ownModels }: StoreContext): Retention {
   return {
     async set(rule) {
       const checked = retentionRule(rule)
@@ -66,7 +68,7 @@ export class RetentionRules {
   /** Number of changes. What rules hide is lost, so one that was read before a change must not be applied after it. */
   #changes = 0
   /** Changes and applications, one after the other. */
-  #last: Promise<unknown> = Promise.resolve()
+  readonly #mutex = new Mutex()
   #resting: NodeJS.Timeout | undefined
   readonly #space: ExpiredSpace
   readonly #failed = new Set<string>()
@@ -111,7 +113,7 @@ export class RetentionRules {
     const dueAt = this.#time.now() + ms
     if (this.#isClosed || (this.#next !== undefined && this.#next.dueAt <= dueAt)) return
     this.#next?.timer.cancel()
-    const timer = this.#time.after(ms, RetentionRules.#weakly(new WeakRef(this)), 'upkeep')
+    const timer = this.#time.after(ms, RetentionRules.#weakly(new WeakRef(this)), 'maintenance')
     timer.unref()
     this.#next = { timer, dueAt }
   }
@@ -131,7 +133,7 @@ export class RetentionRules {
   whileAtRest<T>(change: () => Promise<T>): Promise<T> {
     this.#changes++
     this.#resting?.ref()
-    return this.#inTurn(change)
+    return this.#mutex.run(change)
   }
 
   /** Notes that another node has changed a rule, or what rules rest on. */
@@ -150,12 +152,6 @@ export class RetentionRules {
     this.#next?.timer.cancel()
   }
 
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const done = this.#last.then(work)
-    this.#last = done.catch(() => {})
-    return done
-  }
-
   async #applyAll(): Promise<void> {
     this.#next = undefined
     if (this.#info.readOnly) return
@@ -169,7 +165,7 @@ export class RetentionRules {
         for (const rule of rules) {
           pause = Math.min(pause ?? Number.POSITIVE_INFINITY, pauseOf(rule))
           const task = `apply the retention rule '${rule.name}'`
-          await this.#try(task, () => this.#inTurn(() => this.#apply(rule, isOutdated)))
+          await this.#try(task, () => this.#mutex.run(() => this.#apply(rule, isOutdated)))
         }
       }
     } catch (error) {
@@ -233,9 +229,9 @@ export class RetentionRules {
   #warnOfLostRules(): void {
     if (this.#isClosed || this.#hasWarnedOfLost) return
     this.#hasWarnedOfLost = true
-    emitWarning(
+    warn(
+      'TETRALOG_STATE_LOST',
       'Retention rules may be lost with damage in state/, and are not applied: set them again. Store.repair() says which.',
-      { type: 'TetralogWarning', code: 'TETRALOG_STATE_LOST' },
     )
   }
 
@@ -246,10 +242,10 @@ export class RetentionRules {
     } catch (error) {
       if (this.#isClosed || this.#failed.has(task)) return
       this.#failed.add(task)
-      emitWarning(`Could not ${task}, and will try again: ${(error as Error).message}`, {
-        type: 'TetralogWarning',
-        code: 'TETRALOG_RETENTION_FAILED',
-      })
+      warn(
+        'TETRALOG_RETENTION_FAILED',
+        `Could not ${task}, and will try again: ${(error as Error).message}`,
+      )
     }
   }
 }

@@ -2,7 +2,7 @@
 import type { CheckedFilter } from '../../log/read/filter.js'
 import type { CopiedState, StateKey } from '../../log/state/saved-states.js'
 import type { Call, CallDeclaration } from '../../log/writer.js'
-import type { ModelAnswer, ModelQuestion } from './running-model.js'
+import type { ModelReply, ModelRequest } from './running-model.js'
 
 export interface EncodedState {
   readonly key: StateKey
@@ -24,11 +24,12 @@ export interface ModelDescription {
   readonly filters: readonly CheckedFilter[]
 }
 
-export const RUN_MODEL: CallDeclaration<
-  ModelDescription,
-  void,
-  Call<ModelQuestion, ModelAnswer>
-> = { name: 'runModel', action: 'project()', right: 'append', lasts: 'standing' }
+export const RUN_MODEL: CallDeclaration<ModelDescription, void, Call<ModelRequest, ModelReply>> = {
+  name: 'runModel',
+  action: 'project()',
+  right: 'append',
+  lasts: 'long-lived',
+}
 
 export interface ModelStart {
   readonly key: StateKey

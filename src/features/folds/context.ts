@@ -12,5 +12,5 @@ export interface ModelLeases {
 export interface FoldContext extends WriterContext {
   readonly models: ReadModels
   /** Set if the store is a node. */
-  readonly cluster?: { readonly claims: ModelLeases }
+  readonly cluster?: { readonly leases: ModelLeases }
 }

@@ -9,8 +9,8 @@ import { extraArgumentError } from '../../base/validate/arity.js'
 import { boolean, integer, optionalSignal, readFields } from '../../base/validate/options.js'
 import { appendOnce, receiptFor } from '../../log/append/idempotency.js'
 import { readUuid, writeUuid } from '../../log/codec/uuid.js'
-import type { OpenStore } from '../../log/context.js'
-import { SharedTurn } from '../../log/decision-locks.js'
+import type { StoreContext } from '../../log/context.js'
+import { SharedLock } from '../../log/decision-locks.js'
 import type {
   AppendOptions,
   EventType,
@@ -30,10 +30,10 @@ const ATTEMPTS = 10
 type Decide<S> = (state: S, place: number) => unknown
 
 /** Names what an append is made once for, by the option `id` and the entity, if there is one. */
-export type PurposeOf = (id: unknown, entity: string | undefined) => Uint8Array | undefined
+export type IdempotencyKeyOf = (id: unknown, entity: string | undefined) => Uint8Array | undefined
 
 interface CheckedOptions {
-  readonly purpose: Uint8Array | undefined
+  readonly idempotencyKey: Uint8Array | undefined
   readonly attempts: number
   readonly signal: AbortSignal | undefined
   readonly partial: boolean
@@ -42,8 +42,8 @@ interface CheckedOptions {
 
 /** Gives the function `execute` of a store. It can be taken off it. */
 export function executeOn<Events extends EventType>(
-  open: OpenStore,
-  purposeOf: PurposeOf = purposeOfCommand,
+  open: StoreContext,
+  idempotencyKeyOf: IdempotencyKeyOf = idempotencyKeyOfCommand,
 ): Execute<Events> {
   const call: unknown = (
     fold: Fold<unknown>,
@@ -54,14 +54,16 @@ export function executeOn<Events extends EventType>(
   ): Promise<unknown> => {
     const error =
       extra.length > 0 && extraArgumentError('execute', [fold, over, decide, options, ...extra], 4)
-    return error ? Promise.reject(error) : execute(open, purposeOf, fold, over, decide, options)
+    return error
+      ? Promise.reject(error)
+      : execute(open, idempotencyKeyOf, fold, over, decide, options)
   }
   return call as Execute<Events>
 }
 
 async function execute<S, E extends EventType>(
-  open: OpenStore,
-  purposeOf: PurposeOf,
+  open: StoreContext,
+  idempotencyKeyOf: IdempotencyKeyOf,
   fold: Fold<S, E>,
   over: unknown,
   decide: Decide<S>,
@@ -72,20 +74,26 @@ async function execute<S, E extends EventType>(
   const input = inputOf<E>(open, over, checked.facts, 'execute')
   checkFunction(decide, 'decide')
   const entity = input instanceof EntityInput ? input.entity : undefined
-  const given = executeOptions(options, entity, purposeOf)
+  const given = executeOptions(options, entity, idempotencyKeyOf)
   // It decides on what the calls before it have left.
   const earlier = open.order.settled()
-  const endTurn = await open.turns.begin(input.key, given.signal)
-  let turn: SharedTurn | undefined
+  const endTurn = await open.decisionLocks.begin(input.key, given.signal)
+  let lock: SharedLock | undefined
   try {
-    refuseNested(within, open.turns, input.key)
+    refuseNested(within, open.decisionLocks, input.key)
     if (earlier !== undefined) await unlessAborted(earlier, given.signal)
-    if (open.writer.isLinked || open.info.isNode)
-      turn = await SharedTurn.begin(open.writer, input.key, given.signal)
+    if (open.writer.isOverRpc || open.info.isNode)
+      lock = await SharedLock.begin(open.writer, input.key, given.signal)
     let isAgain = false
     const decideInContext = inPresentContext(decide)
     const decideOnce: Decide<S> = (state, place) => {
-      const one = { turns: open.turns, key: input.key, within, isAgain, isDone: false }
+      const one = {
+        decisionLocks: open.decisionLocks,
+        key: input.key,
+        within,
+        isAgain,
+        isDone: false,
+      }
       isAgain = true
       return decideAs(one, () => decideInContext(state, place))
     }
@@ -95,29 +103,29 @@ async function execute<S, E extends EventType>(
       input,
       decideOnce,
       given,
-      open.info.isNode ? turn : undefined,
+      open.info.isNode ? lock : undefined,
     )
     return entity !== undefined
       ? { state, version: place, receipt }
       : { state, head: place, receipt }
   } finally {
-    turn?.end()
+    lock?.end()
     endTurn()
   }
 }
 
 async function decideUntilStored<S, E extends EventType>(
-  open: OpenStore,
+  open: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
   decide: Decide<S>,
-  { purpose, attempts, signal, partial, append }: CheckedOptions,
-  amongNodes: SharedTurn | undefined,
+  { idempotencyKey, attempts, signal, partial, append }: CheckedOptions,
+  amongNodes: SharedLock | undefined,
 ): Promise<Placed<S> & { readonly receipt: Receipt | undefined }> {
   const bounds = signal === undefined ? {} : { signal }
   const entity = input instanceof EntityInput ? input.entity : undefined
   const load = () => loadState(open, fold, input, bounds, partial)
-  const earlier = () => purpose && receiptFor(open.session, purpose, entity)
+  const earlier = () => idempotencyKey && receiptFor(open.session, idempotencyKey, entity)
   const refuseOtherLog = open.session.guardLog()
   const first = await earlier()
   if (first) return { ...(await load()), receipt: first }
@@ -151,9 +159,9 @@ async function decideUntilStored<S, E extends EventType>(
     const end = open.shutdown.begin('commands')
     try {
       const conditions = { ...append, ...input.condition(loaded.place) }
-      const receipt = await (purpose === undefined
+      const receipt = await (idempotencyKey === undefined
         ? open.queue.append(events, conditions)
-        : appendOnce(open, purpose, events, conditions))
+        : appendOnce(open, idempotencyKey, events, conditions))
       // A duplicate says that another caller was faster with the same command. The signal stops neither read, because the events are stored.
       const loading = receipt.duplicate
         ? loadState(open, fold, input, {}, partial)
@@ -201,7 +209,7 @@ const KEYS = ['id', 'attempts', 'signal', 'partial', 'unless', 'durability'] as 
 function executeOptions(
   options: unknown,
   entity: string | undefined,
-  purposeOf: PurposeOf,
+  idempotencyKeyOf: IdempotencyKeyOf,
 ): CheckedOptions {
   const given = options === undefined ? {} : readFields(options, 'options', KEYS)
   const { id, attempts = ATTEMPTS, signal, partial = false, ...append } = given
@@ -212,7 +220,7 @@ function executeOptions(
     )
   }
   return {
-    purpose: purposeOf(id, entity),
+    idempotencyKey: idempotencyKeyOf(id, entity),
     attempts: integer(attempts, 'options.attempts', 1, Number.MAX_SAFE_INTEGER),
     signal: optionalSignal(signal),
     partial: boolean(partial, 'options.partial'),
@@ -221,7 +229,7 @@ function executeOptions(
 }
 
 /** The same command on another entity is another one. */
-function purposeOfCommand(id: unknown, entity: string | undefined): Uint8Array | undefined {
+function idempotencyKeyOfCommand(id: unknown, entity: string | undefined): Uint8Array | undefined {
   if (id === undefined) return undefined
   const bytes = new Uint8Array(16)
   writeUuid(bytes, 0, id, 'options.id')

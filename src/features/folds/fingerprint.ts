@@ -1,7 +1,7 @@
 // Tells the states of one fold from those of another one that has its name: by the shape of the first state, and within a
 // process by the functions. Nothing else of a fold is the same in every process: its text depends on compilers.
 
-import type { Maker, SavedHead } from '../../log/state/saved-states.js'
+import type { FoldFingerprint, SavedHead } from '../../log/state/saved-states.js'
 import type { EventType, Fold } from '../../types/index.js'
 
 /** Stands for this process, or this thread of it. */
@@ -10,9 +10,12 @@ const here = crypto.randomUUID()
 const MAX_TEXTS = 1000
 const texts = new Map<string, number>()
 /** Folds are often made once and used for ever. */
-const known = new WeakMap<object, Maker>()
+const known = new WeakMap<object, FoldFingerprint>()
 
-export function makerOf<S, E extends EventType>(fold: Fold<S, E>, hasUpcast: boolean): Maker {
+export function fingerprintOf<S, E extends EventType>(
+  fold: Fold<S, E>,
+  hasUpcast: boolean,
+): FoldFingerprint {
   let maker = known.get(fold)
   if (maker?.hasUpcast === hasUpcast) return maker
   const text = `${fold.initial}\n${fold.apply}`
@@ -26,7 +29,7 @@ export function makerOf<S, E extends EventType>(fold: Fold<S, E>, hasUpcast: boo
 export const OTHER_FUNCTIONS = 'a fold with other functions has saved it under the same name'
 
 /** Says why a state may not be the one that the fold would make of the same events; undefined if nothing tells. */
-export function doubtAbout(saved: SavedHead['madeBy'], own: Maker): string | undefined {
+export function doubtAbout(saved: SavedHead['madeBy'], own: FoldFingerprint): string | undefined {
   if (saved === undefined || saved === 'program' || saved === own) return undefined
   if (saved.functions !== own.functions && saved.functions.startsWith(here)) {
     return OTHER_FUNCTIONS

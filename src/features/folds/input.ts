@@ -5,7 +5,7 @@ import { describe } from '../../base/describe.js'
 import { hasCode, historyHidden, invalidArgument, type TetralogError } from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
 import { entityName } from '../../base/validate/entity-name.js'
-import type { OpenStore } from '../../log/context.js'
+import type { StoreContext } from '../../log/context.js'
 import { eventRequest } from '../../log/read/event-request.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { Cursor } from '../../log/read/reading.js'
@@ -65,9 +65,9 @@ export interface FoldInput<E extends EventType> {
 export class EntityInput<E extends EventType> implements FoldInput<E> {
   readonly entity: string
   readonly facts: readonly string[] | undefined
-  readonly #open: OpenStore
+  readonly #open: StoreContext
 
-  constructor(open: OpenStore, entity: string, facts: readonly string[] | undefined) {
+  constructor(open: StoreContext, entity: string, facts: readonly string[] | undefined) {
     this.#open = open
     this.entity = entity
     this.facts = facts
@@ -164,10 +164,10 @@ export class MatchInput<E extends EventType> implements FoldInput<E> {
   /** The filters of the events that the state is made of. */
   readonly filters: readonly CheckedFilter[]
   readonly #given: readonly CheckedFilter[]
-  readonly #open: OpenStore
+  readonly #open: StoreContext
 
   constructor(
-    open: OpenStore,
+    open: StoreContext,
     filters: readonly CheckedFilter[],
     facts: readonly string[] | undefined,
   ) {
@@ -230,7 +230,7 @@ export class MatchInput<E extends EventType> implements FoldInput<E> {
 }
 
 function readMatching<E extends EventType>(
-  { session }: OpenStore,
+  { session }: StoreContext,
   filters: readonly CheckedFilter[],
   window: Window,
 ): Cursor<RecordedEvent<E>> {
@@ -245,7 +245,7 @@ function withFacts(filter: CheckedFilter, facts: readonly string[]): CheckedFilt
 }
 
 export function inputOf<E extends EventType>(
-  open: OpenStore,
+  open: StoreContext,
   over: unknown,
   facts: readonly string[] | undefined,
   call: 'load' | 'execute',

@@ -2,14 +2,14 @@
 
 import { isThenable } from '../../base/thenable.js'
 import { boolean, integer, readFields } from '../../base/validate/options.js'
-import type { OpenStore } from '../../log/context.js'
+import type { StoreContext } from '../../log/context.js'
 import type { EventType, Fold, Loaded, LoadedOver } from '../../types/index.js'
 import { applyRead, checkFold } from './fold.js'
 import { type Bounds, EntityInput, type FoldInput, inputOf, type Placed } from './input.js'
 import { keepState, type Made, newestSnapshot, savedSnapshot } from './snapshots.js'
 
 export async function load<S, E extends EventType>(
-  open: OpenStore,
+  open: StoreContext,
   fold: Fold<S, E>,
   over: unknown,
   options: unknown,
@@ -27,7 +27,7 @@ export async function load<S, E extends EventType>(
  * state needs, unless it may be a partial one.
  */
 export async function loadState<S, E extends EventType>(
-  open: OpenStore,
+  open: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
   bounds: Bounds,

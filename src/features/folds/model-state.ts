@@ -3,19 +3,21 @@
 import { messageOf } from '../../base/describe.js'
 import { fromNative, hasCode } from '../../base/errors.js'
 import { inPresentContext } from '../../base/loop/context.js'
+import { Mutex } from '../../base/loop/mutex.js'
 import type { Timer } from '../../base/loop/time.js'
-import { emitWarning, now } from '../../base/platform.js'
-import type { OpenStore, OwnModel } from '../../log/context.js'
+import { now } from '../../base/platform.js'
+import { warn } from '../../base/warnings.js'
+import type { OwnModel, StoreContext } from '../../log/context.js'
 import { refuseInvalid } from '../../log/read/query.js'
 import type { CopiedState, StateKey } from '../../log/state/saved-states.js'
 import type { EventType, Fold } from '../../types/index.js'
 import { lossAmong } from '../snapshots/expired.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import { BEGIN_MODEL, REFUSE_LOST_STATE, RUN_MODEL, SAVE_MODEL, TOUCH_MODEL } from './calls.js'
-import { makerOf, OTHER_FUNCTIONS } from './fingerprint.js'
+import { fingerprintOf, OTHER_FUNCTIONS } from './fingerprint.js'
 import type { MatchInput, Placed } from './input.js'
 import { loadState } from './load.js'
-import type { ModelAnswer, ModelQuestion } from './running-model.js'
+import type { ModelReply, ModelRequest } from './running-model.js'
 import { copyState, isDue, newestSnapshot, warnOfDoubt, warnUnsaved } from './snapshots.js'
 import { DAY_MS } from './state-records.js'
 
@@ -45,7 +47,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
   #isOvertaken = false
   /** Whether states may be saved: not by a store that only reads, nor with a token that may only read. */
   #maySave: boolean
-  readonly #open: OpenStore
+  readonly #open: StoreContext
   readonly #fold: Fold<S, E>
   readonly #input: MatchInput<E>
   readonly #projection: Progressing<S>
@@ -61,10 +63,10 @@ export class ModelState<S, E extends EventType> implements OwnModel {
   /** Loads a state in the async context in which the projection was made. */
   readonly #load = inPresentContext(loadState<S, E>)
   /** One state is saved after the other. */
-  #saving: Promise<unknown> = Promise.resolve()
+  readonly #saving = new Mutex()
 
   constructor(
-    open: OpenStore,
+    open: StoreContext,
     fold: Fold<S, E>,
     input: MatchInput<E>,
     projection: Progressing<S>,
@@ -78,7 +80,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
     this.#forgettings = open.session.native.forgettings
     this.key = fold.name === undefined ? undefined : input.stateKey(fold.name)
     this.fold = fold.name ?? ''
-    this.functions = makerOf(fold, open.session.hasUpcast).functions
+    this.functions = fingerprintOf(fold, open.session.hasUpcast).functions
     this.#maySave = open.mayAppend
     const isOther = ({ key, functions }: OwnModel): boolean =>
       key !== undefined && key === this.key && functions !== this.functions
@@ -88,7 +90,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
     if (this.#maySave) {
       const call = {
         signal: running.signal,
-        ask: (question: ModelQuestion) => this.#answer(question),
+        ask: (request: ModelRequest) => this.#answer(request),
       }
       // Filters that are refused fail the beginning too.
       open.writer.call(RUN_MODEL, { key: this.key, filters: this.filters }, call).catch(() => {})
@@ -119,22 +121,22 @@ export class ModelState<S, E extends EventType> implements OwnModel {
     this.#end(error)
   }
 
-  async #answer(question: ModelQuestion): Promise<ModelAnswer> {
-    const why = await this.#do(question).catch(
+  async #answer(request: ModelRequest): Promise<ModelReply> {
+    const why = await this.#do(request).catch(
       (error: unknown) => (fromNative(error) as Error).message,
     )
     return { position: this.#projection.position(), hasBegun: this.#hasBegun, why }
   }
 
   /** Does what the writer asks for. Says why it cannot; '' if that will pass. */
-  async #do(question: ModelQuestion): Promise<string | undefined> {
-    if (question.to === 'tell') return undefined
-    if (question.to === 'renew') return this.#renew().then(() => undefined)
-    if (question.to === 'lack') return void this.#stopSaving()
-    if (question.to === 'pass') return void (await this.#pass(question.position))
+  async #do(request: ModelRequest): Promise<string | undefined> {
+    if (request.to === 'tell') return undefined
+    if (request.to === 'renew') return this.#renew().then(() => undefined)
+    if (request.to === 'lack') return void this.#stopSaving()
+    if (request.to === 'pass') return void (await this.#pass(request.position))
     if (!this.#hasBegun) return ''
-    await this.#projection.reach(question.position)
-    if (this.key === undefined || question.to === 'reach') return undefined
+    await this.#projection.reach(request.position)
+    if (this.key === undefined || request.to === 'reach') return undefined
     if (now() < this.#restsUntil) return ''
     await this.#save(true)
     return undefined
@@ -149,9 +151,9 @@ export class ModelState<S, E extends EventType> implements OwnModel {
   /** The saved state is then that of a node which has had all events. */
   #stopSaving(): void {
     this.#maySave = false
-    emitWarning(
+    warn(
+      'TETRALOG_READ_MODEL_PARTIAL',
       `The read model '${this.fold}' may lack events, because the retention rule of another node has hidden some before it came to them: close it, and project again.`,
-      { type: 'TetralogWarning', code: 'TETRALOG_READ_MODEL_PARTIAL' },
     )
   }
 
@@ -178,7 +180,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
   /** Rejects if rules have hidden what the state would lack. */
   async #tellWriter(key: StateKey, position: number, partial: boolean): Promise<void> {
     const { writer } = this.#open
-    if (this.#maySave || !writer.isLinked) {
+    if (this.#maySave || !writer.isOverRpc) {
       return writer.call(BEGIN_MODEL, {
         key,
         name: this.fold,
@@ -222,9 +224,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
 
   /** Rejects with what keeps the state from being saved. */
   #save(isNeeded: boolean): Promise<void> {
-    const saved = this.#saving.then(() => this.#saveNow(isNeeded))
-    this.#saving = saved.catch(() => {})
-    return saved
+    return this.#saving.run(() => this.#saveNow(isNeeded))
   }
 
   async #saveNow(isNeeded: boolean): Promise<void> {

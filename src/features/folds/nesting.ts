@@ -1,11 +1,11 @@
 // Decisions that are asked for within a decision on the same thing. The first one would wait for the second, find that its
 // state is outdated, and begin again.
 import { invalidArgument } from '../../base/errors.js'
-import type { Turns } from '../../log/decision-locks.js'
+import type { DecisionLocks } from '../../log/decision-locks.js'
 
 /** A decision that is being made. */
 export interface Deciding {
-  readonly turns: Turns
+  readonly decisionLocks: DecisionLocks
   readonly key: string
   /** The decision that asked for this one. */
   readonly within: Deciding | undefined
@@ -41,9 +41,14 @@ export async function decideAs<T>(one: Deciding, decide: () => T | Promise<T>): 
  * Refuses a decision whose turn has come although one that asked for it, on the same thing, still waits, and has been
  * outdated before.
  */
-export function refuseNested(within: Deciding | undefined, turns: Turns, key: string): void {
+export function refuseNested(
+  within: Deciding | undefined,
+  decisionLocks: DecisionLocks,
+  key: string,
+): void {
   for (let one = within; one !== undefined; one = one.within) {
-    if (one.isDone || !one.isAgain || one.turns !== turns || one.key !== key) continue
+    if (one.isDone || !one.isAgain || one.decisionLocks !== decisionLocks || one.key !== key)
+      continue
     throw invalidArgument(
       'execute()',
       'was called within `decide` of another execute() on the same events, which has to decide again each time: return all events from one `decide`, or call one after the other',

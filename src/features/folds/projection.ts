@@ -11,7 +11,7 @@ import {
   progressListener,
   readFields,
 } from '../../base/validate/options.js'
-import type { OpenStore } from '../../log/context.js'
+import type { StoreContext } from '../../log/context.js'
 import { type Inspecting, shown, shownFilters } from '../../log/read/inspection.js'
 import { readHead } from '../../log/read/single-events.js'
 import { type FollowedBatch, Follower } from '../../log/subscribe/follower.js'
@@ -35,7 +35,7 @@ interface End {
 }
 
 export function project<S, E extends EventType>(
-  open: OpenStore,
+  open: StoreContext,
   fold: Fold<S, E>,
   over: unknown,
   options: unknown,
@@ -54,7 +54,7 @@ export function project<S, E extends EventType>(
 
 class FoldProjection<S, E extends EventType> implements Projection<S> {
   readonly stopped: Promise<void>
-  readonly #open: OpenStore
+  readonly #open: StoreContext
   readonly #fold: Fold<S, E>
   readonly #input: MatchInput<E>
   readonly #saved: ModelState<S, E>
@@ -71,7 +71,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
   /** Applies events in the async context in which the projection was made. */
   readonly #apply = inPresentContext(applyEvents<S, E>)
 
-  constructor(open: OpenStore, fold: Fold<S, E>, input: MatchInput<E>, options: ProjectOptions) {
+  constructor(open: StoreContext, fold: Fold<S, E>, input: MatchInput<E>, options: ProjectOptions) {
     this.#open = open
     this.#fold = fold
     this.#input = input

@@ -2,8 +2,10 @@
 // is saved if it has a name. A rule spares the events that a state still lacks.
 
 import { modelHistoryHidden, type TetralogError } from '../../base/errors.js'
+import { Mutex } from '../../base/loop/mutex.js'
 import { type Time, within } from '../../base/loop/time.js'
-import { emitWarning, now, wait } from '../../base/platform.js'
+import { now, wait } from '../../base/platform.js'
+import { warn } from '../../base/warnings.js'
 import type { StoreInfo } from '../../log/info.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import type { Session } from '../../log/read/session.js'
@@ -39,8 +41,8 @@ export class ReadModels {
   readonly #warned = new Set<string>()
   readonly #openedAt: number
   /** Beginnings of read models, and events that are being hidden, one after the other. */
-  #last: Promise<unknown> = Promise.resolve()
-  #saving: Promise<unknown> = Promise.resolve()
+  readonly #mutex = new Mutex()
+  readonly #saving = new Mutex()
 
   constructor(session: Session, state: StateLog, info: StoreInfo, time: Time) {
     this.#session = session
@@ -80,9 +82,7 @@ export class ReadModels {
 
   /** Saves one state after the other, because a large one has several parts. */
   whileSaving(save: () => Promise<void>): Promise<void> {
-    const saved = this.#saving.then(save)
-    this.#saving = saved.catch(() => {})
-    return saved
+    return this.#saving.run(save)
   }
 
   /**
@@ -102,7 +102,7 @@ export class ReadModels {
       if (position < 0) await this.#warnOfMissing(key, name, filters)
       return
     }
-    await this.#inTurn(async () => {
+    await this.#mutex.run(async () => {
       const loss = await this.lossOf(key, position >= 0)
       if (loss !== undefined && !partial) throw loss
       if (position < 0) await this.#warnOfMissing(key, name, filters)
@@ -123,7 +123,7 @@ export class ReadModels {
 
   /** Removes the states of read models that were many and do not run. */
   removeExcess(): Promise<void> {
-    return this.#inTurn(() => this.records.removeExcess((key) => this.#runs(key)))
+    return this.#mutex.run(() => this.records.removeExcess((key) => this.#runs(key)))
   }
 
   /** Whether a value is a part of a state that was replaced, which a process has left when it ended. */
@@ -136,7 +136,7 @@ export class ReadModels {
 
   /** Hides the events that a rule has found, but for those that a read model still lacks. Gives their number. */
   hide(rule: string, expiry: NativeExpiry): Promise<number> {
-    return this.#inTurn(async () => {
+    return this.#mutex.run(async () => {
       await this.#prepare(rule, expiry)
       return expiry.hide()
     })
@@ -240,25 +240,19 @@ export class ReadModels {
       (error: TetralogError) => error.code === 'ERR_STATE_LOST' && 'state/ was lost',
     )
     if (why === false || !(await native.mayHaveExpired(querySpec(filters, {}, undefined)))) return
-    emitWarning(
+    warn(
+      'TETRALOG_READ_MODEL_PARTIAL',
       `The read model '${name}' lacks events that retention rules have hidden, because ${why}.`,
-      { type: 'TetralogWarning', code: 'TETRALOG_READ_MODEL_PARTIAL' },
     )
-  }
-
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const done = this.#last.then(work)
-    this.#last = done.catch(() => {})
-    return done
   }
 
   #warn(rule: string, model: string, why: string): void {
     const key = `${rule}\0${model}\0${why}`
     if (this.#warned.has(key)) return
     this.#warned.add(key)
-    emitWarning(
+    warn(
+      'TETRALOG_RETENTION_WAITS',
       `The retention rule '${rule}' waits with events that the read model '${model}' needs, because ${why.replace(/\.$/, '')}.`,
-      { type: 'TetralogWarning', code: 'TETRALOG_RETENTION_WAITS' },
     )
   }
 }

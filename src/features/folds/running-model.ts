@@ -11,7 +11,7 @@ import type { FoldContext } from './context.js'
 /** The writer waits this long for an answer. A rule then spares the events until the next time. */
 const SOON_MS = 5000
 
-export type ModelQuestion =
+export type ModelRequest =
   | { readonly to: 'tell' }
   /** Passes the deletions so far, before a compaction removes the events by which that could be told. */
   | { readonly to: 'renew' }
@@ -22,7 +22,7 @@ export type ModelQuestion =
   /** Says that it was too slow for that, so that its state may lack events. */
   | { readonly to: 'lack' }
 
-export interface ModelAnswer {
+export interface ModelReply {
   /** Everything that matches up to here is in the state. */
   readonly position: number
   /** Whether it has gone on from its saved state, if there was one. */
@@ -37,17 +37,17 @@ export class RunningModel {
   /** What it has said last. */
   position = -1
   hasBegun = false
-  readonly #call: Call<ModelQuestion, ModelAnswer>
+  readonly #call: Call<ModelRequest, ModelReply>
 
-  constructor({ key, filters }: ModelDescription, call: Call<ModelQuestion, ModelAnswer>) {
+  constructor({ key, filters }: ModelDescription, call: Call<ModelRequest, ModelReply>) {
     this.key = key
     this.filters = checkFilters(filters, 'over')
     this.#call = call
   }
 
   /** Says why the model has not done what was asked; '' if that will pass. */
-  async ask(question: ModelQuestion): Promise<string | undefined> {
-    const answer = await within(SOON_MS, this.#call.ask?.(question), undefined).catch(
+  async ask(request: ModelRequest): Promise<string | undefined> {
+    const answer = await within(SOON_MS, this.#call.ask?.(request), undefined).catch(
       () => undefined,
     )
     if (answer === undefined) return ''
@@ -61,7 +61,7 @@ export class RunningModel {
 export async function runModel(
   { models }: FoldContext,
   described: ModelDescription,
-  call: Call<ModelQuestion, ModelAnswer>,
+  call: Call<ModelRequest, ModelReply>,
 ): Promise<void> {
   const forget = models.add(new RunningModel(described, call))
   await aborted(call.signal)

@@ -19,10 +19,10 @@ import type { FoldContext } from './context.js'
 export async function saveState(
   open: FoldContext,
   { key, fold, bytes, restsOn }: EncodedState,
-  { isLinked }: Call,
+  { isOverRpc }: Call,
 ): Promise<void> {
   const unless =
-    isLinked || open.state.hasRivals
+    isOverRpc || open.state.hasRivals
       ? (saved: Uint8Array) => isAhead(open, key, saved, decodeHead(bytes))
       : undefined
   if (!key.startsWith(STATES_OF_QUERIES)) return saveEncoded(open, key, bytes, restsOn, unless)
@@ -36,12 +36,12 @@ export async function saveState(
 }
 
 /** Saves the state of a read model. */
-export function saveModel(open: FoldContext, given: ModelCopy, { isLinked }: Call): Promise<void> {
+export function saveModel(open: FoldContext, given: ModelCopy, { isOverRpc }: Call): Promise<void> {
   const { models, cluster, state } = open
   return models.whileSaving(async () => {
-    if (cluster === undefined) return saveUnlessAhead(open, state, given, isLinked === true)
+    if (cluster === undefined) return saveUnlessAhead(open, state, given, isOverRpc === true)
     // The parts of a state, and its record, are several values.
-    await cluster.claims.during(`model/${given.key}`, (guard) =>
+    await cluster.leases.during(`model/${given.key}`, (guard) =>
       saveUnlessAhead(open, state.guarded(guard), given, true),
     )
   })

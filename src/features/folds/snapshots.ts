@@ -1,8 +1,8 @@
 // Snapshots of folds, which are used in place of the events that they contain. They only save time, so no call fails
 // because of them.
 
-import { emitWarning } from '../../base/platform.js'
-import type { OpenStore } from '../../log/context.js'
+import { warn } from '../../base/warnings.js'
+import type { StoreContext } from '../../log/context.js'
 import {
   type CopiedState,
   newestState,
@@ -16,7 +16,7 @@ import type { EventType, Fold } from '../../types/index.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import { SAVE_STATE } from './calls.js'
 import { copied } from './copying.js'
-import { doubtAbout, makerOf, OTHER_FUNCTIONS } from './fingerprint.js'
+import { doubtAbout, fingerprintOf, OTHER_FUNCTIONS } from './fingerprint.js'
 import { type Bounds, EntityInput, type FoldInput, MatchInput, type Placed } from './input.js'
 
 const REVISION = 1
@@ -38,7 +38,7 @@ export interface Snapshot<S> extends Placed<S> {
 
 /** Gives the newest snapshot of a fold, if it contains no event after `asOf`. */
 export async function newestSnapshot<S, E extends EventType>(
-  open: OpenStore,
+  open: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
   { asOf }: Bounds,
@@ -69,7 +69,7 @@ export async function newestSnapshot<S, E extends EventType>(
 
 /** Gives the newest snapshot of a fold in the state log, whatever was made in this process. */
 export async function savedSnapshot<S, E extends EventType>(
-  open: OpenStore,
+  open: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
   bounds: Bounds,
@@ -80,18 +80,18 @@ export async function savedSnapshot<S, E extends EventType>(
 
 /** Whether a fold has made a state in this process. */
 function isOwn<S, E extends EventType>(
-  { session }: OpenStore,
+  { session }: StoreContext,
   fold: Fold<S, E>,
   { facts }: FoldInput<E>,
   saved: SavedState,
 ): boolean {
   const isSame = saved.facts === facts && saved.revision === (fold.revision ?? REVISION)
-  return isSame && saved.madeBy === makerOf(fold, session.hasUpcast)
+  return isSame && saved.madeBy === fingerprintOf(fold, session.hasUpcast)
 }
 
 /** Gives a saved state, which `upgrade` may have to change, or `undefined` if it cannot be used. */
 async function stateOfToday<S, E extends EventType>(
-  open: OpenStore,
+  open: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
   { state, revision, facts, madeBy }: SavedState,
@@ -105,7 +105,7 @@ async function stateOfToday<S, E extends EventType>(
   if (!hasAll) return undefined
   const hasMore = facts?.length !== input.facts?.length
   const doubt =
-    doubtAbout(madeBy, makerOf(fold, open.session.hasUpcast)) ??
+    doubtAbout(madeBy, fingerprintOf(fold, open.session.hasUpcast)) ??
     (hasMore ? 'the fold was about other facts then' : undefined)
   if (doubt === undefined) return state as S
   // The events tell what is right, unless some are gone for good.
@@ -132,7 +132,7 @@ export type Seen = Pick<NativeStore, 'forgettings' | 'expiries'>
 
 /** Keeps a state, if it was made of enough events. Nobody has changed it yet. */
 export function keepState<S, E extends EventType>(
-  open: OpenStore,
+  open: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
   made: Made<S>,
@@ -167,12 +167,12 @@ export function warnUnsaved(fold: string, { message }: Error): void {
   const reason = message.replace(/\.$/, '')
   const advice = 'All events are applied each time.'
   const text = `States of the fold '${fold}' cannot be saved, because ${reason}. ${advice}`
-  warn('TETRALOG_NO_SNAPSHOT', fold, text)
+  warnOnce('TETRALOG_NO_SNAPSHOT', fold, text)
 }
 
 /** Saves a state in the background. If that fails, the next one comes after as many events. */
 function save(
-  open: OpenStore,
+  open: StoreContext,
   key: StateKey,
   fold: string,
   bytes: Uint8Array,
@@ -185,7 +185,7 @@ function save(
 
 /** Copies a state as it is saved. Throws an error that says why it cannot be, or would come back as another one. */
 export function copyState<S, E extends EventType>(
-  { time, session }: OpenStore,
+  { time, session }: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
   { state, place }: Placed<S>,
@@ -198,7 +198,7 @@ export function copyState<S, E extends EventType>(
     version: place,
     savedAt: time.now(),
     forgettings,
-    madeBy: makerOf(fold, session.hasUpcast),
+    madeBy: fingerprintOf(fold, session.hasUpcast),
     ...(input.facts && { facts: input.facts }),
     ...(input instanceof MatchInput && { filters: input.filters }),
   }
@@ -212,7 +212,7 @@ export function warnOfDoubt(fold: string, doubt: string, isUsed: boolean): void 
     : 'It is made anew from the events: give each fold a name of its own, and raise the revision of one that has changed'
   // Changes of a release are mended by making the state anew, but two folds would go on doing so.
   if (isUsed || doubt === OTHER_FUNCTIONS) {
-    warn(
+    warnOnce(
       'TETRALOG_FOLD_CHANGED',
       fold,
       `A saved state of the fold '${fold}' may be wrong, because ${doubt}. ${advice}.`,
@@ -220,9 +220,9 @@ export function warnOfDoubt(fold: string, doubt: string, isUsed: boolean): void 
   }
 }
 
-function warn(code: string, fold: string, message: string): void {
+function warnOnce(code: `TETRALOG_${string}`, fold: string, message: string): void {
   const key = `${code} ${fold}`
   if (warned.has(key)) return
   warned.add(key)
-  emitWarning(message, { type: 'TetralogWarning', code })
+  warn(code, message)
 }

@@ -1,7 +1,7 @@
 // Events that retention rules have hidden, or that were lost with damage.
 
 import { fromNative, historyLost, type TetralogError } from '../../base/errors.js'
-import type { OpenStore } from '../../log/context.js'
+import type { StoreContext } from '../../log/context.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import type { Session } from '../../log/read/session.js'
 import { querySpec } from '../../log/read/spec.js'
@@ -31,7 +31,7 @@ export async function newestExpired(
 
 /** Gives the same of events without which a state would be another one: docs/internals/folds.md says which these are. */
 export async function newestNeeded(
-  open: Pick<OpenStore, 'session' | 'state'>,
+  open: Pick<StoreContext, 'session' | 'state'>,
   entity: string,
   state: Needing,
   after = -1,

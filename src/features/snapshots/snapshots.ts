@@ -5,7 +5,7 @@ import { invalidArgument, snapshotNeeded, stateLost, wrapThrown } from '../../ba
 import { entityName } from '../../base/validate/entity-name.js'
 import { integer, readFields, refuseUnknownKeys } from '../../base/validate/options.js'
 import { snapshotName } from '../../base/validate/text.js'
-import type { OpenStore, WriterContext } from '../../log/context.js'
+import type { StoreContext, WriterContext } from '../../log/context.js'
 import { Listing } from '../../log/read/listing.js'
 import { streamReading } from '../../log/read/plain-readings.js'
 import type { Session } from '../../log/read/session.js'
@@ -35,7 +35,7 @@ interface SnapshotContext extends WriterContext {
 
 const MAX = Number.MAX_SAFE_INTEGER
 
-export function snapshotsOf(open: OpenStore): Snapshots {
+export function snapshotsOf(open: StoreContext): Snapshots {
   const { session, state: log, recentStates, order, time } = open
   /** Settles when the saves so far have found their events. They are stored in the order of their calls. */
   let found: Promise<unknown> = Promise.resolve()

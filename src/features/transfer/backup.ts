@@ -4,18 +4,22 @@ import { invalidArgument } from '../../base/errors.js'
 import { parseJson } from '../../base/platform.js'
 import { channels, traced } from '../../base/telemetry.js'
 import { NOTE_BACKUP, SAVED_INDEX } from '../../log/calls.js'
-import type { OpenStore } from '../../log/context.js'
+import type { StoreContext } from '../../log/context.js'
 import { watched } from '../../native/progress.js'
 import type { Backup } from '../../types/index.js'
 import { SAVE_CONSUMERS } from '../consumers/calls.js'
 import type { CheckedBackup } from './options.js'
 
-export function backUp(open: OpenStore, target: string, options: CheckedBackup): Promise<Backup> {
+export function backUp(
+  open: StoreContext,
+  target: string,
+  options: CheckedBackup,
+): Promise<Backup> {
   return traced(channels.backup, { path: open.path, target }, () => copy(open, target, options))
 }
 
 async function copy(
-  { session, queue, order, writer, info }: OpenStore,
+  { session, queue, order, writer, info }: StoreContext,
   target: string,
   { signal, onProgress }: CheckedBackup,
 ): Promise<Backup> {

@@ -1,7 +1,7 @@
 // Exports: events of a store, written to a file or stream.
 
 import { answering } from '../../base/loop/turn-budget.js'
-import type { OpenStore } from '../../log/context.js'
+import type { StoreContext } from '../../log/context.js'
 import { LogQuery } from '../../log/read/query.js'
 import { readHead } from '../../log/read/single-events.js'
 import type { Transferred } from '../../types/index.js'
@@ -15,7 +15,7 @@ import { untilStopped } from './until-stopped.js'
 const CHUNK_CHARACTERS = 256 * 1024
 
 export async function exportEvents(
-  store: OpenStore,
+  store: StoreContext,
   target: string | NodeJS.WritableStream,
   { format, filters, signal, onProgress }: ReturnType<typeof exportOptions>,
   upTo?: number,

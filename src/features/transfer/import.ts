@@ -8,7 +8,7 @@ import { fromSystem, importRefused, TetralogError } from '../../base/errors.js'
 import { unlessAborted } from '../../base/loop/abort.js'
 import { answering } from '../../base/loop/turn-budget.js'
 import { parseJson, stringifyJson } from '../../base/platform.js'
-import type { OpenStore } from '../../log/context.js'
+import type { StoreContext } from '../../log/context.js'
 import { isStoredEvent } from '../../log/read/event.js'
 import { readHead } from '../../log/read/single-events.js'
 import type { Transferred } from '../../types/index.js'
@@ -33,7 +33,7 @@ const NO_EVENT = {
 const READING = { highWaterMark: 256 * 1024 }
 
 export function importEvents(
-  store: OpenStore,
+  store: StoreContext,
   source: string | Items,
   options: CheckedTransfer,
 ): Promise<Transferred> {
@@ -44,7 +44,7 @@ export function importEvents(
 
 async function importUntil(
   signal: AbortSignal,
-  store: OpenStore,
+  store: StoreContext,
   given: string | Items,
   { format, onProgress }: CheckedTransfer,
 ): Promise<Transferred> {

@@ -4,7 +4,7 @@ import { fromNative, TetralogError } from '../../base/errors.js'
 import { clearTimeout, now, setTimeout, wait } from '../../base/platform.js'
 import { Exported } from '../../log/append/payload-schemas.js'
 import { uuidBytes } from '../../log/codec/uuid.js'
-import type { OpenStore } from '../../log/context.js'
+import type { StoreContext } from '../../log/context.js'
 import { readEvent } from '../../log/read/single-events.js'
 import type { Incoming } from './format.js'
 import { Mistake } from './json-text.js'
@@ -16,7 +16,7 @@ const BATCH_BYTES = 4 * 1024 * 1024
 /** Events that the engine looks for at once. */
 const LOOK_EVENTS = 512
 /** Events wait this long for more, if the source gives none at the moment. */
-const PATIENCE_MS = 100
+const LINGER_MS = 100
 const OVERLOADED_MS = 20
 
 /** How the store knows an event, in numbers of the engine. */
@@ -35,7 +35,7 @@ export class Importer {
   /** Number of events that were stored already, and of those among them that are deleted. */
   skipped = 0
   deleted = 0
-  readonly #store: OpenStore
+  readonly #store: StoreContext
   readonly #head: number
   /** Whether events may be stored already. It begins with false in an empty store. */
   #looks: boolean
@@ -47,7 +47,7 @@ export class Importer {
   #appending: Promise<void> = Promise.resolve()
 
   /** `head` is the newest position at the beginning. */
-  constructor(store: OpenStore, head: number) {
+  constructor(store: StoreContext, head: number) {
     this.#store = store
     this.#head = head
     this.#looks = head >= 0
@@ -101,7 +101,7 @@ export class Importer {
   /** Waits for more of the source. If it does not come soon, the events that are here are appended meanwhile. */
   async waitFor<T>(more: T | Promise<T>): Promise<T> {
     if (this.#batch.length > 0) {
-      const restMs = this.#begunAt + PATIENCE_MS - now()
+      const restMs = this.#begunAt + LINGER_MS - now()
       if (!(await isSettledWithin(restMs, Promise.resolve(more)))) await this.finish()
     }
     return more

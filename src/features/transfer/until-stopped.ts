@@ -1,11 +1,11 @@
 // Ends an export or import when it is aborted or the store closes, also while the stream of the caller stands still.
 import { closed } from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
-import type { OpenStore } from '../../log/context.js'
+import type { StoreContext } from '../../log/context.js'
 
 /** Does some work with a signal that is aborted with the given one, and with ERR_CLOSED when the store closes. */
 export async function untilStopped<T>(
-  { shutdown }: OpenStore,
+  { shutdown }: StoreContext,
   given: AbortSignal | undefined,
   work: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {

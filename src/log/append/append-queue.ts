@@ -176,22 +176,32 @@ export class AppendQueue {
     this.#spares.length = 0
   }
 
-  /** Appends. With a `purpose`, the append is made once for it: use `appendOnce`. */
-  append(events: unknown, options: unknown, purpose?: Uint8Array): Promise<Receipt> {
-    if (!channels.append.hasSubscribers) return this.#check(events, options, purpose)
-    return traced(channels.append, this.#trace(events), () => this.#check(events, options, purpose))
+  /** Appends. With a `idempotencyKey`, the append is made once for it: use `appendOnce`. */
+  append(events: unknown, options: unknown, idempotencyKey?: Uint8Array): Promise<Receipt> {
+    if (!channels.append.hasSubscribers) return this.#check(events, options, idempotencyKey)
+    return traced(channels.append, this.#trace(events), () =>
+      this.#check(events, options, idempotencyKey),
+    )
   }
 
-  #check(events: unknown, options: unknown, purpose: Uint8Array | undefined): Promise<Receipt> {
-    if (this.schemas === undefined) return this.#append(events, options, purpose)
-    return this.schemas.append(events, (checked) => this.#append(checked, options, purpose))
+  #check(
+    events: unknown,
+    options: unknown,
+    idempotencyKey: Uint8Array | undefined,
+  ): Promise<Receipt> {
+    if (this.schemas === undefined) return this.#append(events, options, idempotencyKey)
+    return this.schemas.append(events, (checked) => this.#append(checked, options, idempotencyKey))
   }
 
   #trace(events: unknown): AppendTrace {
     return { path: this.#path, events: Array.isArray(events) ? events.length : 1 }
   }
 
-  #append(events: unknown, options: unknown, purpose: Uint8Array | undefined): Promise<Receipt> {
+  #append(
+    events: unknown,
+    options: unknown,
+    idempotencyKey: Uint8Array | undefined,
+  ): Promise<Receipt> {
     // The store may have closed while its caller decided what to append, or a schema answered.
     if (this.#native === undefined) return Promise.reject(closed())
     const submission = this.#submission
@@ -203,7 +213,7 @@ export class AppendQueue {
       events,
       options,
       this.#budgetOf,
-      purpose,
+      idempotencyKey,
     )
     this.#sequence = (this.#sequence + 1) >>> 0
     const promise = pending.promise()

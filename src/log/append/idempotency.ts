@@ -15,16 +15,16 @@ import { type EarlierAppend, earlierReceipt } from './receipt.js'
  */
 export async function receiptFor(
   session: Session,
-  purpose: Uint8Array,
+  idempotencyKey: Uint8Array,
   entity?: string,
 ): Promise<Receipt | undefined> {
   try {
-    const found = await session.native.appended(deriveIds(purpose, 1))
+    const found = await session.native.appended(deriveIds(idempotencyKey, 1))
     if (found === null) return undefined
     const append = parseJson(found) as EarlierAppend
     const isNamed = entity !== undefined || append.events.every(([name]) => name !== '')
     if (isNamed) return earlierReceipt(append, entity)
-    const names = await session.native.entitiesFor(purpose)
+    const names = await session.native.entitiesFor(idempotencyKey)
     const events = append.events.map(([, version], nth) => [names[nth] ?? '', version] as const)
     return earlierReceipt({ ...append, events })
   } catch (error) {
@@ -35,19 +35,19 @@ export async function receiptFor(
 /** Appends, unless an append was made for the purpose. Then that one's receipt is the answer. */
 export async function appendOnce(
   { session, queue }: { readonly session: Session; readonly queue: AppendQueue },
-  purpose: Uint8Array,
+  idempotencyKey: Uint8Array,
   events: unknown,
   options: unknown,
 ): Promise<Receipt> {
   session.refuseIfClosed()
   // Without events there are no ids by which the engine could find the first append.
   const isEmpty = Array.isArray(events) && events.length === 0
-  const first = isEmpty ? await receiptFor(session, purpose) : undefined
+  const first = isEmpty ? await receiptFor(session, idempotencyKey) : undefined
   if (first !== undefined) return first
-  const receipt = await queue.append(events, options, purpose)
+  const receipt = await queue.append(events, options, idempotencyKey)
   // The engine's receipt has the versions of the first append, but not its entities.
   if (!receipt.duplicate) return receipt
-  const found = await receiptFor(session, purpose).catch((error: unknown) => {
+  const found = await receiptFor(session, idempotencyKey).catch((error: unknown) => {
     throw afterAppend(error)
   })
   return found ?? receipt

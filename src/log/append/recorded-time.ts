@@ -1,5 +1,7 @@
 // The warning for recorded times that are ahead of the machine's clock.
-import { dateNow, emitWarning } from '../../base/platform.js'
+
+import { dateNow } from '../../base/platform.js'
+import { warn } from '../../base/warnings.js'
 
 // A difference of fewer seconds misleads nobody.
 const WORTH_A_WARNING_S = 60
@@ -11,10 +13,10 @@ export function checkRecordedTime(secondsAhead: number, path: string | undefined
   hasWarned = true
   const time = new Date(dateNow() + secondsAhead * 1000).toISOString()
   const store = path === undefined ? 'A store in memory' : `The store at ${path}`
-  emitWarning(
+  warn(
+    'TETRALOG_RECORDED_AHEAD',
     `${store} has an event that was recorded at ${time}, which is in the future: the clock of this machine was ahead, or ` +
       'is behind. recordedAt never goes back, so new events get the same time until it has come. Their clocks and ids ' +
       'follow the clock of this machine. Set that if it is wrong; otherwise read the time from event.clock meanwhile.',
-    { type: 'TetralogWarning', code: 'TETRALOG_RECORDED_AHEAD' },
   )
 }

@@ -56,7 +56,7 @@ export class Submission {
   /**
    * Packs one append, and gives whether it is complete. After an error the buffer is as it was.
    *
-   * An append with a `purpose` is made once for it. `budgetOf` gives the time budget for a number of events. With one, packing may pause and give false. The buffer can
+   * An append with a `idempotencyKey` is made once for it. `budgetOf` gives the time budget for a number of events. With one, packing may pause and give false. The buffer can
    * be taken away then, the uncopied payload belongs after it, and `resume` continues.
    */
   append(
@@ -65,7 +65,7 @@ export class Submission {
     events: unknown,
     options: unknown,
     budgetOf?: (count: number) => TurnBudget | undefined,
-    purpose?: Uint8Array,
+    idempotencyKey?: Uint8Array,
   ): boolean {
     if (this.#busy) {
       throw invalidArgument(
@@ -80,7 +80,7 @@ export class Submission {
     try {
       const hasCommonExpect = this.#writeHeader(appended, sequence, options)
       this.#readsOptions = false
-      return this.#begin(appended, events, hasCommonExpect, budgetOf, purpose)
+      return this.#begin(appended, events, hasCommonExpect, budgetOf, idempotencyKey)
     } catch (error) {
       throw this.#undo(error)
     } finally {
@@ -138,7 +138,7 @@ export class Submission {
     events: object,
     hasCommonExpect: boolean,
     budgetOf: ((count: number) => TurnBudget | undefined) | undefined,
-    purpose: Uint8Array | undefined,
+    idempotencyKey: Uint8Array | undefined,
   ): boolean {
     this.#appended = appended
     this.#entities = undefined
@@ -150,9 +150,9 @@ export class Submission {
     if (count > MAX_EVENTS) throw limitExceeded('events', 'events', MAX_EVENTS, count)
     this.#count = count
     this.packer.view.setUint32(this.#start + APPEND.eventCount, count, true)
-    const isOnce = purpose !== undefined && count > 0
+    const isOnce = idempotencyKey !== undefined && count > 0
     if (isOnce) this.packer.bytes[this.#start + APPEND.flags] = APPEND_FLAG.once
-    this.#eventPacker.begin(hasCommonExpect, isOnce ? deriveIds(purpose, count) : undefined)
+    this.#eventPacker.begin(hasCommonExpect, isOnce ? deriveIds(idempotencyKey, count) : undefined)
     const budget = budgetOf?.(count)
     this.#eventPacker.canLeavePayloads = budget !== undefined
     if (!isList) {

@@ -18,7 +18,7 @@ import { checkpointOf } from '../codec/checkpoint.js'
 import { kindOf } from '../codec/payload.js'
 import { readUuid } from '../codec/uuid.js'
 import type { Gap } from './missed.js'
-import { partLink, SupplementTexts, supplementAt } from './supplement.js'
+import { partLink, StringTable, stringTableAt } from './string-table.js'
 import type { Texts } from './texts.js'
 
 const LINK_BYTES = 32
@@ -29,13 +29,15 @@ export function isLast(bytes: Uint8Array): boolean {
   return ((bytes[BATCH.flags] as number) & BATCH_FLAG.last) !== 0
 }
 
-function isWhole(bytes: Uint8Array): boolean {
+function isSelfContained(bytes: Uint8Array): boolean {
   return ((bytes[BATCH.flags] as number) & BATCH_FLAG.whole) !== 0
 }
 
 /** Gives the events of packed bytes. Those of a whole batch cannot be read again, so programs get a copy of its memory. */
 export function batchOf(bytes: Uint8Array, source: BatchSource): EventBatch {
-  return isWhole(bytes) ? new WholeBatch(bytes, source) : new EventBatch(bytes, source)
+  return isSelfContained(bytes)
+    ? new SelfContainedBatch(bytes, source)
+    : new EventBatch(bytes, source)
 }
 
 /** Strings and links that events need and their batch does not have. */
@@ -85,7 +87,7 @@ export class EventBatch {
     this.#buffer = bytes.buffer as ArrayBuffer
     this.#byteOffset = bytes.byteOffset
     this.#source = source
-    this.#texts = (flags & BATCH_FLAG.whole) === 0 ? source.texts : new SupplementTexts(view)
+    this.#texts = (flags & BATCH_FLAG.whole) === 0 ? source.texts : new StringTable(view)
     this.#hasPreviousLinks = (flags & BATCH_FLAG.previousLinks) !== 0
     this.#rowsAt = view.getUint32(BATCH.rowsAt, true)
   }
@@ -303,7 +305,7 @@ class CopyingBatch extends EventBatch {
  * A batch whose events cannot be read again. Their byte fields are views of one copy, because a copy for each would take
  * longer than all the rest. If a program transfers that copy, the events go on with the original.
  */
-class WholeBatch extends EventBatch {
+class SelfContainedBatch extends EventBatch {
   #copy: Bytes | undefined
   // Kept beside the bytes, whose getter costs a call each time.
   #copyBuffer!: ArrayBuffer
@@ -364,9 +366,9 @@ export function decodeParts(bytes: Uint8Array): {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const parts: BatchPart[] = []
   const gaps: Gap[] = []
-  const end = isWhole(bytes) ? supplementAt(view) : bytes.byteLength
+  const end = isSelfContained(bytes) ? stringTableAt(view) : bytes.byteLength
   const checkpointAt = (position: number): Checkpoint | undefined => {
-    if (!isWhole(bytes)) return undefined
+    if (!isSelfContained(bytes)) return undefined
     return position < 0 ? '' : checkpointOf(position, partLink(view, parts.length))
   }
   for (let at = view.getUint32(BATCH.partsAt, true); at < end; at += PART.bytes) {

@@ -8,10 +8,10 @@ import {
   readFields,
 } from '../../base/validate/options.js'
 import { wellFormed } from '../../base/validate/text.js'
-import type { Watching } from '../../native/progress.js'
+import type { ProgressOptions } from '../../native/progress.js'
 import type { NameOptions, VerifyOptions } from '../../types/index.js'
 
-export interface CheckedVerifyOptions extends Pick<Watching, 'signal' | 'onProgress'> {
+export interface CheckedVerifyOptions extends Pick<ProgressOptions, 'signal' | 'onProgress'> {
   readonly entity: string | undefined
 }
 

@@ -14,7 +14,7 @@ import { type BatchSource, type Decoded, isLast } from './batch.js'
 import { type Inspecting, shown } from './inspection.js'
 import { reduceBatches } from './reduce.js'
 import { mayComeYet, type Session, type WaitingRead } from './session.js'
-import { asWhole } from './spec.js'
+import { asSelfContained } from './spec.js'
 
 /** Number of items that are given out at once. Reading every field of them takes half a millisecond. */
 const PART_ITEMS = 512
@@ -278,7 +278,7 @@ export class Cursor<T> implements WaitingRead {
 
   #spec(): Uint8Array {
     const spec = this.#request.spec(this.#limit)
-    return this.#request.session.hasWholeBatches ? asWhole(spec) : spec
+    return this.#request.session.hasSelfContainedBatches ? asSelfContained(spec) : spec
   }
 
   #begin(): NativeRead {

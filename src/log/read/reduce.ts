@@ -1,9 +1,10 @@
 // Applies what is read to a state.
+
 import { isNativeError } from 'node:util/types'
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
-import { emitWarning } from '../../base/platform.js'
 import { syncResult } from '../../base/validate/options.js'
+import { warn } from '../../base/warnings.js'
 import type { Apply, RecordedEvent } from '../../types/index.js'
 
 /** Applies items to a state, and gives the next one. */
@@ -37,12 +38,9 @@ function nameEvent(error: unknown, event: Partial<RecordedEvent> | undefined): v
   }
   if (hasWarned) return
   hasWarned = true
-  emitWarning(
+  warn(
+    'TETRALOG_APPLY_FAILED',
     `A function has thrown ${note}. This is said once: throw an Error, whose stack names the event.`,
-    {
-      type: 'TetralogWarning',
-      code: 'TETRALOG_APPLY_FAILED',
-    },
   )
 }
 

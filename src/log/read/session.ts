@@ -9,7 +9,7 @@ import { checkpointOf } from '../codec/checkpoint.js'
 import type { BatchSource } from './batch.js'
 import { Health } from './health.js'
 import { PointReads } from './point-reads.js'
-import { SharedSource, wholeSource } from './source.js'
+import { SharedSource, selfContainedSource } from './source.js'
 import { AddonWakeUps, type WakeUps } from './wake-ups.js'
 
 /** A read that waits for the engine. `fail` ends it when the store closes. */
@@ -31,13 +31,13 @@ export class Session {
   /** Wakes followers of the log. */
   readonly wakeUps: WakeUps
   /** Whether batches bring all that their events need. Otherwise events keep the store's files open, to look it up. */
-  readonly hasWholeBatches: boolean
+  readonly hasSelfContainedBatches: boolean
   /** Set on a node. Resolves when its copy has all that the journal has at the call. */
   catchUp: (() => Promise<void>) | undefined
   readonly health = new Health()
   readonly #native: Engine
   readonly #addon: NativeStore | undefined
-  readonly #wholeSource: BatchSource | undefined
+  readonly #selfContainedSource: BatchSource | undefined
   readonly #upcast: Upcast | undefined
   // Holds reads only while they wait, so that an iterator that was dropped can be collected.
   readonly #waiting = new Set<WaitingRead>()
@@ -60,8 +60,11 @@ export class Session {
     this.wakeUps = wakeUps ?? new AddonWakeUps(native as NativeStore)
     this.#upcast = upcast
     // Windows cannot remove files that are in use, so events must not keep any.
-    this.hasWholeBatches = this.#addon === undefined || (platform === 'win32' && path !== undefined)
-    this.#wholeSource = this.hasWholeBatches ? wholeSource(upcast) : undefined
+    this.hasSelfContainedBatches =
+      this.#addon === undefined || (platform === 'win32' && path !== undefined)
+    this.#selfContainedSource = this.hasSelfContainedBatches
+      ? selfContainedSource(upcast)
+      : undefined
   }
 
   /** Whether the engine is a server's. */
@@ -105,7 +108,7 @@ export class Session {
 
   /** The source for the events of a read that begins now. */
   get source(): BatchSource {
-    return this.#wholeSource ?? this.#shared()
+    return this.#selfContainedSource ?? this.#shared()
   }
 
   /**
@@ -113,7 +116,7 @@ export class Session {
    * store is closed only if events keep its files.
    */
   checkpoints(): (position: number) => Checkpoint | undefined {
-    if (!this.hasWholeBatches) {
+    if (!this.hasSelfContainedBatches) {
       const source = this.#shared()
       return (position) => source.checkpointAt(position)
     }

@@ -16,7 +16,7 @@ export function readLatest<E extends EventType>(
   session: Session,
   entity: string,
 ): Promise<RecordedEvent<E> | undefined> {
-  if (session.hasWholeBatches) {
+  if (session.hasSelfContainedBatches) {
     const event = session.isRemote
       ? groupedLatest(session, entity, latestOfStream)
       : latestOfStream(session, entity)
@@ -61,7 +61,7 @@ export function readEvent<E extends EventType>(
   session: Session,
   position: number,
 ): Promise<RecordedEvent<E> | undefined> {
-  if (session.hasWholeBatches) {
+  if (session.hasSelfContainedBatches) {
     const next = readFirst<E>(session, (limit) => allSpec({ from: position }, limit))
     return next.then((event) => (event?.position === position ? event : undefined))
   }

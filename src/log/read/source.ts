@@ -63,7 +63,7 @@ export class SharedSource implements BatchSource {
 }
 
 /** Gives the source for whole batches. It keeps nothing of the store. */
-export function wholeSource(upcast: Upcast | undefined): BatchSource {
+export function selfContainedSource(upcast: Upcast | undefined): BatchSource {
   return {
     upcast,
     texts: { get: neverAsked, find: neverAsked },

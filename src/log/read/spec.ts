@@ -34,7 +34,7 @@ function writeHeader(kind: number, window: Window, limit: number | undefined): v
 }
 
 /** Lets a read ask for whole batches. */
-export function asWhole(spec: Uint8Array): Uint8Array {
+export function asSelfContained(spec: Uint8Array): Uint8Array {
   spec[SPEC.flags] = (spec[SPEC.flags] as number) | SPEC_FLAG.whole
   return spec
 }

@@ -61,7 +61,7 @@ export class AddonWakeUps implements WakeUps {
   /** Whether the engine will say when another process has published. It needs to be asked each time. */
   #isWatching = false
   /** Whether another thread looks at new events, and whether there are further ones since it began. */
-  #isLooking = false
+  #isPolling = false
   #hasMore = false
 
   constructor(native: NativeStore) {
@@ -106,14 +106,14 @@ export class AddonWakeUps implements WakeUps {
     if (isElsewhere) this.#isWatching = false
     if (this.#waiting.size === 0) return
     this.#hasMore = true
-    if (this.#isLooking) return
+    if (this.#isPolling) return
     const woken = this.#native.wokenNow()
     if (woken === null) void this.#lookElsewhere()
     else this.#wake(woken)
   }
 
   async #lookElsewhere(): Promise<void> {
-    this.#isLooking = true
+    this.#isPolling = true
     try {
       while (this.#hasMore && this.#waiting.size > 0) {
         this.#hasMore = false
@@ -122,7 +122,7 @@ export class AddonWakeUps implements WakeUps {
     } catch {
       // The store was closed, which has ended every wait.
     } finally {
-      this.#isLooking = false
+      this.#isPolling = false
     }
   }
 

@@ -21,13 +21,13 @@ export interface SavedHead {
   /** The facts that the state is about, if these are not all. */
   readonly facts?: readonly string[] | undefined
   /** What made the state: `'program'` if it is a snapshot of the program's own. Older versions do not say it. */
-  readonly madeBy?: Maker | 'program'
+  readonly madeBy?: FoldFingerprint | 'program'
   /** Where the rest of a large state is. */
   readonly parts?: Parts | undefined
 }
 
 /** What tells a state of one fold from that of another one with its name. */
-export interface Maker {
+export interface FoldFingerprint {
   /** The members of the first state, with their types. */
   readonly shape: string
   /** Whether the payloads went through `upcast`. */

@@ -1,19 +1,18 @@
 // Small durable values by name, for everything above the log. The engine has their rules (crates/core/src/state).
 
-import { type StateKind } from '../writer.js'
 import {
   fromNative,
   hasCode,
   isOutdatedDecision,
   isStateLost,
-  isWriterAway,
+  isWriterUnavailable,
   mayBeWritten,
   stateLost,
 } from '../../base/errors.js'
 import { rejectTraced } from '../../base/rejection.js'
 import type { Engine } from '../../native/engine.js'
 import type { Session } from '../read/session.js'
-import type { Guard, NewValue } from '../writer.js'
+import type { Guard, NewValue, StateKind } from '../writer.js'
 
 export interface StateEntry {
   readonly name: string
@@ -283,7 +282,8 @@ export class StateLog {
     } catch (thrown) {
       const error = fromNative(thrown)
       // Each gets its own outcome, if none of them is stored.
-      const isOwn = !isWriterAway(error) && !hasCode(error, 'ERR_JOURNAL') && !mayBeWritten(error)
+      const isOwn =
+        !isWriterUnavailable(error) && !hasCode(error, 'ERR_JOURNAL') && !mayBeWritten(error)
       const isDecidedAgain = writes[0]?.unless !== undefined && isOutdatedDecision(error)
       if (writes.length > 1 ? isOwn : isDecidedAgain) {
         // Each is decided on what those before it have left.

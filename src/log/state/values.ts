@@ -16,7 +16,7 @@ export function intoEngine(native: NativeStore): SetValues {
     )
 }
 
-export const overLink =
+export const overRpc =
   (writer: Writer): SetValues =>
   (values) =>
     writer.call(SET_VALUES, values)

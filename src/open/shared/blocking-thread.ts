@@ -3,25 +3,25 @@
 import { workerData } from 'node:worker_threads'
 import { toData } from '../../base/error-data.js'
 import { APPEND_CALL } from '../../log/calls.js'
-import type { Link } from '../../rpc/client.js'
+import type { RpcClient } from '../../rpc/client.js'
 import { end, toldToEnd } from '../parent-thread.js'
-import type { Blocking, BlockingAnswer, BlockingCall } from './blocking.js'
+import type { Blocking, BlockingCall, BlockingReply } from './blocking.js'
 import { joinDirectory } from './joining.js'
 
 const { directory, options, timeoutMs, port, answered } = workerData as Blocking
-let link: Link | undefined
+let rpc: RpcClient | undefined
 
-async function append({ id, earlier, submission }: BlockingCall): Promise<BlockingAnswer> {
+async function append({ id, earlier, submission }: BlockingCall): Promise<BlockingReply> {
   try {
-    link ??= await joinDirectory(
+    rpc ??= await joinDirectory(
       directory,
       { ...options, create: false },
       { lockTimeoutMs: timeoutMs },
       false,
     )
     // Their outcomes reach the program over its own link.
-    for (const one of earlier) link.call(APPEND_CALL, one, { isRepeated: true }).catch(() => {})
-    return { id, outcome: new Uint8Array(await link.call(APPEND_CALL, submission)) }
+    for (const one of earlier) rpc.call(APPEND_CALL, one, { isRepeated: true }).catch(() => {})
+    return { id, outcome: new Uint8Array(await rpc.call(APPEND_CALL, submission)) }
   } catch (error) {
     return { id, error: toData(error) }
   }
@@ -34,5 +34,5 @@ port.on('message', async (call: BlockingCall) => {
 })
 
 await toldToEnd
-await link?.close()
+await rpc?.close()
 end({})

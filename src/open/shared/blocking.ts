@@ -8,7 +8,7 @@ import {
 import { type ErrorData, fromData } from '../../base/error-data.js'
 import { hasError } from '../../log/append/receipt.js'
 import type { NativeOptions } from '../../native/binding.js'
-import type { Link } from '../../rpc/client.js'
+import type { RpcClient } from '../../rpc/client.js'
 import { startThread } from '../threads.js'
 
 export interface Blocking {
@@ -27,7 +27,7 @@ export interface BlockingCall {
   readonly submission: Uint8Array
 }
 
-export type BlockingAnswer = { readonly id: number } & (
+export type BlockingReply = { readonly id: number } & (
   | { readonly outcome: Uint8Array }
   | { readonly error: ErrorData }
 )
@@ -36,7 +36,7 @@ export type BlockingAnswer = { readonly id: number } & (
 const MARGIN_MS = 30_000
 
 export class BlockingAppends {
-  readonly #link: Link
+  readonly #link: RpcClient
   readonly #where: Omit<Blocking, 'port' | 'answered'>
   readonly #answered = new Int32Array(new SharedArrayBuffer(4))
   #thread:
@@ -44,7 +44,7 @@ export class BlockingAppends {
     | undefined
   #lastId = 0
 
-  constructor(link: Link, where: Omit<Blocking, 'port' | 'answered'>) {
+  constructor(link: RpcClient, where: Omit<Blocking, 'port' | 'answered'>) {
     this.#link = link
     this.#where = where
   }
@@ -59,7 +59,7 @@ export class BlockingAppends {
     port.postMessage({ id, earlier, submission: new Uint8Array(submission) } satisfies BlockingCall)
     for (;;) {
       const seen = Atomics.load(this.#answered, 0)
-      const answer = receiveMessageOnPort(port)?.message as BlockingAnswer | undefined
+      const answer = receiveMessageOnPort(port)?.message as BlockingReply | undefined
       if (answer?.id === id) {
         if ('error' in answer) throw fromData(answer.error)
         return answer.outcome

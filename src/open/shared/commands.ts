@@ -1,7 +1,7 @@
 // Lets the commands that change a store work beside a program that has opened it for itself.
 
 import { clearTimeout, setTimeout } from '../../base/platform.js'
-import type { WritingStore } from '../context.js'
+import type { EmbeddedContext } from '../context.js'
 import { type Invitation, type Listening, listenLocally } from './listener.js'
 
 /** Time from the opening to the listening, so that neither the opening nor a short program waits for it. */
@@ -12,7 +12,7 @@ const collected = new FinalizationRegistry<() => Promise<void>>((close) => void 
 
 /** Listens for commands soon, and with `isShared` for stores that are opened so too. Gives the function that ends that. */
 export function inviteCommands(
-  open: WritingStore,
+  open: EmbeddedContext,
   directory: string,
   isShared: boolean,
 ): () => Promise<void> {
@@ -22,7 +22,7 @@ export function inviteCommands(
 }
 
 /** The listener must not keep the store. */
-const weakly = (open: WeakRef<WritingStore>) => (): WritingStore | undefined => open.deref()
+const weakly = (open: WeakRef<EmbeddedContext>) => (): EmbeddedContext | undefined => open.deref()
 
 function listenSoon(invitation: Invitation): () => Promise<void> {
   let listening: Promise<Listening | undefined> | undefined

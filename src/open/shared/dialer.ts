@@ -4,18 +4,18 @@ import type { Worker } from 'node:worker_threads'
 import { type ErrorData, fromData, toData, writerSilent } from '../../base/error-data.js'
 import { fromSystem } from '../../base/errors.js'
 import { now, pause } from '../../base/platform.js'
-import { lend } from '../../cluster/journal-proxy.js'
+import { proxyJournal } from '../../cluster/journal-proxy.js'
 import type { NodeSettings } from '../../log/node-settings.js'
 import type { NativeOptions } from '../../native/binding.js'
 import { Channel, LOCAL_MAX_BYTES, overSocket } from '../../rpc/channel.js'
 import type { Dialer } from '../../rpc/dialer.js'
-import { type Greeted, greet } from '../../rpc/handshake.js'
+import { type Established, handshake } from '../../rpc/handshake.js'
 import type { OpenProgress } from '../../types/index.js'
 import { startThread } from '../threads.js'
-import { addressOf, identityOf, type LinkFile, readLinkFile } from './discovery-file.js'
+import { addressOf, type DiscoveryFile, identityOf, readDiscoveryFile } from './discovery-file.js'
 import type { Candidacy, WriterNews } from './writer-thread.js'
 
-export const PATIENCE_MS = 30_000
+export const TIMEOUT_MS = 30_000
 const TRY_MS = 10
 /** Tries in a row after which a `LINK` that this process may not read counts. */
 const MOST_DENIALS = 100
@@ -42,7 +42,7 @@ export class LocalDialer implements Dialer {
   /** What the lock has said last, while this process has not got it. */
   locked: ErrorData | undefined
   /** The `LINK` that was read last. */
-  found: LinkFile | undefined
+  found: DiscoveryFile | undefined
   /** Whether the thread of this process has the lock. */
   hasLock = false
   /** Hears how far the thread of this process is with opening the store. */
@@ -75,14 +75,14 @@ export class LocalDialer implements Dialer {
     )
   }
 
-  async dial(signal: AbortSignal): Promise<Greeted> {
+  async dial(signal: AbortSignal): Promise<Established> {
     this.#failure = undefined
     for (;;) {
-      const greeted = await this.#join(signal)
-      if (greeted !== undefined) {
+      const established = await this.#join(signal)
+      if (established !== undefined) {
         if (this.#candidate !== undefined) Atomics.store(this.#candidate.isNeedless, 0, 1)
         this.locked = undefined
-        return greeted
+        return established
       }
       signal.throwIfAborted()
       if (this.#failure !== undefined) throw fromData(this.#failure)
@@ -91,7 +91,7 @@ export class LocalDialer implements Dialer {
     }
   }
 
-  async #join(signal: AbortSignal): Promise<Greeted | undefined> {
+  async #join(signal: AbortSignal): Promise<Established | undefined> {
     const directory = this.#directory
     const found = await this.#readLink()
     this.found = found
@@ -107,20 +107,24 @@ export class LocalDialer implements Dialer {
     if (reached === undefined) return undefined
     try {
       const channel = new Channel(overSocket(connect(reached.address)), LOCAL_MAX_BYTES)
-      const greeted = await greet(channel, { secret: found.secret, directory: identity }, signal)
+      const established = await handshake(
+        channel,
+        { secret: found.secret, directory: identity },
+        signal,
+      )
       // Somebody else may have taken the address of a writer that is gone.
-      if (greeted?.welcome.proof !== found.proof) return void channel.destroy()
+      if (established?.peer.proof !== found.proof) return void channel.destroy()
       this.#identity = identity
-      return greeted
+      return established
     } finally {
       await reached.close()
     }
   }
 
   /** A new `LINK` is closed to other users for a moment. */
-  async #readLink(): Promise<LinkFile | undefined> {
+  async #readLink(): Promise<DiscoveryFile | undefined> {
     try {
-      const found = await readLinkFile(this.#directory)
+      const found = await readDiscoveryFile(this.#directory)
       this.#denials = 0
       return found
     } catch (error) {
@@ -135,7 +139,7 @@ export class LocalDialer implements Dialer {
     const { node: settings, ...given } = this.#options
     // Only the first opening may make a store.
     const options = { ...given, create: given.create && this.#identity === undefined }
-    const node = settings && lend(settings)
+    const node = settings && proxyJournal(settings)
     const candidacy: Candidacy = { directory: this.#directory, options, isNeedless, node }
     const worker = startThread('writer', candidacy, node ? [node.port] : [])
     let failure: ErrorData | undefined

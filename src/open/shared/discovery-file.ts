@@ -5,7 +5,7 @@ import { parseJson, pid, stringifyJson } from '../../base/platform.js'
 
 const NAME = 'LINK'
 
-export interface LinkFile {
+export interface DiscoveryFile {
   /** The name of a socket in the directory, or with `isOutside` its whole address. */
   readonly socket: string
   readonly isOutside: boolean
@@ -20,9 +20,9 @@ export interface LinkFile {
 }
 
 /** Gives undefined if there is none, or none that is whole. Rejects if this process may not read it. */
-export async function readLinkFile(directory: string): Promise<LinkFile | undefined> {
+export async function readDiscoveryFile(directory: string): Promise<DiscoveryFile | undefined> {
   try {
-    const file = parseJson(await readFile(join(directory, NAME), 'utf8')) as LinkFile
+    const file = parseJson(await readFile(join(directory, NAME), 'utf8')) as DiscoveryFile
     return typeof file.socket === 'string' ? file : undefined
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'EACCES') throw error
@@ -40,9 +40,9 @@ export async function writersOf(
 }
 
 /** Only the holder of the store's lock calls this. */
-export async function writeLinkFile(directory: string, content: LinkFile): Promise<void> {
+export async function writeDiscoveryFile(directory: string, content: DiscoveryFile): Promise<void> {
   const { uid, gid, mode } = await writersOf(directory)
-  await removeLinkFile(directory)
+  await removeDiscoveryFile(directory)
   const file = await open(join(directory, NAME), 'wx', 0o600)
   try {
     // Only root may give files away. Others may choose among their own groups.
@@ -58,12 +58,12 @@ export async function writeLinkFile(directory: string, content: LinkFile): Promi
 /** Tells the others that the holder of the lock shares the directory, so that they wait for it. */
 export async function announceOpening(directory: string): Promise<void> {
   // The listener removes the old socket.
-  const { socket = '' } = (await readLinkFile(directory).catch(() => undefined)) ?? {}
+  const { socket = '' } = (await readDiscoveryFile(directory).catch(() => undefined)) ?? {}
   const nobody = { socket, isOutside: true, secret: '', proof: '' }
-  await writeLinkFile(directory, { ...nobody, pid, isShared: true, isOpening: true })
+  await writeDiscoveryFile(directory, { ...nobody, pid, isShared: true, isOpening: true })
 }
 
-export function removeLinkFile(directory: string): Promise<void> {
+export function removeDiscoveryFile(directory: string): Promise<void> {
   return rm(join(directory, NAME), { force: true })
 }
 
@@ -79,7 +79,7 @@ export async function identityOf(directory: string): Promise<string> {
  */
 export async function addressOf(
   directory: string,
-  { socket, isOutside }: Pick<LinkFile, 'socket' | 'isOutside'>,
+  { socket, isOutside }: Pick<DiscoveryFile, 'socket' | 'isOutside'>,
 ): Promise<{ readonly address: string; close(): Promise<void> }> {
   if (isOutside) return { address: socket, close: async () => {} }
   const handle = await open(directory, 'r')

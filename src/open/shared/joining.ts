@@ -6,9 +6,9 @@ import { fromData } from '../../base/error-data.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { KeepAlive } from '../../base/loop/alive.js'
 import { now, wait } from '../../base/platform.js'
-import type { Watching } from '../../native/progress.js'
-import { Link } from '../../rpc/client.js'
-import { LocalDialer, PATIENCE_MS, type WritingOptions } from './dialer.js'
+import type { ProgressOptions } from '../../native/progress.js'
+import { RpcClient } from '../../rpc/client.js'
+import { LocalDialer, TIMEOUT_MS, type WritingOptions } from './dialer.js'
 
 /** The least time for which a writer that does not share the directory is waited for. */
 const PLAIN_MS = 2000
@@ -16,17 +16,17 @@ const PLAIN_MS = 2000
 const UNKNOWN_MS = 5000
 /** Another process that recovers the store is waited for this long, unless lockTimeoutMs is set. */
 const OPENING_MS = 600_000
-const LOOK_MS = 50
+const POLL_MS = 50
 
 /** Joins the writer of a directory, which may be a new thread of this process. With `joinsAny` also one that does not share it. */
 export async function joinDirectory(
   directory: string,
   options: WritingOptions,
-  { signal, onProgress, lockTimeoutMs }: Partial<Watching>,
+  { signal, onProgress, lockTimeoutMs }: Partial<ProgressOptions>,
   joinsAny: boolean,
-): Promise<Link> {
+): Promise<RpcClient> {
   signal?.throwIfAborted()
-  const timeoutMs = lockTimeoutMs || PATIENCE_MS
+  const timeoutMs = lockTimeoutMs || TIMEOUT_MS
   const dialer = new LocalDialer(directory, options, timeoutMs, joinsAny)
   const stop = new AbortController()
   const abort = (): void => stop.abort(signal?.reason)
@@ -42,13 +42,13 @@ export async function joinDirectory(
   const alive = new KeepAlive()
   alive.set(true)
   void (async () => {
-    const hasWaitedEnough = patienceOf(dialer, directory, lockTimeoutMs, joinsAny)
-    while (!isOver && !hasWaitedEnough()) await wait(LOOK_MS)
+    const hasWaitedEnough = timeoutCheck(dialer, directory, lockTimeoutMs, joinsAny)
+    while (!isOver && !hasWaitedEnough()) await wait(POLL_MS)
     if (!isOver) stop.abort(fromData(dialer.silence()))
   })()
   onAbort(signal, abort)
   try {
-    return new Link(dialer, await dialer.dial(stop.signal))
+    return new RpcClient(dialer, await dialer.dial(stop.signal))
   } catch (error) {
     await dialer.close().catch(() => {})
     throw error
@@ -61,7 +61,7 @@ export async function joinDirectory(
 }
 
 /** Gives the function that says whether an opening gives up. */
-function patienceOf(
+function timeoutCheck(
   dialer: LocalDialer,
   directory: string,
   lockTimeoutMs: number | undefined,
@@ -75,15 +75,15 @@ function patienceOf(
     // The recovery of a store takes as long as it takes.
     if (hasLock || (locked === undefined && found === undefined)) return false
     // The `LINK` of an earlier writer says nothing of this one.
-    const link = locked?.pid === undefined || locked.pid === found?.pid ? found : undefined
-    if (locked === undefined || link?.isShared || !existsSync(join(directory, 'MANIFEST'))) {
+    const rpc = locked?.pid === undefined || locked.pid === found?.pid ? found : undefined
+    if (locked === undefined || rpc?.isShared || !existsSync(join(directory, 'MANIFEST'))) {
       lockedAt = undefined
-      const isOpening = link?.isOpening && locked !== undefined && lockTimeoutMs === undefined
+      const isOpening = rpc?.isOpening && locked !== undefined && lockTimeoutMs === undefined
       if (isOpening && now() - beganAt < OPENING_MS) waitsSince = now()
       return now() - waitsSince >= Math.max(timeoutMs, PLAIN_MS)
     }
     lockedAt ??= now()
-    const leastMs = link === undefined && !joinsAny ? UNKNOWN_MS : PLAIN_MS
+    const leastMs = rpc === undefined && !joinsAny ? UNKNOWN_MS : PLAIN_MS
     return now() - lockedAt >= Math.max(lockTimeoutMs ?? 0, leastMs)
   }
 }

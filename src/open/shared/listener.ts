@@ -8,17 +8,17 @@ import { join } from 'node:path'
 import { fromSystem } from '../../base/errors.js'
 import { pid, platform } from '../../base/platform.js'
 import { Channel, LOCAL_MAX_BYTES, overSocket } from '../../rpc/channel.js'
-import { Connections, GREETING_BYTES } from '../../rpc/connection.js'
-import type { Greeting } from '../../rpc/handshake.js'
-import type { WritingStore } from '../context.js'
+import { Connections, HANDSHAKE_BYTES } from '../../rpc/connection.js'
+import type { HandshakeRequest } from '../../rpc/handshake.js'
+import type { EmbeddedContext } from '../context.js'
 import { WRITER_CALLS } from '../handlers.js'
 import {
   addressOf,
+  type DiscoveryFile,
   identityOf,
-  type LinkFile,
-  readLinkFile,
-  removeLinkFile,
-  writeLinkFile,
+  readDiscoveryFile,
+  removeDiscoveryFile,
+  writeDiscoveryFile,
   writersOf,
 } from './discovery-file.js'
 
@@ -37,7 +37,7 @@ export interface Listening {
 export interface Invitation {
   readonly directory: string
   /** Gives the store, unless the program has let go of it. */
-  open(): WritingStore | undefined
+  open(): EmbeddedContext | undefined
   readonly isShared: boolean
   /** Set by a writer that another process can take over from. */
   resign?(): void
@@ -47,7 +47,7 @@ export interface Invitation {
  * Names a new socket. That of a shared directory lies in it, so that all containers with the volume reach it. A plain store
  * gets no file that programs which copy it would stumble over.
  */
-function newSocket(isInside: boolean): Pick<LinkFile, 'socket' | 'isOutside'> {
+function newSocket(isInside: boolean): Pick<DiscoveryFile, 'socket' | 'isOutside'> {
   const name = randomUUID()
   if (platform === 'win32') return { socket: `\\\\.\\pipe\\tetralog-${name}`, isOutside: true }
   if (platform !== 'linux') return { socket: `/tmp/tetralog-${name}`, isOutside: true }
@@ -57,7 +57,7 @@ function newSocket(isInside: boolean): Pick<LinkFile, 'socket' | 'isOutside'> {
 
 /** Removes the sockets of writers that were killed. */
 async function removeOldSockets(directory: string): Promise<void> {
-  const { socket = '' } = (await readLinkFile(directory).catch(() => undefined)) ?? {}
+  const { socket = '' } = (await readDiscoveryFile(directory).catch(() => undefined)) ?? {}
   const inside = (await readdir(directory))
     .filter((name) => SOCKET.test(name))
     .map((name) => join(directory, name))
@@ -98,8 +98,8 @@ export async function listenLocally({
   const accept = (socket: Socket): void => {
     const store = open()
     if (store === undefined) return void socket.destroy()
-    const admit = (greeting: Greeting) => {
-      if (greeting.secret !== own.secret || greeting.directory !== identity)
+    const admit = (handshakeRequest: HandshakeRequest) => {
+      if (handshakeRequest.secret !== own.secret || handshakeRequest.directory !== identity)
         throw new Error('not of this directory')
       return { proof: own.proof, key: store.session.addon.key() }
     }
@@ -111,7 +111,7 @@ export async function listenLocally({
       admit,
       ...(resign && { resign }),
     } as const
-    connections.add(new Channel(overSocket(socket), GREETING_BYTES), terms)
+    connections.add(new Channel(overSocket(socket), HANDSHAKE_BYTES), terms)
   }
   const server = createServer(accept).unref()
   server.maxConnections = resign === undefined ? MOST_COMMANDS : MOST_OPENINGS
@@ -122,8 +122,8 @@ export async function listenLocally({
     // That of a shared directory stays, so that the next writer has room for its own on a full disk. So does that of another
     // store that has taken the path.
     const found =
-      resign === undefined ? await readLinkFile(directory).catch(() => undefined) : undefined
-    if (found?.secret === own.secret) await removeLinkFile(directory).catch(() => {})
+      resign === undefined ? await readDiscoveryFile(directory).catch(() => undefined) : undefined
+    if (found?.secret === own.secret) await removeDiscoveryFile(directory).catch(() => {})
     await connections.close()
   }
   try {
@@ -137,7 +137,7 @@ export async function listenLocally({
       server.on('error', reject).listen({ path: address, exclusive: cluster.isWorker }, resolve)
     })
     if (address.startsWith('/')) await giveToWriters(directory, address)
-    await writeLinkFile(directory, own)
+    await writeDiscoveryFile(directory, own)
     return { close }
   } catch (error) {
     await close()

@@ -4,16 +4,16 @@ import { parseJson } from '../../base/platform.js'
 import { withoutJournal } from '../../cluster/errors.js'
 import { AppendQueue } from '../../log/append/append-queue.js'
 import type { AppendSettings } from '../../log/append/packed.js'
-import type { OpenStore } from '../../log/context.js'
+import type { StoreContext } from '../../log/context.js'
 import type { Info } from '../../log/info.js'
 import { Session } from '../../log/read/session.js'
 import type { Writer } from '../../log/writer.js'
 import { openNative } from '../../native/binding.js'
 import { openEngine } from '../embedded.js'
-import type { Opening, Settings } from '../options.js'
-import { DEFAULT_IN_FLIGHT_BYTES, linkedParts, linkedWriter } from '../remote.js'
+import type { EngineOptions, OpenOptions } from '../options.js'
+import { DEFAULT_IN_FLIGHT_BYTES, remoteContext, remoteWriter } from '../remote.js'
 import { BlockingAppends } from './blocking.js'
-import { PATIENCE_MS } from './dialer.js'
+import { TIMEOUT_MS } from './dialer.js'
 import { joinDirectory } from './joining.js'
 
 const DEFAULT_PAYLOAD_BYTES = 16 << 20
@@ -23,7 +23,7 @@ const SYNC = 1
 export function appendSettingsOf({
   maxPayloadBytes,
   durability,
-}: Pick<Settings, keyof AppendSettings>): AppendSettings {
+}: Pick<EngineOptions, keyof AppendSettings>): AppendSettings {
   return {
     maxPayloadBytes: maxPayloadBytes || DEFAULT_PAYLOAD_BYTES,
     durability: durability || SYNC,
@@ -33,33 +33,33 @@ export function appendSettingsOf({
 /** With `joinsAny` it also joins a writer that does not share the directory, as commands do. */
 export async function openShared(
   path: string,
-  given: Omit<Opening, 'shared'>,
+  given: Omit<OpenOptions, 'shared'>,
   joinsAny = false,
-): Promise<OpenStore> {
+): Promise<StoreContext> {
   const { upcast, schemas, signal, onProgress, lockTimeoutMs, node, ...options } = given
   // The process may change its directory.
   const directory = resolve(path)
   const waiting = lockTimeoutMs === undefined ? {} : { lockTimeoutMs }
-  const link = await joinDirectory(
+  const rpc = await joinDirectory(
     directory,
     { ...options, node },
     { signal, onProgress, ...waiting },
     joinsAny,
   )
   try {
-    const { isNode } = parseJson(link.info) as Info
+    const { isNode } = parseJson(rpc.info) as Info
     if (node !== undefined && !isNode) throw withoutJournal(directory)
     const queue = new AppendQueue(options.maxPayloadBytes, path, schemas)
     const reading = { ...options, readOnly: true }
     const reader = await openEngine({ signal, onProgress }, (opening) =>
       openNative(directory, reading, opening, queue.onOutcomes),
     )
-    const blocking = new BlockingAppends(link, {
+    const blocking = new BlockingAppends(rpc, {
       directory,
       options,
-      timeoutMs: lockTimeoutMs || PATIENCE_MS,
+      timeoutMs: lockTimeoutMs || TIMEOUT_MS,
     })
-    const linked = linkedWriter(link)
+    const linked = remoteWriter(rpc)
     const writer: Writer = {
       ...linked,
       async call(declared, args, call) {
@@ -68,17 +68,17 @@ export async function openShared(
         if (declared.hides) await reader.head().catch(() => {})
         return result
       },
-      close: () => link.close().finally(() => blocking.close()),
+      close: () => rpc.close().finally(() => blocking.close()),
     }
-    const parts = linkedParts(new Session(reader, upcast, path), queue, writer, {
-      link,
+    const parts = remoteContext(new Session(reader, upcast, path), queue, writer, {
+      rpc,
       settings: appendSettingsOf(options),
       maxInFlightBytes: options.maxInFlightBytes || DEFAULT_IN_FLIGHT_BYTES,
       appendSync: (submission) => blocking.append(submission),
     })
     return { ...parts, shared: { ...options, ...waiting, directory, node } }
   } catch (error) {
-    await link.close().catch(() => {})
+    await rpc.close().catch(() => {})
     throw error
   }
 }

@@ -4,7 +4,7 @@ import { workerData } from 'node:worker_threads'
 import { type ErrorData, toData } from '../../base/error-data.js'
 import { hasCode } from '../../base/errors.js'
 import { wait } from '../../base/platform.js'
-import { borrow, type LentSettings } from '../../cluster/journal-proxy.js'
+import { journalFromProxy, type ProxiedSettings } from '../../cluster/journal-proxy.js'
 import { type NativeOptions, type NativeStore, openNative } from '../../native/binding.js'
 import { watched } from '../../native/progress.js'
 import type { OpenProgress } from '../../types/index.js'
@@ -14,7 +14,7 @@ import { announceOpening } from './discovery-file.js'
 export interface Candidacy {
   readonly directory: string
   readonly options: NativeOptions
-  readonly node: LentSettings | undefined
+  readonly node: ProxiedSettings | undefined
   /** Its only number becomes 1 when the parent has found another writer. */
   readonly isNeedless: Int32Array
 }
@@ -29,8 +29,8 @@ const TRY_MS = 10
 /** Tries after which a directory is no store. Until then another process may be making one there. */
 const FORMAT_TRIES = 20
 
-const { directory, options, isNeedless, node: lent } = workerData as Candidacy
-const node = lent && borrow(lent)
+const { directory, options, isNeedless, node: proxied } = workerData as Candidacy
+const node = proxied && journalFromProxy(proxied)
 const tell = (news: WriterNews): void => parent.postMessage(news)
 
 const needless = new AbortController()

@@ -15,16 +15,16 @@ export async function writeForAll(
   toEnd: Promise<void>,
 ): Promise<boolean> {
   const settings = { ...options, upcast: undefined, schemas: undefined }
-  const watching = { signal: undefined, onProgress: undefined }
+  const progressOptions = { signal: undefined, onProgress: undefined }
   const open = await openOwn(
     settings,
     directory,
-    watching,
+    progressOptions,
     systemTime,
     async (_, onOutcomes) => attach(locked.key(), onOutcomes) as NativeStore,
   )
   locked.detach()
-  if (options.node !== undefined) await becomeNode(open, options.node, watching)
+  if (options.node !== undefined) await becomeNode(open, options.node, progressOptions)
   let resign = (): void => {}
   const resigned = new Promise<true>((resolve) => {
     resign = () => resolve(true)

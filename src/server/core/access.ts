@@ -1,7 +1,7 @@
 // Who calls: the right of a request, from its token, its cookie, or the place that it comes from.
 import type { IncomingHttpHeaders } from 'node:http'
 import { isIP } from 'node:net'
-import type { Right } from '../../base/permissions.js'
+import type { Permission } from '../../base/permissions.js'
 import { isLoopback, type ServeSettings } from '../../open/serve-options.js'
 import { cookieValueOf, type Tokens } from './tokens.js'
 
@@ -13,7 +13,7 @@ export interface Asking {
 }
 
 export interface Caller {
-  readonly right: Right | undefined
+  readonly right: Permission | undefined
   /** Why there is no right, and what to do. */
   readonly reason?: string
   /** Whether a page of another site has made the request. */
@@ -61,7 +61,7 @@ export class Access {
     return `${this.#cookieName}=${value}; Path=/; HttpOnly; SameSite=Strict${isSecure ? '; Secure' : ''}`
   }
 
-  #ofCookie(header: string | undefined): Right | undefined {
+  #ofCookie(header: string | undefined): Permission | undefined {
     const start = `${this.#cookieName}=`
     const pair = header?.split(/; */).find((pair) => pair.startsWith(start))
     return pair === undefined ? undefined : this.tokens.ofCookie(pair.slice(start.length))

@@ -3,12 +3,13 @@ import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { createServer, type Server } from 'node:tls'
 import { invalidArgument } from '../../base/errors.js'
 import { clearInterval, dateNow, setInterval } from '../../base/platform.js'
-import { readTexts, warn, watchTexts } from './watched-files.js'
+import { warn } from '../../base/warnings.js'
+import { readTexts, watchTexts } from './watched-files.js'
 
 /** Returns a server that makes handshakes with the files as they are by then, and the function that ends this. */
 export async function tlsServer(
   files: { readonly cert: string; readonly key: string },
-  lookMs: number,
+  pollMs: number,
 ): Promise<{ server: Server; stop: () => void }> {
   const paths = [files.cert, files.key]
   const server = createServer({ ALPNProtocols: ['h2', 'http/1.1'] })
@@ -42,8 +43,8 @@ export async function tlsServer(
   }
   const texts = await readTexts(paths)
   use(texts)
-  const stopWatching = watchTexts(paths, texts, lookMs, use)
-  const timer = setInterval(checkDates, lookMs).unref()
+  const stopWatching = watchTexts(paths, texts, pollMs, use)
+  const timer = setInterval(checkDates, pollMs).unref()
   const stop = (): void => {
     stopWatching()
     clearInterval(timer)

@@ -3,7 +3,7 @@ import type { ServerHttp2Session } from 'node:http2'
 import type { Socket } from 'node:net'
 import { clearTimeout, setTimeout } from '../../base/platform.js'
 import type { Limits } from './limits.js'
-import { Refusal, refuseSocket } from './problem.js'
+import { HttpError, refuseSocket } from './problem.js'
 
 /** Time for the last bytes of a connection to leave. */
 const PARTING_MS = 2000
@@ -91,7 +91,7 @@ export class Connection {
       const { http1 } = this
       if (http1 !== undefined && http1.bytesRead > this.#readWhenIdle) {
         const detail = 'The headers of the request came too slowly: send it again.'
-        refuseSocket(http1, new Refusal(408, 'ERR_TIMEOUT', detail))
+        refuseSocket(http1, new HttpError(408, 'ERR_TIMEOUT', detail))
       }
       this.leave()
     }, ms)

@@ -33,7 +33,7 @@ export const LIMITS = {
   /** Time that a stop gives to calls under way. Docker kills after 10 seconds. */
   stopMs: 8000,
   /** Time between two looks at the files of tokens and certificates. */
-  lookMs: 500,
+  pollMs: 500,
 }
 
 export type Limits = Readonly<typeof LIMITS>

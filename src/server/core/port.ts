@@ -12,14 +12,14 @@ import type { TLSSocket, Server as TlsServer } from 'node:tls'
 import { invalidArgument } from '../../base/errors.js'
 import type { AcceptGate } from '../../base/loop/accept-gate.js'
 import { clearTimeout, setTimeout } from '../../base/platform.js'
+import { warn } from '../../base/warnings.js'
 import { Connection } from './connection.js'
 import { RESET_OPTIONS, resetWatcher } from './http2-resets.js'
 import type { Limits } from './limits.js'
-import { Refusal, refuseSocket } from './problem.js'
-import { warn } from './watched-files.js'
+import { HttpError, refuseSocket } from './problem.js'
 
 /** Those who answer what comes in. */
-export interface Answerer {
+export interface Responder {
   request(connection: Connection, request: IncomingMessage, response: ServerResponse): void
   webSocket(connection: Connection, request: IncomingMessage, socket: Socket, head: Buffer): void
   stream(
@@ -42,7 +42,7 @@ const RESETS_MS = 1000
 const ignore = (): void => {}
 
 export class Port {
-  readonly #answerer: Answerer
+  readonly #responder: Responder
   readonly #limits: Limits
   readonly #gate: AcceptGate
   readonly #tls: TlsServer | undefined
@@ -55,8 +55,8 @@ export class Port {
   #surplus = 0
   #onEmpty = ignore
 
-  constructor(answerer: Answerer, limits: Limits, gate: AcceptGate, tls: TlsServer | undefined) {
-    this.#answerer = answerer
+  constructor(responder: Responder, limits: Limits, gate: AcceptGate, tls: TlsServer | undefined) {
+    this.#responder = responder
     this.#limits = limits
     this.#gate = gate
     this.#tls = tls
@@ -69,7 +69,7 @@ export class Port {
 
     const of = (socket: object): Connection => this.#ofSocket.get(socket) as Connection
     const answer = (request: IncomingMessage, response: ServerResponse): void =>
-      answerer.request(of(request.socket), request, response)
+      responder.request(of(request.socket), request, response)
     const http1Options = {
       maxHeaderSize: limits.headerBytes,
       requireHostHeader: false,
@@ -87,7 +87,7 @@ export class Port {
       // An answer that is under way would run into the new protocol.
       if (connection.isBusy) connection.cut()
       else if (isWebSocket(request)) {
-        answerer.webSocket(connection, request, socket, head)
+        responder.webSocket(connection, request, socket, head)
       } else {
         // Java and curl offer HTTP/2 in this way. The request is read again without the offer.
         socket.unshift(Buffer.concat([headWithoutUpgrade(request), head]))
@@ -119,7 +119,7 @@ export class Port {
       session.on('stream', (stream, headers, _: number, rawHeaders: string[] = []) => {
         stream.on('error', ignore)
         watchResets?.(stream)
-        answerer.stream(connection, stream, headers, rawHeaders)
+        responder.stream(connection, stream, headers, rawHeaders)
       })
     })
   }
@@ -154,7 +154,7 @@ export class Port {
     }
     let timer = setTimeout(() => {
       // After a GOAWAY, clients take the end of the connection for the end of its responses.
-      this.#answerer.resetStreams()
+      this.#responder.resetStreams()
       cutAll(true)
       timer = setTimeout(cutAll, RESETS_MS, false)
     }, this.#limits.stopMs)
@@ -198,7 +198,7 @@ export class Port {
       else if (bytes[0] === TLS_HANDSHAKE) this.#tls.emit('connection', socket)
       else {
         const detail = 'This server speaks TLS: call it with https://.'
-        refuseSocket(socket, new Refusal(400, 'ERR_INVALID_ARGUMENT', detail))
+        refuseSocket(socket, new HttpError(400, 'ERR_INVALID_ARGUMENT', detail))
       }
     })
   }
@@ -211,14 +211,14 @@ export class Port {
     socket.resume()
   }
 
-  #unreadable({ code }: NodeJS.ErrnoException): Refusal {
+  #unreadable({ code }: NodeJS.ErrnoException): HttpError {
     if (code !== 'HPE_HEADER_OVERFLOW') {
       const detail = `This is no request of HTTP (${code}): spaces and other signs in an address must be written as %20 and the like.`
-      return new Refusal(400, 'ERR_INVALID_ARGUMENT', detail)
+      return new HttpError(400, 'ERR_INVALID_ARGUMENT', detail)
     }
     const limit = this.#limits.headerBytes
     const detail = `The address and the headers have more than ${limit} bytes: send fewer.`
-    return new Refusal(431, 'ERR_LIMIT_EXCEEDED', detail, { argument: 'headers', limit })
+    return new HttpError(431, 'ERR_LIMIT_EXCEEDED', detail, { argument: 'headers', limit })
   }
 }
 

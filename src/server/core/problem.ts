@@ -3,7 +3,7 @@ import { STATUS_CODES } from 'node:http'
 import type { Socket } from 'node:net'
 import { type ErrorCode, TetralogError } from '../../base/errors.js'
 import { setTimeout, stringifyJson } from '../../base/platform.js'
-import { warn } from './watched-files.js'
+import { warn } from '../../base/warnings.js'
 
 /** The codes of the library, and those that only HTTP has. */
 type Code =
@@ -43,7 +43,7 @@ const STATUS: { readonly [C in ErrorCode]?: number } = {
 /** A message may quote a name from the request, which can have any length. */
 const clipped = (text: string): string => (text.length > 2000 ? `${text.slice(0, 2000)}…` : text)
 
-export class Refusal extends Error {
+export class HttpError extends Error {
   readonly status: number
   readonly code: Code
   readonly headers: Record<string, string> = { 'content-type': PROBLEM_TYPE }
@@ -66,24 +66,24 @@ export class Refusal extends Error {
   }
 }
 
-export function stopping(): Refusal {
-  return new Refusal(503, 'ERR_CLOSED', 'The server is stopping: try again, or another one.')
+export function stopping(): HttpError {
+  return new HttpError(503, 'ERR_CLOSED', 'The server is stopping: try again, or another one.')
 }
 
-export function tooMany(what: string, limit: number): Refusal {
+export function tooMany(what: string, limit: number): HttpError {
   const detail = `The server is at its limit of ${what}: try again later.`
-  return new Refusal(503, 'ERR_OVERLOADED', detail, { limit })
+  return new HttpError(503, 'ERR_OVERLOADED', detail, { limit })
 }
 
 /** Words in the store's messages that mean nothing in JSON. */
 const IN_JAVASCRIPT = /, or give undefined|(?<=a )plain (?=object)|(?<=together with )options\./g
 
-export function refusalOf(error: unknown, method: string): Refusal {
-  if (error instanceof Refusal) return error
+export function httpErrorOf(error: unknown, method: string): HttpError {
+  if (error instanceof HttpError) return error
   if (!(error instanceof TetralogError)) {
     warn('TETRALOG_SERVER_FAILED', `A request has failed: ${(error as Error)?.stack ?? error}`)
     const detail = 'The server has failed; its standard error says why.'
-    return new Refusal(500, 'ERR_INTERNAL', detail, {
+    return new HttpError(500, 'ERR_INTERNAL', detail, {
       written: method === 'POST' ? 'unknown' : false,
     })
   }
@@ -92,7 +92,7 @@ export function refusalOf(error: unknown, method: string): Refusal {
   const plain = (text: string): string =>
     text.replace(/^(?:options|filter)\./, '').replace(IN_JAVASCRIPT, '')
   const status = code === 'ERR_LIMIT_EXCEEDED' && method !== 'POST' ? 400 : (STATUS[code] ?? 500)
-  return new Refusal(status, code, plain(error.message), {
+  return new HttpError(status, code, plain(error.message), {
     ...fields,
     ...('argument' in error && { argument: clipped(plain(error.argument)) }),
     retryable: error.retryable || code === 'ERR_CLOSED',
@@ -100,7 +100,7 @@ export function refusalOf(error: unknown, method: string): Refusal {
 }
 
 /** Answers on a connection of HTTP/1 where Node.js does not, and closes it. */
-export function refuseSocket(socket: Socket, { status, headers, body }: Refusal): void {
+export function refuseSocket(socket: Socket, { status, headers, body }: HttpError): void {
   if (!socket.writable) return
   const all = { ...headers, 'content-length': Buffer.byteLength(body), connection: 'close' }
   const lines = Object.entries(all).map(([name, value]) => `${name}: ${value}\r\n`)

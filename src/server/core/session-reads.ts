@@ -11,9 +11,9 @@ import { within } from '../../base/loop/time.js'
 import { clearInterval, setInterval } from '../../base/platform.js'
 import { staleCopy } from '../../cluster/errors.js'
 import { CLUSTER_STATS } from '../../log/calls.js'
-import type { OpenStore } from '../../log/context.js'
+import type { StoreContext } from '../../log/context.js'
 import type { Store } from '../../store.js'
-import { partsOf } from '../../store.js'
+import { contextOf } from '../../store.js'
 import type { NodeProblem } from '../../types/index.js'
 
 export const SESSION_HEADER = 'tetralog-session'
@@ -32,18 +32,18 @@ interface Seen {
 type Reason = NodeProblem['reason']
 
 export class SessionReads {
-  readonly #open: OpenStore
+  readonly #open: StoreContext
   /** The round that is under way, and the one that later reads share. */
   #present: Promise<unknown> = Promise.resolve()
   #next: Promise<Reason | undefined> | undefined
 
   /** Returns undefined for a store that is no node. */
   static of(store: Store): SessionReads | undefined {
-    const open = partsOf(store, 'serve')
+    const open = contextOf(store, 'serve')
     return open.info.isNode ? new SessionReads(open) : undefined
   }
 
-  private constructor(open: OpenStore) {
+  private constructor(open: StoreContext) {
     this.#open = open
   }
 

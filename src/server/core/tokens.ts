@@ -1,8 +1,9 @@
 // The tokens that a server knows.
 import { hash, randomBytes } from 'node:crypto'
 import { invalidArgument } from '../../base/errors.js'
-import { RIGHTS, type Right } from '../../base/permissions.js'
-import { readTexts, warn, watchTexts } from './watched-files.js'
+import { PERMISSIONS, type Permission } from '../../base/permissions.js'
+import { warn } from '../../base/warnings.js'
+import { readTexts, watchTexts } from './watched-files.js'
 
 export const TOKEN = /^[\w.~+/=-]{16,512}$/
 
@@ -22,7 +23,7 @@ export class Tokens {
   /** The token for `admin` that is made at the start. */
   readonly own: string
   /** By a digest of the cookie's value, so that the time of a search says nothing of a secret. */
-  #rights = new Map<string, Right>()
+  #rights = new Map<string, Permission>()
 
   /** `ofNodes` has the right `admin` unless a file is followed. */
   constructor(own: string, ofNodes: string | undefined) {
@@ -30,16 +31,16 @@ export class Tokens {
     this.#take(ofNodes === undefined ? [] : [[ofNodes, 'admin']])
   }
 
-  ofToken(token: string): Right | undefined {
+  ofToken(token: string): Permission | undefined {
     return this.ofCookie(cookieValueOf(token))
   }
 
-  ofCookie(value: string): Right | undefined {
+  ofCookie(value: string): Permission | undefined {
     return this.#rights.get(digest(value))
   }
 
   /** Reads a file, now and whenever it changes. Gives the function that ends this. */
-  async follow(path: string, lookMs: number, onChange: () => void): Promise<() => void> {
+  async follow(path: string, pollMs: number, onChange: () => void): Promise<() => void> {
     const texts = await readTexts([path])
     const { entries, mistakes, doubts } = entriesOf(texts.join())
     if (mistakes.length > 0) {
@@ -50,7 +51,7 @@ export class Tokens {
     }
     this.#take(entries)
     warnOf(doubts[0])
-    return watchTexts([path], texts, lookMs, (changed) => {
+    return watchTexts([path], texts, pollMs, (changed) => {
       // The other lines count, or a mistake would keep a token alive that was taken out with it.
       const { entries, mistakes, doubts } = entriesOf(changed.join())
       this.#take(entries)
@@ -59,7 +60,7 @@ export class Tokens {
     })
   }
 
-  #take(entries: Iterable<readonly [token: string, right: Right]>): void {
+  #take(entries: Iterable<readonly [token: string, right: Permission]>): void {
     const all = [...entries, [this.own, 'admin'] as const]
     this.#rights = new Map(all.map(([token, right]) => [digest(cookieValueOf(token)), right]))
   }
@@ -67,17 +68,17 @@ export class Tokens {
 
 /** Mistakes, and doubts about lines that count, quote nothing: any word may be a secret. */
 export function entriesOf(text: string): {
-  entries: Map<string, Right>
+  entries: Map<string, Permission>
   mistakes: string[]
   doubts: string[]
 } {
-  const entries = new Map<string, Right>()
+  const entries = new Map<string, Permission>()
   const mistakes: string[] = []
   const doubts: string[] = []
   for (const [index, line] of text.split('\n').entries()) {
     const [word = '', gap = '', token = '', name] = line.trim().split(/(\s+)/)
     if (word === '' || word.startsWith('#')) continue
-    const right = RIGHTS.find((right) => right === word)
+    const right = PERMISSIONS.find((right) => right === word)
     const place = `line ${index + 1}`
     // `echo "admin $TOKEN deployment-pipeline"` with an empty variable leaves a name alone, after two spaces.
     const isNameAlone = name === undefined && looksLikeName(token)

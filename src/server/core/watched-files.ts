@@ -1,13 +1,11 @@
 // Files that are read again when they change. Their contents are compared, because notices and times of files say nothing
 // where links are exchanged, as in the volumes of Kubernetes.
+
 import { readFile } from 'node:fs/promises'
 import { fromSystem } from '../../base/errors.js'
-import { clearTimeout, emitWarning, setTimeout } from '../../base/platform.js'
+import { clearTimeout, setTimeout } from '../../base/platform.js'
+import { warn } from '../../base/warnings.js'
 import { decodeFile } from '../../features/transfer/text.js'
-
-export function warn(code: string, message: string): void {
-  emitWarning(message, { type: 'TetralogWarning', code })
-}
 
 export function readTexts(paths: readonly string[]): Promise<string[]> {
   const read = (path: string): Promise<string> =>
@@ -24,7 +22,7 @@ export function readTexts(paths: readonly string[]): Promise<string[]> {
 export function watchTexts(
   paths: readonly string[],
   first: readonly string[],
-  lookMs: number,
+  pollMs: number,
   take: (texts: string[]) => void,
 ): () => void {
   let taken = first.join('\0')
@@ -46,7 +44,7 @@ export function watchTexts(
       warn('TETRALOG_SERVER_FILE', `${message} The server goes on with what it has read before.`)
     }
   }
-  const timer = setTimeout(look, lookMs).unref()
+  const timer = setTimeout(look, pollMs).unref()
   return () => {
     isEnded = true
     clearTimeout(timer)

@@ -8,7 +8,7 @@ import type { NewEvent, Receipt } from '../../types/index.js'
 import { indexOfUnsetId } from '../core/repetition.js'
 import type { Exchange } from '../grpc/exchange.js'
 import { Writer } from '../grpc/protobuf.js'
-import { Refusal } from '../grpc/status.js'
+import { GrpcError } from '../grpc/status.js'
 import { appendRequest, type Expected, type ProposedEvent } from './requests.js'
 import { usualUuid } from './uuids.js'
 
@@ -16,7 +16,7 @@ const MAX_TYPE_BYTES = 256
 /** Type, metadata and payload together. The store takes more, but a program is to behave alike on both servers. */
 const MAX_EVENT_BYTES = 65_462
 
-const invalid = (message: string): Refusal => new Refusal('INVALID_ARGUMENT', message)
+const invalid = (message: string): GrpcError => new GrpcError('INVALID_ARGUMENT', message)
 
 /** The checks come in EventfoldDB's order, which decides the status of a request with two faults. */
 export async function append(store: Store, request: Buffer, exchange: Exchange): Promise<void> {
@@ -69,7 +69,7 @@ function refuseSameIds(events: readonly ProposedEvent[]): void {
   }
 }
 
-function faultOf(events: readonly ProposedEvent[]): Refusal | undefined {
+function faultOf(events: readonly ProposedEvent[]): GrpcError | undefined {
   for (const [index, { type, metadata, payload }] of events.entries()) {
     const typeBytes = Buffer.byteLength(type)
     if (typeBytes === 0 || typeBytes > MAX_TYPE_BYTES || type.includes('\0')) {
@@ -96,7 +96,7 @@ async function earlierReceipt(
   entity: string,
   expected: Expected,
   events: readonly ProposedEvent[],
-  fault: Refusal,
+  fault: GrpcError,
 ): Promise<Receipt> {
   try {
     const sameIds = events.map(({ id }) => ({ entity, id, fact: 'refused' }))
@@ -108,7 +108,7 @@ async function earlierReceipt(
     if (expected === 'any' || actual === (expected === 'none' ? -1 : expected)) throw fault
     const found = actual < 0 ? 'has no events' : `is at version ${actual}`
     const message = `ERR_WRONG_EXPECTED_VERSION: The stream ${entity} ${found}: read it, and decide again.`
-    throw new Refusal('FAILED_PRECONDITION', message)
+    throw new GrpcError('FAILED_PRECONDITION', message)
   }
 }
 

@@ -5,7 +5,7 @@ import type { SessionRequest } from '../core/session-reads.js'
 import type { Exchange } from '../grpc/exchange.js'
 import { plainRequest } from '../grpc/plain-request.js'
 import { delimitedSize, PREFIX_BYTES, uint64Size, Writer } from '../grpc/protobuf.js'
-import { Refusal } from '../grpc/status.js'
+import { GrpcError } from '../grpc/status.js'
 import { writeEvent } from './events.js'
 import { isStream, UUID_LENGTH, usualUuid } from './uuids.js'
 
@@ -33,7 +33,7 @@ export async function readStream(store: Store, request: Buffer, exchange: Exchan
     answer.check()
   }
   if (answer.isEmpty && !(await store.exists(entity))) {
-    throw new Refusal('NOT_FOUND', `The stream ${entity} has no events.`)
+    throw new GrpcError('NOT_FOUND', `The stream ${entity} has no events.`)
   }
   await answer.send()
 }
@@ -112,7 +112,7 @@ class Answer {
     const { answerBytes } = this.#exchange.shared.limits
     if (this.writer.length - PREFIX_BYTES > answerBytes) {
       const message = `The answer would have more than ${answerBytes} bytes: ${this.#advice}.`
-      throw new Refusal('RESOURCE_EXHAUSTED', message)
+      throw new GrpcError('RESOURCE_EXHAUSTED', message)
     }
     this.#exchange.hold(this.writer.length)
   }

@@ -1,6 +1,6 @@
 // The requests of docs/eventfold.proto, from their bytes. A field that is missing is 0 or empty; of two, the last counts.
 import { NO_BYTES, Reader } from '../grpc/protobuf.js'
-import { Refusal } from '../grpc/status.js'
+import { GrpcError } from '../grpc/status.js'
 
 /** The store's own limit. It is checked while reading, because 4 MiB have room for two million empty events. */
 const MAX_EVENTS = 65_536
@@ -29,7 +29,7 @@ export function appendRequest(bytes: Buffer): AppendRequest {
     else if (reader.field !== 3) reader.skip()
     else if (request.events.push(proposedEvent(reader.message())) > MAX_EVENTS) {
       const message = `events has more than ${MAX_EVENTS}: append them in several parts.`
-      throw new Refusal('INVALID_ARGUMENT', message)
+      throw new GrpcError('INVALID_ARGUMENT', message)
     }
   }
   return request

@@ -1,6 +1,6 @@
 // UUIDs, which name streams and events.
 import { describe } from '../../base/describe.js'
-import { Refusal } from '../grpc/status.js'
+import { GrpcError } from '../grpc/status.js'
 
 export const UUID_LENGTH = 36
 
@@ -24,7 +24,7 @@ export function usualUuid(text: string, field: string): string {
       .replace(WITHOUT_HYPHENS, '$1-$2-$3-$4-$5')
     if (USUAL.test(usual)) return usual
   }
-  throw new Refusal(
+  throw new GrpcError(
     'INVALID_ARGUMENT',
     `${field} must be a UUID like '0190163d-8694-739b-aea5-966c26f8ad91', not ${describe(text)}.`,
   )

@@ -8,7 +8,7 @@ import type { SessionReads, SessionRequest } from '../core/session-reads.js'
 import { watchSender } from '../core/slow-sender.js'
 import { type Limits, PIECE_BYTES } from './limits.js'
 import { PREFIX_BYTES, Writer } from './protobuf.js'
-import { Refusal, refusalOf, stopping, trailersOf } from './status.js'
+import { GrpcError, grpcErrorOf, stopping, trailersOf } from './status.js'
 
 const HEADERS = {
   ':status': 200,
@@ -84,7 +84,7 @@ export class Exchange {
     const exceeded = (): void => {
       const message =
         'The time of the call is up. An append may be stored: repeat it with the same ids.'
-      this.fail(new Refusal('DEADLINE_EXCEEDED', message))
+      this.fail(new GrpcError('DEADLINE_EXCEEDED', message))
     }
     if (ms === 0) exceeded()
     else this.#deadline = setTimeout(exceeded, Math.ceil(ms))
@@ -108,7 +108,7 @@ export class Exchange {
     const stream = this.#stream
     const arriving = new ArrivingMessage(maxBytes)
     this.#timeout = watchSender(connection, this.shared.limits, (message) =>
-      this.fail(new Refusal('DEADLINE_EXCEEDED', message)),
+      this.fail(new GrpcError('DEADLINE_EXCEEDED', message)),
     )
     this.#onStop = () => this.fail(stopping())
     await new Promise<void>((resolve) => {
@@ -161,7 +161,7 @@ export class Exchange {
   fail(error: unknown): void {
     if (this.isOver) return
     this.#over()
-    this.#trailers = trailersOf(refusalOf(error))
+    this.#trailers = trailersOf(grpcErrorOf(error))
     this.#awaitCaller()
     const stream = this.#stream
     if (stream.headersSent) stream.end()
@@ -174,7 +174,7 @@ export class Exchange {
     this.#over()
     this.#awaitCaller()
     const message = 'The server takes POST with the content type application/grpc.'
-    const trailers = trailersOf(new Refusal('UNIMPLEMENTED', message))
+    const trailers = trailersOf(new GrpcError('UNIMPLEMENTED', message))
     this.#endWithHeaders({
       ':status': status,
       ...(status === 405 && { allow: 'POST' }),
@@ -235,7 +235,7 @@ export class Exchange {
 }
 
 /** The reason of every abort. Nobody is told it, and making one for each would cost a stack trace. */
-const OVER = new Refusal('CANCELLED', 'The call is over.')
+const OVER = new GrpcError('CANCELLED', 'The call is over.')
 
 /** Collects the message of a request. Memory grows with the bytes that have come, not with the length that they claim. */
 class ArrivingMessage {
@@ -259,7 +259,7 @@ class ArrivingMessage {
       else this.#length = PREFIX_BYTES + this.#lengthIn(start)
     }
     if (writer.length + chunk.length > this.#length) {
-      throw new Refusal('INTERNAL', 'The request has more than one message: send exactly one.')
+      throw new GrpcError('INTERNAL', 'The request has more than one message: send exactly one.')
     }
     writer.raw(chunk)
     return writer.length
@@ -267,18 +267,18 @@ class ArrivingMessage {
 
   whole(): Buffer {
     if (this.#writer.length === this.#length) return this.#writer.take().subarray(PREFIX_BYTES)
-    throw new Refusal('INTERNAL', 'The request ends before its message does: send a whole one.')
+    throw new GrpcError('INTERNAL', 'The request ends before its message does: send a whole one.')
   }
 
   #lengthIn(prefix: Buffer): number {
     if (prefix[0] !== 0) {
       const message =
         'The message is marked as compressed, without a grpc-encoding: turn compression off.'
-      throw new Refusal('INTERNAL', message)
+      throw new GrpcError('INTERNAL', message)
     }
     const length = prefix.readUInt32BE(1)
     if (length <= this.#maxBytes) return length
     const message = `The request has ${length} bytes, over the limit of ${this.#maxBytes}: send less in one call.`
-    throw new Refusal('RESOURCE_EXHAUSTED', message)
+    throw new GrpcError('RESOURCE_EXHAUSTED', message)
   }
 }

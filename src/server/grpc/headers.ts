@@ -1,7 +1,7 @@
 // What the headers of a call say about its messages and its time.
 import type { IncomingHttpHeaders } from 'node:http2'
 import { describe } from '../../base/describe.js'
-import { Refusal } from './status.js'
+import { GrpcError } from './status.js'
 
 const CONTENT_TYPE = /^application\/grpc(?:\+proto)?\s*(?:;|$)/i
 const TIMEOUT = /^(\d{1,8})([HMSmun])$/
@@ -18,7 +18,7 @@ export function refuseCompression(headers: IncomingHttpHeaders): void {
   const encoding = headers['grpc-encoding']
   if (encoding === undefined || encoding === 'identity') return
   const message = `The server takes no messages that are compressed with ${describe(encoding)}: turn compression off.`
-  throw new Refusal('UNIMPLEMENTED', message)
+  throw new GrpcError('UNIMPLEMENTED', message)
 }
 
 /** Gives the milliseconds that the caller waits. */
@@ -28,5 +28,5 @@ export function timeoutOf(headers: IncomingHttpHeaders): number {
   const parts = TIMEOUT.exec(String(timeout))
   if (parts !== null) return Number(parts[1]) * UNIT_MS[parts[2] as keyof typeof UNIT_MS]
   const message = `grpc-timeout must be up to 8 digits and a unit, like '500m', not ${describe(timeout)}.`
-  throw new Refusal('INTERNAL', message)
+  throw new GrpcError('INTERNAL', message)
 }

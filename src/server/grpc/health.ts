@@ -3,15 +3,15 @@
 import { describe } from '../../base/describe.js'
 import { pause } from '../../base/platform.js'
 import type { Store } from '../../store.js'
-import { partsOf } from '../../store.js'
+import { contextOf } from '../../store.js'
 import { troubleOf } from '../core/readiness.js'
 import type { Exchange } from './exchange.js'
 import type { Method, MethodTable } from './methods.js'
 import { plainRequest } from './plain-request.js'
 import { Writer } from './protobuf.js'
-import { Refusal, stopping } from './status.js'
+import { GrpcError, stopping } from './status.js'
 
-const LOOK_MS = 1000
+const POLL_MS = 1000
 const SERVING = 1
 const NOT_SERVING = 2
 
@@ -24,7 +24,7 @@ export function healthOf(services: readonly string[]): MethodTable {
       const { name } = plainRequest(request, 'name')
       if (known.includes(name)) return run(store, exchange)
       const names = known.map((one) => `'${one}'`).join(' or ')
-      throw new Refusal('NOT_FOUND', `There is no service ${describe(name)}: ask for ${names}.`)
+      throw new GrpcError('NOT_FOUND', `There is no service ${describe(name)}: ask for ${names}.`)
     },
   })
   return {
@@ -44,13 +44,13 @@ async function watch(store: Store, exchange: Exchange): Promise<void> {
     exchange.fail(stopping())
   }
   let told = await isServing(store, exchange)
-  const { isNode } = partsOf(store, 'stats').info
+  const { isNode } = contextOf(store, 'stats').info
   if (!told && !isNode) return goodbye()
   exchange.whenStopping(goodbye)
   await exchange.send(response(told))
   // A node may get stuck, and come free again.
   while (isNode && !exchange.isOver) {
-    await pause(LOOK_MS)
+    await pause(POLL_MS)
     const present = await isServing(store, exchange)
     if (present !== told && !exchange.isOver) await exchange.send(response(present))
     told = present

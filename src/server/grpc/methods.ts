@@ -1,9 +1,9 @@
-import type { Right } from '../../base/permissions.js'
+import type { Permission } from '../../base/permissions.js'
 import type { Store } from '../../store.js'
 import type { Exchange } from './exchange.js'
 
 export interface Method {
-  readonly needs: Right | 'nothing'
+  readonly needs: Permission | 'nothing'
   /** What it throws ends the call. */
   readonly run: (store: Store, request: Buffer, exchange: Exchange) => Promise<void>
 }

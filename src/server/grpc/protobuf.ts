@@ -1,6 +1,6 @@
 // The wire format of Protocol Buffers, as far as the calls need it: integers without a sign, strings, bytes and messages.
 import { isUtf8 } from 'node:buffer'
-import { Refusal } from './status.js'
+import { GrpcError } from './status.js'
 
 const VARINT = 0
 const FIXED_64 = 1
@@ -17,8 +17,8 @@ export const PREFIX_BYTES = 5
 
 export const NO_BYTES: Buffer = Buffer.alloc(0)
 
-function malformed(problem: string): Refusal {
-  return new Refusal(
+function malformed(problem: string): GrpcError {
+  return new GrpcError(
     'INTERNAL',
     `The request is no message of this call: ${problem}. Generate the client from the service's .proto file.`,
   )

@@ -3,7 +3,7 @@ import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
 import { describe } from '../../base/describe.js'
 import { forbidden } from '../../base/errors.js'
 import { answering } from '../../base/loop/turn-budget.js'
-import { demand, type Right } from '../../base/permissions.js'
+import { demand, type Permission } from '../../base/permissions.js'
 import type { Store } from '../../store.js'
 import { SESSION_HEADER } from '../core/session-reads.js'
 import { Exchange, type Shared } from './exchange.js'
@@ -11,11 +11,11 @@ import { httpRefusal, refuseCompression, timeoutOf } from './headers.js'
 import { healthOf } from './health.js'
 import { PIECE_BYTES } from './limits.js'
 import type { Method, MethodTable } from './methods.js'
-import { Refusal, stopping } from './status.js'
+import { GrpcError, stopping } from './status.js'
 
 interface Caller {
   /** Is undefined for a caller that the server does not know. */
-  readonly right: Right | undefined
+  readonly right: Permission | undefined
   readonly connection: { readonly bytesRead: number; readonly isReused: boolean }
 }
 
@@ -38,6 +38,11 @@ export class GrpcService {
     this.#services = all.map(({ service }) => service)
     this.#store = store
     this.#shared = { ...shared, isStopping: false }
+  }
+
+  /** Whether a request is for a method that needs no permission. */
+  isPublic(headers: IncomingHttpHeaders): boolean {
+    return this.#methods.get(headers[':path'] ?? '')?.needs === 'nothing'
   }
 
   /**
@@ -90,7 +95,7 @@ export class GrpcService {
     const call = this.#methods.get(path)
     if (call === undefined) {
       const message = `There is no call ${describe(path)}: the services are ${this.#services.join(' and ')}.`
-      throw new Refusal('UNIMPLEMENTED', message)
+      throw new GrpcError('UNIMPLEMENTED', message)
     }
     const { limits, gate, sessions, isStopping } = this.#shared
     const { needs, run } = call
@@ -111,10 +116,10 @@ export class GrpcService {
   }
 }
 
-function admit(right: Right | undefined, needed: Right, call: string): void {
+function admit(right: Permission | undefined, needed: Permission, call: string): void {
   if (right === undefined) {
     const { code, message } = forbidden(call, needed, right)
-    throw new Refusal('UNAUTHENTICATED', `${code}: ${message}`)
+    throw new GrpcError('UNAUTHENTICATED', `${code}: ${message}`)
   }
   demand(right, needed, call)
 }

@@ -1,6 +1,7 @@
 // How a call ends: gRPC's status codes, and the one that each error of the store becomes.
+
 import { type ErrorCode, TetralogError } from '../../base/errors.js'
-import { emitWarning } from '../../base/platform.js'
+import { warn } from '../../base/warnings.js'
 
 export const STATUS = {
   OK: 0,
@@ -21,7 +22,7 @@ export const STATUS = {
 export type Status = keyof typeof STATUS
 
 /** An end of a call that the caller is told as it stands. */
-export class Refusal extends Error {
+export class GrpcError extends Error {
   readonly status: Status
   /** Further trailers. */
   readonly details: Readonly<Record<string, string>>
@@ -51,42 +52,42 @@ const OF_CODE: Readonly<Partial<Record<ErrorCode, Status>>> = {
   ERR_CORRUPT: 'DATA_LOSS',
 }
 
-export function refusalOf(error: unknown): Refusal {
-  if (error instanceof Refusal) return error
+export function grpcErrorOf(error: unknown): GrpcError {
+  if (error instanceof GrpcError) return error
   if (error instanceof TetralogError) {
     const details = {
       ...(error.code === 'ERR_JOURNAL' && { 'tetralog-reason': error.reason }),
       'tetralog-written': String(error.written),
     }
-    return new Refusal(
+    return new GrpcError(
       OF_CODE[error.code] ?? 'INTERNAL',
       `${error.code}: ${error.message}`,
       details,
     )
   }
-  emitWarning(`A gRPC call has failed: ${error instanceof Error ? error.stack : String(error)}`, {
-    type: 'TetralogWarning',
-    code: 'TETRALOG_CALL_FAILED',
-  })
-  return new Refusal('INTERNAL', 'The server has failed: its warnings say why.')
+  warn(
+    'TETRALOG_CALL_FAILED',
+    `A gRPC call has failed: ${error instanceof Error ? error.stack : String(error)}`,
+  )
+  return new GrpcError('INTERNAL', 'The server has failed: its warnings say why.')
 }
 
-export function cutOff(): Refusal {
-  return new Refusal(
+export function cutOff(): GrpcError {
+  return new GrpcError(
     'UNAVAILABLE',
     'This node does not follow its journal: subscribe at another one.',
   )
 }
 
-export function stopping(): Refusal {
-  return new Refusal('UNAVAILABLE', 'The server is stopping: call again after a pause.')
+export function stopping(): GrpcError {
+  return new GrpcError('UNAVAILABLE', 'The server is stopping: call again after a pause.')
 }
 
 /** Clients take 8 KiB of trailers, and an escaped byte has three characters. */
 const MESSAGE_BYTES = 1024
 
 /** Gives the trailers of a refusal. Its message is escaped, because it may quote the caller. */
-export function trailersOf({ status, message, details }: Refusal): Record<string, string> {
+export function trailersOf({ status, message, details }: GrpcError): Record<string, string> {
   const escaped = Buffer.from(message)
     .toString('latin1', 0, MESSAGE_BYTES)
     .replace(

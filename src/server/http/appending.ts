@@ -7,9 +7,9 @@ import { stringifyJson } from '../../base/platform.js'
 import { appendOnce } from '../../log/append/idempotency.js'
 import { APPENDING_RESERVED, isReserved } from '../../log/append/reserved.js'
 import type { Store } from '../../store.js'
-import { partsOf } from '../../store.js'
+import { contextOf } from '../../store.js'
 import type { AppendOptions, NewEvent, Receipt } from '../../types/index.js'
-import { Refusal } from '../core/problem.js'
+import { HttpError } from '../core/problem.js'
 import { indexOfUnsetId, isRepetition } from '../core/repetition.js'
 import { readPosted } from './bodies.js'
 import { refuseCostlyConditions } from './conditions.js'
@@ -62,7 +62,7 @@ async function refuseUnsetId(
   if (index < 0) return
   const argument = `events[${index}].id`
   const detail = `${argument} is zero, like that of another event of its entity: give each event its own id, or none.`
-  throw new Refusal(409, 'ERR_ID_CONFLICT', detail, { argument, index })
+  throw new HttpError(409, 'ERR_ID_CONFLICT', detail, { argument, index })
 }
 
 async function appendWithKey(
@@ -76,10 +76,10 @@ async function appendWithKey(
     const problem = `does not go with an ${KEY}, of which the ids are made: leave one of them out`
     throw invalidArgument(`events[${index}].id`, problem)
   }
-  const purpose = Buffer.from(stringifyJson(['request', key]))
-  const receipt = await appendOnce(partsOf(store, 'append'), purpose, events, options)
+  const idempotencyKey = Buffer.from(stringifyJson(['request', key]))
+  const receipt = await appendOnce(contextOf(store, 'append'), idempotencyKey, events, options)
   if (!receipt.duplicate || (await isRepetition(store, events, receipt))) return receipt
   const { position } = receipt
   const detail = `This ${KEY} was used for other events, which stand at position ${position}: use a new key for each append.`
-  throw new Refusal(422, 'ERR_KEY_REUSED', detail, { position })
+  throw new HttpError(422, 'ERR_KEY_REUSED', detail, { position })
 }

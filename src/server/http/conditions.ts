@@ -2,7 +2,7 @@
 import { isRecord } from '../../base/describe.js'
 import type { Fields } from '../../base/validate/options.js'
 import type { Store } from '../../store.js'
-import { Refusal } from '../core/problem.js'
+import { HttpError } from '../core/problem.js'
 
 /** So many filters may search payloads in a log of any length. */
 const FREE_SEARCHES = 8
@@ -33,7 +33,7 @@ export async function refuseCostlyConditions(store: Store, unless: unknown): Pro
   if (actual <= MAX_SEARCHED_EVENTS) return
   const detail = `unless would search the payloads of ${actual} events, over the limit of ${MAX_SEARCHED_EVENTS}: add entity or tags to its filters, or a later after.`
   const fields = { argument: 'unless', limit: MAX_SEARCHED_EVENTS, actual }
-  throw new Refusal(413, 'ERR_LIMIT_EXCEEDED', detail, fields)
+  throw new HttpError(413, 'ERR_LIMIT_EXCEEDED', detail, fields)
 }
 
 /** Whether a filter asks for members of payloads or metadata, and neither names nor tags narrow it down. */

@@ -2,7 +2,7 @@
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
-import { Refusal } from '../core/problem.js'
+import { HttpError } from '../core/problem.js'
 import { readObject } from './bodies.js'
 import type { Call } from './route.js'
 
@@ -20,7 +20,7 @@ async function nameOf({ store, exchange, parameters }: Call): Promise<string> {
   const name = parameters.get('name') as string
   if ((await store.consumers.get(name)) !== undefined) return name
   const detail = `No consumer is called ${describe(name)}: GET /consumers lists them.`
-  throw new Refusal(404, 'ERR_NOT_FOUND', detail)
+  throw new HttpError(404, 'ERR_NOT_FOUND', detail)
 }
 
 export async function listParked(call: Call): Promise<void> {

@@ -8,8 +8,8 @@ import { clearInterval, isAlive, pid, setInterval, stringifyJson } from '../../b
 import { COPY_TYPE, type CopyLine, isCopied } from '../../cluster/copy-stream.js'
 import { watched } from '../../native/progress.js'
 import type { Store } from '../../store.js'
-import { partsOf } from '../../store.js'
-import { Refusal } from '../core/problem.js'
+import { contextOf } from '../../store.js'
+import { HttpError } from '../core/problem.js'
 import type { Exchange } from './exchange.js'
 import type { Call } from './route.js'
 
@@ -23,10 +23,10 @@ const say = (exchange: Exchange, line: CopyLine): Promise<void> =>
   exchange.write(`${stringifyJson(line)}\n`)
 
 export async function sendCopy({ store, exchange, stopping }: Call): Promise<void> {
-  if (!partsOf(store, 'backup').info.isNode) {
+  if (!contextOf(store, 'backup').info.isNode) {
     const detail =
       "The store is no node of a cluster: serve it with --journal first, or copy it with 'tetralog backup' on its machine."
-    throw new Refusal(409, 'ERR_INVALID_ARGUMENT', detail, { argument: 'store' })
+    throw new HttpError(409, 'ERR_INVALID_ARGUMENT', detail, { argument: 'store' })
   }
   exchange.begin(200, { 'content-type': COPY_TYPE, 'x-accel-buffering': 'no' })
   if (exchange.method === 'HEAD') return exchange.end()
@@ -55,7 +55,7 @@ export async function sendCopy({ store, exchange, stopping }: Call): Promise<voi
 
 /** Makes a folder that only this user can read, and removes those that a killed server of the same directory has left. */
 async function newFolder(store: Store): Promise<string> {
-  const own = hash('sha256', `${hostname()} ${store.id} ${partsOf(store, 'backup').path}`)
+  const own = hash('sha256', `${hostname()} ${store.id} ${contextOf(store, 'backup').path}`)
   const prefix = `tetralog-copy-${own.slice(0, 16)}-`
   const names = await readdir(tmpdir())
   const folder = await mkdtemp(join(tmpdir(), `${prefix}${pid}-`))
@@ -70,7 +70,7 @@ async function newFolder(store: Store): Promise<string> {
 
 /** This is not `store.backup()`, after which the journal may be pruned as if the copy were kept. */
 async function prepare(store: Store, folder: string, exchange: Exchange): Promise<void> {
-  const { session } = partsOf(store, 'backup')
+  const { session } = contextOf(store, 'backup')
   let preparing = { bytes: 0, share: 0 }
   const sign = (): void => void say(exchange, { preparing })
   const timer = setInterval(sign, SIGN_MS)

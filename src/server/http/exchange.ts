@@ -4,7 +4,7 @@ import type { Http2ServerRequest, Http2ServerResponse, ServerHttp2Stream } from 
 import { Reservation } from '../../base/loop/memory-budget.js'
 import { clearInterval, clearTimeout, setTimeout, stringifyJson } from '../../base/platform.js'
 import type { Connection } from '../core/connection.js'
-import { LINGER_MS, Refusal, tooMany } from '../core/problem.js'
+import { HttpError, LINGER_MS, tooMany } from '../core/problem.js'
 import type { SessionRequest } from '../core/session-reads.js'
 import { watchSender } from '../core/slow-sender.js'
 import type { Shared } from './route.js'
@@ -100,16 +100,16 @@ export class Exchange {
     const { limits, memory, metrics } = this.#shared
     const { signal } = this
     const request = this.#request
-    const tooLarge = (actual: number): Refusal => {
+    const tooLarge = (actual: number): HttpError => {
       metrics.refused('body')
       const detail = `The body has more than ${limit} bytes: send less at once.`
-      return new Refusal(413, 'ERR_LIMIT_EXCEEDED', detail, { argument: 'body', limit, actual })
+      return new HttpError(413, 'ERR_LIMIT_EXCEEDED', detail, { argument: 'body', limit, actual })
     }
     const announced = Number(this.headers['content-length'] ?? 0)
     if (announced > limit) throw tooLarge(announced)
     if ((this.headers['content-encoding'] ?? 'identity') !== 'identity') {
       const detail = 'The body must not be compressed: send it without Content-Encoding.'
-      throw new Refusal(415, 'ERR_INVALID_ARGUMENT', detail, { argument: 'Content-Encoding' })
+      throw new HttpError(415, 'ERR_INVALID_ARGUMENT', detail, { argument: 'Content-Encoding' })
     }
     if (this.#awaitsContinue) this.#response.writeContinue()
     this.#awaitsContinue = false
@@ -119,7 +119,7 @@ export class Exchange {
       let length = 0
       const pace = watchSender(this.#connection, limits, (detail) => {
         metrics.refused('slow_sender')
-        fail(new Refusal(408, 'ERR_TIMEOUT', detail))
+        fail(new HttpError(408, 'ERR_TIMEOUT', detail))
       })
       const take = (chunk: Buffer): void => {
         length += chunk.length
@@ -163,7 +163,7 @@ export class Exchange {
   }
 
   /** Answers with an error. An answer that has begun is cut. */
-  refuse({ status, body, headers }: Refusal): void {
+  refuse({ status, body, headers }: HttpError): void {
     if (this.hasBegun) this.cut()
     else this.send(status, body, headers)
   }

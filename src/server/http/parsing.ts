@@ -5,7 +5,7 @@ import { parseJson } from '../../base/platform.js'
 import { findMistake, JsonScanner, type Member } from '../../features/transfer/json-scanner.js'
 import { inOneLine, memberTexts } from '../../features/transfer/json-text.js'
 import type { Piece } from '../../features/transfer/pieces.js'
-import { Refusal } from '../core/problem.js'
+import { HttpError } from '../core/problem.js'
 import { SLICE_BYTES } from './exchange.js'
 
 /** Members that are needed as text. */
@@ -68,7 +68,7 @@ export async function parseLarge(piece: Piece): Promise<Parsed> {
   return { value: Object.fromEntries(entries), texts }
 }
 
-function tooMany(what: string, limit: number): Refusal {
+function tooMany(what: string, limit: number): HttpError {
   const detail = `An object in the body has more than ${limit} ${what}: send less at once.`
-  return new Refusal(413, 'ERR_LIMIT_EXCEEDED', detail, { argument: 'body', limit })
+  return new HttpError(413, 'ERR_LIMIT_EXCEEDED', detail, { argument: 'body', limit })
 }

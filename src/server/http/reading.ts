@@ -6,7 +6,7 @@ import { writeLine } from '../../features/transfer/ndjson.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import { checkWindow } from '../../log/read/window.js'
 import type { Checkpoint, Filter, RecordedEvent } from '../../types/index.js'
-import { Refusal, refusalOf, stopping } from '../core/problem.js'
+import { HttpError, httpErrorOf, stopping } from '../core/problem.js'
 import type { Exchange } from './exchange.js'
 import { countOf, flagOf, numberOrText } from './parameters.js'
 import { pump, type Source } from './pump.js'
@@ -138,7 +138,7 @@ export async function followEvents(call: Call): Promise<void> {
     exchange.end()
   } catch (error) {
     if (!exchange.hasBegun) throw signal.aborted ? stopping() : error
-    exchange.end(signal.aborted ? '' : `event: problem\ndata: ${refusalOf(error, 'GET').body}\n`)
+    exchange.end(signal.aborted ? '' : `event: problem\ndata: ${httpErrorOf(error, 'GET').body}\n`)
   } finally {
     followers.delete(end)
     done.abort()
@@ -152,7 +152,7 @@ export async function readEvent({ store, exchange, parameters }: Call): Promise<
   const event = await store.event(position)
   if (event === undefined) {
     const detail = `There is no event at position ${position}: it was not appended yet, or is deleted.`
-    throw new Refusal(404, 'ERR_NOT_FOUND', detail, { position })
+    throw new HttpError(404, 'ERR_NOT_FOUND', detail, { position })
   }
   const body = `${writeLine(event)}\n`
   const length = Buffer.byteLength(body)

@@ -1,6 +1,6 @@
 // What a route is, and what its answer is given.
 import type { MemoryBudget } from '../../base/loop/memory-budget.js'
-import type { Right } from '../../base/permissions.js'
+import type { Permission } from '../../base/permissions.js'
 import type { Store } from '../../store.js'
 import type { Access } from '../core/access.js'
 import type { Limits } from '../core/limits.js'
@@ -31,7 +31,7 @@ export interface Route {
   /** `{name}` stands for one part of a path, and a star at the end for all the rest. */
   readonly path: string
   /** The right that it needs; `null` if everybody may call it. */
-  readonly right: Right | null
+  readonly right: Permission | null
   readonly summary: string
   /** Its name in OpenAPI. A route without one is no part of the API, and takes any parameters. */
   readonly id?: string
@@ -67,7 +67,7 @@ export interface Shared {
 
 export interface Call extends Shared {
   readonly exchange: Exchange
-  readonly right: Right | undefined
+  readonly right: Permission | undefined
   readonly path: string
   /** Those of the path and of the query. */
   readonly parameters: URLSearchParams

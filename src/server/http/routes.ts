@@ -3,7 +3,7 @@
 import { describe } from '../../base/describe.js'
 import { within } from '../../base/loop/time.js'
 import { suggest } from '../../base/validate/suggestion.js'
-import { Refusal, stopping } from '../core/problem.js'
+import { HttpError, stopping } from '../core/problem.js'
 import { troubleOf } from '../core/readiness.js'
 import { appendEvents, MAX_KEY_LENGTH } from './appending.js'
 import { consoleFile } from './console.js'
@@ -58,7 +58,7 @@ export const LINK: Route = {
   answer({ exchange }) {
     const detail =
       'This is the WebSocket of Store.connect(): a proxy has to pass on Upgrade and Connection, over HTTP/1.1.'
-    const refusal = new Refusal(426, 'ERR_INVALID_ARGUMENT', detail, { argument: 'Upgrade' })
+    const refusal = new HttpError(426, 'ERR_INVALID_ARGUMENT', detail, { argument: 'Upgrade' })
     if (!exchange.isHttp2) refusal.headers.upgrade = 'websocket'
     throw refusal
   },
@@ -283,11 +283,11 @@ export const ROUTES: readonly Route[] = [
       if (call.stopping.aborted) throw stopping()
       const { reason, isStuck } = await troubleOf(call.store).catch(({ code }) => {
         // The message may name files, and this caller has no right.
-        throw new Refusal(503, code, 'The store does not answer: GET /stats says why.')
+        throw new HttpError(503, code, 'The store does not answer: GET /stats says why.')
       })
       if (isStuck) {
         const detail = 'The node does not follow its journal: GET /stats says why.'
-        throw new Refusal(503, 'ERR_JOURNAL', detail, { reason, retryable: false })
+        throw new HttpError(503, 'ERR_JOURNAL', detail, { reason, retryable: false })
       }
       call.exchange.json(200, { status: 'ready', problem: reason })
     },
@@ -375,14 +375,14 @@ export function findRoute(method: string, url: string): Found {
   if (allowed.length === 0) throw nothingAt(path)
   const allow = allowed.join(', ')
   const detail = `${describe(path)} takes ${allow}, not ${describe(method)}.`
-  const refusal = new Refusal(405, 'ERR_METHOD_NOT_ALLOWED', detail)
+  const refusal = new HttpError(405, 'ERR_METHOD_NOT_ALLOWED', detail)
   refusal.headers.allow = allow
   throw refusal
 }
 
-function nothingAt(path: string): Refusal {
+function nothingAt(path: string): HttpError {
   const meant = suggest(path, [...new Set(ROUTES.map((route) => route.path))])
   const hint = meant === undefined ? '' : ` Did you mean '${meant}'?`
   const detail = `There is nothing at ${describe(path)}: /openapi.json lists what there is.${hint}`
-  return new Refusal(404, 'ERR_NOT_FOUND', detail)
+  return new HttpError(404, 'ERR_NOT_FOUND', detail)
 }

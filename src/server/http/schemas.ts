@@ -1,6 +1,6 @@
 // The JSON Schemas of what goes over HTTP.
 
-import { RIGHTS } from '../../base/permissions.js'
+import { PERMISSIONS } from '../../base/permissions.js'
 import { NODE_PROBLEMS } from '../core/readiness.js'
 import type { Schema } from './route.js'
 
@@ -183,7 +183,7 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
     error: TEXT,
     parkedAt: TIME,
   }),
-  Session: objectOf({ right: { type: ['string', 'null'], enum: [...RIGHTS, null] } }),
+  Session: objectOf({ right: { type: ['string', 'null'], enum: [...PERMISSIONS, null] } }),
   Problem: about(
     objectOf({
       title: TEXT,

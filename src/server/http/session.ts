@@ -1,6 +1,6 @@
 // The cookie, for browsers: an EventSource cannot send a token.
 import { invalidArgument } from '../../base/errors.js'
-import { Refusal } from '../core/problem.js'
+import { HttpError } from '../core/problem.js'
 import { readObject } from './bodies.js'
 import type { Call } from './route.js'
 
@@ -14,7 +14,7 @@ export async function beginSession({ exchange, access }: Call): Promise<void> {
   const right = access.tokens.ofToken(token)
   if (right === undefined) {
     const detail = 'The server does not know the token: use one that it has.'
-    throw new Refusal(401, 'ERR_FORBIDDEN', detail, { needed: 'read' })
+    throw new HttpError(401, 'ERR_FORBIDDEN', detail, { needed: 'read' })
   }
   exchange.json(200, { right }, { 'set-cookie': access.cookie(token, exchange) })
 }

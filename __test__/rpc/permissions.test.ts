@@ -2,7 +2,7 @@
 import { describe, expect, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
 import type { ErrorData } from '../../src/base/error-data.js'
-import { RIGHTS, type Right } from '../../src/base/permissions.js'
+import { PERMISSIONS, type Permission } from '../../src/base/permissions.js'
 import { streamSpec } from '../../src/log/read/spec.js'
 import { WRITER_CALLS } from '../../src/open/handlers.js'
 import { KIND } from '../../src/rpc/messages.js'
@@ -23,7 +23,7 @@ import { rawClient } from './raw-client.js'
 
 vi.setConfig({ testTimeout: 90_000 })
 
-const TABLE: Record<Right, string> = {
+const TABLE: Record<Permission, string> = {
   read: `head newest versionAsync appended entitiesFor identify missed isChangedSince newestExpired mayHaveExpired
     newestLost hasExpiredBy linkStart stats stateGet stateList count explain read readGroup next verify end follow
     catchUp cluster savedPlace unsettled wouldForget refuseLostState awaitConsumer getConsumer listParked`,
@@ -31,11 +31,12 @@ const TABLE: Record<Right, string> = {
     holdConsumer saveConsumer saveConsumers noteHandover`,
   admin: `forward noteBackup forget unforget compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer`,
 }
-const ROWS = RIGHTS.flatMap((needed) =>
+const ROWS = PERMISSIONS.flatMap((needed) =>
   TABLE[needed].split(/\s+/).map((name) => ({ name, needed })),
 )
 
-const lacks = (has: Right, needed: Right): boolean => RIGHTS.indexOf(has) < RIGHTS.indexOf(needed)
+const lacks = (has: Permission, needed: Permission): boolean =>
+  PERMISSIONS.indexOf(has) < PERMISSIONS.indexOf(needed)
 
 test('the table has every call', () => {
   const names = [...WRITER_CALLS.keys(), ...Object.keys(READING_CALLS)]
@@ -45,7 +46,7 @@ test('the table has every call', () => {
 const count = { name: 'count', snapshotEvery: 1, initial: () => 0, apply: (n: number) => n + 1 }
 
 /** What programs call, with the right that it needs. */
-const METHODS: [Right, (store: Store) => Promise<unknown>][] = [
+const METHODS: [Permission, (store: Store) => Promise<unknown>][] = [
   ['read', (store) => store.query({ fact: 'f0' }).toArray()],
   ['read', (store) => store.latest('a')],
   ['read', (store) => store.entities().toArray()],
@@ -73,11 +74,11 @@ const METHODS: [Right, (store: Store) => Promise<unknown>][] = [
   ['admin', (store) => store.compact()],
 ]
 
-describe.each(RIGHTS)('a token for %s', (has) => {
+describe.each(PERMISSIONS)('a token for %s', (has) => {
   test('gets through with the calls of its right and of those before it, and with no other', async () => {
     const { url } = await served({ tokens: tokensFile() })
     const client = await rawClient(url, TOKENS[has])
-    expect(await client.greet()).toMatchObject({ right: has })
+    expect(await client.handshake()).toMatchObject({ right: has })
     for (const { name, needed } of ROWS) {
       const answer = await client.call(name, null)
       const error = answer?.kind === KIND.error ? (answer.value as ErrorData) : undefined
@@ -130,7 +131,7 @@ test('a dry run deletes nothing, whatever its caller sends along', async () => {
   const { url, store } = await served({ tokens: tokensFile() })
   await store.append(PLACED)
   const client = await rawClient(url, TOKENS.read)
-  await client.greet()
+  await client.handshake()
   const spec = new Uint8Array(streamSpec(PLACED.entity, {}, undefined))
   const removal = { spec, members: null, append: new Uint8Array(0), id: new Uint8Array(16) }
   expect(await client.call('wouldForget', removal)).toMatchObject({ value: { events: 1 } })

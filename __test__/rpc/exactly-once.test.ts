@@ -7,7 +7,7 @@ import { KIND } from '../../src/rpc/messages.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { failureOf, gate, servedNode } from '../cluster/nodes.js'
 import type { Passage, Relay } from '../helpers/relay.js'
-import { openStore, temporaryFolder, writingPartsOf } from '../helpers/stores.js'
+import { embeddedContextOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
 import { eventually, served, TOKENS, tokensFile } from '../server/servers.js'
 import { connected } from './processes.js'
@@ -276,12 +276,12 @@ describe('when the record of a client is pruned', () => {
   test('its old call is refused, and never run', async () => {
     const { own, server } = await clientOfServer()
     const raw = await rawClient(server.url, token)
-    await raw.greet()
+    await raw.handshake()
     const values = [{ kind: 'meta', name: 'n', value: Buffer.from('1'), restsOn: -1 }]
     const header = { client: 'c', sequence: 0, attempt: 0, time: Date.now() }
     expect(await raw.call('setValues', values, header)).toMatchObject({ kind: KIND.result })
     await own.meta.set('n', 2)
-    const { deduplication, state } = writingPartsOf(own)
+    const { deduplication, state } = embeddedContextOf(own)
     await deduplication.prune(Date.now() + RECORD_MS)
     expect(await state.get('node', 'client/c')).toBeUndefined()
     const answer = await raw.call('setValues', values, header)
@@ -294,9 +294,9 @@ describe('when the record of a client is pruned', () => {
   test('new calls go on, also if that client had a clock far ahead', async () => {
     const { own, server, client } = await clientOfServer()
     const raw = await rawClient(server.url, token)
-    await raw.greet()
+    await raw.handshake()
     await raw.call('setValues', [], { client: 'c', sequence: 0, attempt: 0, time: 2 * Date.now() })
-    await writingPartsOf(own).deduplication.prune(Date.now() + RECORD_MS)
+    await embeddedContextOf(own).deduplication.prune(Date.now() + RECORD_MS)
     await client.meta.set('n', 1)
     expect(await own.meta.get('n')).toBe(1)
   })

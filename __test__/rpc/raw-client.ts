@@ -2,7 +2,7 @@
 import { once } from 'node:events'
 import { onTestFinished } from 'vitest'
 import { WebSocket } from 'ws'
-import type { Welcome } from '../../src/rpc/handshake.js'
+import type { HandshakeResponse } from '../../src/rpc/handshake.js'
 import { decode, encode, KIND, type Message, Splitter, VERSION } from '../../src/rpc/messages.js'
 
 export interface RawClient {
@@ -10,7 +10,7 @@ export interface RawClient {
   readonly closed: Promise<unknown>
   /** Gives the first message about a call, which may be a question; undefined if the connection ends before. */
   call(name: string, given: unknown, header?: object): Promise<Message | undefined>
-  greet(version?: number): Promise<Welcome>
+  handshake(version?: number): Promise<HandshakeResponse>
 }
 
 export async function rawClient(url: string, token: string): Promise<RawClient> {
@@ -27,7 +27,7 @@ export async function rawClient(url: string, token: string): Promise<RawClient> 
   socket.on('message', (bytes: Buffer) =>
     splitter.add(bytes, (one) => {
       const message = decode(one)
-      const id = message.kind === KIND.question ? (message.value as [number])[0] : message.id
+      const id = message.kind === KIND.callback ? (message.value as [number])[0] : message.id
       waiting.get(id)?.(message)
       waiting.delete(id)
     }),
@@ -38,7 +38,7 @@ export async function rawClient(url: string, token: string): Promise<RawClient> 
     socket.send(encode(KIND.call, id, [name, given, header]))
     return Promise.race([answer, closed])
   }
-  const greet: RawClient['greet'] = async (version = VERSION) =>
-    (await call('hello', { version }))?.value as Welcome
-  return { socket, closed, call, greet }
+  const handshake: RawClient['handshake'] = async (version = VERSION) =>
+    (await call('hello', { version }))?.value as HandshakeResponse
+  return { socket, closed, call, handshake }
 }

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { expect, test, vi } from 'vitest'
 import { allSpec, streamSpec } from '../../src/log/read/spec.js'
 import { WRITER_CALLS } from '../../src/open/handlers.js'
-import { addressOf, identityOf, type LinkFile } from '../../src/open/shared/discovery-file.js'
+import { addressOf, type DiscoveryFile, identityOf } from '../../src/open/shared/discovery-file.js'
 import { encode, KIND, VERSION } from '../../src/rpc/messages.js'
 import { READING_CALLS } from '../../src/rpc/reading-calls.js'
 import type { Program } from '../helpers/child.js'
@@ -27,7 +27,7 @@ async function watched() {
   const store = await connected(url, { token: TOKENS.admin })
   const client = async (token = TOKENS.append) => {
     const raw = await rawClient(url, token)
-    await raw.greet()
+    await raw.handshake()
     return raw
   }
   const isWell = async (position: number): Promise<void> => {
@@ -169,10 +169,15 @@ test.runIf(process.platform === 'linux')(
 test('the writer of a directory takes nothing from who lacks the secret of LINK', async () => {
   const folder = temporaryFolder()
   const writer = await opener({ folder })
-  const link = JSON.parse(readFileSync(join(folder, 'LINK'), 'utf8')) as LinkFile
+  const link = JSON.parse(readFileSync(join(folder, 'LINK'), 'utf8')) as DiscoveryFile
   const { address, close } = await addressOf(folder, link)
-  const greeting = { version: VERSION, secret: link.secret, directory: await identityOf(folder) }
-  const hello = (changes: object) => encode(KIND.call, 0, ['hello', { ...greeting, ...changes }])
+  const handshakeRequest = {
+    version: VERSION,
+    secret: link.secret,
+    directory: await identityOf(folder),
+  }
+  const hello = (changes: object) =>
+    encode(KIND.call, 0, ['hello', { ...handshakeRequest, ...changes }])
   const isAnswered = (bytes: Buffer) =>
     new Promise((resolve) => {
       const socket = connect(address).on('error', () => {})

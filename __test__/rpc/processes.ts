@@ -111,8 +111,8 @@ export function olderPackage(lacks: string): string {
   change('messages.js', /const VERSION = \d+/, 'const VERSION = 0')
   change(
     'connection.js',
-    /terms\.calls\.get\(name\)/,
-    `terms.calls.get(name === '${lacks}' ? '' : name)`,
+    /options\.calls\.get\(name\)/,
+    `options.calls.get(name === '${lacks}' ? '' : name)`,
   )
   return pathToFileURL(join(folder, 'dist/src/store.js')).href
 }

@@ -9,7 +9,7 @@ import { natsJournal } from '../../src/journals/nats.js'
 import { postgresJournal } from '../../src/journals/postgres.js'
 import { NOTE_BACKUP, SAVED_INDEX } from '../../src/log/calls.js'
 import { WRITER_CALLS } from '../../src/open/handlers.js'
-import { partsOf } from '../../src/store.js'
+import { contextOf } from '../../src/store.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { hasNats, hasPostgres, startNats, startPostgres } from '../helpers/journal-servers.js'
 import type { Passage, Relay } from '../helpers/relay.js'
@@ -111,7 +111,7 @@ async function useFolds(client: Store): Promise<number> {
   await client.execute(counter, 'counter', () => ({ fact: 'counted' }))
   const model = client.project({ ...counter, name: 'model' }, { fact: 'counted' })
   await model.upTo()
-  const { writer, ownModels } = partsOf(client, 'test')
+  const { writer, ownModels } = contextOf(client, 'test')
   for (const { key } of ownModels) if (key !== undefined) await writer.call(TOUCH_MODEL, key)
   await model.close()
   await writer.call(NOTE_HANDOVER, {

@@ -24,7 +24,7 @@ test('a server uses the smaller of both versions', async () => {
     [VERSION, VERSION],
     [VERSION + 1, VERSION],
   ]) {
-    expect(await (await rawClient(url, token)).greet(own)).toMatchObject({ version: used })
+    expect(await (await rawClient(url, token)).handshake(own)).toMatchObject({ version: used })
   }
 })
 
@@ -47,7 +47,7 @@ test('an older server says which call it lacks, and goes on with the others', as
   const opening = { folder: temporaryFolder(), main: olderPackage('compact') }
   const { port } = await server(opening, tokensFile())
   const url = `http://127.0.0.1:${port}`
-  expect(await (await rawClient(url, TOKENS.read)).greet()).toMatchObject({ version: 0 })
+  expect(await (await rawClient(url, TOKENS.read)).handshake()).toMatchObject({ version: 0 })
   const store = await connected(url, { token: TOKENS.admin })
   const { message } = await rejected(() => store.compact(), 'ERR_FORMAT')
   expect(message).toMatch(/older version.*'compact'.*upgrade/)

@@ -5,7 +5,7 @@ import { expect, test } from 'vitest'
 import type { RecordedEvent, Store } from '../../index.js'
 import { isLast, readUpTo } from '../../src/log/read/batch.js'
 import { decodeEvents } from '../../src/log/read/event.js'
-import { wholeSource } from '../../src/log/read/source.js'
+import { selfContainedSource } from '../../src/log/read/source.js'
 import { allSpec, continued } from '../../src/log/read/spec.js'
 import { NOT_OPEN } from '../../src/rpc/reading-calls.js'
 import { cases, SCALE } from '../helpers/seeded.js'
@@ -50,7 +50,7 @@ class Scan {
       answer = (await this.#client.call('read', [this.#id, this.#rest]))?.value
     this.#isOpen = true
     const bytes = answer as Uint8Array
-    const batch = decodeEvents(bytes, wholeSource(undefined))
+    const batch = decodeEvents(bytes, selfContainedSource(undefined))
     const events = batch.items(0, batch.count)
     const upTo = isLast(bytes) ? batch.head : (events.at(-1)?.position as number)
     const due = known.filter(({ position }) => position > this.#after && position <= upTo)
@@ -82,7 +82,7 @@ test(
     const sharing = await openStore(folder, options)
     const client = await connected(url, { token: TOKENS.admin })
     const raw = await rawClient(url, TOKENS.admin)
-    await raw.greet()
+    await raw.handshake()
 
     const property = fc.asyncProperty(fc.array(step, { minLength: 8 }), async (steps) => {
       const from = (await client.head()) + 1

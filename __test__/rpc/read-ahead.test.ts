@@ -3,7 +3,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
 import type { Session } from '../../src/log/read/session.js'
 import type { AddonRead, NativeBatch } from '../../src/native/binding.js'
-import { Link } from '../../src/rpc/client.js'
+import { RpcClient } from '../../src/rpc/client.js'
 import { answerGroup } from '../../src/rpc/grouped-reads.js'
 import type { Reads } from '../../src/rpc/open-reads.js'
 import { ReadAhead } from '../../src/rpc/read-ahead.js'
@@ -165,7 +165,7 @@ describe('streams that begin in one tick', () => {
   test('travel in a few calls', async () => {
     const { own, store } = await clientOfServer()
     await own.append(names.map((entity) => ({ entity, fact: 'f' })))
-    const call = vi.spyOn(Link.prototype, 'call')
+    const call = vi.spyOn(RpcClient.prototype, 'call')
     onTestFinished(() => call.mockRestore())
     // A read that a busy machine delays is made again alone.
     await vi.waitFor(

@@ -5,18 +5,18 @@ import type { Texts } from './texts.js'
 const PART_LINK_BYTES = 8
 
 /** Gives the offset at which the supplement of a whole batch begins. */
-export function supplementAt(view: DataView): number {
+export function stringTableAt(view: DataView): number {
   return view.getUint32(view.byteLength - SUPPLEMENT.bytes + SUPPLEMENT.start, true)
 }
 
 /** Gives the first bytes of the link of the event up to which a part goes. */
 export function partLink(view: DataView, part: number): Uint8Array {
-  const at = view.byteOffset + supplementAt(view) + part * PART_LINK_BYTES
+  const at = view.byteOffset + stringTableAt(view) + part * PART_LINK_BYTES
   return new Uint8Array(view.buffer, at, PART_LINK_BYTES)
 }
 
 /** The strings of a whole batch. Each is decoded when it is first asked for. */
-export class SupplementTexts implements Texts {
+export class StringTable implements Texts {
   readonly #view: DataView
   readonly #count: number
   readonly #rowsAt: number
