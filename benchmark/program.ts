@@ -27,7 +27,7 @@ export interface Program {
 }
 
 export function runProgram({ name, events: meaning, usual, work }: Program): Promise<void> {
-  const usage = `Usage: npm run bench:${name} [-- options]
+  const usage = `Usage: npm run bench ${name} [-- options]
 
   --events N        ${meaning} (default: ${usual.events})
   --rounds N        rounds of each measurement (default: ${usual.rounds})

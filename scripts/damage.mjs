@@ -1,5 +1,5 @@
 // The proof by exhaustion that nothing damaged goes unnoticed, that no read ends early without an error, that no
-// deleted event comes back untold, and that a repair keeps every intact event: `npm run proof:damage [-- --json FILE]`.
+// deleted event comes back untold, and that a repair keeps every intact event: `npm run proof damage [-- --json FILE]`.
 import { writeFileSync } from 'node:fs'
 import { cpus, release } from 'node:os'
 import { parseArgs } from 'node:util'

@@ -1,4 +1,4 @@
-// The proof behind `npm run proof:soak`: a server under subscribers, writers and clients that misbehave, for minutes.
+// The proof behind `npm run proof soak`: a server under subscribers, writers and clients that misbehave, for minutes.
 // It needs the built package, and a limit of 12,000 open files.
 import { spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
@@ -32,7 +32,7 @@ function minutesToRun() {
     const { values } = parseArgs({ options: { minutes: { type: 'string', default: '10' } } })
     if (Number(values.minutes) > 0) return Number(values.minutes)
   } catch {}
-  console.error('Usage: npm run proof:soak [-- --minutes N]    (default: 10)')
+  console.error('Usage: npm run proof soak [-- --minutes N]    (default: 10)')
   process.exit(2)
 }
 

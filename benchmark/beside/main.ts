@@ -1,29 +1,20 @@
-// The program behind `npm run bench:beside`. It runs the benchmarks of this clone with this build and with that of another
-// clone, in alternating rounds, and so shows what has become slower.
+// The program behind `npm run bench beside`. It runs the benchmarks of this clone with this build and with that of another
+// clone, in alternating rounds, and prints what has become slower.
 import { execFileSync } from 'node:child_process'
-import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, rmSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
-import { describeRun, type Header } from '../machine.js'
-import {
-  inNewFolder,
-  inProject,
-  resultsFolder,
-  run,
-  storesFolder,
-  wholeNumber,
-} from '../options.js'
-import { besideTable } from '../report/beside.js'
-import { type Row, runPair } from './pair.js'
+import { inNewFolder, inProject, run, storesFolder, wholeNumber } from '../options.js'
+import { runPair } from './pair.js'
+import { besideTable } from './table.js'
 
-const usage = `Usage: npm run bench:beside -- --with CLONE [options]
+const usage = `Usage: npm run bench beside -- --with CLONE [options]
 
   --with CLONE      another clone, after "npm ci && npm run build -- --release" there
-  --program NAME    only this one of compare, follow, keep, link, cluster and engines; the rows of the others stay
-  --only TEXT       only measurements whose names contain it, of compare or of --program (not engines); the other rows stay
+  --program NAME    only this one of compare, follow, keep, link, cluster and engines
+  --only TEXT       only measurements whose names contain it, of compare or of --program (not engines)
   --rounds N        rounds of each measurement (default: 9)
-  --runs N          how often both programs are started, with that many rounds each time (default: 1)
-  --results FOLDER  where the results are written (default: benchmark/results)`
+  --runs N          how often both programs are started, with that many rounds each time (default: 1)`
 
 /** The sizes are smaller than those of the programs alone, because many short rounds tell more than few long ones. */
 const PROGRAMS = {
@@ -35,11 +26,6 @@ const PROGRAMS = {
   engines: [],
 } as const
 type Name = keyof typeof PROGRAMS
-
-export interface Beside extends Header {
-  readonly commit: string
-  readonly rows: readonly (Row & { readonly program: Name })[]
-}
 
 /** Puts a folder of this clone beside its namesake in the other one, where it finds that one's engine. */
 function copyTo(clone: string, path: string): string {
@@ -88,16 +74,11 @@ await run(async () => {
       only: text,
       rounds: text,
       runs: text,
-      results: text,
       help: { type: 'boolean' },
     },
   })
   if (values.help || values.with === undefined) return console.log(usage)
-  const {
-    only,
-    program = only === undefined ? undefined : 'compare',
-    results = resultsFolder,
-  } = values
+  const { only, program = only === undefined ? undefined : 'compare' } = values
   const names = (Object.keys(PROGRAMS) as Name[]).filter((name) => name === (program ?? name))
   if (names.length === 0) throw new Error(`There is no program "${program}".`)
   const clone = resolve(values.with)
@@ -110,24 +91,10 @@ await run(async () => {
     ...(only === undefined ? [] : ['--only', only]),
   ]
   const runs = wholeNumber('--runs', values.runs ?? '1')
-  const file = join(results, 'beside.json')
-  mkdirSync(results, { recursive: true })
   for (const name of names) {
     await inNewFolder(storesFolder, 'beside', async (folder) => {
-      const header = describeRun(folder)
-      const fresh = (await runPair(...commandsOf(name, clone, folder, words), runs)).map((row) => ({
-        program: name,
-        ...row,
-      }))
-      const before: Beside | undefined = existsSync(file)
-        ? JSON.parse(readFileSync(file, 'utf8'))
-        : undefined
-      const keyOf = (row: Beside['rows'][number]): string =>
-        `${row.program}\n${row.measurement}\n${row.contender}`
-      const all = [...(before?.commit === commit ? before.rows : []), ...fresh]
-      const rows = [...new Map(all.map((row) => [keyOf(row), row])).values()]
-      writeFileSync(file, `${JSON.stringify({ ...header, commit, rows } satisfies Beside)}\n`)
-      console.log(besideTable({ ...header, commit, rows: fresh }))
+      const rows = await runPair(...commandsOf(name, clone, folder, words), runs)
+      console.log(`\n${besideTable(name, commit, rows)}`)
     })
   }
 })

@@ -1,4 +1,4 @@
-// The program behind `npm run bench:cluster`. It measures nodes with a journal, on servers that it starts itself.
+// The program behind `npm run bench cluster`. It measures nodes with a journal, on servers that it starts itself.
 import {
   hasNats,
   hasPostgres,

@@ -1,4 +1,4 @@
-// The program behind `npm run bench` and `npm run bench:compare`. It takes all measurements, one after another, and
+// The program behind `npm run bench` and `npm run bench compare`. It takes all measurements, one after another, and
 // writes the results as data.
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'

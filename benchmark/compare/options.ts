@@ -1,9 +1,9 @@
-// The options of `npm run bench` and `npm run bench:compare`.
+// The options of `npm run bench` and `npm run bench compare`.
 import { parseArgs } from 'node:util'
 import { resultsFolder, storesFolder, wholeNumber } from '../options.js'
 
 export const usage = `Usage: npm run bench [-- options]          Tetralog beside a raw file
-       npm run bench:compare [-- options]  and beside other stores, installed on first use
+       npm run bench compare [-- options]  and beside other stores, installed on first use
 
   --events N        how many events the workload has (default: 500000)
   --entities N      how many the store of many entities has (default: 10000000)

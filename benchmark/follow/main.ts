@@ -1,4 +1,4 @@
-// The program behind `npm run bench:follow`. It measures subscriptions.
+// The program behind `npm run bench follow`. It measures subscriptions.
 import { join } from 'node:path'
 import { Store } from 'tetralog'
 import { batchSize, fillStore } from '../contenders/subjects.js'

@@ -1,4 +1,4 @@
-// The program behind `npm run bench:growth`. It measures stores of growing sizes, a store of very many entities, and
+// The program behind `npm run bench growth`. It measures stores of growing sizes, a store of very many entities, and
 // runs over time, and writes the results as data.
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -65,6 +65,6 @@ await run(async () => {
     if (options.parts.includes('sizes')) await measureSizes(options, header, folder)
     if (options.parts.includes('entities')) await measureManyEntities(options, header, folder)
     if (options.parts.includes('time')) await measureTime(options, header, folder)
-    console.log(`\nWritten to ${options.results}; "npm run bench:report" draws it.`)
+    console.log(`\nWritten to ${options.results}; "npm run bench report" draws it.`)
   })
 })

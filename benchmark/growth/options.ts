@@ -1,8 +1,8 @@
-// The options of `npm run bench:growth`.
+// The options of `npm run bench growth`.
 import { parseArgs } from 'node:util'
 import { resultsFolder, storesFolder, wholeNumber } from '../options.js'
 
-export const usage = `Usage: npm run bench:growth [-- options]
+export const usage = `Usage: npm run bench growth [-- options]
 
   --sizes N,N,…     how many events the stores have (default: 1e5,1e6,1e7,5e7)
   --entities N      how many the store of very many entities has (default: 1e8)

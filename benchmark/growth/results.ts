@@ -1,8 +1,7 @@
-// The results of `npm run bench:growth`.
+// The results of `npm run bench growth`.
 import type { Header } from '../machine.js'
-import type { Manner, Second } from '../tasks/flat-out.js'
+import type { Manner } from '../tasks/flat-out.js'
 import type { SyncTimes } from '../tasks/paced-syncs.js'
-import type { Stall } from '../tasks/stalls.js'
 import type { ManyEntities } from './entities.js'
 import type { GrowthPoint } from './sizes.js'
 
@@ -18,13 +17,22 @@ export interface OverTime extends Header {
   readonly runs: readonly FlatOutRun[]
 }
 
+/** Medians over the seconds of a minute. */
+export interface Minute {
+  readonly eventsPerSecond: number
+  readonly cpuUsPerEvent: number
+}
+
 export interface FlatOutRun {
   readonly manner: Manner
   /** The largest number of events a second, chosen so that the disk can keep up. */
   readonly pace: number
-  readonly samples: readonly Second[]
-  /** The longest appends, in falling order. */
-  readonly longest: readonly Stall[]
+  readonly seconds: number
+  readonly eventsPerSecond: number
+  readonly firstMinute: Minute
+  readonly lastMinute: Minute
+  /** The median over the seconds of the longest append in each, and the longest of all. */
+  readonly longestMs: { readonly median: number; readonly most: number }
   /** The times of the device alone, for as many bytes, written and synced in parts of the same size. */
   readonly device: SyncTimes
   readonly memory: { readonly peak: number }

@@ -1,4 +1,4 @@
-// The program behind `npm run bench:keep`. It measures deletions, compaction and backups.
+// The program behind `npm run bench keep`. It measures deletions, compaction and backups.
 import { join } from 'node:path'
 import { Store } from 'tetralog'
 import {

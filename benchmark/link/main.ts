@@ -1,4 +1,4 @@
-// The program behind `npm run bench:link`. It measures processes that share a directory, and clients of a server.
+// The program behind `npm run bench link`. It measures processes that share a directory, and clients of a server.
 import { takesTurns } from '../beside/turns.js'
 import { printVerdicts } from '../compare/results.js'
 import { installedPeers } from '../contenders/install.js'

@@ -1,37 +1,30 @@
-// The program behind `npm run bench:profile`. It divides the processor time of the comparison's measurements by thread
-// and function, and writes the results as data. It needs perf of Linux.
-import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
+// The program behind `npm run bench profile`. It divides the processor time of the comparison's measurements by thread
+// and function, and prints that. It needs perf of Linux.
+import { mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { formatShort } from '../format.js'
-import { describeRun, type Header } from '../machine.js'
-import { inNewFolder, resultsFolder, run, storesFolder, wholeNumber } from '../options.js'
+import { inNewFolder, run, storesFolder, wholeNumber } from '../options.js'
 import type { Profile } from '../tasks/profile.js'
 import { runTask } from '../tasks/run.js'
 import { whyNoPerf } from './perf.js'
 import { workloads } from './workloads.js'
 
-const usage = `Usage: npm run bench:profile [-- options]
+const usage = `Usage: npm run bench profile [-- options]
 
   --events N        how many events the workload has (default: 500000)
   --entities N      how many the store of many entities has (default: 2000000)
   --only TEXT       only measurements whose names contain it
-  --results FOLDER  where the results are written (default: benchmark/results)
   --folder FOLDER   where the stores are made (default: .tetralog here)`
 
 /** Options that give the profiler the names of JavaScript's functions. */
 const env = { NODE_OPTIONS: '--perf-basic-prof-only-functions' }
 
-export interface Profiles extends Header {
-  readonly settings: { readonly events: number; readonly entities: number }
-  readonly profiles: readonly Profile[]
-}
-
 function readOptions() {
   const text = { type: 'string' } as const
   const { values } = parseArgs({
     options: {
-      ...{ events: text, entities: text, only: text, results: text, folder: text },
+      ...{ events: text, entities: text, only: text, folder: text },
       help: { type: 'boolean', default: false },
     },
   })
@@ -39,27 +32,20 @@ function readOptions() {
     events: wholeNumber('--events', values.events ?? '500000'),
     entities: wholeNumber('--entities', values.entities ?? '2000000'),
     only: values.only ?? '',
-    results: values.results ?? resultsFolder,
     folder: values.folder ?? storesFolder,
     help: values.help,
   }
 }
 
 async function profileAll(options: ReturnType<typeof readOptions>, folder: string): Promise<void> {
-  const { events, entities, only, results } = options
-  const header = describeRun(folder)
-  const profiles: Profile[] = []
+  const { events, entities, only } = options
   for (const name of Object.keys(workloads).filter((known) => known.includes(only))) {
     const own = join(folder, 'profile')
     mkdirSync(own)
     const taken = await runTask('profile', { name, folder: own, events, entities }, env)
     rmSync(own, { recursive: true })
     for (const profile of taken) print(profile)
-    profiles.push(...taken)
   }
-  mkdirSync(results, { recursive: true })
-  const all: Profiles = { ...header, settings: { events, entities }, profiles }
-  writeFileSync(join(results, 'profile.json'), `${JSON.stringify(all, null, 1)}\n`)
 }
 
 function print({ measurement, contender, cpuUs, itemsPerSecond, threads }: Profile): void {

@@ -1,14 +1,10 @@
-// The tables of appends over time, in Markdown.
+// The table of appends over time, in Markdown.
 import { formatShort, formatWhole } from '../format.js'
-import type { FlatOutRun, OverTime } from '../growth/results.js'
-import { median } from '../measurement.js'
-import type { ThreadShare } from '../tasks/stalls.js'
+import type { Minute, OverTime } from '../growth/results.js'
 import { describeRun, type Row, table } from './tables.js'
 
-const stallsShown = 5
-
 /** Titles for the ways of appending over time, by their keys in the results. */
-export const mannerTitles = {
+const mannerTitles = {
   batches: 'batches of 1000, interval',
   'small batches': 'batches of 1000, payloads of 16 bytes, interval',
   callers: '64 callers, sync',
@@ -16,15 +12,16 @@ export const mannerTitles = {
 
 export function overTimeTable(result: OverTime): string {
   const rows = result.runs.map((run): Row => {
-    const { manner, pace, samples, longest, device, memory } = run
-    const rate = samples.reduce((sum, { events }) => sum + events, 0) / samples.length
+    const { manner, pace, seconds, eventsPerSecond: rate, longestMs, device, memory } = run
+    const ends = (figure: keyof Minute): string =>
+      [run.firstMinute, run.lastMinute].map((minute) => formatShort(minute[figure])).join(' / ')
     return [
-      ...[mannerTitles[manner], formatWhole(samples.length)],
+      ...[mannerTitles[manner], formatWhole(seconds)],
       `${formatShort(rate)}${rate > 0.97 * pace ? ' (held there)' : ''}`,
-      ends(run, ({ events }) => events),
-      ends(run, ({ events, cpuMs }) => (1000 * cpuMs) / Math.max(events, 1)),
-      formatShort(median(samples.map(({ longestMs }) => longestMs))),
-      formatShort(longest[0]?.ms ?? 0),
+      ends('eventsPerSecond'),
+      ends('cpuUsPerEvent'),
+      formatShort(longestMs.median),
+      formatShort(longestMs.most),
       `${formatShort(device.longest)} in ${device.seconds} s`,
       formatShort(memory.peak / 1024),
     ]
@@ -35,28 +32,4 @@ export function overTimeTable(result: OverTime): string {
     'anonymous MiB, peak',
   ]
   return [describeRun(result), table(names, rows)].join('\n\n')
-}
-
-/** Gives the medians of the first and of the last minute. */
-function ends({ samples }: FlatOutRun, pick: (second: FlatOutRun['samples'][number]) => number) {
-  const minutes = [samples.slice(0, 60), samples.slice(-60)]
-  return minutes.map((minute) => formatShort(median(minute.map(pick)))).join(' / ')
-}
-
-export function stallsTable({ runs }: OverTime): string {
-  const rows = runs.flatMap(({ manner, longest }) =>
-    longest.slice(0, stallsShown).map(({ atMs, ms, isRotation, threads }): Row => {
-      const when = `${formatShort(atMs / 1000)} s${isRotation ? ', new segment' : ''}`
-      return [mannerTitles[manner], when, formatShort(ms), ...threads.map(describeThread)]
-    }),
-  )
-  const names = ['', 'at', 'ms', 'JavaScript', 'writers (two)', 'keeper']
-  return table(names, rows)
-}
-
-function describeThread({ ranMs, waitedMs, slept, looks }: ThreadShare): string {
-  const places = Object.entries(slept).sort(([, a], [, b]) => b - a)
-  const sleeping = places.map(([place, times]) => `${place} ${times} of ${looks}`)
-  const times = `ran ${formatShort(ranMs)}, waited ${formatShort(waitedMs)}`
-  return [times, ...sleeping.slice(0, 2)].join('; ')
 }

@@ -1,9 +1,7 @@
 // The plots of benchmark/README.md and docs/performance.md, by the names of their files.
-import { formatCompact, formatShort } from '../format.js'
-import type { Growth, OverTime } from '../growth/results.js'
+import { formatCompact } from '../format.js'
+import type { Growth } from '../growth/results.js'
 import { type GrowthPoint, shapes } from '../growth/sizes.js'
-import type { Second } from '../tasks/flat-out.js'
-import { mannerTitles } from './over-time.js'
 import { type Axis, drawPlot, type Point, type Series } from './plot.js'
 
 /** Makes the plots, by file name. */
@@ -12,7 +10,6 @@ type Pick = (point: GrowthPoint) => number | undefined
 type Curves = Readonly<Record<string, Pick>>
 
 const events: Axis = { label: 'events in the store', scale: 'log', write: formatCompact }
-const seconds: Axis = { label: 'seconds', scale: 'linear', write: formatShort }
 const kiBInMiB = 1024
 
 const growthCurves: Readonly<Record<string, readonly [title: string, y: Axis, curves: Curves]>> = {
@@ -75,36 +72,6 @@ export function growthPlots({ points }: Growth): Drawings {
     return [`growth-${name}.svg`, drawPlot(plot)] as const
   })
   return new Map(drawings)
-}
-
-export function overTimePlots({ runs }: OverTime): Drawings {
-  const series = (pick: (second: Second) => number): Series[] =>
-    runs.map(({ manner, samples }, colour) => ({
-      name: mannerTitles[manner],
-      points: samples.map((second, index): Point => [index, pick(second)]),
-      colour,
-      isDashed: false,
-    }))
-  const draw = (title: string, y: Axis, drawn: readonly Series[]) =>
-    drawPlot({ title, x: seconds, y, series: drawn, hasMarks: false })
-  return new Map([
-    [
-      'over-time-rate.svg',
-      draw(
-        'Appends over time',
-        logarithmic('events/s'),
-        series(({ events: count }) => count),
-      ),
-    ],
-    [
-      'over-time-latency.svg',
-      draw(
-        'Longest append of each second',
-        logarithmic('ms'),
-        series((second) => second.longestMs),
-      ),
-    ],
-  ])
 }
 
 function along(points: readonly GrowthPoint[], shape: string, pick: Pick): Point[] {

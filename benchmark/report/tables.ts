@@ -5,17 +5,9 @@ import type { EntitiesResult, Growth } from '../growth/results.js'
 import type { Header } from '../machine.js'
 import { best, type Result } from '../measurement.js'
 import { mostMs, name as nameOfHold } from '../measurements/hold.js'
-import type { Profiles } from '../profile/main.js'
 import type { Measured } from '../program.js'
 
 export type Row = readonly string[]
-
-export function targetsTable({ verdicts }: Pick<Comparison, 'verdicts'>): string {
-  const rows = verdicts.map(({ target, asked, measured, met }): Row => {
-    return [target, asked, measured, met === 'missed' ? '**missed**' : met]
-  })
-  return table(['', 'asked', 'measured', ''], rows)
-}
 
 /** The table of Tetralog beside the raw file and the best of the other stores. */
 export function comparisonTable(comparison: Comparison): string {
@@ -46,17 +38,17 @@ export function aloneTable(comparison: Comparison): string {
   return table(['', '', 'Tetralog', 'beside'], rows)
 }
 
-/** The table of several processes and of the network, beside SQLite or the embedded store. */
-export function linkTable(link: Measured): string {
-  const rows = byMeasurement(link).flatMap(([measurement, results]): Row[] => {
-    const other = best(results, 'peer') ?? best(results, 'control')
+/** The table of one suite, with each way of using Tetralog beside another store, a control or a plain copy. */
+export function suiteTable(suite: Measured): string {
+  const rows = byMeasurement(suite).flatMap(([measurement, results]): Row[] => {
+    const other = best(results, 'peer') ?? best(results, 'control') ?? best(results, 'raw')
     return rowsOfTetralog(measurement, results, ({ median }) => {
       if (other === undefined) return ['', '']
       const beside = `${formatValue(other.median, other.unit)} (${other.contender})`
       return [beside, `${formatShort(median / other.median)} ×`]
     })
   })
-  return [describeRun(link), table(['', '', 'Tetralog', 'beside', 'ratio'], rows)].join('\n\n')
+  return [describeRun(suite), table(['', '', 'Tetralog', 'beside', 'ratio'], rows)].join('\n\n')
 }
 
 function byMeasurement({ results }: Measured): [string, Result[]][] {
@@ -147,24 +139,6 @@ export function entitiesTable(result: EntitiesResult): string {
   ]
   const names = ['', `${formatWhole(entities)} entities`]
   return [describeRun(result), table(names, rows)].join('\n\n')
-}
-
-const functionsShown = 4
-
-export function profilesTable(profiles: Profiles): string {
-  const rows = profiles.profiles.flatMap(({ measurement, contender, cpuUs, threads }) => {
-    const what = `${measurement}: ${contender}, ${formatShort(cpuUs)} µs`
-    return threads.map(({ thread, us, functions }, index): Row => {
-      const shares = functions.slice(0, functionsShown).map(({ name, share }) => {
-        return `\`${name}\` ${formatShort(share * 100)} %`
-      })
-      return [index === 0 ? what : '', thread, formatShort(us), shares.join(', ')]
-    })
-  })
-  const { events, entities } = profiles.settings
-  const sizes = `${formatWhole(events)} events, ${formatWhole(entities)} entities where they are many.`
-  const names = ['', 'thread', 'µs', 'of which']
-  return [`${describeRun(profiles)} ${sizes}`, table(names, rows)].join('\n\n')
 }
 
 function setup(comparison: Comparison): string {

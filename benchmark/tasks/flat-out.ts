@@ -1,12 +1,10 @@
-// Appends without a pause for some time, with the results of each second and the longest appends.
+// Appends without a pause for some time, and returns the results of each second.
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Durability, Store } from 'tetralog'
 import { batchSize } from '../contenders/subjects.js'
 import { callers } from '../measurements/append-callers.js'
 import { EventSource, payloadBytes, type WorkloadEvent } from '../workload.js'
 import { MemoryPeak } from './anonymous-memory.js'
-import { segmentStarts } from './segment-starts.js'
-import { Stalls } from './stalls.js'
 
 interface Way {
   readonly durability: Durability
@@ -56,7 +54,6 @@ export async function flatOut({ path, manner, seconds, pace }: FlatOut) {
   const store = await Store.open(path, { durability })
   const peak = new MemoryPeak()
   const seen = new Seconds()
-  using stalls = new Stalls()
   const started = performance.now()
   let made = 0
   // All loops take from one source, because expected versions follow the order of the calls.
@@ -67,17 +64,15 @@ export async function flatOut({ path, manner, seconds, pace }: FlatOut) {
       made += size
       const batch = source.next(size)
       asked = performance.now()
-      const { position } = await store.append<WorkloadEvent>(batch)
+      await store.append<WorkloadEvent>(batch)
       const ms = performance.now() - asked
       seen.add(size, ms)
-      stalls.add(asked, ms, position)
       peak.sample()
     }
   }
   await Promise.all(Array.from({ length: loops }, loop))
   await store.close()
-  const longest = stalls.longest(started, segmentStarts(path), loops * size)
-  return { samples: seen.whole, longest, memory: { peak: peak.highest } }
+  return { samples: seen.whole, memory: { peak: peak.highest } }
 }
 
 /** Sums the results of each second. */

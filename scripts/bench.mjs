@@ -1,0 +1,39 @@
+// @ts-check
+// The program behind `npm run bench`. benchmark/README.md says how each suite measures.
+import { runTask } from './tasks.mjs'
+
+/** @type {(about: string, name: string, ...words: string[]) => import('./tasks.mjs').Task} */
+const suite = (about, name, ...words) => ({
+  about,
+  needs: 'release',
+  command: [process.execPath, '--expose-gc', `dist/benchmark/${name}/main.js`, ...words],
+})
+
+/** @type {Record<string, import('./tasks.mjs').Task>} */
+const SUITES = {
+  embedded: suite('appends and reads beside a raw file (the default)', 'compare'),
+  compare: suite('the same, also beside better-sqlite3 and lmdb', 'compare', '--peers'),
+  follow: suite('subscriptions', 'follow'),
+  keep: suite('deletions, compaction and backups', 'keep'),
+  link: suite('shared directories, and clients of a server', 'link'),
+  cluster: suite('nodes over PostgreSQL and NATS', 'cluster'),
+  growth: suite('stores of growing sizes, and long runs', 'growth'),
+  beside: suite('this build beside that of another clone', 'beside'),
+  profile: { ...suite('processor time by thread and function', 'profile'), needs: 'symbols' },
+  engines: {
+    about: 'the engine beside other event stores in Rust',
+    command: ['cargo', 'run', '--release', '--manifest-path', 'benchmark/engines/Cargo.toml', '--'],
+  },
+  report: {
+    ...suite('writes the tables and plots from benchmark/results', 'report'),
+    needs: 'quick',
+  },
+}
+
+const words = process.argv.slice(2)
+const isNamed = words[0] === '--help' || words[0]?.startsWith('-') === false
+process.exitCode = await runTask(
+  'npm run bench SUITE [-- options]',
+  SUITES,
+  isNamed ? words : ['embedded', ...words],
+)
