@@ -1,7 +1,7 @@
 //! Filters: conditions on the four coordinates, the tags and the JSON of an event.
 
 use crate::codec::{Reader, put_bytes32, put_u32};
-use crate::error::{Argument, Error, FilterField, Result};
+use crate::error::{Argument, Error, FilterField, Result, too_many};
 use crate::json::JsonMatch;
 use crate::layouts::{filter_has, pattern_kind, range_has};
 use crate::limits::FILTER_MAX_ITEMS;
@@ -341,16 +341,6 @@ fn put_patterns(out: &mut Vec<u8>, patterns: &[Pattern]) {
             Pattern::Below(_) => pattern_kind::BELOW,
         });
         put_bytes32(out, pattern.prefix().as_bytes());
-    }
-}
-
-/// The error for a list with more than `FILTER_MAX_ITEMS` entries.
-pub(crate) fn too_many(argument: Argument, actual: u32) -> Error {
-    Error::LimitExceeded {
-        argument,
-        unit: "entries",
-        limit: FILTER_MAX_ITEMS as u64,
-        actual: u64::from(actual),
     }
 }
 

@@ -5,6 +5,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use crate::random;
+
 /// The machine that the engine runs on.
 pub trait Host: Send + Sync + std::fmt::Debug {
     /// Nanoseconds since 1970. May go backwards.
@@ -17,11 +19,7 @@ pub trait Host: Send + Sync + std::fmt::Debug {
 
 /// Makes a UUID of version 4.
 pub(crate) fn random_uuid(host: &dyn Host) -> [u8; 16] {
-    let mut id = [0; 16];
-    host.random(&mut id);
-    id[6] = id[6] & 0x0f | 0x40;
-    id[8] = id[8] & 0x3f | 0x80;
-    id
+    random::uuid(|bytes| host.random(bytes))
 }
 
 /// The real machine.
@@ -34,14 +32,7 @@ impl Host for SystemHost {
     }
 
     fn random(&self, bytes: &mut [u8]) {
-        if getrandom::fill(bytes).is_err() {
-            // The time is the seed while the kernel's generator is not ready: a salt must differ,
-            // not be secret.
-            let seed = blake3::hash(&self.unix_ns().to_le_bytes());
-            for (byte, random) in bytes.iter_mut().zip(seed.as_bytes().iter().cycle()) {
-                *byte = *random;
-            }
-        }
+        random::fill(bytes);
     }
 
     fn boot_id(&self) -> [u8; 16] {

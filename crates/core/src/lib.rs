@@ -25,6 +25,7 @@
 
 mod backup;
 mod chain;
+mod change;
 mod codec;
 mod compact;
 mod derived_id;
@@ -42,13 +43,16 @@ pub mod layouts;
 pub mod limits;
 mod log;
 mod name_map;
-mod node;
 mod options;
+mod outcome;
 mod positions;
 mod progress;
 mod query;
+mod random;
+mod raw;
 mod recovery;
 mod repair;
+mod replication;
 #[cfg(test)]
 #[path = "../tests/common/seeded.rs"]
 mod seeded;
@@ -62,6 +66,7 @@ mod writer;
 
 pub use backup::Backup;
 pub use chain::{Digester, Digestible, GENESIS, Hash, MetadataKind, content_hash, link};
+pub use change::{Extent, Guard};
 pub use compact::{Compacted, Compaction};
 pub use derived_id::derive_ids;
 pub use error::{
@@ -73,20 +78,23 @@ pub use filter::{ClockRange, Filter, Pattern};
 pub use follow::{Followers, Woken};
 pub use forget::{Age, AtRisk, Expiry, Found, Retention, StateNeeds};
 pub use format::forgetting::Removal;
+pub use format::state::{StateKind, StateValue};
 pub use host::{Host, ManualHost, SystemHost};
 pub use index::Coordinate;
 pub use json::JsonMatch;
 pub use log::{Appended, Identity, Known, Losses};
-pub use node::{ChangedValue, Extent, Guard, Node, Proposal};
-pub use options::StoreOptions;
+pub use options::{Durability, StoreOptions};
+pub use outcome::{Outcome, OutcomeSink, Receipt};
 pub use progress::{OpenProgress, Progress, Unobserved};
 pub use query::{
     Batch, BatchEvent, Checkpoint, Entities, Explanation, ListedName, Order, Put, Read, ReadSpec,
     Source, Subject, Verification, VerifyProgress, VerifyReport, unpack_names,
 };
+pub use raw::StoreStats;
 pub use recovery::Recovery;
-pub use repair::{Action, RepairOptions, RepairReport, RepairStep, empty_log, repair, repair_with};
-pub use state::{LostValue, StateDamage, StateKind, StateLog, StatePage, StateReport, StateValue};
-pub use store::{Deleted, Store, StoreStats};
-pub use submission::{AppendOptions, Condition, Durability, SubmissionBuilder, set_length};
-pub use writer::{Lanes, Outcome, OutcomeSink, Receipt};
+pub use repair::{Action, LostValue, RepairReport, RepairStep, StateDamage, StateReport};
+pub use replication::{ChangedValue, Node, Proposal};
+pub use state::{StateLog, StatePage};
+pub use store::{Deleted, RepairOptions, Store, empty_log, repair, repair_with};
+pub use submission::{AppendOptions, Condition, SubmissionBuilder, set_length};
+pub use writer::Lanes;

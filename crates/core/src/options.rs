@@ -2,7 +2,17 @@
 
 use crate::error::{Argument, Error, Result, Setting};
 use crate::limits;
-use crate::submission::Durability;
+
+/// The moment at which an append counts as done.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Durability {
+    /// When it is written. A sync follows after at most 8 MiB.
+    None,
+    /// When it is written. A sync follows within a time or a number of events.
+    Interval,
+    /// When it is synced.
+    Sync,
+}
 
 /// Options of a store. They hold for one opening, and none is stored.
 #[derive(Debug, Clone)]

@@ -10,24 +10,14 @@ pub(crate) use lending::{Stamping, as_repeated, is_repeated, lend};
 use crate::chain::MetadataKind;
 use crate::codec::{Reader, f64_at, u8_at, u16_at, u32_at};
 use crate::derived_id::is_derived;
-use crate::error::{Argument, Error, EventField, Expected, Result};
+use crate::error::{Argument, Error, EventField, Expected, Result, too_many};
 use crate::event::NewEvent;
-use crate::filter::{Filter, too_many};
+use crate::filter::Filter;
 use crate::layouts::{
     append, append_flag, durability, event, event_flag, expect, payload_kind, stamp,
 };
 use crate::limits::{APPEND_MAX_EVENTS, FILTER_MAX_ITEMS, PAYLOAD_HARD_MAX_BYTES, POSITION_MAX};
-
-/// The moment at which an append counts as done.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Durability {
-    /// When it is written. A sync follows after at most 8 MiB.
-    None,
-    /// When it is written. A sync follows within a time or a number of events.
-    Interval,
-    /// When it is synced.
-    Sync,
-}
+use crate::options::Durability;
 
 /// A condition of an append, which fails if an event matches.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use crate::fs::{Moment, OpenMode, residency, wait_policy};
 use crate::index::{IndexFile, Part, Scanned, Tail, follow_frames};
 use crate::limits::POSITION_MAX;
 use crate::log::{
-    End, Forgotten, FrameAddress, Layout, Reached, Shared, hide_removed, restore_deletions,
+    End, Forgotten, FrameAddress, Layout, Reached, Refresh, Shared, hide_removed, restore_deletions,
 };
 use crate::segment::{ELSEWHERE, HEADER_PAGE, HeaderPage, MISSING, Segment, file_name};
 use crate::upkeep::{load_key_index, take_joined, take_rewritten};
@@ -55,6 +55,12 @@ pub(crate) struct Tracker {
     /// Whether the system tells which pages are in memory. Where it does not, any touch may wait
     /// for the disk.
     knows_residency: bool,
+}
+
+impl Refresh for Tracker {
+    fn refresh(&self, shared: &Shared) -> Result<()> {
+        Self::refresh(self, shared)
+    }
 }
 
 impl Tracker {

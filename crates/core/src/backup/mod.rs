@@ -19,9 +19,9 @@ use crate::format::manifest::Manifest;
 use crate::fs::Fs;
 use crate::log::{Reached, Shared, back_up_deletions};
 use crate::progress::WorkCounter;
+use crate::raw::RawStore;
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader};
 use crate::state::StateLog;
-use crate::store::core::Core;
 
 use state::StateCopy;
 use target::Target;
@@ -71,7 +71,7 @@ impl Part {
 /// The state log is read first, so that its values rest on events that the backup has. It is taken
 /// into use last: a state log that is older than the log is a valid one.
 pub(crate) fn run(
-    store: &Core,
+    store: &RawStore,
     values: StateLog<'_>,
     fs: &Arc<dyn Fs>,
     directory: &Path,
@@ -122,7 +122,7 @@ struct Copy {
 impl Copy {
     /// Copies the log up to an end.
     fn prepare(
-        store: &Core,
+        store: &RawStore,
         end: &Reached,
         target: Target,
         watch: &WorkCounter<'_>,

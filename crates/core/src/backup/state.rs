@@ -8,10 +8,11 @@ use super::Copy;
 use super::target::Target;
 use crate::error::{AtPath, Error, Result};
 use crate::format::manifest::Manifest;
+use crate::format::state::DIRECTORY;
 use crate::fs::{Fs, remove_all};
 use crate::progress::WorkCounter;
+use crate::raw::RawStore;
 use crate::state::{self, Current, StateLog};
-use crate::store::core::Core;
 
 /// The files of a state log, copied but not yet in use.
 #[derive(Debug)]
@@ -28,14 +29,13 @@ pub(super) struct StateCopy {
 impl StateCopy {
     /// Copies the state log of a store; `None` if it has none.
     pub(super) fn prepare(
-        store: &Core,
+        store: &RawStore,
         values: StateLog<'_>,
         target: &Target,
         watch: &WorkCounter<'_>,
     ) -> Result<Option<Self>> {
-        let (fs, directory) = (Arc::clone(&target.fs), target.directory.join(state::DIRECTORY));
-        let refusal =
-            |reason: &str| Error::format(&store.directory().join(state::DIRECTORY), reason);
+        let (fs, directory) = (Arc::clone(&target.fs), target.directory.join(DIRECTORY));
+        let refusal = |reason: &str| Error::format(&store.directory().join(DIRECTORY), reason);
         let Some((from, current)) = values.whole()? else {
             if store.had_state_log()? && fs.kind(&directory).at(&directory)?.is_some() {
                 // The values of the backup before would be taken for those of today.

@@ -10,19 +10,22 @@ use crate::index::Part;
 use crate::log::View;
 use crate::positions::Positions;
 use crate::progress::WorkCounter;
+use crate::raw::RawStore;
 use crate::segment::Segment;
-use crate::store::core::Core;
 use crate::upkeep;
 use crate::writer::Writer;
 
-fn compacting_writer(store: &Core) -> Result<&Arc<Writer>> {
+fn compacting_writer(store: &RawStore) -> Result<&Arc<Writer>> {
     store.shared().check_open()?;
     store.working_writer()?.ok_or(Error::Closed)
 }
 
 /// Seals the active segment if it has a part that `is_due`, and waits until all sealed segments have
 /// their indexes.
-pub(super) fn seal_if(store: &Core, is_due: impl Fn(&View, &Part) -> Result<bool>) -> Result<()> {
+pub(super) fn seal_if(
+    store: &RawStore,
+    is_due: impl Fn(&View, &Part) -> Result<bool>,
+) -> Result<()> {
     let writer = compacting_writer(store)?;
     writer.begin()?;
     let is_due = upkeep::with_view(store.shared(), |view| {
@@ -43,7 +46,7 @@ pub(super) fn seal_if(store: &Core, is_due: impl Fn(&View, &Part) -> Result<bool
 /// readers see something again that it lacks, or see less of it than `view`; then the new file is
 /// removed.
 pub(super) fn use_rewritten(
-    store: &Core,
+    store: &RawStore,
     sources: &[RemovalPlan],
     view: &View,
     new: &Arc<Segment>,
@@ -75,14 +78,14 @@ pub(super) fn use_rewritten(
 }
 
 /// Whether the key index may have links of events that were removed.
-pub(super) fn has_old_key_index(store: &Core) -> Result<bool> {
+pub(super) fn has_old_key_index(store: &RawStore) -> Result<bool> {
     let note = old_key_index(store);
     Ok(store.shared().fs.kind(&note).at(&note)?.is_some())
 }
 
 /// Notes for the next compaction that the key index may have links of events that were removed, in case
 /// this one ends early. Returns whether that was noted already.
-pub(super) fn note_old_key_index(store: &Core) -> Result<bool> {
+pub(super) fn note_old_key_index(store: &RawStore) -> Result<bool> {
     if has_old_key_index(store)? {
         return Ok(true);
     }
@@ -95,19 +98,19 @@ pub(super) fn note_old_key_index(store: &Core) -> Result<bool> {
 }
 
 /// Renews the files of the key index that cover some of these events, and takes the note back.
-pub(super) fn renew_key_index(store: &Core, positions: Positions) -> Result<()> {
+pub(super) fn renew_key_index(store: &RawStore, positions: Positions) -> Result<()> {
     compacting_writer(store)?.renew_key_index(positions)?;
     let note = old_key_index(store);
     store.shared().fs.remove(&note).at(&note)
 }
 
 /// Path of an empty file that is there while the key index may have links of events that were removed.
-fn old_key_index(store: &Core) -> PathBuf {
+fn old_key_index(store: &RawStore) -> PathBuf {
     store.shared().runs_directory().join("old-keys")
 }
 
 /// Removes a segment's file and its index. What stays is removed by the next opening.
-pub(super) fn remove_files(store: &Core, segment: &Segment) {
+pub(super) fn remove_files(store: &RawStore, segment: &Segment) {
     let fs = store.fs();
     let _ = fs.remove(&segment.path);
     let _ = fs.remove(&segment.index_path());

@@ -11,7 +11,7 @@ use crate::log::{Layout, View};
 use crate::options::StoreOptions;
 use crate::positions::Positions;
 use crate::progress::WorkCounter;
-use crate::store::core::Core;
+use crate::raw::RawStore;
 use crate::upkeep;
 
 /// Bytes up to which a segment is written again for the sake of any neighbour. A larger one waits until its
@@ -49,7 +49,7 @@ fn to_join(segments: &[(u64, bool)], limit: u64) -> Option<usize> {
 
 /// Joins all of them. Adds the events whose segments were written again to `renewed`.
 pub(super) fn join_all(
-    store: &Core,
+    store: &RawStore,
     renewed: &mut Positions,
     watch: &WorkCounter<'_>,
 ) -> Result<Compacted> {

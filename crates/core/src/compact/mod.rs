@@ -1,6 +1,5 @@
 //! Compaction: removes from the files what readers do not see any more.
 
-mod aside;
 mod exchange;
 mod join;
 mod names;
@@ -9,13 +8,12 @@ mod places;
 mod rewrite;
 mod segments;
 
-pub(crate) use aside::{bytes_in, remove_aside};
-
 use crate::error::Result;
 use crate::log::Forgotten;
 use crate::progress::WorkCounter;
+use crate::raw::RawStore;
+use crate::recovery::remove_aside;
 use crate::state::StateLog;
-use crate::store::core::Core;
 use crate::upkeep::remove_replaced;
 
 /// The extent of a compaction.
@@ -53,7 +51,7 @@ pub struct Compacted {
 
 /// Compacts a store, or only tells what that would remove.
 pub(crate) fn run(
-    store: &Core,
+    store: &RawStore,
     state: StateLog<'_>,
     task: Task<'_>,
     dry_run: bool,
@@ -70,7 +68,7 @@ pub(crate) fn run(
 }
 
 fn compact_all(
-    store: &Core,
+    store: &RawStore,
     state: StateLog<'_>,
     task: Task<'_>,
     dry_run: bool,

@@ -21,7 +21,7 @@ use crate::log::{Forgotten, View, record_of};
 use crate::positions::Positions;
 use crate::progress::WorkCounter;
 use crate::query::redaction_saves;
-use crate::store::core::Core;
+use crate::raw::RawStore;
 use crate::upkeep;
 
 /// A segment with removed events of an older version is written again if at least one in so many of its events
@@ -30,7 +30,7 @@ const OLD_PLACES: u64 = 8;
 
 /// Removes the events that readers do not see, and redacted content, from the log's files.
 pub(super) fn compact(
-    store: &Core,
+    store: &RawStore,
     task: Task<'_>,
     dry_run: bool,
     watch: &WorkCounter<'_>,
@@ -357,7 +357,7 @@ mod tests {
         };
         let compact = || store.compact(Compaction::All, false, &Unobserved).unwrap().events;
         let facts = || {
-            let fact = |position| store.core.with_view(|view| view.fact_at(position)).unwrap();
+            let fact = |position| store.raw.with_view(|view| view.fact_at(position)).unwrap();
             [0, 1, 2].map(fact)
         };
         let known = |fact: &str| Some(fact.to_owned());

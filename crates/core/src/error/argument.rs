@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+use super::Error;
+use crate::limits::FILTER_MAX_ITEMS;
+
 /// An argument of a call, or a part of one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Argument {
@@ -121,5 +124,15 @@ impl fmt::Display for Argument {
             Self::Segment(number) => write!(f, "segment {number}"),
             _ => write!(f, "{self:?}"),
         }
+    }
+}
+
+/// The error for a list with more than `FILTER_MAX_ITEMS` entries.
+pub(crate) fn too_many(argument: Argument, actual: u32) -> Error {
+    Error::LimitExceeded {
+        argument,
+        unit: "entries",
+        limit: FILTER_MAX_ITEMS as u64,
+        actual: u64::from(actual),
     }
 }

@@ -11,6 +11,7 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
+pub(crate) use argument::too_many;
 pub use argument::{Argument, EventField, FilterField, Setting};
 pub use damage::Damage;
 pub(crate) use damage::MANIFEST;

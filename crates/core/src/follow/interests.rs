@@ -145,13 +145,13 @@ mod tests {
     fn append(store: &Store, entity: &str) -> View {
         let event = NewEvent { entity, fact: "f", ..NewEvent::default() };
         store.append(&[event], &AppendOptions::default()).unwrap();
-        store.core.shared().view()
+        store.raw.shared().view()
     }
 
     #[test]
     fn a_follower_that_comes_late_misses_nothing_that_was_looked_at_meanwhile() {
         let store = Store::memory(StoreOptions::default()).unwrap();
-        let listener = store.core.shared().listeners.add();
+        let listener = store.raw.shared().listeners.add();
         let (awaited, mut interests) = (&listener.awaited, Interests::default());
         let wanted = [Filter { entity: Some(vec![Pattern::entity("b")]), ..Filter::default() }];
         for others_wait in [true, false] {

@@ -7,8 +7,8 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::error::{AtPath, Result};
 use crate::log::Shared;
+use crate::outcome::OutcomeSink;
 use crate::tracker::Tracker;
-use crate::writer::OutcomeSink;
 
 /// The listener of a watch, and the state of its thread.
 #[derive(Debug, Default)]

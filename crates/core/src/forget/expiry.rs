@@ -8,18 +8,18 @@ use std::sync::atomic::Ordering;
 use hashbrown::HashMap;
 
 use super::hider::{Hider, Takes};
-use super::matching::matching;
+use crate::change::Basis;
 use crate::error::{Error, Result};
 use crate::filter::{Filter, Pattern};
 use crate::format::forgetting::Removal;
+use crate::format::state::StateKind;
 use crate::host::random_uuid;
 use crate::index::name_hash;
 use crate::log::View;
-use crate::node::Basis;
 use crate::positions::Positions;
-use crate::query::{ReadSpec, Subject};
-use crate::state::{StateKind, StateLog, StateSlot, snapshot_name};
-use crate::store::core::{Core, nothing};
+use crate::query::{ReadSpec, Subject, matching};
+use crate::raw::{RawStore, nothing};
+use crate::state::{StateLog, StateSlot, snapshot_name};
 
 /// Most events that are hidden in one commit.
 const COMMIT_EVENTS: usize = 1 << 20;
@@ -68,7 +68,7 @@ pub struct Found {
 /// have to be remembered.
 #[derive(Debug)]
 pub struct Expiry {
-    store: Arc<Core>,
+    store: Arc<RawStore>,
     state: Arc<StateSlot>,
     rule: Retention,
     /// Events that the rule is about.
@@ -98,7 +98,7 @@ pub struct Expiry {
 
 impl Expiry {
     pub(crate) fn new(
-        store: &Arc<Core>,
+        store: &Arc<RawStore>,
         state: &Arc<StateSlot>,
         filters: Vec<Filter>,
         rule: Retention,

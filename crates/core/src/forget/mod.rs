@@ -9,24 +9,21 @@ mod expired;
 mod expiry;
 mod hider;
 mod lost;
-mod matching;
-mod missed;
 mod touched;
 mod uncounted;
 
 use hashbrown::HashSet;
 use roaring::RoaringBitmap;
 
-use crate::chain::MetadataKind;
 use crate::error::{Argument, Error, Result};
 use crate::filter::{Filter, Pattern};
 use crate::format::forgetting::{Forgetting, Removal};
-use crate::format::record::{Kept, Record};
+use crate::format::record::Kept;
 use crate::fs::borrowing;
 use crate::index::Part;
-use crate::log::{Forgotten, RecordPrefix, View, record_of};
+use crate::log::{Forgotten, RecordPrefix, View};
 use crate::positions::Positions;
-use crate::query::{Subject, has_members, redaction_saves};
+use crate::query::{Subject, gone_from_files, has_content, has_members};
 
 pub use at_risk::AtRisk;
 pub(crate) use at_risk::{at_risk, changed_by};
@@ -36,8 +33,6 @@ pub use expiry::{Age, Expiry, Found, Retention};
 use hider::Hider;
 pub use hider::StateNeeds;
 pub(crate) use lost::newest_lost;
-pub(crate) use matching::may_match;
-pub(crate) use missed::missed;
 pub(crate) use touched::Touched;
 pub(crate) use uncounted::count_uncounted;
 
@@ -243,58 +238,6 @@ pub(crate) fn undo(view: &View, id: [u8; 16], finals: usize, pace: Pace<'_>) -> 
     })?;
     let (events, emptied) = (seen.len(), Positions::default());
     Ok(Forgetting { removal, is_undone: true, id, events, entities, positions, emptied })
-}
-
-/// Selects the events that a compaction has removed from the files, or of which it has removed what was
-/// redacted.
-fn gone_from_files(view: &View, removal: &Removal, positions: &Positions) -> Result<Positions> {
-    let mut gone = Vec::new();
-    for part in view.parts().iter().filter(|part| part.segment().header.is_compacted) {
-        let base = part.base();
-        let own = positions.locals(&(base..base + u64::from(part.count())));
-        let removed = part.removed()?;
-        for local in own {
-            if removed.contains(local) || is_cut(part, local, removal)? {
-                gone.push(base + u64::from(local));
-            }
-        }
-    }
-    Ok(Positions::from_sorted(gone.into_iter()))
-}
-
-/// Whether a compaction has removed everything from an event that a redaction hides.
-fn is_cut(part: &Part, local: u32, removal: &Removal) -> Result<bool> {
-    let Removal::Redact(members) = removal else { return Ok(false) };
-    let found = record_of(part, local)?;
-    let record = found.parse()?;
-    if record.kept != Kept::Rest {
-        return Ok(false);
-    }
-    Ok(!has_content(&record)
-        || !members.is_empty() && !has_members(found.segment, &record, members)?)
-}
-
-fn has_content(record: &Record<'_>) -> bool {
-    record.content_type != 0 || record.metadata_kind != MetadataKind::None
-}
-
-/// Whether nothing of what a decision removes is left in the files.
-pub(crate) fn is_compacted(view: &View, block: &Forgetting) -> Result<bool> {
-    if block.removal.hides() {
-        let gone = gone_from_files(view, &block.removal, &block.positions)?;
-        return Ok(gone.len() == block.positions.len());
-    }
-    for position in block.positions.iter() {
-        let is_there = borrowing(|| {
-            let Some(found) = view.record_left(position)? else { return Ok(false) };
-            let record = found.parse()?;
-            Ok(redaction_saves(view, found.segment, position, found.bytes(), &record)?.is_some())
-        })?;
-        if is_there {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }
 
 /// The deletion in whose commit an event was appended, if it was one.

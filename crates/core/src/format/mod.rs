@@ -9,6 +9,7 @@ pub(crate) mod mend;
 pub(crate) mod published;
 pub(crate) mod record;
 pub(crate) mod remains;
+pub(crate) mod state;
 mod syndrome;
 
 /// The version of the format that this engine writes, and the newest that it reads.

@@ -8,7 +8,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::system::Folder;
-use crate::host::{SystemHost, random_uuid};
+use crate::error::format_uuid;
+use crate::random;
 
 /// Whether files that are in use cannot be removed.
 pub const KEEPS_USED_FILES: bool = cfg!(windows);
@@ -17,7 +18,7 @@ const FOLDER: &str = ".removed";
 
 /// Moves a file of a store out of the way. Returns its new name in the store's directory.
 fn move_away(store: &Folder, (folder, name): (&Folder, &Path)) -> io::Result<PathBuf> {
-    let away = Path::new(FOLDER).join(crate::format_uuid(&random_uuid(&SystemHost)));
+    let away = Path::new(FOLDER).join(format_uuid(&random::uuid(random::fill)));
     loop {
         store.create_folder(Path::new(FOLDER))?;
         match folder.rename(name, (store, &away)) {

@@ -5,8 +5,7 @@ use std::borrow::Cow;
 use smallvec::SmallVec;
 
 use super::scanner::{Begun, Scanner};
-use crate::error::{Argument, Error, FilterField, Result};
-use crate::filter::too_many;
+use crate::error::{Argument, Error, FilterField, Result, too_many};
 use crate::limits::{FILTER_MAX_DEPTH, FILTER_MAX_ITEMS};
 
 /// Members that stored JSON must have. Its own form is JSON too: `{"total":3,"by":{"name":["ada",

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use super::awaited::Awaited;
-use crate::writer::OutcomeSink;
+use crate::outcome::OutcomeSink;
 
 /// The part of a listener that the writer works for.
 #[derive(Debug, Default)]

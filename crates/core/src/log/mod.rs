@@ -38,5 +38,5 @@ pub(crate) use layout::Layout;
 pub(crate) use listeners::Listener;
 pub use losses::Losses;
 pub(crate) use replaced::Replaced;
-pub(crate) use shared::{Shared, run_name};
+pub(crate) use shared::{Refresh, Shared, run_name};
 pub(crate) use view::View;

@@ -21,7 +21,12 @@ use crate::index::IndexFile;
 use crate::options::StoreOptions;
 use crate::progress::VisibleProgress;
 use crate::segment::{HEADER_PAGE, Segment, file_name};
-use crate::tracker::Tracker;
+
+/// Brings a read-only store up to date with a writer in another process.
+pub(crate) trait Refresh: Send + Sync + std::fmt::Debug {
+    /// Reads the frames that the writer has published since the last call.
+    fn refresh(&self, shared: &Shared) -> Result<()>;
+}
 
 /// The state of an open store that its threads share.
 #[derive(Debug)]
@@ -48,7 +53,7 @@ pub(crate) struct Shared {
     /// The catalog on disk.
     pub(crate) catalog: Mutex<Option<Catalog>>,
     /// Follows the writer, if that is another process.
-    pub(crate) tracker: OnceLock<Arc<Tracker>>,
+    pub(crate) tracker: OnceLock<Arc<dyn Refresh>>,
 }
 
 impl Shared {

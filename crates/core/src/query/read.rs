@@ -13,7 +13,6 @@ use super::scan::Scan;
 use super::spec::{Order, ReadSpec, Subject};
 use crate::error::{Error, Result};
 use crate::filter::Filter;
-use crate::forget;
 use crate::fs::{borrowing, wait_policy};
 use crate::log::{Shared, View};
 use crate::positions::Positions;
@@ -155,7 +154,7 @@ impl Read {
             let next = self.fill_append(running, builder, links)?;
             let parts = parts::divide(&running.view, builder, next)?;
             let passed = running.next..next;
-            let missed = forget::missed(&running.view, &running.filters, &passed)?;
+            let missed = super::missed(&running.view, &running.filters, &passed)?;
             builder.set_parts(&parts, &parts::gaps(builder, &missed));
             if let Some(supplement) = builder.supplement() {
                 for part in &parts {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::batch::{BatchBuilder, LastEvent};
+use super::compacted::is_compacted;
 use super::deletions::{self, DeletionList};
 use super::fetch::Fetch;
 use super::hit::{Hit, matches_record};
@@ -14,7 +15,6 @@ use super::scan::Scan;
 use super::spec::{ReadSpec, Subject};
 use crate::error::{Error, Result};
 use crate::filter::Filter;
-use crate::forget::is_compacted;
 use crate::fs::wait_policy;
 use crate::index::Coordinate;
 use crate::log::{Forgotten, View};

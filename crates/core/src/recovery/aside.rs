@@ -1,9 +1,10 @@
-//! The directory for files that the store no longer uses.
+//! Files and bytes that recovery and repair have set aside. They can hold what was deleted since.
 
 use std::path::{Path, PathBuf};
 
+use super::TORN;
 use crate::error::{AtPath, Error, Result};
-use crate::fs::Fs;
+use crate::fs::{Fs, Kind, OpenMode, remove_all};
 
 /// Name of the directory for files that were damaged, or are no part of the log. Each occasion gets
 /// a directory of its own in it.
@@ -24,4 +25,31 @@ pub(crate) fn new_directory(fs: &dyn Fs, directory: &Path) -> Result<(PathBuf, V
         }
     }
     Err(Error::format(&all, "holds too many directories; remove old ones"))
+}
+
+/// Removes the copies in the directory of a store. Returns their bytes.
+pub(crate) fn remove_aside(fs: &dyn Fs, directory: &Path, dry_run: bool) -> Result<u64> {
+    let mut bytes = 0;
+    for path in [TORN, DAMAGED].map(|name| directory.join(name)) {
+        bytes += bytes_in(fs, &path)?;
+        if !dry_run {
+            remove_all(fs, &path).at(&path)?;
+        }
+    }
+    if bytes > 0 && !dry_run {
+        fs.sync_dir(directory).at(directory)?;
+    }
+    Ok(bytes)
+}
+
+/// The bytes of a file, or of all files in a directory. There need not be any.
+pub(crate) fn bytes_in(fs: &dyn Fs, path: &Path) -> Result<u64> {
+    match fs.kind(path).at(path)? {
+        None => Ok(0),
+        Some(Kind::File) => fs.open(path, OpenMode::Read).and_then(|file| file.length()).at(path),
+        Some(Kind::Directory) => {
+            let names = fs.list(path).at(path)?;
+            names.iter().map(|name| bytes_in(fs, &path.join(name))).sum()
+        }
+    }
 }

@@ -33,7 +33,7 @@ use crate::segment::{HEADER_PAGE, Segment};
 use crate::upkeep::keeper::Spare;
 use crate::upkeep::{load_key_index, may_have_lost_events, rebuild, remove_unused_files};
 
-pub(crate) use aside::{DAMAGED, new_directory};
+pub(crate) use aside::{DAMAGED, bytes_in, new_directory, remove_aside};
 pub(crate) use creation::{create, make_directory, refuse_network, survey};
 pub(crate) use leftover::goes_on_after;
 pub(crate) use linked::{is_linked, separate};

@@ -27,7 +27,7 @@ const OWN: [&str; 14] = [
     "runs",
     TORN,
     DAMAGED,
-    crate::state::DIRECTORY,
+    crate::format::state::DIRECTORY,
     UNFINISHED,
 ];
 /// Names that file systems and file managers put into any directory. Names that begin with a dot

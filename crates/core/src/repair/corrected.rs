@@ -11,7 +11,7 @@ use crate::fs::Fs;
 use crate::host::Host;
 use crate::progress::{OpenProgress, Progress, Unobserved};
 use crate::query::VerifyReport;
-use crate::store::core::Core;
+use crate::raw::RawStore;
 
 /// Corrected files, with what was wrong with them.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ pub(crate) fn correct(
 }
 
 /// Verifies a whole store.
-pub(crate) fn verify(store: &Core, progress: &dyn Progress) -> Result<VerifyReport> {
+pub(crate) fn verify(store: &RawStore, progress: &dyn Progress) -> Result<VerifyReport> {
     let mut verification = store.verify(None)?;
     loop {
         if let Some(report) = verification.step()? {

@@ -22,8 +22,8 @@ use crate::limits::SEGMENT_MIN_BYTES;
 use crate::log::{CopiedBlock, End, Forgotten, FrameAddress, hide_removed, perhaps_emptied};
 use crate::positions::Positions;
 use crate::progress::Unobserved;
+use crate::raw::RawStore;
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader, file_name};
-use crate::store::core::Core;
 
 /// Bytes of the shortest frame.
 const SHORTEST: u64 = (HEADER_LEN + TRAILER_LEN) as u64;
@@ -42,7 +42,7 @@ pub(super) struct Blocks {
 }
 
 impl Blocks {
-    pub(super) fn of(store: &Core) -> Result<Option<Self>> {
+    pub(super) fn of(store: &RawStore) -> Result<Option<Self>> {
         let Some(end) = store.end_of_log() else { return Ok(None) };
         let all = store.copied_blocks()?;
         let lost = store.shared().layout().forgotten.restored_blocks().cloned().collect();

@@ -1,4 +1,4 @@
-//! Repairs a damaged store, on request. Bytes are corrected where checksums prove the right value.
+//! Repairs a damaged log, on request. Bytes are corrected where checksums prove the right value.
 //! Elsewhere stubs take the place of lost events, and a damaged end is cut.
 //!
 //! Invariant: a repair is verified before a byte is changed, and a copy of everything that it
@@ -16,96 +16,70 @@ mod plan;
 mod report;
 mod salvage;
 mod seal;
-mod state;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::error::{AtPath, Damage, Error, Result};
-use crate::fs::{DiskFs, Fs};
-use crate::host::{Host, SystemHost};
+use crate::error::{Damage, Result};
+use crate::fs::Fs;
+use crate::host::Host;
 use crate::progress::{Progress, Unobserved};
-use crate::recovery::Lock;
+use crate::raw::RawStore;
 
 use apply::apply;
 pub(crate) use corrected::{Corrected, correct, verify};
 use plan::Plan;
-pub use report::{Action, RepairReport, RepairStep};
+pub use report::{Action, LostValue, RepairReport, RepairStep, StateDamage, StateReport};
 
-/// Options of a repair.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct RepairOptions {
-    /// Only reports the steps and the losses.
-    pub dry_run: bool,
-    /// Ends the log before the first damage that cannot be corrected, and drops the intact events after it.
-    pub cut: bool,
+/// What a repair is to achieve.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Goal {
+    /// A log without damage. With `cut`, it ends before the first damage that cannot be corrected.
+    Repair { cut: bool },
+    /// A log without events.
+    Empty,
 }
 
-/// Repairs the store in a directory.
-pub fn repair(
-    directory: impl Into<PathBuf>,
-    options: RepairOptions,
-    progress: &dyn Progress,
-) -> Result<RepairReport> {
-    let ((fs, host), directory) = (system(), absolute(&directory.into())?);
-    repair_with(&fs, &host, &directory, options, progress)
-}
+/// A verified repair of one log, which has changed no file yet.
+#[derive(Debug)]
+pub(crate) struct Repair(Plan);
 
-/// Empties the log of a node whose journal has all its events. The files are kept aside, as by a repair.
-pub fn empty_log(directory: impl Into<PathBuf>, progress: &dyn Progress) -> Result<RepairReport> {
-    let ((fs, host), directory) = (system(), absolute(&directory.into())?);
-    run(&fs, &host, &directory, false, |plan| plan.empty(progress))
-}
-
-fn system() -> (Arc<dyn Fs>, Arc<dyn Host>) {
-    (Arc::new(DiskFs), Arc::new(SystemHost))
-}
-
-fn absolute(directory: &Path) -> Result<PathBuf> {
-    std::path::absolute(directory).at(directory)
-}
-
-/// Repairs like [`repair`], through a given file system and host.
-pub fn repair_with(
-    fs: &Arc<dyn Fs>,
-    host: &Arc<dyn Host>,
-    directory: &Path,
-    options: RepairOptions,
-    progress: &dyn Progress,
-) -> Result<RepairReport> {
-    run(fs, host, directory, options.dry_run, |plan| plan.make(options.cut, progress))
-}
-
-/// Makes a plan under the store's lock, and applies it.
-fn run(
-    fs: &Arc<dyn Fs>,
-    host: &Arc<dyn Host>,
-    directory: &Path,
-    dry_run: bool,
-    make: impl FnOnce(&mut Plan) -> Result<()>,
-) -> Result<RepairReport> {
-    if fs.kind(directory).at(directory)?.is_none() {
-        return Err(Error::no_directory(directory));
+impl Repair {
+    /// Plans a repair. The caller holds the store's lock until it has applied or dropped it.
+    pub(crate) fn plan(
+        fs: &Arc<dyn Fs>,
+        host: &Arc<dyn Host>,
+        directory: &Path,
+        goal: Goal,
+        progress: &dyn Progress,
+    ) -> Result<Self> {
+        let mut plan = Plan::new(fs, host, directory);
+        match goal {
+            Goal::Repair { cut } => plan.make(cut, progress)?,
+            Goal::Empty => plan.empty(progress)?,
+        }
+        Ok(Self(plan))
     }
-    // New files get the rights of those that are there.
-    let held = fs.hold(directory, &[]).at(directory)?;
-    let fs = &held.unwrap_or_else(|| Arc::clone(fs));
-    let lock = Lock::take_for_repair(&**fs, directory)?;
-    let mut plan = Plan::new(fs, host, directory);
-    make(&mut plan)?;
-    let report = report_of(&plan)?;
-    let kept = if dry_run || plan.changes.is_empty() && plan.names.is_empty() {
-        None
-    } else {
-        apply(fs, directory, &plan.names, &plan.changes)?
-    };
-    if !dry_run && !report.state.damage.is_empty() {
-        state::renew(fs, host, directory, lock)?;
+
+    /// Returns the steps and the losses. `verify_state` gets the log as the repair will leave it.
+    pub(crate) fn report(&self, verify_state: VerifyState) -> Result<RepairReport> {
+        report_of(&self.0, verify_state)
     }
-    Ok(RepairReport { kept, foreign_file: fs.foreign_file(), ..report })
+
+    /// Changes the files. Returns the directory in which the damaged ones are kept.
+    pub(crate) fn apply(&self, fs: &Arc<dyn Fs>, directory: &Path) -> Result<Option<PathBuf>> {
+        let Plan { names, changes, .. } = &self.0;
+        if changes.is_empty() && names.is_empty() {
+            return Ok(None);
+        }
+        apply(fs, directory, names, changes)
+    }
 }
 
-fn report_of(plan: &Plan) -> Result<RepairReport> {
+/// Verifies the state log of a store.
+type VerifyState = fn(&RawStore) -> Result<StateReport>;
+
+fn report_of(plan: &Plan, verify_state: VerifyState) -> Result<RepairReport> {
     let store = plan.open_changed(&Unobserved)?;
     let (replaced, all_lost) = store.with_view(|view| {
         let mut lost = view.lost();
@@ -127,7 +101,7 @@ fn report_of(plan: &Plan) -> Result<RepairReport> {
         damage: joined(plan.noted.iter().chain(first_damage)),
         steps: plan.steps.clone(),
         kept: None,
-        state: state::verify(&store)?,
+        state: verify_state(&store)?,
         foreign_file: None,
     })
 }

@@ -23,9 +23,9 @@ use crate::options::StoreOptions;
 use crate::positions::Positions;
 use crate::progress::Progress;
 use crate::query::VerifyReport;
+use crate::raw::RawStore;
 use crate::recovery::goes_on_after;
 use crate::segment::{HEADER_PAGE, Segment, SegmentHeader, file_name, parse_file_name};
-use crate::store::core::Core;
 
 /// Most rounds of verifying and changing. Each corrects all that it can, salvages segments, or cuts the log.
 const ROUNDS_MAX: usize = 64;
@@ -257,10 +257,10 @@ impl Plan {
     }
 
     /// Opens the store with the planned changes.
-    pub(super) fn open_changed(&self, progress: &dyn Progress) -> Result<Core> {
+    pub(super) fn open_changed(&self, progress: &dyn Progress) -> Result<RawStore> {
         let options = StoreOptions { read_only: true, ..StoreOptions::default() };
         let fs = self.changed() as Arc<dyn Fs>;
-        Core::open_as_is(&fs, &self.host, &self.directory, &options, progress)
+        RawStore::open_as_is(&fs, &self.host, &self.directory, &options, progress)
     }
 
     /// Verifies the store with the planned changes. Notes how many events the log had and will have, and

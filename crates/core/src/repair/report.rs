@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use crate::error::Damage;
+use crate::format::state::StateKind;
 use crate::log::Losses;
-use crate::state::StateReport;
 
 /// The kind of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,4 +75,33 @@ pub struct RepairReport {
     pub state: StateReport,
     /// A file that the repair has made, and that the store's owner cannot write to.
     pub foreign_file: Option<PathBuf>,
+}
+
+/// Damage of a file of the state log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StateDamage {
+    /// The file's name in the store's directory.
+    pub file: String,
+    /// The damage. Its segment is one of the state log, and it names no positions and entities.
+    pub damage: Damage,
+}
+
+/// A value that is lost, or may be.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LostValue {
+    /// Its kind.
+    pub kind: StateKind,
+    /// Its name. `None` stands for others of the kind, whose names nobody knows.
+    pub name: Option<String>,
+}
+
+/// The state of the state log.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StateReport {
+    /// The damage of its files.
+    pub damage: Vec<StateDamage>,
+    /// The steps of a repair, which lose nothing more.
+    pub steps: Vec<RepairStep>,
+    /// The values that are lost, with this damage or an earlier one, and were not set since.
+    pub lost: Vec<LostValue>,
 }

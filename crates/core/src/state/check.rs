@@ -11,40 +11,11 @@ use super::{DIRECTORY, Found, StateKind, StateLog, loss};
 use crate::error::{Damage, Error, MANIFEST, Result};
 use crate::format::manifest;
 use crate::progress::Unobserved;
-use crate::repair::{self, Action, Corrected, RepairStep};
+use crate::repair::{self, Action, Corrected, LostValue, RepairStep, StateDamage, StateReport};
 use crate::segment::{file_name, parse_file_name};
 
 /// Names that are looked at together.
 const NAMES_AT_ONCE: usize = 4096;
-
-/// Damage of a file of the state log.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StateDamage {
-    /// The file's name in the store's directory.
-    pub file: String,
-    /// The damage. Its segment is one of the state log, and it names no positions and entities.
-    pub damage: Damage,
-}
-
-/// A value that is lost, or may be.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LostValue {
-    /// Its kind.
-    pub kind: StateKind,
-    /// Its name. `None` stands for others of the kind, whose names nobody knows.
-    pub name: Option<String>,
-}
-
-/// The state of the state log.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct StateReport {
-    /// The damage of its files.
-    pub damage: Vec<StateDamage>,
-    /// The steps of a repair, which lose nothing more.
-    pub steps: Vec<RepairStep>,
-    /// The values that are lost, with this damage or an earlier one, and were not set since.
-    pub lost: Vec<LostValue>,
-}
 
 impl StateLog<'_> {
     /// Reads all files of the state log, and finds out what is damaged and lost. Writes nothing.

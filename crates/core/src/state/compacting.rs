@@ -3,11 +3,11 @@
 use super::replacement::{each_newest, length_of};
 use super::state_store::{StateStore, directory_of};
 use super::{Found, StateLog, replacement};
-use crate::compact::{bytes_in, remove_aside};
 use crate::error::{Error, Result};
 use crate::progress::WorkCounter;
+use crate::raw::RawStore;
+use crate::recovery::{bytes_in, remove_aside};
 use crate::segment::HEADER_PAGE;
-use crate::store::core::Core;
 
 impl StateLog<'_> {
     /// Bytes of values that a compaction has to read.
@@ -61,7 +61,11 @@ impl StateLog<'_> {
 }
 
 /// Bytes of a state log that are not needed, about. `None` if it has only what is needed.
-fn outdated_bytes(outer: &Core, open: &StateStore, watch: &WorkCounter<'_>) -> Result<Option<u64>> {
+fn outdated_bytes(
+    outer: &RawStore,
+    open: &StateStore,
+    watch: &WorkCounter<'_>,
+) -> Result<Option<u64>> {
     let (mut values, mut bytes) = (0, HEADER_PAGE);
     each_newest(open, outer, &replacement::next_of(open)?, &mut |events| {
         let read = events.iter().map(length_of).sum();

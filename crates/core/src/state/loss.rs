@@ -5,22 +5,22 @@
 use super::DIRECTORY;
 use crate::error::{AtPath, Result};
 use crate::fs;
-use crate::store::core::Core;
+use crate::raw::RawStore;
 
 /// The file's name in the directory of state logs.
 pub(super) const NAME: &str = "LOSS";
 
-pub(super) fn note(outer: &Core) -> Result<()> {
+pub(super) fn note(outer: &RawStore) -> Result<()> {
     let path = outer.directory().join(DIRECTORY).join(NAME);
     fs::replace(outer.fs(), &path, &[]).at(&path)
 }
 
-pub(super) fn is_noted(outer: &Core) -> Result<bool> {
+pub(super) fn is_noted(outer: &RawStore) -> Result<bool> {
     let path = outer.directory().join(DIRECTORY).join(NAME);
     Ok(outer.fs().kind(&path).at(&path)?.is_some())
 }
 
-pub(super) fn forget(outer: &Core) -> Result<()> {
+pub(super) fn forget(outer: &RawStore) -> Result<()> {
     if !is_noted(outer)? {
         return Ok(());
     }

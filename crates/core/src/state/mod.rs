@@ -19,13 +19,13 @@ use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 
+use crate::change::{COMPLETE, complete_value};
 use crate::error::{Error, Result};
-use crate::node::{COMPLETE, complete_value};
+use crate::format::state::{DIRECTORY, StateKind, StateValue};
 use crate::progress::WorkCounter;
 use crate::query::BatchEvent;
-use crate::store::core::Core;
+use crate::raw::RawStore;
 
-pub use check::{LostValue, StateDamage, StateReport};
 pub(crate) use current::Current;
 use name::prefix_of;
 pub(crate) use name::{snapshot_name, snapshots_of};
@@ -33,80 +33,17 @@ use state_store::Entry;
 pub(crate) use state_store::{StateStore, directory_of};
 use value::Stored;
 
-/// The directory of the state log in that of the store.
-pub(crate) const DIRECTORY: &str = "state";
-
 /// Most values of a page of a list.
 const PAGE_VALUES: usize = 256;
 /// Bytes at which a page of a list ends.
 const PAGE_BYTES: usize = 1 << 20;
 
-/// The part of the store that a value belongs to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum StateKind {
-    /// Values of the application.
-    Meta,
-    /// Saved states of folds.
-    Snapshot,
-    /// Places of consumers.
-    Consumer,
-    /// Keys that consumers have set aside.
-    Waiting,
-    /// Rules of retention.
-    Retention,
-    /// What is known of each read model.
-    Model,
-    /// A value by which the nodes of a cluster tell each other something.
-    Node,
-}
-
 impl StateKind {
-    const ALL: [Self; 7] = [
-        Self::Meta,
-        Self::Snapshot,
-        Self::Consumer,
-        Self::Waiting,
-        Self::Retention,
-        Self::Model,
-        Self::Node,
-    ];
-
-    /// The kind with a name.
-    pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.name() == name)
-    }
-
-    /// Its name.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Meta => "meta",
-            Self::Snapshot => "snapshot",
-            Self::Consumer => "consumer",
-            Self::Waiting => "waiting",
-            Self::Retention => "retention",
-            Self::Model => "model",
-            Self::Node => "node",
-        }
-    }
-
     /// Whether a lost value has to be noticed when it is asked for. Snapshots are made again, and hidden
     /// events tell of those that cannot be. A key that is set aside is lost with its consumer.
     fn is_missed(self) -> bool {
         matches!(self, Self::Meta | Self::Consumer | Self::Model | Self::Retention)
     }
-}
-
-/// A value to set.
-#[derive(Debug, Clone, Copy)]
-pub struct StateValue<'a> {
-    /// Its kind.
-    pub kind: StateKind,
-    /// Its name, of any length.
-    pub name: &'a str,
-    /// The value; `None` removes it.
-    pub value: Option<&'a [u8]>,
-    /// The position of the newest event that the value is made from. A value is lost with it.
-    pub rests_on: Option<u64>,
 }
 
 /// Some values of a list.
@@ -175,12 +112,12 @@ enum Newest {
 /// Reads and sets the values in the state log of a store.
 #[derive(Debug, Clone, Copy)]
 pub struct StateLog<'a> {
-    store: &'a Core,
+    store: &'a RawStore,
     slot: &'a StateSlot,
 }
 
 impl<'a> StateLog<'a> {
-    pub(crate) fn new(store: &'a Core, slot: &'a StateSlot) -> Self {
+    pub(crate) fn new(store: &'a RawStore, slot: &'a StateSlot) -> Self {
         Self { store, slot }
     }
 
@@ -192,7 +129,7 @@ impl<'a> StateLog<'a> {
         match self.read((Newest::Absent, Newest::Lost), |open| open.newest(kind, name))? {
             Newest::Absent => Ok(None),
             Newest::Stored(stored) if (kind, name) == (StateKind::Node, COMPLETE) => {
-                Ok(stored.value.filter(|value| *value == complete_value(self.store)))
+                Ok(stored.value.filter(|value| *value == complete_value(self.store.stubs())))
             }
             // The log is looked at after the state log, so it has everything that the value rests
             // on.
@@ -461,7 +398,7 @@ impl<'a> StateLog<'a> {
 
 /// Notes in the manifest that a store has a state log, if it has one in any state. An older version may have
 /// cleared the note.
-pub(crate) fn note_if_there(store: &Core) -> Result<()> {
+pub(crate) fn note_if_there(store: &RawStore) -> Result<()> {
     let is_there = Current::exists(store.fs(), &store.directory().join(DIRECTORY))?;
     if is_there { store.note_state_log() } else { Ok(()) }
 }

@@ -8,13 +8,13 @@ use super::name::{kind_of, others_of};
 use super::state_store::{Entry, StateStore, directory_of};
 use super::value::{Stored, copy_of, is_set, lost};
 use super::{DIRECTORY, Newest, StateKind, StateValue, loss};
+use crate::change::COMPLETE;
 use crate::error::{AtPath, Error, Result};
 use crate::format::record::MIN_LEN;
 use crate::fs::remove_all;
-use crate::node::COMPLETE;
 use crate::progress::WorkCounter;
 use crate::query::BatchEvent;
-use crate::store::core::Core;
+use crate::raw::RawStore;
 use crate::submission::AppendOptions;
 
 /// Least bytes that the state log grows by before it is replaced. They are less in a store with
@@ -27,7 +27,7 @@ const COPY_BYTES: usize = 4 << 20;
 
 /// Whether a state log has grown so much since it was made that more than half of it may be
 /// outdated.
-pub(super) fn is_due(outer: &Core, open: &StateStore) -> Result<bool> {
+pub(super) fn is_due(outer: &RawStore, open: &StateStore) -> Result<bool> {
     let (bytes, made) = (open.store.stats()?.bytes, open.current.bytes);
     let least = GROWTH_MIN_BYTES.min(outer.options().segment_max_bytes);
     let is_due = bytes > (made + made.max(least)).max(open.postponed_to.load(Ordering::Relaxed));
@@ -39,25 +39,25 @@ pub(super) fn is_due(outer: &Core, open: &StateStore) -> Result<bool> {
 }
 
 /// Makes the first state log of a store.
-pub(super) fn make_first(outer: &Core) -> Result<StateStore> {
+pub(super) fn make_first(outer: &RawStore) -> Result<StateStore> {
     make(outer, Current { number: 1, first: 1, bytes: 0 }, None)
 }
 
 /// Makes a state log in the place of one that is lost. What is left of that one stays beside it.
-pub(super) fn make_after_loss(outer: &Core) -> Result<StateStore> {
+pub(super) fn make_after_loss(outer: &RawStore) -> Result<StateStore> {
     let number = numbers(outer)?.into_iter().max().unwrap_or(0).max(1) + 1;
     make(outer, Current { number, first: number, bytes: 0 }, None)
 }
 
 /// Makes a state log without values, and without doubt about any, in the place of whatever there is.
-pub(super) fn make_empty(outer: &Core) -> Result<StateStore> {
+pub(super) fn make_empty(outer: &RawStore) -> Result<StateStore> {
     let number = numbers(outer)?.into_iter().max().unwrap_or(0) + 1;
     make(outer, Current { number, first: 1, bytes: 0 }, None)
 }
 
 /// Makes a state log with the newest values of another one, and the names of those that are lost.
 pub(super) fn make_next(
-    outer: &Core,
+    outer: &RawStore,
     open: &StateStore,
     watch: &WorkCounter<'_>,
 ) -> Result<StateStore> {
@@ -74,7 +74,7 @@ pub(super) fn next_of(open: &StateStore) -> Result<Current> {
 /// A state log to copy, and who watches that.
 type From<'a> = (&'a StateStore, &'a WorkCounter<'a>);
 
-fn make(outer: &Core, current: Current, from: Option<From<'_>>) -> Result<StateStore> {
+fn make(outer: &RawStore, current: Current, from: Option<From<'_>>) -> Result<StateStore> {
     let mut made = StateStore::create(outer, current)?;
     let finished = finish(outer, &mut made, from);
     if finished.is_err() {
@@ -89,7 +89,7 @@ fn make(outer: &Core, current: Current, from: Option<From<'_>>) -> Result<StateS
 }
 
 /// Copies the values of the state log before, and makes `CURRENT` name the new one.
-fn finish(outer: &Core, made: &mut StateStore, from: Option<From<'_>>) -> Result<()> {
+fn finish(outer: &RawStore, made: &mut StateStore, from: Option<From<'_>>) -> Result<()> {
     if let Some((from, watch)) = from {
         let mut has_lost = made.current.first != from.current.first;
         each_newest(from, outer, &made.current, &mut |events| {
@@ -120,7 +120,7 @@ fn finish(outer: &Core, made: &mut StateStore, from: Option<From<'_>>) -> Result
 /// values say so.
 pub(super) fn each_newest(
     from: &StateStore,
-    outer: &Core,
+    outer: &RawStore,
     next: &Current,
     each: &mut dyn FnMut(&[BatchEvent]) -> Result<()>,
 ) -> Result<()> {
@@ -155,7 +155,7 @@ pub(super) fn each_newest(
 }
 
 /// Whether the newest event of a value has to be in the state log `next`.
-fn is_needed(outer: &Core, next: &Current, event: &BatchEvent) -> Result<bool> {
+fn is_needed(outer: &RawStore, next: &Current, event: &BatchEvent) -> Result<bool> {
     if kind_of(&event.entity).is_none_or(StateKind::is_missed) {
         // After a loss, it has to be known which values were removed.
         return Ok(is_set(event) || next.first > 1);
@@ -170,18 +170,18 @@ pub(super) fn length_of(event: &BatchEvent) -> u64 {
 }
 
 /// Removes outdated state logs, and what interrupted replacements have left.
-pub(super) fn remove_outdated(outer: &Core, in_use: u64) -> Result<()> {
+pub(super) fn remove_outdated(outer: &RawStore, in_use: u64) -> Result<()> {
     let directory = outer.directory().join(DIRECTORY);
     let is_outdated = |number: u64| Current::is_outdated(outer.fs(), &directory, number);
     remove(outer, |number| number > in_use || number < in_use && is_outdated(number))
 }
 
 /// Removes all state logs but the one in use, those that were lost or damaged too.
-pub(super) fn remove_others(outer: &Core, in_use: u64) -> Result<()> {
+pub(super) fn remove_others(outer: &RawStore, in_use: u64) -> Result<()> {
     remove(outer, |number| number != in_use)
 }
 
-fn remove(outer: &Core, which: impl Fn(u64) -> bool) -> Result<()> {
+fn remove(outer: &RawStore, which: impl Fn(u64) -> bool) -> Result<()> {
     let mut others = numbers(outer)?;
     others.retain(|number| which(*number));
     for number in &others {
@@ -196,6 +196,6 @@ fn remove(outer: &Core, which: impl Fn(u64) -> bool) -> Result<()> {
 }
 
 /// The numbers of all state logs that have a directory.
-pub(super) fn numbers(outer: &Core) -> Result<Vec<u64>> {
+pub(super) fn numbers(outer: &RawStore) -> Result<Vec<u64>> {
     current::numbers(outer.fs(), &outer.directory().join(DIRECTORY))
 }

@@ -2,9 +2,9 @@
 
 use super::value::RESTS_ON_LEN;
 use super::{Found, StateKind, StateLog, StateValue, loss, replacement};
+use crate::change::{Decision, Guard, OwnedValue, bytes_of};
 use crate::error::{Argument, Error, Result};
 use crate::limits::{FRAME_MAX_BYTES, PAYLOAD_HARD_MAX_BYTES};
-use crate::node::{Decision, Guard, OwnedValue, bytes_of};
 
 /// Bytes of the values that a node sets together with the largest one. They are fewer than an append may have
 /// events, and fit into its frame.

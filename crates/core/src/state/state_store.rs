@@ -16,13 +16,13 @@ use crate::format::manifest::Manifest;
 use crate::fs::{Kind, remove_all};
 use crate::index::Coordinate;
 use crate::limits::{PAYLOAD_HARD_MAX_BYTES, SEGMENT_MIN_BYTES};
-use crate::options::StoreOptions;
+use crate::options::{Durability, StoreOptions};
 use crate::progress::Unobserved;
 use crate::query::{Batch, BatchEvent, Checkpoint, ReadSpec, Subject, unpack_names};
+use crate::raw::RawStore;
 use crate::repair::{self, Corrected};
 use crate::segment::parse_file_name;
-use crate::store::core::Core;
-use crate::submission::{AppendOptions, Durability};
+use crate::submission::AppendOptions;
 
 /// Size of the first segment, so that a few values take little space.
 const FIRST_SEGMENT_BYTES: u64 = 64 << 10;
@@ -36,7 +36,7 @@ const KEYS_AT_ONCE: usize = 1024;
 #[derive(Debug)]
 pub(crate) struct StateStore {
     pub(super) current: Current,
-    pub(super) store: Core,
+    pub(super) store: RawStore,
     /// Bytes of log below which no replacement is tried again.
     pub(super) postponed_to: AtomicU64,
     /// Whether `CURRENT` was whole when this store was opened.
@@ -66,7 +66,7 @@ pub(crate) fn directory_of(outer: &Path, number: u64) -> PathBuf {
 }
 
 /// Whether a directory has files with values.
-fn has_segments(outer: &Core, directory: &Path) -> Result<bool> {
+fn has_segments(outer: &RawStore, directory: &Path) -> Result<bool> {
     let segments = directory.join("segments");
     if outer.fs().kind(&segments).at(&segments)? != Some(Kind::Directory) {
         return Ok(false);
@@ -89,7 +89,7 @@ fn options(outer: &StoreOptions) -> StoreOptions {
 }
 
 impl StateStore {
-    fn new(current: Current, store: Core) -> Self {
+    fn new(current: Current, store: RawStore) -> Self {
         Self {
             current,
             store,
@@ -103,7 +103,7 @@ impl StateStore {
     }
 
     /// Opens the store that `CURRENT` names. `None` if it is missing, or nothing of it can be read.
-    pub(super) fn open(outer: &Core, current: Current) -> Result<Option<Self>> {
+    pub(super) fn open(outer: &RawStore, current: Current) -> Result<Option<Self>> {
         let directory = directory_of(outer.directory(), current.number);
         if !has_segments(outer, &directory)? {
             return Ok(None);
@@ -126,7 +126,7 @@ impl StateStore {
     }
 
     /// Opens a damaged store for reading, with everything corrected in memory that checksums prove.
-    pub(super) fn correct(outer: &Core, current: Current) -> Result<Option<Self>> {
+    pub(super) fn correct(outer: &RawStore, current: Current) -> Result<Option<Self>> {
         let directory = directory_of(outer.directory(), current.number);
         if !has_segments(outer, &directory)? {
             return Ok(None);
@@ -136,7 +136,7 @@ impl StateStore {
             let options = options(outer.options());
             let options = StoreOptions { read_only: true, isolates_damage: true, ..options };
             let fs = &corrected.fs;
-            let store = Core::open_as_is(fs, host, &directory, &options, &Unobserved)?;
+            let store = RawStore::open_as_is(fs, host, &directory, &options, &Unobserved)?;
             Ok(Self { corrected: Some(corrected), ..Self::new(current, store) })
         });
         match opened {
@@ -154,14 +154,14 @@ impl StateStore {
     }
 
     /// Makes an empty store. It is not in use before `CURRENT` names it.
-    pub(super) fn create(outer: &Core, current: Current) -> Result<Self> {
+    pub(super) fn create(outer: &RawStore, current: Current) -> Result<Self> {
         let directory = directory_of(outer.directory(), current.number);
         remove_all(outer.fs(), &directory).at(&directory)?;
         let store = outer.open_inner(directory, options(outer.options()))?;
         Ok(Self::new(current, store))
     }
 
-    pub(crate) fn store(&self) -> &Core {
+    pub(crate) fn store(&self) -> &RawStore {
         &self.store
     }
 
@@ -180,7 +180,7 @@ impl StateStore {
     }
 
     /// Makes sure that a power cut leaves this store in use.
-    pub(super) fn settle(&self, outer: &Core) -> Result<()> {
+    pub(super) fn settle(&self, outer: &RawStore) -> Result<()> {
         if !self.is_settled.load(Ordering::Relaxed) {
             let directory = outer.directory().join(DIRECTORY);
             if self.current.is_noted(outer.fs(), &directory, outer.id())? {

@@ -26,13 +26,13 @@ impl Store {
         directory: &Path,
         progress: &dyn Progress,
     ) -> Result<Backup> {
-        self.core.check_open()?;
+        self.raw.check_open()?;
         loop {
-            let view = self.core.shared.view();
-            match run(&self.core, self.state(), fs, directory, &WorkCounter::new(progress)) {
+            let view = self.raw.shared.view();
+            match run(&self.raw, self.state(), fs, directory, &WorkCounter::new(progress)) {
                 // The writer has written a segment again meanwhile. What was copied is not copied again.
-                Err(error) if upkeep::was_replaced(&self.core.shared, &view, &error)? => {}
-                result => return result.map_err(|error| self.core.shared.report_error(error)),
+                Err(error) if upkeep::was_replaced(&self.raw.shared, &view, &error)? => {}
+                result => return result.map_err(|error| self.raw.shared.report_error(error)),
             }
         }
     }

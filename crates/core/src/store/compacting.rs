@@ -11,8 +11,8 @@ use parking_lot::{Mutex, MutexGuard};
 use super::Store;
 use crate::compact::{Compacted, Compaction, Task, run};
 use crate::error::{Error, Result};
-use crate::node::Node;
 use crate::progress::{OpenProgress, Progress, WorkCounter};
+use crate::replication::Node;
 
 /// Time after which a compaction that waits for another one looks whether it was cancelled.
 const LOOK: Duration = Duration::from_millis(50);
@@ -64,10 +64,10 @@ impl Progress for Considerate<'_> {
         // A rest would only keep those waiting who write to the state log.
         if !self.store.state().is_held() {
             let rest = began.elapsed() / 2;
-            let grows = self.store.core.shared.watermark() != end;
+            let grows = self.store.raw.shared.watermark() != end;
             thread::sleep(if grows { 3 * rest } else { rest });
         }
-        self.step.set((Instant::now(), self.store.core.shared.watermark()));
+        self.step.set((Instant::now(), self.store.raw.shared.watermark()));
         ControlFlow::Continue(())
     }
 }
@@ -84,13 +84,13 @@ impl Store {
         dry_run: bool,
         progress: &dyn Progress,
     ) -> Result<Compacted> {
-        self.core.check_open()?;
+        self.raw.check_open()?;
         if !dry_run {
-            self.core.check_writable()?;
-        } else if self.core.shared.is_damaged() {
+            self.raw.check_writable()?;
+        } else if self.raw.shared.is_damaged() {
             return Err(Error::Corrupt { damage: self.damage() });
         }
-        let step = Cell::new((Instant::now(), self.core.shared.watermark()));
+        let step = Cell::new((Instant::now(), self.raw.shared.watermark()));
         let observer = Considerate { store: self, observer: progress, step };
         let watch = WorkCounter::new(&observer);
         let turn = self.compacting.turn(&watch);
@@ -100,7 +100,7 @@ impl Store {
                 node.make_final()?;
             }
             let finals = node.map(Node::final_forgotten).transpose()?;
-            run(&self.core, self.state(), Task { what, finals: finals.as_ref() }, dry_run, &watch)
+            run(&self.raw, self.state(), Task { what, finals: finals.as_ref() }, dry_run, &watch)
         };
         match turn.and_then(compact) {
             Err(Error::Cancelled) if self.compacting.is_ending.load(Ordering::Acquire) => {

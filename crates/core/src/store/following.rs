@@ -5,29 +5,28 @@ use std::sync::Arc;
 use super::Store;
 use crate::error::Result;
 use crate::follow::Followers;
-use crate::forget;
 use crate::fs::wait_policy;
-use crate::query::{ReadSpec, Subject};
+use crate::query::{ReadSpec, Subject, missed};
 
 impl Store {
     /// Makes the followers of one more listener.
     pub fn followers(&self) -> Followers {
-        Followers::new(Arc::clone(&self.core.shared))
+        Followers::new(Arc::clone(&self.raw.shared), self.raw.tracker.clone())
     }
 
     /// The position after the newest event, without reading the log.
     pub fn next_position(&self) -> u64 {
-        self.core.tracker.as_ref().map_or_else(
-            || self.core.shared.watermark(),
-            |tracker| tracker.newest(&self.core.shared),
-        )
+        self.raw
+            .tracker
+            .as_ref()
+            .map_or_else(|| self.raw.shared.watermark(), |tracker| tracker.newest(&self.raw.shared))
     }
 
     /// Reads what the writer of another process has published, if that needs no waiting. Returns whether
     /// the store is up to date.
     pub fn catch_up_now(&self) -> bool {
-        let Some(tracker) = &self.core.tracker else { return true };
-        wait_policy::without_waiting(|| tracker.refresh(&self.core.shared)).is_ok()
+        let Some(tracker) = &self.raw.tracker else { return true };
+        wait_policy::without_waiting(|| tracker.refresh(&self.raw.shared)).is_ok()
     }
 
     /// Number of events that a follower will miss, because retention rules hide them already. `spec` says what
@@ -37,6 +36,6 @@ impl Store {
             Subject::Query(filters) => filters.as_slice(),
             _ => &[],
         };
-        self.core.with_view(|view| Ok(forget::missed(view, filters, &spec.positions())?.len()))
+        self.raw.with_view(|view| Ok(missed(view, filters, &spec.positions())?.len()))
     }
 }

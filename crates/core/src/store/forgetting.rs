@@ -1,15 +1,17 @@
 //! Deletions of a store: they hide events from every reader, in this and other processes.
 
 use super::Store;
-use super::core::nothing;
+use crate::change::{Basis, Guard};
 use crate::error::{Argument, Error, Result};
 use crate::filter::Filter;
 use crate::forget::{self, AtRisk, Expiry, Found, Pace, Retention, StateNeeds};
 use crate::format::forgetting::{Forgetting, Removal};
+use crate::format::state::StateKind;
 use crate::host::random_uuid;
-use crate::node::{Basis, Guard, Node};
-use crate::query::{Read, ReadSpec, Subject};
-use crate::state::{StateKind, snapshots_of};
+use crate::query::{Read, ReadSpec, Subject, may_match};
+use crate::raw::nothing;
+use crate::replication::Node;
+use crate::state::snapshots_of;
 
 /// The result of a deletion, or of taking one back.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,7 +33,7 @@ impl Store {
     /// Events that are hidden already belong to the removal too, so that they stay hidden when the
     /// earlier one is taken back.
     pub fn forget(&self, read: &Read, removal: &Removal, append: Vec<u8>) -> Result<Deleted> {
-        self.forget_as(random_uuid(&*self.core.shared.host), read, removal, append, &[])
+        self.forget_as(random_uuid(&*self.raw.shared.host), read, removal, append, &[])
     }
 
     /// Like [`Store::forget`], with an id that the caller has made, so that it can ask with
@@ -45,24 +47,24 @@ impl Store {
         append: Vec<u8>,
         guards: &[Guard],
     ) -> Result<Deleted> {
-        let _one_at_a_time = self.core.turn_to_forget();
+        let _one_at_a_time = self.raw.turn_to_forget();
         let subject = Some(read.subject());
         let pace = || read.check_cancelled();
         let (receipt, deleted) = loop {
-            let basis = Basis { changes: None, ..self.core.basis() };
+            let basis = Basis { changes: None, ..self.raw.basis() };
             let forgetting = Forgetting { id, ..self.removal_of(read, removal)? };
             let deleted = self.deleted(&forgetting, false, subject, &pace)?;
             if forgetting.positions.is_empty() {
                 return self.append_packed(append).map(|_| deleted);
             }
-            match self.core.commit(append.clone(), forgetting, basis, guards) {
+            match self.raw.commit(append.clone(), forgetting, basis, guards) {
                 Err(Error::Outdated) => self.check_guards(guards)?,
                 receipt => break (receipt?, deleted),
             }
         };
         let repeated = receipt.positions.filter(|_| receipt.duplicate);
         let Some((first, _)) = repeated else { return Ok(deleted) };
-        let earlier = self.core.with_view(|view| forget::deletion_with(view, first))?;
+        let earlier = self.raw.with_view(|view| forget::deletion_with(view, first))?;
         let Some(earlier) = earlier else {
             return Err(Error::invalid(
                 Argument::DeletionAppend,
@@ -75,8 +77,8 @@ impl Store {
     /// The result of the removal with an id, or of taking it back, if that is stored. It waits for one that is
     /// being decided.
     pub fn decision(&self, id: [u8; 16], is_undone: bool) -> Result<Option<Deleted>> {
-        let _one_at_a_time = self.core.turn_to_forget();
-        let found = self.core.with_view(|view| {
+        let _one_at_a_time = self.raw.turn_to_forget();
+        let found = self.raw.with_view(|view| {
             let places: Vec<_> = view.forgotten().decisions().collect();
             for place in places.into_iter().rev() {
                 let (_, block) = view.forgetting_at(place)?;
@@ -103,11 +105,11 @@ impl Store {
         queries: &[ReadSpec],
     ) -> Result<Vec<bool>> {
         let decision = self.removal_of(read, removal)?;
-        self.core.with_view(|view| {
+        self.raw.with_view(|view| {
             let changed = forget::changed_by(view, &view.forgotten().with(&decision), &decision);
             let is_changed = |query: &ReadSpec| {
                 let Subject::Query(filters) = &query.subject else { return Ok(true) };
-                Ok(!forget::may_match(view, filters, &changed, &query.positions())?.is_empty())
+                Ok(!may_match(view, filters, &changed, &query.positions())?.is_empty())
             };
             queries.iter().map(is_changed).collect()
         })
@@ -120,14 +122,14 @@ impl Store {
 
     /// Like [`Store::unforget`], with guards as for [`Store::forget_as`].
     pub fn unforget_if(&self, id: [u8; 16], guards: &[Guard]) -> Result<Deleted> {
-        let _one_at_a_time = self.core.turn_to_forget();
+        let _one_at_a_time = self.raw.turn_to_forget();
         loop {
-            let basis = self.core.basis();
+            let basis = self.raw.basis();
             let finals = self.own_node()?.map_or(Ok(0), Node::final_count)?;
             let forgetting =
-                self.core.with_view(|view| forget::undo(view, id, finals, &|| Ok(())))?;
+                self.raw.with_view(|view| forget::undo(view, id, finals, &|| Ok(())))?;
             let undone = self.deleted(&forgetting, false, None, &|| Ok(()))?;
-            match self.core.commit(nothing(), forgetting, basis, guards) {
+            match self.raw.commit(nothing(), forgetting, basis, guards) {
                 Err(Error::Outdated) => self.check_guards(guards)?,
                 result => return result.map(|_| undone),
             }
@@ -143,7 +145,7 @@ impl Store {
     /// Something that was made of events is as new as this number when they were read. Beside a writer
     /// in another process it is that of the last read.
     pub fn forgettings(&self) -> u64 {
-        self.core.forgettings()
+        self.raw.forgettings()
     }
 
     /// Whether readers see other parts of what a read finds than after that number of commits. The read
@@ -160,25 +162,25 @@ impl Store {
         facts: Option<&[String]>,
         since: u64,
     ) -> Result<bool> {
-        if self.core.with_view(|view| Ok(view.forgotten().decision_count() as u64))? == since {
+        if self.raw.with_view(|view| Ok(view.forgotten().decision_count() as u64))? == since {
             return Ok(false);
         }
         let own = match read.subject() {
             Subject::Stream(_) => Some(read.positions()?),
             _ => None,
         };
-        self.core.with_view(|view| {
+        self.raw.with_view(|view| {
             let mut touched = self.touched.lock();
             let Some(touched) = touched.since(view, since as usize)? else { return Ok(true) };
             let events = match (&own, read.subject()) {
                 (Some(own), _) if facts.is_some() => {
                     let about =
                         [Filter { fact: facts.map(<[String]>::to_vec), ..Filter::default() }];
-                    forget::may_match(view, &about, &touched.common(own), &(0..u64::MAX))?
+                    may_match(view, &about, &touched.common(own), &(0..u64::MAX))?
                 }
                 (Some(own), _) => touched.common(own),
                 (None, Subject::Query(filters)) => {
-                    forget::may_match(view, filters, touched, &read.spec().positions())?
+                    may_match(view, filters, touched, &read.spec().positions())?
                 }
                 _ => return Ok(true),
             };
@@ -188,7 +190,7 @@ impl Store {
 
     /// Begins to hide for good what a rule does not keep of the events that match any of the filters.
     pub fn expiry(&self, filters: Vec<Filter>, rule: Retention) -> Result<Expiry> {
-        Expiry::new(&self.core, &self.state, filters, rule)
+        Expiry::new(&self.raw, &self.state, filters, rule)
     }
 
     /// The newest version of an entity, later than the version `after` and before the position `end`, that
@@ -199,7 +201,7 @@ impl Store {
         after: Option<u64>,
         end: u64,
     ) -> Result<Option<u64>> {
-        self.core.with_view(|view| {
+        self.raw.with_view(|view| {
             let view = view.cut(end);
             let forgotten = view.forgotten();
             let Some(head) = view.head_of(entity)? else { return Ok(None) };
@@ -218,43 +220,43 @@ impl Store {
         needs: &StateNeeds,
     ) -> Result<Option<u64>> {
         let first = after.map_or(0, |after| after + 1);
-        self.core.with_view(|view| forget::newest_needed(view, entity, (first, end), needs))
+        self.raw.with_view(|view| forget::newest_needed(view, entity, (first, end), needs))
     }
 
     /// Whether retention rules may have hidden events that a query matches, within its positions. Of what a
     /// compaction has removed, only the entity can tell that it does not match.
     pub fn may_have_expired(&self, query: &ReadSpec) -> Result<bool> {
         let Subject::Query(filters) = &query.subject else { return Ok(false) };
-        self.core.with_view(|view| {
+        self.raw.with_view(|view| {
             let expired = &view.forgotten().expired;
-            Ok(!forget::may_match(view, filters, expired, &query.positions())?.is_empty())
+            Ok(!may_match(view, filters, expired, &query.positions())?.is_empty())
         })
     }
 
     /// The newest event that was lost with damage and that a query matches, within its positions.
     pub fn newest_lost(&self, query: &ReadSpec) -> Result<Option<Found>> {
         let Subject::Query(filters) = &query.subject else { return Ok(None) };
-        self.core.with_view(|view| forget::newest_lost(view, filters, &query.positions()))
+        self.raw.with_view(|view| forget::newest_lost(view, filters, &query.positions()))
     }
 
     /// Number of events that repairs have replaced by stubs.
     pub fn stubs(&self) -> u64 {
-        self.core.stubs()
+        self.raw.stubs()
     }
 
     /// Whether an older version has hidden events by rules of a name. It did not say what the rules took.
     pub fn has_expired_by(&self, rule: &str) -> bool {
-        self.core.shared.layout().forgotten.expired_by().any(|(known, _)| known == rule)
+        self.raw.shared.layout().forgotten.expired_by().any(|(known, _)| known == rule)
     }
 
     /// Number of commits in which retention rules have hidden events.
     pub fn expiries(&self) -> usize {
-        self.core.expiries()
+        self.raw.expiries()
     }
 
     /// Whether retention rules have hidden any event, or one is lost.
     pub fn has_expired(&self) -> bool {
-        !self.core.shared.layout().forgotten.expired.is_empty()
+        !self.raw.shared.layout().forgotten.expired.is_empty()
     }
 
     /// The result of a decision, which may be in force already.
@@ -271,7 +273,7 @@ impl Store {
         if !self.has_expired() || !may_have("")? {
             return Ok(deleted);
         }
-        let found = self.core.with_view(|view| {
+        let found = self.raw.with_view(|view| {
             if is_stored {
                 let changed = &decision.positions;
                 return forget::at_risk(view, view.forgotten(), changed, subject, pace);
@@ -291,8 +293,8 @@ impl Store {
     fn removal_of(&self, read: &Read, removal: &Removal) -> Result<Forgetting> {
         forget::refuse_everything(read.subject())?;
         let (positions, pace) = (read.positions()?, || read.check_cancelled());
-        let id = random_uuid(&*self.core.shared.host);
-        self.core.with_view(|view| {
+        let id = random_uuid(&*self.raw.shared.host);
+        self.raw.with_view(|view| {
             forget::remove(view, read.subject(), id, removal.clone(), positions.clone(), &pace)
         })
     }

@@ -7,12 +7,12 @@ use parking_lot::Mutex;
 
 use super::Store;
 use super::compacting::Compacting;
-use super::core::Core;
 use crate::error::{AtPath, Result};
 use crate::fs::{DiskFs, Fs, MemoryFs};
 use crate::host::{Host, SystemHost};
 use crate::options::StoreOptions;
 use crate::progress::{Progress, Unobserved};
+use crate::raw::RawStore;
 use crate::state;
 
 impl Store {
@@ -63,9 +63,9 @@ impl Store {
         options: StoreOptions,
         progress: &dyn Progress,
     ) -> Result<Self> {
-        let core = Core::open(fs, host, directory, options, progress, state::note_if_there)?;
+        let raw = RawStore::open(fs, host, directory, options, progress, state::note_if_there)?;
         Ok(Self {
-            core: Arc::new(core),
+            raw: Arc::new(raw),
             touched: Mutex::default(),
             emptied: Mutex::default(),
             uncounted: OnceLock::new(),

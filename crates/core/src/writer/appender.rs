@@ -12,7 +12,7 @@ use crate::fs::ALLOCATES_HOLES;
 use crate::index::{Part, RUN_MAX_BYTES, RUN_MAX_EVENTS};
 use crate::limits::UNSYNCED_MAX_BYTES;
 use crate::log::{Durable, End, Shared};
-use crate::submission::Durability;
+use crate::options::Durability;
 use crate::upkeep::keeper::{Job, Keeper};
 
 /// Frames up to this size are stored into the mapping. A larger one is written by a call in either

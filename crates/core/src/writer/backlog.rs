@@ -11,9 +11,10 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::delivery::Delivery;
-use super::queue::{Outcome, OutcomeSink, Queue, Submission};
+use super::queue::{Queue, Submission};
+use crate::change::Decision;
 use crate::error::{Error, Result};
-use crate::node::Decision;
+use crate::outcome::{Outcome, OutcomeSink};
 use crate::submission::{Stamping, as_repeated, is_repeated, lend};
 
 /// A piece of work.

@@ -3,10 +3,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::queue::{Outcome, OutcomeSink, Queue, Submission, SyncRequest, Work};
+use super::queue::{Queue, Submission, SyncRequest, Work};
 use crate::error::Error;
 use crate::log::{Forgotten, Shared};
-use crate::submission::Durability;
+use crate::options::Durability;
+use crate::outcome::{Outcome, OutcomeSink};
 
 /// An append whose outcome is not delivered yet.
 #[derive(Debug)]

@@ -5,6 +5,7 @@ use hashbrown::HashSet;
 use super::dictionary::{Dictionary, EMPTY};
 use super::heads::Heads;
 use crate::chain::{BLOCK, Digestible, Hash, LANES, Lanes, PAYLOAD_HASH_AT, link_block};
+use crate::change::Links;
 use crate::codec::patch;
 use crate::event::NewEvent;
 use crate::format::checksum::Checksum;
@@ -14,7 +15,6 @@ use crate::format::frame::{
     TRAILER_LEN, put_definition,
 };
 use crate::format::record::{self, NewRecord, Record};
-use crate::node::change::Links;
 
 /// Buffers shrink to this capacity after a group.
 const KEPT_BYTES: usize = 8 << 20;

@@ -6,7 +6,6 @@ use smallvec::SmallVec;
 
 use super::heads::WriterHead;
 use super::marks::find_marked;
-use super::queue::Receipt;
 use super::sequencer::{Sequencer, Verdict};
 use crate::chain::MetadataKind;
 use crate::error::{Argument, Error, Expected, Result};
@@ -16,6 +15,7 @@ use crate::index::{ANY_ENTITY, EntityHead};
 use crate::json::is_json;
 use crate::limits::{FRAME_MAX_BYTES, POSITION_MAX};
 use crate::log::{Appended, View, made_at_ms};
+use crate::outcome::Receipt;
 use crate::query::first_match;
 use crate::submission::Append;
 

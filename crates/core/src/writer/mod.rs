@@ -36,11 +36,12 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::change::{Commit, Extent};
 use crate::error::{Error, Result};
 use crate::format::forgetting::Forgetting;
 use crate::format::published::PublishedPage;
 use crate::log::{Durable, Reached, Shared};
-use crate::node::change::{Commit, Extent};
+use crate::outcome::OutcomeSink;
 use crate::positions::Positions;
 use crate::recovery::Recovered;
 use crate::segment::Segment;
@@ -51,7 +52,6 @@ pub use backlog::Lanes;
 pub(crate) use backlog::{Backlog, Task};
 use delivery::Delivery;
 use node::Tried;
-pub use queue::{Outcome, OutcomeSink, Receipt};
 use queue::{Queue, Ticket, WakeReason, Work};
 use release::{LazyReleaseLock, Release};
 use sequencer::Sequencer;

@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use super::delivery::Delivery;
 use super::group::Mark;
-use super::queue::Outcome;
 use super::release::LazyReleaseLock;
 use super::sequencer::{Sequencer, Verdict, too_long};
+use crate::change::{Commit, Decided, Extent, Links};
 use crate::error::{Error, JournalFault, Result};
 use crate::event::NewEvent;
 use crate::format::forgetting::Forgetting;
 use crate::index::{Part, Tail};
 use crate::limits::FRAME_MAX_BYTES;
 use crate::log::Layout;
-use crate::node::change::{Commit, Decided, Extent, Links};
+use crate::outcome::{Outcome, Receipt};
 use crate::submission::Append;
 
 /// A group that is only tried. Its events are indexed in a tail that nobody but the judge sees.
@@ -110,7 +110,7 @@ impl Sequencer {
         append: &Append<'_>,
         forgetting: Option<&Forgetting>,
         release: &mut LazyReleaseLock<'_>,
-    ) -> Result<Option<super::Receipt>> {
+    ) -> Result<Option<Receipt>> {
         loop {
             let start = self.group.mark(&self.dictionary);
             match self.with_log(release, |own| own.judge(append, forgetting))? {

@@ -13,48 +13,12 @@ use super::spin::yield_once;
 use super::waiter::Gate;
 use crate::error::{Argument, Error, Result};
 use crate::format::forgetting::Forgetting;
+use crate::outcome::OutcomeSink;
 
 /// Whether the machine has several cores. Waiting without sleeping pays only where other threads
 /// can work meanwhile. The answer is read from several files, so it is kept.
 static SEVERAL_CORES: LazyLock<bool> =
     LazyLock::new(|| std::thread::available_parallelism().is_ok_and(|cores| cores.get() > 1));
-
-/// The receipt of an accepted append.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Receipt {
-    /// Positions of the first and the last event; `None` for an empty append.
-    pub positions: Option<(u64, u64)>,
-    /// Versions of the first and the last event, each in its own entity.
-    pub versions: Option<(u64, u64)>,
-    /// Number of events.
-    pub count: u32,
-    /// Nothing was written: an earlier append had the same ids.
-    pub duplicate: bool,
-    /// Readers do not see all events of that append any more.
-    pub deleted: bool,
-    /// The version of every event, if they are of several entities.
-    pub each_version: Vec<u64>,
-    /// Seconds by which the recorded time is ahead of the machine's.
-    pub recorded_ahead_s: u32,
-}
-
-/// The outcome of an append.
-pub type Outcome = Result<Receipt>;
-
-/// Takes outcomes, in log order. A thread of the writer calls it, so it must not block.
-pub trait OutcomeSink: Send + Sync + std::fmt::Debug {
-    /// Takes the outcomes of a group, each with the sequence number that came with the append.
-    fn deliver(&self, outcomes: Vec<(u32, Outcome)>);
-
-    /// Called when all sinks have had the outcomes of a group.
-    fn wake(&self) {}
-
-    /// Whether a submission answers each delivery, if only an empty one. A group that is to be
-    /// synced then waits a moment for it.
-    fn answers(&self) -> bool {
-        false
-    }
-}
 
 /// Packed appends, and the sink for their outcomes.
 #[derive(Debug)]

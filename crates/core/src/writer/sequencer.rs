@@ -10,7 +10,7 @@ use super::group::Group;
 use super::heads::Heads;
 use super::marks::Marks;
 use super::node::Trial;
-use super::queue::{Outcome, Receipt, Submission, Work};
+use super::queue::{Submission, Work};
 use super::release::{LazyReleaseLock, Release};
 use super::times::Times;
 use crate::chain::Lanes;
@@ -18,8 +18,10 @@ use crate::error::{Argument, Error, Result};
 use crate::format::forgetting::Forgetting;
 use crate::limits::FRAME_MAX_BYTES;
 use crate::log::{Forgotten, Reached, Shared, View};
+use crate::options::Durability;
+use crate::outcome::{Outcome, Receipt};
 use crate::progress::Unobserved;
-use crate::submission::{Append, Durability};
+use crate::submission::Append;
 use crate::upkeep;
 
 /// The result of judging an append.

@@ -2,9 +2,8 @@
 //! all.
 
 // The condition variable of parking_lot wakes its threads one after the other.
+use crate::outcome::{Outcome, OutcomeSink};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
-
-use super::queue::{Outcome, OutcomeSink};
 
 /// The place at which some callers sleep.
 #[derive(Debug, Default)]

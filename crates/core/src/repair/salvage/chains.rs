@@ -9,13 +9,13 @@ use crate::error::Result;
 use crate::index::{Coordinate, Counted, NamePage, Part};
 use crate::log::View;
 use crate::positions::Positions;
-use crate::store::core::Core;
+use crate::raw::RawStore;
 
 /// Names that are requested from an index at a time.
 const PAGE: usize = 4096;
 
 /// Places the intact records that counting has not placed, by the events before and after them.
-pub(super) fn place_records(survey: &mut Survey, store: &Core) {
+pub(super) fn place_records(survey: &mut Survey, store: &RawStore) {
     let mut gaps = std::mem::take(&mut survey.gaps);
     let (source, base) = (&survey.source, survey.positions().start);
     let mut unplaced = usize::MAX;

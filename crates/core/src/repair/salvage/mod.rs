@@ -25,8 +25,8 @@ use crate::fs::read_around;
 use crate::index::IndexFile;
 use crate::log::{CopiedBlock, run_name};
 use crate::progress::Progress;
+use crate::raw::RawStore;
 use crate::segment::{HEADER_PAGE, Segment, SegmentHeader, file_name};
-use crate::store::core::Core;
 
 pub(super) use source::frame_before;
 use source::{Source, references};
@@ -38,7 +38,7 @@ const ATTEMPTS_MAX: u32 = 4;
 
 /// The damaged segments of a log, in order, and the log as it can be read.
 struct Salvage<'a> {
-    store: &'a Core,
+    store: &'a RawStore,
     surveys: Vec<Survey>,
 }
 
@@ -111,7 +111,7 @@ impl Plan {
         &self,
         manifest: &Manifest,
         damage: &[Damage],
-        store: &Core,
+        store: &RawStore,
     ) -> Result<Vec<Survey>> {
         let mut last_damage = BTreeMap::new();
         for one in damage {

@@ -16,8 +16,8 @@ use crate::format::record::{self, LOST_LINK, NewRecord};
 use crate::format::remains::{self, Remnant};
 use crate::index::{is_stand_in, name_hash};
 use crate::limits::{FRAME_MAX_BYTES, SEGMENT_MAX_BYTES};
+use crate::raw::RawStore;
 use crate::segment::SegmentHeader;
-use crate::store::core::Core;
 
 /// Bytes after which a frame ends with its next append. A frame for many lost events could grow too long.
 const SPLIT_BYTES: usize = 4 << 20;
@@ -46,7 +46,7 @@ struct Body {
 
 struct Writer<'a> {
     survey: &'a Survey,
-    store: &'a Core,
+    store: &'a RawStore,
     heads: &'a mut Heads,
     checksum: Checksum,
     running: RunningHash,
@@ -65,7 +65,7 @@ pub(super) fn write(
     survey: &Survey,
     header: &SegmentHeader,
     next_log_index: Option<u64>,
-    store: &Core,
+    store: &RawStore,
     heads: &mut Heads,
 ) -> Result<Written> {
     let bytes = header.encode();

@@ -1,14 +1,21 @@
 //! A change: what one node has decided, as the others get it. It has all that they need to write the same
 //! events, and nothing of the node's own files. `docs/format.md` has its bytes.
 
+mod command;
+mod node_state;
+
+pub use command::Guard;
+pub(crate) use command::{Basis, Decision, OwnedValue, bytes_of};
+pub(crate) use node_state::{COMPLETE, NodePart, complete_value};
+
 use crate::chain::{Hash, MetadataKind};
 use crate::codec::{Reader, put_u32, put_u64, put_varint};
 use crate::event::NewEvent;
 use crate::format::checksum;
 use crate::format::forgetting::Forgetting;
+use crate::format::state::{StateKind, StateValue};
 use crate::limits::PAYLOAD_HARD_MAX_BYTES;
 use crate::name_map::NameMap;
-use crate::state::{StateKind, StateValue};
 
 const ENDS_APPEND: u8 = 1;
 const GIVEN_ID: u8 = 2;
@@ -25,12 +32,12 @@ pub struct Extent {
 }
 
 impl Extent {
-    pub(super) fn put(self, out: &mut Vec<u8>) {
+    pub(crate) fn put(self, out: &mut Vec<u8>) {
         put_u64(out, self.events);
         put_u64(out, self.forgettings);
     }
 
-    pub(super) fn read(reader: &mut Reader<'_>) -> Option<Self> {
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Option<Self> {
         Some(Self { events: reader.u64()?, forgettings: reader.u64()? })
     }
 }
@@ -49,7 +56,7 @@ pub(crate) struct Decided<'a> {
 pub(crate) struct Links {
     all: Hash,
     /// The beginning of the last one, which stays when its event is removed from the files.
-    pub(super) last: [u8; 8],
+    pub(crate) last: [u8; 8],
 }
 
 impl Links {
@@ -78,7 +85,7 @@ impl<'a> Commit<'a> {
         self.events.is_empty() && self.forgetting.is_none()
     }
 
-    pub(super) fn end(&self) -> Extent {
+    pub(crate) fn end(&self) -> Extent {
         Extent {
             events: self.start.events + self.events.len() as u64,
             forgettings: self.start.forgettings + u64::from(self.forgetting.is_some()),
@@ -126,14 +133,14 @@ impl<'a> Commit<'a> {
 
 /// A change as it was read.
 #[derive(Debug)]
-pub(super) struct Change<'a> {
-    pub(super) commit: Commit<'a>,
-    pub(super) values: Vec<StateValue<'a>>,
+pub(crate) struct Change<'a> {
+    pub(crate) commit: Commit<'a>,
+    pub(crate) values: Vec<StateValue<'a>>,
 }
 
 impl<'a> Change<'a> {
     /// Returns `None` if the bytes are not as a node has made them.
-    pub(super) fn decode(bytes: &'a [u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &'a [u8]) -> Option<Self> {
         let (body, crc) = bytes.split_last_chunk()?;
         if checksum::plain(body) != u32::from_le_bytes(*crc) {
             return None;
@@ -146,7 +153,7 @@ impl<'a> Change<'a> {
 }
 
 /// Completes an encoded [`Commit`] with values.
-pub(super) fn finish(mut out: Vec<u8>, values: &[StateValue<'_>]) -> Vec<u8> {
+pub(crate) fn finish(mut out: Vec<u8>, values: &[StateValue<'_>]) -> Vec<u8> {
     put_varint(&mut out, values.len() as u64);
     for one in values {
         put_bytes(&mut out, one.kind.name().as_bytes());

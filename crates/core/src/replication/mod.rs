@@ -5,35 +5,27 @@
 //! [`Node::keep`]. The saved place is never ahead of the log, and the state log is never behind it.
 
 mod apply;
-pub(crate) mod change;
-mod decision;
 mod propose;
 
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
-
 pub use apply::ChangedValue;
-pub use change::Extent;
-pub use decision::Guard;
-pub(crate) use decision::{Basis, Decision, OwnedValue, bytes_of};
 pub use propose::Proposal;
 
+use crate::change::{Basis, Decision, Extent, NodePart, OwnedValue};
 use crate::codec::{Reader, put_u64};
 use crate::error::{Error, Result};
+use crate::format::state::{StateKind, StateValue};
 use crate::host::random_uuid;
 use crate::log::Forgotten;
-use crate::state::{StateKind, StateValue};
-use crate::store::Store;
-use crate::store::core::Core;
+use crate::outcome::Outcome;
+use crate::raw::RawStore;
+use crate::state::StateLog;
 use crate::submission::Stamping;
-use crate::writer::{Backlog, Lanes, Outcome, Writer};
+use crate::writer::{Backlog, Lanes, Writer};
 
-/// The names of two values that are not in the journal: the node's place, and one that is there as long as the
-/// state log has lost nothing.
+/// The name of the value that holds the node's applied index. It is not in the journal.
 const PLACE: &str = "place";
-pub(crate) const COMPLETE: &str = "complete";
 /// The name of the value that says how many forgettings a compaction has made final.
 const FINAL: &str = "final";
 /// The name of the value that has the id of the last forgetting of a retention rule, for guards.
@@ -41,61 +33,28 @@ const EXPIRY: &str = "expiry";
 /// Bytes of work in one change, unless it is a single piece. So a change mostly fits into one item.
 const CHANGE_BYTES: usize = 800_000;
 
-/// The value [`COMPLETE`] of a log: the number of its stubs, if it has any. It counts only with the same number,
-/// because a node that has lost events which the others have would give new events other links than they do.
-pub(crate) fn complete_value(log: &Core) -> Vec<u8> {
-    Some(log.stubs())
-        .filter(|stubs| *stubs > 0)
-        .map(|stubs| stubs.to_le_bytes().to_vec())
-        .unwrap_or_default()
-}
-
-/// The state of a log that is a node, beside its backlog.
-#[derive(Debug, Default)]
-pub(crate) struct NodePart {
-    /// The log after the last change that was applied. After a crash the log itself may be further.
-    applied: Mutex<Extent>,
-    /// See [`Basis::changes`].
-    pub(crate) changes: AtomicU64,
-    /// Those of them in which another node has changed a rule or removed a snapshot. They end a rule's search.
-    pub(crate) rule_changes: AtomicU64,
-}
-
-impl NodePart {
-    /// Keeps changes waiting. Those of other nodes bring deletions that have not waited for their turn here.
-    pub(crate) fn hold_changes(&self) -> MutexGuard<'_, Extent> {
-        self.applied.lock()
-    }
-}
-
 /// The calls of a node. [`Node::propose`] and [`Node::apply`] wait for the disk, and must not overlap.
 #[derive(Debug, Clone, Copy)]
 pub struct Node<'a> {
-    store: &'a Store,
+    store: &'a RawStore,
+    state: StateLog<'a>,
     writer: &'a Writer,
     backlog: &'a Backlog,
     part: &'a NodePart,
 }
 
-impl Store {
-    /// The store as a node. Fails unless it was opened as one, and can be written.
-    pub fn node(&self) -> Result<Node<'_>> {
-        self.core.check_open()?;
-        let writer = self.core.working_writer()?;
+impl<'a> Node<'a> {
+    /// Fails unless the store was opened as a node, and can be written.
+    pub(crate) fn new(store: &'a RawStore, state: StateLog<'a>) -> Result<Self> {
+        store.check_open()?;
+        let writer = store.working_writer()?;
         let Some((writer, backlog)) = writer.and_then(|one| Some((one, one.backlog()?))) else {
             let reason = "it was not opened as a node".to_owned();
-            return Err(self.core.shared().refuses_writes().unwrap_or(Error::ReadOnly { reason }));
+            return Err(store.shared().refuses_writes().unwrap_or(Error::ReadOnly { reason }));
         };
-        Ok(Node { store: self, writer, backlog, part: &self.core.node })
+        Ok(Self { store, state, writer, backlog, part: &store.node })
     }
 
-    /// The store as a node, if it is one.
-    pub(crate) fn own_node(&self) -> Result<Option<Node<'_>>> {
-        self.core.is_node().then(|| self.node()).transpose()
-    }
-}
-
-impl Node<'_> {
     /// The extent of the log, and the time below which no later event is recorded.
     pub fn extent(self) -> (Extent, u64) {
         self.writer.extent()
@@ -118,7 +77,7 @@ impl Node<'_> {
 
     /// Makes the store an ordinary one, from its next opening on.
     pub fn leave(self) -> Result<()> {
-        let (state, kind) = (self.store.state(), StateKind::Node);
+        let (state, kind) = (self.state, StateKind::Node);
         let mut after = None;
         loop {
             let page = state.list(kind, "", after.as_deref())?;
@@ -159,7 +118,7 @@ impl Node<'_> {
 
     /// Packs appends that wait, for another node to judge. [`Node::take_back`] has to follow.
     pub fn lend(self) -> Vec<u8> {
-        let shared = self.store.core.shared();
+        let shared = self.store.shared();
         let stamping =
             Stamping { from: shared.watermark(), options: &shared.options, host: &*shared.host };
         self.backlog.lend(&stamping, 4 * CHANGE_BYTES)
@@ -177,14 +136,14 @@ impl Node<'_> {
 
     /// Makes all forgettings so far final: no node takes them back, so each may remove their events from its files.
     pub(crate) fn make_final(self) -> Result<()> {
-        let core = &self.store.core;
-        let _one_at_a_time = core.turn_to_forget();
+        let raw = self.store;
+        let _one_at_a_time = raw.turn_to_forget();
         loop {
-            let basis = Basis { changes: None, ..core.basis() };
+            let basis = Basis { changes: None, ..raw.basis() };
             let mut value = Vec::new();
             put_u64(&mut value, basis.forgettings);
             // Each compaction has its own value, by which the other nodes notice it.
-            value.extend_from_slice(&random_uuid(&*core.shared().host));
+            value.extend_from_slice(&random_uuid(&*raw.shared().host));
             let value = StateValue {
                 kind: StateKind::Node,
                 name: FINAL,
@@ -192,7 +151,7 @@ impl Node<'_> {
                 rests_on: None,
             };
             let (values, guards) = (vec![OwnedValue::of(&value)], Vec::new());
-            match core.decide(Decision::Values { values, guards, basis: Some(basis) }) {
+            match raw.decide(Decision::Values { values, guards, basis: Some(basis) }) {
                 Err(Error::Outdated) => {}
                 result => return result.map(drop),
             }
@@ -201,14 +160,14 @@ impl Node<'_> {
 
     /// The number of forgettings that are final.
     pub(crate) fn final_count(self) -> Result<usize> {
-        let value = self.store.state().get(StateKind::Node, FINAL)?.unwrap_or_default();
+        let value = self.state.get(StateKind::Node, FINAL)?.unwrap_or_default();
         Ok(Reader::new(&value).u64().unwrap_or(0) as usize)
     }
 
     /// The events that the final forgettings hide.
     pub(crate) fn final_forgotten(self) -> Result<Forgotten> {
         let count = self.final_count()?;
-        self.store.core.with_view(|view| {
+        self.store.with_view(|view| {
             let mut forgotten = Forgotten::default();
             for place in view.forgotten().frames().iter().take(count) {
                 forgotten.apply(&view.forgetting_at(*place)?.1, *place);

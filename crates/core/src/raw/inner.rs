@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::Core;
+use super::RawStore;
 use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
 use crate::fs::Fs;
@@ -13,7 +13,7 @@ use crate::progress::Unobserved;
 use crate::query::Checkpoint;
 use crate::recovery;
 
-impl Core {
+impl RawStore {
     pub(crate) fn shared(&self) -> &Shared {
         &self.shared
     }

@@ -4,15 +4,15 @@ use std::ops::Range;
 
 use roaring::RoaringBitmap;
 
+use super::hit::matches_at;
 use crate::error::Result;
 use crate::filter::{Filter, Pattern};
 use crate::index::{Candidates, Part, STAND_IN_START, stand_in};
 use crate::log::View;
 use crate::positions::Positions;
-use crate::query::matches_at;
 
 /// Selects the events that readers see and that match any of the filters.
-pub(super) fn matching(view: &View, filters: &[Filter], events: &Positions) -> Result<Positions> {
+pub(crate) fn matching(view: &View, filters: &[Filter], events: &Positions) -> Result<Positions> {
     let mut matching = Vec::new();
     for part in view.parts() {
         let Some(range) = range_in(view, part, &(0..u64::MAX)) else { continue };

@@ -1,6 +1,6 @@
-//! The lower part of a store: one log, with its writer or what follows a writer elsewhere.
+//! The raw store: one log, with its writer or a tailer that follows a writer elsewhere.
 //!
-//! Compaction, backups, retention, repair and the state log work with it, and it knows none of them.
+//! Compaction, backups, retention, repair and the state log are built on it, and it knows none of them.
 
 mod inner;
 mod opening;
@@ -11,20 +11,20 @@ use std::thread::JoinHandle;
 
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::change::{Basis, Commit, Decision, Guard, NodePart};
 use crate::error::{Argument, AtPath, Damage, Error, Result};
 use crate::event::NewEvent;
 use crate::format::forgetting::Forgetting;
 use crate::index::Part;
 use crate::log::{DeletionCopy, Reached, Shared, View};
-use crate::node::change::Commit;
-use crate::node::{Basis, Decision, Guard, NodePart};
+use crate::outcome::{OutcomeSink, Receipt};
 use crate::progress::OpenProgress;
 use crate::query::{Read, ReadSpec, Source, Subject, Verification};
 use crate::recovery::{Lock, Recovery};
 use crate::submission::{Append, AppendOptions, SubmissionBuilder};
 use crate::tracker::Tracker;
 use crate::upkeep;
-use crate::writer::{OutcomeSink, Receipt, Waiter, Writer};
+use crate::writer::{Waiter, Writer};
 
 /// Figures of a store.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -61,21 +61,21 @@ enum Threads {
 
 /// An open log. Methods without a comment do what those of the same name in `Store` say.
 #[derive(Debug)]
-pub(crate) struct Core {
-    pub(super) shared: Arc<Shared>,
+pub(crate) struct RawStore {
+    pub(crate) shared: Arc<Shared>,
     writer: Option<Arc<Writer>>,
     threads: Mutex<Threads>,
-    pub(super) tracker: Option<Arc<Tracker>>,
+    pub(crate) tracker: Option<Arc<Tracker>>,
     /// Lock of the store, held while it is open for writing. The writer thread holds it too, until
     /// it has stopped.
     lock: Mutex<Option<Arc<Lock>>>,
     forgetting: Mutex<()>,
     deletion_copy: Mutex<DeletionCopy>,
-    pub(super) recovery: Recovery,
+    pub(crate) recovery: Recovery,
     pub(crate) node: NodePart,
 }
 
-impl Core {
+impl RawStore {
     /// Returns the writer, and starts its threads if they are not running.
     pub(crate) fn working_writer(&self) -> Result<Option<&Arc<Writer>>> {
         let Some(writer) = &self.writer else { return Ok(None) };
@@ -301,7 +301,7 @@ impl Core {
     }
 
     /// Figures of a view. Entities count even if all their events are hidden.
-    pub(super) fn stats_of(&self, view: &View) -> StoreStats {
+    pub(crate) fn stats_of(&self, view: &View) -> StoreStats {
         let (pending_appends, pending_bytes) =
             self.writer.as_ref().map_or((0, 0), |writer| writer.pending());
         // All events of a node are in its journal.
@@ -352,7 +352,7 @@ impl Core {
     }
 }
 
-impl Drop for Core {
+impl Drop for RawStore {
     /// Lets the threads end on their own, because no acknowledged append depends on it.
     fn drop(&mut self) {
         if let Some(writer) = &self.writer {
@@ -362,7 +362,7 @@ impl Drop for Core {
     }
 }
 
-pub(super) fn check_entity(entity: &str) -> Result<()> {
+pub(crate) fn check_entity(entity: &str) -> Result<()> {
     crate::event::check_name(entity, crate::limits::ENTITY_MAX_BYTES, || Argument::Entity)
 }
 

@@ -2,12 +2,12 @@
 
 use std::ops::Range;
 
+use super::hit::matches_at;
 use super::matching::may_match;
 use crate::error::Result;
 use crate::filter::Filter;
 use crate::log::View;
 use crate::positions::Positions;
-use crate::query::matches_at;
 
 /// The events of a range that match any of the filters and that only retention rules hide. Of those that a
 /// compaction has removed, only entity and fact are known, so they count if these match.

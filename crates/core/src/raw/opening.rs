@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::Core;
+use super::RawStore;
+use crate::change::NodePart;
 use crate::error::{AtPath, Error, JournalFault, NEWER_WRITER, NO_STORE, Result};
 use crate::format::manifest::{self, Manifest};
 use crate::format::published::{self, PublishedPage};
 use crate::fs::Fs;
 use crate::host::{Host, random_uuid};
 use crate::log::{DeletionCopy, Durable, Shared};
-use crate::node::NodePart;
 use crate::options::StoreOptions;
 use crate::progress::{Progress, Unobserved, WorkCounter};
 use crate::recovery::{self, LOCK, Lock, Recovered, Recovery};
@@ -25,9 +25,9 @@ use crate::writer::Writer;
 const OPEN_TRIES: usize = 20;
 
 /// Work on a log that is whole and open for writing, before any of its threads runs.
-type Prepare = fn(&Core) -> Result<()>;
+type Prepare = fn(&RawStore) -> Result<()>;
 
-impl Core {
+impl RawStore {
     pub(crate) fn open(
         fs: Arc<dyn Fs>,
         host: Arc<dyn Host>,
@@ -201,8 +201,9 @@ impl Core {
         let published = page.as_ref().and_then(PublishedPage::read);
         let recovered = recovery::recover(&shared, &manifest, published, watch)?;
         let tracker = Tracker::new(host.boot_id(), page, manifest.generation, recovered.end);
-        let tracker = Some(Arc::clone(shared.tracker.get_or_init(|| Arc::new(tracker))));
-        Ok(Self::without_writer(shared, tracker, None, recovered.recovery))
+        let tracker = Arc::new(tracker);
+        shared.tracker.get_or_init(|| Arc::clone(&tracker) as _);
+        Ok(Self::without_writer(shared, Some(tracker), None, recovered.recovery))
     }
 
     fn without_writer(

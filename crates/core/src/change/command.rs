@@ -2,7 +2,7 @@
 //! it rests on, and is refused if another node has changed that.
 
 use crate::format::forgetting::Forgetting;
-use crate::state::{StateKind, StateValue};
+use crate::format::state::{StateKind, StateValue};
 
 /// Bytes that a value takes in a log beside its name, which stands there twice, and its content.
 const VALUE_OVERHEAD: usize = 256;
@@ -42,7 +42,7 @@ impl OwnedValue {
         Self { kind: one.kind, name, value, rests_on: one.rests_on }
     }
 
-    pub(super) fn borrowed(&self) -> StateValue<'_> {
+    pub(crate) fn borrowed(&self) -> StateValue<'_> {
         let Self { kind, rests_on, .. } = *self;
         StateValue { kind, name: &self.name, value: self.value.as_deref(), rests_on }
     }

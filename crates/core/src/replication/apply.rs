@@ -2,12 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
-use super::change::{Change, Commit, Extent};
-use super::decision::bytes_of;
-use super::{COMPLETE, FINAL, Node, PLACE, complete_value};
+use super::{FINAL, Node, PLACE};
+use crate::change::{COMPLETE, Change, Commit, Extent, bytes_of, complete_value};
 use crate::codec::Reader;
 use crate::error::{Error, JournalFault, Result};
-use crate::state::{StateKind, StateValue};
+use crate::format::state::{StateKind, StateValue};
 
 /// Bytes of values of several changes that are written together.
 const TOGETHER_BYTES: usize = 4 << 20;
@@ -47,7 +46,7 @@ impl Node<'_> {
     /// The place that was saved last, from which the node goes on. The copy may have later changes too,
     /// which are applied again. `None` if there is none, or it was lost with events or values.
     pub fn resume(self) -> Result<Option<Vec<u8>>> {
-        let Some(value) = self.store.state().get(StateKind::Node, PLACE)? else { return Ok(None) };
+        let Some(value) = self.state.get(StateKind::Node, PLACE)? else { return Ok(None) };
         let mut reader = Reader::new(&value);
         let Some(extent) = Extent::read(&mut reader) else { return Ok(None) };
         if extent.forgettings > self.writer.extent().0.forgettings || !self.is_complete()? {
@@ -62,11 +61,11 @@ impl Node<'_> {
     pub fn begin(self, extent: Extent, place: &[u8], was_empty: bool) -> Result<()> {
         self.mark(true)?;
         if was_empty {
-            self.store.state().clear()?;
+            self.state.clear()?;
         }
         let mut applied = self.part.applied.lock();
         let saved = saved_place(extent, place);
-        let stubs = complete_value(&self.store.core);
+        let stubs = complete_value(self.store.stubs());
         let complete = StateValue {
             kind: StateKind::Node,
             name: COMPLETE,
@@ -79,7 +78,7 @@ impl Node<'_> {
     }
 
     fn is_complete(self) -> Result<bool> {
-        Ok(self.store.state().get(StateKind::Node, COMPLETE)?.is_some())
+        Ok(self.state.get(StateKind::Node, COMPLETE)?.is_some())
     }
 
     /// Applies changes in their order, and passes over what the log has already. `place` is the one after
@@ -94,7 +93,7 @@ impl Node<'_> {
         place: &[u8],
         is_due: bool,
     ) -> Result<Vec<ChangedValue>> {
-        self.store.core.check_writable()?;
+        self.store.check_writable()?;
         let mut applied = self.part.applied.lock();
         let (mut extent, mut values, mut told) = (*applied, Vec::new(), Vec::new());
         let (mut bytes, mut has_values) = (0, false);
@@ -144,7 +143,7 @@ impl Node<'_> {
     }
 
     pub(super) fn write(self, values: &[StateValue<'_>]) -> Result<()> {
-        if values.is_empty() { Ok(()) } else { self.store.state().set_here(values) }
+        if values.is_empty() { Ok(()) } else { self.state.set_here(values) }
     }
 
     fn commit(self, commit: &Commit<'_>) -> Result<()> {
@@ -154,7 +153,7 @@ impl Node<'_> {
             return Ok(());
         }
         if own == commit.start {
-            return self.store.core.apply(commit);
+            return self.store.apply(commit);
         }
         let last = end.events.checked_sub(1).filter(|_| !commit.events.is_empty());
         let is_there = own.events >= end.events && own.forgettings >= end.forgettings;

@@ -1,12 +1,12 @@
 //! Makes a change of the work that waits.
 
-use super::change;
-use super::decision::{Basis, Decision, Guard, OwnedValue};
 use super::{CHANGE_BYTES, EXPIRY, Node};
+use crate::change::{self, Basis, Decision, Guard, OwnedValue};
 use crate::error::{Error, JournalFault, Result};
 use crate::format::forgetting::Removal;
-use crate::state::{StateKind, StateValue};
-use crate::writer::{Lanes, Receipt, Task};
+use crate::format::state::{StateKind, StateValue};
+use crate::outcome::Receipt;
+use crate::writer::{Lanes, Task};
 
 /// A change that this node wants to put.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,7 +101,7 @@ impl Node<'_> {
     }
 
     fn check(self, basis: Option<Basis>) -> Result<()> {
-        let now = self.store.core.basis();
+        let now = self.store.basis();
         let holds = |basis: Basis| {
             basis.forgettings == now.forgettings && basis.changes.or(now.changes) == now.changes
         };
@@ -113,7 +113,7 @@ impl Node<'_> {
         for Guard { kind, name, value } in guards {
             let holds = match before.iter().rfind(|one| one.kind == *kind && one.name == name) {
                 Some(newer) => newer.value == value.as_deref(),
-                None => match self.store.state().get(*kind, name) {
+                None => match self.state.get(*kind, name) {
                     Err(Error::StateLost { .. }) => value.is_none(),
                     present => present? == *value,
                 },

@@ -1,0 +1,67 @@
+//! Finds out which hidden events a compaction has purged from the files.
+
+use super::redaction::{has_members, redaction_saves};
+use crate::chain::MetadataKind;
+use crate::error::Result;
+use crate::format::forgetting::{Forgetting, Removal};
+use crate::format::record::{Kept, Record};
+use crate::fs::borrowing;
+use crate::index::Part;
+use crate::log::{View, record_of};
+use crate::positions::Positions;
+
+/// Selects the events that a compaction has removed from the files, or of which it has removed what was
+/// redacted.
+pub(crate) fn gone_from_files(
+    view: &View,
+    removal: &Removal,
+    positions: &Positions,
+) -> Result<Positions> {
+    let mut gone = Vec::new();
+    for part in view.parts().iter().filter(|part| part.segment().header.is_compacted) {
+        let base = part.base();
+        let own = positions.locals(&(base..base + u64::from(part.count())));
+        let removed = part.removed()?;
+        for local in own {
+            if removed.contains(local) || is_cut(part, local, removal)? {
+                gone.push(base + u64::from(local));
+            }
+        }
+    }
+    Ok(Positions::from_sorted(gone.into_iter()))
+}
+
+/// Whether a compaction has removed everything from an event that a redaction hides.
+fn is_cut(part: &Part, local: u32, removal: &Removal) -> Result<bool> {
+    let Removal::Redact(members) = removal else { return Ok(false) };
+    let found = record_of(part, local)?;
+    let record = found.parse()?;
+    if record.kept != Kept::Rest {
+        return Ok(false);
+    }
+    Ok(!has_content(&record)
+        || !members.is_empty() && !has_members(found.segment, &record, members)?)
+}
+
+pub(crate) fn has_content(record: &Record<'_>) -> bool {
+    record.content_type != 0 || record.metadata_kind != MetadataKind::None
+}
+
+/// Whether nothing of what a decision removes is left in the files.
+pub(super) fn is_compacted(view: &View, block: &Forgetting) -> Result<bool> {
+    if block.removal.hides() {
+        let gone = gone_from_files(view, &block.removal, &block.positions)?;
+        return Ok(gone.len() == block.positions.len());
+    }
+    for position in block.positions.iter() {
+        let is_there = borrowing(|| {
+            let Some(found) = view.record_left(position)? else { return Ok(false) };
+            let record = found.parse()?;
+            Ok(redaction_saves(view, found.segment, position, found.bytes(), &record)?.is_some())
+        })?;
+        if is_there {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}

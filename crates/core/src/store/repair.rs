@@ -1,0 +1,108 @@
+//! The repair of a whole store: first its log, then its state log. The state log has values that nothing else
+//! has, so they are copied into a new one, as far as they are intact.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use crate::error::{AtPath, Error, Result};
+use crate::fs::{DiskFs, Fs};
+use crate::host::{Host, SystemHost};
+use crate::options::StoreOptions;
+use crate::progress::Progress;
+use crate::raw::RawStore;
+use crate::recovery::Lock;
+use crate::repair::{Goal, Repair, RepairReport, StateReport};
+use crate::state::{StateLog, StateSlot, note_if_there};
+
+/// Options of a repair.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct RepairOptions {
+    /// Only reports the steps and the losses.
+    pub dry_run: bool,
+    /// Ends the log before the first damage that cannot be corrected, and drops the intact events after it.
+    pub cut: bool,
+}
+
+/// Repairs the store in a directory.
+pub fn repair(
+    directory: impl Into<PathBuf>,
+    options: RepairOptions,
+    progress: &dyn Progress,
+) -> Result<RepairReport> {
+    let ((fs, host), directory) = (system(), absolute(&directory.into())?);
+    repair_with(&fs, &host, &directory, options, progress)
+}
+
+/// Empties the log of a node whose journal has all its events. The files are kept aside, as by a repair.
+pub fn empty_log(directory: impl Into<PathBuf>, progress: &dyn Progress) -> Result<RepairReport> {
+    let ((fs, host), directory) = (system(), absolute(&directory.into())?);
+    run(&fs, &host, &directory, false, Goal::Empty, progress)
+}
+
+fn system() -> (Arc<dyn Fs>, Arc<dyn Host>) {
+    (Arc::new(DiskFs), Arc::new(SystemHost))
+}
+
+fn absolute(directory: &Path) -> Result<PathBuf> {
+    std::path::absolute(directory).at(directory)
+}
+
+/// Repairs like [`repair`], through a given file system and host.
+pub fn repair_with(
+    fs: &Arc<dyn Fs>,
+    host: &Arc<dyn Host>,
+    directory: &Path,
+    options: RepairOptions,
+    progress: &dyn Progress,
+) -> Result<RepairReport> {
+    run(fs, host, directory, options.dry_run, Goal::Repair { cut: options.cut }, progress)
+}
+
+/// Plans a repair under the store's lock, and applies it.
+fn run(
+    fs: &Arc<dyn Fs>,
+    host: &Arc<dyn Host>,
+    directory: &Path,
+    dry_run: bool,
+    goal: Goal,
+    progress: &dyn Progress,
+) -> Result<RepairReport> {
+    if fs.kind(directory).at(directory)?.is_none() {
+        return Err(Error::no_directory(directory));
+    }
+    // New files get the rights of those that are there.
+    let held = fs.hold(directory, &[]).at(directory)?;
+    let fs = &held.unwrap_or_else(|| Arc::clone(fs));
+    let lock = Lock::take_for_repair(&**fs, directory)?;
+    let repair = Repair::plan(fs, host, directory, goal, progress)?;
+    let report = repair.report(verify_state)?;
+    let kept = if dry_run { None } else { repair.apply(fs, directory)? };
+    if !dry_run && !report.state.damage.is_empty() {
+        renew_state(fs, host, directory, lock)?;
+    }
+    Ok(RepairReport { kept, foreign_file: fs.foreign_file(), ..report })
+}
+
+/// Verifies the state log of the store as a repair will leave it, because values rest on events.
+fn verify_state(store: &RawStore) -> Result<StateReport> {
+    StateLog::new(store, &StateSlot::default()).verify()
+}
+
+/// Writes the state log of a repaired store anew.
+fn renew_state(fs: &Arc<dyn Fs>, host: &Arc<dyn Host>, directory: &Path, lock: Lock) -> Result<()> {
+    // Nothing is added to the log, so it may be that of a node.
+    let options = StoreOptions { is_node: true, ..StoreOptions::default() };
+    let (fs, host) = (Arc::clone(fs), Arc::clone(host));
+    let store = RawStore::open_locked(
+        fs,
+        host,
+        directory.to_owned(),
+        options,
+        Arc::new(lock),
+        note_if_there,
+    )?;
+    let slot = StateSlot::default();
+    StateLog::new(&store, &slot).renew()?;
+    slot.close();
+    store.close()
+}
