@@ -117,7 +117,7 @@ export const crashMutants = [
     ...cut('synced_appends_survive_power_cuts_while_segments_are_sealed_and_begun'),
     edits: [
       [
-        'upkeep/keeper.rs',
+        'maintenance/thread.rs',
         'let listed = fs.sync_dir(&directory).at(&directory);',
         'let listed = Ok::<(), crate::error::Error>(drop(directory));',
       ],

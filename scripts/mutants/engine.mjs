@@ -117,7 +117,7 @@ export const engineMutants = [
     ...core('writer', 'expected_versions_serialize_concurrent_callers'),
     edits: [
       [
-        'writer/judge.rs',
+        'writer/validate.rs',
         'if head.satisfies(expected, added)\n',
         'if head.satisfies(expected, added) || added == 0\n',
       ],
@@ -128,7 +128,7 @@ export const engineMutants = [
     ...core('identity', 'an_id_that_the_store_made_is_known_whatever_became_of_the_machines_clock'),
     edits: [
       [
-        'writer/judge.rs',
+        'writer/validate.rs',
         '*found = written.find_made_id(event.entity, &id)?;',
         'let _ = (found, id);',
       ],
@@ -198,7 +198,7 @@ export const engineMutants = [
   {
     name: 'a spare whose sync failed is used',
     ...core('writer', 'a_spare_that_could_not_be_synced_is_never_used'),
-    edits: [['upkeep/keeper.rs', '                file.sync()\n', 'file.sync().or(Ok(()))\n']],
+    edits: [['maintenance/thread.rs', '                file.sync()\n', 'file.sync().or(Ok(()))\n']],
   },
   {
     name: 'a repair leaves its readers in the dark',
@@ -210,12 +210,12 @@ export const engineMutants = [
     ...core('writer', 'a_reader_beside_the_writer_sees_nothing_that_is_not_acknowledged_yet'),
     edits: [
       [
-        'tracker.rs',
+        'tailer.rs',
         'let limit = if live { published.offset } else { self.end.segment().file_length()? };',
         'let limit = self.end.segment().file_length()?;',
       ],
       [
-        'tracker.rs',
+        'tailer.rs',
         'if let Some(reason) = scanned.stop {',
         'if let Some(reason) = scanned.stop.filter(|_| !live) {',
       ],
@@ -299,8 +299,8 @@ export const engineMutants = [
   },
   {
     name: 'an append that is made once forgets the open group',
-    ...core('once', 'appends_for_one_purpose_in_one_group_are_made_once'),
-    edits: [['writer/judge.rs', 'if self.may_be_in_group(ANY_ENTITY, &id) {', 'if false {']],
+    ...core('idempotency', 'appends_for_one_purpose_in_one_group_are_made_once'),
+    edits: [['writer/validate.rs', 'if self.may_be_in_group(ANY_ENTITY, &id) {', 'if false {']],
   },
   {
     name: 'an index of version 0.1 is trusted with derived ids',
@@ -330,23 +330,23 @@ export const engineMutants = [
   },
   {
     name: 'an opening does not look for deletions',
-    ...core('forgetting', 'deletions_outlast_restarts_kills_full_segments_and_lost_indexes'),
-    edits: [['recovery/mod.rs', '    load_forgotten(shared)?;\n', '']],
+    ...core('deleting', 'deletions_outlast_restarts_kills_full_segments_and_lost_indexes'),
+    edits: [['recovery/mod.rs', '    load_tombstones(shared)?;\n', '']],
   },
   {
     name: 'an append is judged by events that are hidden',
-    ...core('forgetting', 'a_decision_that_rests_on_a_deleted_newest_event_fails'),
+    ...core('deleting', 'a_decision_that_rests_on_a_deleted_newest_event_fails'),
     edits: [['writer/sequencer.rs', '        self.heads.clear();\n', '']],
   },
   {
     name: 'an undone deletion shows what another one hides',
-    ...core('forgetting', 'an_undone_deletion_shows_only_what_no_other_one_covers'),
-    edits: [['forget/mod.rs', 'positions.remove(&other.positions);', '']],
+    ...core('deleting', 'an_undone_deletion_shows_only_what_no_other_one_covers'),
+    edits: [['deletion/mod.rs', 'positions.remove(&other.positions);', '']],
   },
   {
     name: 'filters find what was redacted',
     ...core(
-      'forgetting',
+      'deleting',
       'redacted_events_stay_without_payload_and_metadata_or_some_members_of_them',
     ),
     edits: [['query/hit.rs', '|_, record, _| {', '|_, _, _| {\nlet record = &found.parse()?;']],
@@ -393,7 +393,7 @@ export const engineMutants = [
     ),
     edits: [
       [
-        'forget/expiry.rs',
+        'deletion/expiry.rs',
         '*position < self.end_contained(entity)?',
         '*position <= self.end_contained(entity)?',
       ],

@@ -5,7 +5,7 @@ mod builder;
 mod lending;
 
 pub use builder::SubmissionBuilder;
-pub(crate) use lending::{Stamping, as_repeated, is_repeated, lend};
+pub(crate) use lending::{RetryContext, as_repeated, is_repeated, lend};
 
 use crate::chain::MetadataKind;
 use crate::codec::{Reader, f64_at, u8_at, u16_at, u32_at};
@@ -54,15 +54,15 @@ pub(crate) struct Append<'a> {
     pub(crate) unless: Vec<Condition>,
     pub(crate) durability: Option<Durability>,
     pub(crate) once: bool,
-    pub(crate) stamp: Option<Stamp>,
+    pub(crate) retry_header: Option<RetryHeader>,
 }
 
 /// The end of an append that came over a link. Its sender may have to send it again, and has options of
 /// its own.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Stamp {
+pub(crate) struct RetryHeader {
     /// The last 48 bits of the id that the store makes for the first event, by which it is found again.
-    pub(crate) mark: u64,
+    pub(crate) token: u64,
     /// The append was not stored before this position.
     pub(crate) from: u64,
     /// Whether it was sent before.
@@ -72,21 +72,21 @@ pub(crate) struct Stamp {
     pub(crate) durability: Option<Durability>,
 }
 
-impl Stamp {
+impl RetryHeader {
     fn read(reader: &mut Reader<'_>, is_repeated: bool) -> Option<Self> {
         let bytes = reader.take(stamp::BYTES)?;
-        let mark = position(f64_at(bytes, stamp::MARK))?;
+        let token = position(f64_at(bytes, stamp::MARK))?;
         let from = position(f64_at(bytes, stamp::FROM))?;
         let payload_max =
             u64::from(u32_at(bytes, stamp::MAX_PAYLOAD_BYTES)).min(PAYLOAD_HARD_MAX_BYTES);
         let durability = durability_from(u8_at(bytes, stamp::DURABILITY));
         let payload_max = Some(payload_max).filter(|max| *max > 0);
-        (mark <= MARK_MASK).then_some(Self { mark, from, is_repeated, payload_max, durability })
+        (token <= TOKEN_MASK).then_some(Self { token, from, is_repeated, payload_max, durability })
     }
 }
 
 /// The bits of an id that a mark takes.
-pub(crate) const MARK_MASK: u64 = (1 << 48) - 1;
+pub(crate) const TOKEN_MASK: u64 = (1 << 48) - 1;
 
 /// Splits a submission into its appends, and returns the sequence number and the bytes of each.
 /// Checks every length.
@@ -120,7 +120,10 @@ impl<'a> Append<'a> {
     pub(crate) fn decode(bytes: &'a [u8], payload_max: u64) -> Result<Self> {
         let mut append = Self::fields(bytes)?
             .ok_or_else(|| Error::invalid(Argument::Submission, "is malformed"))?;
-        let payload_max = append.stamp.and_then(|stamp| stamp.payload_max).unwrap_or(payload_max);
+        let payload_max = append
+            .retry_header
+            .and_then(|retry_header| retry_header.payload_max)
+            .unwrap_or(payload_max);
         for (index, event) in append.events.iter_mut().enumerate() {
             event.check(index, payload_max)?;
         }
@@ -181,11 +184,11 @@ impl<'a> Append<'a> {
             };
             list.push(event);
         }
-        let is_stamped = flags & append_flag::STAMPED != 0;
-        let stamp = is_stamped
-            .then(|| Stamp::read(&mut reader, flags & append_flag::REPEATED != 0))
+        let has_retry_header = flags & append_flag::STAMPED != 0;
+        let retry_header = has_retry_header
+            .then(|| RetryHeader::read(&mut reader, flags & append_flag::REPEATED != 0))
             .flatten();
-        let complete = reader.remaining() == 0 && stamp.is_some() == is_stamped;
+        let complete = reader.remaining() == 0 && retry_header.is_some() == has_retry_header;
         Ok(complete.then_some(Self {
             events: list,
             expected,
@@ -193,7 +196,7 @@ impl<'a> Append<'a> {
             unless,
             durability,
             once: flags & append_flag::ONCE != 0,
-            stamp,
+            retry_header,
         }))
     }
 

@@ -35,7 +35,7 @@ pub struct NativeProposal {
 
 fn proposal(one: Proposal) -> NativeProposal {
     let Proposal { change, taken, is_empty, has_appends, expires, has_receipts } = one;
-    let (appends, decisions) = (taken.appends as u32, taken.decisions as u32);
+    let (appends, decisions) = (taken.appends as u32, taken.commands as u32);
     let change = change.into();
     NativeProposal { change, appends, decisions, is_empty, has_appends, expires, has_receipts }
 }
@@ -92,10 +92,10 @@ impl NativeNode {
     #[napi(catch_unwind)]
     pub fn describe<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
         let describe = |node: Node<'_>| {
-            let ((Extent { events, forgettings }, recorded), marked) =
+            let ((Extent { events, tombstone_count }, recorded), marked) =
                 (node.extent(), node.is_marked());
             Ok(
-                json!({ "events": events, "forgettings": forgettings, "recordedUs": recorded, "isMarked": marked, "stubs": node.stubs() }),
+                json!({ "events": events, "forgettings": tombstone_count, "recordedUs": recorded, "isMarked": marked, "stubs": node.stubs() }),
             )
         };
         self.later(env, describe, |value| value.to_string())
@@ -103,7 +103,7 @@ impl NativeNode {
 
     #[napi(catch_unwind)]
     pub fn resume<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
-        self.later(env, |node| node.resume(), |place| place.map(Uint8Array::from))
+        self.later(env, |node| node.resume(), |applied_index| applied_index.map(Uint8Array::from))
     }
 
     #[napi(catch_unwind)]
@@ -116,12 +116,16 @@ impl NativeNode {
         &self,
         env: &'env Env,
         events: f64,
-        forgettings: f64,
-        place: String,
+        tombstone_count: f64,
+        applied_index: String,
         was_empty: bool,
     ) -> Result<Object<'env>> {
-        let extent = Extent { events: to_u64(events), forgettings: to_u64(forgettings) };
-        self.later(env, move |node| node.begin(extent, place.as_bytes(), was_empty), |()| ())
+        let extent = Extent { events: to_u64(events), tombstone_count: to_u64(tombstone_count) };
+        self.later(
+            env,
+            move |node| node.begin(extent, applied_index.as_bytes(), was_empty),
+            |()| (),
+        )
     }
 
     #[napi(catch_unwind)]
@@ -134,9 +138,9 @@ impl NativeNode {
         &self,
         env: &'env Env,
         appends: u32,
-        decisions: u32,
+        commands: u32,
     ) -> Result<Object<'env>> {
-        let most = Lanes { appends: appends as usize, decisions: decisions as usize };
+        let most = Lanes { appends: appends as usize, commands: commands as usize };
         self.later(env, move |node| node.propose(most), proposal)
     }
 
@@ -147,7 +151,7 @@ impl NativeNode {
         &self,
         env: &'env Env,
         changes: Vec<Uint8Array>,
-        place: String,
+        applied_index: String,
         is_due: bool,
         is_confirmed: Option<bool>,
     ) -> Result<Object<'env>> {
@@ -155,7 +159,8 @@ impl NativeNode {
         let changes: Vec<Vec<u8>> = changes.iter().map(|change| change.to_vec()).collect();
         let apply = move |node: Node<'_>| {
             let changes: Vec<&[u8]> = changes.iter().map(Vec::as_slice).collect();
-            let values = node.apply(&changes, is_confirmed.is_some(), place.as_bytes(), is_due)?;
+            let values =
+                node.apply(&changes, is_confirmed.is_some(), applied_index.as_bytes(), is_due)?;
             if let Some(is_confirmed) = is_confirmed {
                 node.keep(is_confirmed);
             }
@@ -167,8 +172,8 @@ impl NativeNode {
     /// The appends and the decisions that wait to be judged, and all that have no outcome yet.
     #[napi(catch_unwind)]
     pub fn waiting(&self) -> Result<Vec<u32>> {
-        let (Lanes { appends, decisions }, all) = self.now(|node| node.waiting())?;
-        Ok(vec![appends as u32, decisions as u32, all as u32])
+        let (Lanes { appends, commands }, all) = self.now(|node| node.waiting())?;
+        Ok(vec![appends as u32, commands as u32, all as u32])
     }
 
     #[napi(catch_unwind)]

@@ -6,7 +6,7 @@ use tetralog_core::limits::APPEND_MAX_EVENTS;
 
 /// Derives the ids of the events of an append from its purpose, 16 bytes each.
 #[napi(catch_unwind)]
-pub fn derive_ids(purpose: &[u8], count: u32) -> Uint8Array {
+pub fn derive_ids(idempotency_key: &[u8], count: u32) -> Uint8Array {
     let count = count.min(APPEND_MAX_EVENTS as u32);
-    tetralog_core::derive_ids(purpose, count).collect::<Vec<_>>().into_flattened().into()
+    tetralog_core::derive_ids(idempotency_key, count).collect::<Vec<_>>().into_flattened().into()
 }

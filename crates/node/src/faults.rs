@@ -192,8 +192,8 @@ impl File for FaultyFile {
         self.file.release(range)
     }
 
-    fn check_place(&self) -> io::Result<()> {
-        self.file.check_place()
+    fn check_location(&self) -> io::Result<()> {
+        self.file.check_location()
     }
 
     fn map(&self) -> io::Result<Option<Map>> {

@@ -10,11 +10,11 @@ pub mod buffers;
 mod cluster;
 mod compact;
 mod convert;
+mod deletion;
 pub mod derived;
 #[cfg(feature = "faults")]
 pub mod faults;
 pub mod follow;
-mod forget;
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod glibc;
 mod identity;

@@ -4,7 +4,7 @@
 use napi::Env;
 use napi::bindgen_prelude::{AsyncTask, Uint8Array};
 use napi_derive::napi;
-use tetralog_core::{Argument, Error, Guard, StateKind, StatePage, StateValue};
+use tetralog_core::{Argument, Error, FencingToken, StateKind, StatePage, StateValue};
 
 use crate::convert::to_js;
 use crate::store::{NativeStore, to_u64};
@@ -35,11 +35,13 @@ fn kind_of(name: &str) -> tetralog_core::Result<StateKind> {
     })
 }
 
-pub(crate) fn guards_of(guards: Vec<NativeGuard>) -> tetralog_core::Result<Vec<Guard>> {
+pub(crate) fn fencing_tokens_of(
+    fencing_tokens: Vec<NativeGuard>,
+) -> tetralog_core::Result<Vec<FencingToken>> {
     let guard = |NativeGuard { kind, name, value }| {
-        Ok(Guard { kind: kind_of(&kind)?, name, value: value.map(|value| value.to_vec()) })
+        Ok(FencingToken { kind: kind_of(&kind)?, name, value: value.map(|value| value.to_vec()) })
     };
-    guards.into_iter().map(guard).collect()
+    fencing_tokens.into_iter().map(guard).collect()
 }
 
 fn page(page: StatePage) -> NativeStatePage {
@@ -71,7 +73,7 @@ impl NativeStore {
     }
 
     /// Sets values of the state log, all or none. A missing value removes the one of that name.
-    /// `rests_on` has the position that each value rests on, or -1.
+    /// `depends_on` has the position that each value rests on, or -1.
     #[napi(catch_unwind)]
     pub fn state_set<'env>(
         &self,
@@ -79,10 +81,10 @@ impl NativeStore {
         kinds: Vec<String>,
         names: Vec<String>,
         values: Vec<Option<Uint8Array>>,
-        rests_on: Vec<f64>,
-        guards: Vec<NativeGuard>,
+        depends_on: Vec<f64>,
+        fencing_tokens: Vec<NativeGuard>,
     ) -> Writing<'env, (), ()> {
-        let guards = guards_of(guards);
+        let fencing_tokens = fencing_tokens_of(fencing_tokens);
         let kinds =
             kinds.iter().map(|kind| kind_of(kind)).collect::<tetralog_core::Result<Vec<_>>>();
         let kinds = kinds.map_err(|error| to_js(&error))?;
@@ -91,16 +93,16 @@ impl NativeStore {
             values.iter().map(|value| value.as_deref().map(<[u8]>::to_vec)).collect();
         let store = self.engine();
         let set = move || {
-            let rest = kinds.iter().zip(&names).zip(&values).zip(&rests_on);
+            let rest = kinds.iter().zip(&names).zip(&values).zip(&depends_on);
             let set: Vec<_> = rest
                 .map(|(((kind, name), value), position)| StateValue {
                     kind: *kind,
                     name,
                     value: value.as_deref(),
-                    rests_on: (*position >= 0.0).then(|| to_u64(*position)),
+                    depends_on: (*position >= 0.0).then(|| to_u64(*position)),
                 })
                 .collect();
-            store?.state().set_if(&set, guards?)
+            store?.state().set_if(&set, fencing_tokens?)
         };
         writing(env, self.is_node(), set, |()| ())
     }

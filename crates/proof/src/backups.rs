@@ -10,7 +10,7 @@ use tetralog_core::{
 };
 
 use crate::check::verify;
-use crate::deletions::forget;
+use crate::deletions::delete;
 use crate::disk::Disk;
 use crate::fate::Effort;
 use crate::numbers::Numbers;
@@ -74,7 +74,7 @@ fn run(workload: &Workload, disk: &Disk) -> Result<(Store, Vec<u64>)> {
         }
         if session % 2 == 0 {
             // The next backup replaces segments of the one before.
-            forget(&store, "entity", &Removal::Delete)?;
+            delete(&store, "entity", &Removal::Delete)?;
             store.compact(Compaction::All, false, &Unobserved)?;
         }
         back_up(&store, disk)?;
@@ -98,7 +98,7 @@ fn append(store: &Store) -> Result<()> {
         kind: StateKind::Consumer,
         name: "place",
         value: Some(b"a place"),
-        rests_on: receipt.positions.map(|(first, _)| first),
+        depends_on: receipt.positions.map(|(first, _)| first),
     }])
 }
 

@@ -114,9 +114,9 @@ fn run(
             (entity, kind) = ("a", *first);
         }
         match (kind, deleted) {
-            (0..2, _) => deleted = Some(forget(store, entity, &Removal::Delete)?.id),
+            (0..2, _) => deleted = Some(delete(store, entity, &Removal::Delete)?.id),
             (2, Some(id)) => {
-                match store.unforget(id) {
+                match store.undelete(id) {
                     // Its events were removed from the files.
                     Err(Error::InvalidArgument { .. }) if compacts => {}
                     undone => drop(undone?),
@@ -124,7 +124,7 @@ fn run(
                 deleted = None;
             }
             (6..8, _) => drop(store.compact(Compaction::All, false, &Unobserved)?),
-            (8, _) => drop(forget(store, entity, &Removal::Redact(Vec::new()))?),
+            (8, _) => drop(delete(store, entity, &Removal::Redact(Vec::new()))?),
             (kind, _) => {
                 let mut payload = if entity == "a" { SECRET.to_vec() } else { vec![7; 10] };
                 if kind == 3 {
@@ -146,7 +146,7 @@ fn run(
                 kind: StateKind::Meta,
                 name: CALLS,
                 value: Some(value.as_bytes()),
-                rests_on: None,
+                depends_on: None,
             }])?;
         }
         shown.push(visible(store)?);
@@ -156,12 +156,12 @@ fn run(
 }
 
 /// Deletes or redacts an entity, and appends an event about that in the same commit.
-pub fn forget(store: &Store, entity: &str, removal: &Removal) -> Result<Deleted> {
+pub fn delete(store: &Store, entity: &str, removal: &Removal) -> Result<Deleted> {
     let mut append = SubmissionBuilder::new();
     let event = NewEvent { entity: "log", fact: "deleted", ..NewEvent::default() };
     append.push(0, &[event], &AppendOptions::default());
     let events = store.read(ReadSpec::new(Subject::Stream(entity.to_owned())))?;
-    store.forget(&events, removal, append.finish())
+    store.delete(&events, removal, append.finish())
 }
 
 fn visible(store: &Store) -> Result<Seen> {
@@ -222,7 +222,7 @@ fn look(
 fn go_on(open: &dyn Fn() -> Result<Store>, possible: &[Seen]) -> std::result::Result<(), String> {
     let store = told(open())?;
     check(&store, possible)?;
-    told(forget(&store, "a", &Removal::Delete))?;
+    told(delete(&store, "a", &Removal::Delete))?;
     let before = told(visible(&store))?;
     told(store.close())?;
     let store = told(open())?;

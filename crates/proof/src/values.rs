@@ -122,7 +122,7 @@ fn set(store: &Store, name: &str, number: u64, is_large: bool) -> Result<()> {
         kind: StateKind::Consumer,
         name,
         value: Some(&value),
-        rests_on: receipt.positions.map(|(first, _)| first),
+        depends_on: receipt.positions.map(|(first, _)| first),
     }])
 }
 

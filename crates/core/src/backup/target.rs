@@ -300,10 +300,10 @@ fn last_event(
         let with_record = frame.events().take_while(|(own, ..)| *own <= position).last();
         let with_record =
             with_record.and_then(|(own, _, bytes)| Some((own, *Record::parse(bytes)?.link)));
-        let removed = frame.remains().and_then(|(_, remains)| {
-            let places = remains.rows().flatten();
+        let removed = frame.purge_stubs().and_then(|(_, purge_stubs)| {
+            let places = purge_stubs.rows().flatten();
             let place = places.take_while(|place| base + u64::from(*place) <= position).last()?;
-            Some((base + u64::from(place), remains.at(place)?.link))
+            Some((base + u64::from(place), purge_stubs.at(place)?.link))
         });
         let newest = with_record.max(removed);
         last = newest.and_then(|(own, link)| Some((own, *link.first_chunk()?))).or(last);

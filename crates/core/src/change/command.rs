@@ -1,24 +1,24 @@
 //! Decisions: values and forgettings. They are made on this node's copy before their turn, so each says what
 //! it rests on, and is refused if another node has changed that.
 
-use crate::format::forgetting::Forgetting;
 use crate::format::state::{StateKind, StateValue};
+use crate::format::tombstone::Tombstone;
 
 /// Bytes that a value takes in a log beside its name, which stands there twice, and its content.
 const VALUE_OVERHEAD: usize = 256;
 
 /// The state of a node's copy when something was decided on it.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Basis {
+pub(crate) struct Precondition {
     /// Commits that hid events or showed them again.
-    pub(crate) forgettings: u64,
+    pub(crate) tombstone_count: u64,
     /// Changes of values on which it depends what may be hidden or shown again, if these count.
     pub(crate) changes: Option<u64>,
 }
 
 /// A value that has to be as it was read. `None` stands for no value.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Guard {
+pub struct FencingToken {
     /// Its kind.
     pub kind: StateKind,
     /// Its name.
@@ -33,18 +33,18 @@ pub(crate) struct OwnedValue {
     kind: StateKind,
     name: String,
     value: Option<Vec<u8>>,
-    rests_on: Option<u64>,
+    depends_on: Option<u64>,
 }
 
 impl OwnedValue {
     pub(crate) fn of(one: &StateValue<'_>) -> Self {
         let (name, value) = (one.name.to_owned(), one.value.map(<[u8]>::to_vec));
-        Self { kind: one.kind, name, value, rests_on: one.rests_on }
+        Self { kind: one.kind, name, value, depends_on: one.depends_on }
     }
 
     pub(crate) fn borrowed(&self) -> StateValue<'_> {
-        let Self { kind, rests_on, .. } = *self;
-        StateValue { kind, name: &self.name, value: self.value.as_deref(), rests_on }
+        let Self { kind, depends_on, .. } = *self;
+        StateValue { kind, name: &self.name, value: self.value.as_deref(), depends_on }
     }
 }
 
@@ -56,18 +56,27 @@ pub(crate) fn bytes_of<'a>(values: impl IntoIterator<Item = StateValue<'a>>) -> 
 
 /// Something that was decided, and waits for its item.
 #[derive(Debug)]
-pub(crate) enum Decision {
+pub(crate) enum Command {
     /// Values that are set together.
-    Values { values: Vec<OwnedValue>, guards: Vec<Guard>, basis: Option<Basis> },
+    Values {
+        values: Vec<OwnedValue>,
+        fencing_tokens: Vec<FencingToken>,
+        precondition: Option<Precondition>,
+    },
     /// A forgetting, with the packed append of the same commit.
-    Forget { forgetting: Forgetting, append: Vec<u8>, guards: Vec<Guard>, basis: Basis },
+    Delete {
+        tombstone: Tombstone,
+        append: Vec<u8>,
+        fencing_tokens: Vec<FencingToken>,
+        precondition: Precondition,
+    },
 }
 
-impl Decision {
+impl Command {
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Self::Values { values, .. } => bytes_of(values.iter().map(OwnedValue::borrowed)),
-            Self::Forget { append, .. } => append.len(),
+            Self::Delete { append, .. } => append.len(),
         }
     }
 }

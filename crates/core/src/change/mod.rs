@@ -4,16 +4,16 @@
 mod command;
 mod node_state;
 
-pub use command::Guard;
-pub(crate) use command::{Basis, Decision, OwnedValue, bytes_of};
+pub use command::FencingToken;
+pub(crate) use command::{Command, OwnedValue, Precondition, bytes_of};
 pub(crate) use node_state::{COMPLETE, NodePart, complete_value};
 
 use crate::chain::{Hash, MetadataKind};
 use crate::codec::{Reader, put_u32, put_u64, put_varint};
 use crate::event::NewEvent;
 use crate::format::checksum;
-use crate::format::forgetting::Forgetting;
 use crate::format::state::{StateKind, StateValue};
+use crate::format::tombstone::Tombstone;
 use crate::limits::PAYLOAD_HARD_MAX_BYTES;
 use crate::name_map::NameMap;
 
@@ -28,17 +28,17 @@ pub struct Extent {
     /// Events, hidden or not.
     pub events: u64,
     /// Commits that hid events or showed them again, with those of retention rules.
-    pub forgettings: u64,
+    pub tombstone_count: u64,
 }
 
 impl Extent {
     pub(crate) fn put(self, out: &mut Vec<u8>) {
         put_u64(out, self.events);
-        put_u64(out, self.forgettings);
+        put_u64(out, self.tombstone_count);
     }
 
     pub(crate) fn read(reader: &mut Reader<'_>) -> Option<Self> {
-        Some(Self { events: reader.u64()?, forgettings: reader.u64()? })
+        Some(Self { events: reader.u64()?, tombstone_count: reader.u64()? })
     }
 }
 
@@ -74,7 +74,7 @@ pub(crate) struct Commit<'a> {
     pub(crate) recorded_us: u64,
     pub(crate) links: Links,
     pub(crate) events: Vec<Decided<'a>>,
-    pub(crate) forgetting: Option<Forgetting>,
+    pub(crate) tombstone: Option<Tombstone>,
     /// Marks of repeated appends that were refused. Another node may still have the original, and must not store it.
     pub(crate) refused: Vec<u64>,
 }
@@ -82,13 +82,13 @@ pub(crate) struct Commit<'a> {
 impl<'a> Commit<'a> {
     /// Whether it has nothing for the log.
     pub(crate) fn is_empty(&self) -> bool {
-        self.events.is_empty() && self.forgetting.is_none()
+        self.events.is_empty() && self.tombstone.is_none()
     }
 
     pub(crate) fn end(&self) -> Extent {
         Extent {
             events: self.start.events + self.events.len() as u64,
-            forgettings: self.start.forgettings + u64::from(self.forgetting.is_some()),
+            tombstone_count: self.start.tombstone_count + u64::from(self.tombstone.is_some()),
         }
     }
 
@@ -107,10 +107,10 @@ impl<'a> Commit<'a> {
         strings.iter().for_each(|(text, ())| put_bytes(&mut out, text.as_bytes()));
         put_varint(&mut out, self.events.len() as u64);
         out.extend_from_slice(&events);
-        put_bytes(&mut out, &self.forgetting.as_ref().map(Forgetting::encode).unwrap_or_default());
+        put_bytes(&mut out, &self.tombstone.as_ref().map(Tombstone::encode).unwrap_or_default());
         put_varint(&mut out, self.refused.len() as u64);
-        for mark in &self.refused {
-            put_varint(&mut out, *mark);
+        for token in &self.refused {
+            put_varint(&mut out, *token);
         }
         out
     }
@@ -120,14 +120,14 @@ impl<'a> Commit<'a> {
         let links = Links { all: reader.array()?, last: reader.array()? };
         let strings = read_list(reader, read_text)?;
         let events = read_list(reader, |reader| read_event(reader, &strings))?;
-        let forgetting = match read_bytes(reader)? {
+        let tombstone = match read_bytes(reader)? {
             [] => None,
-            bytes => Some(Forgetting::decode(bytes, start.events)?),
+            bytes => Some(Tombstone::decode(bytes, start.events)?),
         };
         let refused = read_list(reader, Reader::varint)?;
         let is_whole = events.last().is_none_or(|last| last.ends_append)
-            && start.events.max(start.forgettings) <= crate::limits::POSITION_MAX;
-        is_whole.then_some(Self { start, recorded_us, links, events, forgetting, refused })
+            && start.events.max(start.tombstone_count) <= crate::limits::POSITION_MAX;
+        is_whole.then_some(Self { start, recorded_us, links, events, tombstone, refused })
     }
 }
 
@@ -158,7 +158,7 @@ pub(crate) fn finish(mut out: Vec<u8>, values: &[StateValue<'_>]) -> Vec<u8> {
     for one in values {
         put_bytes(&mut out, one.kind.name().as_bytes());
         put_bytes(&mut out, one.name.as_bytes());
-        put_varint(&mut out, one.rests_on.map_or(0, |position| position + 1));
+        put_varint(&mut out, one.depends_on.map_or(0, |position| position + 1));
         out.push(one.value.is_some().into());
         put_bytes(&mut out, one.value.unwrap_or_default());
     }
@@ -169,9 +169,9 @@ pub(crate) fn finish(mut out: Vec<u8>, values: &[StateValue<'_>]) -> Vec<u8> {
 
 fn read_value<'a>(reader: &mut Reader<'a>) -> Option<StateValue<'a>> {
     let (kind, name) = (StateKind::from_name(read_text(reader)?)?, read_text(reader)?);
-    let rests_on = reader.varint()?.checked_sub(1);
+    let depends_on = reader.varint()?.checked_sub(1);
     let (is_set, value) = (reader.u8()? != 0, read_bytes(reader)?);
-    Some(StateValue { kind, name, value: is_set.then_some(value), rests_on })
+    Some(StateValue { kind, name, value: is_set.then_some(value), depends_on })
 }
 
 fn put_event(out: &mut Vec<u8>, one: &Decided<'_>, strings: &mut NameMap<()>) {

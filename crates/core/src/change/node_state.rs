@@ -23,7 +23,7 @@ pub(crate) fn complete_value(stubs: u64) -> Vec<u8> {
 pub(crate) struct NodePart {
     /// The log after the last change that was applied. After a crash the log itself may be further.
     pub(crate) applied: Mutex<Extent>,
-    /// See [`Basis::changes`](super::Basis::changes).
+    /// See [`Precondition::changes`](super::Basis::changes).
     pub(crate) changes: AtomicU64,
     /// Those of them in which another node has changed a rule or removed a snapshot. They end a rule's search.
     pub(crate) rule_changes: AtomicU64,

@@ -8,11 +8,11 @@ use crate::error::{AtPath, Error, Result};
 use crate::fs::OpenMode;
 use crate::index::Part;
 use crate::log::View;
+use crate::maintenance;
 use crate::positions::Positions;
 use crate::progress::WorkCounter;
 use crate::raw::RawStore;
 use crate::segment::Segment;
-use crate::upkeep;
 use crate::writer::Writer;
 
 fn compacting_writer(store: &RawStore) -> Result<&Arc<Writer>> {
@@ -28,7 +28,7 @@ pub(super) fn seal_if(
 ) -> Result<()> {
     let writer = compacting_writer(store)?;
     writer.begin()?;
-    let is_due = upkeep::with_view(store.shared(), |view| {
+    let is_due = maintenance::with_view(store.shared(), |view| {
         for part in view.parts().iter().filter(|part| !part.segment().is_sealed()) {
             if is_due(view, part)? {
                 return Ok(true);
@@ -52,9 +52,9 @@ pub(super) fn use_rewritten(
     new: &Arc<Segment>,
     watch: &WorkCounter<'_>,
 ) -> Result<bool> {
-    let index = upkeep::index_rewritten(store.shared(), new, watch);
+    let index = maintenance::index_rewritten(store.shared(), new, watch);
     let index = index.inspect_err(|_| remove_files(store, new))?;
-    let _no_deletion_meanwhile = (store.turn_to_forget(), store.node.hold_changes());
+    let _no_deletion_meanwhile = (store.lock_deletions(), store.node.hold_changes());
     let fresh = store.shared().view();
     for source in sources {
         if !is_up_to_date(source, view, &fresh).inspect_err(|_| remove_files(store, new))? {
@@ -67,10 +67,10 @@ pub(super) fn use_rewritten(
         source.index.segment().keep_open()?;
         source.index.keep_open()?;
     }
-    let forgetting = index.forgetting()?;
+    let tombstone = index.tombstone()?;
     let listed = compacting_writer(store)?.list_rewritten(new);
     listed.inspect_err(|_| remove_files(store, new))?;
-    store.shared().exchange(&Arc::new(index), &forgetting);
+    store.shared().exchange(&Arc::new(index), &tombstone);
     for source in sources {
         remove_files(store, source.index.segment());
     }
@@ -119,7 +119,7 @@ pub(super) fn remove_files(store: &RawStore, segment: &Segment) {
 /// Whether readers still see as much of a segment as in the view from which it was written again.
 fn is_up_to_date(source: &RemovalPlan, view: &View, fresh: &View) -> Result<bool> {
     let part = Part::File(Arc::clone(&source.index));
-    let (before, after) = (view.forgotten(), fresh.forgotten());
+    let (before, after) = (view.tombstones(), fresh.tombstones());
     let mut redacted = source.redacted.iter().map(|local| part.base() + u64::from(local));
     // Nobody sees again what was removed earlier, even if damage has taken the decision that hid it.
     let newly_removed = &source.removed - part.removed()?;
@@ -131,7 +131,7 @@ fn is_up_to_date(source: &RemovalPlan, view: &View, fresh: &View) -> Result<bool
     // The records that stay tell only of the decisions that were known.
     let range = part.base()..part.base() + u64::from(part.count());
     for place in after.decisions().skip(before.decision_count()) {
-        let own = fresh.forgetting_at(place)?.1.positions.locals(&range);
+        let own = fresh.tombstone_at(place)?.1.positions.locals(&range);
         if !own.is_disjoint(&source.removed) {
             return Ok(false);
         }

@@ -8,11 +8,11 @@ use super::rewrite::rewrite;
 use super::segments::{After, excess_before, index_of, positions_of};
 use crate::error::Result;
 use crate::log::{Layout, View};
+use crate::maintenance;
 use crate::options::StoreOptions;
 use crate::positions::Positions;
 use crate::progress::WorkCounter;
 use crate::raw::RawStore;
-use crate::upkeep;
 
 /// Bytes up to which a segment is written again for the sake of any neighbour. A larger one waits until its
 /// neighbours together are as large, or each compaction would copy it to add a few events.
@@ -55,7 +55,7 @@ pub(super) fn join_all(
 ) -> Result<Compacted> {
     let (shared, mut sum) = (store.shared(), Compacted::default());
     while let Some(range) = next(&shared.layout(), store.options()) {
-        let found = upkeep::with_view(shared, |view| {
+        let found = maintenance::with_view(shared, |view| {
             let mut after = After::default();
             let mut sources = Vec::new();
             for nth in range.clone().rev() {

@@ -9,12 +9,12 @@ mod rewrite;
 mod segments;
 
 use crate::error::Result;
-use crate::log::Forgotten;
+use crate::log::TombstoneSet;
+use crate::maintenance::remove_replaced;
 use crate::progress::WorkCounter;
 use crate::raw::RawStore;
 use crate::recovery::remove_aside;
 use crate::state::StateLog;
-use crate::upkeep::remove_replaced;
 
 /// The extent of a compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub enum Compaction {
 pub(crate) struct Task<'a> {
     pub(crate) what: Compaction,
     /// On a node, what is hidden for good. Other nodes may still show the rest again.
-    pub(crate) finals: Option<&'a Forgotten>,
+    pub(crate) finals: Option<&'a TombstoneSet>,
 }
 
 /// The result of a compaction.

@@ -11,7 +11,7 @@ use crate::format::events::FrameParts;
 use crate::format::frame::{
     FrameHeader, HEADER_LEN, RunningHash, SEAL_LEN, Seal, TRAILER_LEN, build_plain,
 };
-use crate::format::remains::{self, Remnant};
+use crate::format::purge_stubs::{self, PurgeStub};
 use crate::fs::{File, Fs, OpenMode};
 use crate::limits::{FRAME_MAX_BYTES, SEGMENT_MAX_BYTES};
 use crate::segment::SegmentHeader;
@@ -31,7 +31,7 @@ pub(super) struct Waiting {
     base: Option<u64>,
     frames: u64,
     recorded_us: u64,
-    events: Vec<Remnant>,
+    events: Vec<PurgeStub>,
 }
 
 impl Waiting {
@@ -52,7 +52,7 @@ pub(super) struct KeptFrame<'a> {
     pub(super) records: &'a [u8],
     /// The offset of each record in `records`, and its link.
     pub(super) links: &'a [(usize, Hash)],
-    pub(super) forgetting: &'a [u8],
+    pub(super) tombstone: &'a [u8],
 }
 
 /// A file that is being written.
@@ -104,7 +104,7 @@ impl Output {
         &mut self,
         header: &FrameHeader,
         frames: u64,
-        events: &[Remnant],
+        events: &[PurgeStub],
     ) -> Result<()> {
         self.waiting.base.get_or_insert(header.base);
         self.waiting.frames += frames;
@@ -122,7 +122,7 @@ impl Output {
 
     /// Writes a frame with records, which also stands for those that wait. `events` are the removed ones of
     /// the frame, counted from the first one that waits.
-    pub(super) fn keep(&mut self, kept: &KeptFrame<'_>, events: &[Remnant]) -> Result<()> {
+    pub(super) fn keep(&mut self, kept: &KeptFrame<'_>, events: &[PurgeStub]) -> Result<()> {
         let KeptFrame { header, frames, .. } = *kept;
         let (base, before) = (self.waiting.base.unwrap_or(header.base), self.waiting.count());
         self.push(before + header.count, base, header.recorded_us, frames, events, Some(kept))
@@ -134,26 +134,26 @@ impl Output {
         base: u64,
         recorded_us: u64,
         frames: u64,
-        events: &[Remnant],
+        events: &[PurgeStub],
         kept: Option<&KeptFrame<'_>>,
     ) -> Result<()> {
         let mut waiting = std::mem::take(&mut self.waiting);
         waiting.events.extend_from_slice(events);
         let frames = waiting.frames + frames;
         // A frame without records has nothing else.
-        let has_remains = kept.is_none() || frames != 1 || !waiting.events.is_empty();
-        let remains =
-            if has_remains { remains::encode(frames, &waiting.events) } else { Vec::new() };
+        let has_purge_stubs = kept.is_none() || frames != 1 || !waiting.events.is_empty();
+        let purge_stubs =
+            if has_purge_stubs { purge_stubs::encode(frames, &waiting.events) } else { Vec::new() };
         let parts = FrameParts {
             base,
             count,
-            gone: waiting.count(),
+            purged: waiting.count(),
             recorded_us,
             is_estimated: kept.is_some_and(|kept| kept.header.is_estimated()),
             definitions: kept.map_or(&[], |kept| kept.definitions),
             records: kept.map_or(&[], |kept| kept.records),
-            remains: &remains,
-            forgetting: kept.map_or(&[], |kept| kept.forgetting),
+            purge_stubs: &purge_stubs,
+            tombstone: kept.map_or(&[], |kept| kept.tombstone),
         };
         // References, and names that stand in for others, can be longer than before.
         let length = parts.length();

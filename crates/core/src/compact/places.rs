@@ -50,11 +50,13 @@ pub(super) struct Later(HashSet<u64>);
 impl Later {
     /// Adds those of a segment.
     pub(super) fn add(&mut self, view: &View, index: &Arc<IndexFile>) -> Result<()> {
-        let (part, forgotten) = (Part::File(Arc::clone(index)), view.forgotten());
+        let (part, tombstones) = (Part::File(Arc::clone(index)), view.tombstones());
         for local in part.places()? {
             let position = index.base() + u64::from(local);
-            let rule = forgotten.expired_by().find(|(_, events)| events.contains(position));
-            let Some((rule, _)) = rule.filter(|_| forgotten.is_expired(position)) else { continue };
+            let rule = tombstones.expired_by().find(|(_, events)| events.contains(position));
+            let Some((rule, _)) = rule.filter(|_| tombstones.is_expired(position)) else {
+                continue;
+            };
             if self.0.len() >= LATER_MAX {
                 return Ok(());
             }
@@ -82,7 +84,7 @@ pub(super) fn places(
     removed: &RoaringBitmap,
     later: &Later,
 ) -> Result<RoaringBitmap> {
-    let removed = removed - index.gone()?;
+    let removed = removed - index.purged()?;
     let mut places = RoaringBitmap::new();
     if removed.is_empty() {
         return Ok(places);
@@ -127,7 +129,7 @@ struct Groups<'a> {
 
 impl<'a> Groups<'a> {
     fn find(view: &View, index: &'a Arc<IndexFile>, removed: &RoaringBitmap) -> Result<Self> {
-        let records = index.count() - index.gone()?.len() as u32;
+        let records = index.count() - index.purged()?.len() as u32;
         let mut groups = Self {
             index,
             of_records: vec![0; records as usize],
@@ -136,11 +138,11 @@ impl<'a> Groups<'a> {
         };
         let range = index.base()..index.base() + u64::from(index.count());
         let own = |events: &Positions| events.locals(&range) & removed;
-        for (rule, events) in view.forgotten().expired_by() {
+        for (rule, events) in view.tombstones().expired_by() {
             groups.expire(rule, &own(events), &Part::File(Arc::clone(index)))?;
         }
-        for (number, place) in view.forgotten().decisions().enumerate() {
-            let events = own(&view.forgetting_at(place)?.1.positions);
+        for (number, place) in view.tombstones().decisions().enumerate() {
+            let events = own(&view.tombstone_at(place)?.1.positions);
             groups.divide(&events, |before| Hidden::Decided(number, before))?;
         }
         Ok(groups)

@@ -11,8 +11,8 @@ use super::output::{KeptFrame, Output};
 use crate::chain::{Hash, MetadataKind};
 use crate::error::{AtPath, Error, Result};
 use crate::format::frame::{Frame, FrameKind};
+use crate::format::purge_stubs::{PurgeStub, RemovedId};
 use crate::format::record::{self, Kept, LINK_REMAINS, NewRecord, Record};
-use crate::format::remains::{Remnant, RemovedId};
 use crate::fs::{Fs, OpenMode};
 use crate::index::{IndexFile, id_remains};
 use crate::limits::FRAME_MAX_BYTES;
@@ -99,7 +99,7 @@ struct Body {
     records: Vec<u8>,
     links: Vec<(usize, Hash)>,
     /// Removed events without a record, counted from the first one that waits for the frame.
-    gone: Vec<Remnant>,
+    purged: Vec<PurgeStub>,
 }
 
 impl Body {
@@ -107,7 +107,7 @@ impl Body {
         self.definitions.clear();
         self.records.clear();
         self.links.clear();
-        self.gone.clear();
+        self.purged.clear();
     }
 }
 
@@ -174,21 +174,21 @@ impl<'a> Rewrite<'a> {
     fn events(&mut self, source: &RemovalPlan, frame: &Frame<'_>) -> Result<()> {
         let (old, header) = (source.index.segment(), &frame.header);
         // A deletion stays in a frame of its own, with the events that came with it.
-        let keeps_all = header.forgets();
+        let keeps_all = header.has_tombstone();
         if keeps_all || u64::from(header.length) + WAITING_BYTES > FRAME_MAX_BYTES {
             self.out.flush()?;
         }
         let mut body = std::mem::take(&mut self.body);
         body.clear();
         let before = self.out.waiting().count();
-        if let Some((_, remains)) = frame.remains() {
-            remains.each(|event| {
+        if let Some((_, purge_stubs)) = frame.purge_stubs() {
+            purge_stubs.each(|event| {
                 let position = header.base + u64::from(event.place);
                 let link = self.link_left(position, &event.link);
-                body.gone.push(Remnant { place: before + event.place, link, ..event });
+                body.purged.push(PurgeStub { place: before + event.place, link, ..event });
             });
         }
-        let has_remains = !body.gone.is_empty();
+        let has_purge_stubs = !body.purged.is_empty();
         for (position, _, bytes) in frame.events() {
             let record = Record::parse(bytes)
                 .ok_or_else(|| old.damaged(frame.offset, 0, "a record cannot be parsed"))?;
@@ -200,20 +200,20 @@ impl<'a> Rewrite<'a> {
                 self.place(old, position, &record, &mut body)?;
             } else {
                 let place = before + (position - header.base) as u32;
-                body.gone.push(self.remnant(old, position, place, &record)?);
+                body.purged.push(self.purge_stub(old, position, place, &record)?);
             }
         }
-        if has_remains {
-            body.gone.sort_unstable_by_key(|event| event.place);
+        if has_purge_stubs {
+            body.purged.sort_unstable_by_key(|event| event.place);
         }
         let frames = frame.stands_for();
         if body.records.is_empty() && !keeps_all {
-            self.out.wait(header, frames, &body.gone)?;
+            self.out.wait(header, frames, &body.purged)?;
         } else {
-            let Body { definitions, records, links, gone } = &body;
-            let forgetting = frame.forgetting_bytes();
-            let kept = KeptFrame { header, frames, definitions, records, links, forgetting };
-            self.out.keep(&kept, gone)?;
+            let Body { definitions, records, links, purged } = &body;
+            let tombstone = frame.tombstone_bytes();
+            let kept = KeptFrame { header, frames, definitions, records, links, tombstone };
+            self.out.keep(&kept, purged)?;
         }
         self.body = body;
         Ok(())
@@ -269,7 +269,7 @@ impl<'a> Rewrite<'a> {
     ) -> Result<()> {
         let (start, frame) = (body.records.len(), self.out.end());
         let entity = self.names.entity(old, record.entity, &mut body.definitions, frame)?;
-        let fact = if self.view.forgotten().is_expired(position) { record.fact } else { 0 };
+        let fact = if self.view.tombstones().is_expired(position) { record.fact } else { 0 };
         let fact = self.names.string(old, fact, &mut body.definitions, frame)?;
         NewRecord {
             given_id: record.given_id,
@@ -298,15 +298,15 @@ impl<'a> Rewrite<'a> {
     }
 
     /// What remains of a removed event without a record.
-    fn remnant(
+    fn purge_stub(
         &self,
         old: &Segment,
         position: u64,
         place: u32,
         record: &Record<'_>,
-    ) -> Result<Remnant> {
+    ) -> Result<PurgeStub> {
         let id = || Ok(RemovedId { version: record.version, hashes: removed_id(old, record)? });
-        Ok(Remnant {
+        Ok(PurgeStub {
             place,
             ends_append: record.ends_append,
             link: self.link_left(position, record.link),

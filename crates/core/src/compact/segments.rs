@@ -14,15 +14,15 @@ use super::places::{Later, places};
 use super::rewrite::{RemovalPlan, rewrite};
 use super::{Compacted, Compaction, Task};
 use crate::error::{Error, Result};
+use crate::format::purge_stubs::PURGE_STUB_BYTES;
 use crate::format::record::is_stub;
-use crate::format::remains::REMNANT_BYTES;
 use crate::index::{Extent, IndexFile, Part};
-use crate::log::{Forgotten, View, record_of};
+use crate::log::{TombstoneSet, View, record_of};
+use crate::maintenance;
 use crate::positions::Positions;
 use crate::progress::WorkCounter;
 use crate::query::redaction_saves;
 use crate::raw::RawStore;
-use crate::upkeep;
 
 /// A segment with removed events of an older version is written again if at least one in so many of its events
 /// is one. They take more space than they need.
@@ -36,7 +36,7 @@ pub(super) fn compact(
     watch: &WorkCounter<'_>,
 ) -> Result<Compacted> {
     let find_all = |view: &View| estimate(view, task);
-    let estimated = upkeep::with_view(store.shared(), find_all)?;
+    let estimated = maintenance::with_view(store.shared(), find_all)?;
     let is_done = estimated.segments == 0
         && !exchange::has_old_key_index(store)?
         && join::next(&store.shared().layout(), store.options()).is_none();
@@ -51,7 +51,7 @@ pub(super) fn compact(
     let (shared, mut sum) = (store.shared(), Compacted::default());
     // The segments are not kept, because the space of their files is needed for the next ones. Each is
     // read twice: the old file, and the new one for its index.
-    watch.add_total(2 * upkeep::with_view(shared, |view| due_bytes(view, task))?);
+    watch.add_total(2 * maintenance::with_view(shared, |view| due_bytes(view, task))?);
     let mut renewed = Positions::default();
     // The newest segment comes first, so that at any time there is what an event was removed for.
     let mut after = After::default();
@@ -60,7 +60,7 @@ pub(super) fn compact(
         let mut is_again = all_again;
         // Something of it may be seen again or hidden while it is written. Then it is done again.
         while let Some((view, excess)) =
-            upkeep::with_view(shared, |view| excess_of(view, nth, task, &after))?
+            maintenance::with_view(shared, |view| excess_of(view, nth, task, &after))?
         {
             let unlinked = after.with(&excess.index, &excess.removed)?;
             let sources = slice::from_ref(&excess);
@@ -73,7 +73,7 @@ pub(super) fn compact(
                 break;
             }
         }
-        upkeep::with_view(shared, |view| {
+        maintenance::with_view(shared, |view| {
             let Some(index) = index_of(view, nth) else { return Ok(()) };
             if is_again && index.segment().header.is_compacted {
                 renewed.add(&positions_of(index));
@@ -148,7 +148,7 @@ fn find(view: &View, part: &Part, task: Task<'_>) -> Result<Found> {
     let all = 0..part.count();
     let before = part.removed()?;
     let left = u64::from(all.end) - before.len();
-    let removed = gone_in(view, part, task) - &before;
+    let removed = purged_in(view, part, task) - &before;
     let is_old =
         !part.segment().header.is_thinned && before.len() * OLD_PLACES >= u64::from(all.end).max(1);
     if task.what == Compaction::Expired {
@@ -164,8 +164,8 @@ fn find(view: &View, part: &Part, task: Task<'_>) -> Result<Found> {
     let mut redacted = RoaringBitmap::new();
     for local in view.redacted_in(part) - view.hidden_in(part, &all) {
         let position = part.base() + u64::from(local);
-        let is_final = |finals: &Forgotten| {
-            finals.redactions_of(position).eq(view.forgotten().redactions_of(position))
+        let is_final = |finals: &TombstoneSet| {
+            finals.redactions_of(position).eq(view.tombstones().redactions_of(position))
         };
         if task.finals.is_none_or(is_final) && redaction_bytes(view, part, local)?.is_some() {
             redacted.insert(local);
@@ -177,7 +177,7 @@ fn find(view: &View, part: &Part, task: Task<'_>) -> Result<Found> {
 /// Removed events that somebody has deleted since, and that still name their facts, or are stubs with all their names.
 fn telling_too_much(view: &View, part: &Part) -> Result<RoaringBitmap> {
     let erased =
-        view.forgotten().erased.locals(&(part.base()..part.base() + u64::from(part.count())));
+        view.tombstones().erased.locals(&(part.base()..part.base() + u64::from(part.count())));
     let mut found = RoaringBitmap::new();
     for local in if erased.is_empty() { erased } else { erased & part.places()? } {
         let record = record_of(part, local)?;
@@ -189,7 +189,7 @@ fn telling_too_much(view: &View, part: &Part) -> Result<RoaringBitmap> {
 }
 
 /// The events of a part that are to be removed, or were removed already.
-fn gone_in(view: &View, part: &Part, task: Task<'_>) -> RoaringBitmap {
+fn purged_in(view: &View, part: &Part, task: Task<'_>) -> RoaringBitmap {
     let (all, base) = (0..part.count(), part.base());
     match (task.what, task.finals) {
         (Compaction::Expired, _) => view.expired_in(part, &all),
@@ -222,13 +222,13 @@ fn estimate(view: &View, task: Task<'_>) -> Result<Compacted> {
         // The index tells where each event ends, more or less. Reading the log would take longer than the
         // compaction.
         let Extent { start, end, .. } = part.extent();
-        let records = u64::from(part.count()) - part.gone()?.len();
+        let records = u64::from(part.count()) - part.purged()?.len();
         let usual = (end - start) / records.max(1);
         for local in &(&found.removed | &found.rests) {
             let start = part.offset(local)?;
             let length =
                 start.zip(part.offset(local + 1)?).map_or(usual, |(at, end)| (end - at).into());
-            sum.bytes += length.saturating_sub(REMNANT_BYTES);
+            sum.bytes += length.saturating_sub(PURGE_STUB_BYTES);
         }
         for local in &found.redacted {
             sum.bytes += redaction_bytes(view, part, local)?.unwrap_or(0);
@@ -297,7 +297,7 @@ fn excess_with(
     let part = Part::File(Arc::clone(index));
     // Stubs stay as they are until they are deleted: they show which states lack events.
     let stubs = view.lost().locals(&(part.base()..part.base() + u64::from(part.count())));
-    let removed = (removed | part.removed()?) - (stubs - part.gone()?);
+    let removed = (removed | part.removed()?) - (stubs - part.purged()?);
     let places = places(view, index, &removed, &after.places)?;
     Ok(RemovalPlan { index: Arc::clone(index), removed, places, redacted, count })
 }
@@ -349,11 +349,11 @@ mod tests {
             let event = NewEvent { entity, fact, ..NewEvent::default() };
             store.append(&[event], &AppendOptions::default()).unwrap();
         }
-        let forget = |entity: &str, removal: &Removal| {
+        let delete = |entity: &str, removal: &Removal| {
             let mut nothing = SubmissionBuilder::new();
             nothing.push(0, &[], &AppendOptions::default());
             let events = store.read(ReadSpec::new(Subject::Stream(entity.to_owned()))).unwrap();
-            store.forget(&events, removal, nothing.finish()).unwrap();
+            store.delete(&events, removal, nothing.finish()).unwrap();
         };
         let compact = || store.compact(Compaction::All, false, &Unobserved).unwrap().events;
         let facts = || {
@@ -361,11 +361,11 @@ mod tests {
             [0, 1, 2].map(fact)
         };
         let known = |fact: &str| Some(fact.to_owned());
-        forget("a", &Removal::Expire("old".to_owned()));
-        forget("b", &Removal::Delete);
+        delete("a", &Removal::Expire("old".to_owned()));
+        delete("b", &Removal::Delete);
         assert_eq!(compact(), 2);
         assert_eq!(facts(), [known("went"), None, known("came")]);
-        forget("a", &Removal::Delete);
+        delete("a", &Removal::Delete);
         assert_eq!(compact(), 0, "nothing that was to be seen");
         assert_eq!(facts(), [None, None, known("came")]);
         assert_eq!(compact(), 0);

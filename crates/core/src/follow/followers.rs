@@ -9,10 +9,10 @@ use super::watch::WriterWatch;
 use crate::error::{Error, Result};
 use crate::fs::wait_policy;
 use crate::log::{Listener, Shared};
+use crate::maintenance::with_present_view;
 use crate::outcome::OutcomeSink;
 use crate::query::{ReadSpec, Subject};
-use crate::tracker::Tracker;
-use crate::upkeep::with_present_view;
+use crate::tailer::Tailer;
 
 /// Followers whose wait has ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,16 +28,16 @@ pub struct Woken {
 #[derive(Debug)]
 pub struct Followers {
     shared: Arc<Shared>,
-    tracker: Option<Arc<Tracker>>,
+    tailer: Option<Arc<Tailer>>,
     listener: Arc<Listener>,
     interests: Mutex<Interests>,
     watch: Arc<WriterWatch>,
 }
 
 impl Followers {
-    pub(crate) fn new(shared: Arc<Shared>, tracker: Option<Arc<Tracker>>) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, tailer: Option<Arc<Tailer>>) -> Self {
         let listener = shared.listeners.add();
-        Self { shared, tracker, listener, interests: Mutex::default(), watch: Arc::default() }
+        Self { shared, tailer, listener, interests: Mutex::default(), watch: Arc::default() }
     }
 
     /// Lets a follower wait until [`Followers::woken`] returns its number. `spec` says what it wants, and
@@ -93,7 +93,7 @@ impl Followers {
     /// Like [`Followers::woken`], on a thread that must neither wait for the disk nor work for long.
     pub fn woken_now(&self) -> Result<Option<Woken>> {
         let next = self.shared.watermark();
-        if self.tracker.is_none() && self.interests.lock().pass(next, &self.listener.awaited) {
+        if self.tailer.is_none() && self.interests.lock().pass(next, &self.listener.awaited) {
             return Ok(Some(Woken { ids: Vec::new(), next }));
         }
         wait_policy::without_waiting(|| self.woken())
@@ -103,8 +103,8 @@ impl Followers {
     /// was looked at here.
     pub fn watch(&self, sink: Arc<dyn OutcomeSink>) -> Result<()> {
         self.shared.check_open()?;
-        if let Some(tracker) = &self.tracker {
-            return self.watch.tell(&self.shared, tracker, sink);
+        if let Some(tailer) = &self.tailer {
+            return self.watch.tell(&self.shared, tailer, sink);
         }
         self.listener.ask(sink);
         if self.shared.listeners.are_several()
@@ -119,8 +119,8 @@ impl Followers {
 impl Drop for Followers {
     fn drop(&mut self) {
         self.shared.listeners.remove(&self.listener);
-        if let Some(tracker) = &self.tracker {
-            self.watch.close(tracker);
+        if let Some(tailer) = &self.tailer {
+            self.watch.close(tailer);
         }
     }
 }

@@ -8,7 +8,7 @@ use parking_lot::{Condvar, Mutex};
 use crate::error::{AtPath, Result};
 use crate::log::Shared;
 use crate::outcome::OutcomeSink;
-use crate::tracker::Tracker;
+use crate::tailer::Tailer;
 
 /// The listener of a watch, and the state of its thread.
 #[derive(Debug, Default)]
@@ -30,29 +30,28 @@ impl WriterWatch {
     pub(crate) fn tell(
         self: &Arc<Self>,
         shared: &Arc<Shared>,
-        tracker: &Arc<Tracker>,
+        tailer: &Arc<Tailer>,
         sink: Arc<dyn OutcomeSink>,
     ) -> Result<()> {
         let mut asked = self.asked.lock();
         asked.sink = Some(sink);
         self.changed.notify_one();
         if !asked.is_running {
-            let (own, shared, tracker) =
-                (Arc::clone(self), Arc::clone(shared), Arc::clone(tracker));
+            let (own, shared, tailer) = (Arc::clone(self), Arc::clone(shared), Arc::clone(tailer));
             let directory = shared.directory.clone();
             std::thread::Builder::new()
                 .name("tetralog-follower".into())
-                .spawn(move || own.run(&shared, &tracker))
+                .spawn(move || own.run(&shared, &tailer))
                 .at(&directory)?;
             asked.is_running = true;
         }
         Ok(())
     }
 
-    fn run(&self, shared: &Shared, tracker: &Tracker) {
+    fn run(&self, shared: &Shared, tailer: &Tailer) {
         let mut told = None;
         while self.wait_until_asked() {
-            tracker.wait_for_news(shared, &mut told, &|| self.asked.lock().is_closed);
+            tailer.wait_for_news(shared, &mut told, &|| self.asked.lock().is_closed);
             if let Some(sink) = self.asked.lock().sink.take() {
                 sink.deliver(Vec::new());
             }
@@ -69,13 +68,13 @@ impl WriterWatch {
     }
 
     /// Ends the thread.
-    pub(crate) fn close(&self, tracker: &Tracker) {
+    pub(crate) fn close(&self, tailer: &Tailer) {
         let mut asked = self.asked.lock();
         asked.is_closed = true;
         asked.sink = None;
         self.changed.notify_one();
         if asked.is_running {
-            tracker.end_wait();
+            tailer.end_wait();
         }
     }
 }

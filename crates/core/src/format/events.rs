@@ -4,10 +4,10 @@ use crate::chain::Hash;
 use crate::codec::{put_bytes32, put_u32, u32_at};
 use crate::format::checksum::Checksum;
 use crate::format::frame::{
-    ALIGNMENT, DEFINITIONS_LENGTH_LEN, FLAG_DEFINITIONS, FLAG_ESTIMATED, FLAG_FORGETTING,
-    FLAG_REMAINS, FORGETTING_LENGTH_LEN, FrameHeader, FrameKind, HEADER_LEN, TRAILER_LEN,
+    ALIGNMENT, DEFINITIONS_LENGTH_LEN, FLAG_DEFINITIONS, FLAG_ESTIMATED, FLAG_PURGE_STUBS,
+    FLAG_TOMBSTONE, FrameHeader, FrameKind, HEADER_LEN, TOMBSTONE_LENGTH_LEN, TRAILER_LEN,
 };
-use crate::format::{record, remains};
+use crate::format::{purge_stubs, record};
 
 /// The parts of a frame of events. Its records lack link, distance and CRC.
 #[derive(Debug, Clone, Copy, Default)]
@@ -16,15 +16,15 @@ pub(crate) struct FrameParts<'a> {
     pub(crate) base: u64,
     pub(crate) count: u32,
     /// Events without a record.
-    pub(crate) gone: u32,
+    pub(crate) purged: u32,
     pub(crate) recorded_us: u64,
     pub(crate) is_estimated: bool,
     pub(crate) definitions: &'a [u8],
     pub(crate) records: &'a [u8],
-    /// Encoded [`Remains`](remains::Remains); empty if there are none.
-    pub(crate) remains: &'a [u8],
-    /// An encoded [`Forgetting`](crate::format::forgetting::Forgetting); empty if there is none.
-    pub(crate) forgetting: &'a [u8],
+    /// Encoded [`PurgeStubs`](remains::Remains); empty if there are none.
+    pub(crate) purge_stubs: &'a [u8],
+    /// An encoded [`Tombstone`](crate::format::forgetting::Forgetting); empty if there is none.
+    pub(crate) tombstone: &'a [u8],
 }
 
 impl FrameParts<'_> {
@@ -38,8 +38,8 @@ impl FrameParts<'_> {
         let with_length =
             |part: &[u8], length| if part.is_empty() { 0 } else { length + part.len() };
         let definitions = with_length(self.definitions, DEFINITIONS_LENGTH_LEN);
-        let forgetting = with_length(self.forgetting, FORGETTING_LENGTH_LEN);
-        let body = definitions + self.records.len() + self.remains.len() + forgetting;
+        let tombstone = with_length(self.tombstone, TOMBSTONE_LENGTH_LEN);
+        let body = definitions + self.records.len() + self.purge_stubs.len() + tombstone;
         ((HEADER_LEN + body + TRAILER_LEN) as u64).next_multiple_of(ALIGNMENT)
     }
 
@@ -59,13 +59,13 @@ impl FrameParts<'_> {
             length: length as u32,
             kind: FrameKind::EVENTS,
             flags: if self.definitions.is_empty() { 0 } else { FLAG_DEFINITIONS }
-                | if self.forgetting.is_empty() { 0 } else { FLAG_FORGETTING }
-                | if self.remains.is_empty() { 0 } else { FLAG_REMAINS }
+                | if self.tombstone.is_empty() { 0 } else { FLAG_TOMBSTONE }
+                | if self.purge_stubs.is_empty() { 0 } else { FLAG_PURGE_STUBS }
                 | if self.is_estimated { FLAG_ESTIMATED } else { 0 },
             base: self.base,
             count: self.count,
             durable_upto: durable_upto as u32,
-            gone: self.gone,
+            purged: self.purged,
             recorded_us: self.recorded_us,
         };
         frame.reserve(length);
@@ -87,14 +87,14 @@ impl FrameParts<'_> {
             each(record_offset as u32);
         }
         let records_end = frame.len();
-        if !self.remains.is_empty() {
-            frame.extend_from_slice(self.remains);
+        if !self.purge_stubs.is_empty() {
+            frame.extend_from_slice(self.purge_stubs);
             let own = offset + (records_end - start) as u64;
             let block = frame.get_mut(records_end..).unwrap_or_default();
-            remains::finish(block, checksum, offset, own);
+            purge_stubs::finish(block, checksum, offset, own);
         }
-        if !self.forgetting.is_empty() {
-            put_bytes32(frame, self.forgetting);
+        if !self.tombstone.is_empty() {
+            put_bytes32(frame, self.tombstone);
         }
         frame.resize(start + length - TRAILER_LEN, 0);
         crc.update(frame.get(records_end..).unwrap_or_default());

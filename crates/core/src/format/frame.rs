@@ -6,9 +6,9 @@
 
 use crate::codec::{Reader, patch, put_u32, put_u64, u16_at, u32_at};
 use crate::format::checksum::Checksum;
-use crate::format::forgetting::Forgetting;
+use crate::format::purge_stubs::{self, PurgeStubs};
 use crate::format::record::{self, Record};
-use crate::format::remains::{self, Remains};
+use crate::format::tombstone::Tombstone;
 use crate::limits::FRAME_MAX_BYTES;
 
 /// Bytes of a frame's header. [`FrameHeader::encode`] has its fields in order.
@@ -25,8 +25,8 @@ pub(crate) const CONSENSUS_LEN: usize = 24;
 pub(crate) const ALIGNMENT: u64 = 8;
 /// Bytes of the definitions' length, if [`FLAG_DEFINITIONS`] is set.
 pub(crate) const DEFINITIONS_LENGTH_LEN: usize = 4;
-/// Bytes of the forgetting's length, if [`FLAG_FORGETTING`] is set.
-pub(crate) const FORGETTING_LENGTH_LEN: usize = 4;
+/// Bytes of the forgetting's length, if [`FLAG_TOMBSTONE`] is set.
+pub(crate) const TOMBSTONE_LENGTH_LEN: usize = 4;
 /// Bytes before a definition's text: a CRC and a u16 length.
 pub(crate) const DEFINITION_HEADER_LEN: usize = CRC_LEN + 2;
 
@@ -34,18 +34,18 @@ pub(crate) const DEFINITION_HEADER_LEN: usize = CRC_LEN + 2;
 pub(crate) const FLAG_CONSENSUS: u8 = 1;
 /// Flag: definitions of strings stand before the records, after their total length (u32).
 pub(crate) const FLAG_DEFINITIONS: u8 = 2;
-/// Flag: a [`Forgetting`] follows the records, after its length (u32). Only such a frame of events
+/// Flag: a [`Tombstone`] follows the records, after its length (u32). Only such a frame of events
 /// may have no events.
-pub(crate) const FLAG_FORGETTING: u8 = 4;
+pub(crate) const FLAG_TOMBSTONE: u8 = 4;
 /// Flag: the records of some events were removed. What remains of these events, and of frames that
 /// this one stands for, follows the other records.
-pub(crate) const FLAG_REMAINS: u8 = 8;
+pub(crate) const FLAG_PURGE_STUBS: u8 = 8;
 /// Flag: a repair could not recover the recorded time. It is an estimate, so the links of the frame's events
 /// cannot be checked.
 pub(crate) const FLAG_ESTIMATED: u8 = 16;
 /// All known flags. A frame with any other flag has a newer format.
 const FLAGS_KNOWN: u8 =
-    FLAG_CONSENSUS | FLAG_DEFINITIONS | FLAG_FORGETTING | FLAG_REMAINS | FLAG_ESTIMATED;
+    FLAG_CONSENSUS | FLAG_DEFINITIONS | FLAG_TOMBSTONE | FLAG_PURGE_STUBS | FLAG_ESTIMATED;
 
 /// A bit of the kind. A version that does not know a kind with this bit must refuse the store.
 pub(crate) const KIND_CRITICAL: u8 = 0x80;
@@ -85,8 +85,8 @@ pub(crate) struct FrameHeader {
     /// Bytes of this segment that were synced when the frame was built.
     pub(crate) durable_upto: u32,
     /// Events of the frame without a record. It stands in the place of `durable_upto`, with
-    /// [`FLAG_REMAINS`].
-    pub(crate) gone: u32,
+    /// [`FLAG_PURGE_STUBS`].
+    pub(crate) purged: u32,
     /// The recorded time, in microseconds since 1970.
     pub(crate) recorded_us: u64,
 }
@@ -94,7 +94,7 @@ pub(crate) struct FrameHeader {
 impl FrameHeader {
     /// The header of a frame of another kind than events. [`build_plain`] sets its length.
     pub(crate) fn without_events(kind: FrameKind, base: u64, recorded_us: u64) -> Self {
-        Self { length: 0, kind, flags: 0, base, count: 0, durable_upto: 0, gone: 0, recorded_us }
+        Self { length: 0, kind, flags: 0, base, count: 0, durable_upto: 0, purged: 0, recorded_us }
     }
 
     pub(crate) fn encode(&self, checksum: &Checksum, offset: u64) -> [u8; HEADER_LEN] {
@@ -103,7 +103,7 @@ impl FrameHeader {
         out.extend_from_slice(&[self.kind.0, self.flags, 0, 0]);
         put_u64(&mut out, self.base);
         put_u32(&mut out, self.count);
-        put_u32(&mut out, if self.has_remains() { self.gone } else { self.durable_upto });
+        put_u32(&mut out, if self.has_purge_stubs() { self.purged } else { self.durable_upto });
         put_u64(&mut out, self.recorded_us);
         let crc = checksum.of(offset, &out);
         put_u32(&mut out, crc);
@@ -141,14 +141,14 @@ impl FrameHeader {
         let zero = reader.u16()?;
         let (base, count, durable_or_gone) = (reader.u64()?, reader.u32()?, reader.u32()?);
         let recorded_us = reader.u64()?;
-        let has_remains = flags & FLAG_REMAINS != 0;
-        let (durable_upto, gone) =
-            if has_remains { (0, durable_or_gone) } else { (durable_or_gone, 0) };
-        let header = Self { length, kind, flags, base, count, durable_upto, gone, recorded_us };
-        let may_be_empty = header.forgets() || has_remains;
+        let has_purge_stubs = flags & FLAG_PURGE_STUBS != 0;
+        let (durable_upto, purged) =
+            if has_purge_stubs { (0, durable_or_gone) } else { (durable_or_gone, 0) };
+        let header = Self { length, kind, flags, base, count, durable_upto, purged, recorded_us };
+        let may_be_empty = header.has_tombstone() || has_purge_stubs;
         let possible = zero == 0
             && (header.kind != FrameKind::EVENTS || header.count > 0 || may_be_empty)
-            && gone <= count
+            && purged <= count
             && u64::from(header.durable_upto) <= offset
             && u64::from(length).is_multiple_of(ALIGNMENT)
             && u64::from(length) <= FRAME_MAX_BYTES
@@ -160,7 +160,8 @@ impl FrameHeader {
     pub(crate) fn unknown(&self) -> Option<String> {
         let known =
             matches!(self.kind, FrameKind::EVENTS | FrameKind::SEAL) || self.kind.can_be_skipped();
-        let is_misplaced = (self.forgets() || self.has_remains()) && self.kind != FrameKind::EVENTS;
+        let is_misplaced =
+            (self.has_tombstone() || self.has_purge_stubs()) && self.kind != FrameKind::EVENTS;
         if known && self.flags & !FLAGS_KNOWN == 0 && !is_misplaced {
             return None;
         }
@@ -171,14 +172,14 @@ impl FrameHeader {
         ))
     }
 
-    /// Whether the frame has a [`Forgetting`].
-    pub(crate) fn forgets(&self) -> bool {
-        self.flags & FLAG_FORGETTING != 0
+    /// Whether the frame has a [`Tombstone`].
+    pub(crate) fn has_tombstone(&self) -> bool {
+        self.flags & FLAG_TOMBSTONE != 0
     }
 
-    /// Whether the frame has [`Remains`].
-    pub(crate) fn has_remains(&self) -> bool {
-        self.flags & FLAG_REMAINS != 0
+    /// Whether the frame has [`PurgeStubs`].
+    pub(crate) fn has_purge_stubs(&self) -> bool {
+        self.flags & FLAG_PURGE_STUBS != 0
     }
 
     /// Whether the recorded time is an estimate.
@@ -188,7 +189,7 @@ impl FrameHeader {
 
     /// Number of records in the frame.
     pub(crate) fn records(&self) -> u32 {
-        if self.kind == FrameKind::EVENTS { self.count - self.gone } else { 0 }
+        if self.kind == FrameKind::EVENTS { self.count - self.purged } else { 0 }
     }
 
     /// Offset within the frame of the definitions, or of the records if there are none.
@@ -207,7 +208,7 @@ pub(crate) struct CheckedFrame {
     records_start: usize,
     records_end: usize,
     /// End of the remains, or of the records if there are none.
-    remains_end: usize,
+    purge_stubs_end: usize,
 }
 
 /// A frame whose every CRC has matched, with its bytes.
@@ -219,7 +220,7 @@ pub(crate) struct Frame<'a> {
     bytes: &'a [u8],
     records_start: usize,
     records_end: usize,
-    remains_end: usize,
+    purge_stubs_end: usize,
 }
 
 impl CheckedFrame {
@@ -236,8 +237,8 @@ impl CheckedFrame {
         let bytes = bytes.get(..header.length as usize).ok_or("the frame is cut off")?;
         let start =
             records_start(&header, bytes).ok_or("the frame's definitions do not fit into it")?;
-        let (records_end, remains_end) = check_body(&header, bytes, start, checksum, offset)?;
-        Ok(Self { header, offset, records_start: start, records_end, remains_end })
+        let (records_end, purge_stubs_end) = check_body(&header, bytes, start, checksum, offset)?;
+        Ok(Self { header, offset, records_start: start, records_end, purge_stubs_end })
     }
 
     /// Joins the result with the bytes that were checked.
@@ -248,7 +249,7 @@ impl CheckedFrame {
             bytes: bytes.get(..self.header.length as usize).unwrap_or(bytes),
             records_start: self.records_start,
             records_end: self.records_end,
-            remains_end: self.remains_end,
+            purge_stubs_end: self.purge_stubs_end,
         }
     }
 }
@@ -291,20 +292,20 @@ fn check_body(
     if crc.finalize() != u32_at(bytes, end) {
         return Err("the frame does not match its CRC");
     }
-    let remains = if header.has_remains() && header.kind == FrameKind::EVENTS {
-        let whole = remains::bounded(rest)
-            .filter(|block| remains::matches_crc(block, checksum, offset + at as u64))
+    let purge_stubs = if header.has_purge_stubs() && header.kind == FrameKind::EVENTS {
+        let whole = purge_stubs::bounded(rest)
+            .filter(|block| purge_stubs::matches_crc(block, checksum, offset + at as u64))
             .filter(|block| {
-                let parsed = Remains::parse(block, header.count);
-                parsed.is_some_and(|remains| {
-                    (remains.count(), remains.distance) == (header.gone, at as u32)
+                let parsed = PurgeStubs::parse(block, header.count);
+                parsed.is_some_and(|purge_stubs| {
+                    (purge_stubs.count(), purge_stubs.distance) == (header.purged, at as u32)
                 })
             });
         whole.ok_or("what remains of removed events does not fit its frame")?.len()
     } else {
         0
     };
-    Ok((at, at + remains))
+    Ok((at, at + purge_stubs))
 }
 
 impl<'a> Frame<'a> {
@@ -329,33 +330,35 @@ impl<'a> Frame<'a> {
     }
 
     /// The events that the frame hides or shows again. `None` if its block is malformed.
-    pub(crate) fn forgetting(&self) -> Option<Forgetting> {
-        Forgetting::decode(self.forgetting_bytes(), self.header.base)
+    pub(crate) fn tombstone(&self) -> Option<Tombstone> {
+        Tombstone::decode(self.tombstone_bytes(), self.header.base)
     }
 
     /// The bytes of the frame's forgetting; none if it has none.
-    pub(crate) fn forgetting_bytes(&self) -> &'a [u8] {
-        let rest = self.bytes.get(self.remains_end..).filter(|_| self.header.forgets());
+    pub(crate) fn tombstone_bytes(&self) -> &'a [u8] {
+        let rest = self.bytes.get(self.purge_stubs_end..).filter(|_| self.header.has_tombstone());
         rest.and_then(|rest| Reader::new(rest).bytes32()).unwrap_or_default()
     }
 
     /// What remains of events without a record, and its offset within the segment.
-    pub(crate) fn remains(&self) -> Option<(u64, Remains<'a>)> {
-        let block = self.bytes.get(self.records_end..self.remains_end)?;
-        let remains = Remains::parse(block, self.header.count)?;
-        self.header.has_remains().then_some((self.offset + self.records_end as u64, remains))
+    pub(crate) fn purge_stubs(&self) -> Option<(u64, PurgeStubs<'a>)> {
+        let block = self.bytes.get(self.records_end..self.purge_stubs_end)?;
+        let purge_stubs = PurgeStubs::parse(block, self.header.count)?;
+        self.header
+            .has_purge_stubs()
+            .then_some((self.offset + self.records_end as u64, purge_stubs))
     }
 
     /// Number of frames that the frame stands for, itself included.
     pub(crate) fn stands_for(&self) -> u64 {
-        self.remains().map_or(1, |(_, remains)| remains.frames)
+        self.purge_stubs().map_or(1, |(_, purge_stubs)| purge_stubs.frames)
     }
 
     /// Whether the frame ends where an append does. A frame without events does.
     pub(crate) fn ends_append(&self) -> bool {
         let Some(last) = self.header.count.checked_sub(1) else { return true };
-        let gone = self.remains().and_then(|(_, remains)| remains.ends_append(last));
-        gone.unwrap_or_else(|| {
+        let purged = self.purge_stubs().and_then(|(_, purge_stubs)| purge_stubs.ends_append(last));
+        purged.unwrap_or_else(|| {
             let last = self.records().last().and_then(|(_, bytes)| Record::parse(bytes));
             last.is_some_and(|last| last.ends_append)
         })
@@ -365,11 +368,15 @@ impl<'a> Frame<'a> {
     /// offset within the segment.
     pub(crate) fn events(&self) -> impl Iterator<Item = (u64, u64, &'a [u8])> + use<'a> {
         let base = self.header.base;
-        let mut gone =
-            self.remains().map(|(_, remains)| remains.rows()).into_iter().flatten().peekable();
+        let mut purged = self
+            .purge_stubs()
+            .map(|(_, purge_stubs)| purge_stubs.rows())
+            .into_iter()
+            .flatten()
+            .peekable();
         let mut place = 0;
         self.records().map(move |(offset, bytes)| {
-            while let Some(row) = gone.next_if(|row| row.start == place) {
+            while let Some(row) = purged.next_if(|row| row.start == place) {
                 place = row.end;
             }
             place += 1;
@@ -493,7 +500,7 @@ mod tests {
             base: 7,
             count: 0,
             durable_upto: 64,
-            gone: 0,
+            purged: 0,
             recorded_us: 9,
         };
         build_plain(header, body, &Checksum::new(salt), offset)
@@ -522,7 +529,7 @@ mod tests {
             base: 9,
             count: 0,
             durable_upto: 0,
-            gone: 0,
+            purged: 0,
             recorded_us: 1,
         };
         let checksum = Checksum::new([0; 8]);

@@ -5,7 +5,7 @@ use std::path::Path;
 use super::FORMAT;
 use crate::codec::{Reader, put_u32, put_u64};
 use crate::error::{AtPath, Damage, Error, MANIFEST, Result};
-use crate::format::{checksum, mend};
+use crate::format::{checksum, correction};
 use crate::fs::{self, Fs, OpenMode};
 
 /// The manifest's name in the store's directory.
@@ -18,7 +18,7 @@ const MAGIC: [u8; 8] = *b"TETRAMAN";
 const FIXED_LEN: usize = 80;
 const ROW_LEN: usize = 16;
 /// Feature: events may be hidden. A version that does not know it would show what was deleted.
-pub(crate) const FORGETTING: u64 = 1;
+pub(crate) const TOMBSTONE: u64 = 1;
 /// Feature: retention rules may have hidden events. They have a kind of block of their own.
 pub(crate) const EXPIRY: u64 = 2;
 /// Feature: content of events may have been removed from segments.
@@ -28,7 +28,7 @@ pub(crate) const THINNED: u64 = 8;
 /// Feature: a repair has written segments again, which may have stubs of lost events.
 pub(crate) const SALVAGED: u64 = 16;
 /// Features that a version must know to read the store.
-const KNOWN: u64 = FORGETTING | EXPIRY | COMPACTED | THINNED | SALVAGED;
+const KNOWN: u64 = TOMBSTONE | EXPIRY | COMPACTED | THINNED | SALVAGED;
 /// The most segments in a manifest, more than any store can fill.
 pub(crate) const SEGMENTS_MAX: u64 = 1 << 24;
 /// Compatible feature: the store has a state log. Versions that do not know it clear the bit.
@@ -136,7 +136,7 @@ impl Manifest {
             Ok(manifest) => Ok(Some(manifest)),
             Err(Unusable::Newer(reason)) => Err(Error::format(&path, reason)),
             Err(Unusable::Damaged(reason)) if holds_segments(file_system, directory) => {
-                let mut ways = mend::correct_bytes(&bytes).into_iter();
+                let mut ways = correction::correct_bytes(&bytes).into_iter();
                 let corrected = ways.find_map(|bytes| Self::decode(&bytes).ok());
                 let length = bytes.len() as u64;
                 let corrected = corrected.ok_or_else(|| damaged(length, reason))?;
@@ -223,7 +223,7 @@ mod tests {
             store_id: [3; 16],
             generation: 7,
             created_us: 9,
-            incompatible: FORGETTING,
+            incompatible: TOMBSTONE,
             segments: vec![(1, 1), (2, 4)],
             read_only: false,
             is_node: false,

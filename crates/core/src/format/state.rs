@@ -62,5 +62,5 @@ pub struct StateValue<'a> {
     /// The value; `None` removes it.
     pub value: Option<&'a [u8]>,
     /// The position of the newest event that the value is made from. A value is lost with it.
-    pub rests_on: Option<u64>,
+    pub depends_on: Option<u64>,
 }

@@ -198,7 +198,7 @@ pub trait File: Send + Sync + Debug {
     ///
     /// Fails with `StaleNetworkFileHandle` if not. After a failure, no file of that directory is
     /// written to until a later check succeeds.
-    fn check_place(&self) -> io::Result<()> {
+    fn check_location(&self) -> io::Result<()> {
         Ok(())
     }
     /// Maps the whole file for reading. Returns `None` where reading makes a copy anyway.

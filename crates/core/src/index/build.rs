@@ -251,17 +251,17 @@ fn add_frame(
     }
     segment.advance(frame.end());
     if header.kind == FrameKind::EVENTS {
-        let add_gone = |upto: u64| {
+        let add_purged = |upto: u64| {
             let next = tail.base() + u64::from(tail.count());
             if upto > next {
-                tail.add_gone((upto - next) as u32);
+                tail.add_purged((upto - next) as u32);
             }
         };
-        if let Some((offset, remains)) = frame.remains().filter(|_| header.gone > 0) {
-            tail.add_remains(offset, &remains);
+        if let Some((offset, purge_stubs)) = frame.purge_stubs().filter(|_| header.purged > 0) {
+            tail.add_purge_stubs(offset, &purge_stubs);
         }
         for (position, offset, bytes) in frame.events() {
-            add_gone(position);
+            add_purged(position);
             let record = Record::parse(bytes).ok_or_else(|| {
                 let reason = "an event uses features that this version does not know";
                 Error::format(&segment.path, reason)
@@ -283,10 +283,10 @@ fn add_frame(
             }
         }
         sum.next_position += u64::from(header.count);
-        add_gone(sum.next_position);
+        add_purged(sum.next_position);
     }
-    if header.forgets() {
-        tail.add_forgetting(frame.offset);
+    if header.has_tombstone() {
+        tail.add_tombstone(frame.offset);
     }
     sum.sealed = header.kind == FrameKind::SEAL;
     sum.end = frame.end();

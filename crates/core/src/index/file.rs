@@ -13,7 +13,7 @@ use roaring::RoaringBitmap;
 use super::blocks::Blocks;
 use super::hash::{self, id_hash};
 use super::header::{
-    Extent, FORGETTING_ROW, FrameTotals, Header, ID_LOCAL_AT, ID_ROW, MAGIC, Sections, Summary,
+    Extent, FrameTotals, Header, ID_LOCAL_AT, ID_ROW, MAGIC, Sections, Summary, TOMBSTONE_ROW,
     local_bytes, salt,
 };
 use super::intersect::{AnyOf, Set};
@@ -173,7 +173,7 @@ impl IndexFile {
     /// asked.
     pub(crate) fn prefetch_offset(&self, local: u32, now: Option<Moment>) {
         if let Some(Contents { blocks, sections, .. }) = self.contents.if_open()
-            && sections.gone.rows.is_empty()
+            && sections.purged.rows.is_empty()
         {
             blocks.prefetch(sections.offsets.range_of(local), now);
         }
@@ -184,7 +184,7 @@ impl IndexFile {
             return Ok(None);
         }
         let Contents { blocks, sections, .. } = self.contents()?;
-        let Some(nth) = sections.gone.rank(blocks, local)? else { return Ok(None) };
+        let Some(nth) = sections.purged.rank(blocks, local)? else { return Ok(None) };
         let offset = sections.offsets.offset(blocks, nth)?;
         Ok(Some(offset).filter(|offset| *offset != 0))
     }
@@ -192,7 +192,7 @@ impl IndexFile {
     /// Number of records before that of an event. `None` if it has none.
     pub(crate) fn record_rank(&self, local: u32) -> Result<Option<u32>> {
         let Contents { blocks, sections, .. } = self.contents()?;
-        sections.gone.rank(blocks, local)
+        sections.purged.rank(blocks, local)
     }
 
     /// Calls `each` with every fact, scope or tag, and its events.
@@ -209,21 +209,21 @@ impl IndexFile {
     }
 
     /// Events without a record.
-    pub(crate) fn gone(&self) -> Result<RoaringBitmap> {
+    pub(crate) fn purged(&self) -> Result<RoaringBitmap> {
         let Contents { blocks, sections, .. } = self.contents()?;
-        sections.gone.all(blocks, self.summary.count)
+        sections.purged.all(blocks, self.summary.count)
     }
 
     /// Where the log has what remains of events without a record.
     pub(crate) fn blocks(&self) -> Result<Vec<(u32, u32)>> {
         let Contents { blocks, sections, .. } = self.contents()?;
-        sections.gone.blocks(blocks)
+        sections.purged.blocks(blocks)
     }
 
     /// The same, for the frame with an event.
     pub(crate) fn block_of(&self, local: u32) -> Result<Option<(u32, u32)>> {
         let Contents { blocks, sections, .. } = self.contents()?;
-        sections.gone.block_of(blocks, local)
+        sections.purged.block_of(blocks, local)
     }
 
     pub(crate) fn entity(&self, name: &str) -> Result<Option<EntityEntry>> {
@@ -325,13 +325,13 @@ impl IndexFile {
     }
 
     /// Offsets of the frames with a forgetting.
-    pub(crate) fn forgetting(&self) -> Result<Vec<u32>> {
-        if self.summary.forgetting == 0 {
+    pub(crate) fn tombstone(&self) -> Result<Vec<u32>> {
+        if self.summary.tombstone == 0 {
             return Ok(Vec::new());
         }
         let Contents { blocks, sections, .. } = self.contents()?;
-        let rows = blocks.get(sections.forgetting.clone())?;
-        Ok(rows.chunks_exact(FORGETTING_ROW).map(|row| u32_at(row, 0)).collect())
+        let rows = blocks.get(sections.tombstone.clone())?;
+        Ok(rows.chunks_exact(TOMBSTONE_ROW).map(|row| u32_at(row, 0)).collect())
     }
 
     /// Whether derived ids can be looked up under [`super::ANY_ENTITY`].

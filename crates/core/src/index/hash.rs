@@ -83,15 +83,15 @@ pub(crate) fn id_hashes(
 
 /// Remains of a caller-given id whose event is removed. They are its hashes, in 16 bytes.
 pub(crate) fn id_remains(store_id: [u8; 16], entity: &str, id: &[u8; 16]) -> [u8; 16] {
-    let mut remains = [0; 16];
-    let words = remains.as_chunks_mut::<8>().0.iter_mut();
+    let mut purge_stubs = [0; 16];
+    let words = purge_stubs.as_chunks_mut::<8>().0.iter_mut();
     words.zip(id_hashes(store_id, entity, id)).for_each(|(to, hash)| *to = hash.to_le_bytes());
-    remains
+    purge_stubs
 }
 
 /// The hashes in what remains of an id.
-pub(crate) fn hashes_in_remains(remains: &[u8; 16]) -> impl Iterator<Item = u64> {
-    let words = remains.as_chunks::<8>().0.iter();
+pub(crate) fn hashes_in_purge_stubs(purge_stubs: &[u8; 16]) -> impl Iterator<Item = u64> {
+    let words = purge_stubs.as_chunks::<8>().0.iter();
     words.map(|word| u64::from_le_bytes(*word)).filter(|hash| *hash != 0)
 }
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::blocks::BlockWriter;
-use super::{EntityEntry, gone, hash, offsets, table, zones};
+use super::{EntityEntry, hash, offsets, purged, table, zones};
 use crate::codec::{Reader, put_u32, put_u64, put_varint};
 use crate::error::Result;
 use crate::format::frame::RunningHash;
@@ -17,7 +17,7 @@ pub(super) const ID_ROW: usize = 12;
 pub(super) const ID_LOCAL_AT: usize = 8;
 
 /// Bytes of an offset in the section of forgettings.
-pub(super) const FORGETTING_ROW: usize = 4;
+pub(super) const TOMBSTONE_ROW: usize = 4;
 
 /// The bytes of a segment that a part covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,9 +62,9 @@ pub(super) struct Sections {
     pub(super) late: table::TableRanges,
     /// Offsets of the frames with a forgetting. The header has this range only if there are any, or if
     /// events were removed.
-    pub(super) forgetting: Range<usize>,
+    pub(super) tombstone: Range<usize>,
     /// Events without a record. The header has these ranges only if events were removed.
-    pub(super) gone: gone::GoneRanges,
+    pub(super) purged: purged::PurgedRanges,
 }
 
 impl Sections {
@@ -97,7 +97,7 @@ pub(crate) struct Summary {
     pub(crate) last_store_clock: u64,
     pub(crate) totals: FrameTotals,
     /// Number of frames with a forgetting.
-    pub(crate) forgetting: u32,
+    pub(crate) tombstone: u32,
     pub(crate) removed: RemovedCount,
 }
 
@@ -163,7 +163,7 @@ impl Summary {
         let (new_entities, last_store_clock) = (reader.u64()?, reader.u64()?);
         let (recorded_us, frames) = (reader.u64()?, reader.u64()?);
         let totals = FrameTotals { recorded_us, frames, running: RunningHash(reader.array()?) };
-        let (forgetting, removed) = (0, RemovedCount::default());
+        let (tombstone, removed) = (0, RemovedCount::default());
         Some(Self {
             base,
             count,
@@ -171,7 +171,7 @@ impl Summary {
             new_entities,
             last_store_clock,
             totals,
-            forgetting,
+            tombstone,
             removed,
         })
     }
@@ -187,14 +187,14 @@ impl Header {
         self.summary.put(&mut fields);
         self.sections.ranges().for_each(|range| put_range(&mut fields, range));
         put_u32(&mut fields, u32::from(self.sections.finds_derived));
-        let Sections { forgetting, gone, .. } = &self.sections;
+        let Sections { tombstone, purged, .. } = &self.sections;
         let is_thinned = self.summary.removed != RemovedCount::default();
-        if !forgetting.is_empty() || is_thinned {
-            put_range(&mut fields, forgetting);
+        if !tombstone.is_empty() || is_thinned {
+            put_range(&mut fields, tombstone);
         }
         if is_thinned {
-            put_range(&mut fields, &gone.rows);
-            put_range(&mut fields, &gone.blocks);
+            put_range(&mut fields, &purged.rows);
+            put_range(&mut fields, &purged.blocks);
             self.summary.removed.put(&mut fields);
         }
         out.finish(MAGIC, &fields)
@@ -219,12 +219,12 @@ impl Header {
         sections.finds_derived =
             reader.u32().is_some_and(|flag| flag == 1) || sections.ids.is_empty();
         if reader.remaining() > 0 {
-            sections.forgetting = read_range(&mut reader, length)?;
-            summary.forgetting = (sections.forgetting.len() / FORGETTING_ROW) as u32;
+            sections.tombstone = read_range(&mut reader, length)?;
+            summary.tombstone = (sections.tombstone.len() / TOMBSTONE_ROW) as u32;
         }
         if reader.remaining() > 0 {
-            sections.gone.rows = read_range(&mut reader, length)?;
-            sections.gone.blocks = read_range(&mut reader, length)?;
+            sections.purged.rows = read_range(&mut reader, length)?;
+            sections.purged.blocks = read_range(&mut reader, length)?;
             summary.removed = RemovedCount::read(&mut reader)?;
         }
         Some(Self { summary, sections })

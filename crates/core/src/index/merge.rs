@@ -19,9 +19,9 @@ use super::header::{
 use super::keys::Pace;
 use super::offsets::{self, OffsetWriter, Widest};
 use super::table::{self, Entry, TableCursor, TableWriter};
-use super::write::put_forgetting;
+use super::write::put_tombstone;
 use super::zones::{Zone, ZoneWriter};
-use super::{Versions, gone, set};
+use super::{Versions, purged, set};
 use crate::error::Result;
 use crate::fs::Fs;
 use crate::segment::Segment;
@@ -67,7 +67,7 @@ pub(crate) fn merge_parts(
         new_entities: parts.iter().map(|part| part.new_entities()).sum(),
         last_store_clock,
         totals,
-        forgetting: parts.iter().map(|part| part.summary().forgetting).sum(),
+        tombstone: parts.iter().map(|part| part.summary().tombstone).sum(),
         removed,
     };
     Header { summary, sections }.finish(segment, merge.out)
@@ -105,25 +105,25 @@ impl<'a> Merge<'a> {
         sections.scopes = self.sets(|sections| &sections.scopes)?;
         sections.tags = self.sets(|sections| &sections.tags)?;
         sections.late = self.sets(|sections| &sections.late)?;
-        sections.forgetting = self.forgetting()?;
-        sections.gone = self.gone()?;
+        sections.tombstone = self.tombstone()?;
+        sections.purged = self.purged()?;
         Ok(sections)
     }
 
-    fn forgetting(&mut self) -> Result<Range<usize>> {
-        let each = self.parts.iter().map(|part| part.forgetting());
+    fn tombstone(&mut self) -> Result<Range<usize>> {
+        let each = self.parts.iter().map(|part| part.tombstone());
         let offsets = each.collect::<Result<Vec<_>>>()?.concat();
-        put_forgetting(&mut self.out, &offsets)
+        put_tombstone(&mut self.out, &offsets)
     }
 
-    fn gone(&mut self) -> Result<gone::GoneRanges> {
-        let (mut gone, mut blocks) = (RoaringBitmap::new(), Vec::new());
+    fn purged(&mut self) -> Result<purged::PurgedRanges> {
+        let (mut purged, mut blocks) = (RoaringBitmap::new(), Vec::new());
         for (nth, part) in self.parts.iter().enumerate() {
             let shift = self.shift(nth);
-            gone.extend(part.gone()?.into_iter().map(|local| local + shift));
+            purged.extend(part.purged()?.into_iter().map(|local| local + shift));
             blocks.extend(part.blocks()?.into_iter().map(|(first, at)| (first + shift, at)));
         }
-        gone::put(&mut self.out, self.count, &gone, blocks.into_iter())
+        purged::put(&mut self.out, self.count, &purged, blocks.into_iter())
     }
 
     /// The difference between a part's local numbers and those of the merged index.
@@ -148,8 +148,8 @@ impl<'a> Merge<'a> {
     ) -> Result<()> {
         for part in self.parts {
             let Contents { blocks, sections, .. } = part.contents()?;
-            let gone = part.gone()?.len() as u32;
-            for nth in 0..part.count() - gone {
+            let purged = part.purged()?.len() as u32;
+            for nth in 0..part.count() - purged {
                 let offset = sections.offsets.offset(blocks, nth)?;
                 each(&mut self.out, offset)?;
                 if nth % PACE_EVENTS == 0 {

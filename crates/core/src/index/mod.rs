@@ -9,7 +9,6 @@
 mod blocks;
 mod build;
 mod file;
-mod gone;
 mod hash;
 mod header;
 mod intersect;
@@ -17,6 +16,7 @@ pub(crate) mod keys;
 mod merge;
 mod names;
 mod offsets;
+mod purged;
 mod set;
 mod sorter;
 mod table;
@@ -43,7 +43,7 @@ pub(crate) use build::{
 };
 pub(crate) use file::IndexFile;
 pub(crate) use hash::{
-    ANY_ENTITY, STAND_IN_START, hashes_in_remains, id_hash, id_remains, is_same_entity,
+    ANY_ENTITY, STAND_IN_START, hashes_in_purge_stubs, id_hash, id_remains, is_same_entity,
     is_stand_in, name_hash, stand_in,
 };
 pub(crate) use header::{Extent, FrameTotals, RemovedCount, Summary};
@@ -294,13 +294,13 @@ impl Part {
     }
 
     /// Offsets of the frames that hide events from readers, or show them again.
-    pub(crate) fn forgetting(&self) -> Result<Vec<u32>> {
-        answer!(self, part => part.forgetting())
+    pub(crate) fn tombstone(&self) -> Result<Vec<u32>> {
+        answer!(self, part => part.tombstone())
     }
 
     /// Events that a compaction has removed.
     pub(crate) fn removed(&self) -> Result<RoaringBitmap> {
-        Ok(self.places()? | self.gone()?)
+        Ok(self.places()? | self.purged()?)
     }
 
     /// Removed events of which a record is left. They are indexed without a fact, and no other event is.
@@ -313,11 +313,11 @@ impl Part {
     }
 
     /// Removed events without a record.
-    pub(crate) fn gone(&self) -> Result<RoaringBitmap> {
+    pub(crate) fn purged(&self) -> Result<RoaringBitmap> {
         if !self.segment().header.is_thinned {
             return Ok(RoaringBitmap::new());
         }
-        answer!(self, part => part.gone())
+        answer!(self, part => part.purged())
     }
 
     /// Where the log has what remains of events without a record: for each frame with some, the local
@@ -407,7 +407,7 @@ impl Part {
         let mut all = Candidates::default();
         if filters.is_empty() {
             all.sure.insert_range(range);
-            all.sure -= self.gone()?;
+            all.sure -= self.purged()?;
             return Ok(all);
         }
         for filter in filters {
@@ -432,7 +432,7 @@ impl Part {
         };
         let mut hits = intersect::intersection(&sets, range.clone());
         if sets.is_empty() {
-            hits -= self.gone()?;
+            hits -= self.purged()?;
         }
         if filter.clock.is_some() {
             // They have no clock.

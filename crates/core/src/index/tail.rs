@@ -13,15 +13,17 @@ use parking_lot::{RwLock, RwLockWriteGuard};
 use roaring::{MultiOps, RoaringBitmap};
 use smallvec::SmallVec;
 
-use super::hash::{hashes_in_remains, id_hash, id_hashes, is_same_entity, is_stand_in, stand_in};
+use super::hash::{
+    hashes_in_purge_stubs, id_hash, id_hashes, is_same_entity, is_stand_in, stand_in,
+};
 use super::zones::REGION_ZONES;
 use super::{
     Criterion, EntityEntry, Extent, FrameTotals, LOST, RemovedCount, Versions, ZONE_EVENTS, Zone,
 };
 use crate::error::Result;
 use crate::filter::Pattern;
+use crate::format::purge_stubs::PurgeStubs;
 use crate::format::record::{Kept, Record};
-use crate::format::remains::Remains;
 use crate::limits::CLOCK_MAX_BYTES;
 use crate::name_map::NameMap;
 use crate::segment::Segment;
@@ -169,12 +171,12 @@ pub(crate) struct Entries {
     /// Damaged events.
     holes: RoaringBitmap,
     /// Events without a record.
-    pub(super) gone: RoaringBitmap,
+    pub(super) purged: RoaringBitmap,
     /// Where the log has what remains of them: the first event of a frame, and the offset there.
     pub(super) blocks: Vec<(u32, u32)>,
     pub(super) removed: RemovedCount,
     /// Offsets of the frames with a forgetting.
-    pub(super) forgetting: Vec<u32>,
+    pub(super) tombstone: Vec<u32>,
     pub(super) last_store_clock: u64,
     pub(super) new_entities: u64,
     pub(super) end: u64,
@@ -240,31 +242,31 @@ impl Tail {
     }
 
     /// Adds events without a record.
-    pub(crate) fn add_gone(&self, count: u32) {
+    pub(crate) fn add_purged(&self, count: u32) {
         let mut entries = self.entries.write();
         let first = entries.offsets.len() as u32;
-        entries.gone.insert_range(first..first + count);
+        entries.purged.insert_range(first..first + count);
         entries.offsets.resize((first + count) as usize, 0);
         entries.clocks.push_none(count);
         entries.removed.all += count;
     }
 
     /// Notes where the log has what remains of events in the frame that begins with the next event.
-    pub(crate) fn add_remains(&self, offset: u64, remains: &Remains<'_>) {
+    pub(crate) fn add_purge_stubs(&self, offset: u64, purge_stubs: &PurgeStubs<'_>) {
         let mut entries = self.entries.write();
         let first = entries.offsets.len() as u32;
         entries.blocks.push((first, offset as u32));
-        entries.removed.ids += remains.named();
+        entries.removed.ids += purge_stubs.named();
     }
 
     /// Events without a record.
-    pub(crate) fn gone(&self) -> RoaringBitmap {
-        self.entries.read().gone.clone()
+    pub(crate) fn purged(&self) -> RoaringBitmap {
+        self.entries.read().purged.clone()
     }
 
     /// Whether an event has no record.
     pub(crate) fn is_gone(&self, local: u32) -> bool {
-        self.entries.read().gone.contains(local)
+        self.entries.read().purged.contains(local)
     }
 
     /// Where the log has what remains of events without a record.
@@ -292,13 +294,13 @@ impl Tail {
     }
 
     /// Notes that the frame at an offset has a forgetting.
-    pub(crate) fn add_forgetting(&self, offset: u64) {
-        self.entries.write().forgetting.push(offset as u32);
+    pub(crate) fn add_tombstone(&self, offset: u64) {
+        self.entries.write().tombstone.push(offset as u32);
     }
 
     /// Offsets of the frames with a forgetting.
-    pub(crate) fn forgetting(&self) -> Vec<u32> {
-        self.entries.read().forgetting.clone()
+    pub(crate) fn tombstone(&self) -> Vec<u32> {
+        self.entries.read().tombstone.clone()
     }
 
     /// Local numbers of damaged events.
@@ -471,7 +473,7 @@ impl Entries {
         if let Some(id) = keys.id {
             let mut add = |hash| self.ids.entry(hash).or_default().push(local);
             if keys.is_removed {
-                hashes_in_remains(&id).for_each(add);
+                hashes_in_purge_stubs(&id).for_each(add);
             } else {
                 id_hashes(segment.header.store_id, keys.entity, &id).for_each(&mut add);
             }

@@ -13,7 +13,7 @@ use super::offsets::{self, OffsetWriter, Widest};
 use super::table::{self, TableWriter};
 use super::tail::{Entries, Tail, TailEntity};
 use super::zones::{Zone, ZoneWriter};
-use super::{ZONE_EVENTS, gone, set};
+use super::{ZONE_EVENTS, purged, set};
 use crate::error::Result;
 use crate::fs::Fs;
 use crate::name_map::NameMap;
@@ -43,9 +43,9 @@ impl Tail {
         sections.facts = target.sets(&entries.facts)?;
         sections.scopes = target.sets(&entries.scopes)?;
         sections.tags = target.sets(&entries.tags)?;
-        sections.forgetting = put_forgetting(&mut target.out, &entries.forgetting)?;
+        sections.tombstone = put_tombstone(&mut target.out, &entries.tombstone)?;
         let (count, blocks) = (entries.offsets.len() as u32, entries.blocks.iter().copied());
-        sections.gone = gone::put(&mut target.out, count, &entries.gone, blocks)?;
+        sections.purged = purged::put(&mut target.out, count, &entries.purged, blocks)?;
         let summary = Summary {
             base: self.base(),
             count,
@@ -53,7 +53,7 @@ impl Tail {
             new_entities: entries.new_entities,
             last_store_clock: entries.last_store_clock,
             totals,
-            forgetting: entries.forgetting.len() as u32,
+            tombstone: entries.tombstone.len() as u32,
             removed: entries.removed,
         };
         Header { summary, sections }.finish(segment, target.out)
@@ -61,7 +61,7 @@ impl Tail {
 }
 
 /// Writes the offsets of the frames with a forgetting.
-pub(super) fn put_forgetting(out: &mut BlockWriter<'_>, offsets: &[u32]) -> Result<Range<usize>> {
+pub(super) fn put_tombstone(out: &mut BlockWriter<'_>, offsets: &[u32]) -> Result<Range<usize>> {
     let start = out.position();
     offsets.iter().try_for_each(|offset| out.push(&offset.to_le_bytes()))?;
     Ok(start..out.position())
@@ -85,8 +85,8 @@ impl<'a> Target<'a> {
 
     fn offsets(&mut self, entries: &Entries) -> Result<offsets::OffsetRanges> {
         // Events without a record have no offset.
-        let mut gone = entries.gone.iter().peekable();
-        let has_record = |(local, _): &(u32, &u32)| gone.next_if_eq(local).is_none();
+        let mut purged = entries.purged.iter().peekable();
+        let has_record = |(local, _): &(u32, &u32)| purged.next_if_eq(local).is_none();
         let offsets: Vec<u32> =
             (0..).zip(&entries.offsets).filter(has_record).map(|(_, offset)| *offset).collect();
         let mut widest = Widest::default();
@@ -105,7 +105,7 @@ impl<'a> Target<'a> {
         let mut all = entries.clocks.iter();
         for first in (0..entries.offsets.len() as u32).step_by(ZONE_EVENTS as usize) {
             let clocks: Vec<_> = all.by_ref().take(ZONE_EVENTS as usize).collect();
-            if let Some((zone, apart)) = Zone::judge(first, &without_gaps(&clocks)) {
+            if let Some((zone, apart)) = Zone::summarize(first, &without_gaps(&clocks)) {
                 writer.push(&mut self.out, &zone)?;
                 let clock = |local: u32| clocks.get((local - first) as usize).copied().flatten();
                 late.extend(apart.into_iter().filter_map(|local| Some((clock(local)?, local))));

@@ -59,7 +59,7 @@ impl Zone {
 
     /// Makes the zone of these clocks, and lists the events that stand apart. Returns `None`
     /// without clocks.
-    pub(super) fn judge(first: u32, clocks: &[&[u8]]) -> Option<(Self, Vec<u32>)> {
+    pub(super) fn summarize(first: u32, clocks: &[&[u8]]) -> Option<(Self, Vec<u32>)> {
         let (min, max) = (clocks.iter().min()?.to_vec(), clocks.iter().max()?.to_vec());
         let events = first..first + clocks.len() as u32;
         let whole = Self { events: events.clone(), min, max };
@@ -208,10 +208,10 @@ impl ZoneWriter {
 mod tests {
     use super::*;
 
-    fn judge(clocks: &[u64]) -> (Zone, Vec<u32>) {
+    fn summarize(clocks: &[u64]) -> (Zone, Vec<u32>) {
         let clocks: Vec<[u8; 8]> = clocks.iter().map(|clock| clock.to_be_bytes()).collect();
         let clocks: Vec<&[u8]> = clocks.iter().map(|clock| &clock[..]).collect();
-        Zone::judge(0, &clocks).unwrap()
+        Zone::summarize(0, &clocks).unwrap()
     }
 
     fn bytes(clock: u64) -> Vec<u8> {
@@ -222,7 +222,7 @@ mod tests {
     fn one_clock_far_ahead_stands_apart_and_makes_nothing_late() {
         let mut clocks: Vec<u64> = (1000..1256).collect();
         clocks[17] = 4_000_000;
-        let (zone, apart) = judge(&clocks);
+        let (zone, apart) = summarize(&clocks);
         assert_eq!(apart, [17]);
         assert_eq!((zone.min, zone.max), (bytes(1000), bytes(1255)));
     }
@@ -231,7 +231,7 @@ mod tests {
     fn late_events_stand_apart_up_to_half_of_a_zone() {
         let clocks: Vec<u64> =
             (0..256).map(|n| if n % 3 == 1 { n + 1 } else { 1_000_000 + n }).collect();
-        let (zone, apart) = judge(&clocks);
+        let (zone, apart) = summarize(&clocks);
         assert_eq!(apart, (0..256).filter(|n| n % 3 == 1).collect::<Vec<_>>());
         assert_eq!(zone.min, bytes(1_000_000));
     }
@@ -239,16 +239,16 @@ mod tests {
     #[test]
     fn a_pause_between_events_makes_nothing_late() {
         let clocks: Vec<u64> = (0..256).map(|n| if n < 40 { n } else { 1_000_000 + n }).collect();
-        assert!(judge(&clocks).1.is_empty());
+        assert!(summarize(&clocks).1.is_empty());
         let mut clocks = clocks;
         clocks.swap(3, 4);
-        assert!(judge(&clocks).1.is_empty());
+        assert!(summarize(&clocks).1.is_empty());
     }
 
     #[test]
     fn clocks_without_order_stay_together() {
         let clocks: Vec<u64> =
             (0..256).map(|n: u64| n.wrapping_mul(0x9e37_79b9_7f4a_7c15)).collect();
-        assert!(judge(&clocks).1.is_empty());
+        assert!(summarize(&clocks).1.is_empty());
     }
 }

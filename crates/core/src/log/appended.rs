@@ -2,13 +2,13 @@
 
 use hashbrown::HashMap;
 
-use super::gone::with_removed_id;
+use super::purged::with_removed_id;
 use super::view::View;
 use crate::derived_id::derive_ids;
 use crate::error::{Error, Result};
 use crate::format::record::Kept;
 use crate::fs::borrowing;
-use crate::index::{ANY_ENTITY, hashes_in_remains, id_hash, keys};
+use crate::index::{ANY_ENTITY, hashes_in_purge_stubs, id_hash, keys};
 
 /// A stored append.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,9 +60,10 @@ impl View {
 
     /// Whether the event at a position has an id, which has this hash.
     fn has_id(&self, position: u64, entity: &str, id: &[u8; 16], hash: u64) -> Result<bool> {
-        let is_among = |remains: &[u8; 16]| hashes_in_remains(remains).any(|own| own == hash);
-        if let Some(remnant) = self.remnant(position)? {
-            return Ok(remnant.id.is_some_and(|id| is_among(&id.hashes)));
+        let is_among =
+            |purge_stubs: &[u8; 16]| hashes_in_purge_stubs(purge_stubs).any(|own| own == hash);
+        if let Some(purge_stub) = self.purge_stub(position)? {
+            return Ok(purge_stub.id.is_some_and(|id| is_among(&id.hashes)));
         }
         self.with_record(position, |segment, record| {
             if record.kept == Kept::Place {
@@ -75,25 +76,29 @@ impl View {
 
     /// The version of an event that has an id of the caller.
     pub(crate) fn version_with_id(&self, position: u64) -> Result<u64> {
-        match self.remnant(position)? {
-            Some(remnant) => Ok(remnant.id.map_or(0, |id| id.version)),
+        match self.purge_stub(position)? {
+            Some(purge_stub) => Ok(purge_stub.id.map_or(0, |id| id.version)),
             None => self.with_record(position, |_, record| Ok(record.version)),
         }
     }
 
     /// Whether an append ends with the event at a position.
     pub(crate) fn ends_append(&self, position: u64) -> Result<bool> {
-        match self.remnant(position)? {
-            Some(remnant) => Ok(remnant.ends_append),
+        match self.purge_stub(position)? {
+            Some(purge_stub) => Ok(purge_stub.ends_append),
             None => self.with_record(position, |_, record| Ok(record.ends_append)),
         }
     }
 
     /// The entity of each event of the append for a purpose. An event without a record is told by the hash
     /// of its id, if an earlier event of the append names its entity. Otherwise the name is empty.
-    pub(crate) fn entities_of(&self, append: Appended, purpose: &[u8]) -> Result<Vec<String>> {
+    pub(crate) fn entities_of(
+        &self,
+        append: Appended,
+        idempotency_key: &[u8],
+    ) -> Result<Vec<String>> {
         let Some(store_id) = self.store_id() else { return Ok(Vec::new()) };
-        let ids = derive_ids(purpose, append.events.len() as u32);
+        let ids = derive_ids(idempotency_key, append.events.len() as u32);
         let mut by_next_version: HashMap<u64, Vec<String>> = HashMap::new();
         let mut entities = Vec::new();
         for ((position, id), (mut entity, version)) in
@@ -101,9 +106,10 @@ impl View {
         {
             if entity.is_empty()
                 && let Some(names) = by_next_version.get(&version)
-                && let Some(removed) = self.remnant(position)?.and_then(|remnant| remnant.id)
+                && let Some(removed) =
+                    self.purge_stub(position)?.and_then(|purge_stub| purge_stub.id)
             {
-                let own = hashes_in_remains(&removed.hashes).next();
+                let own = hashes_in_purge_stubs(&removed.hashes).next();
                 let is_own = |name: &&String| own == Some(id_hash(store_id, name, &id));
                 entity = names.iter().find(is_own).cloned().unwrap_or_default();
             }

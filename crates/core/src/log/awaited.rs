@@ -60,7 +60,7 @@ impl Awaited {
         let mut names = self.names.lock();
         names.change(filters, |ids| ids.push(id));
         // Events that were compared before may be for this follower too.
-        names.forget_all();
+        names.clear_all();
         self.is_any.store(true, Ordering::Relaxed);
     }
 
@@ -92,7 +92,7 @@ impl Awaited {
 impl AwaitedNames {
     fn compare(&mut self, position: u64, event: &EventKeys<'_>) {
         if self.compared.end != position || self.found.len() == MOST_FOUND {
-            self.forget_all();
+            self.clear_all();
             self.compared = position..position;
         }
         self.compared.end += 1;
@@ -102,7 +102,7 @@ impl AwaitedNames {
         }
     }
 
-    fn forget_all(&mut self) {
+    fn clear_all(&mut self) {
         self.compared.start = self.compared.end;
         self.found.clear();
     }

@@ -6,16 +6,16 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::forgotten::Forgotten;
-use super::gone::hide_removed;
+use super::purged::hide_removed;
 use super::shared::Shared;
+use super::tombstones::TombstoneSet;
 use super::view::View;
 use crate::codec::{Reader, put_bytes32, put_u32, put_u64};
 use crate::error::{AtPath, Error, Result};
 use crate::format::checksum::Checksum;
-use crate::format::forgetting::Forgetting;
-use crate::format::manifest::{FORGETTING, Manifest};
+use crate::format::manifest::{Manifest, TOMBSTONE};
 use crate::format::record::LOST_LINK;
+use crate::format::tombstone::Tombstone;
 use crate::fs::{Fs, OpenMode, borrowing, read_all, replace};
 
 /// The file's name in the directory of segments.
@@ -34,7 +34,7 @@ pub(crate) struct CopiedBlock {
     /// none, or it could not be read.
     pub(crate) link: [u8; 8],
     pub(crate) recorded_us: u64,
-    pub(crate) block: Forgetting,
+    pub(crate) block: Tombstone,
 }
 
 impl CopiedBlock {
@@ -61,7 +61,7 @@ impl CopiedBlock {
 
     fn read(reader: &mut Reader<'_>) -> Option<Self> {
         let (base, recorded_us, link) = (reader.u64()?, reader.u64()?, reader.array()?);
-        let block = Forgetting::decode(reader.bytes32()?, base)?;
+        let block = Tombstone::decode(reader.bytes32()?, base)?;
         Some(Self { base, link, recorded_us, block })
     }
 }
@@ -140,14 +140,14 @@ impl DeletionCopy {
     /// hid anything has none.
     pub(crate) fn open(shared: &Shared) -> Self {
         let view = shared.view();
-        let Some(last) = view.forgetting_frames().last() else { return Self(None) };
+        let Some(last) = view.tombstone_frames().last() else { return Self(None) };
         let found = read(&*shared.fs, &path(shared), &shared.store_id).filter(|found| {
             let is_last = |block: &CopiedBlock| {
                 borrowing(|| view.copied_block(*last)).is_ok_and(|last| last == *block)
             };
             found.is_whole
                 && !found.has_other_name
-                && found.blocks.len() == view.forgetting_frames().len()
+                && found.blocks.len() == view.tombstone_frames().len()
                 && found.blocks.last().is_some_and(is_last)
         });
         let mut copy = Self(found.map(|found| (found.blocks.len(), found.length)));
@@ -160,7 +160,7 @@ impl DeletionCopy {
     pub(crate) fn update(&mut self, shared: &Shared) {
         let view = shared.view();
         let (known, length) = self.0.take().unwrap_or_default();
-        let Some(new) = view.forgetting_frames().get(known..) else { return };
+        let Some(new) = view.tombstone_frames().get(known..) else { return };
         if new.is_empty() {
             self.0 = (known > 0).then_some((known, length));
             return;
@@ -191,7 +191,7 @@ fn add(shared: &Shared, length: u64, blocks: &[CopiedBlock]) -> io::Result<u64> 
 /// never hid anything has none.
 pub(crate) fn back_up(shared: &Shared, fs: &dyn Fs, segments: &Path) -> Result<()> {
     let (view, copy, store_id) = (shared.view(), segments.join(NAME), &shared.store_id);
-    let frames = view.forgetting_frames();
+    let frames = view.tombstone_frames();
     let own = read(&*shared.fs, &path(shared), store_id);
     let blocks = match own.filter(|own| own.is_whole && own.blocks.len() >= frames.len()) {
         Some(own) => own.blocks,
@@ -211,7 +211,7 @@ pub(crate) fn back_up(shared: &Shared, fs: &dyn Fs, segments: &Path) -> Result<(
 /// all, the damage says so.
 pub(crate) fn restore(shared: &Shared) -> Result<()> {
     let view = shared.view();
-    let own = view.forgetting_frames().iter();
+    let own = view.tombstone_frames().iter();
     let own = own.filter_map(|place| match borrowing(|| view.copied_block(*place)) {
         Err(Error::Corrupt { .. }) => None,
         block => Some(block.map(|block| (*place, block))),
@@ -221,7 +221,7 @@ pub(crate) fn restore(shared: &Shared) -> Result<()> {
     let manifest = Manifest::read(&*shared.fs, &shared.directory).ok().flatten();
     let has_hidden = !own.is_empty()
         || found.is_some()
-        || manifest.is_none_or(|manifest| manifest.incompatible & FORGETTING != 0);
+        || manifest.is_none_or(|manifest| manifest.incompatible & TOMBSTONE != 0);
     let is_complete = found.as_ref().is_some_and(|found| found.is_whole);
     if has_hidden && !is_complete {
         shared.note_lost_deletions();
@@ -234,8 +234,8 @@ pub(crate) fn restore(shared: &Shared) -> Result<()> {
     }) {
         copied.truncate(nth);
     }
-    let mut forgotten = Forgotten::merged(own, copied);
-    borrowing(|| hide_removed(&shared.layout(), &mut forgotten, true))?;
-    shared.publish_forgotten(forgotten.into(), 0);
+    let mut tombstones = TombstoneSet::merged(own, copied);
+    borrowing(|| hide_removed(&shared.layout(), &mut tombstones, true))?;
+    shared.publish_tombstones(tombstones.into(), 0);
     Ok(())
 }

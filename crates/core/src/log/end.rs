@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::forgotten::FrameAddress;
+use super::tombstones::FrameAddress;
 use crate::error::Result;
 use crate::format::frame::HEADER_LEN;
 use crate::index::{FrameTotals, IndexFile, Scanned, Tail};

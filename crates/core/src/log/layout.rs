@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::forgotten::Forgotten;
+use super::tombstones::TombstoneSet;
 use crate::format::manifest::{COMPACTED, SALVAGED, THINNED};
 use crate::index::keys::{Family, KeyIndex};
 use crate::index::{IndexFile, Part};
@@ -16,7 +16,7 @@ pub(crate) struct Layout {
     pub(crate) parts: Vec<Part>,
     pub(crate) heads: KeyIndex,
     pub(crate) ids: KeyIndex,
-    pub(crate) forgotten: Arc<Forgotten>,
+    pub(crate) tombstones: Arc<TombstoneSet>,
 }
 
 impl Layout {
@@ -45,7 +45,7 @@ impl Layout {
         let of = |is_any: fn(&SegmentHeader) -> bool, feature| {
             if self.segments.iter().any(|segment| is_any(&segment.header)) { feature } else { 0 }
         };
-        self.forgotten.features()
+        self.tombstones.features()
             | of(|header| header.is_compacted, COMPACTED)
             | of(|header| header.is_thinned, THINNED)
             | of(|header| header.is_salvaged, SALVAGED)
@@ -53,7 +53,7 @@ impl Layout {
 
     /// Puts a segment that was written again, with its index, in the place of those that it stands for, and
     /// returns the old parts.
-    pub(super) fn exchange(&mut self, index: &Arc<IndexFile>, forgetting: &[u32]) -> Vec<Part> {
+    pub(super) fn exchange(&mut self, index: &Arc<IndexFile>, tombstone: &[u32]) -> Vec<Part> {
         let segment = index.segment();
         let SegmentHeader { first_number, number, .. } = segment.header;
         let start = self.segments.partition_point(|old| old.header.number < first_number);
@@ -63,8 +63,8 @@ impl Layout {
         let end = self.parts.partition_point(|part| part.segment().header.number <= number);
         let old = self.parts.splice(start..end, [Part::File(Arc::clone(index))]).collect();
         // What was derived from the old records is looked at again.
-        let forgotten = Arc::make_mut(&mut self.forgotten);
-        forgotten.move_frames(first_number..=number, forgetting);
+        let tombstones = Arc::make_mut(&mut self.tombstones);
+        tombstones.move_frames(first_number..=number, tombstone);
         old
     }
 

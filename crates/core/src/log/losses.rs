@@ -23,8 +23,8 @@ pub struct Losses {
 impl View {
     /// The lost events that nobody has deleted.
     pub(crate) fn lost(&self) -> Positions {
-        let mut lost = self.forgotten.lost.clone();
-        lost.remove(&self.forgotten.erased);
+        let mut lost = self.tombstones.lost.clone();
+        lost.remove(&self.tombstones.erased);
         lost
     }
 

@@ -4,7 +4,7 @@
 use std::sync::{Arc, OnceLock};
 
 use super::found::record_of;
-use super::gone::link_of;
+use super::purged::link_of;
 use crate::chain::Hash;
 use crate::error::Result;
 use crate::index::Part;

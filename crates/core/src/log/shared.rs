@@ -9,10 +9,10 @@ use parking_lot::{Mutex, RwLock};
 
 use super::catalog::Catalog;
 use super::damage::FoundDamage;
-use super::forgotten::Forgotten;
 use super::layout::Layout;
 use super::listeners::Listeners;
 use super::replaced::Replaced;
+use super::tombstones::TombstoneSet;
 use super::view::View;
 use crate::error::{AtPath, Damage, Error, MANIFEST, OPENED_FOR_READING, Result};
 use crate::fs::Fs;
@@ -53,7 +53,7 @@ pub(crate) struct Shared {
     /// The catalog on disk.
     pub(crate) catalog: Mutex<Option<Catalog>>,
     /// Follows the writer, if that is another process.
-    pub(crate) tracker: OnceLock<Arc<dyn Refresh>>,
+    pub(crate) tailer: OnceLock<Arc<dyn Refresh>>,
 }
 
 impl Shared {
@@ -81,7 +81,7 @@ impl Shared {
             rebuilding: Mutex::default(),
             rebuild: VisibleProgress::default(),
             catalog: Mutex::default(),
-            tracker: OnceLock::new(),
+            tailer: OnceLock::new(),
         }
     }
 
@@ -98,9 +98,9 @@ impl Shared {
 
     /// Hides events from readers, or shows them again, at the same moment at which all events below
     /// `next` become visible.
-    pub(crate) fn publish_forgotten(&self, forgotten: Arc<Forgotten>, next: u64) {
+    pub(crate) fn publish_tombstones(&self, tombstones: Arc<TombstoneSet>, next: u64) {
         self.change_layout(|layout| {
-            layout.forgotten = forgotten;
+            layout.tombstones = tombstones;
             self.publish(next);
         });
     }
@@ -131,13 +131,13 @@ impl Shared {
         self.change_layout(|layout| layout.cover(&file));
     }
 
-    /// Uses a segment that was written again in the place of the old one. `forgetting` are the offsets
+    /// Uses a segment that was written again in the place of the old one. `tombstone` are the offsets
     /// of its frames with a forgetting.
-    pub(crate) fn exchange(&self, index: &Arc<IndexFile>, forgetting: &[u32]) {
+    pub(crate) fn exchange(&self, index: &Arc<IndexFile>, tombstone: &[u32]) {
         // Readers that find the new segment in the layout hold a place in the list that has the old one.
         let mut end = self.replaced.lock();
         let mut old = Vec::new();
-        self.change_layout(|layout| old = layout.exchange(index, forgetting));
+        self.change_layout(|layout| old = layout.exchange(index, tombstone));
         *end = end.add(old);
     }
 
@@ -212,8 +212,8 @@ impl Shared {
     }
 
     /// Fails if the store's directory or the active segment's file is no longer where it was.
-    pub(crate) fn check_place(&self, active: &Segment) -> Result<()> {
-        active.file()?.check_place().at(&self.directory)
+    pub(crate) fn check_location(&self, active: &Segment) -> Result<()> {
+        active.file()?.check_location().at(&self.directory)
     }
 
     pub(crate) fn close(&self) {

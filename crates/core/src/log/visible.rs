@@ -7,12 +7,12 @@ use std::sync::Arc;
 use roaring::RoaringBitmap;
 
 use super::deletion_copy::CopiedBlock;
-use super::forgotten::{Forgotten, FrameAddress, read_forgetting};
+use super::tombstones::{FrameAddress, TombstoneSet, read_tombstone};
 use super::view::View;
 use crate::error::{Error, Result};
 use crate::filter::Filter;
-use crate::format::forgetting::Forgetting;
 use crate::format::frame::FrameHeader;
+use crate::format::tombstone::Tombstone;
 use crate::fs::{borrowing, wait_policy};
 use crate::index::{EntityEntry, EntityHead, LOST, Part};
 use crate::positions::Positions;
@@ -26,8 +26,8 @@ impl View {
     /// The same view with every event, hidden or not. What was redacted stays so.
     pub(crate) fn unveiled(&self) -> Self {
         let mut view = self.clone();
-        if !self.forgotten.hidden.is_empty() {
-            Arc::make_mut(&mut view.forgotten).hidden = Positions::default();
+        if !self.tombstones.hidden.is_empty() {
+            Arc::make_mut(&mut view.tombstones).hidden = Positions::default();
         }
         view
     }
@@ -35,29 +35,29 @@ impl View {
     /// The same view without further events.
     pub(crate) fn without(&self, positions: &Positions) -> Self {
         let mut view = self.clone();
-        Arc::make_mut(&mut view.forgotten).hidden.add(positions);
+        Arc::make_mut(&mut view.tombstones).hidden.add(positions);
         view
     }
 
-    pub(crate) fn forgotten(&self) -> &Arc<Forgotten> {
-        &self.forgotten
+    pub(crate) fn tombstones(&self) -> &Arc<TombstoneSet> {
+        &self.tombstones
     }
 
     /// Reads what the frame at an address hides or shows again, and the frame's recorded time.
-    pub(crate) fn forgetting_at(&self, place: FrameAddress) -> Result<(u64, Forgetting)> {
-        if let Some(lost) = self.forgotten.restored(place) {
+    pub(crate) fn tombstone_at(&self, address: FrameAddress) -> Result<(u64, Tombstone)> {
+        if let Some(lost) = self.tombstones.restored(address) {
             return Ok((lost.recorded_us, lost.block.clone()));
         }
-        let (header, block) = self.read_forgetting(place)?;
+        let (header, block) = self.read_tombstone(address)?;
         Ok((header.recorded_us, block))
     }
 
     /// The block of the frame at an address, as its copy has it.
-    pub(crate) fn copied_block(&self, place: FrameAddress) -> Result<CopiedBlock> {
-        if let Some(lost) = self.forgotten.restored(place) {
+    pub(crate) fn copied_block(&self, address: FrameAddress) -> Result<CopiedBlock> {
+        if let Some(lost) = self.tombstones.restored(address) {
             return Ok(lost.clone());
         }
-        let (FrameHeader { base, recorded_us, .. }, block) = self.read_forgetting(place)?;
+        let (FrameHeader { base, recorded_us, .. }, block) = self.read_tombstone(address)?;
         let link = match base.checked_sub(1).map(|before| self.link_at(before)).transpose() {
             Err(Error::Corrupt { .. }) => None,
             link => link?,
@@ -66,17 +66,17 @@ impl View {
         Ok(CopiedBlock { base, link, recorded_us, block })
     }
 
-    fn read_forgetting(&self, (number, offset): FrameAddress) -> Result<(FrameHeader, Forgetting)> {
+    fn read_tombstone(&self, (number, offset): FrameAddress) -> Result<(FrameHeader, Tombstone)> {
         let nth = self.segments().partition_point(|segment| segment.header.number < number);
         let segment = self.segments().get(nth).ok_or_else(|| self.hole_error(self.end()))?;
-        read_forgetting(segment, offset)
+        read_tombstone(segment, offset)
     }
 
     /// Hides from now on what a newer view hides. Returns whether that may differ.
-    pub(crate) fn forget(&mut self, newer: &Arc<Forgotten>) -> bool {
-        let differs = !Arc::ptr_eq(&self.forgotten, newer);
+    pub(crate) fn adopt_tombstones(&mut self, newer: &Arc<TombstoneSet>) -> bool {
+        let differs = !Arc::ptr_eq(&self.tombstones, newer);
         if differs {
-            self.forgotten = Arc::clone(newer);
+            self.tombstones = Arc::clone(newer);
         }
         differs
     }
@@ -84,19 +84,19 @@ impl View {
     /// Whether readers do not see the event at a position.
     #[inline]
     pub(crate) fn hides(&self, position: u64) -> bool {
-        !self.forgotten.hidden.is_empty() && self.forgotten.hidden.contains(position)
+        !self.tombstones.hidden.is_empty() && self.tombstones.hidden.contains(position)
     }
 
     /// Whether readers see only a part of the event at a position.
     #[inline]
     pub(crate) fn redacts(&self, position: u64) -> bool {
-        self.forgotten.redactions_of(position).next().is_some()
+        self.tombstones.redactions_of(position).next().is_some()
     }
 
     /// The next events that readers see, from a position on. They see none between that position and
     /// the first of these, and perhaps further ones after the last.
     pub(crate) fn next_visible(&self, from: u64) -> Range<u64> {
-        let hidden = &self.forgotten.hidden;
+        let hidden = &self.tombstones.hidden;
         if hidden.is_empty() {
             return from..u64::MAX;
         }
@@ -137,11 +137,11 @@ impl View {
 
     /// The hidden events of a part, in its local numbers.
     pub(crate) fn hidden_in(&self, part: &Part, range: &Range<u32>) -> RoaringBitmap {
-        if self.forgotten.hidden.is_empty() {
+        if self.tombstones.hidden.is_empty() {
             return RoaringBitmap::new();
         }
         let base = part.base();
-        let mut hidden = self.forgotten.hidden.locals(&(base..base + u64::from(range.end)));
+        let mut hidden = self.tombstones.hidden.locals(&(base..base + u64::from(range.end)));
         hidden.remove_range(..range.start);
         hidden
     }
@@ -149,7 +149,7 @@ impl View {
     /// The events of a part that retention has hidden, in its local numbers.
     pub(crate) fn expired_in(&self, part: &Part, range: &Range<u32>) -> RoaringBitmap {
         let base = part.base();
-        let mut expired = self.forgotten.expired.locals(&(base..base + u64::from(range.end)));
+        let mut expired = self.tombstones.expired.locals(&(base..base + u64::from(range.end)));
         expired.remove_range(..range.start);
         expired
     }
@@ -157,7 +157,7 @@ impl View {
     /// The events of a part that were redacted, in its local numbers.
     pub(crate) fn redacted_in(&self, part: &Part) -> RoaringBitmap {
         let base = part.base();
-        self.forgotten.redacted_locals(&(base..base + u64::from(part.count())))
+        self.tombstones.redacted_locals(&(base..base + u64::from(part.count())))
     }
 
     /// Finds the newest event of an entity that readers see.
@@ -202,7 +202,7 @@ impl View {
 
     /// The newest event of an entity in a part that readers see.
     pub(crate) fn newest_in(&self, part: &Part, entry: &EntityEntry) -> Result<Option<EntityHead>> {
-        if self.forgotten.hidden.is_empty() {
+        if self.tombstones.hidden.is_empty() {
             return self.head_in(part, entry);
         }
         self.newest_wanted_in(part, entry, 0, &|position| !self.hides(position))
@@ -217,7 +217,7 @@ impl View {
     ) -> Result<Option<EntityHead>> {
         let versions = part.versions(entry)?;
         let mut end = self.count_in_view(part, entry)?;
-        let first = versions.place_of(first_version, end);
+        let first = versions.checkpoint_at(first_version, end);
         while end > first {
             wait_policy::check_allowance()?;
             let start = end.saturating_sub(POSTINGS_AT_ONCE).max(first);

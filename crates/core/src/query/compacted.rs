@@ -3,8 +3,8 @@
 use super::redaction::{has_members, redaction_saves};
 use crate::chain::MetadataKind;
 use crate::error::Result;
-use crate::format::forgetting::{Forgetting, Removal};
 use crate::format::record::{Kept, Record};
+use crate::format::tombstone::{Removal, Tombstone};
 use crate::fs::borrowing;
 use crate::index::Part;
 use crate::log::{View, record_of};
@@ -12,23 +12,23 @@ use crate::positions::Positions;
 
 /// Selects the events that a compaction has removed from the files, or of which it has removed what was
 /// redacted.
-pub(crate) fn gone_from_files(
+pub(crate) fn purged_from_files(
     view: &View,
     removal: &Removal,
     positions: &Positions,
 ) -> Result<Positions> {
-    let mut gone = Vec::new();
+    let mut purged = Vec::new();
     for part in view.parts().iter().filter(|part| part.segment().header.is_compacted) {
         let base = part.base();
         let own = positions.locals(&(base..base + u64::from(part.count())));
         let removed = part.removed()?;
         for local in own {
             if removed.contains(local) || is_cut(part, local, removal)? {
-                gone.push(base + u64::from(local));
+                purged.push(base + u64::from(local));
             }
         }
     }
-    Ok(Positions::from_sorted(gone.into_iter()))
+    Ok(Positions::from_sorted(purged.into_iter()))
 }
 
 /// Whether a compaction has removed everything from an event that a redaction hides.
@@ -48,10 +48,10 @@ pub(crate) fn has_content(record: &Record<'_>) -> bool {
 }
 
 /// Whether nothing of what a decision removes is left in the files.
-pub(super) fn is_compacted(view: &View, block: &Forgetting) -> Result<bool> {
+pub(super) fn is_compacted(view: &View, block: &Tombstone) -> Result<bool> {
     if block.removal.hides() {
-        let gone = gone_from_files(view, &block.removal, &block.positions)?;
-        return Ok(gone.len() == block.positions.len());
+        let purged = purged_from_files(view, &block.removal, &block.positions)?;
+        return Ok(purged.len() == block.positions.len());
     }
     for position in block.positions.iter() {
         let is_there = borrowing(|| {

@@ -4,7 +4,7 @@ use hashbrown::HashSet;
 
 use super::names::list_header;
 use crate::error::Result;
-use crate::format::forgetting::{Forgetting, Removal};
+use crate::format::tombstone::{Removal, Tombstone};
 use crate::layouts::{deletion_kind, deletion_row, packed};
 use crate::log::View;
 
@@ -20,7 +20,7 @@ pub(super) struct DeletionList {
 }
 
 /// A deletion, and the time at which it was made.
-pub(super) type Listed = (u64, Forgetting);
+pub(super) type Listed = (u64, Tombstone);
 
 impl DeletionList {
     pub(super) fn note_listed<'a>(&mut self, rows: impl Iterator<Item = &'a Listed>) {
@@ -36,11 +36,11 @@ impl DeletionList {
     }
 
     pub(super) fn next(&mut self, view: &View) -> Result<Option<Listed>> {
-        let frames = view.forgetting_frames();
+        let frames = view.tombstone_frames();
         let left = self.left.get_or_insert(frames.len());
         while let Some(frame) = left.checked_sub(1).and_then(|nth| frames.get(nth)) {
             *left -= 1;
-            let (recorded_us, block) = view.forgetting_at(*frame)?;
+            let (recorded_us, block) = view.tombstone_at(*frame)?;
             if block.is_undone {
                 self.done.insert(block.id);
             } else if !self.done.contains(&block.id)

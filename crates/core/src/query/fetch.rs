@@ -136,7 +136,7 @@ impl Fetch {
     }
 
     /// Drops the events that are hidden by now.
-    pub(super) fn forget(&mut self, view: &View) {
+    pub(super) fn invalidate(&mut self, view: &View) {
         self.group.drain(..self.next);
         self.next = 0;
         self.group.retain(|hit| !hit.is_hidden(view));

@@ -12,11 +12,11 @@ use crate::positions::Positions;
 /// The events of a range that match any of the filters and that only retention rules hide. Of those that a
 /// compaction has removed, only entity and fact are known, so they count if these match.
 pub(crate) fn missed(view: &View, filters: &[Filter], range: &Range<u64>) -> Result<Positions> {
-    let forgotten = view.forgotten();
-    if forgotten.expired.is_empty() {
+    let tombstones = view.tombstones();
+    if tombstones.expired.is_empty() {
         return Ok(Positions::default());
     }
-    let found = may_match(view, filters, &forgotten.expired, range)?;
+    let found = may_match(view, filters, &tombstones.expired, range)?;
     let is_known_by_index =
         !filters.iter().any(|filter| filter.reads_content() || filter.clock.is_some());
     let facts: Option<Vec<_>> = filters.iter().map(|filter| filter.fact.as_ref()).collect();
@@ -39,7 +39,7 @@ pub(crate) fn missed(view: &View, filters: &[Filter], range: &Range<u64>) -> Res
             } else {
                 true
             };
-            if matches && forgotten.is_expired(position) {
+            if matches && tombstones.is_expired(position) {
                 missed.push(position);
             }
         }

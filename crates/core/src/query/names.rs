@@ -127,7 +127,7 @@ impl NameMerge {
             && !own.exhausted
             && let Some(range) = local_range(view, nth, &(0..view.end()))
         {
-            let counted = Counted::new(part, range, &view.forgotten().hidden);
+            let counted = Counted::new(part, range, &view.tombstones().hidden);
             let (of, prefix, limit) = (self.of, self.prefix.as_str(), self.at_once);
             let names = part.names(&NamePage { of, prefix, after, limit }, &counted)?;
             own.exhausted = names.len() < limit;

@@ -116,7 +116,7 @@ impl ReadPlan {
             Self::NameMerge | Self::Deletions => Ok(Some(0)),
             Self::Everything(everything) => {
                 let Range { start, end } = everything.positions;
-                let hidden = view.forgotten().hidden.count(start..end.max(start));
+                let hidden = view.tombstones().hidden.count(start..end.max(start));
                 Ok(Some(end.saturating_sub(start) - hidden))
             }
             Self::Latest(_) => Ok(None),
@@ -142,7 +142,7 @@ impl ReadPlan {
     }
 
     /// Notes that other events are hidden from now on.
-    pub(super) fn forget(&mut self) {
+    pub(super) fn invalidate(&mut self) {
         if let Self::Everything(everything) = self {
             everything.visible = 0..0;
         }

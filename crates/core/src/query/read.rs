@@ -15,9 +15,9 @@ use crate::error::{Error, Result};
 use crate::filter::Filter;
 use crate::fs::{borrowing, wait_policy};
 use crate::log::{Shared, View};
+use crate::maintenance;
 use crate::positions::Positions;
-use crate::tracker::Tracker;
-use crate::upkeep;
+use crate::tailer::Tailer;
 
 /// Bytes of the first batch. Packing it takes about as long as a switch to another thread and back.
 const FIRST_BATCH: usize = 256 << 10;
@@ -41,7 +41,7 @@ pub struct Read {
     shared: Arc<Shared>,
     /// Set in a read-only store. The read then begins with everything that the writer, perhaps in another
     /// process, has published.
-    tracker: Option<Arc<Tracker>>,
+    tailer: Option<Arc<Tailer>>,
     spec: ReadSpec,
     running: Mutex<Option<Running>>,
     /// Position from which a follower's next step goes on; [`NOT_BEGUN`] before the first step.
@@ -64,11 +64,11 @@ pub struct Explanation {
 }
 
 impl Read {
-    pub(crate) fn new(shared: Arc<Shared>, tracker: Option<Arc<Tracker>>, spec: ReadSpec) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, tailer: Option<Arc<Tailer>>, spec: ReadSpec) -> Self {
         Self {
             shared,
-            tracker,
-            previous_links: AtomicBool::new(spec.whole),
+            tailer,
+            previous_links: AtomicBool::new(spec.self_contained),
             spec,
             running: Mutex::default(),
             place: AtomicU64::new(NOT_BEGUN),
@@ -88,12 +88,12 @@ impl Read {
         let limit = self.batch_bytes.load(Ordering::Relaxed);
         self.batch_bytes.store((limit * 4).min(LARGEST_BATCH), Ordering::Relaxed);
         self.follow_on();
-        if let Some(tracker) = &self.tracker
+        if let Some(tailer) = &self.tailer
             && self.running.lock().is_some()
         {
             // Another process may have deleted events since the last batch. A read that has begun
             // needs nothing else of the writer, so it goes on after an error.
-            let _ = tracker.refresh(&self.shared);
+            let _ = tailer.refresh(&self.shared);
         }
         self.stepping(|read, running| {
             if running.finished {
@@ -144,8 +144,8 @@ impl Read {
     /// Fills a batch. That of a follower is divided into parts, and is the last one if nothing more
     /// is visible by now.
     fn fill(&self, running: &mut Running, builder: &mut BatchBuilder, limit: usize) -> Result<()> {
-        if self.spec.whole {
-            builder.make_whole();
+        if self.spec.self_contained {
+            builder.make_self_contained();
         }
         // Read once, because either all events of a batch have their previous links, or none has.
         let links = self.previous_links.load(Ordering::Relaxed);
@@ -156,9 +156,9 @@ impl Read {
             let passed = running.next..next;
             let missed = super::missed(&running.view, &running.filters, &passed)?;
             builder.set_parts(&parts, &parts::gaps(builder, &missed));
-            if let Some(supplement) = builder.supplement() {
+            if let Some(string_table) = builder.string_table() {
                 for part in &parts {
-                    supplement.add_part_link(part.link(&running.view)?);
+                    string_table.add_part_link(part.link(&running.view)?);
                 }
             }
             running.next = next;
@@ -261,7 +261,7 @@ impl Read {
     /// count.
     pub fn count_now(&self) -> Result<Option<u64>> {
         let is_list = matches!(self.spec.subject, Subject::Names { .. } | Subject::Deletions);
-        if self.tracker.is_some() || is_list {
+        if self.tailer.is_some() || is_list {
             return Ok(None);
         }
         let counted = wait_policy::without_waiting(|| {
@@ -288,7 +288,7 @@ impl Read {
     pub(crate) fn positions(&self) -> Result<Positions> {
         let positions = self.stepping(|_, running| {
             running.view = running.view.unveiled();
-            running.plan.forget();
+            running.plan.invalidate();
             let mut failed = None;
             let positions = std::iter::from_fn(|| match running.next_hit() {
                 Ok(hit) => hit.map(|hit| hit.position(&running.view)),
@@ -357,7 +357,7 @@ impl Read {
         loop {
             let result = borrowing(|| match &mut *guard {
                 Some(running) => {
-                    running.forget(&self.shared.layout().forgotten);
+                    running.adopt_tombstones(&self.shared.layout().tombstones);
                     running.start_over(&self.spec).and_then(|()| step(self, running))
                 }
                 empty => match self.begin() {
@@ -372,7 +372,7 @@ impl Read {
                 Err(Error::StaleIndex { path }) => {
                     let fresh = self.shared.view();
                     let view = guard.as_ref().map_or(&fresh, |running| &running.view);
-                    upkeep::rebuild(&self.shared, view, &path, &self.interrupt)?;
+                    maintenance::rebuild(&self.shared, view, &path, &self.interrupt)?;
                 }
                 Err(error) if self.was_replaced(guard.as_ref(), &error)? => {}
                 Err(error) => {
@@ -397,12 +397,12 @@ impl Read {
     fn was_replaced(&self, running: Option<&Running>, error: &Error) -> Result<bool> {
         let fresh = self.shared.view();
         let view = running.map_or(&fresh, |running| &running.view);
-        upkeep::was_replaced(&self.shared, view, error)
+        maintenance::was_replaced(&self.shared, view, error)
     }
 
     fn begin(&self) -> Result<Running> {
-        if let Some(tracker) = &self.tracker {
-            tracker.refresh(&self.shared)?;
+        if let Some(tailer) = &self.tailer {
+            tailer.refresh(&self.shared)?;
         }
         let view = self.shared.view();
         let head = view.end();

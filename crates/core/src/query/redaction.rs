@@ -81,7 +81,7 @@ fn remove(
     bytes: &[u8],
     record: &Record<'_>,
 ) -> Result<Vec<u8>> {
-    let lists: Vec<&[String]> = view.forgotten().redactions_of(position).collect();
+    let lists: Vec<&[String]> = view.tombstones().redactions_of(position).collect();
     let is_whole = lists.iter().any(|members| members.is_empty());
     let members = lists.concat();
     // A text without these members stays as it is.

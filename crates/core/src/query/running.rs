@@ -17,7 +17,7 @@ use crate::error::{Error, Result};
 use crate::filter::Filter;
 use crate::fs::wait_policy;
 use crate::index::Coordinate;
-use crate::log::{Forgotten, View};
+use crate::log::{TombstoneSet, View};
 
 /// Rows of a batch of names.
 const NAMES_PER_BATCH: u64 = 1024;
@@ -128,14 +128,14 @@ impl Running {
     }
 
     /// Leaves out from now on what is hidden by now.
-    pub(super) fn forget(&mut self, forgotten: &Arc<Forgotten>) {
-        if self.view.forget(forgotten) {
+    pub(super) fn adopt_tombstones(&mut self, tombstones: &Arc<TombstoneSet>) {
+        if self.view.adopt_tombstones(tombstones) {
             if let ReadPlan::Latest(latest) = &mut self.plan {
                 latest.go_on_after(self.returned);
                 self.fetch.clear();
             }
-            self.plan.forget();
-            self.fetch.forget(&self.view);
+            self.plan.invalidate();
+            self.fetch.invalidate(&self.view);
             // Its numbers have events that are hidden now. The next merge goes on after the last name.
             self.merge = None;
         }

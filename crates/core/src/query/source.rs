@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 use crate::format::record::is_cut;
 use crate::fs::wait_policy;
 use crate::log::{Replaced, Shared, View};
-use crate::upkeep;
+use crate::maintenance;
 
 /// Looks up the strings and links of events that a read has returned. It keeps the log readable,
 /// even after the store was closed.
@@ -39,7 +39,7 @@ impl Source {
 
     /// The string that an event refers to by this number, in the segment with a serial number.
     pub fn text(&self, position: u64, serial: u32, reference: u32) -> Result<String> {
-        upkeep::with_view(&self.shared, |view| {
+        maintenance::with_view(&self.shared, |view| {
             let part = view.locate(position).and_then(|(part, _)| view.parts().get(part));
             let part = part.ok_or_else(|| view.hole_error(position))?;
             let segment = part.segment();
@@ -56,7 +56,7 @@ impl Source {
     /// Packs the event at a position again, as a batch of one, for a reader who has lost the memory that it
     /// was read into. What was redacted since is missing.
     pub fn event(&self, position: u64) -> Result<Vec<u8>> {
-        upkeep::with_view(&self.shared, |view| {
+        maintenance::with_view(&self.shared, |view| {
             self.look_for_cut(view, &[position])?;
             match self.replaced.part_of(position) {
                 Some((part, local)) => single_of(view, part, local),
@@ -67,7 +67,7 @@ impl Source {
 
     /// The place after an event, by its position and the first bytes of its link.
     pub fn checkpoint(&self, position: u64) -> Result<Checkpoint> {
-        let link = upkeep::with_view(&self.shared, |view| {
+        let link = maintenance::with_view(&self.shared, |view| {
             self.look_for_cut(view, &[position])?;
             view.link_at(position)
         })?;
@@ -84,11 +84,11 @@ impl Source {
             self.look_for_cut(view, positions)?;
             self.links_of(view, positions)
         };
-        let all = || upkeep::with_view(&self.shared, |view| links_of(view, positions));
+        let all = || maintenance::with_view(&self.shared, |view| links_of(view, positions));
         match wait_policy::without_waiting(all) {
             Err(Error::WouldWait) => {
                 let first = positions.get(..1).unwrap_or_default();
-                upkeep::with_view(&self.shared, |view| links_of(view, first))
+                maintenance::with_view(&self.shared, |view| links_of(view, first))
             }
             links => links,
         }

@@ -107,7 +107,7 @@ pub struct ReadSpec {
     pub follows: bool,
     /// Whether batches bring the strings and previous links of their events, so that these need no
     /// [`super::Source`].
-    pub whole: bool,
+    pub self_contained: bool,
 }
 
 impl ReadSpec {
@@ -123,7 +123,7 @@ impl ReadSpec {
             as_of: None,
             limit: None,
             follows: false,
-            whole: false,
+            self_contained: false,
         }
     }
 
@@ -168,7 +168,7 @@ impl ReadSpec {
             return Err(Error::invalid(Argument::After, "is given together with from; choose one"));
         }
         let order = if flags & spec_flag::BY_CLOCK != 0 { Order::Clock } else { Order::Position };
-        let (backwards, follows, whole) = (
+        let (backwards, follows, self_contained) = (
             flags & spec_flag::BACKWARDS != 0,
             flags & spec_flag::FOLLOWS != 0,
             flags & spec_flag::WHOLE != 0,
@@ -183,7 +183,7 @@ impl ReadSpec {
             as_of,
             limit,
             follows,
-            whole,
+            self_contained,
         })
     }
 

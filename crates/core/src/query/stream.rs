@@ -235,8 +235,8 @@ impl Stream {
                 return Ok(false);
             };
             let (count, versions) = (view.count_in_view(index, &entry)?, index.versions(&entry)?);
-            let low = versions.place_of(self.versions.start, count);
-            let high = versions.place_of(self.versions.end, count);
+            let low = versions.checkpoint_at(self.versions.start, count);
+            let high = versions.checkpoint_at(self.versions.end, count);
             if low < high {
                 let (events, ahead) = (low..high, Vec::new());
                 self.current = Some(Postings { part, entry, versions, events, ahead });
@@ -283,7 +283,7 @@ impl Stream {
     /// Number of events on an undamaged log. Versions have no gaps, so the newest one tells it if
     /// nothing is hidden.
     pub(super) fn count(&mut self, view: &View) -> Result<u64> {
-        let hidden = &view.forgotten().hidden;
+        let hidden = &view.tombstones().hidden;
         if !hidden.is_empty() || view.is_thinned() {
             return self.count_visible(view, hidden);
         }

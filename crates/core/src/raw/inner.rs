@@ -75,18 +75,18 @@ impl RawStore {
 
     /// The end of the log of a store that is open for reading.
     pub(crate) fn end_of_log(&self) -> Option<End> {
-        self.tracker.as_ref().map(|tracker| tracker.end())
+        self.tailer.as_ref().map(|tailer| tailer.end())
     }
 
     /// All blocks that hide events or show them again, oldest first.
     pub(crate) fn copied_blocks(&self) -> Result<Vec<CopiedBlock>> {
         self.with_view(|view| {
-            view.forgetting_frames().iter().map(|place| view.copied_block(*place)).collect()
+            view.tombstone_frames().iter().map(|address| view.copied_block(*address)).collect()
         })
     }
 
     /// The place of the event at a position.
-    pub(crate) fn place_of(&self, position: u64) -> Result<Checkpoint> {
+    pub(crate) fn checkpoint_at(&self, position: u64) -> Result<Checkpoint> {
         self.with_view(|view| Checkpoint::at(view, position))
     }
 

@@ -11,19 +11,19 @@ use std::thread::JoinHandle;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::change::{Basis, Commit, Decision, Guard, NodePart};
+use crate::change::{Command, Commit, FencingToken, NodePart, Precondition};
 use crate::error::{Argument, AtPath, Damage, Error, Result};
 use crate::event::NewEvent;
-use crate::format::forgetting::Forgetting;
+use crate::format::tombstone::Tombstone;
 use crate::index::Part;
 use crate::log::{DeletionCopy, Reached, Shared, View};
+use crate::maintenance;
 use crate::outcome::{OutcomeSink, Receipt};
 use crate::progress::OpenProgress;
 use crate::query::{Read, ReadSpec, Source, Subject, Verification};
 use crate::recovery::{Lock, Recovery};
 use crate::submission::{Append, AppendOptions, SubmissionBuilder};
-use crate::tracker::Tracker;
-use crate::upkeep;
+use crate::tailer::Tailer;
 use crate::writer::{Waiter, Writer};
 
 /// Figures of a store.
@@ -65,11 +65,11 @@ pub(crate) struct RawStore {
     pub(crate) shared: Arc<Shared>,
     writer: Option<Arc<Writer>>,
     threads: Mutex<Threads>,
-    pub(crate) tracker: Option<Arc<Tracker>>,
+    pub(crate) tailer: Option<Arc<Tailer>>,
     /// Lock of the store, held while it is open for writing. The writer thread holds it too, until
     /// it has stopped.
     lock: Mutex<Option<Arc<Lock>>>,
-    forgetting: Mutex<()>,
+    tombstone: Mutex<()>,
     deletion_copy: Mutex<DeletionCopy>,
     pub(crate) recovery: Recovery,
     pub(crate) node: NodePart,
@@ -81,7 +81,7 @@ impl RawStore {
         let Some(writer) = &self.writer else { return Ok(None) };
         let mut threads = self.threads.lock();
         if matches!(*threads, Threads::Waiting) {
-            writer.start_keeper()?;
+            writer.start_maintenance()?;
             let (own, lock) = (Arc::clone(writer), self.lock.lock().clone());
             let thread =
                 std::thread::Builder::new().name("tetralog-writer".into()).spawn(move || {
@@ -98,7 +98,7 @@ impl RawStore {
     }
 
     pub(crate) fn follows(&self) -> bool {
-        self.tracker.is_some()
+        self.tailer.is_some()
     }
 
     pub(crate) fn damage(&self) -> Vec<Damage> {
@@ -178,7 +178,7 @@ impl RawStore {
     }
 
     pub(crate) fn with_view<T: 'static>(&self, step: impl FnMut(&View) -> Result<T>) -> Result<T> {
-        upkeep::with_present_view(&self.shared, step)
+        maintenance::with_present_view(&self.shared, step)
     }
 
     pub(crate) fn read(&self, spec: ReadSpec) -> Result<Read> {
@@ -188,7 +188,7 @@ impl RawStore {
             Subject::Latest(entities) => entities.check()?,
             _ => {}
         }
-        Ok(Read::new(Arc::clone(&self.shared), self.tracker.clone(), spec))
+        Ok(Read::new(Arc::clone(&self.shared), self.tailer.clone(), spec))
     }
 
     pub(crate) fn source(&self) -> Source {
@@ -200,8 +200,8 @@ impl RawStore {
         if let Some(entity) = entity {
             check_entity(entity)?;
         }
-        if let Some(tracker) = &self.tracker {
-            tracker.refresh(&self.shared)?;
+        if let Some(tailer) = &self.tailer {
+            tailer.refresh(&self.shared)?;
         }
         Verification::new(Arc::clone(&self.shared), entity)
     }
@@ -214,36 +214,41 @@ impl RawStore {
         }
     }
 
-    pub(crate) fn forgettings(&self) -> u64 {
-        self.shared.layout().forgotten.decision_count() as u64
+    pub(crate) fn deletion_epoch(&self) -> u64 {
+        self.shared.layout().tombstones.decision_count() as u64
     }
 
     pub(crate) fn stubs(&self) -> u64 {
-        self.shared.layout().forgotten.stubs.len()
+        self.shared.layout().tombstones.stubs.len()
     }
 
     pub(crate) fn expiries(&self) -> usize {
-        self.shared.layout().forgotten.expiry_count()
+        self.shared.layout().tombstones.expiry_count()
     }
 
     /// Commits a decision about what readers see, together with a packed append.
-    /// A node fails with [`Error::Outdated`] if its copy is no longer as `basis` and `guards` say.
+    /// A node fails with [`Error::Outdated`] if its copy is no longer as `precondition` and `fencing_tokens` say.
     pub(crate) fn commit(
         &self,
         append: Vec<u8>,
-        forgetting: Forgetting,
-        basis: Basis,
-        guards: &[Guard],
+        tombstone: Tombstone,
+        precondition: Precondition,
+        fencing_tokens: &[FencingToken],
     ) -> Result<Receipt> {
         if self.is_node() {
-            let guards = guards.to_vec();
-            return self.decide(Decision::Forget { forgetting, append, guards, basis });
+            let fencing_tokens = fencing_tokens.to_vec();
+            return self.submit_command(Command::Delete {
+                tombstone,
+                append,
+                fencing_tokens,
+                precondition,
+            });
         }
         let waiter = self.waiter();
         let sink = Arc::clone(&waiter) as Arc<dyn OutcomeSink>;
         self.shared.check_open()?;
         match self.working_writer()? {
-            Some(writer) => writer.forget(append, sink, forgetting)?,
+            Some(writer) => writer.submit_tombstone(append, sink, tombstone)?,
             None => self.refuse(&append, &*sink)?,
         }
         let receipt = waiter.wait()?;
@@ -257,23 +262,26 @@ impl RawStore {
     }
 
     /// The basis of a decision that begins now.
-    pub(crate) fn basis(&self) -> Basis {
+    pub(crate) fn precondition(&self) -> Precondition {
         let changes = Some(self.node.changes.load(Ordering::Acquire));
-        Basis { forgettings: self.shared.layout().forgotten.frames().len() as u64, changes }
+        Precondition {
+            tombstone_count: self.shared.layout().tombstones.frames().len() as u64,
+            changes,
+        }
     }
 
     /// Waits until a node has applied a decision.
-    pub(crate) fn decide(&self, decision: Decision) -> Result<Receipt> {
+    pub(crate) fn submit_command(&self, command: Command) -> Result<Receipt> {
         let waiter = self.waiter();
         let backlog = self.writer.as_ref().and_then(|writer| writer.backlog());
-        backlog.ok_or(Error::Closed)?.add_decision(decision, &(Arc::clone(&waiter) as _))?;
+        backlog.ok_or(Error::Closed)?.add_command(command, &(Arc::clone(&waiter) as _))?;
         waiter.wait()
     }
 
     /// Writes what a node has decided.
     pub(crate) fn apply(&self, commit: &Commit<'_>) -> Result<()> {
         self.working_writer()?.ok_or(Error::Closed)?.apply(commit)?;
-        if commit.forgetting.is_some() {
+        if commit.tombstone.is_some() {
             self.deletion_copy.lock().update(&self.shared);
         }
         Ok(())
@@ -289,11 +297,11 @@ impl RawStore {
     /// The end of the log, after a sync.
     pub(crate) fn synced_end(&self) -> Result<Reached> {
         self.sync()?;
-        match (&self.writer, &self.tracker) {
+        match (&self.writer, &self.tailer) {
             (Some(writer), _) => Ok(writer.synced()),
-            (None, Some(tracker)) => {
-                tracker.refresh(&self.shared)?;
-                Ok(tracker.reached())
+            (None, Some(tailer)) => {
+                tailer.refresh(&self.shared)?;
+                Ok(tailer.reached())
             }
             // Nobody writes to a damaged store.
             (None, None) => Err(Error::Corrupt { damage: self.damage() }),
@@ -307,7 +315,7 @@ impl RawStore {
         // All events of a node are in its journal.
         let synced = if self.is_node() { view.end() } else { self.shared.synced() };
         StoreStats {
-            events: view.end() - view.forgotten().hidden.len(),
+            events: view.end() - view.tombstones().hidden.len(),
             entities: view.parts().iter().map(Part::new_entities).sum(),
             head: view.end().checked_sub(1),
             synced_position: synced.min(view.end()).checked_sub(1),
@@ -325,8 +333,8 @@ impl RawStore {
     }
 
     /// Keeps other deletions waiting. A deletion counts what only it may hide.
-    pub(crate) fn turn_to_forget(&self) -> MutexGuard<'_, ()> {
-        self.forgetting.lock()
+    pub(crate) fn lock_deletions(&self) -> MutexGuard<'_, ()> {
+        self.tombstone.lock()
     }
 
     /// Lets pending appends finish, syncs, and gives up the lock.
@@ -346,7 +354,7 @@ impl RawStore {
             return Err(error);
         }
         match &self.writer {
-            Some(writer) if lock.is_some() => writer.check_place(),
+            Some(writer) if lock.is_some() => writer.check_location(),
             _ => Ok(()),
         }
     }

@@ -13,12 +13,12 @@ use crate::format::published::{self, PublishedPage};
 use crate::fs::Fs;
 use crate::host::{Host, random_uuid};
 use crate::log::{DeletionCopy, Durable, Shared};
+use crate::maintenance;
+use crate::maintenance::thread::MaintenanceThread;
 use crate::options::StoreOptions;
 use crate::progress::{Progress, Unobserved, WorkCounter};
 use crate::recovery::{self, LOCK, Lock, Recovered, Recovery};
-use crate::tracker::Tracker;
-use crate::upkeep;
-use crate::upkeep::keeper::Keeper;
+use crate::tailer::Tailer;
 use crate::writer::Writer;
 
 /// Most tries of a read-only opening that meets a writer in the middle of a rotation.
@@ -121,17 +121,18 @@ impl RawStore {
         }
         let end = &recovered.end;
         let durable = Arc::new(Durable::new(Arc::clone(shared), &end.reached()));
-        let has_keeper_work =
+        let has_maintenance_work =
             !recovered.recovery.clean || end.tail().count() >= shared.options.closing_run_events();
         let spare = recovered.spare.take();
-        let keeper = Keeper::new(Arc::clone(shared), Arc::clone(&durable), manifest, spare);
-        let writer = Writer::new(shared, Arc::new(keeper), durable, page, recovered)?;
+        let maintenance =
+            MaintenanceThread::new(Arc::clone(shared), Arc::clone(&durable), manifest, spare);
+        let writer = Writer::new(shared, Arc::new(maintenance), durable, page, recovered)?;
         // A repair may have made the manifest anew.
         writer.note_features(self.shared.layout().features())?;
         self.writer = Some(Arc::new(writer));
         *self.deletion_copy.lock() = DeletionCopy::open(&self.shared);
         prepare(&self)?;
-        if has_keeper_work || upkeep::is_due(&self.shared) {
+        if has_maintenance_work || maintenance::is_due(&self.shared) {
             self.working_writer()?;
         }
         Ok(self)
@@ -200,15 +201,15 @@ impl RawStore {
         let page = PublishedPage::open(&*shared.fs, &shared.directory);
         let published = page.as_ref().and_then(PublishedPage::read);
         let recovered = recovery::recover(&shared, &manifest, published, watch)?;
-        let tracker = Tracker::new(host.boot_id(), page, manifest.generation, recovered.end);
-        let tracker = Arc::new(tracker);
-        shared.tracker.get_or_init(|| Arc::clone(&tracker) as _);
-        Ok(Self::without_writer(shared, Some(tracker), None, recovered.recovery))
+        let tailer = Tailer::new(host.boot_id(), page, manifest.generation, recovered.end);
+        let tailer = Arc::new(tailer);
+        shared.tailer.get_or_init(|| Arc::clone(&tailer) as _);
+        Ok(Self::without_writer(shared, Some(tailer), None, recovered.recovery))
     }
 
     fn without_writer(
         shared: Arc<Shared>,
-        tracker: Option<Arc<Tracker>>,
+        tailer: Option<Arc<Tailer>>,
         lock: Option<Arc<Lock>>,
         recovery: Recovery,
     ) -> Self {
@@ -216,9 +217,9 @@ impl RawStore {
             shared,
             writer: None,
             threads: Mutex::default(),
-            tracker,
+            tailer,
             lock: Mutex::new(lock),
-            forgetting: Mutex::default(),
+            tombstone: Mutex::default(),
             deletion_copy: Mutex::default(),
             recovery,
             node: NodePart::default(),

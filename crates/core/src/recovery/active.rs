@@ -15,10 +15,10 @@ use crate::index::{
 };
 use crate::limits::{FRAME_MAX_BYTES, SEGMENT_MAX_BYTES, UNSYNCED_MAX_BYTES};
 use crate::log::{End, Shared};
+use crate::maintenance::thread::Spare;
+use crate::maintenance::{unwritten, write_run};
 use crate::progress::WorkCounter;
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment};
-use crate::upkeep::keeper::Spare;
-use crate::upkeep::{unwritten, write_run};
 
 /// Recovers the active segment: loads its runs, indexes the frames after them, and publishes their
 /// events. After a crash, a store that is open for writing first zeroes the torn bytes, and makes

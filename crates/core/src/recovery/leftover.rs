@@ -13,8 +13,8 @@ use crate::format::manifest::Manifest;
 use crate::format::published::Published;
 use crate::fs::{Kind, OpenMode};
 use crate::log::Shared;
+use crate::maintenance::thread::Spare;
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, is_spare, parse_file_name};
-use crate::upkeep::keeper::Spare;
 
 /// Drops the last of the opened segments if HEAD shows that the store was closed in order before
 /// that segment was begun. The manifest lists a spare in its place. Returns whether it was dropped.

@@ -10,11 +10,11 @@ use crate::format::manifest::Manifest;
 use crate::format::published::Published;
 use crate::fs::{Kind, OpenMode};
 use crate::log::{Catalog, Shared};
+use crate::maintenance::thread::Spare;
 use crate::segment::{
     ELSEWHERE, HEADER_PAGE, HeaderPage, LOOK_BYTES, MISSING, NO_HEADER, Segment, holds_bytes,
     is_unallocated,
 };
-use crate::upkeep::keeper::Spare;
 
 /// The segments of the log that could be opened, and the damage of the others.
 #[derive(Debug, Default)]

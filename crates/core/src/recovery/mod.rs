@@ -27,11 +27,11 @@ use crate::error::{AtPath, Error, Result};
 use crate::format::manifest::Manifest;
 use crate::format::published::{Published, PublishedPage};
 use crate::fs::{OpenMode, borrowing};
-use crate::log::{End, Forgotten, FrameAddress, Shared, hide_removed, restore_deletions};
+use crate::log::{End, FrameAddress, Shared, TombstoneSet, hide_removed, restore_deletions};
+use crate::maintenance::thread::Spare;
+use crate::maintenance::{load_key_index, may_have_lost_events, rebuild, remove_unused_files};
 use crate::progress::{Unobserved, WorkCounter};
 use crate::segment::{HEADER_PAGE, Segment};
-use crate::upkeep::keeper::Spare;
-use crate::upkeep::{load_key_index, may_have_lost_events, rebuild, remove_unused_files};
 
 pub(crate) use aside::{DAMAGED, bytes_in, new_directory, remove_aside};
 pub(crate) use creation::{create, make_directory, refuse_network, survey};
@@ -140,7 +140,7 @@ pub(crate) fn recover(
     {
         shared.publish(end);
     }
-    load_forgotten(shared)?;
+    load_tombstones(shared)?;
     load_key_index(shared, &names.runs);
     if is_whole && !shared.is_damaged() {
         let layout = shared.layout();
@@ -155,15 +155,15 @@ pub(crate) fn recover(
 }
 
 /// Finds out what is hidden from readers. Only frames that hide something are read for it.
-fn load_forgotten(shared: &Shared) -> Result<()> {
+fn load_tombstones(shared: &Shared) -> Result<()> {
     loop {
         let mut damage = Vec::new();
         let found = borrowing(|| {
             let layout = shared.layout();
-            let found = Forgotten::catch_up(&layout, FrameAddress::default(), &mut damage)?;
-            let mut forgotten = found.unwrap_or_default();
-            hide_removed(&layout, &mut forgotten, shared.is_damaged() || !damage.is_empty())?;
-            Ok(Some(forgotten).filter(|forgotten| !forgotten.is_empty()))
+            let found = TombstoneSet::catch_up(&layout, FrameAddress::default(), &mut damage)?;
+            let mut tombstones = found.unwrap_or_default();
+            hide_removed(&layout, &mut tombstones, shared.is_damaged() || !damage.is_empty())?;
+            Ok(Some(tombstones).filter(|tombstones| !tombstones.is_empty()))
         });
         match found {
             Err(Error::StaleIndex { path }) => {
@@ -171,8 +171,8 @@ fn load_forgotten(shared: &Shared) -> Result<()> {
             }
             found => {
                 shared.report(&damage);
-                if let Some(forgotten) = found? {
-                    shared.publish_forgotten(Arc::new(forgotten), 0);
+                if let Some(tombstones) = found? {
+                    shared.publish_tombstones(Arc::new(tombstones), 0);
                 }
                 return if shared.is_damaged() { restore_deletions(shared) } else { Ok(()) };
             }

@@ -7,9 +7,9 @@ use crate::error::Result;
 use crate::format::frame::{FrameKind, SEAL_LEN};
 use crate::index::{FrameScan, FrameTotals, IndexFile, Part, Summary, index_runs};
 use crate::log::Shared;
+use crate::maintenance;
 use crate::progress::WorkCounter;
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader};
-use crate::upkeep;
 
 /// Loads a sealed segment from its index, or from its runs and the frames that they do not cover.
 pub(super) fn load_sealed(
@@ -39,7 +39,7 @@ pub(super) fn load_sealed(
     let covered = segment.end();
     let scan = FrameScan { segment, start, base, limit: length, past_damage: true, before, watch };
     let indexed = index_runs(&scan, &mut |tail, _| {
-        let part = upkeep::part_from(shared, tail);
+        let part = maintenance::part_from(shared, tail);
         shared.change_layout(|layout| layout.parts.push(part));
     })?;
     let (tail, scanned) = (indexed.tail, indexed.scanned);
@@ -65,7 +65,7 @@ pub(super) fn load_sealed(
     tail.finish(indexed.totals);
     if tail.count() > 0 || tail.extent().end > covered {
         let part =
-            if damage.is_empty() { upkeep::part_from(shared, tail) } else { Part::Tail(tail) };
+            if damage.is_empty() { maintenance::part_from(shared, tail) } else { Part::Tail(tail) };
         shared.change_layout(|layout| layout.parts.push(part));
     }
     Ok(())

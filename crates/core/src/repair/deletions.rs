@@ -14,12 +14,12 @@ use super::report::{Action, RepairStep};
 use crate::error::Result;
 use crate::format::checksum::Checksum;
 use crate::format::events::FrameParts;
-use crate::format::forgetting::{Forgetting, Removal};
 use crate::format::frame::{FrameHeader, FrameKind, HEADER_LEN, TRAILER_LEN, build_plain};
 use crate::format::published;
+use crate::format::tombstone::{Removal, Tombstone};
 use crate::host::random_uuid;
 use crate::limits::SEGMENT_MIN_BYTES;
-use crate::log::{CopiedBlock, End, Forgotten, FrameAddress, hide_removed, perhaps_emptied};
+use crate::log::{CopiedBlock, End, FrameAddress, TombstoneSet, hide_removed, perhaps_emptied};
 use crate::positions::Positions;
 use crate::progress::Unobserved;
 use crate::raw::RawStore;
@@ -45,13 +45,13 @@ impl Blocks {
     pub(super) fn of(store: &RawStore) -> Result<Option<Self>> {
         let Some(end) = store.end_of_log() else { return Ok(None) };
         let all = store.copied_blocks()?;
-        let lost = store.shared().layout().forgotten.restored_blocks().cloned().collect();
-        let mut by_blocks = Forgotten::default();
+        let lost = store.shared().layout().tombstones.restored_blocks().cloned().collect();
+        let mut by_blocks = TombstoneSet::default();
         for one in &all {
             by_blocks.apply(&one.block, FrameAddress::default());
         }
         let unexplained = store.with_view(|view| {
-            let mut found = Forgotten::clone(view.forgotten());
+            let mut found = TombstoneSet::clone(view.tombstones());
             hide_removed(&store.shared().layout(), &mut found, true)?;
             found.hidden.remove(&by_blocks.hidden);
             found.hidden.remove(&found.stubs);
@@ -61,10 +61,10 @@ impl Blocks {
     }
 
     /// Blocks that make a log of `end` events hide what these do, if it has the blocks `own`.
-    fn missing_in(&self, own: &[CopiedBlock], end: u64) -> Vec<Forgetting> {
+    fn missing_in(&self, own: &[CopiedBlock], end: u64) -> Vec<Tombstone> {
         let known: HashSet<_> = own.iter().map(CopiedBlock::key).collect();
         let all: HashSet<_> = self.all.iter().map(CopiedBlock::key).collect();
-        let mut hidden = Forgotten::default();
+        let mut hidden = TombstoneSet::default();
         self.all.iter().for_each(|one| hidden.apply(&one.block, FrameAddress::default()));
         let mut missing = Vec::new();
         for one in self.all.iter().filter(|one| !known.contains(&one.key())) {
@@ -83,10 +83,10 @@ impl Blocks {
             }
             if has_effect && !positions.is_empty() {
                 let emptied = below(&block.emptied, end);
-                missing.push(Forgetting { positions, emptied, ..block.clone() });
+                missing.push(Tombstone { positions, emptied, ..block.clone() });
             }
         }
-        let hides = |block: &&mut Forgetting| {
+        let hides = |block: &&mut Tombstone| {
             !block.is_undone && !matches!(block.removal, Removal::Redact(_))
         };
         if let Some(last) = missing.iter_mut().rfind(hides)
@@ -106,12 +106,12 @@ fn below(positions: &Positions, end: u64) -> Positions {
 fn put_block(
     out: &mut Vec<u8>,
     (base, recorded_us): (u64, u64),
-    block: &Forgetting,
+    block: &Tombstone,
     checksum: &Checksum,
     offset: u64,
 ) {
-    let forgetting = &block.encode();
-    let parts = FrameParts { base, recorded_us, forgetting, ..FrameParts::default() };
+    let tombstone = &block.encode();
+    let parts = FrameParts { base, recorded_us, tombstone, ..FrameParts::default() };
     parts.assemble(out, std::iter::empty(), checksum, (offset, 0), |_| {});
 }
 
@@ -255,14 +255,14 @@ impl Plan {
     }
 
     /// A deletion of removed events whose own one is lost.
-    fn deletion_of(&self, positions: &Positions) -> Result<Forgetting> {
+    fn deletion_of(&self, positions: &Positions) -> Result<Tombstone> {
         let store = self.open_changed(&Unobserved)?;
         let emptied = store.with_view(|view| {
-            let mut found = Forgotten::clone(view.forgotten());
+            let mut found = TombstoneSet::clone(view.tombstones());
             hide_removed(&store.shared().layout(), &mut found, true)?;
             Ok(found.emptied.common(positions))
         })?;
-        Ok(Forgetting {
+        Ok(Tombstone {
             removal: Removal::Delete,
             is_undone: false,
             id: random_uuid(&*self.host),

@@ -11,14 +11,14 @@ use crate::error::{AtPath, Result};
 use crate::format::checksum::Checksum;
 use crate::format::frame::{ALIGNMENT, CheckedFrame, FrameHeader, Seal};
 use crate::format::manifest::{Manifest, SALVAGED};
-use crate::format::{mend, record};
+use crate::format::{correction, record};
 use crate::fs::{File, Fs, OpenMode, read_around};
 use crate::log::Catalog;
 use crate::segment::{Found, HEADER_PAGE, HeaderPage, Scanner, SegmentHeader};
 
 impl Plan {
     /// Plans a whole header page. Returns whether there is a way to get one.
-    pub(super) fn mend_header(
+    pub(super) fn correct_header(
         &mut self,
         number: u64,
         generation: u64,
@@ -36,7 +36,8 @@ impl Plan {
             SegmentHeader::decode_whole(page)
                 .is_some_and(|header| header.belongs_to(&manifest.store_id, (number, generation)))
         };
-        let mut ways: Vec<_> = mend::correct_bytes(&page).into_iter().filter(is_own).collect();
+        let mut ways: Vec<_> =
+            correction::correct_bytes(&page).into_iter().filter(is_own).collect();
         if ways.is_empty()
             && matches!(SegmentHeader::decode(&page), HeaderPage::Zero | HeaderPage::Damaged(_))
         {
@@ -253,7 +254,7 @@ mod tests {
             base: 7,
             count: 0,
             durable_upto: 3,
-            gone: 0,
+            purged: 0,
             recorded_us: 1_234_567,
         };
         let frame = build_plain(header, b"body", &checksum, HEADER_PAGE);

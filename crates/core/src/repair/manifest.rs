@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use crate::error::{AtPath, Result};
+use crate::format::correction;
 use crate::format::manifest::{Manifest, NAME, SEGMENTS_MAX};
-use crate::format::mend;
 use crate::format::published::PublishedPage;
 use crate::fs::{Fs, OpenMode, read_all};
 use crate::recovery::NODE;
@@ -23,7 +23,7 @@ pub(super) fn correct_or_rebuild(fs: &dyn Fs, directory: &Path) -> Result<Option
         let file = fs.open(&path, OpenMode::Read).at(&path)?;
         let bytes = read_all(&*file, LENGTH_MAX).unwrap_or_default();
         let corrected =
-            mend::correct_bytes(&bytes).into_iter().find(|bytes| Manifest::is_whole(bytes));
+            correction::correct_bytes(&bytes).into_iter().find(|bytes| Manifest::is_whole(bytes));
         if let Some(bytes) = corrected {
             return Ok(Some((bytes, true)));
         }

@@ -12,9 +12,9 @@ use super::names::SegmentNames;
 use super::report::{Action, RepairStep};
 use super::{manifest as manifests, seal};
 use crate::error::{AtPath, Damage, Error, MANIFEST, Result};
+use crate::format::correction;
 use crate::format::frame::TRAILER_LEN;
 use crate::format::manifest::{self, Manifest};
-use crate::format::mend;
 use crate::format::published::{self, PublishedPage};
 use crate::fs::{Fs, Kind, OpenMode, read_around};
 use crate::host::Host;
@@ -41,7 +41,7 @@ pub(super) struct Plan {
     pub(super) changes: Changes,
     pub(super) steps: Vec<RepairStep>,
     /// Corrections, each with the other ways to correct the same bytes.
-    mended: Vec<Mended>,
+    corrected: Vec<Correction>,
     /// Segment and offset at which the log is cut.
     pub(super) cut: Option<(u64, u64)>,
     /// Damage that is repaired before the store is verified.
@@ -67,7 +67,7 @@ pub(super) struct Plan {
 }
 
 #[derive(Debug)]
-struct Mended {
+struct Correction {
     segment: u64,
     offset: u64,
     path: PathBuf,
@@ -84,7 +84,7 @@ impl Plan {
             names: SegmentNames::default(),
             changes: Changes::new(),
             steps: Vec::new(),
-            mended: Vec::new(),
+            corrected: Vec::new(),
             cut: None,
             noted: Vec::new(),
             first: None,
@@ -139,11 +139,11 @@ impl Plan {
                     _ => return Ok(Vec::new()),
                 }
             };
-            let mut mended = false;
+            let mut corrected = false;
             for one in damage.iter().filter(|one| !one.is_of_string()) {
-                mended |= self.mend(one)?;
+                corrected |= self.correct_damage(one)?;
             }
-            if !mended {
+            if !corrected {
                 return Ok(damage);
             }
         }
@@ -276,7 +276,7 @@ impl Plan {
                     self.known = Blocks::of(&store)?;
                 }
                 self.stubs_before
-                    .get_or_insert_with(|| store.shared().layout().forgotten.stubs.clone());
+                    .get_or_insert_with(|| store.shared().layout().tombstones.stubs.clone());
                 let report = verify(&store, progress)?;
                 VerifyReport { events: report.events + report.lost.events, ..report }
             }
@@ -300,9 +300,9 @@ impl Plan {
     }
 
     /// Corrects a damage if checksums prove the right bytes. Returns whether anything changed.
-    fn mend(&mut self, damage: &Damage) -> Result<bool> {
+    fn correct_damage(&mut self, damage: &Damage) -> Result<bool> {
         if damage.segment == MANIFEST {
-            return self.mend_manifest();
+            return self.correct_manifest();
         }
         if self.salvaged.contains_key(&damage.segment) {
             return Ok(false);
@@ -312,7 +312,7 @@ impl Plan {
         }
         let Some((generation, path)) = self.file_of(damage.segment)? else { return Ok(false) };
         if damage.offset < HEADER_PAGE {
-            return self.mend_header(damage.segment, generation, path);
+            return self.correct_header(damage.segment, generation, path);
         }
         let Ok(segment) = Segment::open(&*self.changed(), &path, OpenMode::Read)? else {
             return Ok(false);
@@ -327,7 +327,7 @@ impl Plan {
             // A file that was cut may lack the end of the frame.
             bytes.resize(read + TRAILER_LEN, 0);
         }
-        let mut ways = mend::correct_frame(&bytes, &segment.checksum, damage.offset);
+        let mut ways = correction::correct_frame(&bytes, &segment.checksum, damage.offset);
         // A seal may be whole, and not fit the frames before it any more.
         ways.retain(|way| !bytes.starts_with(way));
         let mut action = Action::Correct;
@@ -355,13 +355,14 @@ impl Plan {
     /// Tries the next way to correct bytes whose correction was wrong, because the links of their
     /// events do not hold.
     fn try_next_way(&mut self, damage: &Damage) -> bool {
-        let nth = self.mended.iter().position(|one| {
+        let nth = self.corrected.iter().position(|one| {
             one.segment == damage.segment
                 && (one.offset..one.offset + one.length).contains(&damage.offset)
         });
         let Some(nth) = nth else { return false };
-        let Some(mended) = self.mended.get_mut(nth) else { return false };
-        let (path, offset, next) = (mended.path.clone(), mended.offset, mended.ways.next());
+        let Some(corrected) = self.corrected.get_mut(nth) else { return false };
+        let (path, offset, next) =
+            (corrected.path.clone(), corrected.offset, corrected.ways.next());
         let found = next.is_some();
         edit(&mut self.changes, &path, |edit| {
             edit.pieces.remove(&offset);
@@ -374,8 +375,8 @@ impl Plan {
     }
 
     /// Drops the other ways to correct a segment, because its file is written again.
-    pub(super) fn forget_corrections(&mut self, segment: u64) {
-        self.mended.retain(|one| one.segment != segment);
+    pub(super) fn discard_corrections(&mut self, segment: u64) {
+        self.corrected.retain(|one| one.segment != segment);
         self.steps.retain(|step| step.segment != segment || step.action != Action::Salvage);
     }
 
@@ -388,19 +389,19 @@ impl Plan {
         path: PathBuf,
         ways: Vec<Vec<u8>>,
     ) -> bool {
-        let is_same = |one: &Mended| (one.segment, one.offset) == (segment, offset);
+        let is_same = |one: &Correction| (one.segment, one.offset) == (segment, offset);
         let mut ways = ways.into_iter();
-        let Some(first) = ways.next().filter(|_| !self.mended.iter().any(is_same)) else {
+        let Some(first) = ways.next().filter(|_| !self.corrected.iter().any(is_same)) else {
             return false;
         };
         let length = first.len() as u64;
         self.steps.push(RepairStep { action, segment, offset, length, file: self.name_of(&path) });
         edit(&mut self.changes, &path, |edit| drop(edit.pieces.insert(offset, first)));
-        self.mended.push(Mended { segment, offset, path, length, ways });
+        self.corrected.push(Correction { segment, offset, path, length, ways });
         true
     }
 
-    fn mend_manifest(&mut self) -> Result<bool> {
+    fn correct_manifest(&mut self) -> Result<bool> {
         let path = self.directory.join(manifest::NAME);
         if self.changes.contains_key(&path) {
             return Ok(false);

@@ -39,7 +39,7 @@ pub(super) fn from_frames(
         base: position,
         count: 0,
         durable_upto: u32::try_from(offset).unwrap_or(0),
-        gone: 0,
+        purged: 0,
         recorded_us,
     };
     Ok(Some(build_plain(header, &seal.encode_body(), &segment.checksum, offset)))

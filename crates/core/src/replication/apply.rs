@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use super::{FINAL, Node, PLACE};
+use super::{APPLIED_INDEX, FINAL, Node};
 use crate::change::{COMPLETE, Change, Commit, Extent, bytes_of, complete_value};
 use crate::codec::Reader;
 use crate::error::{Error, JournalFault, Result};
@@ -24,16 +24,16 @@ fn changed(reason: String) -> Error {
     Error::Journal { fault: JournalFault::Changed, reason }
 }
 
-fn saved_place(extent: Extent, place: &[u8]) -> Vec<u8> {
+fn encode_applied_index(extent: Extent, applied_index: &[u8]) -> Vec<u8> {
     let mut saved = Vec::new();
     extent.put(&mut saved);
-    saved.extend_from_slice(place);
+    saved.extend_from_slice(applied_index);
     saved
 }
 
-fn place_value(extent: Extent, saved: &[u8]) -> StateValue<'_> {
-    let (value, rests_on) = (Some(saved), extent.events.checked_sub(1));
-    StateValue { kind: StateKind::Node, name: PLACE, value, rests_on }
+fn applied_index_value(extent: Extent, saved: &[u8]) -> StateValue<'_> {
+    let (value, depends_on) = (Some(saved), extent.events.checked_sub(1));
+    StateValue { kind: StateKind::Node, name: APPLIED_INDEX, value, depends_on }
 }
 
 /// Whether it depends on a value what a retention rule may hide.
@@ -46,10 +46,10 @@ impl Node<'_> {
     /// The place that was saved last, from which the node goes on. The copy may have later changes too,
     /// which are applied again. `None` if there is none, or it was lost with events or values.
     pub fn resume(self) -> Result<Option<Vec<u8>>> {
-        let Some(value) = self.state.get(StateKind::Node, PLACE)? else { return Ok(None) };
+        let Some(value) = self.state.get(StateKind::Node, APPLIED_INDEX)? else { return Ok(None) };
         let mut reader = Reader::new(&value);
         let Some(extent) = Extent::read(&mut reader) else { return Ok(None) };
-        if extent.forgettings > self.writer.extent().0.forgettings || !self.is_complete()? {
+        if extent.tombstone_count > self.writer.extent().0.tombstone_count || !self.is_complete()? {
             return Ok(None);
         }
         *self.part.applied.lock() = extent;
@@ -58,21 +58,21 @@ impl Node<'_> {
 
     /// Makes the store a node that goes on at a place, where the log had an extent. From now on it is only
     /// written through a journal. If the store `was_empty` there, all its values are about to come again.
-    pub fn begin(self, extent: Extent, place: &[u8], was_empty: bool) -> Result<()> {
+    pub fn begin(self, extent: Extent, applied_index: &[u8], was_empty: bool) -> Result<()> {
         self.mark(true)?;
         if was_empty {
             self.state.clear()?;
         }
         let mut applied = self.part.applied.lock();
-        let saved = saved_place(extent, place);
+        let saved = encode_applied_index(extent, applied_index);
         let stubs = complete_value(self.store.stubs());
         let complete = StateValue {
             kind: StateKind::Node,
             name: COMPLETE,
             value: Some(&stubs),
-            rests_on: None,
+            depends_on: None,
         };
-        self.write(&[complete, place_value(extent, &saved)])?;
+        self.write(&[complete, applied_index_value(extent, &saved)])?;
         *applied = extent;
         Ok(())
     }
@@ -81,7 +81,7 @@ impl Node<'_> {
         Ok(self.state.get(StateKind::Node, COMPLETE)?.is_some())
     }
 
-    /// Applies changes in their order, and passes over what the log has already. `place` is the one after
+    /// Applies changes in their order, and passes over what the log has already. `applied_index` is the one after
     /// them. It is saved with their values if they have any, or if it `is_due`.
     ///
     /// Returns the values that the caller has to know of: those of nodes, and those of other nodes that concern
@@ -90,7 +90,7 @@ impl Node<'_> {
         self,
         changes: &[&[u8]],
         is_own: bool,
-        place: &[u8],
+        applied_index: &[u8],
         is_due: bool,
     ) -> Result<Vec<ChangedValue>> {
         self.store.check_writable()?;
@@ -108,7 +108,7 @@ impl Node<'_> {
             }
             let own_bytes = bytes_of(own.iter().copied());
             // A rule may hide events because a snapshot has them.
-            if commit.forgetting.is_some() || bytes + own_bytes > TOGETHER_BYTES {
+            if commit.tombstone.is_some() || bytes + own_bytes > TOGETHER_BYTES {
                 self.write(&std::mem::take(&mut values))?;
                 bytes = 0;
             }
@@ -124,8 +124,8 @@ impl Node<'_> {
             values.extend(own);
         }
         if has_values || is_due {
-            let saved = saved_place(extent, place);
-            self.write(&[&values[..], &[place_value(extent, &saved)]].concat())?;
+            let saved = encode_applied_index(extent, applied_index);
+            self.write(&[&values[..], &[applied_index_value(extent, &saved)]].concat())?;
             if !self.is_complete()? {
                 let reason = "it is a node that has lost values with damage in state/; open it again, which \
                               gets them back or says how";
@@ -156,8 +156,8 @@ impl Node<'_> {
             return self.store.apply(commit);
         }
         let last = end.events.checked_sub(1).filter(|_| !commit.events.is_empty());
-        let is_there = own.events >= end.events && own.forgettings >= end.forgettings;
-        let has_link = |last| Ok(self.store.place_of(last)?.link == commit.links.last);
+        let is_there = own.events >= end.events && own.tombstone_count >= end.tombstone_count;
+        let has_link = |last| Ok(self.store.checkpoint_at(last)?.link == commit.links.last);
         if is_there && last.map_or(Ok(true), has_link)? {
             return Ok(());
         }

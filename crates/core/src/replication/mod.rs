@@ -12,20 +12,20 @@ use std::time::Duration;
 pub use apply::ChangedValue;
 pub use propose::Proposal;
 
-use crate::change::{Basis, Decision, Extent, NodePart, OwnedValue};
+use crate::change::{Command, Extent, NodePart, OwnedValue, Precondition};
 use crate::codec::{Reader, put_u64};
 use crate::error::{Error, Result};
 use crate::format::state::{StateKind, StateValue};
 use crate::host::random_uuid;
-use crate::log::Forgotten;
+use crate::log::TombstoneSet;
 use crate::outcome::Outcome;
 use crate::raw::RawStore;
 use crate::state::StateLog;
-use crate::submission::Stamping;
+use crate::submission::RetryContext;
 use crate::writer::{Backlog, Lanes, Writer};
 
 /// The name of the value that holds the node's applied index. It is not in the journal.
-const PLACE: &str = "place";
+const APPLIED_INDEX: &str = "place";
 /// The name of the value that says how many forgettings a compaction has made final.
 const FINAL: &str = "final";
 /// The name of the value that has the id of the last forgetting of a retention rule, for guards.
@@ -67,12 +67,12 @@ impl<'a> Node<'a> {
 
     /// Whether the store is marked as a node.
     pub fn is_marked(self) -> bool {
-        self.writer.keeper().is_node()
+        self.writer.maintenance().is_node()
     }
 
     /// Marks the store as a node, so that nobody writes it without a journal, or takes that back.
     pub fn mark(self, is_node: bool) -> Result<()> {
-        self.writer.keeper().note_node(is_node)
+        self.writer.maintenance().note_node(is_node)
     }
 
     /// Makes the store an ordinary one, from its next opening on.
@@ -85,7 +85,7 @@ impl<'a> Node<'a> {
                 kind,
                 name,
                 value: None,
-                rests_on: None,
+                depends_on: None,
             });
             self.write(&removed.collect::<Vec<_>>())?;
             after = page.next;
@@ -119,9 +119,12 @@ impl<'a> Node<'a> {
     /// Packs appends that wait, for another node to judge. [`Node::take_back`] has to follow.
     pub fn lend(self) -> Vec<u8> {
         let shared = self.store.shared();
-        let stamping =
-            Stamping { from: shared.watermark(), options: &shared.options, host: &*shared.host };
-        self.backlog.lend(&stamping, 4 * CHANGE_BYTES)
+        let retry_context = RetryContext {
+            from: shared.watermark(),
+            options: &shared.options,
+            host: &*shared.host,
+        };
+        self.backlog.lend(&retry_context, 4 * CHANGE_BYTES)
     }
 
     /// Hands on the outcomes that the other node has given. Appends without one wait again.
@@ -137,21 +140,25 @@ impl<'a> Node<'a> {
     /// Makes all forgettings so far final: no node takes them back, so each may remove their events from its files.
     pub(crate) fn make_final(self) -> Result<()> {
         let raw = self.store;
-        let _one_at_a_time = raw.turn_to_forget();
+        let _one_at_a_time = raw.lock_deletions();
         loop {
-            let basis = Basis { changes: None, ..raw.basis() };
+            let precondition = Precondition { changes: None, ..raw.precondition() };
             let mut value = Vec::new();
-            put_u64(&mut value, basis.forgettings);
+            put_u64(&mut value, precondition.tombstone_count);
             // Each compaction has its own value, by which the other nodes notice it.
             value.extend_from_slice(&random_uuid(&*raw.shared().host));
             let value = StateValue {
                 kind: StateKind::Node,
                 name: FINAL,
                 value: Some(&value),
-                rests_on: None,
+                depends_on: None,
             };
-            let (values, guards) = (vec![OwnedValue::of(&value)], Vec::new());
-            match raw.decide(Decision::Values { values, guards, basis: Some(basis) }) {
+            let (values, fencing_tokens) = (vec![OwnedValue::of(&value)], Vec::new());
+            match raw.submit_command(Command::Values {
+                values,
+                fencing_tokens,
+                precondition: Some(precondition),
+            }) {
                 Err(Error::Outdated) => {}
                 result => return result.map(drop),
             }
@@ -165,14 +172,14 @@ impl<'a> Node<'a> {
     }
 
     /// The events that the final forgettings hide.
-    pub(crate) fn final_forgotten(self) -> Result<Forgotten> {
+    pub(crate) fn final_tombstones(self) -> Result<TombstoneSet> {
         let count = self.final_count()?;
         self.store.with_view(|view| {
-            let mut forgotten = Forgotten::default();
-            for place in view.forgotten().frames().iter().take(count) {
-                forgotten.apply(&view.forgetting_at(*place)?.1, *place);
+            let mut tombstones = TombstoneSet::default();
+            for address in view.tombstones().frames().iter().take(count) {
+                tombstones.apply(&view.tombstone_at(*address)?.1, *address);
             }
-            Ok(forgotten)
+            Ok(tombstones)
         })
     }
 }

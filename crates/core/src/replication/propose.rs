@@ -1,10 +1,10 @@
 //! Makes a change of the work that waits.
 
 use super::{CHANGE_BYTES, EXPIRY, Node};
-use crate::change::{self, Basis, Decision, Guard, OwnedValue};
+use crate::change::{self, Command, FencingToken, OwnedValue, Precondition};
 use crate::error::{Error, JournalFault, Result};
-use crate::format::forgetting::Removal;
 use crate::format::state::{StateKind, StateValue};
+use crate::format::tombstone::Removal;
 use crate::outcome::Receipt;
 use crate::writer::{Lanes, Task};
 
@@ -34,7 +34,7 @@ impl Node<'_> {
         if applied != own {
             let reason = format!(
                 "its counts of events and deletions are {} and {}, but this copy has {} and {}",
-                applied.events, applied.forgettings, own.events, own.forgettings
+                applied.events, applied.tombstone_count, own.events, own.tombstone_count
             );
             return Err(Error::Journal { fault: JournalFault::Shortened, reason });
         }
@@ -47,70 +47,84 @@ impl Node<'_> {
 
     /// Returns `None` if some of the work was given up meanwhile.
     fn try_proposal(self, most: Lanes) -> Result<Option<Proposal>> {
-        let (decisions, appends) = self.backlog.take(most, CHANGE_BYTES);
-        let (mut values, mut outcomes, mut forgets) = (Vec::new(), Vec::new(), None);
-        for (serial, task) in &decisions {
+        let (commands, appends) = self.backlog.take(most, CHANGE_BYTES);
+        let (mut values, mut outcomes, mut deletion) = (Vec::new(), Vec::new(), None);
+        for (serial, task) in &commands {
             match &**task {
-                Task::Decision(Decision::Values { values: own, guards, basis }) => {
-                    let holds = self.check(*basis).and_then(|()| self.check_all(guards, &values));
+                Task::Command(Command::Values { values: own, fencing_tokens, precondition }) => {
+                    let holds = self
+                        .check(*precondition)
+                        .and_then(|()| self.check_all(fencing_tokens, &values));
                     if holds.is_ok() {
                         values.extend(own.iter().map(OwnedValue::borrowed));
                     }
                     outcomes.push((*serial, holds.map(|()| Receipt::default())));
                 }
                 // Values of the same change may be what it rests on.
-                Task::Decision(Decision::Forget { .. }) if !values.is_empty() => break,
-                Task::Decision(Decision::Forget { forgetting, append, guards, basis }) => {
-                    let holds = self.check(Some(*basis)).and_then(|()| self.check_all(guards, &[]));
+                Task::Command(Command::Delete { .. }) if !values.is_empty() => break,
+                Task::Command(Command::Delete {
+                    tombstone,
+                    append,
+                    fencing_tokens,
+                    precondition,
+                }) => {
+                    let holds = self
+                        .check(Some(*precondition))
+                        .and_then(|()| self.check_all(fencing_tokens, &[]));
                     let append = holds.map(|()| append.as_slice());
-                    forgets = Some((*serial, append, forgetting));
+                    deletion = Some((*serial, append, tombstone));
                     break;
                 }
                 Task::Append(_) => {}
             }
         }
-        let forgetting = forgets.as_ref().map(|(.., forgetting)| *forgetting);
-        let (serials, packed): (Vec<_>, Vec<_>) = match forgets {
+        let tombstone = deletion.as_ref().map(|(.., tombstone)| *tombstone);
+        let (serials, packed): (Vec<_>, Vec<_>) = match deletion {
             Some((serial, append, _)) => (vec![serial], vec![append]),
             None => {
                 appends.iter().filter_map(|(serial, task)| Some((*serial, task.append()?))).unzip()
             }
         };
-        let tried = self.writer.try_appends(&packed, forgetting)?;
+        let tried = self.writer.try_appends(&packed, tombstone)?;
         let is_stored = |receipt: &Receipt| receipt.positions.is_some();
         let has_receipts = tried.outcomes.iter().flatten().any(is_stored);
-        let appends = if forgetting.is_some() { 0 } else { tried.outcomes.len() };
+        let appends = if tombstone.is_some() { 0 } else { tried.outcomes.len() };
         outcomes.extend(serials.into_iter().zip(tried.outcomes));
-        let expiry =
-            forgetting.filter(|one| tried.forgets && matches!(one.removal, Removal::Expire(_)));
+        let expiry = tombstone
+            .filter(|one| tried.has_tombstone && matches!(one.removal, Removal::Expire(_)));
         values.extend(expiry.map(|one| StateValue {
             kind: StateKind::Node,
             name: EXPIRY,
             value: Some(&one.id),
-            rests_on: None,
+            depends_on: None,
         }));
         let proposal = Proposal {
             change: change::finish(tried.commit, &values),
-            taken: Lanes { appends, decisions: outcomes.len() - appends },
+            taken: Lanes { appends, commands: outcomes.len() - appends },
             is_empty: tried.is_empty && values.is_empty(),
-            has_appends: tried.events > 0 && !tried.forgets,
+            has_appends: tried.events > 0 && !tried.has_tombstone,
             expires: expiry.is_some(),
             has_receipts,
         };
-        Ok(self.backlog.judge(outcomes).then_some(proposal))
+        Ok(self.backlog.set_outcomes(outcomes).then_some(proposal))
     }
 
-    fn check(self, basis: Option<Basis>) -> Result<()> {
-        let now = self.store.basis();
-        let holds = |basis: Basis| {
-            basis.forgettings == now.forgettings && basis.changes.or(now.changes) == now.changes
+    fn check(self, precondition: Option<Precondition>) -> Result<()> {
+        let now = self.store.precondition();
+        let holds = |precondition: Precondition| {
+            precondition.tombstone_count == now.tombstone_count
+                && precondition.changes.or(now.changes) == now.changes
         };
-        if basis.is_none_or(holds) { Ok(()) } else { Err(Error::Outdated) }
+        if precondition.is_none_or(holds) { Ok(()) } else { Err(Error::Outdated) }
     }
 
     /// Fails unless all guards hold, after the values that the change has so far.
-    pub(crate) fn check_all(self, guards: &[Guard], before: &[StateValue<'_>]) -> Result<()> {
-        for Guard { kind, name, value } in guards {
+    pub(crate) fn check_all(
+        self,
+        fencing_tokens: &[FencingToken],
+        before: &[StateValue<'_>],
+    ) -> Result<()> {
+        for FencingToken { kind, name, value } in fencing_tokens {
             let holds = match before.iter().rfind(|one| one.kind == *kind && one.name == name) {
                 Some(newer) => newer.value == value.as_deref(),
                 None => match self.state.get(*kind, name) {

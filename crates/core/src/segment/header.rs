@@ -3,7 +3,7 @@
 use super::{ELSEWHERE, NO_HEADER};
 use crate::chain;
 use crate::codec::{Reader, patch, put_u32, put_u64};
-use crate::format::{FORMAT, mend};
+use crate::format::{FORMAT, correction};
 use crate::host::Host;
 
 /// Bytes of the header page; the first frame starts after it.
@@ -165,7 +165,7 @@ impl SegmentHeader {
 
     /// Corrects a changed byte of a page. Returns the header, and the page as it was written.
     pub(super) fn correct(page: &[u8]) -> Option<(Self, Vec<u8>)> {
-        let mut ways = mend::correct_bytes(page).into_iter();
+        let mut ways = correction::correct_bytes(page).into_iter();
         ways.find_map(|page| Some((Self::decode_whole(&page)?, page)))
     }
 

@@ -15,8 +15,8 @@ use crate::codec::u32_at;
 use crate::error::{AtPath, Damage, Error, Result};
 use crate::format::checksum::Checksum;
 use crate::format::frame::{DEFINITION_HEADER_LEN, FrameHeader, HEADER_LEN};
+use crate::format::purge_stubs::{self, PurgeStubs};
 use crate::format::record::{self, LINK_AT, RecordPreview};
-use crate::format::remains::{self, Remains};
 use crate::fs::{Fs, Map, Moment, OnDemand, UNREADABLE, is_unreadable, read_exact_at, wait_policy};
 use crate::limits::{ENTITY_MAX_BYTES, FRAME_MAX_BYTES};
 
@@ -236,23 +236,23 @@ impl Segment {
     }
 
     /// Runs `read` on what remains of removed events, which stands at an offset. Its CRC is checked.
-    pub(crate) fn with_remains<T>(
+    pub(crate) fn with_purge_stubs<T>(
         &self,
         offset: u32,
-        read: impl FnOnce(&Remains<'_>) -> Option<T>,
+        read: impl FnOnce(&PurgeStubs<'_>) -> Option<T>,
     ) -> Result<T> {
         let offset = u64::from(offset);
-        let damaged = |reason| self.damaged(offset, remains::HEAD_LEN as u64, reason);
-        let head = self.bytes(offset, remains::HEAD_LEN)?;
-        let length = head.map_or(0, |head| remains::length(&head) as usize);
+        let damaged = |reason| self.damaged(offset, purge_stubs::HEAD_LEN as u64, reason);
+        let head = self.bytes(offset, purge_stubs::HEAD_LEN)?;
+        let length = head.map_or(0, |head| purge_stubs::length(&head) as usize);
         let block =
             if length as u64 <= FRAME_MAX_BYTES { self.bytes(offset, length)? } else { None };
-        let block = block.filter(|block| block.len() >= remains::HEAD_LEN);
+        let block = block.filter(|block| block.len() >= purge_stubs::HEAD_LEN);
         let block = block.ok_or_else(|| damaged("what remains of removed events is missing"))?;
-        if !remains::matches_crc(&block, &self.checksum, offset) {
+        if !purge_stubs::matches_crc(&block, &self.checksum, offset) {
             return Err(damaged("what remains of removed events does not match its CRC"));
         }
-        let found = Remains::parse(&block, u32::MAX).and_then(|remains| read(&remains));
+        let found = PurgeStubs::parse(&block, u32::MAX).and_then(|purge_stubs| read(&purge_stubs));
         found.ok_or_else(|| damaged("what remains of a removed event cannot be found"))
     }
 

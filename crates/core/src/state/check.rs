@@ -52,7 +52,7 @@ impl StateLog<'_> {
         self.verify()?;
         let _alone = self.slot.writing.lock();
         self.writable()?;
-        loss::forget(self.store)
+        loss::clear(self.store)
     }
 
     fn report_of(self, open: &Arc<StateStore>) -> Result<StateReport> {

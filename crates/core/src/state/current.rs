@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use crate::codec::{Reader, put_u32, put_u64};
 use crate::error::{AtPath, Error, Result};
-use crate::format::{checksum, mend};
+use crate::format::{checksum, correction};
 use crate::fs::{self, Fs, OpenMode};
 
 /// The file's name in the directory of state logs.
@@ -86,7 +86,7 @@ impl Current {
             }
             return Ok((found_id == store_id).then_some((current, true)));
         }
-        let ways = mend::correct_bytes(&bytes);
+        let ways = correction::correct_bytes(&bytes);
         let mut decoded = ways.iter().filter_map(|bytes| Self::decode(bytes));
         let own = decoded.find(|(format, id, _)| (*format, *id) == (FORMAT, store_id));
         Ok(own.map(|(_, _, current)| (current, false)))

@@ -20,7 +20,7 @@ pub(super) fn is_noted(outer: &RawStore) -> Result<bool> {
     Ok(outer.fs().kind(&path).at(&path)?.is_some())
 }
 
-pub(super) fn forget(outer: &RawStore) -> Result<()> {
+pub(super) fn clear(outer: &RawStore) -> Result<()> {
     if !is_noted(outer)? {
         return Ok(());
     }

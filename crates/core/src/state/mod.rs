@@ -145,7 +145,7 @@ impl<'a> StateLog<'a> {
         let newest = self.read((Newest::Absent, Newest::Lost), |open| open.newest(kind, name))?;
         let Newest::Stored(stored) = newest else { return Ok(None) };
         let is_there = stored.value.is_some() && self.is_within_log(&stored)?;
-        Ok(stored.rests_on.filter(|_| is_there).map(|event| event.position))
+        Ok(stored.depends_on.filter(|_| is_there).map(|event| event.position))
     }
 
     /// Lists values whose names begin with a prefix. `after` is [`StatePage::next`] of the page
@@ -231,7 +231,7 @@ impl<'a> StateLog<'a> {
 
     /// Whether the log has the event that a value rests on.
     fn is_within_log(self, stored: &Stored) -> Result<bool> {
-        stored.rests_on.map_or(Ok(true), |event| self.store.has_event(event))
+        stored.depends_on.map_or(Ok(true), |event| self.store.has_event(event))
     }
 
     /// Reads from the state log.

@@ -104,7 +104,7 @@ fn finish(outer: &RawStore, made: &mut StateStore, from: Option<From<'_>>) -> Re
         }
         let (kind, name) = (StateKind::Node, COMPLETE);
         if has_lost && !from.is_whole() && matches!(made.newest(kind, name)?, Newest::Stored(_)) {
-            made.append(&[StateValue { kind, name, value: None, rests_on: None }], &[None])?;
+            made.append(&[StateValue { kind, name, value: None, depends_on: None }], &[None])?;
         }
     }
     if from.map_or(made.current.first > 1, |(from, _)| !from.is_whole()) {
@@ -160,8 +160,8 @@ fn is_needed(outer: &RawStore, next: &Current, event: &BatchEvent) -> Result<boo
         // After a loss, it has to be known which values were removed.
         return Ok(is_set(event) || next.first > 1);
     }
-    let rests_on = Stored::rests_on(event);
-    Ok(is_set(event) && rests_on.map_or(Ok(true), |place| outer.has_event(place))?)
+    let depends_on = Stored::depends_on(event);
+    Ok(is_set(event) && depends_on.map_or(Ok(true), |place| outer.has_event(place))?)
 }
 
 /// Bytes that a value takes in the log, about.

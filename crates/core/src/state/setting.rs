@@ -1,8 +1,8 @@
 //! Sets values.
 
-use super::value::RESTS_ON_LEN;
+use super::value::DEPENDS_ON_LEN;
 use super::{Found, StateKind, StateLog, StateValue, loss, replacement};
-use crate::change::{Decision, Guard, OwnedValue, bytes_of};
+use crate::change::{Command, FencingToken, OwnedValue, bytes_of};
 use crate::error::{Argument, Error, Result};
 use crate::limits::{FRAME_MAX_BYTES, PAYLOAD_HARD_MAX_BYTES};
 
@@ -12,7 +12,7 @@ const SEVERAL_MAX_BYTES: u64 = 15 << 20;
 
 impl StateValue<'_> {
     fn check(&self) -> Result<()> {
-        let bytes = self.value.map_or(0, <[u8]>::len) + self.name.len() + RESTS_ON_LEN;
+        let bytes = self.value.map_or(0, <[u8]>::len) + self.name.len() + DEPENDS_ON_LEN;
         if bytes as u64 <= PAYLOAD_HARD_MAX_BYTES {
             return Ok(());
         }
@@ -34,7 +34,11 @@ impl StateLog<'_> {
 
     /// Like [`StateLog::set`]. A node sets them on all nodes, and fails with [`Error::Outdated`] if one of the
     /// guards does not hold at their turn. In other stores nobody but the caller sets values.
-    pub fn set_if(self, values: &[StateValue<'_>], guards: Vec<Guard>) -> Result<()> {
+    pub fn set_if(
+        self,
+        values: &[StateValue<'_>],
+        fencing_tokens: Vec<FencingToken>,
+    ) -> Result<()> {
         self.store.check_writable()?;
         values.iter().try_for_each(StateValue::check)?;
         if !self.store.is_node() {
@@ -52,10 +56,12 @@ impl StateLog<'_> {
                 actual,
             });
         }
-        let mut positions = values.iter().filter_map(|one| one.rests_on);
-        positions.try_for_each(|position| self.store.place_of(position).map(drop))?;
+        let mut positions = values.iter().filter_map(|one| one.depends_on);
+        positions.try_for_each(|position| self.store.checkpoint_at(position).map(drop))?;
         let values = values.iter().map(OwnedValue::of).collect();
-        self.store.decide(Decision::Values { values, guards, basis: None }).map(drop)
+        self.store
+            .submit_command(Command::Values { values, fencing_tokens, precondition: None })
+            .map(drop)
     }
 
     /// Removes all values, for a node that is about to get them from its journal.
@@ -64,23 +70,24 @@ impl StateLog<'_> {
         if !matches!(self.find()?, Found::Nothing) {
             self.replace(replacement::make_empty(self.store))?;
         }
-        loss::forget(self.store)
+        loss::clear(self.store)
     }
 
     /// Writes values to the state log of this copy.
     pub(crate) fn set_here(self, values: &[StateValue<'_>]) -> Result<()> {
-        let needed = values.iter().map(|one| match (one.kind, one.rests_on) {
+        let needed = values.iter().map(|one| match (one.kind, one.depends_on) {
             // An application may make its values from any event that it has seen.
             (StateKind::Meta, _) => self.store.watermark(),
-            (_, rests_on) => rests_on.map_or(0, |position| position + 1),
+            (_, depends_on) => depends_on.map_or(0, |position| position + 1),
         });
         self.store.sync_below(needed.max().unwrap_or(0))?;
-        let event =
-            |one: &StateValue<'_>| one.rests_on.map(|at| self.store.place_of(at)).transpose();
-        let rests_on = values.iter().map(event).collect::<Result<Vec<_>>>()?;
+        let event = |one: &StateValue<'_>| {
+            one.depends_on.map(|at| self.store.checkpoint_at(at)).transpose()
+        };
+        let depends_on = values.iter().map(event).collect::<Result<Vec<_>>>()?;
         let _alone = self.slot.writing.lock();
         let open = self.writable()?;
-        let appended = open.append(values, &rests_on);
+        let appended = open.append(values, &depends_on);
         if let Err(Error::Poisoned { reason }) = appended {
             // Opening it again finds out what is durable.
             self.slot.change(Found::Unknown);

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::current::{self, Current};
 use super::name::{entity_of, kind_of, name_of, others_of, prefix_of};
-use super::value::{RESTS_ON_LEN, Stored, event_of, metadata_of, name_of_lost};
+use super::value::{DEPENDS_ON_LEN, Stored, event_of, metadata_of, name_of_lost};
 use super::{DIRECTORY, Newest, StateKind, StateValue};
 use crate::error::{AtPath, Damage, Error, MANIFEST, Result};
 use crate::event::NewEvent;
@@ -220,7 +220,7 @@ impl StateStore {
         };
         let unknown_below = self.unknown_below()?;
         match found {
-            Ok(Some(event)) => match self.judge(event, unknown_below)? {
+            Ok(Some(event)) => match self.validate(event, unknown_below)? {
                 Entry::Whole(event) => Ok(Stored::of(event).map_or(Newest::Lost, Newest::Stored)),
                 Entry::Lost(_) => Ok(Newest::Lost),
             },
@@ -233,17 +233,17 @@ impl StateStore {
     /// The newest event of an entity, which [`StateStore::entities`] has found at a position.
     pub(super) fn entry(&self, entity: &str, position: u64, unknown_below: u64) -> Result<Entry> {
         match self.store.event(position).and_then(|batch| self.unpack(batch)) {
-            Ok(Some(event)) => self.judge(event, unknown_below),
+            Ok(Some(event)) => self.validate(event, unknown_below),
             Ok(None) | Err(Error::Corrupt { .. }) => Ok(Entry::Lost(name_of(entity))),
             Err(error) => Err(error),
         }
     }
 
     /// Decides whether a whole event is certain to be the newest of its value.
-    fn judge(&self, event: BatchEvent, unknown_below: u64) -> Result<Entry> {
+    fn validate(&self, event: BatchEvent, unknown_below: u64) -> Result<Entry> {
         let name = name_of_lost(&event).unwrap_or_default();
         let is_lost = event.position < unknown_below
-            || event.metadata.len() < RESTS_ON_LEN
+            || event.metadata.len() < DEPENDS_ON_LEN
             || kind_of(&event.entity) == Some(StateKind::Consumer)
                 && self.lacks_keys(&name, unknown_below)?;
         Ok(if is_lost { Entry::Lost(name) } else { Entry::Whole(event) })
@@ -285,17 +285,17 @@ impl StateStore {
         }
     }
 
-    /// Sets and removes values, all or none. `rests_on` has the event of each.
+    /// Sets and removes values, all or none. `depends_on` has the event of each.
     pub(super) fn append(
         &self,
         values: &[StateValue<'_>],
-        rests_on: &[Option<Checkpoint>],
+        depends_on: &[Option<Checkpoint>],
     ) -> Result<()> {
         let mut texts: Vec<_> = values
             .iter()
-            .zip(rests_on)
-            .map(|(one, rests_on)| {
-                (entity_of(one.kind, one.name), metadata_of(one.name, *rests_on))
+            .zip(depends_on)
+            .map(|(one, depends_on)| {
+                (entity_of(one.kind, one.name), metadata_of(one.name, *depends_on))
             })
             .collect();
         for kind in StateKind::ALL {

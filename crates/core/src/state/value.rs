@@ -14,14 +14,14 @@ const REMOVED: &str = "removed";
 const NOTHING: u64 = u64::MAX;
 
 /// Bytes of the metadata before the name.
-pub(super) const RESTS_ON_LEN: usize = 16;
+pub(super) const DEPENDS_ON_LEN: usize = 16;
 
 /// A value as the state log has it.
 #[derive(Debug)]
 pub(super) struct Stored {
     pub(super) name: String,
     /// The event of the store's log that the value rests on.
-    pub(super) rests_on: Option<Checkpoint>,
+    pub(super) depends_on: Option<Checkpoint>,
     /// `None` if the value was removed.
     pub(super) value: Option<Vec<u8>>,
 }
@@ -29,16 +29,16 @@ pub(super) struct Stored {
 impl Stored {
     /// Reads the value in an event; `None` if the event says that it is lost.
     pub(super) fn of(event: BatchEvent) -> Option<Self> {
-        let name = event.metadata.get(RESTS_ON_LEN..)?.to_vec();
+        let name = event.metadata.get(DEPENDS_ON_LEN..)?.to_vec();
         Some(Self {
             name: String::from_utf8(name).ok()?,
-            rests_on: Self::rests_on(&event),
+            depends_on: Self::depends_on(&event),
             value: is_set(&event).then_some(event.payload),
         })
     }
 
     /// The event of the store's log that the value in an event rests on.
-    pub(super) fn rests_on(event: &BatchEvent) -> Option<Checkpoint> {
+    pub(super) fn depends_on(event: &BatchEvent) -> Option<Checkpoint> {
         let mut reader = Reader::new(&event.metadata);
         let (position, link) = (reader.u64()?, reader.array()?);
         (position != NOTHING).then_some(Checkpoint { position, link })
@@ -46,10 +46,10 @@ impl Stored {
 }
 
 /// The metadata of a value.
-pub(super) fn metadata_of(name: &str, rests_on: Option<Checkpoint>) -> Vec<u8> {
-    let mut metadata = Vec::with_capacity(RESTS_ON_LEN + name.len());
+pub(super) fn metadata_of(name: &str, depends_on: Option<Checkpoint>) -> Vec<u8> {
+    let mut metadata = Vec::with_capacity(DEPENDS_ON_LEN + name.len());
     let Checkpoint { position, link } =
-        rests_on.unwrap_or(Checkpoint { position: NOTHING, link: [0; 8] });
+        depends_on.unwrap_or(Checkpoint { position: NOTHING, link: [0; 8] });
     put_u64(&mut metadata, position);
     metadata.extend_from_slice(&link);
     metadata.extend_from_slice(name.as_bytes());
@@ -101,7 +101,7 @@ pub(super) fn lost(entity: String, name: String) -> BatchEvent {
 
 /// The name of a value that is lost, as far as its event says it.
 pub(super) fn name_of_lost(event: &BatchEvent) -> Option<String> {
-    let name = event.metadata.get(RESTS_ON_LEN..).unwrap_or(&event.payload);
+    let name = event.metadata.get(DEPENDS_ON_LEN..).unwrap_or(&event.payload);
     String::from_utf8(name.to_vec()).ok()
 }
 

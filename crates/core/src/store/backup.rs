@@ -7,8 +7,8 @@ use super::Store;
 use crate::backup::{Backup, run};
 use crate::error::{AtPath, Result};
 use crate::fs::{DiskFs, Fs};
+use crate::maintenance;
 use crate::progress::{Progress, WorkCounter};
-use crate::upkeep;
 
 impl Store {
     /// Copies the store to a directory, as it is at the call. Later calls copy only what is new.
@@ -31,7 +31,7 @@ impl Store {
             let view = self.raw.shared.view();
             match run(&self.raw, self.state(), fs, directory, &WorkCounter::new(progress)) {
                 // The writer has written a segment again meanwhile. What was copied is not copied again.
-                Err(error) if upkeep::was_replaced(&self.raw.shared, &view, &error)? => {}
+                Err(error) if maintenance::was_replaced(&self.raw.shared, &view, &error)? => {}
                 result => return result.map_err(|error| self.raw.shared.report_error(error)),
             }
         }

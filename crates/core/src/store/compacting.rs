@@ -99,7 +99,7 @@ impl Store {
             if let (Some(node), Compaction::All) = (node, what) {
                 node.make_final()?;
             }
-            let finals = node.map(Node::final_forgotten).transpose()?;
+            let finals = node.map(Node::final_tombstones).transpose()?;
             run(&self.raw, self.state(), Task { what, finals: finals.as_ref() }, dry_run, &watch)
         };
         match turn.and_then(compact) {

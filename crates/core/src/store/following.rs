@@ -11,22 +11,22 @@ use crate::query::{ReadSpec, Subject, missed};
 impl Store {
     /// Makes the followers of one more listener.
     pub fn followers(&self) -> Followers {
-        Followers::new(Arc::clone(&self.raw.shared), self.raw.tracker.clone())
+        Followers::new(Arc::clone(&self.raw.shared), self.raw.tailer.clone())
     }
 
     /// The position after the newest event, without reading the log.
     pub fn next_position(&self) -> u64 {
         self.raw
-            .tracker
+            .tailer
             .as_ref()
-            .map_or_else(|| self.raw.shared.watermark(), |tracker| tracker.newest(&self.raw.shared))
+            .map_or_else(|| self.raw.shared.watermark(), |tailer| tailer.newest(&self.raw.shared))
     }
 
     /// Reads what the writer of another process has published, if that needs no waiting. Returns whether
     /// the store is up to date.
     pub fn catch_up_now(&self) -> bool {
-        let Some(tracker) = &self.raw.tracker else { return true };
-        wait_policy::without_waiting(|| tracker.refresh(&self.raw.shared)).is_ok()
+        let Some(tailer) = &self.raw.tailer else { return true };
+        wait_policy::without_waiting(|| tailer.refresh(&self.raw.shared)).is_ok()
     }
 
     /// Number of events that a follower will miss, because retention rules hide them already. `spec` says what

@@ -1,6 +1,6 @@
 //! Packed appends on their way to another node.
 
-use super::{Durability, MARK_MASK, set_length};
+use super::{Durability, TOKEN_MASK, set_length};
 use crate::codec::{patch, u16_at};
 use crate::host::Host;
 use crate::layouts::{append, append_flag, durability, packed, stamp};
@@ -8,25 +8,25 @@ use crate::options::StoreOptions;
 
 /// The inputs of a stamp.
 #[derive(Debug)]
-pub(crate) struct Stamping<'a> {
+pub(crate) struct RetryContext<'a> {
     /// No append is stored before this position.
     pub(crate) from: u64,
     pub(crate) options: &'a StoreOptions,
     pub(crate) host: &'a dyn Host,
 }
 
-impl Stamping<'_> {
-    fn stamp(&self) -> [u8; stamp::BYTES] {
+impl RetryContext<'_> {
+    fn retry_header(&self) -> [u8; stamp::BYTES] {
         let mut random = [0; 8];
         self.host.random(&mut random);
-        let mark = u64::from_le_bytes(random) & MARK_MASK;
+        let token = u64::from_le_bytes(random) & TOKEN_MASK;
         let durability = match self.options.durability {
             Durability::Sync => durability::SYNC,
             Durability::Interval => durability::INTERVAL,
             Durability::None => durability::NONE,
         };
         packed(&[
-            (stamp::MARK, &(mark as f64).to_le_bytes()),
+            (stamp::MARK, &(token as f64).to_le_bytes()),
             (stamp::FROM, &(self.from as f64).to_le_bytes()),
             (stamp::MAX_PAYLOAD_BYTES, &(self.options.max_payload_bytes as u32).to_le_bytes()),
             (stamp::DURABILITY, &[durability]),
@@ -40,10 +40,14 @@ pub(crate) fn is_repeated(bytes: &[u8]) -> bool {
 }
 
 /// Copies a packed append with another sequence number, and with a stamp if it has none.
-pub(crate) fn lend(bytes: &[u8], sequence: u32, stamping: &Stamping<'_>) -> Vec<u8> {
+pub(crate) fn lend(bytes: &[u8], sequence: u32, retry_context: &RetryContext<'_>) -> Vec<u8> {
     let flags = u16_at(bytes, append::FLAGS);
-    let has_stamp = flags & append_flag::STAMPED != 0;
-    let mut lent = if has_stamp { bytes.to_vec() } else { [bytes, &stamping.stamp()].concat() };
+    let has_retry_header = flags & append_flag::STAMPED != 0;
+    let mut lent = if has_retry_header {
+        bytes.to_vec()
+    } else {
+        [bytes, &retry_context.retry_header()].concat()
+    };
     patch(&mut lent, append::FLAGS, &(flags | append_flag::STAMPED).to_le_bytes());
     patch(&mut lent, append::SEQUENCE, &sequence.to_le_bytes());
     set_length(&mut lent);

@@ -12,8 +12,8 @@ use crate::fs::ALLOCATES_HOLES;
 use crate::index::{Part, RUN_MAX_BYTES, RUN_MAX_EVENTS};
 use crate::limits::UNSYNCED_MAX_BYTES;
 use crate::log::{Durable, End, Shared};
+use crate::maintenance::thread::{Job, MaintenanceThread};
 use crate::options::Durability;
-use crate::upkeep::keeper::{Job, Keeper};
 
 /// Frames up to this size are stored into the mapping. A larger one is written by a call in either
 /// mode, because touching its pages one by one costs more.
@@ -31,7 +31,7 @@ const BLOCK_BYTES: u64 = 4096;
 
 /// Time for which the store's files are trusted to be in their place. A check takes a fiftieth of it
 /// on a machine with slow system calls.
-const PLACE_CHECK_INTERVAL_NS: u64 = 500_000;
+const LOCATION_CHECK_INTERVAL_NS: u64 = 500_000;
 
 /// The way in which frames reach the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,7 +47,7 @@ enum WriteMode {
 pub(super) struct Appender {
     pub(super) shared: Arc<Shared>,
     queue: Arc<Queue>,
-    pub(super) keeper: Arc<Keeper>,
+    pub(super) maintenance: Arc<MaintenanceThread>,
     pub(super) durable: Arc<Durable>,
     pub(super) published_page: Arc<PublishedPage>,
     mode: WriteMode,
@@ -62,16 +62,16 @@ pub(super) struct Appender {
     pub(super) asked_interval: bool,
     pub(super) spare_requested: bool,
     /// Time of the last check that the store's files are in their place.
-    place_checked_ns: u64,
+    location_checked_ns: u64,
     /// Error of the check, if the files were moved or replaced. Nothing can be written then.
-    place_error: Option<Error>,
+    location_error: Option<Error>,
 }
 
 impl Appender {
     pub(super) fn new(
         shared: Arc<Shared>,
         queue: Arc<Queue>,
-        keeper: Arc<Keeper>,
+        maintenance: Arc<MaintenanceThread>,
         durable: Arc<Durable>,
         published_page: Arc<PublishedPage>,
         end: End,
@@ -82,7 +82,7 @@ impl Appender {
         Self {
             shared,
             queue,
-            keeper,
+            maintenance,
             durable,
             published_page,
             mode: if mapped { WriteMode::Map } else { WriteMode::Write },
@@ -92,8 +92,8 @@ impl Appender {
             writes_zeros: false,
             asked_interval: false,
             spare_requested: false,
-            place_checked_ns: 0,
-            place_error: None,
+            location_checked_ns: 0,
+            location_error: None,
         }
     }
 
@@ -130,23 +130,23 @@ impl Appender {
 
     /// Checks that the store's files are in their place, if the last check is too old. Call it only
     /// between groups, because files take no writes after a failed check.
-    pub(super) fn check_place_if_due(&mut self, now_ns: u64) {
-        if self.place_error.is_some()
-            || now_ns.abs_diff(self.place_checked_ns) >= PLACE_CHECK_INTERVAL_NS
+    pub(super) fn check_location_if_due(&mut self, now_ns: u64) {
+        if self.location_error.is_some()
+            || now_ns.abs_diff(self.location_checked_ns) >= LOCATION_CHECK_INTERVAL_NS
         {
-            self.place_checked_ns = now_ns;
-            self.check_place();
+            self.location_checked_ns = now_ns;
+            self.check_location();
         }
     }
 
-    pub(super) fn check_place(&mut self) {
-        let found = self.shared.check_place(self.end.segment());
-        self.place_error = found.and_then(|()| self.published_page.check_unchanged()).err();
+    pub(super) fn check_location(&mut self) {
+        let found = self.shared.check_location(self.end.segment());
+        self.location_error = found.and_then(|()| self.published_page.check_unchanged()).err();
     }
 
     /// The error for appends if the store's files were moved or replaced.
-    pub(super) fn place_error(&self) -> Option<&Error> {
-        self.place_error.as_ref()
+    pub(super) fn location_error(&self) -> Option<&Error> {
+        self.location_error.as_ref()
     }
 
     /// Writes a group that is linked and indexed.
@@ -160,8 +160,8 @@ impl Appender {
         self.write_frame(group.frame())?;
         let tail = self.end.tail();
         tail.set_offsets((group.base - tail.base()) as u32, group.record_offsets());
-        if group.forgets() {
-            tail.add_forgetting(group.offset);
+        if group.has_tombstone() {
+            tail.add_tombstone(group.offset);
         }
         self.end.append(group.frame(), group.count(), group.recorded_us);
         self.write_zeros_ahead(group.length());
@@ -210,7 +210,7 @@ impl Appender {
         if !self.spare_requested && self.end.offset() > self.size / 2 {
             self.spare_requested = true;
             let number = self.end.segment().header.number + 1;
-            self.keeper.queue_job(Job::Spare { number, size: self.next_size() });
+            self.maintenance.queue_job(Job::Spare { number, size: self.next_size() });
         }
     }
 
@@ -240,7 +240,7 @@ impl Appender {
         let next = Arc::clone(self.end.tail());
         self.shared.change_layout(|layout| layout.parts.push(Part::Tail(next)));
         let (totals, end) = (self.end.frames(), self.end.reached());
-        self.keeper.queue_job(Job::Run { tail, totals, end });
-        self.keeper.wait_for_backlog();
+        self.maintenance.queue_job(Job::Run { tail, totals, end });
+        self.maintenance.wait_for_backlog();
     }
 }

@@ -12,17 +12,17 @@ use parking_lot::Mutex;
 
 use super::delivery::Delivery;
 use super::queue::{Queue, Submission};
-use crate::change::Decision;
+use crate::change::Command;
 use crate::error::{Error, Result};
 use crate::outcome::{Outcome, OutcomeSink};
-use crate::submission::{Stamping, as_repeated, is_repeated, lend};
+use crate::submission::{RetryContext, as_repeated, is_repeated, lend};
 
 /// A piece of work.
 #[derive(Debug)]
 pub(crate) enum Task {
     /// A packed append, or the error with which the queue has refused it.
     Append(Result<Vec<u8>>),
-    Decision(Decision),
+    Command(Command),
 }
 
 impl Task {
@@ -35,7 +35,7 @@ impl Task {
     fn bytes(&self) -> usize {
         match self {
             Self::Append(bytes) => bytes.as_ref().map_or(0, Vec::len),
-            Self::Decision(decision) => decision.bytes(),
+            Self::Command(command) => command.bytes(),
         }
     }
 }
@@ -44,7 +44,7 @@ impl Task {
 enum Stage {
     Waiting,
     /// It is in the item under way.
-    Judged(Outcome),
+    Validated(Outcome),
     /// Its item was found in the journal, which has confirmed no put since.
     Found(Outcome),
     /// Another node judges it.
@@ -84,13 +84,13 @@ pub struct Lanes {
     /// Appends.
     pub appends: usize,
     /// Values and forgettings.
-    pub decisions: usize,
+    pub commands: usize,
 }
 
 #[derive(Default)]
 struct Entries {
     appends: VecDeque<Entry>,
-    decisions: VecDeque<Entry>,
+    commands: VecDeque<Entry>,
     /// The last numbers of the two lanes.
     serial: u32,
     decided: u32,
@@ -100,7 +100,7 @@ struct Entries {
 
 impl Entries {
     fn all(&mut self) -> impl Iterator<Item = &mut Entry> {
-        self.appends.iter_mut().chain(&mut self.decisions)
+        self.appends.iter_mut().chain(&mut self.commands)
     }
 
     fn find(&mut self, serial: u32) -> Option<&mut Entry> {
@@ -108,7 +108,7 @@ impl Entries {
         let nth = (serial.wrapping_sub(first) >> 1) as usize;
         match serial & 1 {
             0 => self.appends.get_mut(nth),
-            _ => self.decisions.iter_mut().find(|entry| entry.serial == serial),
+            _ => self.commands.iter_mut().find(|entry| entry.serial == serial),
         }
     }
 }
@@ -144,9 +144,9 @@ impl Backlog {
         self.add(tasks, &sink)
     }
 
-    pub(crate) fn add_decision(&self, one: Decision, sink: &Arc<dyn OutcomeSink>) -> Result<()> {
+    pub(crate) fn add_command(&self, one: Command, sink: &Arc<dyn OutcomeSink>) -> Result<()> {
         self.queue.count_without_bytes();
-        self.add([(0, Task::Decision(one))].into_iter(), sink)
+        self.add([(0, Task::Command(one))].into_iter(), sink)
     }
 
     fn add(
@@ -166,7 +166,7 @@ impl Backlog {
                 (&mut entries.appends, entries.serial, bytes.as_deref().unwrap_or_default())
             } else {
                 entries.decided = entries.decided.wrapping_add(2) | 1;
-                (&mut entries.decisions, entries.decided, &[][..])
+                (&mut entries.commands, entries.decided, &[][..])
             };
             is_news |= !lane.back().is_some_and(Entry::is_waiting);
             let bytes = bytes.len() as u64;
@@ -185,8 +185,8 @@ impl Backlog {
         let waiting =
             |lane: &VecDeque<Entry>| lane.len() - lane.partition_point(|one| !one.is_waiting());
         let lanes =
-            Lanes { appends: waiting(&entries.appends), decisions: waiting(&entries.decisions) };
-        (lanes, entries.appends.len() + entries.decisions.len())
+            Lanes { appends: waiting(&entries.appends), commands: waiting(&entries.commands) };
+        (lanes, entries.appends.len() + entries.commands.len())
     }
 
     /// Returns the first decisions and appends that wait, as far as they fit into `room` bytes. The first
@@ -203,19 +203,19 @@ impl Backlog {
             });
             fitting.map(|entry| (entry.serial, Arc::clone(&entry.task))).collect()
         };
-        (take(&entries.decisions, most.decisions), take(&entries.appends, most.appends))
+        (take(&entries.commands, most.commands), take(&entries.appends, most.appends))
     }
 
     /// Notes the outcomes of an item that is about to be put. Returns false, and notes nothing, if some of
     /// its work was given up meanwhile: its caller was told that it is not written.
-    pub(crate) fn judge(&self, outcomes: Vec<(u32, Outcome)>) -> bool {
+    pub(crate) fn set_outcomes(&self, outcomes: Vec<(u32, Outcome)>) -> bool {
         let mut entries = self.entries.lock();
         if !outcomes.iter().all(|(serial, _)| entries.find(*serial).is_some()) {
             return false;
         }
         for (serial, outcome) in outcomes {
             if let Some(entry) = entries.find(serial) {
-                entry.stage = Stage::Judged(outcome);
+                entry.stage = Stage::Validated(outcome);
             }
         }
         true
@@ -224,7 +224,7 @@ impl Backlog {
     /// Lets the work of the item under way wait again.
     pub(crate) fn lose(&self) {
         self.advance(|stage| match stage {
-            Stage::Judged(_) => Stage::Waiting,
+            Stage::Validated(_) => Stage::Waiting,
             other => other,
         });
     }
@@ -232,8 +232,10 @@ impl Backlog {
     /// Notes that the item under way is in the journal. Outcomes leave if the journal has confirmed that.
     pub(crate) fn keep(&self, is_confirmed: bool) {
         self.advance(|stage| match stage {
-            Stage::Judged(outcome) | Stage::Found(outcome) if is_confirmed => Stage::Done(outcome),
-            Stage::Judged(outcome) => Stage::Found(outcome),
+            Stage::Validated(outcome) | Stage::Found(outcome) if is_confirmed => {
+                Stage::Done(outcome)
+            }
+            Stage::Validated(outcome) => Stage::Found(outcome),
             other => other,
         });
     }
@@ -248,7 +250,7 @@ impl Backlog {
 
     /// Packs the first appends that wait for another node. Each gets a stamp, so that it is stored once,
     /// whichever node judges it in the end.
-    pub(crate) fn lend(&self, stamping: &Stamping<'_>, room: usize) -> Vec<u8> {
+    pub(crate) fn lend(&self, retry_context: &RetryContext<'_>, room: usize) -> Vec<u8> {
         let mut entries = self.entries.lock();
         let mut packed = Vec::new();
         for entry in entries.appends.iter_mut().filter(|entry| entry.is_waiting()) {
@@ -256,7 +258,7 @@ impl Backlog {
                 Task::Append(Ok(bytes))
                     if packed.is_empty() || packed.len() + bytes.len() <= room =>
                 {
-                    let lent = lend(bytes, entry.serial, stamping);
+                    let lent = lend(bytes, entry.serial, retry_context);
                     packed.extend_from_slice(&lent);
                     (entry.task, entry.stage) = (Arc::new(Task::Append(Ok(lent))), Stage::Lent);
                 }
@@ -294,10 +296,10 @@ impl Backlog {
         for entry in entries.all().filter(|entry| now.duration_since(entry.since) >= after) {
             let may_be_written = match &entry.stage {
                 Stage::Done(_) => continue,
-                Stage::Waiting | Stage::Judged(Err(_)) | Stage::Found(Err(_)) => {
+                Stage::Waiting | Stage::Validated(Err(_)) | Stage::Found(Err(_)) => {
                     entry.is_repeated()
                 }
-                Stage::Judged(Ok(_)) | Stage::Found(Ok(_)) | Stage::Lent => true,
+                Stage::Validated(Ok(_)) | Stage::Found(Ok(_)) | Stage::Lent => true,
             };
             entry.stage =
                 Stage::Done(Err(if may_be_written { unknown } else { not_written }.clone()));
@@ -317,7 +319,7 @@ impl Backlog {
     /// Delivers the outcomes that are final, as far as all before them are. The lock keeps their order.
     fn deliver(&self, entries: &mut Entries) {
         let mut delivery = Delivery::default();
-        for lane in [&mut entries.appends, &mut entries.decisions] {
+        for lane in [&mut entries.appends, &mut entries.commands] {
             let done = lane.iter().take_while(|one| matches!(one.stage, Stage::Done(_))).count();
             for entry in lane.drain(..done) {
                 if let Stage::Done(outcome) = entry.stage {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::group::{Content, Mark};
+use super::group::{Content, Savepoint};
 use super::sequencer::Sequencer;
 use crate::chain::{Digestible, GENESIS, MetadataKind, content_hash};
 use crate::error::Result;
@@ -28,9 +28,9 @@ impl Sequencer {
     }
 
     /// Removes from the group what was added after a mark, and its forgetting.
-    pub(super) fn take_back(&mut self, mark: Mark) {
-        self.group.roll_back(mark, &mut self.dictionary, &mut self.heads);
-        self.group.forget(Vec::new());
+    pub(super) fn take_back(&mut self, savepoint: Savepoint) {
+        self.group.roll_back(savepoint, &mut self.dictionary, &mut self.heads);
+        self.group.set_tombstone(Vec::new());
     }
 
     /// The tail in which the group's events are indexed.
@@ -39,7 +39,7 @@ impl Sequencer {
     }
 
     /// Adds an event to the group, and returns its version.
-    pub(super) fn push(&mut self, event: &NewEvent<'_>, slot: u32, mark: Option<u64>) -> u64 {
+    pub(super) fn push(&mut self, event: &NewEvent<'_>, slot: u32, token: Option<u64>) -> u64 {
         let made_clock;
         let clock = if let Some(clock) = event.clock {
             clock
@@ -47,7 +47,7 @@ impl Sequencer {
             made_clock = self.times.clock().to_be_bytes();
             &made_clock[..]
         };
-        let id = event.id.unwrap_or_else(|| self.make_id(mark));
+        let id = event.id.unwrap_or_else(|| self.make_id(token));
         // Other ids of the store are found by their time.
         let given_id = event.id.is_some() || made_at_ms(&id) != Some(self.group.recorded_us / 1000);
         self.push_decided(event, slot, (clock, event.clock.is_none()), (id, given_id))
@@ -147,9 +147,9 @@ impl Sequencer {
         self.group.indexed = self.group.count() as usize;
     }
 
-    fn make_id(&mut self, mark: Option<u64>) -> [u8; 16] {
+    fn make_id(&mut self, token: Option<u64>) -> [u8; 16] {
         let host = &self.shared.host;
-        self.times.id(mark, || {
+        self.times.id(token, || {
             let mut seed = [0; 16];
             host.random(&mut seed);
             u128::from_le_bytes(seed)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::queue::{Queue, Submission, SyncRequest, Work};
 use crate::error::Error;
-use crate::log::{Forgotten, Shared};
+use crate::log::{Shared, TombstoneSet};
 use crate::options::Durability;
 use crate::outcome::{Outcome, OutcomeSink};
 
@@ -30,7 +30,7 @@ pub(super) struct Delivery {
     /// The outcomes so far have to be synced before they are delivered.
     pub(super) sync: bool,
     /// Everything that is hidden once the group is released, if the group changes that.
-    pub(super) forgotten: Option<Arc<Forgotten>>,
+    pub(super) tombstones: Option<Arc<TombstoneSet>>,
 }
 
 impl Delivery {

@@ -11,7 +11,7 @@ use crate::event::NewEvent;
 use crate::format::checksum::Checksum;
 use crate::format::events::FrameParts;
 use crate::format::frame::{
-    ALIGNMENT, DEFINITION_HEADER_LEN, DEFINITIONS_LENGTH_LEN, FORGETTING_LENGTH_LEN, HEADER_LEN,
+    ALIGNMENT, DEFINITION_HEADER_LEN, DEFINITIONS_LENGTH_LEN, HEADER_LEN, TOMBSTONE_LENGTH_LEN,
     TRAILER_LEN, put_definition,
 };
 use crate::format::record::{self, NewRecord, Record};
@@ -21,7 +21,7 @@ const KEPT_BYTES: usize = 8 << 20;
 
 /// The lengths of a group at one moment, to roll back to if an append does not fit.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Mark {
+pub(super) struct Savepoint {
     definitions: usize,
     records: usize,
     encodings: usize,
@@ -30,7 +30,7 @@ pub(super) struct Mark {
     strings: usize,
 }
 
-impl Mark {
+impl Savepoint {
     /// Whether the mark was set before the group's first event.
     pub(super) fn is_first(self) -> bool {
         self.planned == 0
@@ -75,9 +75,9 @@ pub(super) struct Group {
     tags: Vec<u32>,
     /// Links of the events that are linked already, which are the first ones.
     links: Vec<Hash>,
-    /// The encoded [`Forgetting`](crate::format::forgetting::Forgetting) of the frame; empty if it has
+    /// The encoded [`Tombstone`](crate::format::forgetting::Forgetting) of the frame; empty if it has
     /// none.
-    forgetting: Vec<u8>,
+    tombstone: Vec<u8>,
     /// Number of events that are in the tail already.
     pub(super) indexed: usize,
     /// The finished frame.
@@ -90,7 +90,7 @@ impl Group {
     pub(super) fn start(&mut self, offset: u64, base: u64, recorded_us: u64) {
         (self.offset, self.base, self.recorded_us) = (offset, base, recorded_us);
         self.indexed = 0;
-        self.forgetting = Vec::new();
+        self.tombstone = Vec::new();
         self.planned.clear();
         self.tags.clear();
         self.links.clear();
@@ -108,16 +108,16 @@ impl Group {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.planned.is_empty() && self.forgetting.is_empty()
+        self.planned.is_empty() && self.tombstone.is_empty()
     }
 
     /// Adds what the frame hides from readers, or shows again.
-    pub(super) fn forget(&mut self, forgetting: Vec<u8>) {
-        self.forgetting = forgetting;
+    pub(super) fn set_tombstone(&mut self, tombstone: Vec<u8>) {
+        self.tombstone = tombstone;
     }
 
-    pub(super) fn forgets(&self) -> bool {
-        !self.forgetting.is_empty()
+    pub(super) fn has_tombstone(&self) -> bool {
+        !self.tombstone.is_empty()
     }
 
     /// Bytes of the frame if it were finished now.
@@ -131,17 +131,17 @@ impl Group {
             is_estimated: false,
             base: self.base,
             count: self.planned.len() as u32,
-            gone: 0,
+            purged: 0,
             recorded_us: self.recorded_us,
             definitions: &self.definitions,
             records: &self.records,
-            remains: &[],
-            forgetting: &self.forgetting,
+            purge_stubs: &[],
+            tombstone: &self.tombstone,
         }
     }
 
-    pub(super) fn mark(&self, dictionary: &Dictionary) -> Mark {
-        Mark {
+    pub(super) fn savepoint(&self, dictionary: &Dictionary) -> Savepoint {
+        Savepoint {
             definitions: self.definitions.len(),
             records: self.records.len(),
             encodings: self.encodings.len(),
@@ -152,9 +152,14 @@ impl Group {
     }
 
     /// Removes everything that was added after a mark.
-    pub(super) fn roll_back(&mut self, mark: Mark, dictionary: &mut Dictionary, heads: &mut Heads) {
-        let kept = self.next_definition() - (self.definitions.len() - mark.definitions) as u64;
-        for planned in self.planned.drain(mark.planned..).rev() {
+    pub(super) fn roll_back(
+        &mut self,
+        savepoint: Savepoint,
+        dictionary: &mut Dictionary,
+        heads: &mut Heads,
+    ) {
+        let kept = self.next_definition() - (self.definitions.len() - savepoint.definitions) as u64;
+        for planned in self.planned.drain(savepoint.planned..).rev() {
             if let Some(head) = heads.get_mut(planned.slot) {
                 (head.next_version, head.next_visible, head.position) = planned.before;
             }
@@ -163,11 +168,11 @@ impl Group {
                 heads.set_defined(planned.slot, 0, 0);
             }
         }
-        self.definitions.truncate(mark.definitions);
-        self.records.truncate(mark.records);
-        self.encodings.truncate(mark.encodings);
-        self.tags.truncate(mark.tags);
-        dictionary.truncate(mark.strings);
+        self.definitions.truncate(savepoint.definitions);
+        self.records.truncate(savepoint.records);
+        self.encodings.truncate(savepoint.encodings);
+        self.tags.truncate(savepoint.tags);
+        dictionary.truncate(savepoint.strings);
     }
 
     /// Returns the dictionary's number of a string, and defines it if the segment does not have it
@@ -376,8 +381,8 @@ impl Group {
             strings.iter().map(|text| DEFINITION_HEADER_LEN + text.len()).sum();
         // A reference may take up to five bytes in another segment where it took one here.
         let records = self.records.len() + references * 4;
-        let forgetting = FORGETTING_LENGTH_LEN + self.forgetting.len();
-        let fixed = HEADER_LEN + DEFINITIONS_LENGTH_LEN + forgetting + TRAILER_LEN;
+        let tombstone = TOMBSTONE_LENGTH_LEN + self.tombstone.len();
+        let fixed = HEADER_LEN + DEFINITIONS_LENGTH_LEN + tombstone + TRAILER_LEN;
         ((fixed + definitions + records) as u64).next_multiple_of(ALIGNMENT)
     }
 }

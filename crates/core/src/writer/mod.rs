@@ -11,23 +11,23 @@
 //! and at the durability that its append asked for. After one failed write or sync nothing is
 //! acknowledged.
 
-mod announced;
 mod appender;
 mod backlog;
 mod building;
+mod commit_delay;
+mod deduplication;
 mod delivery;
 mod dictionary;
 mod group;
 mod heads;
-mod judge;
-mod marks;
-mod node;
 mod queue;
 mod release;
+mod replication;
 mod rotate;
 mod sequencer;
 mod spin;
 mod times;
+mod validate;
 mod waiter;
 
 use std::collections::VecDeque;
@@ -38,22 +38,22 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::change::{Commit, Extent};
 use crate::error::{Error, Result};
-use crate::format::forgetting::Forgetting;
 use crate::format::published::PublishedPage;
+use crate::format::tombstone::Tombstone;
 use crate::log::{Durable, Reached, Shared};
+use crate::maintenance::thread::MaintenanceThread;
 use crate::outcome::OutcomeSink;
 use crate::positions::Positions;
 use crate::recovery::Recovered;
 use crate::segment::Segment;
-use crate::upkeep::keeper::Keeper;
 
 use appender::Appender;
 pub use backlog::Lanes;
 pub(crate) use backlog::{Backlog, Task};
 use delivery::Delivery;
-use node::Tried;
 use queue::{Queue, Ticket, WakeReason, Work};
 use release::{LazyReleaseLock, Release};
+use replication::Tried;
 use sequencer::Sequencer;
 use waiter::Gate;
 pub(crate) use waiter::Waiter;
@@ -73,7 +73,7 @@ pub(crate) struct Writer {
     queue: Arc<Queue>,
     /// Takes the appends in the place of the queue, if the store is a node.
     backlog: Option<Backlog>,
-    keeper: Arc<Keeper>,
+    maintenance: Arc<MaintenanceThread>,
     durable: Arc<Durable>,
     sequencer: Mutex<Sequencer>,
     release: Mutex<Release>,
@@ -83,7 +83,7 @@ impl Writer {
     /// Creates a writer that goes on where recovery left off.
     pub(crate) fn new(
         shared: &Arc<Shared>,
-        keeper: Arc<Keeper>,
+        maintenance: Arc<MaintenanceThread>,
         durable: Arc<Durable>,
         published_page: PublishedPage,
         recovered: Recovered,
@@ -94,7 +94,7 @@ impl Writer {
         let release = Mutex::new(Release::new(
             Arc::clone(shared),
             Arc::clone(&queue),
-            Arc::clone(&keeper),
+            Arc::clone(&maintenance),
             Arc::clone(&durable),
             Arc::clone(&published_page),
             end.reached(),
@@ -104,7 +104,7 @@ impl Writer {
         let appender = Appender::new(
             Arc::clone(shared),
             Arc::clone(&queue),
-            Arc::clone(&keeper),
+            Arc::clone(&maintenance),
             Arc::clone(&durable),
             published_page,
             end,
@@ -122,7 +122,7 @@ impl Writer {
             shared: Arc::clone(shared),
             backlog: shared.options.is_node.then(|| Backlog::new(Arc::clone(&queue))),
             queue,
-            keeper,
+            maintenance,
             durable,
             sequencer: Mutex::new(sequencer),
             release,
@@ -130,13 +130,13 @@ impl Writer {
     }
 
     /// Starts the keeper's thread.
-    pub(crate) fn start_keeper(&self) -> Result<()> {
-        self.keeper.start()
+    pub(crate) fn start_maintenance(&self) -> Result<()> {
+        self.maintenance.start()
     }
 
     /// Notes in the manifest that the store has a state log.
     pub(crate) fn note_state_log(&self) -> Result<()> {
-        self.keeper.note_state_log()
+        self.maintenance.note_state_log()
     }
 
     /// Queues packed appends; `more` announces that others follow at once.
@@ -178,19 +178,19 @@ impl Writer {
 
     /// Makes versions that do not know these features refuse the store.
     pub(crate) fn note_features(&self, features: u64) -> Result<()> {
-        self.keeper.note_features(features)
+        self.maintenance.note_features(features)
     }
 
     /// Submits one append that hides events from readers, or shows them again, in the same commit.
-    pub(crate) fn forget(
+    pub(crate) fn submit_tombstone(
         &self,
         bytes: Vec<u8>,
         sink: Arc<dyn OutcomeSink>,
-        forgetting: Forgetting,
+        tombstone: Tombstone,
     ) -> Result<()> {
-        self.note_features(forgetting.removal.features())?;
+        self.note_features(tombstone.removal.features())?;
         let mut submission = self.queue.admit(bytes, sink)?;
-        submission.forgetting = Some(forgetting);
+        submission.tombstone = Some(tombstone);
         self.queue.push(Work::Append(submission), false)
     }
 
@@ -220,8 +220,8 @@ impl Writer {
         self.backlog.as_ref()
     }
 
-    pub(crate) fn keeper(&self) -> &Keeper {
-        &self.keeper
+    pub(crate) fn maintenance(&self) -> &MaintenanceThread {
+        &self.maintenance
     }
 
     /// The extent of the log, and the recorded time of its last frame.
@@ -234,41 +234,41 @@ impl Writer {
     pub(crate) fn try_appends(
         &self,
         appends: &[Result<&[u8]>],
-        forgetting: Option<&Forgetting>,
+        tombstone: Option<&Tombstone>,
     ) -> Result<Tried> {
         self.with_sequencer(|sequencer, release| {
-            Ok(sequencer.try_appends(appends, forgetting, release))
+            Ok(sequencer.try_appends(appends, tombstone, release))
         })
     }
 
     /// Notes marks of appends that a node has refused.
-    pub(crate) fn note_refused(&self, marks: &[u64]) {
-        for mark in marks {
-            self.sequencer.lock().marks.refused.add(*mark);
+    pub(crate) fn note_refused(&self, tokens: &[u64]) {
+        for token in tokens {
+            self.sequencer.lock().tokens.refused.add(*token);
         }
     }
 
     /// Writes what a node has decided.
     pub(crate) fn apply(&self, commit: &Commit<'_>) -> Result<()> {
-        if let Some(forgetting) = &commit.forgetting {
-            self.note_features(forgetting.removal.features())?;
+        if let Some(tombstone) = &commit.tombstone {
+            self.note_features(tombstone.removal.features())?;
         }
         self.with_sequencer(|sequencer, release| sequencer.apply(commit, release))
     }
 
     /// Waits until the sealed segments have their indexes.
     pub(crate) fn wait_for_indexes(&self) -> Result<()> {
-        self.keeper.wait_for_indexes()
+        self.maintenance.wait_for_indexes()
     }
 
     /// Renews the files of the key index that cover some of these events.
     pub(crate) fn renew_key_index(&self, positions: Positions) -> Result<()> {
-        self.keeper.renew_key_index(positions)
+        self.maintenance.renew_key_index(positions)
     }
 
     /// Takes a segment that was written again into use, and tells readers in other processes.
     pub(crate) fn list_rewritten(&self, segment: &Segment) -> Result<()> {
-        self.keeper.list_rewritten(&segment.header)?;
+        self.maintenance.list_rewritten(&segment.header)?;
         self.release.lock().store_published(false);
         Ok(())
     }
@@ -311,16 +311,16 @@ impl Writer {
     }
 
     /// Fails if the store's files were moved, replaced or overwritten.
-    pub(crate) fn check_place(&self) -> Result<()> {
+    pub(crate) fn check_location(&self) -> Result<()> {
         let mut sequencer = self.sequencer.lock();
-        sequencer.appender.check_place();
-        sequencer.appender.place_error().cloned().map_or(Ok(()), Err)
+        sequencer.appender.check_location();
+        sequencer.appender.location_error().cloned().map_or(Ok(()), Err)
     }
 
     /// Syncs the log, and stops the keeper even if that fails.
     pub(crate) fn finish(&self) {
         self.supervise(|| self.sequencer.lock().finish(&mut self.release.lock()));
-        self.supervise(|| self.keeper.stop());
+        self.supervise(|| self.maintenance.stop());
     }
 
     fn work(&self) {
@@ -366,7 +366,7 @@ impl Writer {
         release: &mut LazyReleaseLock<'_>,
     ) {
         while delivery.needs_sync(&self.shared) && sequencer.is_below(OPEN_BELOW_BYTES) {
-            self.queue.await_announced();
+            self.queue.delay_commit();
             let more = self.queue.pop(WORK_BYTES);
             if more.is_empty() {
                 break;

@@ -8,11 +8,11 @@ use std::time::Instant;
 
 use parking_lot::{Condvar, Mutex};
 
-use super::announced::Announced;
+use super::commit_delay::CommitDelay;
 use super::spin::yield_once;
 use super::waiter::Gate;
 use crate::error::{Argument, Error, Result};
-use crate::format::forgetting::Forgetting;
+use crate::format::tombstone::Tombstone;
 use crate::outcome::OutcomeSink;
 
 /// Whether the machine has several cores. Waiting without sleeping pays only where other threads
@@ -28,7 +28,7 @@ pub(crate) struct Submission {
     pub(crate) appends: Vec<(u32, std::result::Result<std::ops::Range<usize>, Error>)>,
     pub(crate) sink: Arc<dyn OutcomeSink>,
     /// The events that the only append hides from readers, or shows again, in the same commit.
-    pub(crate) forgetting: Option<Forgetting>,
+    pub(crate) tombstone: Option<Tombstone>,
 }
 
 /// Work for the writer.
@@ -113,7 +113,7 @@ pub(crate) struct Queue {
     state: Mutex<QueuedWork>,
     changed: Condvar,
     max_bytes: u64,
-    announced: Announced,
+    commit_delay: CommitDelay,
     /// A thread is building a group and will take new work until it closes the group, so no other
     /// thread has to be woken.
     is_draining: AtomicBool,
@@ -130,7 +130,7 @@ impl Queue {
             state: Mutex::default(),
             changed: Condvar::new(),
             max_bytes,
-            announced: Announced::default(),
+            commit_delay: CommitDelay::default(),
             is_draining: AtomicBool::new(false),
             ready: AtomicBool::new(false),
             gates: Default::default(),
@@ -160,7 +160,7 @@ impl Queue {
             }
             state.pending_appends += 1;
         }
-        Ok(Submission { bytes, appends, sink, forgetting: None })
+        Ok(Submission { bytes, appends, sink, tombstone: None })
     }
 
     /// Counts work that gets an outcome like an append, and is always taken.
@@ -175,7 +175,7 @@ impl Queue {
             return Err(Error::Closed);
         }
         state.work.push_back(work);
-        self.announced.set(more);
+        self.commit_delay.set(more);
         self.ready.store(true, Ordering::Release);
         drop(state);
         if !self.is_draining.load(Ordering::Acquire) {
@@ -214,14 +214,14 @@ impl Queue {
 
     /// Announces whether more work follows at once.
     pub(super) fn announce(&self, more: bool) {
-        self.announced.set(more);
+        self.commit_delay.set(more);
     }
 
     /// Waits a moment for announced work. The caller then takes it with `pop`.
-    pub(super) fn await_announced(&self) {
+    pub(super) fn delay_commit(&self) {
         let is_ready = || self.ready.load(Ordering::Acquire);
-        if *SEVERAL_CORES && !is_ready() && self.announced.is_worth_waiting() {
-            self.announced.wait(is_ready, yield_once);
+        if *SEVERAL_CORES && !is_ready() && self.commit_delay.is_worth_waiting() {
+            self.commit_delay.wait(is_ready, yield_once);
         }
     }
 

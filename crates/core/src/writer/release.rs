@@ -11,7 +11,7 @@ use super::queue::Queue;
 use crate::error::Result;
 use crate::format::published::{Published, PublishedPage};
 use crate::log::{Durable, Reached, Shared};
-use crate::upkeep::keeper::Keeper;
+use crate::maintenance::thread::MaintenanceThread;
 
 /// Locks the release when it is first needed, and holds it until dropped.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ const WAKE_INTERVAL: Duration = Duration::from_micros(200);
 pub(super) struct Release {
     shared: Arc<Shared>,
     queue: Arc<Queue>,
-    keeper: Arc<Keeper>,
+    maintenance: Arc<MaintenanceThread>,
     durable: Arc<Durable>,
     published_page: Arc<PublishedPage>,
     boot_id: [u8; 16],
@@ -54,7 +54,7 @@ impl Release {
     pub(super) fn new(
         shared: Arc<Shared>,
         queue: Arc<Queue>,
-        keeper: Arc<Keeper>,
+        maintenance: Arc<MaintenanceThread>,
         durable: Arc<Durable>,
         published_page: Arc<PublishedPage>,
         released: Reached,
@@ -64,7 +64,7 @@ impl Release {
         Self {
             shared,
             queue,
-            keeper,
+            maintenance,
             durable,
             published_page,
             boot_id,
@@ -93,7 +93,7 @@ impl Release {
     /// Releases a group: syncs it if that is asked for, publishes it, and delivers its outcomes.
     /// `written` is the end of the log after the group.
     pub(super) fn release(&mut self, written: Result<Reached>, delivery: &mut Delivery) {
-        let forgotten = delivery.forgotten.take();
+        let tombstones = delivery.tombstones.take();
         let released = written.and_then(|reached| {
             if delivery.needs_sync(&self.shared) {
                 self.durable.reach(&reached)?;
@@ -105,8 +105,8 @@ impl Release {
         });
         match released {
             Ok(reached) => {
-                if let Some(forgotten) = forgotten {
-                    self.shared.publish_forgotten(forgotten, reached.next_position);
+                if let Some(tombstones) = tombstones {
+                    self.shared.publish_tombstones(tombstones, reached.next_position);
                 }
                 self.publish(reached);
                 delivery.release(&self.queue);
@@ -158,7 +158,7 @@ impl Release {
             offset: if poisoned { durable_upto } else { *offset },
             next_position: if poisoned { synced } else { *next_position },
             durable_upto,
-            manifest_generation: self.keeper.manifest_generation(),
+            manifest_generation: self.maintenance.manifest_generation(),
             clean,
             poisoned,
             replaced: false,

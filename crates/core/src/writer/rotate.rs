@@ -9,8 +9,8 @@ use crate::error::{AtPath, Error, Result};
 use crate::format::frame::{self, FrameHeader, FrameKind, SEAL_LEN, Seal};
 use crate::index::Part;
 use crate::limits::SEGMENT_MIN_BYTES;
+use crate::maintenance::thread::{Job, Spare};
 use crate::segment::{HEADER_PAGE, Segment, SegmentHeader};
-use crate::upkeep::keeper::{Job, Spare};
 
 /// Each segment is larger than the last by this factor, up to the largest size, so that a small
 /// store stays small.
@@ -40,7 +40,7 @@ impl Appender {
         if let Some(error) = self.shared.poisoned() {
             return Err(error);
         }
-        self.keeper.check_unwritten_tails()?;
+        self.maintenance.check_unwritten_tails()?;
         // The spare is requested again after the next write, whether this succeeds or not.
         self.spare_requested = false;
         let spare = self.take_spare(bound)?;
@@ -59,7 +59,7 @@ impl Appender {
         let usual = if is_early { self.size } else { self.next_size() };
         let mut size = usual.max(least);
         loop {
-            match self.keeper.take_spare(self.end.segment().header.number + 1, size) {
+            match self.maintenance.take_spare(self.end.segment().header.number + 1, size) {
                 Err(Error::DiskFull { .. }) if size > least => size = (size / GROWTH).max(least),
                 made => return made,
             }
@@ -89,7 +89,7 @@ impl Appender {
             base: next_position,
             count: 0,
             durable_upto: self.durable.synced_upto(segment) as u32,
-            gone: 0,
+            purged: 0,
             recorded_us,
         };
         let (body, offset) = (seal.encode_body(), self.end.offset());
@@ -137,8 +137,8 @@ impl Appender {
             layout.segments.push(segment);
             layout.parts.push(Part::Tail(tail));
         });
-        self.keeper.queue_job(Job::Seal { segment: sealed, totals });
-        self.keeper.wait_for_backlog();
+        self.maintenance.queue_job(Job::Seal { segment: sealed, totals });
+        self.maintenance.wait_for_backlog();
         self.size = spare.size;
         self.zeros_end = HEADER_PAGE;
         self.spare_requested = false;

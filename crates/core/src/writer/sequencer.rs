@@ -4,25 +4,25 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::appender::Appender;
+use super::deduplication::RecentTokens;
 use super::delivery::Delivery;
 use super::dictionary::Dictionary;
 use super::group::Group;
 use super::heads::Heads;
-use super::marks::Marks;
-use super::node::Trial;
 use super::queue::{Submission, Work};
 use super::release::{LazyReleaseLock, Release};
+use super::replication::Trial;
 use super::times::Times;
 use crate::chain::Lanes;
 use crate::error::{Argument, Error, Result};
-use crate::format::forgetting::Forgetting;
+use crate::format::tombstone::Tombstone;
 use crate::limits::FRAME_MAX_BYTES;
-use crate::log::{Forgotten, Reached, Shared, View};
+use crate::log::{Reached, Shared, TombstoneSet, View};
+use crate::maintenance;
 use crate::options::Durability;
 use crate::outcome::{Outcome, Receipt};
 use crate::progress::Unobserved;
 use crate::submission::Append;
-use crate::upkeep;
 
 /// The result of judging an append.
 pub(super) enum Verdict {
@@ -70,7 +70,7 @@ pub(super) struct Sequencer {
     pub(super) dictionary: Dictionary,
     pub(super) heads: Heads,
     pub(super) times: Times,
-    pub(super) marks: Marks,
+    pub(super) tokens: RecentTokens,
     pub(super) lanes: Lanes,
     /// Set while a node tries a group, and the number of those so far.
     pub(super) trial: Option<Trial>,
@@ -90,7 +90,7 @@ impl Sequencer {
                 appender.end.next_position(),
                 store_clock,
             ),
-            marks: Marks::default(),
+            tokens: RecentTokens::default(),
             lanes: Lanes::default(),
             trial: None,
             trials: 0,
@@ -148,7 +148,7 @@ impl Sequencer {
             let outcome = match append {
                 Ok(range) => {
                     let bytes = submission.bytes.get(range.clone()).unwrap_or_default();
-                    self.sequence_append(bytes, submission.forgetting.as_ref(), delivery, release)
+                    self.sequence_append(bytes, submission.tombstone.as_ref(), delivery, release)
                 }
                 Err(error) => Err(error.clone()),
             };
@@ -160,7 +160,7 @@ impl Sequencer {
     pub(super) fn admit<'a>(&self, bytes: &'a [u8]) -> Result<Append<'a>> {
         let options = &self.shared.options;
         let mut append = Append::decode(bytes, options.max_payload_bytes)?;
-        let senders = append.stamp.and_then(|stamp| stamp.durability);
+        let senders = append.retry_header.and_then(|retry_header| retry_header.durability);
         if append.durability.is_some_and(|asked| asked < senders.unwrap_or(options.durability)) {
             return Err(Error::invalid(
                 Argument::Durability,
@@ -174,18 +174,18 @@ impl Sequencer {
     fn sequence_append(
         &mut self,
         bytes: &[u8],
-        forgetting: Option<&Forgetting>,
+        tombstone: Option<&Tombstone>,
         delivery: &mut Delivery,
         release: &mut LazyReleaseLock<'_>,
     ) -> Outcome {
         let append = self.admit(bytes)?;
         loop {
-            match self.with_log(release, |own| own.judge(&append, forgetting))? {
+            match self.with_log(release, |own| own.validate(&append, tombstone))? {
                 Verdict::Accepted(receipt) | Verdict::NothingToWrite(receipt) => {
                     delivery.sync |= append.durability == Some(Durability::Sync);
                     self.appender.asked_interval |= append.durability == Some(Durability::Interval);
-                    if let Some(forgetting) = forgetting.filter(|_| self.group.forgets()) {
-                        self.commit_forgetting(forgetting, delivery, release)?;
+                    if let Some(tombstone) = tombstone.filter(|_| self.group.has_tombstone()) {
+                        self.commit_tombstone(tombstone, delivery, release)?;
                     }
                     return Ok(receipt);
                 }
@@ -210,14 +210,14 @@ impl Sequencer {
             if let Some(error) = self.shared.poisoned() {
                 return Err(error);
             }
-            if let Some(error) = self.appender.place_error() {
+            if let Some(error) = self.appender.location_error() {
                 return Err(error.clone());
             }
             self.prepare_log(release)?;
             match step(self) {
                 Err(Error::StaleIndex { path }) => {
                     let view = View::new(self.shared.layout(), u64::MAX, false);
-                    upkeep::rebuild(&self.shared, &view, &path, &Unobserved)?;
+                    maintenance::rebuild(&self.shared, &view, &path, &Unobserved)?;
                 }
                 other => return other.map_err(|error| self.shared.report_error(error)),
             }
@@ -234,16 +234,16 @@ impl Sequencer {
 
     /// Writes, syncs and releases a group that hides events or shows them again. Appends after it
     /// are judged by what readers see then.
-    pub(super) fn commit_forgetting(
+    pub(super) fn commit_tombstone(
         &mut self,
-        forgetting: &Forgetting,
+        tombstone: &Tombstone,
         delivery: &mut Delivery,
         release: &mut LazyReleaseLock<'_>,
     ) -> Result<()> {
-        let place = (self.appender.end.segment().header.number, self.group.offset as u32);
-        let mut forgotten = Forgotten::clone(&self.shared.layout().forgotten);
-        forgotten.apply(forgetting, place);
-        delivery.forgotten = Some(Arc::new(forgotten));
+        let address = (self.appender.end.segment().header.number, self.group.offset as u32);
+        let mut tombstones = TombstoneSet::clone(&self.shared.layout().tombstones);
+        tombstones.apply(tombstone, address);
+        delivery.tombstones = Some(Arc::new(tombstones));
         delivery.sync = true;
         self.commit(delivery, release);
         self.heads.clear();
@@ -265,7 +265,7 @@ impl Sequencer {
 
     pub(super) fn start_group(&mut self) {
         self.heads.trim();
-        self.marks.start_group();
+        self.tokens.start_group();
         if self.shared.options.isolates_damage {
             self.dictionary.clear();
         } else {
@@ -275,7 +275,7 @@ impl Sequencer {
         let end = &self.appender.end;
         self.times.set(now, end.next_position());
         self.group.start(end.offset(), end.next_position(), self.times.recorded_us());
-        self.appender.check_place_if_due(now);
+        self.appender.check_location_if_due(now);
     }
 
     /// Whether the open group takes fewer than this number of bytes.
@@ -307,7 +307,7 @@ impl Sequencer {
     pub(super) fn finish(&mut self, release: &mut Release) {
         let begun = std::mem::replace(&mut self.stage, Stage::Finished) == Stage::Begun;
         let appender = &mut self.appender;
-        appender.check_place();
+        appender.check_location();
         if appender.published_page.check_unchanged().is_err() {
             return;
         }

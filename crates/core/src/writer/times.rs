@@ -1,7 +1,7 @@
 //! Times and ids that the writer gives to events: the recorded time, and the clocks and ids that
 //! callers leave out.
 
-use crate::submission::MARK_MASK;
+use crate::submission::TOKEN_MASK;
 
 /// Largest step back of the machine's clock after which clocks and ids go on counting from where
 /// they were. After a larger step the clock was wrong before, and they go back with it.
@@ -77,9 +77,9 @@ impl Times {
         self.last_clock
     }
 
-    /// Makes an id that ends with `mark`, if there is one. `seed` is called once a millisecond.
-    pub(super) fn id(&mut self, mark: Option<u64>, seed: impl FnOnce() -> u128) -> [u8; 16] {
-        self.ids.next(self.now_us / 1000, mark, seed)
+    /// Makes an id that ends with `token`, if there is one. `seed` is called once a millisecond.
+    pub(super) fn id(&mut self, token: Option<u64>, seed: impl FnOnce() -> u128) -> [u8; 16] {
+        self.ids.next(self.now_us / 1000, token, seed)
     }
 
     /// A position before which no event was recorded in a millisecond.
@@ -98,7 +98,7 @@ struct IdMaker {
 }
 
 impl IdMaker {
-    fn next(&mut self, now_ms: u64, mark: Option<u64>, seed: impl FnOnce() -> u128) -> [u8; 16] {
+    fn next(&mut self, now_ms: u64, token: Option<u64>, seed: impl FnOnce() -> u128) -> [u8; 16] {
         const LOW_MASK: u128 = (1 << 74) - 1;
         if now_ms > self.ms || self.ms - now_ms > PUT_BACK_MAX_MS || self.low == 0 {
             self.ms = now_ms;
@@ -107,9 +107,9 @@ impl IdMaker {
         } else {
             self.low = (self.low + 1) & LOW_MASK;
         }
-        if let Some(mark) = mark {
-            // The bits above the mark count up, so that the id is above the one before.
-            self.low = ((self.low | u128::from(MARK_MASK)) + 1 + u128::from(mark)) & LOW_MASK;
+        if let Some(token) = token {
+            // The bits above the token count up, so that the id is above the one before.
+            self.low = ((self.low | u128::from(TOKEN_MASK)) + 1 + u128::from(token)) & LOW_MASK;
         }
         let rand_a = (self.low >> 62) & 0xfff;
         let rand_b = self.low & ((1 << 62) - 1);
@@ -131,9 +131,9 @@ mod tests {
         let mut maker = IdMaker::default();
         let mut last = [0; 16];
         for i in 0..10_000_u64 {
-            let mark = (i % 3 == 0).then_some(MARK_MASK - i);
-            let id = maker.next(1_700_000_000_000 + i / 1000, mark, || u128::MAX);
-            assert!(mark.is_none_or(|mark| id[10..] == mark.to_be_bytes()[2..]));
+            let token = (i % 3 == 0).then_some(TOKEN_MASK - i);
+            let id = maker.next(1_700_000_000_000 + i / 1000, token, || u128::MAX);
+            assert!(token.is_none_or(|token| id[10..] == token.to_be_bytes()[2..]));
             assert_eq!(id[6] >> 4, 7);
             assert_eq!(id[8] >> 6, 2);
             assert!(id > last);

@@ -208,9 +208,12 @@ fn a_damaged_store_is_not_backed_up() {
     assert_eq!((all(&copy).unwrap().len(), verify(&copy).damage), (1, vec![]));
 }
 
-fn set(store: &Store, value: &[u8], rests_on: Option<u64>) {
+fn set(store: &Store, value: &[u8], depends_on: Option<u64>) {
     let kind = StateKind::Consumer;
-    store.state().set(&[StateValue { kind, name: "mails", value: Some(value), rests_on }]).unwrap();
+    store
+        .state()
+        .set(&[StateValue { kind, name: "mails", value: Some(value), depends_on }])
+        .unwrap();
 }
 
 #[test]
@@ -237,8 +240,8 @@ fn a_backup_has_the_values_of_the_state_log() {
 }
 
 fn save_snapshot(store: &Store, value: &[u8], position: u64) {
-    let (kind, rests_on) = (StateKind::Snapshot, Some(position));
-    store.state().set(&[StateValue { kind, name: "a", value: Some(value), rests_on }]).unwrap();
+    let (kind, depends_on) = (StateKind::Snapshot, Some(position));
+    store.state().set(&[StateValue { kind, name: "a", value: Some(value), depends_on }]).unwrap();
 }
 
 /// Saves a snapshot while the state log is copied, and hides the events that it contains.
@@ -257,7 +260,7 @@ impl Progress for Expiring<'_> {
             let mut nothing = SubmissionBuilder::new();
             nothing.push(0, &[], &AppendOptions::default());
             let (read, rule) = (self.store.read(first).unwrap(), Removal::Expire("r".into()));
-            self.store.forget(&read, &rule, nothing.finish()).unwrap();
+            self.store.delete(&read, &rule, nothing.finish()).unwrap();
         }
         ControlFlow::Continue(())
     }
@@ -317,7 +320,8 @@ fn a_backup_tells_its_progress_and_can_be_cancelled() {
 fn whatever_is_damaged_in_a_backup_the_next_one_is_whole_or_names_the_backup() {
     let store = Store::memory(small()).unwrap();
     fill(&store);
-    let value = StateValue { kind: StateKind::Meta, name: "a", value: Some(b"1"), rests_on: None };
+    let value =
+        StateValue { kind: StateKind::Meta, name: "a", value: Some(b"1"), depends_on: None };
     store.state().set(&[value]).unwrap();
     let target: Arc<dyn Fs> = Arc::new(MemoryFs::default());
     back_up(&store, &target).unwrap();

@@ -17,9 +17,9 @@ fn nothing() -> Vec<u8> {
     submission.finish()
 }
 
-fn forget(store: &Store, entity: &str, removal: &Removal) -> [u8; 16] {
+fn delete(store: &Store, entity: &str, removal: &Removal) -> [u8; 16] {
     let read = store.read(ReadSpec::new(Subject::Stream(entity.to_owned()))).unwrap();
-    store.forget(&read, removal, nothing()).unwrap().id
+    store.delete(&read, removal, nothing()).unwrap().id
 }
 
 fn compact(store: &Store) -> Compacted {
@@ -64,7 +64,7 @@ fn nothing_of_a_deleted_entity_is_left_in_any_file() {
     let reader = store.read(ReadSpec::new(Subject::All)).unwrap();
     let source = store.source();
     let batch = tetralog_core::Batch::new(reader.next().unwrap().unwrap());
-    forget(&store, "secret", &Removal::Delete);
+    delete(&store, "secret", &Removal::Delete);
     assert!(!holding(directory.path(), "secret").is_empty());
     let would = store.compact(Compaction::All, true, &Unobserved).unwrap();
     let compacted = compact(&store);
@@ -100,12 +100,12 @@ fn a_deletion_can_be_taken_back_until_it_is_compacted() {
     let store = Store::memory(StoreOptions::default()).unwrap();
     filled(&store, 10);
     let before = all(&store).unwrap();
-    let first = forget(&store, "secret", &Removal::Delete);
-    store.unforget(first).unwrap();
+    let first = delete(&store, "secret", &Removal::Delete);
+    store.undelete(first).unwrap();
     assert_eq!(all(&store).unwrap(), before);
-    let second = forget(&store, "secret", &Removal::Delete);
+    let second = delete(&store, "secret", &Removal::Delete);
     compact(&store);
-    match store.unforget(second) {
+    match store.undelete(second) {
         Err(Error::InvalidArgument { reason, .. }) => assert!(reason.contains("compact()")),
         other => panic!("{other:?}"),
     }
@@ -117,14 +117,14 @@ fn redacted_content_leaves_the_files_and_its_event_stays() {
     let store = Store::open(directory.path(), small()).unwrap();
     filled(&store, 40);
     let before = stream(&store, "secret").unwrap();
-    let id = forget(&store, "secret", &Removal::Redact(Vec::new()));
+    let id = delete(&store, "secret", &Removal::Redact(Vec::new()));
     let redacted = stream(&store, "secret").unwrap();
     assert_eq!(compact(&store).events, 20);
     assert_eq!(holding(directory.path(), "secret-payload"), [""; 0]);
     assert_eq!(stream(&store, "secret").unwrap(), redacted);
     assert_eq!(redacted[3].link, before[3].link);
     assert!(verify(&store).ok);
-    assert!(store.unforget(id).is_err(), "nothing can be shown again");
+    assert!(store.undelete(id).is_err(), "nothing can be shown again");
     assert_eq!(compact(&store), Compacted::default());
     append(&store, &[event("secret", "next", b"1")]).unwrap();
     assert!(verify(&store).ok);
@@ -138,7 +138,7 @@ fn an_import_does_not_bring_back_what_was_compacted() {
     for id in ids {
         import(id).unwrap();
     }
-    forget(&store, "a", &Removal::Delete);
+    delete(&store, "a", &Removal::Delete);
     compact(&store);
     for id in ids {
         assert!(import(id).unwrap().duplicate);
@@ -155,7 +155,7 @@ fn a_read_that_has_begun_goes_on_in_the_old_files() {
     let read = store.read(ReadSpec::new(Subject::All)).unwrap();
     let source = store.source();
     let first = tetralog_core::Batch::new(read.next().unwrap().unwrap());
-    forget(&store, "secret", &Removal::Delete);
+    delete(&store, "secret", &Removal::Delete);
     compact(&store);
     let mut seen = first.events(&source).unwrap();
     while let Some(batch) = read.next().unwrap() {
@@ -174,7 +174,7 @@ fn a_verification_that_has_begun_goes_on_in_the_old_files() {
     for nth in 0..60 {
         append(&store, &[event(["secret", "open"][nth % 2], "fact", &payload)]).unwrap();
     }
-    forget(&store, "secret", &Removal::Delete);
+    delete(&store, "secret", &Removal::Delete);
     let mut verification = store.verify(None).unwrap();
     assert!(verification.step().unwrap().is_none());
     compact(&store);
@@ -198,7 +198,7 @@ fn readers_beside_the_writer_go_on_after_a_compaction() {
     let source = early.source();
     let mut seen =
         tetralog_core::Batch::new(begun.next().unwrap().unwrap()).events(&source).unwrap();
-    forget(&store, "secret", &Removal::Delete);
+    delete(&store, "secret", &Removal::Delete);
     compact(&store);
     append(&store, &[event("open", "last", b"")]).unwrap();
     while let Some(batch) = begun.next().unwrap() {
@@ -220,7 +220,7 @@ fn a_store_without_indexes_is_compacted_as_soon_as_it_is_open() {
     let directory = tempfile::tempdir().unwrap();
     let store = Store::open(directory.path(), small()).unwrap();
     filled(&store, 4000);
-    forget(&store, "secret", &Removal::Delete);
+    delete(&store, "secret", &Removal::Delete);
     store.close().unwrap();
     delete_derived(directory.path());
     let store = Store::open(directory.path(), small()).unwrap();
@@ -240,7 +240,7 @@ fn a_backup_follows_the_compactions_of_its_store() {
     };
     filled(&store, 3000);
     back_up().unwrap();
-    forget(&store, "secret", &Removal::Delete);
+    delete(&store, "secret", &Removal::Delete);
     assert_eq!(compact(&store).events, 1500);
     back_up().unwrap();
     check(&target);
@@ -256,7 +256,7 @@ fn a_backup_follows_the_compactions_of_its_store() {
     append(&used, &[event("other", "fact", b"1")]).unwrap();
     used.close().unwrap();
     append(&store, &[event("open", "next", b"2"), event("open", "next", b"3")]).unwrap();
-    forget(&store, "open", &Removal::Delete);
+    delete(&store, "open", &Removal::Delete);
     compact(&store);
     assert!(matches!(back_up(), Err(Error::Format { .. })));
 }
@@ -267,12 +267,12 @@ fn a_redaction_can_be_taken_back_after_another_one_was_compacted() {
     let payload = br#"{"name":"Ada","city":"London"}"#;
     append(&store, &[NewEvent { content_type: "application/json", ..event("a", "f", payload) }])
         .unwrap();
-    let redact = |member: &str| forget(&store, "a", &Removal::Redact(vec![member.to_owned()]));
+    let redact = |member: &str| delete(&store, "a", &Removal::Redact(vec![member.to_owned()]));
     redact("name");
     compact(&store);
     let city = redact("city");
     assert_eq!(all(&store).unwrap()[0].payload, b"{}");
-    store.unforget(city).unwrap();
+    store.undelete(city).unwrap();
     assert_eq!(all(&store).unwrap()[0].payload, br#"{"city":"London"}"#);
 }
 
@@ -280,7 +280,7 @@ fn a_redaction_can_be_taken_back_after_another_one_was_compacted() {
 fn a_read_by_clock_that_would_go_on_after_a_removed_event_is_refused() {
     let store = Store::memory(StoreOptions::default()).unwrap();
     filled(&store, 10);
-    forget(&store, "secret", &Removal::Delete);
+    delete(&store, "secret", &Removal::Delete);
     let later = |position| {
         let subject = Subject::Query(vec![Filter::default()]);
         let spec =
@@ -301,7 +301,7 @@ fn a_reader_that_was_idle_for_long_goes_on_after_a_compaction() {
     let reader =
         Store::open(directory.path(), StoreOptions { read_only: true, ..small() }).unwrap();
     assert_eq!(all(&reader).unwrap().len(), 10);
-    forget(&store, "secret", &Removal::Delete);
+    delete(&store, "secret", &Removal::Delete);
     compact(&store);
     // After a second it looks whether the files are still there.
     std::thread::sleep(std::time::Duration::from_millis(1100));
@@ -320,13 +320,13 @@ fn readers_open_verify_and_back_up_while_files_are_replaced() {
         scope.spawn(|| {
             for nth in 0..12 {
                 append(&store, &[event(&format!("gone:{nth}"), "f", b"x")]).unwrap();
-                forget(&store, &format!("gone:{nth}"), &Removal::Delete);
+                delete(&store, &format!("gone:{nth}"), &Removal::Delete);
                 compact(&store);
                 // Part of what is open, so that every file is due each time.
                 let read = ReadSpec { limit: Some(200), ..ReadSpec::new(Subject::All) };
                 let read = store.read(read).unwrap();
                 store
-                    .forget(&read, &Removal::Redact(vec![format!("open-payload{nth}")]), nothing())
+                    .delete(&read, &Removal::Redact(vec![format!("open-payload{nth}")]), nothing())
                     .ok();
             }
             is_done.store(true, std::sync::atomic::Ordering::Release);
@@ -349,7 +349,7 @@ fn events_that_were_read_keep_their_links() {
     let store = Store::memory(StoreOptions::default()).unwrap();
     filled(&store, 6);
     let (source, before) = (store.source(), stream(&store, "secret").unwrap());
-    forget(&store, "secret", &Removal::Delete);
+    delete(&store, "secret", &Removal::Delete);
     compact(&store);
     let positions: Vec<u64> = before.iter().skip(1).map(|event| event.position).collect();
     let links: Vec<_> = before.iter().take(2).flat_map(|event| event.link).collect();
@@ -363,7 +363,7 @@ fn old_files_give_their_space_back_at_once_if_nobody_reads_them() {
     let store = Store::open(directory.path(), small()).unwrap();
     filled(&store, 4000);
     let read = store.read(ReadSpec::new(Subject::Stream("secret".to_owned()))).unwrap();
-    store.forget(&read, &Removal::Delete, nothing()).unwrap();
+    store.delete(&read, &Removal::Delete, nothing()).unwrap();
     compact(&store);
     let path = directory.path().display().to_string();
     let is_kept = |line: &str| line.contains(&path) && line.ends_with("(deleted)");

@@ -27,12 +27,12 @@ fn counted(what: &str, number: usize) {
 }
 
 /// Removes the events of an entity, in the same commit as an event, if there is one.
-fn forget(store: &Store, entity: &str, removal: &Removal, with: Option<&str>) -> [u8; 16] {
+fn delete(store: &Store, entity: &str, removal: &Removal, with: Option<&str>) -> [u8; 16] {
     let mut submission = SubmissionBuilder::new();
     let events: Vec<_> = with.map(|name| event(name, "erased", b"with it")).into_iter().collect();
     submission.push(0, &events, &AppendOptions::default());
     let read = store.read(ReadSpec::new(Subject::Stream(entity.to_owned()))).unwrap();
-    store.forget(&read, removal, submission.finish()).unwrap().id
+    store.delete(&read, removal, submission.finish()).unwrap().id
 }
 
 /// The files of a closed store, and what readers see of it.
@@ -52,12 +52,12 @@ fn example(filler: usize) -> Example {
             append(&store, &[event(&format!("{name}{n}"), "f", name.as_bytes())]).unwrap();
         }
         append(&store, &[event("filler", "f", &filler)]).unwrap();
-        forget(&store, &format!("a{n}"), &Removal::Delete, None);
-        forget(&store, &format!("b{n}"), &Removal::Delete, Some("log"));
-        forget(&store, &format!("c{n}"), &Removal::Redact(Vec::new()), None);
-        let undone = forget(&store, &format!("d{n}"), &Removal::Delete, None);
+        delete(&store, &format!("a{n}"), &Removal::Delete, None);
+        delete(&store, &format!("b{n}"), &Removal::Delete, Some("log"));
+        delete(&store, &format!("c{n}"), &Removal::Redact(Vec::new()), None);
+        let undone = delete(&store, &format!("d{n}"), &Removal::Delete, None);
         append(&store, &[event("filler", "f", &filler)]).unwrap();
-        store.unforget(undone).unwrap();
+        store.undelete(undone).unwrap();
     }
     append(&store, &[event("last", "f", b"")]).unwrap();
     let (seen, events) = (common::all(&store).unwrap(), store.head().unwrap().unwrap() + 1);

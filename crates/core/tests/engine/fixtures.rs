@@ -198,7 +198,10 @@ fn a_store_of_format_1_goes_on() {
     assert_eq!(receipt.versions, Some((3, 3)));
     let (kind, name) = (StateKind::Consumer, "shipping");
     assert_eq!(store.state().get(kind, name).unwrap(), None);
-    store.state().set(&[StateValue { kind, name, value: Some(b"5"), rests_on: Some(5) }]).unwrap();
+    store
+        .state()
+        .set(&[StateValue { kind, name, value: Some(b"5"), depends_on: Some(5) }])
+        .unwrap();
     store.close().unwrap();
 
     let store = Store::open(directory.path(), StoreOptions::default()).unwrap();

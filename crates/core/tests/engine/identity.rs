@@ -18,7 +18,7 @@ fn delete(store: &Store, entity: &str) {
     let read = store.read(ReadSpec::new(Subject::Stream(entity.to_owned()))).unwrap();
     let mut nothing = SubmissionBuilder::new();
     nothing.push(0, &[], &AppendOptions::default());
-    store.forget(&read, &Removal::Delete, nothing.finish()).unwrap();
+    store.delete(&read, &Removal::Delete, nothing.finish()).unwrap();
 }
 
 fn assert_all_known(store: &Store) {

@@ -26,8 +26,8 @@ fn planned(store: &Store) -> Compacted {
 }
 
 fn set(store: &Store, kind: StateKind, name: &str, value: Option<&str>) {
-    let (value, rests_on) = (value.map(str::as_bytes), None);
-    store.state().set(&[StateValue { kind, name, value, rests_on }]).unwrap();
+    let (value, depends_on) = (value.map(str::as_bytes), None);
+    store.state().set(&[StateValue { kind, name, value, depends_on }]).unwrap();
 }
 
 fn get(store: &Store, kind: StateKind, name: &str) -> Result<Option<String>> {
@@ -57,11 +57,11 @@ fn reopen(fs: &Arc<dyn Fs>, read_only: bool) -> Store {
 }
 
 /// Hides the event of an entity, or the content of it.
-fn forget(store: &Store, entity: &str, removal: &Removal) -> [u8; 16] {
+fn delete(store: &Store, entity: &str, removal: &Removal) -> [u8; 16] {
     let mut nothing = SubmissionBuilder::new();
     nothing.push(0, &[], &AppendOptions::default());
     let read = store.read(ReadSpec::new(Subject::Stream(entity.to_owned()))).unwrap();
-    store.forget(&read, removal, nothing.finish()).unwrap().id
+    store.delete(&read, removal, nothing.finish()).unwrap().id
 }
 
 /// Closes a store, and opens it again with copies that recovery and repair have set aside.
@@ -91,7 +91,7 @@ fn copies_that_were_set_aside_go_if_anything_was_ever_hidden() {
     for removal in [Removal::Delete, redact, Removal::Expire("rule".to_owned())] {
         let (store, fs) = open(&Files::new()).unwrap();
         append(&store, &[event("a", "b", b"c")]).unwrap();
-        forget(&store, "a", &removal);
+        delete(&store, "a", &removal);
         compact(&store);
         let (store, fs) = with_copies(&store, &fs);
         compact(&store);
@@ -106,7 +106,7 @@ fn copies_that_were_set_aside_are_removed() {
     let (store, fs) = open(&Files::new()).unwrap();
     append(&store, &[event("a", "b", b"c"), event("gone", "b", b"c")]).unwrap();
     set(&store, META, "a", Some("b"));
-    forget(&store, "gone", &Removal::Delete);
+    delete(&store, "gone", &Removal::Delete);
     compact(&store);
     store.close().unwrap();
     let mut files = files(&*fs);
@@ -186,7 +186,7 @@ fn states_of_events_that_the_log_does_not_have_go() {
     let older = files(&*fs);
     let (store, fs) = open(&older).unwrap();
     append(&store, &[event("a", "f", b"x")]).unwrap();
-    let value = |kind| StateValue { kind, name: "a", value: Some(b"orange"), rests_on: Some(1) };
+    let value = |kind| StateValue { kind, name: "a", value: Some(b"orange"), depends_on: Some(1) };
     store.state().set(&[value(SNAPSHOT)]).unwrap();
     store.state().set(&[value(StateKind::Consumer)]).unwrap();
     store.close().unwrap();

@@ -252,7 +252,7 @@ fn the_first_of_few_events_by_clock_are_found_without_reading_the_others() {
     for is_deleted in [false, true] {
         if is_deleted {
             let nothing = common::packed(&[], &AppendOptions::default());
-            store.forget(&read_deleted, &Removal::Delete, nothing).unwrap();
+            store.delete(&read_deleted, &Removal::Delete, nothing).unwrap();
         }
         let events = all(&store).unwrap();
         for filter in [

@@ -301,7 +301,7 @@ fn a_copy_with_hard_links_and_its_original_go_separate_ways() {
     let open = |path: &Path| Store::open(path, small()).unwrap();
     let set = |store: &Store, value: &[u8]| {
         let (kind, name, value) = (StateKind::Meta, "of", Some(value));
-        store.state().set(&[StateValue { kind, name, value, rests_on: None }]).unwrap();
+        store.state().set(&[StateValue { kind, name, value, depends_on: None }]).unwrap();
     };
     for is_closed in [true, false] {
         let store = open(&original);

@@ -39,7 +39,7 @@ fn delete(store: &Store, position: u64) {
     let any = Subject::Query(vec![facts(&["wanted", "ignored"])]);
     let one = ReadSpec { from: Some(position), limit: Some(1), ..ReadSpec::new(any) };
     let nothing = packed(&[], &AppendOptions::default());
-    store.forget(&store.read(one).unwrap(), &Removal::Delete, nothing).unwrap();
+    store.delete(&store.read(one).unwrap(), &Removal::Delete, nothing).unwrap();
 }
 
 fn positions(events: &[BatchEvent]) -> Vec<u64> {

@@ -16,10 +16,10 @@ fn positions(events: &[BatchEvent]) -> Vec<u64> {
     events.iter().map(|event| event.position).collect()
 }
 
-fn forget(store: &Store, spec: ReadSpec, removal: &Removal) -> Deleted {
+fn delete(store: &Store, spec: ReadSpec, removal: &Removal) -> Deleted {
     let mut nothing = SubmissionBuilder::new();
     nothing.push(0, &[], &AppendOptions::default());
-    store.forget(&store.read(spec).unwrap(), removal, nothing.finish()).unwrap()
+    store.delete(&store.read(spec).unwrap(), removal, nothing.finish()).unwrap()
 }
 
 fn stream(entity: &str) -> ReadSpec {
@@ -27,7 +27,7 @@ fn stream(entity: &str) -> ReadSpec {
 }
 
 fn expire(store: &Store, spec: ReadSpec) -> Deleted {
-    forget(store, spec, &Removal::Expire("old".to_owned()))
+    delete(store, spec, &Removal::Expire("old".to_owned()))
 }
 
 /// Appends events of `a` and `b` in turn.
@@ -44,12 +44,12 @@ fn what_a_rule_has_hidden_cannot_be_taken_back_and_stays_hidden_without_a_deleti
     filled(&store, 8);
     let expired = expire(&store, ReadSpec { limit: Some(2), ..stream("a") });
     assert_eq!((expired.events, expired.entities), (2, 1));
-    let refused = store.unforget(expired.id).unwrap_err();
+    let refused = store.undelete(expired.id).unwrap_err();
     assert!(matches!(&refused, Error::InvalidArgument { reason, .. } if reason.contains("'old'")));
-    let deleted = forget(&store, stream("a"), &Removal::Delete);
+    let deleted = delete(&store, stream("a"), &Removal::Delete);
     assert_eq!(deleted.events, 2);
     assert_eq!(store.stats().unwrap().entities, 1);
-    assert_eq!(store.unforget(deleted.id).unwrap().events, 2);
+    assert_eq!(store.undelete(deleted.id).unwrap().events, 2);
     store.close().unwrap();
     let store = Store::open(root.path(), small()).unwrap();
     assert_eq!(positions(&all(&store).unwrap()), [1, 3, 4, 5, 6, 7]);
@@ -73,12 +73,12 @@ fn what_was_made_of_events_stays_good_when_a_rule_hides_them() {
     filled(&store, 8);
     let changed = |spec, since| store.is_changed_since(&store.read(spec).unwrap(), since).unwrap();
     expire(&store, ReadSpec { limit: Some(2), ..stream("a") });
-    assert_eq!(store.forgettings(), 0);
-    let deleted = forget(&store, stream("b"), &Removal::Delete);
+    assert_eq!(store.deletion_epoch(), 0);
+    let deleted = delete(&store, stream("b"), &Removal::Delete);
     assert!(!changed(stream("a"), 0));
-    forget(&store, stream("a"), &Removal::Delete);
+    delete(&store, stream("a"), &Removal::Delete);
     assert!(changed(stream("a"), 1), "also for events that the rule had hidden before");
-    store.unforget(deleted.id).unwrap();
+    store.undelete(deleted.id).unwrap();
     assert!(!changed(stream("b"), 0));
 }
 
@@ -176,7 +176,7 @@ fn a_rule_hides_what_is_too_old_by_recorded_time_or_by_clock() {
     let store = timed(&events);
     assert_eq!(kept(&store, None, &by(Age::Recorded(3 * SECOND))), [1, 2, 3, 4]);
     assert_eq!(kept(&store, Some("imported"), &by(Age::Clock(3 * SECOND))), [1, 2, 4]);
-    assert_eq!(store.forgettings(), 0);
+    assert_eq!(store.deletion_epoch(), 0);
     let places = store.read(ReadSpec::new(Subject::Deletions)).unwrap().count().unwrap();
     kept(&store, None, &by(Age::Recorded(3 * SECOND)));
     let again = store.read(ReadSpec::new(Subject::Deletions)).unwrap().count().unwrap();
@@ -194,8 +194,8 @@ fn a_rule_keeps_the_newest_events_of_each_entity_that_match() {
 
 fn save_snapshot(store: &Store, entity: &str, position: u64) {
     let name = format!("entity\0{entity}\0order\0");
-    let (kind, rests_on) = (StateKind::Snapshot, Some(position));
-    store.state().set(&[StateValue { kind, name: &name, value: Some(b"x"), rests_on }]).unwrap();
+    let (kind, depends_on) = (StateKind::Snapshot, Some(position));
+    store.state().set(&[StateValue { kind, name: &name, value: Some(b"x"), depends_on }]).unwrap();
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn behind_a_snapshot_that_a_deletion_has_outdated_nothing_is_hidden() {
     let rule = Retention { behind_snapshot: Some("order".to_owned()), ..rule() };
     save_snapshot(&store, "a", 4);
     save_snapshot(&store, "b", 3);
-    forget(&store, ReadSpec { limit: Some(1), ..stream("a") }, &Removal::Redact(Vec::new()));
+    delete(&store, ReadSpec { limit: Some(1), ..stream("a") }, &Removal::Redact(Vec::new()));
     assert_eq!(kept(&store, None, &rule), [0, 2, 3, 4]);
 }
 
@@ -235,7 +235,7 @@ fn a_decision_on_a_snapshot_whose_events_are_all_hidden_succeeds() {
     assert_eq!(store.newest_expired("a", None, u64::MAX).unwrap(), Some(3));
     assert_eq!(store.newest_expired("a", Some(3), u64::MAX).unwrap(), None);
     assert_eq!(store.newest_expired("a", None, 4).unwrap(), Some(1));
-    forget(&store, stream("a"), &Removal::Delete);
+    delete(&store, stream("a"), &Removal::Delete);
     assert_eq!(store.newest_expired("a", None, u64::MAX).unwrap(), None, "it was deleted too");
     assert!(expect(5).is_err());
 }
@@ -269,7 +269,7 @@ proptest! {
             .collect();
         let store = timed(&events);
         if let Some(entity) = deleted {
-            forget(&store, ReadSpec { limit: Some(3), ..stream(ENTITIES[entity]) }, &Removal::Delete);
+            delete(&store, ReadSpec { limit: Some(3), ..stream(ENTITIES[entity]) }, &Removal::Delete);
         }
         let visible = positions(&all(&store).unwrap());
         let matches = |(_, own, _): &Row| fact.is_none_or(|fact| fact == *own);
@@ -317,7 +317,7 @@ fn events_that_a_follower_misses_are_counted_as_before_when_they_are_compacted()
     assert_eq!(count(), [0; 5]);
     expire(&store, stream("a"));
     expire(&store, stream("b"));
-    forget(&store, stream("b"), &Removal::Delete);
+    delete(&store, stream("b"), &Removal::Delete);
     assert_eq!(count(), [3, 2, 1, 3, 0]);
     store.compact(Compaction::All, false, &Unobserved).unwrap();
     assert_eq!(count(), [3, 2, 1, 3, 0]);

@@ -28,7 +28,7 @@ fn filled(store: &Store) -> Vec<BatchEvent> {
     let mut nothing = SubmissionBuilder::new();
     nothing.push(0, &[], &AppendOptions::default());
     let secret = store.read(ReadSpec::new(Subject::Stream("secret".to_owned()))).unwrap();
-    store.forget(&secret, &Removal::Delete, nothing.finish()).unwrap();
+    store.delete(&secret, &Removal::Delete, nothing.finish()).unwrap();
     all(store).unwrap()
 }
 
@@ -258,7 +258,7 @@ fn the_next_compaction_removes_links_that_an_interrupted_one_has_left_in_the_key
     let mut nothing = SubmissionBuilder::new();
     nothing.push(0, &[], &AppendOptions::default());
     let secret = store.read(ReadSpec::new(Subject::Stream("secret".to_owned()))).unwrap();
-    store.forget(&secret, &Removal::Delete, nothing.finish()).unwrap();
+    store.delete(&secret, &Removal::Delete, nothing.finish()).unwrap();
     let holders = || {
         let mut files = files(&*fs);
         files.retain(|_, bytes| bytes.windows(link.len()).any(|window| window == link));

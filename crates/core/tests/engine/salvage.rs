@@ -50,9 +50,9 @@ struct Example {
     end: u64,
 }
 
-fn forget(store: &Store, entity: &str, removal: &Removal) -> [u8; 16] {
+fn delete(store: &Store, entity: &str, removal: &Removal) -> [u8; 16] {
     let read = store.read(ReadSpec::new(Subject::Stream(entity.to_owned()))).unwrap();
-    store.forget(&read, removal, packed(&[], &AppendOptions::default())).unwrap().id
+    store.delete(&read, removal, packed(&[], &AppendOptions::default())).unwrap().id
 }
 
 /// The payload of the event at a position. No other bytes of the log begin like it.
@@ -79,11 +79,11 @@ fn example(shape: Shape) -> Example {
         append(&store, &events.collect::<Vec<_>>()).unwrap();
         let appends = shape.events / shape.batch;
         if shape.deletes && nth % (appends / 6 + 1) == 0 {
-            forget(&store, &entity(batch[0]), &Removal::Delete);
-            forget(&store, &entity(batch[0] + 1), &Removal::Redact(Vec::new()));
+            delete(&store, &entity(batch[0]), &Removal::Delete);
+            delete(&store, &entity(batch[0] + 1), &Removal::Redact(Vec::new()));
             if shape.entities > 2 {
                 store
-                    .unforget(forget(&store, &entity(batch[0].saturating_sub(1)), &Removal::Delete))
+                    .undelete(delete(&store, &entity(batch[0].saturating_sub(1)), &Removal::Delete))
                     .ok();
             }
         }
@@ -255,7 +255,7 @@ fn check_life_goes_on(repaired: &Repaired) {
     }
     let kept = common::all(store).unwrap();
     if let Some(other) = kept.iter().find(|event| !lost.entities.contains(&event.entity)) {
-        forget(store, &other.entity, &Removal::Delete);
+        delete(store, &other.entity, &Removal::Delete);
     }
     let kept = common::all(store).unwrap();
     store.compact(Compaction::All, false, &Unobserved).unwrap();
@@ -357,7 +357,7 @@ fn deleting_an_entity_ends_its_loss_and_a_compaction_removes_its_name() {
     let Repaired { store, fs, missing, .. } =
         repair(&example, &zeroed(&example.files, &segment(1), &[9]));
     let name = &missing[1].entity;
-    forget(&store, name, &Removal::Delete);
+    delete(&store, name, &Removal::Delete);
     assert!(!verify(&store).lost.entities.contains(name));
     store.compact(Compaction::All, false, &Unobserved).unwrap();
     assert_eq!(verify(&store).lost.events, missing.len() as u64 - 1);
@@ -464,7 +464,7 @@ fn a_segment_that_is_copied_back_after_its_stubs_were_compacted_is_kept_aside() 
     let mut damaged = example.files.clone();
     let original = damaged.remove(&segment(2)).unwrap();
     let Repaired { store, fs, missing, .. } = repair(&example, &damaged);
-    forget(&store, &missing[0].entity, &Removal::Delete);
+    delete(&store, &missing[0].entity, &Removal::Delete);
     store.compact(Compaction::All, false, &Unobserved).unwrap();
     let mut files = closed(&store, &fs);
     assert_eq!(files.insert(segment(2), original.clone()), None);

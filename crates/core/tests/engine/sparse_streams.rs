@@ -31,7 +31,7 @@ fn hide(store: &Store, fact: usize, limit: u64, removal: &Removal) {
     let filter = Filter { fact: Some(vec![FACTS[fact].to_owned()]), ..Filter::default() };
     let spec = ReadSpec { limit: Some(limit), ..ReadSpec::new(Subject::Query(vec![filter])) };
     let nothing = packed(&[], &AppendOptions::default());
-    store.forget(&store.read(spec).unwrap(), removal, nothing).unwrap();
+    store.delete(&store.read(spec).unwrap(), removal, nothing).unwrap();
 }
 
 fn take(store: &Store, step: &Step) {

@@ -18,11 +18,11 @@ const META: StateKind = StateKind::Meta;
 const CONSUMER: StateKind = StateKind::Consumer;
 
 fn set(store: &Store, kind: StateKind, name: &str, value: &str) -> Result<()> {
-    store.state().set(&[StateValue { kind, name, value: Some(value.as_bytes()), rests_on: None }])
+    store.state().set(&[StateValue { kind, name, value: Some(value.as_bytes()), depends_on: None }])
 }
 
 fn remove(store: &Store, kind: StateKind, name: &str) -> Result<()> {
-    store.state().set(&[StateValue { kind, name, value: None, rests_on: None }])
+    store.state().set(&[StateValue { kind, name, value: None, depends_on: None }])
 }
 
 /// A consumer's place, which rests on the event there.
@@ -32,7 +32,7 @@ fn set_place(store: &Store, name: &str, position: u64) {
         kind: CONSUMER,
         name,
         value: Some(value.as_bytes()),
-        rests_on: Some(position),
+        depends_on: Some(position),
     };
     store.state().set(&[value]).unwrap();
 }

@@ -21,7 +21,7 @@ type Values = BTreeMap<(&'static str, String), Option<String>>;
 
 fn set(store: &Store, values: &mut Values, kind: StateKind, name: &str, value: Option<&str>) {
     let bytes = value.map(str::as_bytes);
-    store.state().set(&[StateValue { kind, name, value: bytes, rests_on: Some(0) }]).unwrap();
+    store.state().set(&[StateValue { kind, name, value: bytes, depends_on: Some(0) }]).unwrap();
     values.insert((kind.name(), name.to_owned()), value.map(str::to_owned));
 }
 

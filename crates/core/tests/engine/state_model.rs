@@ -200,7 +200,7 @@ fn run(steps: &[Step]) {
                     .map(|(nth, is_set)| {
                         let (kind, name) = VALUES[*nth];
                         let value = is_set.then_some(text.as_bytes());
-                        StateValue { kind, name, value, rests_on: Some(0) }
+                        StateValue { kind, name, value, depends_on: Some(0) }
                     })
                     .collect();
                 store.state().set(&set).unwrap();

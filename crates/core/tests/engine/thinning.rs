@@ -28,8 +28,8 @@ fn reader() -> StoreOptions {
 fn measure(store: &Store, rounds: usize, others: usize, with_ids: bool) {
     let names: Vec<String> = (0..SENSORS).map(|nth| format!("sensor:{nth}")).collect();
     for round in 0..rounds {
-        let purpose = store.next_position().to_le_bytes();
-        let ids: Vec<[u8; 16]> = derive_ids(&purpose, SENSORS as u32)
+        let idempotency_key = store.next_position().to_le_bytes();
+        let ids: Vec<[u8; 16]> = derive_ids(&idempotency_key, SENSORS as u32)
             .map(|mut id| {
                 id[6] = 0x40;
                 id
@@ -69,7 +69,7 @@ fn delete(store: &Store, entity: &str) {
     let mut nothing = SubmissionBuilder::new();
     nothing.push(0, &[], &AppendOptions::default());
     let events = store.read(ReadSpec::new(Subject::Stream(entity.to_owned()))).unwrap();
-    store.forget(&events, &Removal::Delete, nothing.finish()).unwrap();
+    store.delete(&events, &Removal::Delete, nothing.finish()).unwrap();
 }
 
 fn compact(store: &Store) -> Compacted {

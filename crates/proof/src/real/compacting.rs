@@ -17,7 +17,7 @@ use super::life::{Life, Notes, close};
 use super::line::Line;
 use super::process::public_files;
 use crate::check::{read, verify};
-use crate::deletions::forget;
+use crate::deletions::delete;
 use crate::promise::Promise;
 
 /// The entity whose events stay. The payload of each begins with its version.
@@ -75,7 +75,7 @@ fn compact(store: &Store) -> Result<()> {
         for _ in 0..DELETED {
             append(store, SCRAP, 0)?;
         }
-        forget(store, SCRAP, &Removal::Delete)?;
+        delete(store, SCRAP, &Removal::Delete)?;
         store.compact(Compaction::All, false, &Unobserved)?;
     }
 }
@@ -157,7 +157,7 @@ fn settle(life: &Life, directory: &Path, least: u64) -> Verdict {
     if kept < least {
         return Err(format!("{kept} events are left of {least}"));
     }
-    told(forget(&store, SCRAP, &Removal::Delete))?;
+    told(delete(&store, SCRAP, &Removal::Delete))?;
     told(store.compact(Compaction::All, false, &Unobserved))?;
     close(&store)?;
     drop(store);

@@ -12,7 +12,7 @@ use crate::format::record::Record;
 use crate::fs::Fs;
 use crate::index::IndexFile;
 use crate::index::blocks::beside;
-use crate::index::hash::{hashes_in_remains, name_hash};
+use crate::index::hash::{hashes_in_purge_stubs, name_hash};
 use crate::index::sorter::Sorter;
 use crate::segment::Segment;
 
@@ -91,12 +91,12 @@ pub(crate) fn from_part(
 fn each_removed_id(part: &IndexFile, mut each: impl FnMut(u64, u32) -> Result<()>) -> Result<()> {
     for (first, offset) in part.blocks()? {
         let mut ids = Vec::new();
-        part.segment().with_remains(offset, |remains| {
-            remains.each(|event| ids.extend(event.id.map(|id| (event.place, id.hashes))));
+        part.segment().with_purge_stubs(offset, |purge_stubs| {
+            purge_stubs.each(|event| ids.extend(event.id.map(|id| (event.place, id.hashes))));
             Some(())
         })?;
         for (place, hashes) in ids {
-            hashes_in_remains(&hashes).try_for_each(|hash| each(hash, first + place))?;
+            hashes_in_purge_stubs(&hashes).try_for_each(|hash| each(hash, first + place))?;
         }
     }
     Ok(())

@@ -2,8 +2,8 @@
 
 use super::{Target, Verification, VerifyReport};
 use crate::error::Result;
+use crate::maintenance;
 use crate::query::plan::ReadPlan;
-use crate::upkeep;
 
 /// The verification before the segment, or the events of an entity, that it is at.
 #[derive(Debug, Clone)]
@@ -37,7 +37,7 @@ impl Verification {
         if !self.shared.options.read_only {
             return Ok(false);
         }
-        upkeep::catch_up(&self.shared)?;
+        maintenance::catch_up(&self.shared)?;
         if self.view.has_segments_of(&self.shared.layout()) {
             return Ok(false);
         }

@@ -7,11 +7,11 @@ use super::{Target, Verification};
 use crate::error::{Error, Result};
 use crate::index::LOST;
 use crate::log::{View, record_of};
+use crate::maintenance;
 use crate::progress::Unobserved;
 use crate::query::interrupt::Interrupt;
 use crate::query::plan::ReadPlan;
 use crate::query::spec::Subject;
-use crate::upkeep;
 
 /// Events of one entity that a step checks.
 const STEP_EVENTS: u64 = 4096;
@@ -91,7 +91,7 @@ impl Verification {
 
     /// Rebuilds a damaged index, and goes on with the entity's next event.
     fn start_over(&mut self, path: &Path) -> Result<()> {
-        upkeep::rebuild(&self.shared, &self.view, path, &Unobserved)?;
+        maintenance::rebuild(&self.shared, &self.view, path, &Unobserved)?;
         self.view = self.shared.view().unveiled().cut(self.view.end());
         if let Target::Entity { plan, spec, .. } = &mut self.target {
             *plan = ReadPlan::new(spec, &self.view)?;
@@ -107,7 +107,7 @@ fn next_whole(view: &View, entity: &str, from: u64) -> Result<Option<u64>> {
             continue;
         };
         let (versions, count) = (part.versions(&entry)?, view.count_in_view(part, &entry)?);
-        for nth in versions.place_of(from, count)..count {
+        for nth in versions.checkpoint_at(from, count)..count {
             if part.posting(&entry, nth)?.is_some_and(|local| local != LOST) {
                 return Ok(Some(versions.at(nth)));
             }

@@ -6,8 +6,8 @@ use crate::format::frame::FrameHeader;
 use crate::format::record::{Kept, Record, is_cut};
 use crate::index::is_same_entity;
 use crate::log::Shared;
+use crate::maintenance;
 use crate::segment::Segment;
-use crate::upkeep;
 
 /// An event that is whole.
 #[derive(Debug)]
@@ -93,9 +93,9 @@ pub(super) fn check_event(
 fn previous_of(shared: &Shared, position: u64, back: u64, entity: &str) -> Result<Previous> {
     let Some(previous) = position.checked_sub(back) else { return Ok(Previous::Foreign) };
     let store_id = shared.store_id;
-    let found = upkeep::with_view(shared, |view| {
-        if let Some(remnant) = view.remnant(previous)? {
-            return Ok(Previous::Removed(remnant.link));
+    let found = maintenance::with_view(shared, |view| {
+        if let Some(purge_stub) = view.purge_stub(previous)? {
+            return Ok(Previous::Removed(purge_stub.link));
         }
         view.with_record(previous, |segment, record| {
             let same = is_same_entity(store_id, &segment.string(record.entity)?, entity);

@@ -225,7 +225,7 @@ fn check_frame(
     if header.kind != FrameKind::EVENTS {
         return Ok(());
     }
-    if header.forgets() && frame.forgetting().is_none() {
+    if header.has_tombstone() && frame.tombstone().is_none() {
         let reason = "the frame says in no known way what it hides";
         verification.damaged(segment.damage(frame.offset, length, reason));
     }
@@ -233,8 +233,8 @@ fn check_frame(
         let reason = "the frame ends within an append";
         verification.damaged(segment.damage(frame.offset, length, reason));
     }
-    if let Some((_, remains)) = frame.remains() {
-        verification.count_removed(&remains);
+    if let Some((_, purge_stubs)) = frame.purge_stubs() {
+        verification.count_removed(&purge_stubs);
     }
     for (position, offset, bytes) in frame.events() {
         if position >= view.end() {

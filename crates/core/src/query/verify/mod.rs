@@ -19,11 +19,11 @@ use super::plan::ReadPlan;
 use super::spec::{ReadSpec, Subject};
 use crate::chain::Digester;
 use crate::error::{Damage, Error, Result};
-use crate::format::remains::Remains;
+use crate::format::purge_stubs::PurgeStubs;
 use crate::fs::borrowing;
 use crate::log::{Losses, Shared, View};
+use crate::maintenance;
 use crate::segment::HEADER_PAGE;
-use crate::upkeep;
 
 use again::Mark;
 use event::CheckedEvent;
@@ -68,7 +68,7 @@ impl Verification {
                     let view = view.unveiled();
                     ReadPlan::new(&spec, &view)?.count(&view, &Interrupt::default())
                 };
-                let total = match upkeep::with_view(&shared, count) {
+                let total = match maintenance::with_view(&shared, count) {
                     // The damage belongs into the report, and does not end the verification.
                     Err(Error::Corrupt { .. }) => None,
                     total => total?,
@@ -134,7 +134,7 @@ impl Verification {
             },
             Target::Log { .. } => None,
         };
-        match upkeep::with_view(&self.shared, |view| view.losses(&view.lost(), entity)) {
+        match maintenance::with_view(&self.shared, |view| view.losses(&view.lost(), entity)) {
             // The report has that damage.
             Err(Error::Corrupt { .. }) => Ok(Losses::default()),
             losses => losses,
@@ -175,8 +175,8 @@ impl Verification {
     }
 
     /// Counts events without a record. What is left of them is whole.
-    fn count_removed(&mut self, remains: &Remains<'_>) {
-        self.report.events += u64::from(remains.count());
+    fn count_removed(&mut self, purge_stubs: &PurgeStubs<'_>) {
+        self.report.events += u64::from(purge_stubs.count());
     }
 
     /// Counts an event that is whole.

@@ -169,7 +169,7 @@ fn previous_events(
             };
             // The step from a stub may pass over versions.
             let first = part.posting(&entry, 0)?.map(|local| part.base() + u64::from(local));
-            if !first.is_some_and(|first| view.forgotten().stubs.contains(first)) {
+            if !first.is_some_and(|first| view.tombstones().stubs.contains(first)) {
                 found.extend(
                     entry.first_version.checked_sub(1).map(|version| (position, name, version)),
                 );

@@ -13,8 +13,8 @@ use crate::format::frame::{
     ALIGNMENT, DEFINITIONS_LENGTH_LEN, FLAG_DEFINITIONS, FrameHeader, FrameKind, HEADER_LEN,
     TRAILER_LEN,
 };
+use crate::format::purge_stubs::PurgeStub;
 use crate::format::record::MIN_LEN;
-use crate::format::remains::Remnant;
 
 /// Damaged bytes of a segment.
 #[derive(Debug)]
@@ -35,9 +35,9 @@ pub(super) struct Fragment {
     header: Option<FrameHeader>,
     pub(super) records: Vec<Piece>,
     /// Offset of its remains.
-    remains: Option<u64>,
+    purge_stubs: Option<u64>,
     /// Its events without a record, by position.
-    pub(super) removed: BTreeMap<u64, Remnant>,
+    pub(super) removed: BTreeMap<u64, PurgeStub>,
     /// Whether all of those are known, so that records can be counted.
     is_countable: bool,
     /// Position and offset of its first record, which may be damaged.
@@ -97,7 +97,7 @@ impl Gap {
         let mut next = self.offsets.start;
         for Fragment { offset, header, .. } in &self.fragments {
             match header {
-                Some(header) if *offset == next && !header.forgets() => {
+                Some(header) if *offset == next && !header.has_tombstone() => {
                     next += u64::from(header.length);
                 }
                 _ => return true,
@@ -123,20 +123,20 @@ fn find_fragments(source: &Source, offsets: &Range<u64>, allowed: &Range<u64>) -
             break;
         }
         // Remains begin as a record does, and may parse as one. Those of a known frame are no record.
-        let remains = source.find_remains(at, offsets.start).map(|(frame, _)| frame);
+        let purge_stubs = source.find_purge_stubs(at, offsets.start).map(|(frame, _)| frame);
         if at.is_multiple_of(ALIGNMENT)
             && let Some(header) = source.frame_header(at).filter(fits)
         {
             found.entry(at).or_default().header = Some(header);
-        } else if remains.is_none_or(|frame| !found.contains_key(&frame))
+        } else if purge_stubs.is_none_or(|frame| !found.contains_key(&frame))
             && let Some((frame, length)) = source.find_record(at, offsets.start)
         {
             let piece = Piece { offset: at as u32, end: at + length, position: None };
             found.entry(frame).or_default().records.push(piece);
             at += length;
             continue;
-        } else if let Some(frame) = remains {
-            found.entry(frame).or_default().remains = Some(at);
+        } else if let Some(frame) = purge_stubs {
+            found.entry(frame).or_default().purge_stubs = Some(at);
         }
         at += 1;
     }
@@ -147,9 +147,10 @@ impl Fragment {
     /// Places the first and the last record, if the borders of the frame have known positions.
     fn count_from_borders(&mut self, source: &Source, borders: &BTreeMap<u64, u64>) {
         let base = borders.get(&self.offset).copied();
-        let remains = self.remains.and_then(|offset| source.find_remains(offset, self.offset));
-        if let (Some(base), Some((_, remains))) = (base, remains) {
-            remains.each(|event| _ = self.removed.insert(base + u64::from(event.place), event));
+        let purge_stubs =
+            self.purge_stubs.and_then(|offset| source.find_purge_stubs(offset, self.offset));
+        if let (Some(base), Some((_, purge_stubs))) = (base, purge_stubs) {
+            purge_stubs.each(|event| _ = self.removed.insert(base + u64::from(event.place), event));
         }
         let last_end = self.records.last().map_or(self.offset + 1, |last| last.end);
         let next =
@@ -157,13 +158,13 @@ impl Fragment {
         let ends_frame = next.is_some_and(|(bytes, _)| bytes < TRAILER_LEN as u64 + ALIGNMENT);
         self.is_countable = !source.header.is_thinned
             || ends_frame
-            || self.header.is_some_and(|header| !header.has_remains())
-            || base.is_some() && remains.is_some();
+            || self.header.is_some_and(|header| !header.has_purge_stubs())
+            || base.is_some() && purge_stubs.is_some();
         if !self.is_countable {
             return;
         }
         let end = match self.header {
-            Some(header) if self.remains == Some(last_end) => {
+            Some(header) if self.purge_stubs == Some(last_end) => {
                 Some(header.base + u64::from(header.count))
             }
             // No further record has room before the border.

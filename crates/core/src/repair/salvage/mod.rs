@@ -201,9 +201,8 @@ impl Plan {
             for one in
                 self.planned.iter_mut().flat_map(|blocks| blocks.lost.extract_if(.., stood_here))
             {
-                let forgetting = one.block.encode();
-                starts
-                    .push(FrameStart { forgetting, ..FrameStart::new(one.base, one.recorded_us) });
+                let tombstone = one.block.encode();
+                starts.push(FrameStart { tombstone, ..FrameStart::new(one.base, one.recorded_us) });
             }
             if gap.may_hide_events() {
                 self.note_loss(survey.source.header.number, gap.offsets.start)?;
@@ -230,7 +229,7 @@ impl Plan {
         let SegmentHeader { number, generation, .. } = survey.source.header;
         let path = self.segments().join(file_name(number, generation));
         let (file, length) = (self.name_of(&path), bytes.len() as u64);
-        self.forget_corrections(number);
+        self.discard_corrections(number);
         self.steps.push(RepairStep {
             action: Action::Salvage,
             segment: number,

@@ -136,7 +136,7 @@ impl Salvage<'_> {
         let previous = position.checked_sub(record.back)?;
         let link = match self.survey_at(previous).map(|survey| (survey, survey.slot(previous))) {
             _ if record.back == 0 => GENESIS,
-            Some((_, Some(Slot::Removed(remnant)))) => remnant.link,
+            Some((_, Some(Slot::Removed(purge_stub)))) => purge_stub.link,
             Some((survey, _)) => *survey.record(previous)?.link,
             None => self.store.with_view(|view| view.link_at(previous)).ok()?,
         };

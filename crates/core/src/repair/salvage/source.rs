@@ -9,8 +9,8 @@ use crate::format::checksum::Checksum;
 use crate::format::frame::{
     ALIGNMENT, CheckedFrame, DEFINITION_HEADER_LEN, Frame, FrameHeader, HEADER_LEN,
 };
+use crate::format::purge_stubs::{self, PurgeStubs};
 use crate::format::record::{self, MIN_LEN, Record};
-use crate::format::remains::{self, Remains};
 use crate::limits::ENTITY_MAX_BYTES;
 use crate::segment::SegmentHeader;
 
@@ -61,11 +61,11 @@ impl Source {
     }
 
     /// The offset of the frame of intact remains, and the remains. The frame starts at `from` or later.
-    pub(super) fn find_remains(&self, offset: u64, from: u64) -> Option<(u64, Remains<'_>)> {
-        let block = remains::bounded(self.rest(offset)).filter(|_| self.header.is_thinned)?;
-        let frame = frame_before(offset, remains::distance(block), from)?;
-        remains::matches_crc(block, &self.checksum, offset).then_some(())?;
-        Some((frame, Remains::parse(block, u32::MAX)?))
+    pub(super) fn find_purge_stubs(&self, offset: u64, from: u64) -> Option<(u64, PurgeStubs<'_>)> {
+        let block = purge_stubs::bounded(self.rest(offset)).filter(|_| self.header.is_thinned)?;
+        let frame = frame_before(offset, purge_stubs::distance(block), from)?;
+        purge_stubs::matches_crc(block, &self.checksum, offset).then_some(())?;
+        Some((frame, PurgeStubs::parse(block, u32::MAX)?))
     }
 
     /// The bytes of a record that is known to be intact.

@@ -6,8 +6,8 @@ use std::ops::Range;
 use super::gap::{Fragment, Gap};
 use super::source::Source;
 use crate::format::frame::{ALIGNMENT, Frame, FrameKind};
+use crate::format::purge_stubs::PurgeStub;
 use crate::format::record::{LINK_REMAINS, Record};
-use crate::format::remains::Remnant;
 use crate::segment::HEADER_PAGE;
 
 /// Most events of a segment. More come from a hostile file, and would not fit into memory.
@@ -20,7 +20,7 @@ pub(super) enum Slot {
     /// The offset of its intact record.
     Record(u32),
     /// A compaction has removed it, and its remains are intact.
-    Removed(Box<Remnant>),
+    Removed(Box<PurgeStub>),
 }
 
 /// The start of a frame of the new segment. It has the events up to the next one.
@@ -34,20 +34,13 @@ pub(super) struct FrameStart {
     pub(super) latest_us: Option<u64>,
     /// Whether it is a whole frame of the old segment.
     pub(super) is_whole: bool,
-    pub(super) forgetting: Vec<u8>,
+    pub(super) tombstone: Vec<u8>,
 }
 
 impl FrameStart {
     pub(super) fn new(base: u64, recorded_us: u64) -> Self {
-        let forgetting = Vec::new();
-        Self {
-            base,
-            recorded_us,
-            is_estimated: false,
-            latest_us: None,
-            is_whole: false,
-            forgetting,
-        }
+        let tombstone = Vec::new();
+        Self { base, recorded_us, is_estimated: false, latest_us: None, is_whole: false, tombstone }
     }
 }
 
@@ -110,7 +103,7 @@ impl Survey {
             };
             let (start, header) = (frame.offset, frame.header);
             let slots = slots_of(&frame);
-            let forgetting = frame.forgetting_bytes().to_vec();
+            let tombstone = frame.tombstone_bytes().to_vec();
             if start > offset || header.base > from {
                 survey.add_gap(offset..start, Some((header.base, header.recorded_us)), time, end);
             }
@@ -118,7 +111,7 @@ impl Survey {
                 survey.frames.push(FrameStart {
                     is_estimated: header.is_estimated(),
                     is_whole: true,
-                    forgetting,
+                    tombstone,
                     ..FrameStart::new(header.base, header.recorded_us)
                 });
                 survey.slots.extend(slots);
@@ -222,9 +215,9 @@ impl Survey {
                 None => self.unusable += 1,
             }
         }
-        for (position, remnant) in &fragment.removed {
+        for (position, purge_stub) in &fragment.removed {
             if allowed.contains(position) && self.is_lost(*position) {
-                self.set(*position, Slot::Removed(Box::new(*remnant)));
+                self.set(*position, Slot::Removed(Box::new(*purge_stub)));
                 taken.push(*position);
             }
         }
@@ -259,7 +252,7 @@ fn next_frame(source: &Source, offset: u64, bases: Range<u64>) -> Option<Frame<'
         let header = &frame.header;
         header.base >= bases.start
             && header.base.saturating_add(header.count.into()) < bases.end
-            && (!header.forgets() || frame.forgetting().is_some())
+            && (!header.has_tombstone() || frame.tombstone().is_some())
     })
 }
 
@@ -275,8 +268,8 @@ fn slots_of(frame: &Frame<'_>) -> Vec<Slot> {
             set(position - frame.header.base, Slot::Record(offset as u32));
         }
     }
-    if let Some((_, remains)) = frame.remains() {
-        remains.each(|event| set(event.place.into(), Slot::Removed(Box::new(event))));
+    if let Some((_, purge_stubs)) = frame.purge_stubs() {
+        purge_stubs.each(|event| set(event.place.into(), Slot::Removed(Box::new(event))));
     }
     slots
 }

@@ -12,8 +12,8 @@ use crate::format::frame::{
     FrameHeader, FrameKind, HEADER_LEN, RunningHash, SEAL_LEN, Seal, TRAILER_LEN, build_plain,
     put_definition,
 };
+use crate::format::purge_stubs::{self, PurgeStub};
 use crate::format::record::{self, LOST_LINK, NewRecord};
-use crate::format::remains::{self, Remnant};
 use crate::index::{is_stand_in, name_hash};
 use crate::limits::{FRAME_MAX_BYTES, SEGMENT_MAX_BYTES};
 use crate::raw::RawStore;
@@ -40,7 +40,7 @@ struct Body {
     definitions: Vec<u8>,
     records: Vec<u8>,
     links: Vec<(usize, Hash)>,
-    gone: Vec<Remnant>,
+    purged: Vec<PurgeStub>,
     count: u32,
 }
 
@@ -120,19 +120,20 @@ impl<'a> Writer<'a> {
             let is_last = position + 1 == end;
             let ends_append = match self.survey.slot(position) {
                 Some(Slot::Record(offset)) => self.event(position, *offset, is_last),
-                Some(Slot::Removed(remnant)) => {
-                    self.gone(Remnant { ends_append: remnant.ends_append || is_last, ..**remnant })
-                }
+                Some(Slot::Removed(purge_stub)) => self.purged(PurgeStub {
+                    ends_append: purge_stub.ends_append || is_last,
+                    ..**purge_stub
+                }),
                 _ => self.lost(position)?,
             };
             self.body.count += 1;
-            let bytes = self.body.records.len() + size_of_val(self.body.gone.as_slice());
+            let bytes = self.body.records.len() + size_of_val(self.body.purged.as_slice());
             if ends_append && bytes >= SPLIT_BYTES && !is_last && !start.is_whole {
                 self.flush(&start, 0)?;
-                start = FrameStart { base: position + 1, forgetting: Vec::new(), ..start };
+                start = FrameStart { base: position + 1, tombstone: Vec::new(), ..start };
             }
         }
-        if self.body.count > 0 || !start.forgetting.is_empty() {
+        if self.body.count > 0 || !start.tombstone.is_empty() {
             self.flush(&start, start.is_whole.into())?;
         }
         Ok(())
@@ -162,7 +163,7 @@ impl<'a> Writer<'a> {
         let stub = self.survey.stubs.get(&position);
         let back = stub.map(|stub| self.back_of(position, stub)).transpose()?.flatten();
         let Some((stub, back)) = stub.zip(back) else {
-            return Ok(self.gone(Remnant {
+            return Ok(self.purged(PurgeStub {
                 place: 0,
                 ends_append: true,
                 link: LOST_LINK,
@@ -217,9 +218,9 @@ impl<'a> Writer<'a> {
         Ok(fits.then(|| stub.previous.or(previous).map_or(0, |previous| position - previous)))
     }
 
-    fn gone(&mut self, remnant: Remnant) -> bool {
-        self.body.gone.push(Remnant { place: self.body.count, ..remnant });
-        remnant.ends_append
+    fn purged(&mut self, purge_stub: PurgeStub) -> bool {
+        self.body.purged.push(PurgeStub { place: self.body.count, ..purge_stub });
+        purge_stub.ends_append
     }
 
     /// Adds a record, and returns its bytes.
@@ -252,10 +253,10 @@ impl<'a> Writer<'a> {
 
     /// Writes the frame under construction. It stands for so many frames of the log.
     fn flush(&mut self, start: &FrameStart, frames: u64) -> Result<()> {
-        let Body { definitions, records, links, gone, count } = std::mem::take(&mut self.body);
+        let Body { definitions, records, links, purged, count } = std::mem::take(&mut self.body);
         let is_plain =
-            frames == 1 && gone.is_empty() && (count > 0 || !start.forgetting.is_empty());
-        let remains = if is_plain { Vec::new() } else { remains::encode(frames, &gone) };
+            frames == 1 && purged.is_empty() && (count > 0 || !start.tombstone.is_empty());
+        let purge_stubs = if is_plain { Vec::new() } else { purge_stubs::encode(frames, &purged) };
         // Times never go back, but that of a record is covered by its link.
         let has_own_time = start.is_whole || links.iter().any(|(_, link)| *link != LOST_LINK);
         self.recorded_us =
@@ -263,13 +264,13 @@ impl<'a> Writer<'a> {
         let parts = FrameParts {
             base: start.base,
             count,
-            gone: gone.len() as u32,
+            purged: purged.len() as u32,
             recorded_us: self.recorded_us,
             is_estimated: start.is_estimated,
             definitions: &definitions,
             records: &records,
-            remains: &remains,
-            forgetting: &start.forgetting,
+            purge_stubs: &purge_stubs,
+            tombstone: &start.tombstone,
         };
         let offset = self.bytes.len();
         let total = offset as u64 + parts.length() + SEAL_LEN;

@@ -100,7 +100,7 @@ fn run(ops: &[Op], on_disk: bool) {
             | Op::Redact { .. }
             | Op::Undelete { .. }
             | Op::Expire { .. }
-            | Op::Compact(_) => do_forget(&store, &mut model, op),
+            | Op::Compact(_) => do_removal(&store, &mut model, op),
             Op::Follow if on_disk => {
                 let reader = follower.get_or_insert_with(|| {
                     Store::open(&directory, StoreOptions { read_only: true, ..options() }).unwrap()
@@ -368,7 +368,7 @@ fn do_append(
     model.events.extend(known);
 }
 
-fn do_forget(store: &Arc<Store>, model: &mut Model, op: &Op) {
+fn do_removal(store: &Arc<Store>, model: &mut Model, op: &Op) {
     match op {
         Op::Delete { ask, entity, up_to } => do_delete(store, model, ask, *entity, *up_to),
         Op::Redact { ask, members } => do_redact(store, model, ask, members),
@@ -383,10 +383,10 @@ fn do_forget(store: &Arc<Store>, model: &mut Model, op: &Op) {
     check_all(store, model);
 }
 
-fn forget(store: &Store, spec: ReadSpec, removal: &Removal) -> Result<Deleted> {
+fn delete(store: &Store, spec: ReadSpec, removal: &Removal) -> Result<Deleted> {
     let mut nothing = SubmissionBuilder::new();
     nothing.push(0, &[], &AppendOptions::default());
-    store.forget(&store.read(spec).unwrap(), removal, nothing.finish())
+    store.delete(&store.read(spec).unwrap(), removal, nothing.finish())
 }
 
 fn do_delete(store: &Store, model: &mut Model, ask: &Ask, only: Option<usize>, up_to: Option<u64>) {
@@ -397,7 +397,7 @@ fn do_delete(store: &Store, model: &mut Model, ask: &Ask, only: Option<usize>, u
     };
     let end = model.events.len() as u64;
     let as_of = up_to.map(|position| position.min(end.saturating_sub(1)) + 1).filter(|_| end > 0);
-    let result = forget(store, ReadSpec { as_of, ..ReadSpec::new(subject) }, &Removal::Delete);
+    let result = delete(store, ReadSpec { as_of, ..ReadSpec::new(subject) }, &Removal::Delete);
     if name.is_none() && ask.filter() == tetralog_core::Filter::default() {
         assert!(matches!(result, Err(Error::InvalidArgument { .. })), "{result:?}");
         return;
@@ -412,7 +412,7 @@ fn do_delete(store: &Store, model: &mut Model, ask: &Ask, only: Option<usize>, u
 fn do_redact(store: &Store, model: &mut Model, ask: &Ask, members: &[usize]) {
     let spec = ReadSpec::new(Subject::Query(vec![ask.filter()]));
     let names = members.iter().map(|name| member(*name)).collect();
-    let result = forget(store, spec, &Removal::Redact(names));
+    let result = delete(store, spec, &Removal::Redact(names));
     if ask.filter() == tetralog_core::Filter::default() {
         assert!(matches!(result, Err(Error::InvalidArgument { .. })), "{result:?}");
         return;
@@ -451,7 +451,7 @@ fn do_undelete(store: &Store, model: &mut Model, back: usize) {
     let numbers: Vec<usize> =
         model.removals.iter().enumerate().filter(can_go).map(|(nth, _)| nth).collect();
     let Some(nth) = numbers.iter().rev().cycle().nth(back).copied() else { return };
-    let result = store.unforget(model.removals[nth].id);
+    let result = store.undelete(model.removals[nth].id);
     match (model.undo(nth), result) {
         (Undoing::Shows(events), result) => assert_eq!(result.unwrap().events, events),
         (Undoing::Either, Ok(result)) => {

@@ -19,8 +19,8 @@ impl Touched {
     /// Events that have all that decisions from a number on concern, and perhaps more. `None` if the log is
     /// older than who asks. Reads each decision once.
     pub(crate) fn since(&mut self, view: &View, since: usize) -> Result<Option<&Positions>> {
-        let forgotten = view.forgotten();
-        let count = forgotten.decision_count();
+        let tombstones = view.tombstones();
+        let count = tombstones.decision_count();
         if since > count {
             return Ok(None);
         }
@@ -30,9 +30,9 @@ impl Touched {
         let Range { start, end } = self.decisions;
         let wanted = since.min(start)..count.max(end);
         if wanted != self.decisions {
-            let new = forgotten.decisions().enumerate().skip(wanted.start);
+            let new = tombstones.decisions().enumerate().skip(wanted.start);
             for (_, place) in new.filter(|(number, _)| !(start..end).contains(number)) {
-                self.events.add(&view.forgetting_at(place)?.1.positions);
+                self.events.add(&view.tombstone_at(place)?.1.positions);
             }
             self.decisions = wanted;
         }

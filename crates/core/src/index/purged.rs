@@ -17,13 +17,13 @@ const BLOCK_ROW: usize = 8;
 
 /// The ranges of this section in the file's body. Both are empty if every event has a record.
 #[derive(Debug, Clone, Default)]
-pub(super) struct GoneRanges {
+pub(super) struct PurgedRanges {
     pub(super) rows: Range<usize>,
     /// Where the log has what remains of these events.
     pub(super) blocks: Range<usize>,
 }
 
-impl GoneRanges {
+impl PurgedRanges {
     /// Number of records before that of an event. `None` if it has none.
     #[inline]
     pub(super) fn rank(&self, blocks: &Blocks, local: u32) -> Result<Option<u32>> {
@@ -39,18 +39,18 @@ impl GoneRanges {
 
     /// The events of a part with `count` events that have no record.
     pub(super) fn all(&self, blocks: &Blocks, count: u32) -> Result<RoaringBitmap> {
-        let mut gone = RoaringBitmap::new();
+        let mut purged = RoaringBitmap::new();
         for (nth, at) in (0..).zip(self.rows.clone().step_by(ROW)) {
             let bits = !u64_at(blocks.get(at..at + ROW)?, 0);
             let first: u32 = nth * GROUP;
             if bits == u64::MAX {
-                gone.insert_range(first..first + GROUP);
+                purged.insert_range(first..first + GROUP);
             } else {
-                gone.extend((0..GROUP).filter(|bit| bits >> bit & 1 != 0).map(|bit| first + bit));
+                purged.extend((0..GROUP).filter(|bit| bits >> bit & 1 != 0).map(|bit| first + bit));
             }
         }
-        gone.remove_range(count..);
-        Ok(gone)
+        purged.remove_range(count..);
+        Ok(purged)
     }
 
     /// Where the log has what remains of events, as the local numbers of the first events of frames and
@@ -75,16 +75,16 @@ impl GoneRanges {
     }
 }
 
-/// Writes the section of a part with `count` events. `blocks` are as [`GoneRanges::blocks`] gives them.
+/// Writes the section of a part with `count` events. `blocks` are as [`PurgedRanges::blocks`] gives them.
 pub(super) fn put(
     out: &mut BlockWriter<'_>,
     count: u32,
-    gone: &RoaringBitmap,
+    purged: &RoaringBitmap,
     blocks: impl Iterator<Item = (u32, u32)>,
-) -> Result<GoneRanges> {
+) -> Result<PurgedRanges> {
     let start = out.position();
-    if !gone.is_empty() {
-        let (mut records, mut next) = (0_u32, gone.iter().peekable());
+    if !purged.is_empty() {
+        let (mut records, mut next) = (0_u32, purged.iter().peekable());
         for first in (0..count).step_by(GROUP as usize) {
             let mut bits = u64::MAX;
             while let Some(local) = next.next_if(|local| *local < first + GROUP) {
@@ -100,5 +100,5 @@ pub(super) fn put(
         out.push(&first.to_le_bytes())?;
         out.push(&offset.to_le_bytes())?;
     }
-    Ok(GoneRanges { blocks: rows.end..out.position(), rows })
+    Ok(PurgedRanges { blocks: rows.end..out.position(), rows })
 }

@@ -3,7 +3,7 @@
 //! personal data themselves.
 
 use crate::codec::{Reader, put_bytes32, put_varint};
-use crate::format::manifest::{EXPIRY, FORGETTING};
+use crate::format::manifest::{EXPIRY, TOMBSTONE};
 use crate::positions::Positions;
 
 /// Kinds of blocks. One more takes a deletion or redaction back.
@@ -33,15 +33,15 @@ impl Removal {
     /// Features that a reader must know to leave out what is removed.
     pub(crate) fn features(&self) -> u64 {
         match self {
-            Self::Expire(_) => FORGETTING | EXPIRY,
-            _ => FORGETTING,
+            Self::Expire(_) => TOMBSTONE | EXPIRY,
+            _ => TOMBSTONE,
         }
     }
 }
 
 /// A decision to hide events or a part of them, or to show that again.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Forgetting {
+pub(crate) struct Tombstone {
     pub(crate) removal: Removal,
     /// Whether it takes an earlier decision back.
     pub(crate) is_undone: bool,
@@ -57,7 +57,7 @@ pub(crate) struct Forgetting {
     pub(crate) emptied: Positions,
 }
 
-impl Forgetting {
+impl Tombstone {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let kind = match self.removal {
             Removal::Delete => DELETE,
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn a_block_reads_back_as_written_and_no_cut_passes() {
-        let block = |removal, is_undone| Forgetting {
+        let block = |removal, is_undone| Tombstone {
             removal,
             is_undone,
             id: [7; 16],
@@ -129,10 +129,10 @@ mod tests {
             .chain([block(Removal::Expire("old".to_owned()), false)]);
         for block in blocks {
             let bytes = block.encode();
-            assert_eq!(Forgetting::decode(&bytes, 70_001), Some(block));
-            assert_eq!(Forgetting::decode(&bytes, 70_000), None, "an event of the future");
+            assert_eq!(Tombstone::decode(&bytes, 70_001), Some(block));
+            assert_eq!(Tombstone::decode(&bytes, 70_000), None, "an event of the future");
             for cut in 0..bytes.len() {
-                assert_eq!(Forgetting::decode(&bytes[..cut], 70_001), None);
+                assert_eq!(Tombstone::decode(&bytes[..cut], 70_001), None);
             }
         }
     }

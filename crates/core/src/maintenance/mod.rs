@@ -2,9 +2,9 @@
 //! and the key index over all of them. The layout shows what is missing, so work that was skipped,
 //! failed or lost is done the next time.
 
-pub(crate) mod keeper;
 mod rebuild;
 mod rewritten;
+pub(crate) mod thread;
 
 pub(crate) use rebuild::{index_rewritten, part_from, rebuild, with_view};
 pub(crate) use rewritten::{catch_up, take_joined, take_rewritten, was_replaced};
@@ -109,7 +109,7 @@ fn merge_segment(shared: &Shared, segment: &Arc<Segment>, pace: Pace<'_>) -> Res
     for part in layout.parts.iter().filter(|part| Arc::ptr_eq(part.segment(), segment)) {
         match part {
             Part::File(file) => files.push(Arc::clone(file)),
-            Part::Tail(tail) if tail.count() == 0 && tail.forgetting().is_empty() => {}
+            Part::Tail(tail) if tail.count() == 0 && tail.tombstone().is_empty() => {}
             // The tail is not written yet or has lost events, so there can be no index of the
             // whole.
             Part::Tail(_) => return Ok(()),
@@ -407,7 +407,7 @@ pub(crate) fn remove_unused_files(shared: &Shared, runs: &[String], segments: &[
     }
     for name in segments {
         let is_unused = is_replaced(name, &layout) && !may_have_lost_events(name, &layout)
-            || name == DELETION_COPY && layout.forgotten.frames().is_empty();
+            || name == DELETION_COPY && layout.tombstones.frames().is_empty();
         if is_own_unfinished(name) || !shared.is_damaged() && is_unused {
             let _ = shared.fs.remove(&shared.segments_directory().join(name));
         }
@@ -433,8 +433,8 @@ pub(crate) fn with_present_view<T: 'static>(
     step: impl FnMut(&View) -> Result<T>,
 ) -> Result<T> {
     shared.check_open()?;
-    if let Some(tracker) = shared.tracker.get() {
-        tracker.refresh(shared)?;
+    if let Some(tailer) = shared.tailer.get() {
+        tailer.refresh(shared)?;
     }
     with_view(shared, step)
 }

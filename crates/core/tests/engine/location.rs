@@ -237,7 +237,8 @@ fn the_lock_names_its_writer_only_while_that_holds_it() {
     let directory = tempfile::tempdir().unwrap();
     let noted = || fs::read_to_string(directory.path().join("LOCK")).unwrap().trim().to_owned();
     let store = Store::open(directory.path(), StoreOptions::default()).unwrap();
-    let value = StateValue { kind: StateKind::Meta, name: "a", value: Some(b"1"), rests_on: None };
+    let value =
+        StateValue { kind: StateKind::Meta, name: "a", value: Some(b"1"), depends_on: None };
     store.state().set(&[value]).unwrap();
     assert_eq!(noted(), std::process::id().to_string());
     store.close().unwrap();

@@ -38,7 +38,7 @@ pub(crate) fn count_uncounted(view: &View) -> Result<u64> {
 fn is_uncounted(view: &View, part: &Part, entity: &str) -> Result<bool> {
     let Some(entry) = part.entity(entity)?.filter(EntityEntry::continues) else { return Ok(false) };
     let follows_no_record = match (entry.previous, part.posting(&entry, 0)?) {
-        (Some(position), _) => view.remnant(position)?.is_some(),
+        (Some(position), _) => view.purge_stub(position)?.is_some(),
         // A stub that follows nothing is counted as a first event.
         (None, Some(first)) => record_of(part, first)?.parse()?.back > 0,
         (None, None) => false,

@@ -13,13 +13,13 @@ const DOUBLINGS_MAX: u32 = 6;
 
 /// Whether more appends are announced, and whether such announcements came true lately.
 #[derive(Debug, Default)]
-pub(super) struct Announced {
+pub(super) struct CommitDelay {
     more: AtomicBool,
     waits_in_vain: AtomicU32,
     groups_to_skip: AtomicU32,
 }
 
-impl Announced {
+impl CommitDelay {
     pub(super) fn set(&self, more: bool) {
         self.more.store(more, Ordering::Release);
     }
@@ -65,12 +65,12 @@ mod tests {
 
     #[test]
     fn announcements_in_vain_are_waited_for_less_and_less() {
-        let announced = Announced::default();
+        let commit_delay = CommitDelay::default();
         let mut waited = 0;
         for _ in 0..1000 {
-            announced.set(true);
-            if announced.is_worth_waiting() {
-                announced.wait(|| false, || true);
+            commit_delay.set(true);
+            if commit_delay.is_worth_waiting() {
+                commit_delay.wait(|| false, || true);
                 waited += 1;
             }
         }
@@ -79,29 +79,29 @@ mod tests {
 
     #[test]
     fn an_announcement_that_comes_true_restores_the_wait() {
-        let announced = Announced::default();
-        announced.set(true);
-        announced.wait(|| false, || true);
-        announced.set(true);
-        assert!(!announced.is_worth_waiting());
-        assert!(announced.is_worth_waiting());
-        announced.wait(|| true, || true);
+        let commit_delay = CommitDelay::default();
+        commit_delay.set(true);
+        commit_delay.wait(|| false, || true);
+        commit_delay.set(true);
+        assert!(!commit_delay.is_worth_waiting());
+        assert!(commit_delay.is_worth_waiting());
+        commit_delay.wait(|| true, || true);
         for _ in 0..10 {
-            announced.set(true);
-            assert!(announced.is_worth_waiting());
+            commit_delay.set(true);
+            assert!(commit_delay.is_worth_waiting());
         }
-        announced.set(false);
-        assert!(!announced.is_worth_waiting());
+        commit_delay.set(false);
+        assert!(!commit_delay.is_worth_waiting());
     }
 
     #[test]
     fn a_wait_that_did_not_pay_is_not_one_in_vain() {
-        let announced = Announced::default();
+        let commit_delay = CommitDelay::default();
         for _ in 0..10 {
-            announced.set(true);
-            assert!(announced.is_worth_waiting());
-            announced.wait(|| false, || false);
-            assert!(announced.is_set());
+            commit_delay.set(true);
+            assert!(commit_delay.is_worth_waiting());
+            commit_delay.wait(|| false, || false);
+            assert!(commit_delay.is_set());
         }
     }
 }

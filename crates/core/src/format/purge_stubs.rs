@@ -21,7 +21,7 @@ const HASH: usize = 8;
 
 /// What remains of an event without a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Remnant {
+pub(crate) struct PurgeStub {
     /// Its position, counted from the frame's base.
     pub(crate) place: u32,
     pub(crate) ends_append: bool,
@@ -48,12 +48,12 @@ impl RemovedId {
 
 /// The frames that a frame stands for, and the events of which only this remains.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Remains<'a> {
+pub(crate) struct PurgeStubs<'a> {
     /// Bytes from the frame's start to the block.
     pub(crate) distance: u32,
     /// Number of frames that the frame stands for, itself included.
     pub(crate) frames: u64,
-    gone: Places<'a>,
+    purged: Places<'a>,
     /// Removed events that end an append.
     ends: Places<'a>,
     /// Removed events with a whole link.
@@ -69,10 +69,10 @@ pub(crate) struct Remains<'a> {
 }
 
 /// Encodes a block. [`finish`] fills in the CRC and the distance. The events are in order.
-pub(crate) fn encode(frames: u64, events: &[Remnant]) -> Vec<u8> {
-    let is_linked = |event: &&Remnant| !is_cut(&event.link);
-    let is_named = |event: &&Remnant| event.id.is_some();
-    let is_derived = |event: &&Remnant| event.id.is_some_and(|id| id.is_derived());
+pub(crate) fn encode(frames: u64, events: &[PurgeStub]) -> Vec<u8> {
+    let is_linked = |event: &&PurgeStub| !is_cut(&event.link);
+    let is_named = |event: &&PurgeStub| event.id.is_some();
+    let is_derived = |event: &&PurgeStub| event.id.is_some_and(|id| id.is_derived());
     let mut out = vec![0; HEAD_LEN];
     put_varint(&mut out, frames);
     put_places(&mut out, events.iter());
@@ -124,24 +124,24 @@ pub(crate) fn matches_crc(block: &[u8], checksum: &Checksum, offset: u64) -> boo
     u32_at(block, 0) == checksum.of(offset, block.get(4..).unwrap_or_default())
 }
 
-impl<'a> Remains<'a> {
+impl<'a> PurgeStubs<'a> {
     /// Parses a whole block whose CRC has matched, of a frame that covers `count` positions.
     pub(crate) fn parse(block: &'a [u8], count: u32) -> Option<Self> {
         let mut reader = Reader::new(block.get(HEAD_LEN..)?);
         let frames = reader.varint()?;
-        let [gone, ends, linked, named, derived] =
+        let [purged, ends, linked, named, derived] =
             [(); 5].map(|()| Places::read(&mut reader, count));
-        let (gone, ends, linked) = (gone?, ends?, linked?);
+        let (purged, ends, linked) = (purged?, ends?, linked?);
         let (named, derived) = (named?, derived?);
         let mut array = |places: &Places<'_>, length| reader.take(places.count as usize * length);
-        let links = array(&gone, LINK_REMAINS)?;
+        let links = array(&purged, LINK_REMAINS)?;
         let rests = array(&linked, REST)?;
         let (hashes, derived_hashes) = (array(&named, HASH)?, array(&derived, HASH)?);
         let versions = reader.rest();
         Some(Self {
             distance: distance(block),
             frames,
-            gone,
+            purged,
             ends,
             linked,
             named,
@@ -156,7 +156,7 @@ impl<'a> Remains<'a> {
 
     /// Number of events without a record.
     pub(crate) fn count(&self) -> u32 {
-        self.gone.count
+        self.purged.count
     }
 
     /// The places of the events with an id that has this hash.
@@ -177,12 +177,12 @@ impl<'a> Remains<'a> {
 
     /// The places of the events without a record, in rows.
     pub(crate) fn rows(&self) -> impl Iterator<Item = Range<u32>> + use<'a> {
-        self.gone.rows()
+        self.purged.rows()
     }
 
     /// What remains of the event at a place. `None` if it has a record.
-    pub(crate) fn at(&self, place: u32) -> Option<Remnant> {
-        let nth = self.gone.rank(place)?;
+    pub(crate) fn at(&self, place: u32) -> Option<PurgeStub> {
+        let nth = self.purged.rank(place)?;
         let mut link = GENESIS;
         patch(&mut link, 0, row(self.links, nth, LINK_REMAINS));
         if let Some(nth) = self.linked.rank(place) {
@@ -198,16 +198,16 @@ impl<'a> Remains<'a> {
             let version = (0..=nth).map_while(|_| versions.varint()).last().unwrap_or_default();
             RemovedId { version, hashes }
         });
-        Some(Remnant { place, ends_append: self.ends.rank(place).is_some(), link, id })
+        Some(PurgeStub { place, ends_append: self.ends.rank(place).is_some(), link, id })
     }
 
     /// Whether the event at a place ends an append. `None` if it has a record.
     pub(crate) fn ends_append(&self, place: u32) -> Option<bool> {
-        self.gone.rank(place).map(|_| self.ends.rank(place).is_some())
+        self.purged.rank(place).map(|_| self.ends.rank(place).is_some())
     }
 
     /// Calls `each` with all events without a record, in order.
-    pub(crate) fn each(&self, mut each: impl FnMut(Remnant)) {
+    pub(crate) fn each(&self, mut each: impl FnMut(PurgeStub)) {
         let (mut ends, mut linked) = (self.ends.cursor(), self.linked.cursor());
         let (mut named, mut derived) = (self.named.cursor(), self.derived.cursor());
         let (mut links, mut rests) =
@@ -215,7 +215,7 @@ impl<'a> Remains<'a> {
         let (mut hashes, mut derived_hashes) =
             (self.hashes.chunks_exact(HASH), self.derived_hashes.chunks_exact(HASH));
         let mut versions = Reader::new(self.versions);
-        for place in self.gone.rows().flatten() {
+        for place in self.purged.rows().flatten() {
             let mut link = GENESIS;
             patch(&mut link, 0, links.next().unwrap_or_default());
             if linked.reaches(place) {
@@ -229,7 +229,7 @@ impl<'a> Remains<'a> {
                 }
                 RemovedId { version: versions.varint().unwrap_or_default(), hashes: own }
             });
-            each(Remnant { place, ends_append: ends.reaches(place), link, id });
+            each(PurgeStub { place, ends_append: ends.reaches(place), link, id });
         }
     }
 }
@@ -248,9 +248,9 @@ struct Places<'a> {
     rows: &'a [u8],
 }
 
-fn put_places<'e>(out: &mut Vec<u8>, events: impl Iterator<Item = &'e Remnant>) {
+fn put_places<'e>(out: &mut Vec<u8>, events: impl Iterator<Item = &'e PurgeStub>) {
     let mut rows: Vec<Range<u32>> = Vec::new();
-    for Remnant { place, .. } in events {
+    for PurgeStub { place, .. } in events {
         match rows.last_mut() {
             Some(row) if row.end == *place => row.end += 1,
             _ => rows.push(*place..place + 1),
@@ -327,14 +327,14 @@ impl<R: Iterator<Item = Range<u32>>> Cursor<R> {
 }
 
 /// Bytes that remain of an event without a record, about.
-pub(crate) const REMNANT_BYTES: u64 = LINK_REMAINS as u64 + 1;
+pub(crate) const PURGE_STUB_BYTES: u64 = LINK_REMAINS as u64 + 1;
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn remnants() -> impl Strategy<Value = Vec<Remnant>> {
+    fn any_stubs() -> impl Strategy<Value = Vec<PurgeStub>> {
         let one = (1..5_u32, any::<bool>(), any::<bool>(), 0..3_u8, 0..1_u64 << 53);
         proptest::collection::vec(one, 0..60).prop_map(|steps| {
             let mut next = 0;
@@ -349,7 +349,7 @@ mod tests {
                     let mut hashes = [7; 16];
                     hashes[HASH..].fill(u8::from(id == 2));
                     let id = (id > 0).then_some(RemovedId { version, hashes });
-                    Remnant { place, ends_append, link, id }
+                    PurgeStub { place, ends_append, link, id }
                 };
             steps.into_iter().map(event).collect()
         })
@@ -359,7 +359,7 @@ mod tests {
         #![proptest_config(crate::seeded::cases(256))]
 
         #[test]
-        fn a_block_reads_back_as_written_event_by_event_and_as_a_whole(events in remnants()) {
+        fn a_block_reads_back_as_written_event_by_event_and_as_a_whole(events in any_stubs()) {
             let mut block = encode(3, &events);
             let checksum = Checksum::new([1; 8]);
             finish(&mut block, &checksum, 4000, 4096);
@@ -367,26 +367,26 @@ mod tests {
             prop_assert!(!matches_crc(&block, &checksum, 4104));
             prop_assert_eq!(bounded(&block), Some(&block[..]));
             let end = events.last().map_or(0, |last| last.place + 1);
-            let remains = Remains::parse(&block, end).unwrap();
-            prop_assert_eq!((remains.distance, remains.frames), (96, 3));
-            prop_assert_eq!(remains.count() as usize, events.len());
+            let purge_stubs = PurgeStubs::parse(&block, end).unwrap();
+            prop_assert_eq!((purge_stubs.distance, purge_stubs.frames), (96, 3));
+            prop_assert_eq!(purge_stubs.count() as usize, events.len());
             let mut read = Vec::new();
-            remains.each(|event| read.push(event));
+            purge_stubs.each(|event| read.push(event));
             prop_assert_eq!(&read, &events);
             for place in 0..end {
                 let own = events.iter().find(|event| event.place == place).copied();
-                prop_assert_eq!(remains.at(place), own);
-                prop_assert_eq!(remains.ends_append(place), own.map(|own| own.ends_append));
+                prop_assert_eq!(purge_stubs.at(place), own);
+                prop_assert_eq!(purge_stubs.ends_append(place), own.map(|own| own.ends_append));
             }
-            prop_assert!(end == 0 || Remains::parse(&block, end - 1).is_none());
+            prop_assert!(end == 0 || PurgeStubs::parse(&block, end - 1).is_none());
         }
 
         #[test]
         fn random_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let _ = bounded(&bytes);
-            if let Some(remains) = Remains::parse(&bytes, 1000) {
-                remains.each(|_| {});
-                (0..1000).for_each(|place| _ = remains.at(place));
+            if let Some(purge_stubs) = PurgeStubs::parse(&bytes, 1000) {
+                purge_stubs.each(|_| {});
+                (0..1000).for_each(|place| _ = purge_stubs.at(place));
             }
         }
     }

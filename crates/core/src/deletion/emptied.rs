@@ -7,7 +7,7 @@ use super::{Pace, each_entity};
 use crate::error::{Error, Result};
 use crate::fs::wait_policy;
 use crate::index::is_stand_in;
-use crate::log::{Forgotten, View};
+use crate::log::{TombstoneSet, View};
 use crate::positions::Positions;
 
 /// Entities whose heads are looked up together.
@@ -20,7 +20,7 @@ const NO_PACE: Pace<'_> = &|| Ok(());
 #[derive(Debug, Default)]
 pub(crate) struct Emptied {
     /// The hidden events at that time.
-    forgotten: Arc<Forgotten>,
+    tombstones: Arc<TombstoneSet>,
     /// The end of the log at that time.
     end: u64,
     /// The newest event of each.
@@ -30,12 +30,12 @@ pub(crate) struct Emptied {
 impl Emptied {
     /// Number of entities that are empty in a view.
     pub(crate) fn count(&mut self, view: &View) -> Result<u64> {
-        let forgotten = view.forgotten();
-        let is_known = Arc::ptr_eq(forgotten, &self.forgotten);
+        let tombstones = view.tombstones();
+        let is_known = Arc::ptr_eq(tombstones, &self.tombstones);
         match view.end().checked_sub(self.end) {
-            _ if forgotten.emptied.is_empty() => return Ok(0),
+            _ if tombstones.emptied.is_empty() => return Ok(0),
             Some(0) if is_known => {}
-            Some(new) if is_known && new < forgotten.emptied.len() => {
+            Some(new) if is_known && new < tombstones.emptied.len() => {
                 if new > FEW && wait_policy::must_not_wait() {
                     return Err(Error::WouldWait);
                 }
@@ -43,7 +43,7 @@ impl Emptied {
             }
             _ => self.newest = find(view)?,
         }
-        self.forgotten = Arc::clone(forgotten);
+        self.tombstones = Arc::clone(tombstones);
         self.end = view.end();
         Ok(self.newest.len())
     }
@@ -65,7 +65,7 @@ fn continued(view: &View, end: u64) -> Result<Positions> {
 fn find(view: &View) -> Result<Positions> {
     let mut recent = None;
     let mut newest = Vec::new();
-    let mut left = view.forgotten().emptied.iter().peekable();
+    let mut left = view.tombstones().emptied.iter().peekable();
     while left.peek().is_some() {
         let positions: Vec<u64> = left.by_ref().take(AT_ONCE).collect();
         let mut names = Vec::with_capacity(positions.len());

@@ -8,14 +8,14 @@ use crate::segment::Segment;
 
 /// Collects what the events of a batch refer to.
 #[derive(Debug)]
-pub(super) struct Supplement {
+pub(super) struct StringTable {
     part_links: Vec<u8>,
     texts: Vec<u8>,
     rows: Vec<[u32; 4]>,
     known: HashSet<(u32, u32)>,
 }
 
-impl Supplement {
+impl StringTable {
     pub(super) fn with_capacity(strings: usize) -> Self {
         Self {
             part_links: Vec::new(),

@@ -21,14 +21,14 @@ pub(crate) fn newest_needed(
     (first_version, end): (u64, u64),
     needs: &StateNeeds,
 ) -> Result<Option<u64>> {
-    let forgotten = view.forgotten();
-    let rules = forgotten.expired_by().filter(|(rule, _)| needs.concern(&Hider::parse(rule)));
-    let stubs = Some(&forgotten.lost).filter(|lost| !lost.is_empty());
+    let tombstones = view.tombstones();
+    let rules = tombstones.expired_by().filter(|(rule, _)| needs.concern(&Hider::parse(rule)));
+    let stubs = Some(&tombstones.lost).filter(|lost| !lost.is_empty());
     let sets: Vec<&Positions> = rules.map(|(_, events)| events).chain(stubs).collect();
     if sets.is_empty() {
         return Ok(None);
     }
-    let is_hidden = |at| forgotten.is_expired(at) && sets.iter().any(|events| events.contains(at));
+    let is_hidden = |at| tombstones.is_expired(at) && sets.iter().any(|events| events.contains(at));
     let newest = |view: &View| newest_with_record(view, entity, first_version, needs, &is_hidden);
     let found = newest(&view.cut(end))?;
     if found.is_some() || end >= view.end() || !view.is_thinned() {
@@ -66,8 +66,8 @@ fn newest_missing(
             let Some(local) = part.posting(&entry, place)? else { continue };
             let position = part.base() + u64::from(local);
             if !missing.is_empty() {
-                let (gone, is_any) = gone_in(view, position + 1..next.1.min(end), is_hidden)?;
-                let newest = (missing.end - 1).min(version + gone);
+                let (purged, is_any) = purged_in(view, position + 1..next.1.min(end), is_hidden)?;
+                let newest = (missing.end - 1).min(version + purged);
                 if is_any && newest >= wanted.start {
                     return Ok(Some(newest));
                 }
@@ -82,7 +82,7 @@ fn newest_missing(
 }
 
 /// Number of events without a record at some positions, and whether one of them is hidden.
-fn gone_in(
+fn purged_in(
     view: &View,
     positions: Range<u64>,
     is_hidden: &dyn Fn(u64) -> bool,
@@ -93,9 +93,9 @@ fn gone_in(
         let local = |at: u64| at.saturating_sub(base).min(part.count().into()) as u32;
         let own = local(positions.start)..local(positions.end);
         if !own.is_empty() {
-            let gone = part.gone()?;
-            count += gone.range_cardinality(own.clone());
-            is_any = is_any || gone.range(own).any(|local| is_hidden(base + u64::from(local)));
+            let purged = part.purged()?;
+            count += purged.range_cardinality(own.clone());
+            is_any = is_any || purged.range(own).any(|local| is_hidden(base + u64::from(local)));
         }
     }
     Ok((count, is_any))

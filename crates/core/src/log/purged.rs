@@ -2,15 +2,15 @@
 
 use roaring::RoaringBitmap;
 
-use super::forgotten::Forgotten;
 use super::found::{FoundRecord, record_of};
 use super::layout::Layout;
+use super::tombstones::TombstoneSet;
 use super::view::View;
 use crate::chain::Hash;
 use crate::error::{Error, Result};
 use crate::format::frame::FrameHeader;
+use crate::format::purge_stubs::{PurgeStub, PurgeStubs};
 use crate::format::record::{LOST_LINK, Record};
-use crate::format::remains::{Remains, Remnant};
 use crate::fs::borrowing;
 use crate::index::Part;
 use crate::positions::Positions;
@@ -27,9 +27,9 @@ pub(crate) fn perhaps_emptied(hidden: &Positions, end: u64) -> Positions {
 }
 
 /// What remains of an event of a part. `None` if it has a record.
-fn remnant_of(part: &Part, local: u32) -> Result<Option<Remnant>> {
+fn purge_stub_of(part: &Part, local: u32) -> Result<Option<PurgeStub>> {
     let Some((first, offset)) = part.block_of(local)? else { return Ok(None) };
-    part.segment().with_remains(offset, |remains| remains.at(local - first)).map(Some)
+    part.segment().with_purge_stubs(offset, |purge_stubs| purge_stubs.at(local - first)).map(Some)
 }
 
 /// Local numbers of events without a record whose id has this hash.
@@ -37,8 +37,8 @@ pub(super) fn with_removed_id(part: &Part, hash: u64) -> Result<Vec<u32>> {
     let mut found = Vec::new();
     if part.removed_count().ids > 0 {
         for (first, offset) in part.blocks()? {
-            let places = |remains: &Remains<'_>| Some(remains.places_with(hash));
-            let places = part.segment().with_remains(offset, places)?;
+            let places = |purge_stubs: &PurgeStubs<'_>| Some(purge_stubs.places_with(hash));
+            let places = part.segment().with_purge_stubs(offset, places)?;
             found.extend(places.into_iter().map(|place| first + place));
         }
     }
@@ -47,8 +47,8 @@ pub(super) fn with_removed_id(part: &Part, hash: u64) -> Result<Vec<u32>> {
 
 /// The link of an event of a part, or its beginning if nobody needs the rest.
 pub(crate) fn link_of(part: &Part, local: u32) -> Result<Hash> {
-    match remnant_of(part, local)? {
-        Some(remnant) => Ok(remnant.link),
+    match purge_stub_of(part, local)? {
+        Some(purge_stub) => Ok(purge_stub.link),
         None => Ok(*record_of(part, local)?.parse()?.link),
     }
 }
@@ -58,15 +58,15 @@ pub(crate) fn link_of(part: &Part, local: u32) -> Result<Hash> {
 /// counts show it.
 pub(crate) fn hide_removed(
     layout: &Layout,
-    forgotten: &mut Forgotten,
+    tombstones: &mut TombstoneSet,
     is_suspect: bool,
 ) -> Result<()> {
     for part in &layout.parts {
         let positions = part.base()..part.base() + u64::from(part.count());
         let removed = u64::from(part.removed_count().all);
         let is_suspect = is_suspect || part.segment().header.is_salvaged;
-        if removed > 0 && (is_suspect || forgotten.hidden.count(positions) < removed) {
-            match hide_removed_in(part, forgotten) {
+        if removed > 0 && (is_suspect || tombstones.hidden.count(positions) < removed) {
+            match hide_removed_in(part, tombstones) {
                 // Reads of the part report the damage.
                 Err(Error::Corrupt { .. }) => {}
                 hidden => hidden?,
@@ -76,24 +76,24 @@ pub(crate) fn hide_removed(
     Ok(())
 }
 
-fn hide_removed_in(part: &Part, forgotten: &mut Forgotten) -> Result<()> {
+fn hide_removed_in(part: &Part, tombstones: &mut TombstoneSet) -> Result<()> {
     let range = part.base()..part.base() + u64::from(part.count());
     let positions = |locals: &RoaringBitmap| {
         Positions::from_sorted(locals.iter().map(|local| range.start + u64::from(local)))
     };
-    let unexplained = part.removed()? - forgotten.hidden.locals(&range);
+    let unexplained = part.removed()? - tombstones.hidden.locals(&range);
     let places = part.places()?;
-    forgotten.emptied.add(&positions(&(&unexplained & &places)));
+    tombstones.emptied.add(&positions(&(&unexplained & &places)));
     if part.segment().header.is_salvaged {
         let stubs = stubs_in(part)?;
         if let Some(last) = (&stubs - &places).max() {
             let end = range.start + u64::from(last);
-            forgotten.emptied.add(&perhaps_emptied(&forgotten.hidden, end));
+            tombstones.emptied.add(&perhaps_emptied(&tombstones.hidden, end));
         }
-        forgotten.emptied.add(&positions(&(&stubs & &places)));
-        forgotten.add_stubs(&positions(&stubs));
+        tombstones.emptied.add(&positions(&(&stubs & &places)));
+        tombstones.add_stubs(&positions(&stubs));
     }
-    forgotten.hidden.add(&positions(&unexplained));
+    tombstones.hidden.add(&positions(&unexplained));
     Ok(())
 }
 
@@ -109,8 +109,8 @@ fn stubs_in(part: &Part) -> Result<RoaringBitmap> {
         unless_damaged(link.map(|link| stubs.extend((link == LOST_LINK).then_some(local))))?;
     }
     for (first, offset) in part.blocks()? {
-        unless_damaged(part.segment().with_remains(offset, |remains| {
-            remains.each(|event| {
+        unless_damaged(part.segment().with_purge_stubs(offset, |purge_stubs| {
+            purge_stubs.each(|event| {
                 stubs.extend((event.link == LOST_LINK).then_some(first + event.place));
             });
             Some(())
@@ -143,8 +143,8 @@ impl View {
     pub(crate) fn frame_at(&self, position: u64) -> Result<(&Segment, u64, FrameHeader)> {
         let (part, local) = self.part_at(position)?;
         let (offset, distance) = if let Some((_, offset)) = part.block_of(local)? {
-            let distance = |remains: &Remains<'_>| Some(remains.distance);
-            (offset.into(), part.segment().with_remains(offset, distance)?)
+            let distance = |purge_stubs: &PurgeStubs<'_>| Some(purge_stubs.distance);
+            (offset.into(), part.segment().with_purge_stubs(offset, distance)?)
         } else {
             let found = record_of(part, local)?;
             (found.offset, found.distance())
@@ -154,10 +154,10 @@ impl View {
     }
 
     /// What remains of the event at a position. `None` if it has a record.
-    pub(crate) fn remnant(&self, position: u64) -> Result<Option<Remnant>> {
+    pub(crate) fn purge_stub(&self, position: u64) -> Result<Option<PurgeStub>> {
         borrowing(|| {
             let (part, local) = self.part_at(position)?;
-            remnant_of(part, local)
+            purge_stub_of(part, local)
         })
     }
 

@@ -11,9 +11,9 @@ use roaring::{MultiOps, RoaringBitmap};
 use super::deletion_copy::CopiedBlock;
 use super::layout::Layout;
 use crate::error::{Damage, Error, Result};
-use crate::format::forgetting::{Forgetting, Removal};
 use crate::format::frame::FrameHeader;
-use crate::format::manifest::{EXPIRY, FORGETTING};
+use crate::format::manifest::{EXPIRY, TOMBSTONE};
+use crate::format::tombstone::{Removal, Tombstone};
 use crate::index::Part;
 use crate::positions::Positions;
 use crate::segment::{Found, Scanner, Segment};
@@ -23,7 +23,7 @@ pub(crate) type FrameAddress = (u64, u32);
 
 /// The events that are hidden from readers.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Forgotten {
+pub(crate) struct TombstoneSet {
     pub(crate) hidden: Positions,
     /// Events that are hidden for good though nobody has deleted them: by retention rules, or because they are lost.
     pub(crate) expired: Positions,
@@ -48,7 +48,7 @@ pub(crate) struct Forgotten {
     restored: BTreeMap<FrameAddress, CopiedBlock>,
 }
 
-impl Forgotten {
+impl TombstoneSet {
     /// Whether nothing was ever hidden.
     pub(crate) fn is_empty(&self) -> bool {
         self.frames.is_empty() && self.hidden.is_empty()
@@ -63,7 +63,7 @@ impl Forgotten {
     pub(crate) fn merged(own: Vec<(FrameAddress, CopiedBlock)>, copied: Vec<CopiedBlock>) -> Self {
         let mut merged = Self::default();
         let mut copied = VecDeque::from(copied);
-        for (place, block) in own {
+        for (address, block) in own {
             let same = copied.iter().position(|other| other.key() == block.key());
             let is_before = |other: &&CopiedBlock| other.base <= block.base;
             let before = same.unwrap_or_else(|| copied.iter().take_while(is_before).count());
@@ -71,7 +71,7 @@ impl Forgotten {
             if same.is_some() {
                 copied.pop_front();
             }
-            merged.apply(&block.block, place);
+            merged.apply(&block.block, address);
         }
         for lost in copied {
             merged.restore(lost);
@@ -87,8 +87,8 @@ impl Forgotten {
     }
 
     /// The block that has this address because its frame is lost.
-    pub(super) fn restored(&self, place: FrameAddress) -> Option<&CopiedBlock> {
-        self.restored.get(&place)
+    pub(super) fn restored(&self, address: FrameAddress) -> Option<&CopiedBlock> {
+        self.restored.get(&address)
     }
 
     /// The blocks whose frames are lost.
@@ -97,7 +97,7 @@ impl Forgotten {
     }
 
     /// Adds what the next block says.
-    pub(crate) fn apply(&mut self, block: &Forgetting, frame: FrameAddress) {
+    pub(crate) fn apply(&mut self, block: &Tombstone, frame: FrameAddress) {
         let positions = &block.positions;
         match (&block.removal, block.is_undone) {
             (Removal::Delete, false) => {
@@ -157,7 +157,7 @@ impl Forgotten {
         self.frames.iter().copied().filter(move |frame| !is_expiry(frame))
     }
 
-    /// Number of [`Forgotten::decisions`].
+    /// Number of [`TombstoneSet::decisions`].
     pub(crate) fn decision_count(&self) -> usize {
         self.frames.len() - self.expiries.len()
     }
@@ -170,7 +170,7 @@ impl Forgotten {
     /// Features that a reader must know to leave out what is hidden.
     pub(crate) fn features(&self) -> u64 {
         let of = |frames: &[FrameAddress], feature| if frames.is_empty() { 0 } else { feature };
-        of(&self.frames, FORGETTING) | of(&self.expiries, EXPIRY)
+        of(&self.frames, TOMBSTONE) | of(&self.expiries, EXPIRY)
     }
 
     /// Notes where the frames with blocks stand after their segments were written again, as the last of
@@ -212,7 +212,7 @@ impl Forgotten {
     }
 
     /// The same, and what a further block says.
-    pub(crate) fn with(&self, block: &Forgetting) -> Self {
+    pub(crate) fn with(&self, block: &Tombstone) -> Self {
         let mut next = self.clone();
         next.apply(block, FrameAddress::default());
         next
@@ -245,7 +245,7 @@ impl Forgotten {
         let mut next: Option<Self> = None;
         for part in fresh.into_iter().rev() {
             let segment = part.segment();
-            let offsets = match part.forgetting() {
+            let offsets = match part.tombstone() {
                 Err(Error::Corrupt { damage: found }) => {
                     damage.extend(found);
                     continue;
@@ -257,9 +257,9 @@ impl Forgotten {
                 if frame < from {
                     continue;
                 }
-                match read_forgetting(segment, offset) {
+                match read_tombstone(segment, offset) {
                     Ok((_, block)) => next
-                        .get_or_insert_with(|| Self::clone(&layout.forgotten))
+                        .get_or_insert_with(|| Self::clone(&layout.tombstones))
                         .apply(&block, frame),
                     Err(Error::Corrupt { damage: found }) => damage.extend(found),
                     Err(error) => return Err(error),
@@ -271,14 +271,14 @@ impl Forgotten {
 }
 
 /// Reads the block of the frame at an offset, and the frame's header.
-pub(super) fn read_forgetting(
+pub(super) fn read_tombstone(
     segment: &Arc<Segment>,
     offset: u32,
-) -> Result<(FrameHeader, Forgetting)> {
+) -> Result<(FrameHeader, Tombstone)> {
     let offset = u64::from(offset);
     let mut scanner = Scanner::new(segment, offset, segment.end());
     let reason = match scanner.next()? {
-        Found::Frame(frame) => match frame.forgetting() {
+        Found::Frame(frame) => match frame.tombstone() {
             Some(block) => return Ok((frame.header, block)),
             None => "the frame says in no known way what it hides",
         },

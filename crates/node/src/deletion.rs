@@ -15,7 +15,7 @@ use tetralog_core::{
 use crate::convert::to_js;
 use crate::lent::Lent;
 use crate::read::NativeRead;
-use crate::state::{NativeGuard, guards_of};
+use crate::state::{NativeGuard, fencing_tokens_of};
 use crate::store::{NativeStore, to_u64};
 use crate::work::{Work, Writing, writing};
 
@@ -238,29 +238,30 @@ impl NativeStore {
         members: Option<Vec<String>>,
         append: Option<&[u8]>,
         id: &[u8],
-        guards: Vec<NativeGuard>,
+        fencing_tokens: Vec<NativeGuard>,
     ) -> Writing<'env, String, String> {
-        let (store, read, guards) = (self.engine(), read.engine(), guards_of(guards));
+        let (store, read, fencing_tokens) =
+            (self.engine(), read.engine(), fencing_tokens_of(fencing_tokens));
         let (append, id) =
             (append.map(<[u8]>::to_vec), id.first_chunk().copied().unwrap_or_default());
         let removal = members.map_or(Removal::Delete, Removal::Redact);
-        let forget = move || {
+        let delete = move || {
             let deleted = match append {
-                Some(append) => store?.forget_as(id, &*read?, &removal, append, &guards?),
-                None => store?.would_forget(&*read?, &removal),
+                Some(append) => store?.delete_as(id, &*read?, &removal, append, &fencing_tokens?),
+                None => store?.would_delete(&*read?, &removal),
             };
             deleted.map(|deleted| deleted_json(&deleted))
         };
-        writing(env, self.is_node(), forget, |text| text)
+        writing(env, self.is_node(), delete, |text| text)
     }
 
     /// Number of commits so far that hid events or showed them again.
     #[napi(catch_unwind, getter)]
     pub fn forgettings(&self) -> f64 {
-        self.engine().map_or(0.0, |store| store.forgettings() as f64)
+        self.engine().map_or(0.0, |store| store.deletion_epoch() as f64)
     }
 
-    /// Tells of each packed query whether `forget` would change events that it may match.
+    /// Tells of each packed query whether `delete` would change events that it may match.
     #[napi(catch_unwind)]
     pub fn would_change(
         &self,
@@ -278,9 +279,12 @@ impl NativeStore {
     /// The entity of each event of the append that was made for a purpose, as far as it is known after a
     /// compaction.
     #[napi(catch_unwind)]
-    pub fn entities_for(&self, purpose: &[u8]) -> AsyncTask<Work<Vec<String>, Vec<String>>> {
-        let (store, purpose) = (self.engine(), purpose.to_vec());
-        Work::start(move || store?.entities_for(&purpose), |entities| entities)
+    pub fn entities_for(
+        &self,
+        idempotency_key: &[u8],
+    ) -> AsyncTask<Work<Vec<String>, Vec<String>>> {
+        let (store, idempotency_key) = (self.engine(), idempotency_key.to_vec());
+        Work::start(move || store?.entities_for(&idempotency_key), |entities| entities)
     }
 
     /// Whether any commit since that number concerns the events of a packed read. Of an entity
@@ -323,11 +327,12 @@ impl NativeStore {
         &self,
         env: &'env Env,
         id: &[u8],
-        guards: Vec<NativeGuard>,
+        fencing_tokens: Vec<NativeGuard>,
     ) -> Writing<'env, String, String> {
-        let (store, guards) = (self.engine(), guards_of(guards));
+        let (store, fencing_tokens) = (self.engine(), fencing_tokens_of(fencing_tokens));
         let id = id.first_chunk().copied().unwrap_or_default();
-        let unforget = move || store?.unforget_if(id, &guards?).map(|undone| deleted_json(&undone));
-        writing(env, self.is_node(), unforget, |text| text)
+        let undelete =
+            move || store?.undelete_if(id, &fencing_tokens?).map(|undone| deleted_json(&undone));
+        writing(env, self.is_node(), undelete, |text| text)
     }
 }

@@ -14,7 +14,7 @@ use crate::common::{
 };
 
 fn delete_with(store: &Store, spec: ReadSpec, append: Vec<u8>) -> Result<Deleted> {
-    store.forget(&store.read(spec)?, &Removal::Delete, append)
+    store.delete(&store.read(spec)?, &Removal::Delete, append)
 }
 
 fn delete(store: &Store, subject: Subject) -> Result<Deleted> {
@@ -122,11 +122,11 @@ fn an_undone_deletion_shows_only_what_no_other_one_covers() {
     let one = delete(&store, entity("a")).unwrap();
     let two = delete(&store, Subject::Query(vec![fact("even")])).unwrap();
     assert_eq!((two.events, two.entities), (2, 1), "others were hidden already");
-    let undone = store.unforget(one.id).unwrap();
+    let undone = store.undelete(one.id).unwrap();
     assert_eq!((undone.events, undone.entities), (2, 1));
     assert_eq!(positions(&all(&store).unwrap()), [2, 3, 6, 7]);
-    assert!(matches!(store.unforget(one.id), Err(Error::InvalidArgument { .. })));
-    store.unforget(two.id).unwrap();
+    assert!(matches!(store.undelete(one.id), Err(Error::InvalidArgument { .. })));
+    store.undelete(two.id).unwrap();
     assert_eq!(positions(&all(&store).unwrap()), (0..8).collect::<Vec<_>>());
     assert_eq!(store.stats().unwrap().entities, 2);
 }
@@ -138,14 +138,14 @@ fn what_was_made_of_events_is_outdated_when_a_deletion_concerns_them() {
     let changed =
         |spec: ReadSpec, since| store.is_changed_since(&store.read(spec).unwrap(), since).unwrap();
     let whole = |name| ReadSpec::new(entity(name));
-    assert!(!changed(whole("a"), store.forgettings()));
+    assert!(!changed(whole("a"), store.deletion_epoch()));
     let newest = ReadSpec { from: Some(2), ..whole("a") };
     let deleted = delete_with(&store, newest, packed(&[], &AppendOptions::default())).unwrap();
     assert!(changed(whole("a"), 0));
     assert!(!changed(ReadSpec { limit: Some(2), ..whole("a") }, 0), "older events are as before");
     assert!(!changed(whole("b"), 0));
     assert!(changed(ReadSpec::new(Subject::All), 0));
-    store.unforget(deleted.id).unwrap();
+    store.undelete(deleted.id).unwrap();
     assert!(!changed(whole("a"), 0), "everything is as before");
     assert!(changed(whole("a"), 1));
     assert!(!changed(whole("a"), 2));
@@ -168,7 +168,7 @@ fn what_was_made_of_a_query_is_outdated_only_by_deletions_of_events_that_it_may_
     assert!(!changed(query(fact("odd")), 0) && !changed(query(of("c")), 0));
     assert!(!changed(ReadSpec { as_of: Some(0), ..query(fact("even")) }, 0), "older than all");
     assert!(changed(query(fact("odd")), 9), "the log is older");
-    store.unforget(even.id).unwrap();
+    store.undelete(even.id).unwrap();
     assert!(!changed(query(fact("even")), 0), "everything is as before");
     delete(&store, entity("a")).unwrap();
     store.compact(Compaction::All, false, &Unobserved).unwrap();
@@ -197,7 +197,7 @@ fn redacted_events_stay_without_payload_and_metadata_or_some_members_of_them() {
         let members = members.iter().map(|member| (*member).to_owned()).collect();
         let read = store.read(ReadSpec { from: Some(from), ..ReadSpec::new(entity("customer")) });
         let nothing = packed(&[], &AppendOptions::default());
-        store.forget(&read.unwrap(), &Removal::Redact(members), nothing).unwrap()
+        store.delete(&read.unwrap(), &Removal::Redact(members), nothing).unwrap()
     };
     let matching = |member| {
         let payload = Some(JsonMatch::parse(member, FilterField::Payload).unwrap());
@@ -221,9 +221,9 @@ fn redacted_events_stay_without_payload_and_metadata_or_some_members_of_them() {
     }
     assert_eq!(store.stats().unwrap().events, 2);
     assert!(verify(&store).ok);
-    store.unforget(whole.id).unwrap();
+    store.undelete(whole.id).unwrap();
     assert_eq!(all(&store).unwrap()[1].payload, br#"{"city": "London"}"#, "the names stay away");
-    store.unforget(names.id).unwrap();
+    store.undelete(names.id).unwrap();
     assert_eq!(all(&store).unwrap(), before);
 }
 
@@ -264,7 +264,7 @@ fn a_read_under_way_leaves_deleted_events_out_from_its_next_batch() {
         }
         let wanted: Vec<u64> = (first as u64..20).filter(|position| *position != 15).collect();
         assert_eq!(rest, wanted);
-        store.unforget(gone.id).unwrap();
+        store.undelete(gone.id).unwrap();
     }
 }
 
@@ -315,7 +315,7 @@ fn a_reader_beside_the_writer_learns_of_deletions() {
     let deleted = delete(&store, entity("a")).unwrap();
     assert_eq!(reader.version("a").unwrap(), None);
     assert_eq!(positions(&all(&reader).unwrap()), [1, 3, 5, 7]);
-    store.unforget(deleted.id).unwrap();
+    store.undelete(deleted.id).unwrap();
     assert_eq!(all(&reader).unwrap().len(), 8);
     assert!(matches!(delete(&reader, entity("a")), Err(Error::ReadOnly { .. })));
 }
@@ -389,20 +389,20 @@ fn a_deletion_is_found_by_its_id_so_that_nobody_has_to_repeat_it() {
     let id = [7; 16];
     assert_eq!(store.decision(id, false).unwrap(), None);
     let note = NewEvent { id: Some([9; 16]), ..event("notes", "deleted", b"") };
-    let forget = |store: &Store| {
+    let delete = |store: &Store| {
         let read = store.read(ReadSpec::new(entity("a"))).unwrap();
         let append = packed(std::slice::from_ref(&note), &AppendOptions::default());
-        store.forget_as(id, &read, &Removal::Delete, append, &[]).unwrap()
+        store.delete_as(id, &read, &Removal::Delete, append, &[]).unwrap()
     };
-    let deleted = forget(&store);
+    let deleted = delete(&store);
     assert_eq!((deleted.id, deleted.events), (id, 2));
     store.close().unwrap();
     let store = Store::open(directory.path(), small()).unwrap();
     assert_eq!(store.decision(id, false).unwrap().as_ref(), Some(&deleted));
     assert_eq!(store.decision(id, true).unwrap(), None);
-    assert_eq!(forget(&store), deleted, "a repetition with the same events");
-    assert_eq!((store.forgettings(), store.head().unwrap()), (1, Some(4)));
-    let undone = store.unforget(id).unwrap();
+    assert_eq!(delete(&store), deleted, "a repetition with the same events");
+    assert_eq!((store.deletion_epoch(), store.head().unwrap()), (1, Some(4)));
+    let undone = store.undelete(id).unwrap();
     assert_eq!(store.decision(id, true).unwrap(), Some(undone));
 }
 

@@ -20,11 +20,11 @@ impl OutcomeSink for Outcomes {
 
 fn once(
     store: &Store,
-    purpose: &str,
+    idempotency_key: &str,
     entities: &[&str],
     options: AppendOptions,
 ) -> Result<Receipt> {
-    let ids = derive_ids(purpose.as_bytes(), entities.len() as u32);
+    let ids = derive_ids(idempotency_key.as_bytes(), entities.len() as u32);
     let events: Vec<NewEvent<'_>> = entities
         .iter()
         .zip(ids)

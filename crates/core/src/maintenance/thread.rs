@@ -54,13 +54,13 @@ pub(crate) enum Job {
     /// Make the index of a sealed segment, and free the unused space of its file.
     Seal { segment: Arc<Segment>, totals: FrameTotals },
     /// Nothing but the upkeep that follows every job. It tries again what has failed.
-    Upkeep,
+    Maintenance,
     /// Renew the files of the key index that cover some of these events.
     Renew { positions: Positions, done: Sender<Result<()>> },
 }
 
 #[derive(Debug, Default)]
-struct KeeperWork {
+struct MaintenanceWork {
     spare: Option<Spare>,
     /// The keeper is preparing the spare.
     preparing: bool,
@@ -81,12 +81,12 @@ struct KeeperWork {
 
 /// The keeper of a store that is open for writing.
 #[derive(Debug)]
-pub(crate) struct Keeper {
+pub(crate) struct MaintenanceThread {
     shared: Arc<Shared>,
     durable: Arc<Durable>,
     manifest: Mutex<Manifest>,
     manifest_generation: AtomicU64,
-    state: Mutex<KeeperWork>,
+    state: Mutex<MaintenanceWork>,
     changed: Condvar,
     /// The store closes. Work that can wait for the next opening is skipped.
     closing: AtomicBool,
@@ -96,7 +96,7 @@ pub(crate) struct Keeper {
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
-impl Keeper {
+impl MaintenanceThread {
     /// Creates a keeper without a thread. `spare` is the one that recovery found.
     pub(crate) fn new(
         shared: Arc<Shared>,
@@ -110,7 +110,7 @@ impl Keeper {
             durable,
             manifest_generation: AtomicU64::new(manifest.generation),
             manifest: Mutex::new(manifest),
-            state: Mutex::new(KeeperWork { spare, ..KeeperWork::default() }),
+            state: Mutex::new(MaintenanceWork { spare, ..MaintenanceWork::default() }),
             changed: Condvar::new(),
             closing: AtomicBool::new(false),
             jobs: Mutex::new(Some(sender)),
@@ -289,7 +289,7 @@ impl Keeper {
             if is_done() {
                 return Ok(());
             }
-            self.queue_job(Job::Upkeep);
+            self.queue_job(Job::Maintenance);
             let mut state = self.state.lock();
             while !state.is_rested && !is_done() {
                 self.changed.wait(&mut state);
@@ -340,7 +340,7 @@ impl Keeper {
         let failed = self.state.lock().run_error.clone();
         match failed.filter(|_| unwritten(&self.shared.layout()).len() > UNWRITTEN_MAX) {
             Some(error) => {
-                self.queue_job(Job::Upkeep);
+                self.queue_job(Job::Maintenance);
                 Err(error)
             }
             None => Ok(()),
@@ -349,11 +349,11 @@ impl Keeper {
 
     /// Does jobs until the store closes, with upkeep after each.
     fn do_jobs(&self, jobs: &Receiver<Job>) {
-        self.upkeep(jobs);
+        self.maintenance(jobs);
         self.rest();
         while let Ok(job) = jobs.recv() {
             self.do_job(job);
-            self.upkeep(jobs);
+            self.maintenance(jobs);
             self.rest();
         }
     }
@@ -381,7 +381,7 @@ impl Keeper {
             Job::Spare { number, size } => self.prepare_spare(number, size),
             Job::Run { tail, totals, end } => self.finish_tail(&tail, totals, &end),
             Job::Seal { segment, totals } => self.finish_segment(&segment, totals),
-            Job::Upkeep => Ok(()),
+            Job::Maintenance => Ok(()),
             Job::Renew { positions, done } => {
                 let _ = done.send(renew_key_index(&self.shared, &positions));
                 Ok(())
@@ -415,9 +415,9 @@ impl Keeper {
 
     /// Merges derived files until no sealed segment waits. Failed work is tried again after the
     /// next job.
-    fn upkeep(&self, jobs: &Receiver<Job>) {
+    fn maintenance(&self, jobs: &Receiver<Job>) {
         loop {
-            let done = catch_unwind(AssertUnwindSafe(|| self.upkeep_once(jobs)));
+            let done = catch_unwind(AssertUnwindSafe(|| self.maintain_once(jobs)));
             if done.is_err() {
                 self.shared.poison("the keeper stopped unexpectedly");
                 self.note_merged(usize::MAX);
@@ -429,7 +429,7 @@ impl Keeper {
     }
 
     /// Writes, merges and lists derived files once, and does new jobs in between.
-    fn upkeep_once(&self, jobs: &Receiver<Job>) {
+    fn maintain_once(&self, jobs: &Receiver<Job>) {
         let mut jobs_first = || {
             self.do_new_jobs(jobs);
             Ok(())

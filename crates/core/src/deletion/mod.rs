@@ -17,13 +17,13 @@ use roaring::RoaringBitmap;
 
 use crate::error::{Argument, Error, Result};
 use crate::filter::{Filter, Pattern};
-use crate::format::forgetting::{Forgetting, Removal};
 use crate::format::record::Kept;
+use crate::format::tombstone::{Removal, Tombstone};
 use crate::fs::borrowing;
 use crate::index::Part;
-use crate::log::{Forgotten, RecordPrefix, View};
+use crate::log::{RecordPrefix, TombstoneSet, View};
 use crate::positions::Positions;
-use crate::query::{Subject, gone_from_files, has_content, has_members};
+use crate::query::{Subject, has_content, has_members, purged_from_files};
 
 pub use at_risk::AtRisk;
 pub(crate) use at_risk::{at_risk, changed_by};
@@ -75,14 +75,14 @@ pub(crate) fn remove(
     removal: Removal,
     positions: Positions,
     pace: Pace<'_>,
-) -> Result<Forgetting> {
+) -> Result<Tombstone> {
     let positions = match &removal {
         Removal::Redact(members) => having(view, members, &positions, pace)?,
         _ => positions,
     };
     let mut fresh = positions.clone();
-    fresh.remove(&view.forgotten().hidden);
-    if let Some(removed) = view.forgotten().set(&removal) {
+    fresh.remove(&view.tombstones().hidden);
+    if let Some(removed) = view.tombstones().set(&removal) {
         fresh.remove(removed);
     }
     if let Removal::Redact(members) = &removal {
@@ -110,7 +110,7 @@ pub(crate) fn remove(
     let (is_undone, events) = (false, fresh.len());
     // A rule says the same again after a deletion is taken back.
     let positions = if let Removal::Expire(_) = removal { fresh } else { positions };
-    Ok(Forgetting { removal, is_undone, id, events, entities, positions, emptied })
+    Ok(Tombstone { removal, is_undone, id, events, entities, positions, emptied })
 }
 
 /// The events that have any of these members in payload or metadata. An empty list stands for everything.
@@ -127,7 +127,7 @@ fn having(
         if nth.is_multiple_of(PACE_EVENTS) {
             pace()?;
         }
-        let is_expired = view.forgotten().is_expired(position);
+        let is_expired = view.tombstones().is_expired(position);
         let has_any = view.with_record(position, |segment, record| {
             let may_have = is_expired && record.kept == Kept::Place;
             let is_whole = members.is_empty();
@@ -158,11 +158,11 @@ fn still_having(
         return Ok(positions);
     }
     let mut without = Vec::new();
-    for (nth, position) in (0_u64..).zip(positions.common(&view.forgotten().redacted()).iter()) {
+    for (nth, position) in (0_u64..).zip(positions.common(&view.tombstones().redacted()).iter()) {
         if nth.is_multiple_of(PACE_EVENTS) {
             pace()?;
         }
-        let lists = view.forgotten().redactions_of(position);
+        let lists = view.tombstones().redactions_of(position);
         let lists: Vec<&[String]> = lists.filter(|list| *list != members).collect();
         let is_whole = lists.iter().any(|list| list.is_empty());
         let is_left = |member: &&String| !lists.iter().any(|list| list.contains(member));
@@ -181,13 +181,13 @@ fn still_having(
 
 /// Decides about taking a removal back: what it has removed is seen again, unless another one of the
 /// same kind covers it. The first `finals` forgettings are never taken back.
-pub(crate) fn undo(view: &View, id: [u8; 16], finals: usize, pace: Pace<'_>) -> Result<Forgetting> {
+pub(crate) fn undo(view: &View, id: [u8; 16], finals: usize, pace: Pace<'_>) -> Result<Tombstone> {
     let mut own = None;
     let mut undone = HashSet::new();
     let mut others = Vec::new();
-    for (nth, place) in view.forgotten().frames().iter().enumerate().rev() {
+    for (nth, place) in view.tombstones().frames().iter().enumerate().rev() {
         pace()?;
-        let (_, block) = view.forgetting_at(*place)?;
+        let (_, block) = view.tombstone_at(*place)?;
         if block.is_undone {
             undone.insert(block.id);
         } else if let (true, Removal::Expire(rule)) = (block.id == id, &block.removal) {
@@ -205,29 +205,29 @@ pub(crate) fn undo(view: &View, id: [u8; 16], finals: usize, pace: Pace<'_>) -> 
             others.push(*place);
         }
     }
-    let Some(Forgetting { removal, mut positions, .. }) = own else {
+    let Some(Tombstone { removal, mut positions, .. }) = own else {
         let reason = "names no deletion that is in force; deletions() lists them";
         return Err(Error::invalid(Argument::DeletionId, reason));
     };
     for place in others {
         pace()?;
-        let (_, other) = view.forgetting_at(place)?;
+        let (_, other) = view.tombstone_at(place)?;
         if other.removal == removal {
             positions.remove(&other.positions);
         }
     }
-    let forgotten = view.forgotten();
-    let mut gone = gone_from_files(view, &removal, &positions)?;
-    let is_all = gone.len() == positions.len();
+    let tombstones = view.tombstones();
+    let mut purged = purged_from_files(view, &removal, &positions)?;
+    let is_all = purged.len() == positions.len();
     // Snapshots may have what a retention rule has hidden, whether the files do or not.
-    gone.remove(&forgotten.expired);
-    if !gone.is_empty() && is_all {
+    purged.remove(&tombstones.expired);
+    if !purged.is_empty() && is_all {
         let reason = "names a deletion whose events were removed from the files by compact()";
         return Err(Error::invalid(Argument::DeletionId, reason));
     }
-    positions.remove(&gone);
+    positions.remove(&purged);
     let mut seen = positions.clone();
-    seen.remove(if removal.hides() { &forgotten.expired } else { &forgotten.hidden });
+    seen.remove(if removal.hides() { &tombstones.expired } else { &tombstones.hidden });
     if let Removal::Redact(members) = &removal {
         seen = still_having(view, members, seen, pace)?;
     }
@@ -237,40 +237,40 @@ pub(crate) fn undo(view: &View, id: [u8; 16], finals: usize, pace: Pace<'_>) -> 
         Ok(())
     })?;
     let (events, emptied) = (seen.len(), Positions::default());
-    Ok(Forgetting { removal, is_undone: true, id, events, entities, positions, emptied })
+    Ok(Tombstone { removal, is_undone: true, id, events, entities, positions, emptied })
 }
 
 /// The deletion in whose commit an event was appended, if it was one.
-pub(crate) fn deletion_with(view: &View, position: u64) -> Result<Option<Forgetting>> {
+pub(crate) fn deletion_with(view: &View, position: u64) -> Result<Option<Tombstone>> {
     let place = borrowing(|| {
         let (segment, offset, _) = view.frame_at(position)?;
         Ok((segment.header.number, offset as u32))
     })?;
-    let is_known = view.forgotten().frames().binary_search(&place).is_ok();
-    is_known.then(|| view.forgetting_at(place).map(|(_, block)| block)).transpose()
+    let is_known = view.tombstones().frames().binary_search(&place).is_ok();
+    is_known.then(|| view.tombstone_at(place).map(|(_, block)| block)).transpose()
 }
 
 /// Whether somebody has hidden other parts of these events than after the first `since` decisions. What
 /// was taken back since is as before. What retention rules hide does not count.
 pub(crate) fn is_changed_since(view: &View, since: u64, events: &Positions) -> Result<bool> {
-    let places: Vec<_> = view.forgotten().decisions().collect();
+    let places: Vec<_> = view.tombstones().decisions().collect();
     let parts = usize::try_from(since).ok().and_then(|since| places.split_at_checked(since));
     // Otherwise the log is older than who asks.
     let Some((older, newer)) = parts else { return Ok(true) };
     let mut touched = Positions::default();
     for place in newer {
-        touched.add(&view.forgetting_at(*place)?.1.positions);
+        touched.add(&view.tombstone_at(*place)?.1.positions);
     }
     if !touched.overlaps(events) {
         return Ok(false);
     }
-    let mut before = Forgotten::default();
+    let mut before = TombstoneSet::default();
     for place in older {
-        before.apply(&view.forgetting_at(*place)?.1, *place);
+        before.apply(&view.tombstone_at(*place)?.1, *place);
     }
     let mut after = before.clone();
     for place in newer {
-        after.apply(&view.forgetting_at(*place)?.1, *place);
+        after.apply(&view.tombstone_at(*place)?.1, *place);
     }
     Ok(events.iter().any(|position| !after.leaves_the_same(&before, position)))
 }
@@ -292,7 +292,7 @@ fn each_entity(
         let mut own = positions.locals(&(base..base + count));
         found += own.len();
         if !own.is_empty() {
-            own -= part.gone()?;
+            own -= part.purged()?;
         }
         match part {
             _ if own.is_empty() => {}

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use super::delivery::Delivery;
-use super::group::Mark;
+use super::group::Savepoint;
 use super::release::LazyReleaseLock;
 use super::sequencer::{Sequencer, Verdict, too_long};
 use crate::change::{Commit, Decided, Extent, Links};
 use crate::error::{Error, JournalFault, Result};
 use crate::event::NewEvent;
-use crate::format::forgetting::Forgetting;
+use crate::format::tombstone::Tombstone;
 use crate::index::{Part, Tail};
 use crate::limits::FRAME_MAX_BYTES;
 use crate::log::Layout;
@@ -25,7 +25,7 @@ pub(super) struct Trial {
     pub(super) key: u64,
     /// The layout of the log, and the same with the tail.
     layouts: Option<(Arc<Layout>, Arc<Layout>)>,
-    start: Mark,
+    start: Savepoint,
 }
 
 impl Trial {
@@ -52,43 +52,47 @@ pub(crate) struct Tried {
     /// The encoded [`Commit`].
     pub(crate) commit: Vec<u8>,
     pub(crate) events: u64,
-    pub(crate) forgets: bool,
+    pub(crate) has_tombstone: bool,
     /// Whether other nodes need not hear of it.
     pub(crate) is_empty: bool,
 }
 
 impl Sequencer {
-    /// Judges appends as far as they fit into one frame. `forgetting` goes with the only one.
+    /// Judges appends as far as they fit into one frame. `tombstone` goes with the only one.
     pub(super) fn try_appends(
         &mut self,
         appends: &[Result<&[u8]>],
-        forgetting: Option<&Forgetting>,
+        tombstone: Option<&Tombstone>,
         release: &mut LazyReleaseLock<'_>,
     ) -> Tried {
         self.begin_trial();
         let (mut outcomes, mut refused) = (Vec::new(), Vec::new());
         for bytes in appends {
             let outcome = bytes.clone().and_then(|bytes| self.admit(bytes)).and_then(|append| {
-                let Some(stamp) = append.stamp else {
-                    return self.try_append(&append, forgetting, release);
+                let Some(retry_header) = append.retry_header else {
+                    return self.try_append(&append, tombstone, release);
                 };
-                if self.marks.refused.has(stamp.mark) || refused.contains(&stamp.mark) {
+                if self.tokens.refused.has(retry_header.token)
+                    || refused.contains(&retry_header.token)
+                {
                     let reason =
                         "a node has refused this append, and its answer was lost: decide again"
                             .to_owned();
                     return Err(Error::Journal { fault: JournalFault::Away, reason });
                 }
-                let outcome = self.try_append(&append, forgetting, release);
-                refused.extend((stamp.is_repeated && outcome.is_err()).then_some(stamp.mark));
+                let outcome = self.try_append(&append, tombstone, release);
+                refused.extend(
+                    (retry_header.is_repeated && outcome.is_err()).then_some(retry_header.token),
+                );
                 outcome
             });
             let Some(outcome) = outcome.transpose() else { break };
             outcomes.push(outcome);
         }
-        let (events, forgets) = (self.group.count(), self.group.forgets());
+        let (events, has_tombstone) = (self.group.count(), self.group.has_tombstone());
         let is_empty = self.group.is_empty() && refused.is_empty();
-        let commit = self.end_trial(forgetting.filter(|_| forgets), refused);
-        Tried { outcomes, commit, events, forgets, is_empty }
+        let commit = self.end_trial(tombstone.filter(|_| has_tombstone), refused);
+        Tried { outcomes, commit, events, has_tombstone, is_empty }
     }
 
     fn begin_trial(&mut self) {
@@ -100,7 +104,7 @@ impl Sequencer {
             tail: Arc::new(tail),
             key: u64::MAX - self.trials,
             layouts: None,
-            start: self.group.mark(&self.dictionary),
+            start: self.group.savepoint(&self.dictionary),
         });
     }
 
@@ -108,12 +112,12 @@ impl Sequencer {
     fn try_append(
         &mut self,
         append: &Append<'_>,
-        forgetting: Option<&Forgetting>,
+        tombstone: Option<&Tombstone>,
         release: &mut LazyReleaseLock<'_>,
     ) -> Result<Option<Receipt>> {
         loop {
-            let start = self.group.mark(&self.dictionary);
-            match self.with_log(release, |own| own.judge(append, forgetting))? {
+            let start = self.group.savepoint(&self.dictionary);
+            match self.with_log(release, |own| own.validate(append, tombstone))? {
                 Verdict::Accepted(receipt) if start.is_first() => {
                     // Another node may have to define every string.
                     let bound = self.group.bound(append.events.iter());
@@ -121,7 +125,7 @@ impl Sequencer {
                         return Ok(Some(receipt));
                     }
                     self.take_back(start);
-                    self.marks.start_group();
+                    self.tokens.start_group();
                     return Err(too_long(bound));
                 }
                 Verdict::Accepted(receipt) | Verdict::NothingToWrite(receipt) => {
@@ -138,7 +142,7 @@ impl Sequencer {
     }
 
     /// Encodes the group, and takes it back.
-    fn end_trial(&mut self, forgetting: Option<&Forgetting>, refused: Vec<u64>) -> Vec<u8> {
+    fn end_trial(&mut self, tombstone: Option<&Tombstone>, refused: Vec<u64>) -> Vec<u8> {
         let links = self.group.links_on_trial(&self.lanes, &mut self.heads);
         let (group, heads, dictionary) = (&self.group, &self.heads, &self.dictionary);
         let events = group.events(0).map(|(planned, record)| {
@@ -164,7 +168,7 @@ impl Sequencer {
             recorded_us: group.recorded_us,
             links,
             events: events.collect(),
-            forgetting: forgetting.cloned(),
+            tombstone: tombstone.cloned(),
             refused,
         };
         let encoded = commit.encode();
@@ -175,8 +179,8 @@ impl Sequencer {
     }
 
     pub(super) fn extent(&self) -> Extent {
-        let forgettings = self.shared.layout().forgotten.frames().len() as u64;
-        Extent { events: self.appender.end.next_position(), forgettings }
+        let tombstone_count = self.shared.layout().tombstones.frames().len() as u64;
+        Extent { events: self.appender.end.next_position(), tombstone_count }
     }
 
     /// Writes a commit that follows the end of the log, and lets readers see it.
@@ -203,15 +207,19 @@ impl Sequencer {
             self.times.note_clock(u64::from_be_bytes(*clock));
         }
         let mut delivery = Delivery::default();
-        match &commit.forgetting {
-            Some(forgetting) => self.commit_forgetting(forgetting, &mut delivery, release)?,
+        match &commit.tombstone {
+            Some(tombstone) => self.commit_tombstone(tombstone, &mut delivery, release)?,
             None => self.commit(&mut delivery, release),
         }
         self.shared.poisoned().map_or(Ok(()), Err)
     }
 
     /// Makes the group of a commit, in a segment that has room for it. Returns the mark before it.
-    fn build(&mut self, commit: &Commit<'_>, release: &mut LazyReleaseLock<'_>) -> Result<Mark> {
+    fn build(
+        &mut self,
+        commit: &Commit<'_>,
+        release: &mut LazyReleaseLock<'_>,
+    ) -> Result<Savepoint> {
         let events = || commit.events.iter().map(|one| &one.event);
         loop {
             self.start_group();
@@ -221,7 +229,7 @@ impl Sequencer {
                 let written = own.sequenced_view();
                 own.heads.slots(events().map(|event| event.entity), &written)
             })?;
-            let start = self.group.mark(&self.dictionary);
+            let start = self.group.savepoint(&self.dictionary);
             for (one, slot) in commit.events.iter().zip(slots) {
                 let Decided { event, given_id, store_clock, ends_append } = one;
                 let (clock, id) = (event.clock.unwrap_or_default(), event.id.unwrap_or_default());
@@ -230,8 +238,9 @@ impl Sequencer {
                     self.group.end_append();
                 }
             }
-            self.group
-                .forget(commit.forgetting.as_ref().map(Forgetting::encode).unwrap_or_default());
+            self.group.set_tombstone(
+                commit.tombstone.as_ref().map(Tombstone::encode).unwrap_or_default(),
+            );
             let reserved = self.fits().then(|| self.reserve());
             if let Some(Ok(())) = reserved {
                 return Ok(start);

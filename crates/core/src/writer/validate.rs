@@ -4,13 +4,13 @@
 
 use smallvec::SmallVec;
 
+use super::deduplication::find_by_token;
 use super::heads::WriterHead;
-use super::marks::find_marked;
 use super::sequencer::{Sequencer, Verdict};
 use crate::chain::MetadataKind;
 use crate::error::{Argument, Error, Expected, Result};
 use crate::filter::{Coordinates, Filter, Pattern};
-use crate::format::forgetting::Forgetting;
+use crate::format::tombstone::Tombstone;
 use crate::index::{ANY_ENTITY, EntityHead};
 use crate::json::is_json;
 use crate::limits::{FRAME_MAX_BYTES, POSITION_MAX};
@@ -31,15 +31,15 @@ impl Sequencer {
     /// the verdict is `Accepted`.
     ///
     /// The verdict rests on the log and the append alone, so that every machine would give the same.
-    pub(super) fn judge(
+    pub(super) fn validate(
         &mut self,
         append: &Append<'_>,
-        forgetting: Option<&Forgetting>,
+        tombstone: Option<&Tombstone>,
     ) -> Result<Verdict> {
         if let Some(error) = self.shared.refuses_writes() {
             return Err(error);
         }
-        if forgetting.is_some() && !self.group.is_empty() {
+        if tombstone.is_some() && !self.group.is_empty() {
             return Ok(Verdict::CommitFirst);
         }
         let given_ids = append.events.first().is_some_and(|event| event.id.is_some());
@@ -62,7 +62,7 @@ impl Sequencer {
         if needs_search {
             self.check_conditions(append, &view)?;
         }
-        if append.events.is_empty() && forgetting.is_none() {
+        if append.events.is_empty() && tombstone.is_none() {
             return Ok(Verdict::NothingToWrite(receipt(append, 0, Vec::new(), false)));
         }
         let next = view.end() + append.events.len() as u64;
@@ -74,8 +74,8 @@ impl Sequencer {
                 actual: next,
             });
         }
-        if let Some(forgetting) = forgetting {
-            self.group.forget(forgetting.encode());
+        if let Some(tombstone) = tombstone {
+            self.group.set_tombstone(tombstone.encode());
         }
         self.add_to_group(append, &slots)
     }
@@ -113,15 +113,17 @@ impl Sequencer {
     fn find_sent_before(&self, append: &Append<'_>, view: &View) -> Result<IdSearch> {
         // Another node may have stored its repetition.
         let is_node = self.shared.options.is_node;
-        let stamp = append.stamp.filter(|stamp| is_node || self.marks.may_be_stored(*stamp));
-        let Some((stamp, event)) = stamp.zip(append.events.first()) else {
+        let retry_header = append
+            .retry_header
+            .filter(|retry_header| is_node || self.tokens.may_be_stored(*retry_header));
+        let Some((retry_header, event)) = retry_header.zip(append.events.first()) else {
             return Ok(IdSearch::New);
         };
-        if self.marks.is_in_group(stamp) {
+        if self.tokens.is_in_group(retry_header) {
             return Ok(IdSearch::InGroup);
         }
         let written = view.cut(self.group.base);
-        let Some(first) = find_marked(&written, event.entity, stamp)? else {
+        let Some(first) = find_by_token(&written, event.entity, retry_header)? else {
             return Ok(IdSearch::New);
         };
         let positions = first..(first + append.events.len() as u64).min(written.end());
@@ -316,30 +318,30 @@ impl Sequencer {
 
     /// Adds the append to the group, if there is room.
     fn add_to_group(&mut self, append: &Append<'_>, slots: &[u32]) -> Result<Verdict> {
-        let mark = self.group.mark(&self.dictionary);
+        let savepoint = self.group.savepoint(&self.dictionary);
         let times = self.times.clone();
         let mut versions = Vec::with_capacity(append.events.len());
-        let mut id_mark = append.stamp.map(|stamp| stamp.mark);
+        let mut id_token = append.retry_header.map(|retry_header| retry_header.token);
         for (event, slot) in append.events.iter().zip(slots) {
-            versions.push(self.push(event, *slot, id_mark.take()));
+            versions.push(self.push(event, *slot, id_token.take()));
         }
         self.group.end_append();
-        let is_taken = self.fits() && (mark.is_first() || self.group.length() <= GROUP_BYTES);
+        let is_taken = self.fits() && (savepoint.is_first() || self.group.length() <= GROUP_BYTES);
         let reserved = if is_taken { self.reserve() } else { Ok(()) };
         if is_taken && reserved.is_ok() {
             let first = self.group.base + self.group.count() - versions.len() as u64;
             let recorded_ahead_s = self.times.ahead_s();
-            if let Some(stamp) = append.stamp {
-                self.marks.add(stamp);
+            if let Some(retry_header) = append.retry_header {
+                self.tokens.add(retry_header);
             }
             let receipt = receipt(append, first, versions, false);
             return Ok(Verdict::Accepted(Receipt { recorded_ahead_s, ..receipt }));
         }
         let (length, bound) = (self.group.length(), self.group.bound(append.events.iter()));
-        self.take_back(mark);
+        self.take_back(savepoint);
         self.times = times;
         reserved?;
-        Ok(if !mark.is_first() {
+        Ok(if !savepoint.is_first() {
             Verdict::CommitFirst
         } else if length > FRAME_MAX_BYTES {
             Verdict::TooLong(length)
@@ -357,13 +359,13 @@ fn is_newest_undeleted(
     head: WriterHead,
     expected: Expected,
 ) -> Result<bool> {
-    let forgotten = written.forgotten();
+    let tombstones = written.tombstones();
     let Expected::Version(version) = expected else { return Ok(false) };
-    if forgotten.expired.is_empty() || head.next_visible == head.next_version {
+    if tombstones.expired.is_empty() || head.next_visible == head.next_version {
         return Ok(false);
     }
     let newest = EntityHead { version: head.next_version - 1, position: head.position, link: None };
-    let is_kept = |position| !written.hides(position) || forgotten.is_expired(position);
+    let is_kept = |position| !written.hides(position) || tombstones.is_expired(position);
     let newest = written.newest_wanted(entity, newest, version, is_kept)?;
     Ok(newest.is_some_and(|newest| newest.version == version))
 }

@@ -45,8 +45,8 @@ pub(crate) fn take_rewritten(shared: &Shared) -> Result<bool> {
 /// Uses all segments that were written again. One may stand for the segment that is being read, so the log is
 /// read on first.
 pub(crate) fn catch_up(shared: &Shared) -> Result<bool> {
-    if let Some(tracker) = shared.tracker.get() {
-        tracker.refresh(shared)?;
+    if let Some(tailer) = shared.tailer.get() {
+        tailer.refresh(shared)?;
     }
     take_rewritten(shared)
 }
@@ -68,15 +68,15 @@ fn take(shared: &Shared, layout: &Layout, index: &Arc<IndexFile>) -> Result<()> 
         // The old file may be gone already. Then events that were read before lack the names in it.
         let _ = old.keep_open();
     }
-    let (forgetting, base) = (index.forgetting()?, index.base());
+    let (tombstone, base) = (index.tombstone()?, index.base());
     let removed = Part::File(Arc::clone(index)).removed()?;
     // The frames that hide these events may not have been read yet.
     let removed = removed.iter().map(|local| base + u64::from(local));
     shared.change_layout(|layout| {
-        let hidden = &mut Arc::make_mut(&mut layout.forgotten).hidden;
+        let hidden = &mut Arc::make_mut(&mut layout.tombstones).hidden;
         hidden.add(&Positions::from_sorted(removed));
     });
-    shared.exchange(index, &forgetting);
+    shared.exchange(index, &tombstone);
     Ok(())
 }
 

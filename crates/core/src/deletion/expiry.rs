@@ -8,11 +8,11 @@ use std::sync::atomic::Ordering;
 use hashbrown::HashMap;
 
 use super::hider::{Hider, Takes};
-use crate::change::Basis;
+use crate::change::Precondition;
 use crate::error::{Error, Result};
 use crate::filter::{Filter, Pattern};
-use crate::format::forgetting::Removal;
 use crate::format::state::StateKind;
+use crate::format::tombstone::Removal;
 use crate::host::random_uuid;
 use crate::index::name_hash;
 use crate::log::View;
@@ -92,7 +92,7 @@ pub struct Expiry {
     /// Events that are to be hidden.
     found: Vec<u64>,
     /// The copy of a node on which that was decided.
-    basis: Basis,
+    precondition: Precondition,
     rule_changes: u64,
 }
 
@@ -129,7 +129,7 @@ impl Expiry {
             decisions: Vec::new(),
             decision_count: 0,
             found: Vec::new(),
-            basis: store.basis(),
+            precondition: store.precondition(),
             rule_changes: store.node.rule_changes.load(Ordering::Acquire),
             rule,
         };
@@ -141,23 +141,23 @@ impl Expiry {
     /// saw.
     fn expire(&mut self, of: &Subject, rule: &str, positions: &Positions) -> Result<u64> {
         let store = &self.store;
-        let _one_at_a_time = store.turn_to_forget();
+        let _one_at_a_time = store.lock_deletions();
         let id = random_uuid(&*store.shared().host);
-        let forgetting = store.with_view(|view| {
+        let tombstone = store.with_view(|view| {
             let removal = Removal::Expire(rule.to_owned());
             super::remove(view, of, id, removal, positions.clone(), &|| store.check_open())
         })?;
-        let events = forgetting.events;
+        let events = tombstone.events;
         if events > 0 {
-            store.commit(nothing(), forgetting, self.basis, &[])?;
-            self.basis.forgettings += 1;
+            store.commit(nothing(), tombstone, self.precondition, &[])?;
+            self.precondition.tombstone_count += 1;
         }
         Ok(events)
     }
 
     /// Learns what somebody has hidden or shown again. Returns whether that is more than before.
     fn renew_decisions(&mut self) -> Result<bool> {
-        let count = self.store.forgettings();
+        let count = self.store.deletion_epoch();
         if self.rule.behind_snapshot.is_none() || count == self.decision_count {
             return Ok(false);
         }
@@ -170,7 +170,7 @@ impl Expiry {
     /// Does a step of the search. Returns `None` while it goes on, and then the number of events that wait to
     /// be hidden. It is 0 at the end. There are several such times if there are very many events.
     pub fn search(&mut self) -> Result<Option<u64>> {
-        self.basis = self.store.basis();
+        self.precondition = self.store.precondition();
         if self.rule_changes != self.store.node.rule_changes.load(Ordering::Acquire) {
             return Err(Error::Outdated);
         }
@@ -211,7 +211,7 @@ impl Expiry {
     /// or in two if only some of the rule's filters name facts.
     pub fn hide(&mut self) -> Result<u64> {
         let mut found = std::mem::take(&mut self.found);
-        self.basis.forgettings = self.store.basis().forgettings;
+        self.precondition.tombstone_count = self.store.precondition().tombstone_count;
         // A deletion may have outdated snapshots while events were found, or while they waited.
         if self.renew_decisions()? {
             found = self.those_hidden(&found)?;
@@ -336,7 +336,7 @@ impl Expiry {
     fn is_outdated(&self, entity: &str, newest: u64) -> Result<bool> {
         let time = self.store.with_view(|view| {
             // Of an event without a record nobody can tell how old it is.
-            Ok(if view.remnant(newest)?.is_some() { 0 } else { view.recorded_at(newest)? })
+            Ok(if view.purge_stub(newest)?.is_some() { 0 } else { view.recorded_at(newest)? })
         })?;
         let mut later = self.decisions.iter().filter(|(at, _)| *at >= time).peekable();
         if later.peek().is_none() {
@@ -399,8 +399,8 @@ fn recorded_before(view: &View, time_us: u64) -> Result<u64> {
 
 fn decisions(view: &View) -> Result<Vec<(u64, Positions)>> {
     let mut sets: Vec<(u64, Positions)> = Vec::new();
-    for place in view.forgotten().decisions() {
-        let (time, block) = view.forgetting_at(place)?;
+    for place in view.tombstones().decisions() {
+        let (time, block) = view.tombstone_at(place)?;
         sets.push((time, block.positions));
         if sets.len() > DECISIONS_MAX {
             let (_, oldest) = sets.remove(0);

@@ -9,19 +9,19 @@ use tetralog_core::{AppendOptions, Expected, Outcome, OutcomeSink, Receipt, Stor
 use crate::common::{append, event, packed, small};
 
 /// An append of two events to a new entity, as a sender stamps it.
-fn stamped(entity: &str, mark: u32, is_repeated: bool) -> Vec<u8> {
+fn stamped(entity: &str, token: u32, is_repeated: bool) -> Vec<u8> {
     let options = AppendOptions { expected: Some(Expected::None), ..AppendOptions::default() };
     let mut bytes = packed(&[event(entity, "made", b""), event(entity, "paid", b"")], &options);
     let flags = append_flag::STAMPED | if is_repeated { append_flag::REPEATED } else { 0 };
     bytes[layouts::append::FLAGS] |= flags as u8;
-    let mark = f64::from(mark).to_le_bytes();
-    bytes.extend(layouts::packed::<{ stamp::BYTES }>(&[(stamp::MARK, &mark)]));
+    let token = f64::from(token).to_le_bytes();
+    bytes.extend(layouts::packed::<{ stamp::BYTES }>(&[(stamp::MARK, &token)]));
     set_length(&mut bytes);
     bytes
 }
 
-fn send(store: &Store, entity: &str, mark: u32, is_repeated: bool) -> Receipt {
-    store.append_packed(stamped(entity, mark, is_repeated)).unwrap()
+fn send(store: &Store, entity: &str, token: u32, is_repeated: bool) -> Receipt {
+    store.append_packed(stamped(entity, token, is_repeated)).unwrap()
 }
 
 #[test]

@@ -7,14 +7,14 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tetralog_core::fs::DiskFs;
 use tetralog_core::{
-    AppendOptions, Compaction, Condition, Error, Expected, Extent, Filter, Guard, JournalFault,
-    Lanes, ManualHost, NewEvent, Outcome, OutcomeSink, Proposal, ReadSpec, Removal, StateKind,
-    StateValue, Store, StoreOptions, Subject, Unobserved,
+    AppendOptions, Compaction, Condition, Error, Expected, Extent, FencingToken, Filter,
+    JournalFault, Lanes, ManualHost, NewEvent, Outcome, OutcomeSink, Proposal, ReadSpec, Removal,
+    StateKind, StateValue, Store, StoreOptions, Subject, Unobserved,
 };
 
 use crate::common::{self, all, copy_dir, event, packed, small, verify};
 
-const ALL: Lanes = Lanes { appends: usize::MAX, decisions: usize::MAX };
+const ALL: Lanes = Lanes { appends: usize::MAX, commands: usize::MAX };
 const SECOND_NS: u64 = 1_000_000_000;
 
 #[derive(Debug, Default)]
@@ -78,17 +78,21 @@ impl Member {
         change
     }
 
-    fn await_decision(&self) {
-        while self.store.node().unwrap().waiting().0.decisions == 0 {
+    fn await_command(&self) {
+        while self.store.node().unwrap().waiting().0.commands == 0 {
             std::thread::yield_now();
         }
     }
 
     /// Makes a call that waits for one item.
-    fn decide<T: Send>(&self, others: &[&Self], call: impl FnOnce(&Store) -> T + Send) -> T {
+    fn submit_command<T: Send>(
+        &self,
+        others: &[&Self],
+        call: impl FnOnce(&Store) -> T + Send,
+    ) -> T {
         std::thread::scope(|scope| {
             let caller = scope.spawn(|| call(&self.store));
-            self.await_decision();
+            self.await_command();
             self.put(others);
             caller.join().unwrap()
         })
@@ -102,11 +106,11 @@ impl Member {
 
 fn delete(store: &Store, entity: &str) -> tetralog_core::Deleted {
     let read = store.read(ReadSpec::new(Subject::Stream(entity.to_owned()))).unwrap();
-    store.forget(&read, &Removal::Delete, packed(&[], &AppendOptions::default())).unwrap()
+    store.delete(&read, &Removal::Delete, packed(&[], &AppendOptions::default())).unwrap()
 }
 
 fn meta(value: &[u8]) -> StateValue<'_> {
-    StateValue { kind: StateKind::Meta, name: "name", value: Some(value), rests_on: None }
+    StateValue { kind: StateKind::Meta, name: "name", value: Some(value), depends_on: None }
 }
 
 fn assert_equal(one: &Member, other: &Member) {
@@ -235,9 +239,10 @@ fn after_a_crash_a_node_passes_over_what_its_log_has_and_writes_nothing_before()
 #[test]
 fn a_value_is_refused_if_another_node_has_changed_its_guard() {
     let (one, other) = (Member::new(), Member::new());
-    let absent = || vec![Guard { kind: StateKind::Meta, name: "name".to_owned(), value: None }];
-    other.decide(&[&one], |store| store.state().set_if(&[meta(b"1")], absent())).unwrap();
-    let late = one.decide(&[&other], |store| store.state().set_if(&[meta(b"2")], absent()));
+    let absent =
+        || vec![FencingToken { kind: StateKind::Meta, name: "name".to_owned(), value: None }];
+    other.submit_command(&[&one], |store| store.state().set_if(&[meta(b"1")], absent())).unwrap();
+    let late = one.submit_command(&[&other], |store| store.state().set_if(&[meta(b"2")], absent()));
     assert!(matches!(late, Err(Error::Outdated)));
     assert_eq!(one.store.state().get(StateKind::Meta, "name").unwrap().unwrap(), b"1");
 }
@@ -249,16 +254,16 @@ fn a_deletion_is_decided_again_if_another_one_has_come_before_it() {
     one.put(&[&other]);
     let late = std::thread::scope(|scope| {
         let late = scope.spawn(|| delete(&one.store, "a"));
-        one.await_decision();
-        assert_eq!(other.decide(&[&one], |store| delete(store, "a")).events, 1);
+        one.await_command();
+        assert_eq!(other.submit_command(&[&one], |store| delete(store, "a")).events, 1);
         assert!(one.propose().is_empty);
         one.store.node().unwrap().keep(true);
-        one.await_decision();
+        one.await_command();
         one.put(&[&other]);
         late.join().unwrap()
     });
     assert_eq!(late.events, 0);
-    assert_eq!((one.store.forgettings(), other.store.forgettings()), (2, 2));
+    assert_eq!((one.store.deletion_epoch(), other.store.deletion_epoch()), (2, 2));
 }
 
 #[test]
@@ -267,12 +272,13 @@ fn a_node_removes_only_what_a_compaction_has_made_final() {
     one.add("a", b"1");
     one.add("b", b"2");
     one.put(&[&other]);
-    let early = one.decide(&[&other], |store| delete(store, "a"));
-    one.decide(&[&other], |store| store.compact(Compaction::All, false, &Unobserved)).unwrap();
-    let late = one.decide(&[&other], |store| delete(store, "b"));
-    assert_eq!(other.store.unforget(early.id).unwrap_err().code(), "ERR_INVALID_ARGUMENT");
+    let early = one.submit_command(&[&other], |store| delete(store, "a"));
+    one.submit_command(&[&other], |store| store.compact(Compaction::All, false, &Unobserved))
+        .unwrap();
+    let late = one.submit_command(&[&other], |store| delete(store, "b"));
+    assert_eq!(other.store.undelete(early.id).unwrap_err().code(), "ERR_INVALID_ARGUMENT");
     assert_eq!(other.store.compact(Compaction::Final, false, &Unobserved).unwrap().events, 1);
-    one.decide(&[&other], |store| store.unforget(late.id)).unwrap();
+    one.submit_command(&[&other], |store| store.undelete(late.id)).unwrap();
     assert_eq!(all(&other.store).unwrap().len(), 1);
     assert_equal(&one, &other);
 }
@@ -293,9 +299,9 @@ fn a_node_compacts_while_it_applies_the_deletions_of_another_one() {
                 one.add(&entity, &[1; 200]);
                 one.add("stays", b"2");
                 one.put(&[&other]);
-                one.decide(&[&other], |store| delete(store, &entity));
+                one.submit_command(&[&other], |store| delete(store, &entity));
                 if nth % 8 == 0 {
-                    one.decide(&[&other], |store| {
+                    one.submit_command(&[&other], |store| {
                         store.compact(Compaction::All, false, &Unobserved)
                     })
                     .unwrap();

@@ -7,14 +7,14 @@ use hashbrown::HashSet;
 
 use crate::error::Result;
 use crate::log::View;
-use crate::submission::{MARK_MASK, Stamp};
+use crate::submission::{RetryHeader, TOKEN_MASK};
 
 /// Marks of repetitions that are remembered, at least.
 const REMEMBERED: usize = 1 << 16;
 
 /// The marks that the writer knows without reading.
 #[derive(Debug, Default)]
-pub(super) struct Marks {
+pub(super) struct RecentTokens {
     /// Marks of the open group, whose records cannot be read back.
     in_group: Vec<u64>,
     /// Marks of appends that were stored by a repetition. The original may still come,
@@ -32,54 +32,58 @@ pub(super) struct Recent {
 }
 
 impl Recent {
-    pub(super) fn add(&mut self, mark: u64) {
+    pub(super) fn add(&mut self, token: u64) {
         if self.newer.len() == REMEMBERED {
             self.older = std::mem::take(&mut self.newer);
         }
-        self.newer.insert(mark);
+        self.newer.insert(token);
     }
 
-    pub(super) fn has(&self, mark: u64) -> bool {
-        self.newer.contains(&mark) || self.older.contains(&mark)
+    pub(super) fn has(&self, token: u64) -> bool {
+        self.newer.contains(&token) || self.older.contains(&token)
     }
 }
 
-impl Marks {
+impl RecentTokens {
     pub(super) fn start_group(&mut self) {
         self.in_group.clear();
     }
 
     /// Notes an append that was added to the group.
-    pub(super) fn add(&mut self, stamp: Stamp) {
-        self.in_group.push(stamp.mark);
-        if stamp.is_repeated {
-            self.repeated.add(stamp.mark);
+    pub(super) fn add(&mut self, retry_header: RetryHeader) {
+        self.in_group.push(retry_header.token);
+        if retry_header.is_repeated {
+            self.repeated.add(retry_header.token);
         }
     }
 
     /// Whether an append may be stored already.
-    pub(super) fn may_be_stored(&self, stamp: Stamp) -> bool {
-        stamp.is_repeated || self.repeated.has(stamp.mark)
+    pub(super) fn may_be_stored(&self, retry_header: RetryHeader) -> bool {
+        retry_header.is_repeated || self.repeated.has(retry_header.token)
     }
 
-    pub(super) fn is_in_group(&self, stamp: Stamp) -> bool {
-        self.in_group.contains(&stamp.mark)
+    pub(super) fn is_in_group(&self, retry_header: RetryHeader) -> bool {
+        self.in_group.contains(&retry_header.token)
     }
 }
 
 /// Finds the first event of an append, hidden or not. It is of this entity.
-pub(super) fn find_marked(written: &View, entity: &str, stamp: Stamp) -> Result<Option<u64>> {
+pub(super) fn find_by_token(
+    written: &View,
+    entity: &str,
+    retry_header: RetryHeader,
+) -> Result<Option<u64>> {
     let Some(head) = written.head_of(entity)? else { return Ok(None) };
-    let has_mark = |position| {
+    let has_token = |position| {
         let id =
             written.with_record_left(position, |_, record| Ok(u128::from_be_bytes(*record.id)))?;
-        Ok(id.is_some_and(|id| id as u64 & MARK_MASK == stamp.mark))
+        Ok(id.is_some_and(|id| id as u64 & TOKEN_MASK == retry_header.token))
     };
     // The search ends at an error too, which the last step meets again.
-    let ends = |position| position < stamp.from || has_mark(position).unwrap_or(true);
+    let ends = |position| position < retry_header.from || has_token(position).unwrap_or(true);
     match written.newest_wanted(entity, head, 0, ends)? {
-        Some(found) if found.position >= stamp.from => {
-            has_mark(found.position).map(|has: bool| has.then_some(found.position))
+        Some(found) if found.position >= retry_header.from => {
+            has_token(found.position).map(|has: bool| has.then_some(found.position))
         }
         _ => Ok(None),
     }

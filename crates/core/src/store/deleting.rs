@@ -1,12 +1,12 @@
 //! Deletions of a store: they hide events from every reader, in this and other processes.
 
 use super::Store;
-use crate::change::{Basis, Guard};
+use crate::change::{FencingToken, Precondition};
+use crate::deletion::{self, AtRisk, Expiry, Found, Pace, Retention, StateNeeds};
 use crate::error::{Argument, Error, Result};
 use crate::filter::Filter;
-use crate::forget::{self, AtRisk, Expiry, Found, Pace, Retention, StateNeeds};
-use crate::format::forgetting::{Forgetting, Removal};
 use crate::format::state::StateKind;
+use crate::format::tombstone::{Removal, Tombstone};
 use crate::host::random_uuid;
 use crate::query::{Read, ReadSpec, Subject, may_match};
 use crate::raw::nothing;
@@ -32,39 +32,39 @@ impl Store {
     ///
     /// Events that are hidden already belong to the removal too, so that they stay hidden when the
     /// earlier one is taken back.
-    pub fn forget(&self, read: &Read, removal: &Removal, append: Vec<u8>) -> Result<Deleted> {
-        self.forget_as(random_uuid(&*self.raw.shared.host), read, removal, append, &[])
+    pub fn delete(&self, read: &Read, removal: &Removal, append: Vec<u8>) -> Result<Deleted> {
+        self.delete_as(random_uuid(&*self.raw.shared.host), read, removal, append, &[])
     }
 
-    /// Like [`Store::forget`], with an id that the caller has made, so that it can ask with
+    /// Like [`Store::delete`], with an id that the caller has made, so that it can ask with
     /// [`Store::decision`] whether the removal was stored. A node fails with [`Error::Outdated`] if one of the
     /// guards does not hold at its turn.
-    pub fn forget_as(
+    pub fn delete_as(
         &self,
         id: [u8; 16],
         read: &Read,
         removal: &Removal,
         append: Vec<u8>,
-        guards: &[Guard],
+        fencing_tokens: &[FencingToken],
     ) -> Result<Deleted> {
-        let _one_at_a_time = self.raw.turn_to_forget();
+        let _one_at_a_time = self.raw.lock_deletions();
         let subject = Some(read.subject());
         let pace = || read.check_cancelled();
         let (receipt, deleted) = loop {
-            let basis = Basis { changes: None, ..self.raw.basis() };
-            let forgetting = Forgetting { id, ..self.removal_of(read, removal)? };
-            let deleted = self.deleted(&forgetting, false, subject, &pace)?;
-            if forgetting.positions.is_empty() {
+            let precondition = Precondition { changes: None, ..self.raw.precondition() };
+            let tombstone = Tombstone { id, ..self.removal_of(read, removal)? };
+            let deleted = self.deleted(&tombstone, false, subject, &pace)?;
+            if tombstone.positions.is_empty() {
                 return self.append_packed(append).map(|_| deleted);
             }
-            match self.raw.commit(append.clone(), forgetting, basis, guards) {
-                Err(Error::Outdated) => self.check_guards(guards)?,
+            match self.raw.commit(append.clone(), tombstone, precondition, fencing_tokens) {
+                Err(Error::Outdated) => self.check_fencing_tokens(fencing_tokens)?,
                 receipt => break (receipt?, deleted),
             }
         };
         let repeated = receipt.positions.filter(|_| receipt.duplicate);
         let Some((first, _)) = repeated else { return Ok(deleted) };
-        let earlier = self.raw.with_view(|view| forget::deletion_with(view, first))?;
+        let earlier = self.raw.with_view(|view| deletion::deletion_with(view, first))?;
         let Some(earlier) = earlier else {
             return Err(Error::invalid(
                 Argument::DeletionAppend,
@@ -77,11 +77,11 @@ impl Store {
     /// The result of the removal with an id, or of taking it back, if that is stored. It waits for one that is
     /// being decided.
     pub fn decision(&self, id: [u8; 16], is_undone: bool) -> Result<Option<Deleted>> {
-        let _one_at_a_time = self.raw.turn_to_forget();
+        let _one_at_a_time = self.raw.lock_deletions();
         let found = self.raw.with_view(|view| {
-            let places: Vec<_> = view.forgotten().decisions().collect();
+            let places: Vec<_> = view.tombstones().decisions().collect();
             for place in places.into_iter().rev() {
-                let (_, block) = view.forgetting_at(place)?;
+                let (_, block) = view.tombstone_at(place)?;
                 if block.id == id && block.is_undone == is_undone {
                     return Ok(Some(block));
                 }
@@ -91,13 +91,13 @@ impl Store {
         found.map(|block| self.deleted(&block, true, None, &|| Ok(()))).transpose()
     }
 
-    /// Tells what [`Store::forget`] would remove.
-    pub fn would_forget(&self, read: &Read, removal: &Removal) -> Result<Deleted> {
-        let forgetting = self.removal_of(read, removal)?;
-        self.deleted(&forgetting, false, Some(read.subject()), &|| read.check_cancelled())
+    /// Tells what [`Store::delete`] would remove.
+    pub fn would_delete(&self, read: &Read, removal: &Removal) -> Result<Deleted> {
+        let tombstone = self.removal_of(read, removal)?;
+        self.deleted(&tombstone, false, Some(read.subject()), &|| read.check_cancelled())
     }
 
-    /// Tells of each query whether [`Store::forget`] would change events that it may match.
+    /// Tells of each query whether [`Store::delete`] would change events that it may match.
     pub fn would_change(
         &self,
         read: &Read,
@@ -106,7 +106,7 @@ impl Store {
     ) -> Result<Vec<bool>> {
         let decision = self.removal_of(read, removal)?;
         self.raw.with_view(|view| {
-            let changed = forget::changed_by(view, &view.forgotten().with(&decision), &decision);
+            let changed = deletion::changed_by(view, &view.tombstones().with(&decision), &decision);
             let is_changed = |query: &ReadSpec| {
                 let Subject::Query(filters) = &query.subject else { return Ok(true) };
                 Ok(!may_match(view, filters, &changed, &query.positions())?.is_empty())
@@ -116,36 +116,36 @@ impl Store {
     }
 
     /// Takes a removal back. What another one covers stays removed.
-    pub fn unforget(&self, id: [u8; 16]) -> Result<Deleted> {
-        self.unforget_if(id, &[])
+    pub fn undelete(&self, id: [u8; 16]) -> Result<Deleted> {
+        self.undelete_if(id, &[])
     }
 
-    /// Like [`Store::unforget`], with guards as for [`Store::forget_as`].
-    pub fn unforget_if(&self, id: [u8; 16], guards: &[Guard]) -> Result<Deleted> {
-        let _one_at_a_time = self.raw.turn_to_forget();
+    /// Like [`Store::undelete`], with guards as for [`Store::delete_as`].
+    pub fn undelete_if(&self, id: [u8; 16], fencing_tokens: &[FencingToken]) -> Result<Deleted> {
+        let _one_at_a_time = self.raw.lock_deletions();
         loop {
-            let basis = self.raw.basis();
+            let precondition = self.raw.precondition();
             let finals = self.own_node()?.map_or(Ok(0), Node::final_count)?;
-            let forgetting =
-                self.raw.with_view(|view| forget::undo(view, id, finals, &|| Ok(())))?;
-            let undone = self.deleted(&forgetting, false, None, &|| Ok(()))?;
-            match self.raw.commit(nothing(), forgetting, basis, guards) {
-                Err(Error::Outdated) => self.check_guards(guards)?,
+            let tombstone =
+                self.raw.with_view(|view| deletion::undo(view, id, finals, &|| Ok(())))?;
+            let undone = self.deleted(&tombstone, false, None, &|| Ok(()))?;
+            match self.raw.commit(nothing(), tombstone, precondition, fencing_tokens) {
+                Err(Error::Outdated) => self.check_fencing_tokens(fencing_tokens)?,
                 result => return result.map(|_| undone),
             }
         }
     }
 
     /// Deciding again is of no use once a guard has failed.
-    fn check_guards(&self, guards: &[Guard]) -> Result<()> {
-        self.node()?.check_all(guards, &[])
+    fn check_fencing_tokens(&self, fencing_tokens: &[FencingToken]) -> Result<()> {
+        self.node()?.check_all(fencing_tokens, &[])
     }
 
     /// Number of commits so far that hid events or showed them again, without those of retention rules.
     /// Something that was made of events is as new as this number when they were read. Beside a writer
     /// in another process it is that of the last read.
-    pub fn forgettings(&self) -> u64 {
-        self.raw.forgettings()
+    pub fn deletion_epoch(&self) -> u64 {
+        self.raw.deletion_epoch()
     }
 
     /// Whether readers see other parts of what a read finds than after that number of commits. The read
@@ -162,7 +162,7 @@ impl Store {
         facts: Option<&[String]>,
         since: u64,
     ) -> Result<bool> {
-        if self.raw.with_view(|view| Ok(view.forgotten().decision_count() as u64))? == since {
+        if self.raw.with_view(|view| Ok(view.tombstones().decision_count() as u64))? == since {
             return Ok(false);
         }
         let own = match read.subject() {
@@ -184,7 +184,7 @@ impl Store {
                 }
                 _ => return Ok(true),
             };
-            Ok(!events.is_empty() && forget::is_changed_since(view, since, &events)?)
+            Ok(!events.is_empty() && deletion::is_changed_since(view, since, &events)?)
         })
     }
 
@@ -203,10 +203,10 @@ impl Store {
     ) -> Result<Option<u64>> {
         self.raw.with_view(|view| {
             let view = view.cut(end);
-            let forgotten = view.forgotten();
+            let tombstones = view.tombstones();
             let Some(head) = view.head_of(entity)? else { return Ok(None) };
             let first = after.map_or(0, |after| after + 1);
-            let found = view.newest_wanted(entity, head, first, |at| forgotten.is_expired(at))?;
+            let found = view.newest_wanted(entity, head, first, |at| tombstones.is_expired(at))?;
             Ok(found.map(|head| head.version))
         })
     }
@@ -220,7 +220,7 @@ impl Store {
         needs: &StateNeeds,
     ) -> Result<Option<u64>> {
         let first = after.map_or(0, |after| after + 1);
-        self.raw.with_view(|view| forget::newest_needed(view, entity, (first, end), needs))
+        self.raw.with_view(|view| deletion::newest_needed(view, entity, (first, end), needs))
     }
 
     /// Whether retention rules may have hidden events that a query matches, within its positions. Of what a
@@ -228,7 +228,7 @@ impl Store {
     pub fn may_have_expired(&self, query: &ReadSpec) -> Result<bool> {
         let Subject::Query(filters) = &query.subject else { return Ok(false) };
         self.raw.with_view(|view| {
-            let expired = &view.forgotten().expired;
+            let expired = &view.tombstones().expired;
             Ok(!may_match(view, filters, expired, &query.positions())?.is_empty())
         })
     }
@@ -236,7 +236,7 @@ impl Store {
     /// The newest event that was lost with damage and that a query matches, within its positions.
     pub fn newest_lost(&self, query: &ReadSpec) -> Result<Option<Found>> {
         let Subject::Query(filters) = &query.subject else { return Ok(None) };
-        self.raw.with_view(|view| forget::newest_lost(view, filters, &query.positions()))
+        self.raw.with_view(|view| deletion::newest_lost(view, filters, &query.positions()))
     }
 
     /// Number of events that repairs have replaced by stubs.
@@ -246,7 +246,7 @@ impl Store {
 
     /// Whether an older version has hidden events by rules of a name. It did not say what the rules took.
     pub fn has_expired_by(&self, rule: &str) -> bool {
-        self.raw.shared.layout().forgotten.expired_by().any(|(known, _)| known == rule)
+        self.raw.shared.layout().tombstones.expired_by().any(|(known, _)| known == rule)
     }
 
     /// Number of commits in which retention rules have hidden events.
@@ -256,18 +256,18 @@ impl Store {
 
     /// Whether retention rules have hidden any event, or one is lost.
     pub fn has_expired(&self) -> bool {
-        !self.raw.shared.layout().forgotten.expired.is_empty()
+        !self.raw.shared.layout().tombstones.expired.is_empty()
     }
 
     /// The result of a decision, which may be in force already.
     fn deleted(
         &self,
-        decision: &Forgetting,
+        decision: &Tombstone,
         is_stored: bool,
         subject: Option<&Subject>,
         pace: Pace<'_>,
     ) -> Result<Deleted> {
-        let Forgetting { id, events, entities, .. } = *decision;
+        let Tombstone { id, events, entities, .. } = *decision;
         let mut deleted = Deleted { id, events, entities, at_risk: Vec::new() };
         let may_have = |prefix: &str| self.state().may_have(StateKind::Snapshot, prefix);
         if !self.has_expired() || !may_have("")? {
@@ -276,11 +276,11 @@ impl Store {
         let found = self.raw.with_view(|view| {
             if is_stored {
                 let changed = &decision.positions;
-                return forget::at_risk(view, view.forgotten(), changed, subject, pace);
+                return deletion::at_risk(view, view.tombstones(), changed, subject, pace);
             }
-            let after = view.forgotten().with(decision);
-            let changed = forget::changed_by(view, &after, decision);
-            forget::at_risk(view, &after, &changed, subject, pace)
+            let after = view.tombstones().with(decision);
+            let changed = deletion::changed_by(view, &after, decision);
+            deletion::at_risk(view, &after, &changed, subject, pace)
         })?;
         for one in found {
             if may_have(&snapshots_of(&one.entity))? {
@@ -290,12 +290,12 @@ impl Store {
         Ok(deleted)
     }
 
-    fn removal_of(&self, read: &Read, removal: &Removal) -> Result<Forgetting> {
-        forget::refuse_everything(read.subject())?;
+    fn removal_of(&self, read: &Read, removal: &Removal) -> Result<Tombstone> {
+        deletion::refuse_everything(read.subject())?;
         let (positions, pace) = (read.positions()?, || read.check_cancelled());
         let id = random_uuid(&*self.raw.shared.host);
         self.raw.with_view(|view| {
-            forget::remove(view, read.subject(), id, removal.clone(), positions.clone(), &pace)
+            deletion::remove(view, read.subject(), id, removal.clone(), positions.clone(), &pace)
         })
     }
 }

@@ -8,10 +8,10 @@ use hashbrown::HashMap;
 use super::{PACE_EVENTS, Pace};
 use crate::error::Result;
 use crate::filter::Pattern;
-use crate::format::forgetting::Forgetting;
 use crate::format::record::Kept;
+use crate::format::tombstone::Tombstone;
 use crate::index::is_stand_in;
-use crate::log::{Forgotten, View};
+use crate::log::{TombstoneSet, View};
 use crate::positions::Positions;
 use crate::query::Subject;
 
@@ -29,8 +29,8 @@ pub struct AtRisk {
 }
 
 /// The events of which a decision removes something, or brings it back. `after` has it.
-pub(crate) fn changed_by(view: &View, after: &Forgotten, decision: &Forgetting) -> Positions {
-    let before = view.forgotten();
+pub(crate) fn changed_by(view: &View, after: &TombstoneSet, decision: &Tombstone) -> Positions {
+    let before = view.tombstones();
     let changed = decision.positions.iter().filter(|at| !after.leaves_the_same(before, *at));
     Positions::from_sorted(changed)
 }
@@ -39,7 +39,7 @@ pub(crate) fn changed_by(view: &View, after: &Forgotten, decision: &Forgetting) 
 /// holds. `subject` is what has found the events: it may know names that a compaction has removed.
 pub(crate) fn at_risk(
     view: &View,
-    after: &Forgotten,
+    after: &TombstoneSet,
     changed: &Positions,
     subject: Option<&Subject>,
     pace: Pace<'_>,

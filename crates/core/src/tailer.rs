@@ -13,10 +13,11 @@ use crate::fs::{Moment, OpenMode, residency, wait_policy};
 use crate::index::{IndexFile, Part, Scanned, Tail, follow_frames};
 use crate::limits::POSITION_MAX;
 use crate::log::{
-    End, Forgotten, FrameAddress, Layout, Reached, Refresh, Shared, hide_removed, restore_deletions,
+    End, FrameAddress, Layout, Reached, Refresh, Shared, TombstoneSet, hide_removed,
+    restore_deletions,
 };
+use crate::maintenance::{load_key_index, take_joined, take_rewritten};
 use crate::segment::{ELSEWHERE, HEADER_PAGE, HeaderPage, MISSING, Segment, file_name};
-use crate::upkeep::{load_key_index, take_joined, take_rewritten};
 
 /// Reason for damage: a segment that stands for several is read by its index.
 const NO_INDEX: &str = "the segment stands for several, and its index is damaged or missing";
@@ -26,7 +27,7 @@ const NEAR_BYTES: u64 = 64 << 10;
 
 /// The state of a tracker: how far it has read, and how far the writer was.
 #[derive(Debug)]
-struct TrackerState {
+struct TailerState {
     /// HEAD, opened once it exists: a store that is just being made has none yet.
     page: Option<Arc<PublishedPage>>,
     end: End,
@@ -39,31 +40,31 @@ struct TrackerState {
     /// Damage was met, and nothing after it is read.
     is_stopped: bool,
     /// Deletions in the frames before this one are in force.
-    forgotten_upto: FrameAddress,
+    tombstones_upto: FrameAddress,
     /// Tails were finished since index files were last adopted, so the writer may have made files
     /// for them.
     has_finished_tails: bool,
     /// Time at which the store's files were last found at their paths.
-    place_checked: Moment,
+    location_checked: Moment,
 }
 
 /// Tracks the writer of a store.
 #[derive(Debug)]
-pub(crate) struct Tracker {
+pub(crate) struct Tailer {
     boot_id: [u8; 16],
-    state: Mutex<TrackerState>,
+    state: Mutex<TailerState>,
     /// Whether the system tells which pages are in memory. Where it does not, any touch may wait
     /// for the disk.
     knows_residency: bool,
 }
 
-impl Refresh for Tracker {
+impl Refresh for Tailer {
     fn refresh(&self, shared: &Shared) -> Result<()> {
         Self::refresh(self, shared)
     }
 }
 
-impl Tracker {
+impl Tailer {
     /// Creates a tracker that goes on at `end`, where opening left off. `page` is HEAD, if it
     /// exists yet.
     pub(crate) fn new(
@@ -73,16 +74,16 @@ impl Tracker {
         end: End,
     ) -> Self {
         let knows_residency = residency::is_told(&end.segment().path);
-        let state = TrackerState {
+        let state = TailerState {
             last_crc: end.segment().crc_before(end.offset()).ok().flatten(),
             last_published: None,
             page: page.map(Arc::new),
-            forgotten_upto: end.next_frame(),
+            tombstones_upto: end.next_frame(),
             end,
             manifest_generation,
             is_stopped: false,
             has_finished_tails: false,
-            place_checked: Moment::now(),
+            location_checked: Moment::now(),
         };
         Self { boot_id, state: Mutex::new(state), knows_residency }
     }
@@ -113,7 +114,7 @@ impl Tracker {
             let reason = "the store has been repaired since it was opened: open it again";
             return Err(Error::format(&shared.directory, reason));
         }
-        if state.check_place_if_due(shared)? {
+        if state.check_location_if_due(shared)? {
             published = state.published(shared);
         }
         let Some(published) = published else {
@@ -137,7 +138,7 @@ impl Tracker {
         if may_wait && published.manifest_generation > state.manifest_generation {
             let is_compacted = |segment: &Arc<Segment>| segment.header.is_compacted;
             if take_rewritten(shared)? || shared.layout().segments.iter().any(is_compacted) {
-                state.read_forgotten(shared)?;
+                state.read_tombstones(shared)?;
             }
             state.manifest_generation = published.manifest_generation;
         }
@@ -159,7 +160,7 @@ const WAITS: [Duration; 2] = [Duration::from_millis(1), Duration::from_secs(1)];
 /// Longest pause between two looks at HEAD where the system offers no waiting.
 const LONGEST_PAUSE: Duration = Duration::from_millis(50);
 
-impl Tracker {
+impl Tailer {
     /// The position after the newest event that the writer has published, read or not.
     pub(crate) fn newest(&self, shared: &Shared) -> u64 {
         let page = self.state.lock().page.clone();
@@ -199,7 +200,7 @@ impl Tracker {
             }
             if looked.elapsed() >= longest {
                 looked = Instant::now();
-                if self.state.lock().check_place_if_due(shared).is_err() {
+                if self.state.lock().check_location_if_due(shared).is_err() {
                     return;
                 }
             }
@@ -214,7 +215,7 @@ impl Tracker {
     }
 }
 
-impl TrackerState {
+impl TailerState {
     fn published(&mut self, shared: &Shared) -> Option<Published> {
         if self.page.is_none() {
             self.page = PublishedPage::open(&*shared.fs, &shared.directory).map(Arc::new);
@@ -225,68 +226,68 @@ impl TrackerState {
     /// Lets reads see all events below `next`, but for those that frames up to there hide.
     fn publish(&mut self, shared: &Shared, next: u64) -> Result<()> {
         let upto = self.end.next_frame();
-        if upto == self.forgotten_upto {
+        if upto == self.tombstones_upto {
             shared.publish(next);
             return Ok(());
         }
         let mut damage = Vec::new();
         // The frames were read a moment ago, so this does not wait for the disk.
-        let forgotten = wait_policy::to_the_end(|| {
-            Forgotten::catch_up(&shared.layout(), self.forgotten_upto, &mut damage)
+        let tombstones = wait_policy::to_the_end(|| {
+            TombstoneSet::catch_up(&shared.layout(), self.tombstones_upto, &mut damage)
         })?;
         if !damage.is_empty() {
-            self.read_forgotten(shared)?;
+            self.read_tombstones(shared)?;
             return self.publish(shared, next);
         }
-        match forgotten {
-            Some(forgotten) => shared.publish_forgotten(Arc::new(forgotten), next),
+        match tombstones {
+            Some(tombstones) => shared.publish_tombstones(Arc::new(tombstones), next),
             None => shared.publish(next),
         }
-        self.forgotten_upto = upto;
+        self.tombstones_upto = upto;
         Ok(())
     }
 
     /// Reads anew what is hidden, because frames that say so may stand in files that were written again.
-    fn read_forgotten(&mut self, shared: &Shared) -> Result<()> {
+    fn read_tombstones(&mut self, shared: &Shared) -> Result<()> {
         loop {
             let mut damage = Vec::new();
-            let layout = Layout { forgotten: Arc::default(), ..Layout::clone(&shared.layout()) };
-            let forgotten = Forgotten::catch_up(&layout, FrameAddress::default(), &mut damage);
-            let forgotten = forgotten.and_then(|found| {
-                let mut forgotten = found.unwrap_or_default();
-                hide_removed(&layout, &mut forgotten, true)?;
-                Ok(Some(forgotten).filter(|forgotten| !forgotten.is_empty()))
+            let layout = Layout { tombstones: Arc::default(), ..Layout::clone(&shared.layout()) };
+            let tombstones = TombstoneSet::catch_up(&layout, FrameAddress::default(), &mut damage);
+            let tombstones = tombstones.and_then(|found| {
+                let mut tombstones = found.unwrap_or_default();
+                hide_removed(&layout, &mut tombstones, true)?;
+                Ok(Some(tombstones).filter(|tombstones| !tombstones.is_empty()))
             });
-            let failed = forgotten.is_err() || !damage.is_empty();
+            let failed = tombstones.is_err() || !damage.is_empty();
             if failed && (take_rewritten(shared)? || !layout.has_segments_of(&shared.layout())) {
                 continue;
             }
             shared.report(&damage);
-            if let Some(forgotten) = forgotten? {
-                shared.publish_forgotten(Arc::new(forgotten), 0);
+            if let Some(tombstones) = tombstones? {
+                shared.publish_tombstones(Arc::new(tombstones), 0);
             }
             if shared.is_damaged() {
                 restore_deletions(shared)?;
             }
-            self.forgotten_upto = self.end.next_frame();
+            self.tombstones_upto = self.end.next_frame();
             return Ok(());
         }
     }
 
     /// Fails if the store's files were moved or replaced: the writer in their old place writes to
     /// other files. Checks once a second, and returns whether it did.
-    fn check_place_if_due(&mut self, shared: &Shared) -> Result<bool> {
+    fn check_location_if_due(&mut self, shared: &Shared) -> Result<bool> {
         let now = wait_policy::moment();
-        if now == self.place_checked {
+        if now == self.location_checked {
             return Ok(false);
         }
-        match shared.check_place(self.end.segment()) {
+        match shared.check_location(self.end.segment()) {
             // The log goes on in the next segment, whose file is checked the next time.
             Err(_) if self.is_rewritten(shared) => {}
             checked => checked?,
         }
         self.look_by_path(shared);
-        self.place_checked = now;
+        self.location_checked = now;
         Ok(true)
     }
 
@@ -437,7 +438,7 @@ impl TrackerState {
                 if let Some(index) = take_joined(shared, (number, generation))? {
                     self.end.skip_to(&index);
                     self.last_crc = Some(index.extent().last_frame_crc);
-                    self.read_forgotten(shared)?;
+                    self.read_tombstones(shared)?;
                 } else if listed_after(shared, own)? == (number, generation) {
                     // It was not written once more meanwhile.
                     self.stop(shared, number, NO_INDEX, published);
