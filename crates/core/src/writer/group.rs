@@ -47,6 +47,8 @@ pub(super) struct Planned {
     encoding: usize,
     /// Slot of the entity.
     pub(super) slot: u32,
+    /// The version in its record.
+    version: u64,
     /// Next version, the same for readers, and position of the entity's head before this event.
     before: (u64, u64, u64),
     /// Numbers in the dictionary.
@@ -265,6 +267,7 @@ impl Group {
             payload_len: content.payload.len(),
             encoding,
             slot,
+            version: record.version,
             before: (head.next_version, head.next_visible, head.position),
             fact,
             scope,
@@ -294,6 +297,11 @@ impl Group {
             let record = record::bounded(self.records.get(planned.start..)?)?;
             Some((planned, Record::parse(record)?))
         })
+    }
+
+    /// Iterates over the slot and the version of each event.
+    pub(super) fn versions(&self) -> impl Iterator<Item = (u32, u64)> {
+        self.planned.iter().map(|planned| (planned.slot, planned.version))
     }
 
     /// Dictionary numbers of an event's tags.

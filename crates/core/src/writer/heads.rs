@@ -53,6 +53,9 @@ impl WriterHead {
 #[derive(Debug)]
 struct CachedEntity {
     head: WriterHead,
+    /// The version after the newest event that is written. Open groups, trials and rollbacks move only
+    /// the head, which is checked against this.
+    next_written: u64,
     /// Epoch of the dictionary, and the offset at which it has the entity's name.
     defined: (u64, u32),
     /// Base position of a tail, and the entity's number there.
@@ -140,7 +143,13 @@ impl Heads {
             },
             None => WriterHead::NONE,
         };
-        let cached = CachedEntity { head, defined: (0, 0), indexed: (0, None), counted: (0, 0) };
+        let cached = CachedEntity {
+            head,
+            next_written: head.next_version,
+            defined: (0, 0),
+            indexed: (0, None),
+            counted: (0, 0),
+        };
         Ok(self.entities.insert(entity, cached))
     }
 
@@ -154,6 +163,13 @@ impl Heads {
 
     pub(super) fn get_mut(&mut self, slot: u32) -> Option<&mut WriterHead> {
         self.entities.get_mut(slot).map(|cached| &mut cached.head)
+    }
+
+    /// Counts an event that is about to be written, and returns the version that it has to have.
+    pub(super) fn count_written(&mut self, slot: u32) -> u64 {
+        let Some(cached) = self.entities.get_mut(slot) else { return u64::MAX };
+        cached.next_written += 1;
+        cached.next_written - 1
     }
 
     /// Starts counting the events of an append by entity.
@@ -205,6 +221,7 @@ mod tests {
     fn cached_entity() -> CachedEntity {
         CachedEntity {
             head: WriterHead::NONE,
+            next_written: 0,
             defined: (0, 0),
             indexed: (0, None),
             counted: (0, 0),

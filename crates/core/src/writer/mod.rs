@@ -20,6 +20,7 @@ mod delivery;
 mod dictionary;
 mod group;
 mod heads;
+mod invariants;
 mod queue;
 mod release;
 mod replication;
@@ -250,6 +251,10 @@ impl Writer {
 
     /// Writes what a node has decided.
     pub(crate) fn apply(&self, commit: &Commit<'_>) -> Result<()> {
+        self.with_sequencer(|sequencer, release| {
+            let checked = sequencer.check_applied_in_order(commit.start);
+            checked.inspect_err(|_| release.get().store_published(false))
+        })?;
         if let Some(tombstone) = &commit.tombstone {
             self.note_features(tombstone.removal.features())?;
         }

@@ -40,6 +40,7 @@ impl Appender {
         if let Some(error) = self.shared.poisoned() {
             return Err(error);
         }
+        self.check_watermarks().map_err(|error| self.poison(&error, release))?;
         self.maintenance.check_unwritten_tails()?;
         // The spare is requested again after the next write, whether this succeeds or not.
         self.spare_requested = false;

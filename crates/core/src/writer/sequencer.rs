@@ -297,6 +297,7 @@ impl Sequencer {
         }
         if !self.group.is_empty() {
             self.prepare_group();
+            self.check_group()?;
             self.appender.write(&mut self.group)?;
         }
         Ok(self.appender.end.reached())
