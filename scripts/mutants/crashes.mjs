@@ -1,7 +1,8 @@
 // Bugs of the engine that cost something after a crash, which the proofs have to find.
 
-const cut = (test) => ({ crate: 'tetralog-proof', target: 'power_cut', test })
-const settling = (test) => ({ crate: 'tetralog-proof', target: 'settling', test })
+const simulated = (test) => ({ crate: 'tetralog-proof', target: 'simulated', test })
+const cut = (test) => simulated(`power_cut::${test}`)
+const settling = (test) => simulated(`settling::${test}`)
 
 export const crashMutants = [
   {

@@ -8,7 +8,7 @@ const core = (module, test) =>
 export const engineMutants = [
   {
     name: 'events are published before the sync',
-    ...core('writer', 'what_comes_while_a_group_is_synced_shares_the_next_sync'),
+    ...core('writer::groups', 'what_comes_while_a_group_is_synced_shares_the_next_sync'),
     edits: [
       [
         'writer/release.rs',
@@ -30,7 +30,7 @@ export const engineMutants = [
   },
   {
     name: 'rot is cut',
-    ...core('damage', 'every_flipped_byte_of_the_active_segment_is_noticed'),
+    ...core('damage::detection', 'every_flipped_byte_of_the_active_segment_is_noticed'),
     edits: [
       [
         'recovery/active.rs',
@@ -43,14 +43,14 @@ export const engineMutants = [
   },
   {
     name: 'the end of a segment that is not the last is cut',
-    ...core('damage', 'the_end_of_a_segment_that_is_not_the_last_is_never_cut'),
+    ...core('damage::crashes', 'the_end_of_a_segment_that_is_not_the_last_is_never_cut'),
     edits: [
       ['recovery/active.rs', 'if is_last && !shared.is_damaged()', 'if !shared.is_damaged()'],
     ],
   },
   {
     name: 'a cut tail is not zeroed',
-    ...core('damage', 'what_was_cut_never_comes_back'),
+    ...core('damage::crashes', 'what_was_cut_never_comes_back'),
     edits: [
       [
         'recovery/torn.rs',
@@ -66,7 +66,7 @@ export const engineMutants = [
   },
   {
     name: 'the CRCs of records and frames are not checked',
-    ...core('damage', 'every_flipped_byte_of_the_active_segment_is_noticed'),
+    ...core('damage::detection', 'every_flipped_byte_of_the_active_segment_is_noticed'),
     edits: [
       [
         'format/frame.rs',
@@ -114,7 +114,7 @@ export const engineMutants = [
   },
   {
     name: 'an expected version is not compared',
-    ...core('writer', 'expected_versions_serialize_concurrent_callers'),
+    ...core('writer::groups', 'expected_versions_serialize_concurrent_callers'),
     edits: [
       [
         'writer/validate.rs',
@@ -147,7 +147,7 @@ export const engineMutants = [
   },
   {
     name: 'links are not verified',
-    ...core('damage', 'an_event_that_was_exchanged_does_not_verify'),
+    ...core('damage::detection', 'an_event_that_was_exchanged_does_not_verify'),
     edits: [
       [
         'query/verify/event.rs',
@@ -178,7 +178,7 @@ export const engineMutants = [
   },
   {
     name: 'a torn header of a spare is taken for that of a segment',
-    ...core('damage', 'a_torn_header_of_a_segment_without_frames_is_no_damage'),
+    ...core('damage::crashes', 'a_torn_header_of_a_segment_without_frames_is_no_damage'),
     edits: [
       [
         'recovery/listed.rs',
@@ -197,7 +197,7 @@ export const engineMutants = [
   },
   {
     name: 'a spare whose sync failed is used',
-    ...core('writer', 'a_spare_that_could_not_be_synced_is_never_used'),
+    ...core('writer::failing_disk', 'a_spare_that_could_not_be_synced_is_never_used'),
     edits: [['maintenance/thread.rs', '                file.sync()\n', 'file.sync().or(Ok(()))\n']],
   },
   {
@@ -207,7 +207,7 @@ export const engineMutants = [
   },
   {
     name: 'a reader publishes what the writer has not',
-    ...core('writer', 'a_reader_beside_the_writer_sees_nothing_that_is_not_acknowledged_yet'),
+    ...core('writer::groups', 'a_reader_beside_the_writer_sees_nothing_that_is_not_acknowledged_yet'),
     edits: [
       [
         'tailer.rs',
@@ -223,7 +223,7 @@ export const engineMutants = [
   },
   {
     name: 'a reader that opens shows what is not published',
-    ...core('writer', 'a_reader_beside_the_writer_sees_nothing_that_is_not_acknowledged_yet'),
+    ...core('writer::groups', 'a_reader_beside_the_writer_sees_nothing_that_is_not_acknowledged_yet'),
     edits: [
       [
         'recovery/active.rs',
@@ -234,7 +234,7 @@ export const engineMutants = [
   },
   {
     name: 'verification does not compare the hash of a seal',
-    ...core('damage', 'a_frame_of_a_sealed_segment_that_was_exchanged_does_not_verify'),
+    ...core('damage::detection', 'a_frame_of_a_sealed_segment_that_was_exchanged_does_not_verify'),
     edits: [
       [
         'query/verify/log.rs',
@@ -262,7 +262,7 @@ export const engineMutants = [
   {
     name: 'a dry run of a repair writes',
     ...core('repair', 'a_flipped_byte_is_put_right_wherever_it_is'),
-    edits: [['repair/mod.rs', 'if dry_run || ', 'if dry_run && ']],
+    edits: [['store/repair.rs', 'if dry_run { None }', 'if false { None }']],
   },
   {
     name: 'a repair keeps no copy of what it changes',

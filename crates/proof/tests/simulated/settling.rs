@@ -2,7 +2,6 @@
 //!
 //! Each test cuts the power as soon as a store is open again, and leaves nothing on the disk that
 //! was not synced.
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};

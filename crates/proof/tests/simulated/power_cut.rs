@@ -1,6 +1,5 @@
 //! The proof of power cuts in its short form. It runs every workload and tries a few states of each
 //! cut. The long form is `cargo run --release -p tetralog-proof -- power-cut`.
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::path::{Path, PathBuf};
 
