@@ -207,7 +207,10 @@ export const engineMutants = [
   },
   {
     name: 'a reader publishes what the writer has not',
-    ...core('writer::groups', 'a_reader_beside_the_writer_sees_nothing_that_is_not_acknowledged_yet'),
+    ...core(
+      'writer::groups',
+      'a_reader_beside_the_writer_sees_nothing_that_is_not_acknowledged_yet',
+    ),
     edits: [
       [
         'tailer.rs',
@@ -223,7 +226,10 @@ export const engineMutants = [
   },
   {
     name: 'a reader that opens shows what is not published',
-    ...core('writer::groups', 'a_reader_beside_the_writer_sees_nothing_that_is_not_acknowledged_yet'),
+    ...core(
+      'writer::groups',
+      'a_reader_beside_the_writer_sees_nothing_that_is_not_acknowledged_yet',
+    ),
     edits: [
       [
         'recovery/active.rs',
@@ -299,7 +305,7 @@ export const engineMutants = [
   },
   {
     name: 'an append that is made once forgets the open group',
-    ...core('idempotency', 'appends_for_one_purpose_in_one_group_are_made_once'),
+    ...core('idempotency', 'appends_with_one_idempotency_key_in_one_group_are_stored_once'),
     edits: [['writer/validate.rs', 'if self.may_be_in_group(ANY_ENTITY, &id) {', 'if false {']],
   },
   {
@@ -335,7 +341,7 @@ export const engineMutants = [
   },
   {
     name: 'an append is judged by events that are hidden',
-    ...core('deleting', 'a_decision_that_rests_on_a_deleted_newest_event_fails'),
+    ...core('deleting', 'a_decision_that_depends_on_a_deleted_newest_event_fails'),
     edits: [['writer/sequencer.rs', '        self.heads.clear();\n', '']],
   },
   {

@@ -75,15 +75,15 @@ fn measure(stores: &Path) -> Report<{ COMPETITORS.len() }> {
     report
 }
 
-fn path(stores: &Path, competitor: &Competitor, idempotency_key: &str) -> PathBuf {
-    stores.join(format!("{}, {idempotency_key}", competitor.name))
+fn path(stores: &Path, competitor: &Competitor, purpose: &str) -> PathBuf {
+    stores.join(format!("{}, {purpose}", competitor.name))
 }
 
 fn fill(stores: &Path, competitor: &Competitor) {
     eprintln!("filling {}", competitor.name);
-    for (fill, idempotency_key) in [(competitor.fill, "read"), (competitor.begin, "appended to")] {
-        create_dir(path(stores, competitor, idempotency_key)).unwrap();
-        fill(&path(stores, competitor, idempotency_key));
+    for (fill, purpose) in [(competitor.fill, "read"), (competitor.begin, "appended to")] {
+        create_dir(path(stores, competitor, purpose)).unwrap();
+        fill(&path(stores, competitor, purpose));
     }
 }
 

@@ -7,8 +7,8 @@
 /// Context string of the key derivation (BLAKE3's derive-key mode).
 const CONTEXT: &str = "tetralog 2026-12-22 derived event id, version 8";
 
-/// Derives the ids of the events of an append from its purpose. Each is the first 16 bytes of BLAKE3
-/// over the purpose and the event's number (u32, little-endian), with the bits of UUID version 8.
+/// Derives the ids of the events of an append from its idempotency key. Each is the first 16 bytes of
+/// BLAKE3 over the key and the event's number (u32, little-endian), with the bits of UUID version 8.
 pub fn derive_ids(idempotency_key: &[u8], count: u32) -> impl Iterator<Item = [u8; 16]> {
     let mut common = blake3::Hasher::new_derive_key(CONTEXT);
     common.update(idempotency_key);
@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_differ_by_purpose_and_number_and_stay_the_same() {
+    fn ids_differ_by_key_and_number_and_stay_the_same() {
         let ids: Vec<[u8; 16]> = derive_ids(b"a", 2).chain(derive_ids(b"b", 2)).collect();
         let distinct: std::collections::HashSet<_> = ids.iter().collect();
         assert_eq!(distinct.len(), 4);

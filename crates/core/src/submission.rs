@@ -57,11 +57,11 @@ pub(crate) struct Append<'a> {
     pub(crate) retry_header: Option<RetryHeader>,
 }
 
-/// The end of an append that came over a link. Its sender may have to send it again, and has options of
-/// its own.
+/// Follows an append that came by RPC. Its sender may have to retry it, and has options of its own.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RetryHeader {
-    /// The last 48 bits of the id that the store makes for the first event, by which it is found again.
+    /// The deduplication token. It becomes the last 48 bits of the id that the store makes for the first
+    /// event, by which a retry finds the append.
     pub(crate) token: u64,
     /// The append was not stored before this position.
     pub(crate) from: u64,
@@ -85,7 +85,7 @@ impl RetryHeader {
     }
 }
 
-/// The bits of an id that a mark takes.
+/// The bits of an id that a deduplication token takes.
 pub(crate) const TOKEN_MASK: u64 = (1 << 48) - 1;
 
 /// Splits a submission into its appends, and returns the sequence number and the bytes of each.

@@ -1,5 +1,5 @@
-//! Keeps a read-only store up with a live writer, in this or another process. It reads HEAD, then
-//! the frames up to the published end. It locks nothing and writes nothing.
+//! The tailer, which keeps a read-only store up to date with a live writer, in this or another process. It
+//! reads HEAD, then the frames up to the published end. It locks nothing and writes nothing.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,7 +25,7 @@ const NO_INDEX: &str = "the segment stands for several, and its index is damaged
 /// tenth of a millisecond.
 const NEAR_BYTES: u64 = 64 << 10;
 
-/// The state of a tracker: how far it has read, and how far the writer was.
+/// The state of a tailer: how far it has read, and how far the writer was.
 #[derive(Debug)]
 struct TailerState {
     /// HEAD, opened once it exists: a store that is just being made has none yet.
@@ -33,7 +33,7 @@ struct TailerState {
     end: End,
     /// CRC that ends there. It shows whether the log still goes on from there.
     last_crc: Option<u32>,
-    /// Content of HEAD when the tracker last read up to it.
+    /// Content of HEAD when the tailer last read up to it.
     last_published: Option<Published>,
     /// Generation of the manifest by which segments were last opened.
     manifest_generation: u64,
@@ -48,7 +48,7 @@ struct TailerState {
     location_checked: Moment,
 }
 
-/// Tracks the writer of a store.
+/// Tails the log of a writer elsewhere.
 #[derive(Debug)]
 pub(crate) struct Tailer {
     boot_id: [u8; 16],
@@ -65,8 +65,7 @@ impl Refresh for Tailer {
 }
 
 impl Tailer {
-    /// Creates a tracker that goes on at `end`, where opening left off. `page` is HEAD, if it
-    /// exists yet.
+    /// Creates a tailer that goes on at `end`, where opening left off. `page` is HEAD, if it exists yet.
     pub(crate) fn new(
         boot_id: [u8; 16],
         page: Option<PublishedPage>,

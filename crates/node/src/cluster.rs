@@ -169,7 +169,7 @@ impl NativeNode {
         self.later(env, apply, changed_json)
     }
 
-    /// The appends and the decisions that wait to be judged, and all that have no outcome yet.
+    /// The appends and the commands that wait to be validated, and all that have no outcome yet.
     #[napi(catch_unwind)]
     pub fn waiting(&self) -> Result<Vec<u32>> {
         let (Lanes { appends, commands }, all) = self.now(|node| node.waiting())?;

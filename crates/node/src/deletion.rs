@@ -276,7 +276,7 @@ impl NativeStore {
         Work::start(move || store?.would_change(&*read?, &removal, &queries?), |changed| changed)
     }
 
-    /// The entity of each event of the append that was made for a purpose, as far as it is known after a
+    /// The entity of each event of the append with an idempotency key, as far as it is known after a
     /// compaction.
     #[napi(catch_unwind)]
     pub fn entities_for(

@@ -16,7 +16,7 @@ pub struct NativeStatePage {
     pub names: Vec<String>,
     /// A missing value is lost.
     pub values: Vec<Option<Uint8Array>>,
-    /// The place after which the list goes on; missing at its end.
+    /// The cursor after which the list goes on; missing at its end.
     pub next: Option<String>,
 }
 
@@ -64,7 +64,7 @@ impl NativeStore {
         Work::start(get, |value| value.map(Uint8Array::from))
     }
 
-    /// The position that a value of the state log rests on, or -1.
+    /// The position that a value of the state log depends on, or -1.
     #[napi(catch_unwind)]
     pub fn state_rests_on(&self, kind: String, name: String) -> AsyncTask<Work<Option<u64>, f64>> {
         let store = self.engine();
@@ -73,7 +73,7 @@ impl NativeStore {
     }
 
     /// Sets values of the state log, all or none. A missing value removes the one of that name.
-    /// `depends_on` has the position that each value rests on, or -1.
+    /// `depends_on` has the position that each value depends on, or -1.
     #[napi(catch_unwind)]
     pub fn state_set<'env>(
         &self,

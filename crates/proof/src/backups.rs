@@ -84,7 +84,7 @@ fn run(workload: &Workload, disk: &Disk) -> Result<(Store, Vec<u64>)> {
     Ok((store, events))
 }
 
-/// Appends an event, and sets a value that rests on it.
+/// Appends an event, and sets a value that depends on it.
 fn append(store: &Store) -> Result<()> {
     let event = NewEvent {
         entity: "entity",

@@ -112,7 +112,7 @@ fn run(
     store.close()
 }
 
-/// Appends an event, and sets a value that rests on it.
+/// Appends an event, and sets a value that depends on it.
 fn set(store: &Store, name: &str, number: u64, is_large: bool) -> Result<()> {
     let event = NewEvent { entity: "entity", fact: "happened", ..NewEvent::default() };
     let receipt = store.append(&[event], &AppendOptions::default())?;

@@ -56,7 +56,7 @@ fn change() -> Vec<u8> {
     let store = Store::memory(StoreOptions { is_node: true, ..StoreOptions::default() })
         .expect("memory does not fail");
     store.submit(submission(), std::sync::Arc::new(Nobody), false).expect("it is whole");
-    let proposal = store.node().and_then(|node| node.propose(Lanes { appends: 1, decisions: 0 }));
+    let proposal = store.node().and_then(|node| node.propose(Lanes { appends: 1, commands: 0 }));
     let mut change = proposal.expect("memory does not fail").change;
     change.truncate(change.len() - 4);
     change

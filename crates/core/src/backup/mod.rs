@@ -68,8 +68,8 @@ impl Part {
 
 /// Backs up a store with its state log.
 ///
-/// The state log is read first, so that its values rest on events that the backup has. It is taken
-/// into use last: a state log that is older than the log is a valid one.
+/// The state log is read first, so that its values depend on events that the backup has. It is taken into
+/// use last: a state log that is older than the log is a valid one.
 pub(crate) fn run(
     store: &RawStore,
     values: StateLog<'_>,

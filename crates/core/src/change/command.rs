@@ -1,5 +1,6 @@
-//! Decisions: values and forgettings. They are made on this node's copy before their turn, so each says what
-//! it rests on, and is refused if another node has changed that.
+//! Commands: requests to set values or to write a tombstone. A command is prepared on this node's copy
+//! before it is replicated, so it carries preconditions, and is refused if another node has changed what it
+//! depends on.
 
 use crate::format::state::{StateKind, StateValue};
 use crate::format::tombstone::Tombstone;
@@ -7,7 +8,7 @@ use crate::format::tombstone::Tombstone;
 /// Bytes that a value takes in a log beside its name, which stands there twice, and its content.
 const VALUE_OVERHEAD: usize = 256;
 
-/// The state of a node's copy when something was decided on it.
+/// The state that a node's copy had when a command was prepared, and still has to have.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Precondition {
     /// Commits that hid events or showed them again.
@@ -16,7 +17,7 @@ pub(crate) struct Precondition {
     pub(crate) changes: Option<u64>,
 }
 
-/// A value that has to be as it was read. `None` stands for no value.
+/// Fences a command: a value that must still be as it was read. `None` stands for no value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FencingToken {
     /// Its kind.
@@ -27,7 +28,7 @@ pub struct FencingToken {
     pub value: Option<Vec<u8>>,
 }
 
-/// A value that waits for its turn.
+/// A value that waits to be replicated.
 #[derive(Debug)]
 pub(crate) struct OwnedValue {
     kind: StateKind,
@@ -54,7 +55,7 @@ pub(crate) fn bytes_of<'a>(values: impl IntoIterator<Item = StateValue<'a>>) -> 
     values.into_iter().map(|one| VALUE_OVERHEAD + bytes(one)).sum()
 }
 
-/// Something that was decided, and waits for its item.
+/// A request that waits to be replicated.
 #[derive(Debug)]
 pub(crate) enum Command {
     /// Values that are set together.
@@ -63,7 +64,7 @@ pub(crate) enum Command {
         fencing_tokens: Vec<FencingToken>,
         precondition: Option<Precondition>,
     },
-    /// A forgetting, with the packed append of the same commit.
+    /// A tombstone, with the packed append of the same commit.
     Delete {
         tombstone: Tombstone,
         append: Vec<u8>,

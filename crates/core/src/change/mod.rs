@@ -75,7 +75,8 @@ pub(crate) struct Commit<'a> {
     pub(crate) links: Links,
     pub(crate) events: Vec<Decided<'a>>,
     pub(crate) tombstone: Option<Tombstone>,
-    /// Marks of repeated appends that were refused. Another node may still have the original, and must not store it.
+    /// Deduplication tokens of retried appends that were refused. Another node may still have the original, and must
+    /// not store it.
     pub(crate) refused: Vec<u64>,
 }
 

@@ -23,14 +23,14 @@ pub(crate) fn complete_value(stubs: u64) -> Vec<u8> {
 pub(crate) struct NodePart {
     /// The log after the last change that was applied. After a crash the log itself may be further.
     pub(crate) applied: Mutex<Extent>,
-    /// See [`Precondition::changes`](super::Basis::changes).
+    /// See [`Precondition::changes`](super::Precondition::changes).
     pub(crate) changes: AtomicU64,
     /// Those of them in which another node has changed a rule or removed a snapshot. They end a rule's search.
     pub(crate) rule_changes: AtomicU64,
 }
 
 impl NodePart {
-    /// Keeps changes waiting. Those of other nodes bring deletions that have not waited for their turn here.
+    /// Keeps changes waiting. Those of other nodes bring deletions that have not taken the deletion lock here.
     pub(crate) fn hold_changes(&self) -> MutexGuard<'_, Extent> {
         self.applied.lock()
     }

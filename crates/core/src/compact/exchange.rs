@@ -1,4 +1,4 @@
-//! Segments that compaction has written again, and the work that the writer and the keeper do for it.
+//! Segments that compaction has written again, and the work that the writer and the maintenance thread do for it.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -67,10 +67,10 @@ pub(super) fn use_rewritten(
         source.index.segment().keep_open()?;
         source.index.keep_open()?;
     }
-    let tombstone = index.tombstone()?;
+    let tombstone_offsets = index.tombstone_offsets()?;
     let listed = compacting_writer(store)?.list_rewritten(new);
     listed.inspect_err(|_| remove_files(store, new))?;
-    store.shared().exchange(&Arc::new(index), &tombstone);
+    store.shared().exchange(&Arc::new(index), &tombstone_offsets);
     for source in sources {
         remove_files(store, source.index.segment());
     }

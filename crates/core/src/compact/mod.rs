@@ -22,7 +22,7 @@ pub enum Compaction {
     /// All that is hidden or outdated, and what recovery and repair have set aside, where that can hold
     /// something hidden.
     All,
-    /// The same on a node, after another one has compacted. Later forgettings can still be taken back.
+    /// The same on a node, after another one has compacted. Later tombstones can still be taken back.
     Final,
     /// Events that retention rules have hidden, in segments of which these are half or more.
     Expired,

@@ -20,11 +20,11 @@ use crate::segment::SegmentHeader;
 const PIECE: usize = 1 << 20;
 /// Bytes after which the file is synced. One large sync would hold up those of appends.
 const SYNC_BYTES: u64 = 4 << 20;
-/// Removed events after which a frame of their own ends. What remains of one is read together with that of
-/// the others.
+/// Removed events after which a frame of their own ends. The stub of one is read together with those of the
+/// others.
 const TOGETHER: usize = 1024;
 
-/// Frames of which nothing is left but what remains of removed events. The next frame stands for them.
+/// Frames of which nothing is left but purge stubs. The next frame stands for them.
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
     /// Position of the first of these events. `None` if no frame waits.

@@ -1,7 +1,7 @@
-//! Chooses the removed events of which a record stays, because something rests on it. From these few one
+//! Chooses the removed events of which a record stays, because something depends on it. From these few one
 //! can tell of each entity what was hidden, and by whom.
 //!
-//! - The first and the newest event of an entity: its states and its next event rest on them.
+//! - The first and the newest event of an entity: its states and its next event depend on them.
 //! - The newest event of an entity that a retention rule has hidden, for each rule and fact: a state that
 //!   lacks such events is told by them.
 //! - The first and the newest event of an entity among those that the same decisions of people concern: a

@@ -297,7 +297,7 @@ impl<'a> Rewrite<'a> {
         Ok(())
     }
 
-    /// What remains of a removed event without a record.
+    /// The purge stub of an event that loses its record.
     fn purge_stub(
         &self,
         old: &Segment,

@@ -157,9 +157,9 @@ fn newest_of_facts(
             if newest.is_some_and(|newest| at < newest) {
                 return Ok(newest);
             }
-            let is_gone = local != LOST && removed.contains(local) && is_hidden(at);
+            let is_purged = local != LOST && removed.contains(local) && is_hidden(at);
             // An older version has left no fact, so it may be any.
-            if is_gone && view.fact_at(at)?.is_none_or(|fact| facts.contains(&fact)) {
+            if is_purged && view.fact_at(at)?.is_none_or(|fact| facts.contains(&fact)) {
                 return Ok(Some(at));
             }
         }

@@ -1,4 +1,5 @@
-//! Forgetting: decides what a deletion or redaction hides, and what is seen again without it.
+//! Deletion: computes the tombstone of a deletion or redaction, which says what it hides, and the tombstone
+//! that undoes one.
 //!
 //! The log keeps the result, as positions. So what is hidden never depends on how a filter is read
 //! later.
@@ -114,7 +115,7 @@ pub(crate) fn remove(
 }
 
 /// The events that have any of these members in payload or metadata. An empty list stands for everything.
-/// Events that a retention rule has hidden may have had them if they are gone from the files, and then
+/// Events that a retention rule has hidden may have had them if they were purged from the files, and then
 /// snapshots still do.
 fn having(
     view: &View,
@@ -179,8 +180,8 @@ fn still_having(
     Ok(positions)
 }
 
-/// Decides about taking a removal back: what it has removed is seen again, unless another one of the
-/// same kind covers it. The first `finals` forgettings are never taken back.
+/// Decides about taking a removal back: what it has removed is seen again, unless another one of the same
+/// kind covers it. The first `finals` tombstones are never taken back.
 pub(crate) fn undo(view: &View, id: [u8; 16], finals: usize, pace: Pace<'_>) -> Result<Tombstone> {
     let mut own = None;
     let mut undone = HashSet::new();

@@ -262,7 +262,7 @@ pub enum Error {
         /// What was found.
         reason: String,
     },
-    /// Another node has changed what a decision rests on. The caller decides again.
+    /// Another node has changed what a decision depends on. The caller decides again.
     #[error("another node has changed what this was decided on")]
     Outdated,
     /// An error of another node, or of the journal, as the caller has described it.

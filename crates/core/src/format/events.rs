@@ -21,9 +21,9 @@ pub(crate) struct FrameParts<'a> {
     pub(crate) is_estimated: bool,
     pub(crate) definitions: &'a [u8],
     pub(crate) records: &'a [u8],
-    /// Encoded [`PurgeStubs`](remains::Remains); empty if there are none.
+    /// Encoded [`PurgeStubs`](super::purge_stubs::PurgeStubs); empty if there are none.
     pub(crate) purge_stubs: &'a [u8],
-    /// An encoded [`Tombstone`](crate::format::forgetting::Forgetting); empty if there is none.
+    /// An encoded [`Tombstone`](crate::format::tombstone::Tombstone); empty if there is none.
     pub(crate) tombstone: &'a [u8],
 }
 

@@ -25,7 +25,7 @@ pub(crate) const CONSENSUS_LEN: usize = 24;
 pub(crate) const ALIGNMENT: u64 = 8;
 /// Bytes of the definitions' length, if [`FLAG_DEFINITIONS`] is set.
 pub(crate) const DEFINITIONS_LENGTH_LEN: usize = 4;
-/// Bytes of the forgetting's length, if [`FLAG_TOMBSTONE`] is set.
+/// Bytes of the tombstone's length, if [`FLAG_TOMBSTONE`] is set.
 pub(crate) const TOMBSTONE_LENGTH_LEN: usize = 4;
 /// Bytes before a definition's text: a CRC and a u16 length.
 pub(crate) const DEFINITION_HEADER_LEN: usize = CRC_LEN + 2;
@@ -37,8 +37,8 @@ pub(crate) const FLAG_DEFINITIONS: u8 = 2;
 /// Flag: a [`Tombstone`] follows the records, after its length (u32). Only such a frame of events
 /// may have no events.
 pub(crate) const FLAG_TOMBSTONE: u8 = 4;
-/// Flag: the records of some events were removed. What remains of these events, and of frames that
-/// this one stands for, follows the other records.
+/// Flag: the records of some events were removed. The purge stubs of these events, and what is kept of
+/// frames that this one stands for, follow the other records.
 pub(crate) const FLAG_PURGE_STUBS: u8 = 8;
 /// Flag: a repair could not recover the recorded time. It is an estimate, so the links of the frame's events
 /// cannot be checked.
@@ -207,7 +207,7 @@ pub(crate) struct CheckedFrame {
     offset: u64,
     records_start: usize,
     records_end: usize,
-    /// End of the remains, or of the records if there are none.
+    /// End of the purge stubs, or of the records if there are none.
     purge_stubs_end: usize,
 }
 
@@ -264,7 +264,7 @@ fn records_start(header: &FrameHeader, bytes: &[u8]) -> Option<usize> {
     (start + TRAILER_LEN <= bytes.len()).then_some(start)
 }
 
-/// Checks every CRC of the body, and returns where the records end, and the remains.
+/// Checks every CRC of the body, and returns where the records end, and the purge stubs.
 fn check_body(
     header: &FrameHeader,
     bytes: &[u8],
@@ -285,8 +285,8 @@ fn check_body(
         crc.update(record.first_chunk::<4>().map_or(&[][..], |crc| &crc[..]));
         at += record.len();
     }
-    // The rest is what remains of removed events, a forgetting and padding, or the body of a frame of
-    // another kind. The CRC covers it too.
+    // The rest is purge stubs, a tombstone and padding, or the body of a frame of another kind. The CRC
+    // covers it too.
     let rest = bytes.get(at..end).unwrap_or_default();
     crc.update(rest);
     if crc.finalize() != u32_at(bytes, end) {
@@ -334,13 +334,13 @@ impl<'a> Frame<'a> {
         Tombstone::decode(self.tombstone_bytes(), self.header.base)
     }
 
-    /// The bytes of the frame's forgetting; none if it has none.
+    /// The bytes of the frame's tombstone; none if it has none.
     pub(crate) fn tombstone_bytes(&self) -> &'a [u8] {
         let rest = self.bytes.get(self.purge_stubs_end..).filter(|_| self.header.has_tombstone());
         rest.and_then(|rest| Reader::new(rest).bytes32()).unwrap_or_default()
     }
 
-    /// What remains of events without a record, and its offset within the segment.
+    /// The frame's purge stubs, and their offset within the segment.
     pub(crate) fn purge_stubs(&self) -> Option<(u64, PurgeStubs<'a>)> {
         let block = self.bytes.get(self.records_end..self.purge_stubs_end)?;
         let purge_stubs = PurgeStubs::parse(block, self.header.count)?;

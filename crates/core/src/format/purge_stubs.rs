@@ -1,5 +1,5 @@
-//! What remains of removed events that have no record any more. It stands in the frame that covers
-//! their positions, and is read alone.
+//! Purge stubs: the few bytes that a compaction keeps of an event whose record it removes. They are stored
+//! in the frame that covers their positions, and can be read without the rest of it.
 
 use std::ops::Range;
 
@@ -19,7 +19,7 @@ const REST: usize = size_of::<Hash>() - LINK_REMAINS;
 /// Bytes of a hash of an id.
 const HASH: usize = 8;
 
-/// What remains of an event without a record.
+/// The stub of a purged event, which has no record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PurgeStub {
     /// Its position, counted from the frame's base.
@@ -46,7 +46,7 @@ impl RemovedId {
     }
 }
 
-/// The frames that a frame stands for, and the events of which only this remains.
+/// The frames that a frame stands for, and the stubs of its purged events.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct PurgeStubs<'a> {
     /// Bytes from the frame's start to the block.
@@ -180,7 +180,7 @@ impl<'a> PurgeStubs<'a> {
         self.purged.rows()
     }
 
-    /// What remains of the event at a place. `None` if it has a record.
+    /// The purge stub of the event at a place. `None` if it has a record.
     pub(crate) fn at(&self, place: u32) -> Option<PurgeStub> {
         let nth = self.purged.rank(place)?;
         let mut link = GENESIS;

@@ -10,7 +10,7 @@ pub enum StateKind {
     Meta,
     /// Saved states of folds.
     Snapshot,
-    /// Places of consumers.
+    /// Checkpoints of consumers.
     Consumer,
     /// Keys that consumers have set aside.
     Waiting,

@@ -1,5 +1,5 @@
-//! The block of a frame that hides events or a part of them, or shows them again. It names events by
-//! their positions, never by a filter: filters change their meaning over the years, and can be
+//! Tombstones: the block of a frame that hides events or a part of them, or shows them again. It names
+//! events by their positions, never by a filter: filters change their meaning over the years, and can be
 //! personal data themselves.
 
 use crate::codec::{Reader, put_bytes32, put_varint};

@@ -214,7 +214,7 @@ impl IndexFile {
         sections.purged.all(blocks, self.summary.count)
     }
 
-    /// Where the log has what remains of events without a record.
+    /// Where the log has purge stubs.
     pub(crate) fn blocks(&self) -> Result<Vec<(u32, u32)>> {
         let Contents { blocks, sections, .. } = self.contents()?;
         sections.purged.blocks(blocks)
@@ -324,13 +324,13 @@ impl IndexFile {
         Ok(())
     }
 
-    /// Offsets of the frames with a forgetting.
-    pub(crate) fn tombstone(&self) -> Result<Vec<u32>> {
-        if self.summary.tombstone == 0 {
+    /// Offsets of the frames with a tombstone.
+    pub(crate) fn tombstone_offsets(&self) -> Result<Vec<u32>> {
+        if self.summary.tombstone_count == 0 {
             return Ok(Vec::new());
         }
         let Contents { blocks, sections, .. } = self.contents()?;
-        let rows = blocks.get(sections.tombstone.clone())?;
+        let rows = blocks.get(sections.tombstone_offsets.clone())?;
         Ok(rows.chunks_exact(TOMBSTONE_ROW).map(|row| u32_at(row, 0)).collect())
     }
 

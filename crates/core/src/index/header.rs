@@ -16,7 +16,7 @@ pub(super) const ID_ROW: usize = 12;
 /// Offset of the local number in such a row.
 pub(super) const ID_LOCAL_AT: usize = 8;
 
-/// Bytes of an offset in the section of forgettings.
+/// Bytes of an offset in the section of tombstones.
 pub(super) const TOMBSTONE_ROW: usize = 4;
 
 /// The bytes of a segment that a part covers.
@@ -60,9 +60,9 @@ pub(super) struct Sections {
     pub(super) tags: table::TableRanges,
     /// By clock, for events that stand apart: the set of events.
     pub(super) late: table::TableRanges,
-    /// Offsets of the frames with a forgetting. The header has this range only if there are any, or if
+    /// Offsets of the frames with a tombstone. The header has this range only if there are any, or if
     /// events were removed.
-    pub(super) tombstone: Range<usize>,
+    pub(super) tombstone_offsets: Range<usize>,
     /// Events without a record. The header has these ranges only if events were removed.
     pub(super) purged: purged::PurgedRanges,
 }
@@ -96,8 +96,8 @@ pub(crate) struct Summary {
     pub(crate) new_entities: u64,
     pub(crate) last_store_clock: u64,
     pub(crate) totals: FrameTotals,
-    /// Number of frames with a forgetting.
-    pub(crate) tombstone: u32,
+    /// Number of frames with a tombstone.
+    pub(crate) tombstone_count: u32,
     pub(crate) removed: RemovedCount,
 }
 
@@ -153,7 +153,7 @@ impl Summary {
         out.extend_from_slice(&running.0);
     }
 
-    /// Reads a summary as [`Summary::put`] writes it, without the numbers of forgettings and of removed
+    /// Reads a summary as [`Summary::put`] writes it, without the numbers of tombstones and of removed
     /// events: most stores have none, so the caller keeps them elsewhere.
     pub(crate) fn read(reader: &mut Reader<'_>) -> Option<Self> {
         let last_frame_crc = reader.u32()?;
@@ -163,7 +163,7 @@ impl Summary {
         let (new_entities, last_store_clock) = (reader.u64()?, reader.u64()?);
         let (recorded_us, frames) = (reader.u64()?, reader.u64()?);
         let totals = FrameTotals { recorded_us, frames, running: RunningHash(reader.array()?) };
-        let (tombstone, removed) = (0, RemovedCount::default());
+        let (tombstone_count, removed) = (0, RemovedCount::default());
         Some(Self {
             base,
             count,
@@ -171,7 +171,7 @@ impl Summary {
             new_entities,
             last_store_clock,
             totals,
-            tombstone,
+            tombstone_count,
             removed,
         })
     }
@@ -187,10 +187,10 @@ impl Header {
         self.summary.put(&mut fields);
         self.sections.ranges().for_each(|range| put_range(&mut fields, range));
         put_u32(&mut fields, u32::from(self.sections.finds_derived));
-        let Sections { tombstone, purged, .. } = &self.sections;
+        let Sections { tombstone_offsets, purged, .. } = &self.sections;
         let is_thinned = self.summary.removed != RemovedCount::default();
-        if !tombstone.is_empty() || is_thinned {
-            put_range(&mut fields, tombstone);
+        if !tombstone_offsets.is_empty() || is_thinned {
+            put_range(&mut fields, tombstone_offsets);
         }
         if is_thinned {
             put_range(&mut fields, &purged.rows);
@@ -219,8 +219,8 @@ impl Header {
         sections.finds_derived =
             reader.u32().is_some_and(|flag| flag == 1) || sections.ids.is_empty();
         if reader.remaining() > 0 {
-            sections.tombstone = read_range(&mut reader, length)?;
-            summary.tombstone = (sections.tombstone.len() / TOMBSTONE_ROW) as u32;
+            sections.tombstone_offsets = read_range(&mut reader, length)?;
+            summary.tombstone_count = (sections.tombstone_offsets.len() / TOMBSTONE_ROW) as u32;
         }
         if reader.remaining() > 0 {
             sections.purged.rows = read_range(&mut reader, length)?;

@@ -19,7 +19,7 @@ use super::header::{
 use super::keys::Pace;
 use super::offsets::{self, OffsetWriter, Widest};
 use super::table::{self, Entry, TableCursor, TableWriter};
-use super::write::put_tombstone;
+use super::write::put_tombstone_offsets;
 use super::zones::{Zone, ZoneWriter};
 use super::{Versions, purged, set};
 use crate::error::Result;
@@ -67,7 +67,7 @@ pub(crate) fn merge_parts(
         new_entities: parts.iter().map(|part| part.new_entities()).sum(),
         last_store_clock,
         totals,
-        tombstone: parts.iter().map(|part| part.summary().tombstone).sum(),
+        tombstone_count: parts.iter().map(|part| part.summary().tombstone_count).sum(),
         removed,
     };
     Header { summary, sections }.finish(segment, merge.out)
@@ -105,15 +105,15 @@ impl<'a> Merge<'a> {
         sections.scopes = self.sets(|sections| &sections.scopes)?;
         sections.tags = self.sets(|sections| &sections.tags)?;
         sections.late = self.sets(|sections| &sections.late)?;
-        sections.tombstone = self.tombstone()?;
+        sections.tombstone_offsets = self.tombstone_offsets()?;
         sections.purged = self.purged()?;
         Ok(sections)
     }
 
-    fn tombstone(&mut self) -> Result<Range<usize>> {
-        let each = self.parts.iter().map(|part| part.tombstone());
+    fn tombstone_offsets(&mut self) -> Result<Range<usize>> {
+        let each = self.parts.iter().map(|part| part.tombstone_offsets());
         let offsets = each.collect::<Result<Vec<_>>>()?.concat();
-        put_tombstone(&mut self.out, &offsets)
+        put_tombstone_offsets(&mut self.out, &offsets)
     }
 
     fn purged(&mut self) -> Result<purged::PurgedRanges> {

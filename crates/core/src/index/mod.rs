@@ -294,8 +294,8 @@ impl Part {
     }
 
     /// Offsets of the frames that hide events from readers, or show them again.
-    pub(crate) fn tombstone(&self) -> Result<Vec<u32>> {
-        answer!(self, part => part.tombstone())
+    pub(crate) fn tombstone_offsets(&self) -> Result<Vec<u32>> {
+        answer!(self, part => part.tombstone_offsets())
     }
 
     /// Events that a compaction has removed.
@@ -320,8 +320,8 @@ impl Part {
         answer!(self, part => part.purged())
     }
 
-    /// Where the log has what remains of events without a record: for each frame with some, the local
-    /// number of its first event, and an offset.
+    /// Where the log has purge stubs: for each frame with some, the local number of its first event, and an
+    /// offset.
     pub(crate) fn blocks(&self) -> Result<Vec<(u32, u32)>> {
         answer!(self, part => part.blocks())
     }
@@ -330,7 +330,7 @@ impl Part {
     pub(crate) fn block_of(&self, local: u32) -> Result<Option<(u32, u32)>> {
         match self {
             _ if !self.segment().header.is_thinned => Ok(None),
-            Self::Tail(tail) if !tail.is_gone(local) => Ok(None),
+            Self::Tail(tail) if !tail.is_purged(local) => Ok(None),
             Self::Tail(tail) => Ok(tail.blocks().into_iter().rfind(|(first, _)| *first <= local)),
             Self::File(file) if file.record_rank(local)?.is_some() => Ok(None),
             Self::File(file) => file.block_of(local),

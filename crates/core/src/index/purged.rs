@@ -1,4 +1,4 @@
-//! The events of a part that have no record any more, in its file. Offsets are stored for the others only.
+//! The section of an index file that lists purged events. Offsets are stored only for events with a record.
 
 use std::ops::Range;
 
@@ -19,7 +19,7 @@ const BLOCK_ROW: usize = 8;
 #[derive(Debug, Clone, Default)]
 pub(super) struct PurgedRanges {
     pub(super) rows: Range<usize>,
-    /// Where the log has what remains of these events.
+    /// Where the log has the stubs of these events.
     pub(super) blocks: Range<usize>,
 }
 
@@ -53,8 +53,8 @@ impl PurgedRanges {
         Ok(purged)
     }
 
-    /// Where the log has what remains of events, as the local numbers of the first events of frames and
-    /// the offsets of blocks.
+    /// Where the log has purge stubs, as the local numbers of the first events of frames and the offsets of
+    /// blocks.
     pub(super) fn blocks(&self, blocks: &Blocks) -> Result<Vec<(u32, u32)>> {
         let rows = blocks.get(self.blocks.clone())?;
         Ok(rows.chunks_exact(BLOCK_ROW).map(|row| (u32_at(row, 0), u32_at(row, 4))).collect())

@@ -172,11 +172,11 @@ pub(crate) struct Entries {
     holes: RoaringBitmap,
     /// Events without a record.
     pub(super) purged: RoaringBitmap,
-    /// Where the log has what remains of them: the first event of a frame, and the offset there.
+    /// Where the log has their purge stubs: the first event of a frame, and the offset there.
     pub(super) blocks: Vec<(u32, u32)>,
     pub(super) removed: RemovedCount,
-    /// Offsets of the frames with a forgetting.
-    pub(super) tombstone: Vec<u32>,
+    /// Offsets of the frames with a tombstone.
+    pub(super) tombstone_offsets: Vec<u32>,
     pub(super) last_store_clock: u64,
     pub(super) new_entities: u64,
     pub(super) end: u64,
@@ -251,7 +251,7 @@ impl Tail {
         entries.removed.all += count;
     }
 
-    /// Notes where the log has what remains of events in the frame that begins with the next event.
+    /// Notes where the log has the purge stubs of the frame that begins with the next event.
     pub(crate) fn add_purge_stubs(&self, offset: u64, purge_stubs: &PurgeStubs<'_>) {
         let mut entries = self.entries.write();
         let first = entries.offsets.len() as u32;
@@ -265,11 +265,11 @@ impl Tail {
     }
 
     /// Whether an event has no record.
-    pub(crate) fn is_gone(&self, local: u32) -> bool {
+    pub(crate) fn is_purged(&self, local: u32) -> bool {
         self.entries.read().purged.contains(local)
     }
 
-    /// Where the log has what remains of events without a record.
+    /// Where the log has purge stubs.
     pub(crate) fn blocks(&self) -> Vec<(u32, u32)> {
         self.entries.read().blocks.clone()
     }
@@ -293,14 +293,14 @@ impl Tail {
         entries.last_frame_crc = frame_crc;
     }
 
-    /// Notes that the frame at an offset has a forgetting.
+    /// Notes that the frame at an offset has a tombstone.
     pub(crate) fn add_tombstone(&self, offset: u64) {
-        self.entries.write().tombstone.push(offset as u32);
+        self.entries.write().tombstone_offsets.push(offset as u32);
     }
 
-    /// Offsets of the frames with a forgetting.
-    pub(crate) fn tombstone(&self) -> Vec<u32> {
-        self.entries.read().tombstone.clone()
+    /// Offsets of the frames with a tombstone.
+    pub(crate) fn tombstone_offsets(&self) -> Vec<u32> {
+        self.entries.read().tombstone_offsets.clone()
     }
 
     /// Local numbers of damaged events.

@@ -43,7 +43,8 @@ impl Tail {
         sections.facts = target.sets(&entries.facts)?;
         sections.scopes = target.sets(&entries.scopes)?;
         sections.tags = target.sets(&entries.tags)?;
-        sections.tombstone = put_tombstone(&mut target.out, &entries.tombstone)?;
+        sections.tombstone_offsets =
+            put_tombstone_offsets(&mut target.out, &entries.tombstone_offsets)?;
         let (count, blocks) = (entries.offsets.len() as u32, entries.blocks.iter().copied());
         sections.purged = purged::put(&mut target.out, count, &entries.purged, blocks)?;
         let summary = Summary {
@@ -53,15 +54,18 @@ impl Tail {
             new_entities: entries.new_entities,
             last_store_clock: entries.last_store_clock,
             totals,
-            tombstone: entries.tombstone.len() as u32,
+            tombstone_count: entries.tombstone_offsets.len() as u32,
             removed: entries.removed,
         };
         Header { summary, sections }.finish(segment, target.out)
     }
 }
 
-/// Writes the offsets of the frames with a forgetting.
-pub(super) fn put_tombstone(out: &mut BlockWriter<'_>, offsets: &[u32]) -> Result<Range<usize>> {
+/// Writes the offsets of the frames with a tombstone.
+pub(super) fn put_tombstone_offsets(
+    out: &mut BlockWriter<'_>,
+    offsets: &[u32],
+) -> Result<Range<usize>> {
     let start = out.position();
     offsets.iter().try_for_each(|offset| out.push(&offset.to_le_bytes()))?;
     Ok(start..out.position())

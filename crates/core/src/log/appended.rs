@@ -90,8 +90,8 @@ impl View {
         }
     }
 
-    /// The entity of each event of the append for a purpose. An event without a record is told by the hash
-    /// of its id, if an earlier event of the append names its entity. Otherwise the name is empty.
+    /// The entity of each event of the append with an idempotency key. An event without a record is told by
+    /// the hash of its id, if an earlier event of the append names its entity. Otherwise the name is empty.
     pub(crate) fn entities_of(
         &self,
         append: Appended,

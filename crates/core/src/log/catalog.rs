@@ -227,8 +227,8 @@ impl Catalog {
             }
         }
         let is_compacted = self.sealed.iter().any(|sealed| sealed.header.is_compacted);
-        if is_compacted || self.summaries().any(|summary| summary.tombstone > 0) {
-            self.summaries().for_each(|summary| put_u32(&mut out, summary.tombstone));
+        if is_compacted || self.summaries().any(|summary| summary.tombstone_count > 0) {
+            self.summaries().for_each(|summary| put_u32(&mut out, summary.tombstone_count));
         }
         if is_compacted {
             let flags = self.sealed.iter().map(|Sealed { header, .. }| {
@@ -283,7 +283,7 @@ impl Catalog {
         if reader.remaining() > 0 {
             let summaries = sealed.iter_mut().map(|sealed| &mut sealed.summary);
             for summary in summaries.chain(&mut runs) {
-                summary.tombstone = reader.u32()?;
+                summary.tombstone_count = reader.u32()?;
             }
         }
         if reader.remaining() > 0 {

@@ -8,8 +8,8 @@ use crate::format::frame::HEADER_LEN;
 use crate::index::{FrameTotals, IndexFile, Scanned, Tail};
 use crate::segment::{HEADER_PAGE, Segment};
 
-/// The end of the log. Recovery finds it, the writer moves it with each frame, and a tracker moves
-/// it to what the writer has published.
+/// The end of the log. Recovery finds it, the writer moves it with each frame, and a tailer moves it to
+/// what the writer has published.
 ///
 /// Invariants: offsets only grow within a segment; the next position is the base of the tail plus
 /// its events; nothing but the next segment follows a seal.

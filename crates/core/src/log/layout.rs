@@ -53,7 +53,11 @@ impl Layout {
 
     /// Puts a segment that was written again, with its index, in the place of those that it stands for, and
     /// returns the old parts.
-    pub(super) fn exchange(&mut self, index: &Arc<IndexFile>, tombstone: &[u32]) -> Vec<Part> {
+    pub(super) fn exchange(
+        &mut self,
+        index: &Arc<IndexFile>,
+        tombstone_offsets: &[u32],
+    ) -> Vec<Part> {
         let segment = index.segment();
         let SegmentHeader { first_number, number, .. } = segment.header;
         let start = self.segments.partition_point(|old| old.header.number < first_number);
@@ -64,7 +68,7 @@ impl Layout {
         let old = self.parts.splice(start..end, [Part::File(Arc::clone(index))]).collect();
         // What was derived from the old records is looked at again.
         let tombstones = Arc::make_mut(&mut self.tombstones);
-        tombstones.move_frames(first_number..=number, tombstone);
+        tombstones.move_frames(first_number..=number, tombstone_offsets);
         old
     }
 

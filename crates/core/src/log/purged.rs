@@ -1,4 +1,4 @@
-//! Removed events that have no record any more, as the log still knows them.
+//! Reads the purge stubs of events that have no record any more.
 
 use roaring::RoaringBitmap;
 
@@ -26,7 +26,7 @@ pub(crate) fn perhaps_emptied(hidden: &Positions, end: u64) -> Positions {
     Positions::from_sorted(below.skip(older as usize))
 }
 
-/// What remains of an event of a part. `None` if it has a record.
+/// The purge stub of an event of a part. `None` if it has a record.
 fn purge_stub_of(part: &Part, local: u32) -> Result<Option<PurgeStub>> {
     let Some((first, offset)) = part.block_of(local)? else { return Ok(None) };
     part.segment().with_purge_stubs(offset, |purge_stubs| purge_stubs.at(local - first)).map(Some)
@@ -153,7 +153,7 @@ impl View {
         Ok((part.segment(), offset - u64::from(distance), header))
     }
 
-    /// What remains of the event at a position. `None` if it has a record.
+    /// The purge stub of the event at a position. `None` if it has a record.
     pub(crate) fn purge_stub(&self, position: u64) -> Result<Option<PurgeStub>> {
         borrowing(|| {
             let (part, local) = self.part_at(position)?;

@@ -1,5 +1,5 @@
-//! The state that the writer, the readers and the keeper of a store share: the layout of the log, and
-//! the watermark, below which readers see events.
+//! The state that the writer, the readers and the maintenance thread of a store share: the layout of the
+//! log, and the watermark, below which readers see events.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -131,13 +131,13 @@ impl Shared {
         self.change_layout(|layout| layout.cover(&file));
     }
 
-    /// Uses a segment that was written again in the place of the old one. `tombstone` are the offsets
-    /// of its frames with a forgetting.
-    pub(crate) fn exchange(&self, index: &Arc<IndexFile>, tombstone: &[u32]) {
+    /// Uses a segment that was written again in the place of the old one. `tombstone_offsets` are the offsets of
+    /// its frames with a tombstone.
+    pub(crate) fn exchange(&self, index: &Arc<IndexFile>, tombstone_offsets: &[u32]) {
         // Readers that find the new segment in the layout hold a place in the list that has the old one.
         let mut end = self.replaced.lock();
         let mut old = Vec::new();
-        self.change_layout(|layout| old = layout.exchange(index, tombstone));
+        self.change_layout(|layout| old = layout.exchange(index, tombstone_offsets));
         *end = end.add(old);
     }
 

@@ -1,4 +1,4 @@
-//! Events that are hidden from readers: the sum, at one moment, of the blocks in the log's frames.
+//! The tombstone set: all events that the log's tombstones hide from readers at one moment.
 //!
 //! Parts know the frames with such blocks, so that opening a store reads no others.
 
@@ -245,7 +245,7 @@ impl TombstoneSet {
         let mut next: Option<Self> = None;
         for part in fresh.into_iter().rev() {
             let segment = part.segment();
-            let offsets = match part.tombstone() {
+            let offsets = match part.tombstone_offsets() {
                 Err(Error::Corrupt { damage: found }) => {
                     damage.extend(found);
                     continue;

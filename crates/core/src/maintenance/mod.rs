@@ -1,6 +1,6 @@
-//! Upkeep of the derived files of an open store: runs for tails, one index for each sealed segment,
-//! and the key index over all of them. The layout shows what is missing, so work that was skipped,
-//! failed or lost is done the next time.
+//! Maintenance of the derived files of an open store: runs for tails, one index for each sealed segment,
+//! and the key index over all of them. The layout shows what is missing, so work that was skipped, failed
+//! or lost is done the next time.
 
 mod rebuild;
 mod rewritten;
@@ -109,7 +109,7 @@ fn merge_segment(shared: &Shared, segment: &Arc<Segment>, pace: Pace<'_>) -> Res
     for part in layout.parts.iter().filter(|part| Arc::ptr_eq(part.segment(), segment)) {
         match part {
             Part::File(file) => files.push(Arc::clone(file)),
-            Part::Tail(tail) if tail.count() == 0 && tail.tombstone().is_empty() => {}
+            Part::Tail(tail) if tail.count() == 0 && tail.tombstone_offsets().is_empty() => {}
             // The tail is not written yet or has lost events, so there can be no index of the
             // whole.
             Part::Tail(_) => return Ok(()),

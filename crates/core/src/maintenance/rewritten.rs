@@ -68,7 +68,7 @@ fn take(shared: &Shared, layout: &Layout, index: &Arc<IndexFile>) -> Result<()> 
         // The old file may be gone already. Then events that were read before lack the names in it.
         let _ = old.keep_open();
     }
-    let (tombstone, base) = (index.tombstone()?, index.base());
+    let (tombstone_offsets, base) = (index.tombstone_offsets()?, index.base());
     let removed = Part::File(Arc::clone(index)).removed()?;
     // The frames that hide these events may not have been read yet.
     let removed = removed.iter().map(|local| base + u64::from(local));
@@ -76,7 +76,7 @@ fn take(shared: &Shared, layout: &Layout, index: &Arc<IndexFile>) -> Result<()> 
         let hidden = &mut Arc::make_mut(&mut layout.tombstones).hidden;
         hidden.add(&Positions::from_sorted(removed));
     });
-    shared.exchange(index, &tombstone);
+    shared.exchange(index, &tombstone_offsets);
     Ok(())
 }
 

@@ -1,7 +1,6 @@
-//! The keeper: one thread that does work beside the writer. It prepares the next segment's file and
-//! writes the derived files. Jobs that the writer may have to wait for (a spare, a run) are done at
-//! once, even in the middle of a merge, so that appends go on. The writer waits only when the
-//! keeper falls far behind.
+//! The maintenance thread, which works beside the writer. It prepares the next segment's file and writes
+//! the derived files. Jobs that the writer may have to wait for (a spare, a run) are done at once, even in
+//! the middle of a merge, so that appends go on. The writer waits only when maintenance falls far behind.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
@@ -44,7 +43,7 @@ pub(crate) struct Spare {
     pub(crate) size: u64,
 }
 
-/// A job of the keeper.
+/// A job for the maintenance thread.
 #[derive(Debug)]
 pub(crate) enum Job {
     /// Prepare the file of a coming segment.
@@ -53,7 +52,7 @@ pub(crate) enum Job {
     Run { tail: Arc<Tail>, totals: FrameTotals, end: Reached },
     /// Make the index of a sealed segment, and free the unused space of its file.
     Seal { segment: Arc<Segment>, totals: FrameTotals },
-    /// Nothing but the upkeep that follows every job. It tries again what has failed.
+    /// Nothing but the maintenance pass that follows every job. It tries again what has failed.
     Maintenance,
     /// Renew the files of the key index that cover some of these events.
     Renew { positions: Positions, done: Sender<Result<()>> },
@@ -62,14 +61,14 @@ pub(crate) enum Job {
 #[derive(Debug, Default)]
 struct MaintenanceWork {
     spare: Option<Spare>,
-    /// The keeper is preparing the spare.
+    /// The thread is preparing the spare.
     preparing: bool,
-    /// Number of the last segment whose file the writer took. The keeper must not touch files up to
-    /// it.
+    /// Number of the last segment whose file the writer took. The maintenance thread must not touch files
+    /// up to it.
     taken_up_to: u64,
     /// Jobs that are queued or under way.
     backlog: usize,
-    /// Upkeep has looked at everything since the last job. It does so first when the thread starts.
+    /// A maintenance pass has run since the last job. The first one runs when the thread starts.
     is_rested: bool,
     /// Sealed segments whose runs were not yet merged into one index.
     unmerged: usize,
@@ -79,7 +78,7 @@ struct MaintenanceWork {
     merge_error: Option<Error>,
 }
 
-/// The keeper of a store that is open for writing.
+/// The maintenance thread of a store that is open for writing.
 #[derive(Debug)]
 pub(crate) struct MaintenanceThread {
     shared: Arc<Shared>,
@@ -97,7 +96,7 @@ pub(crate) struct MaintenanceThread {
 }
 
 impl MaintenanceThread {
-    /// Creates a keeper without a thread. `spare` is the one that recovery found.
+    /// Prepares the thread without starting it. `spare` is the one that recovery found.
     pub(crate) fn new(
         shared: Arc<Shared>,
         durable: Arc<Durable>,
@@ -147,8 +146,7 @@ impl MaintenanceThread {
         }
     }
 
-    /// Waits until the keeper is not far behind. This bounds the memory for tails that it has not
-    /// written.
+    /// Waits until maintenance is not far behind. This bounds the memory for tails that it has not written.
     pub(crate) fn wait_for_backlog(&self) {
         let mut state = self.state.lock();
         while state.backlog > BACKLOG_MAX || state.unmerged > UNMERGED_MAX {
@@ -347,7 +345,7 @@ impl MaintenanceThread {
         }
     }
 
-    /// Does jobs until the store closes, with upkeep after each.
+    /// Does jobs until the store closes, with a maintenance pass after each.
     fn do_jobs(&self, jobs: &Receiver<Job>) {
         self.maintenance(jobs);
         self.rest();
@@ -388,7 +386,7 @@ impl MaintenanceThread {
             }
         }));
         if done.is_err() {
-            self.shared.poison("the keeper stopped unexpectedly");
+            self.shared.poison("the maintenance thread stopped unexpectedly");
         }
         let mut state = self.state.lock();
         state.backlog -= 1;
@@ -419,7 +417,7 @@ impl MaintenanceThread {
         loop {
             let done = catch_unwind(AssertUnwindSafe(|| self.maintain_once(jobs)));
             if done.is_err() {
-                self.shared.poison("the keeper stopped unexpectedly");
+                self.shared.poison("the maintenance thread stopped unexpectedly");
                 self.note_merged(usize::MAX);
             }
             if self.state.lock().unmerged == 0 {

@@ -59,7 +59,7 @@ pub struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// The place of the event at a position.
+    /// The checkpoint of the event at a position.
     pub(crate) fn at(log: &View, position: u64) -> Result<Self> {
         let head = log.end().checked_sub(1);
         if head < Some(position) {

@@ -1,4 +1,4 @@
-//! The supplement, which makes a batch whole: its events then need nothing of the store.
+//! The string table, which makes a batch self-contained: its events can be decoded without the store.
 
 use hashbrown::HashSet;
 

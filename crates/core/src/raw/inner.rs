@@ -85,7 +85,7 @@ impl RawStore {
         })
     }
 
-    /// The place of the event at a position.
+    /// The checkpoint of the event at a position.
     pub(crate) fn checkpoint_at(&self, position: u64) -> Result<Checkpoint> {
         self.with_view(|view| Checkpoint::at(view, position))
     }

@@ -49,8 +49,8 @@ pub struct StoreStats {
     pub rebuilding: Option<OpenProgress>,
 }
 
-/// The threads of the writer and the keeper. They start when there is work for them, so that
-/// opening a store starts none.
+/// The writer's threads and the maintenance thread. They start when there is work for them, so that opening
+/// a store starts none.
 #[derive(Debug, Default)]
 enum Threads {
     #[default]
@@ -226,8 +226,8 @@ impl RawStore {
         self.shared.layout().tombstones.expiry_count()
     }
 
-    /// Commits a decision about what readers see, together with a packed append.
-    /// A node fails with [`Error::Outdated`] if its copy is no longer as `precondition` and `fencing_tokens` say.
+    /// Commits a tombstone, together with a packed append. A node fails with [`Error::Outdated`] if its copy is
+    /// no longer as `precondition` and `fencing_tokens` say.
     pub(crate) fn commit(
         &self,
         append: Vec<u8>,
@@ -261,7 +261,7 @@ impl RawStore {
         self.writer.as_ref().is_some_and(|writer| writer.backlog().is_some())
     }
 
-    /// The basis of a decision that begins now.
+    /// The precondition for a command that is prepared now.
     pub(crate) fn precondition(&self) -> Precondition {
         let changes = Some(self.node.changes.load(Ordering::Acquire));
         Precondition {
@@ -270,7 +270,7 @@ impl RawStore {
         }
     }
 
-    /// Waits until a node has applied a decision.
+    /// Waits until a node has applied a command.
     pub(crate) fn submit_command(&self, command: Command) -> Result<Receipt> {
         let waiter = self.waiter();
         let backlog = self.writer.as_ref().and_then(|writer| writer.backlog());

@@ -97,15 +97,15 @@ pub(super) fn recover_active(
     Ok(Recovered { end, active_size: length, store_clock, spare, recovery })
 }
 
-/// Writes the runs whose frames are known to be durable, and leaves the others to the keeper.
-/// Opening does not read the frames that a run covers, so a run must not outlast any of them.
+/// Writes the runs whose frames are known to be durable, and leaves the others to maintenance. Opening does
+/// not read the frames that a run covers, so a run must not outlast any of them.
 fn write_runs(shared: &Shared, active: &Arc<Segment>, durable: u64) {
     if shared.options.read_only {
         return;
     }
     for tail in unwritten(&shared.layout()) {
         if Arc::ptr_eq(tail.segment(), active) && tail.extent().end <= durable {
-            // On failure the tail answers, and the keeper tries again.
+            // On failure the tail answers, and the maintenance thread tries again.
             let _ = write_run(shared, &tail);
         }
     }

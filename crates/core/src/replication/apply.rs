@@ -1,4 +1,5 @@
-//! Applies changes, of this node or another one, and keeps the node's place.
+//! Applies changes, of this node or another one, and saves the applied index. That index is a position in
+//! the journal, encoded by the caller; the engine only stores it.
 
 use std::sync::atomic::Ordering;
 
@@ -43,8 +44,8 @@ fn concerns_rules(one: &StateValue<'_>) -> bool {
 }
 
 impl Node<'_> {
-    /// The place that was saved last, from which the node goes on. The copy may have later changes too,
-    /// which are applied again. `None` if there is none, or it was lost with events or values.
+    /// The applied index that was saved last, from which the node goes on. The copy may have later changes
+    /// too, which are applied again. `None` if there is none, or it was lost with events or values.
     pub fn resume(self) -> Result<Option<Vec<u8>>> {
         let Some(value) = self.state.get(StateKind::Node, APPLIED_INDEX)? else { return Ok(None) };
         let mut reader = Reader::new(&value);
@@ -56,8 +57,9 @@ impl Node<'_> {
         Ok(Some(reader.rest().to_vec()))
     }
 
-    /// Makes the store a node that goes on at a place, where the log had an extent. From now on it is only
-    /// written through a journal. If the store `was_empty` there, all its values are about to come again.
+    /// Makes the store a node that goes on at an applied index, where the log had an extent. From now on it
+    /// is only written through a journal. If the store `was_empty` there, all its values are about to come
+    /// again.
     pub fn begin(self, extent: Extent, applied_index: &[u8], was_empty: bool) -> Result<()> {
         self.mark(true)?;
         if was_empty {

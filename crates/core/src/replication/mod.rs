@@ -1,8 +1,9 @@
-//! A store as one of several nodes, which agree through a journal. The engine knows neither the journal nor the
-//! network: the caller takes a change out, puts it, and hands in the changes that the journal has.
+//! Replication: a store as one of several nodes, which agree through a replication log, the journal. The engine
+//! knows neither the journal nor the network. The caller takes a proposed change, appends it to the journal,
+//! and hands in the changes that the journal has.
 //!
-//! Invariants: nothing but [`Node::apply`] writes events, forgettings or values. An outcome leaves only after
-//! [`Node::keep`]. The saved place is never ahead of the log, and the state log is never behind it.
+//! Invariants: nothing but [`Node::apply`] writes events, tombstones or values. An outcome leaves only after
+//! [`Node::keep`]. The saved applied index is never ahead of the log, and the state log is never behind it.
 
 mod apply;
 mod propose;
@@ -26,9 +27,9 @@ use crate::writer::{Backlog, Lanes, Writer};
 
 /// The name of the value that holds the node's applied index. It is not in the journal.
 const APPLIED_INDEX: &str = "place";
-/// The name of the value that says how many forgettings a compaction has made final.
+/// The name of the value that says how many tombstones a compaction has made final.
 const FINAL: &str = "final";
-/// The name of the value that has the id of the last forgetting of a retention rule, for guards.
+/// The name of the value that has the id of the last tombstone of a retention rule, which serves as a fencing token.
 const EXPIRY: &str = "expiry";
 /// Bytes of work in one change, unless it is a single piece. So a change mostly fits into one item.
 const CHANGE_BYTES: usize = 800_000;
@@ -100,12 +101,12 @@ impl<'a> Node<'a> {
         self.backlog.listen(wake);
     }
 
-    /// The work that waits to be judged, and the number of all that have no outcome yet.
+    /// The work that waits to be validated, and the number of all that have no outcome yet.
     pub fn waiting(self) -> (Lanes, usize) {
         self.backlog.count()
     }
 
-    /// Says that the proposal has not become an item. Its work is judged again.
+    /// Says that the proposal has not become an item. Its work is validated again.
     pub fn lose(self) {
         self.backlog.lose();
     }
@@ -116,7 +117,7 @@ impl<'a> Node<'a> {
         self.backlog.keep(is_confirmed);
     }
 
-    /// Packs appends that wait, for another node to judge. [`Node::take_back`] has to follow.
+    /// Packs appends that wait, for another node to validate. [`Node::take_back`] has to follow.
     pub fn lend(self) -> Vec<u8> {
         let shared = self.store.shared();
         let retry_context = RetryContext {
@@ -137,7 +138,7 @@ impl<'a> Node<'a> {
         self.backlog.give_up(after, not_written, unknown);
     }
 
-    /// Makes all forgettings so far final: no node takes them back, so each may remove their events from its files.
+    /// Makes all tombstones so far final: no node takes them back, so each may remove their events from its files.
     pub(crate) fn make_final(self) -> Result<()> {
         let raw = self.store;
         let _one_at_a_time = raw.lock_deletions();
@@ -165,13 +166,13 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// The number of forgettings that are final.
+    /// The number of tombstones that are final.
     pub(crate) fn final_count(self) -> Result<usize> {
         let value = self.state.get(StateKind::Node, FINAL)?.unwrap_or_default();
         Ok(Reader::new(&value).u64().unwrap_or(0) as usize)
     }
 
-    /// The events that the final forgettings hide.
+    /// The events that the final tombstones hide.
     pub(crate) fn final_tombstones(self) -> Result<TombstoneSet> {
         let count = self.final_count()?;
         self.store.with_view(|view| {

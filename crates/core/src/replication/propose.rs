@@ -1,4 +1,4 @@
-//! Makes a change of the work that waits.
+//! Proposes the next change, from the appends and commands that wait.
 
 use super::{CHANGE_BYTES, EXPIRY, Node};
 use crate::change::{self, Command, FencingToken, OwnedValue, Precondition};
@@ -27,8 +27,8 @@ pub struct Proposal {
 }
 
 impl Node<'_> {
-    /// Judges work that waits, as the next change after those that were applied. Nothing of it is written,
-    /// and no outcome leaves. [`Node::keep`] or [`Node::lose`] has to follow.
+    /// Validates work that waits, as the next change after those that were applied. Nothing of it is
+    /// written, and no outcome leaves. [`Node::keep`] or [`Node::lose`] has to follow.
     pub fn propose(self, most: Lanes) -> Result<Proposal> {
         let (applied, own) = (*self.part.applied.lock(), self.writer.extent().0);
         if applied != own {
@@ -60,7 +60,7 @@ impl Node<'_> {
                     }
                     outcomes.push((*serial, holds.map(|()| Receipt::default())));
                 }
-                // Values of the same change may be what it rests on.
+                // Values of the same change may be what it depends on.
                 Task::Command(Command::Delete { .. }) if !values.is_empty() => break,
                 Task::Command(Command::Delete {
                     tombstone,
@@ -118,7 +118,7 @@ impl Node<'_> {
         if precondition.is_none_or(holds) { Ok(()) } else { Err(Error::Outdated) }
     }
 
-    /// Fails unless all guards hold, after the values that the change has so far.
+    /// Fails unless all fencing tokens are current, after the values that the change has so far.
     pub(crate) fn check_all(
         self,
         fencing_tokens: &[FencingToken],

@@ -235,7 +235,7 @@ impl Segment {
         }
     }
 
-    /// Runs `read` on what remains of removed events, which stands at an offset. Its CRC is checked.
+    /// Runs `read` on the purge stubs at an offset. Their CRC is checked.
     pub(crate) fn with_purge_stubs<T>(
         &self,
         offset: u32,

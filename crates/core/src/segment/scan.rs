@@ -1,6 +1,6 @@
-//! Reads a segment frame by frame, in order. It uses read calls, so that bytes that the device
-//! cannot read are damage here, not a signal. Recovery, index building, verification and trackers
-//! of a live writer use it.
+//! Reads a segment frame by frame, in order. It uses read calls, so that bytes that the device cannot read
+//! are damage here, not a signal. Recovery, index building, verification and tailers of a live writer use
+//! it.
 
 use std::sync::Arc;
 

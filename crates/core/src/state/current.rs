@@ -124,7 +124,7 @@ impl Current {
         put_u32(&mut bytes, crc);
         let path = directory.join(NAME);
         fs::replace(file_system, &path, &bytes).at(&path)?;
-        // Nothing rests on the copy while the file is there, so it need not be durable.
+        // Nothing depends on the copy while the file is there, so it need not be durable.
         let copy = own_directory(directory, self.number).join(COPY);
         let _ = file_system.open(&copy, OpenMode::Create).and_then(|file| file.write_at(&bytes, 0));
         Ok(())

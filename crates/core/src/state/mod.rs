@@ -1,8 +1,8 @@
 //! The state log: small values by name, of which only the newest counts. It is a second store of
 //! the same engine inside the store's directory, made with the first value.
 //!
-//! Invariants: a value rests on synced events only, so the state log is never ahead of the log. A
-//! value that may have been lost is never taken for one that was never set.
+//! Invariants: a value depends on synced events only, so the state log is never ahead of the log. A value
+//! that may have been lost is never taken for one that was never set.
 
 mod check;
 mod compacting;
@@ -52,7 +52,7 @@ pub struct StatePage {
     /// Names and values, in bytewise order of the names. A missing value is lost. If the list may lack
     /// names that nobody knows, it ends with the prefix itself, without a value.
     pub values: Vec<(String, Option<Vec<u8>>)>,
-    /// The place after which the list goes on; `None` at its end.
+    /// The cursor after which the list goes on; `None` at its end.
     pub next: Option<String>,
 }
 
@@ -123,16 +123,15 @@ impl<'a> StateLog<'a> {
 
     /// Returns a value; `None` if there is none.
     ///
-    /// Fails with [`Error::StateLost`] if a value of the application, a consumer's place or a retention
-    /// rule may have been lost. Setting or removing the value ends that.
+    /// Fails with [`Error::StateLost`] if a value of the application, a consumer's checkpoint or a
+    /// retention rule may have been lost. Setting or removing the value ends that.
     pub fn get(self, kind: StateKind, name: &str) -> Result<Option<Vec<u8>>> {
         match self.read((Newest::Absent, Newest::Lost), |open| open.newest(kind, name))? {
             Newest::Absent => Ok(None),
             Newest::Stored(stored) if (kind, name) == (StateKind::Node, COMPLETE) => {
                 Ok(stored.value.filter(|value| *value == complete_value(self.store.stubs())))
             }
-            // The log is looked at after the state log, so it has everything that the value rests
-            // on.
+            // The log is looked at after the state log, so it has everything that the value depends on.
             Newest::Stored(stored) if self.is_within_log(&stored)? => Ok(stored.value),
             Newest::Stored(_) | Newest::Lost if !kind.is_missed() => Ok(None),
             Newest::Stored(_) | Newest::Lost => Err(Error::StateLost { name: name.to_owned() }),
@@ -140,7 +139,7 @@ impl<'a> StateLog<'a> {
     }
 
     /// The position of the newest event that a value is made from. `None` if there is no value, or it
-    /// rests on no event.
+    /// depends on no event.
     pub fn newest_event_of(self, kind: StateKind, name: &str) -> Result<Option<u64>> {
         let newest = self.read((Newest::Absent, Newest::Lost), |open| open.newest(kind, name))?;
         let Newest::Stored(stored) = newest else { return Ok(None) };
@@ -183,8 +182,8 @@ impl<'a> StateLog<'a> {
         })
     }
 
-    /// The name and the value in a whole event. The value is `None` if it was removed, and `Some(None)`
-    /// if it is lost with the event that it rests on.
+    /// The name and the value in a whole event. The value is `None` if it was removed, and `Some(None)` if
+    /// it is lost with the event that it depends on.
     #[expect(clippy::option_option, reason = "a removed value and a lost one are two things")]
     fn value_in(
         self,
@@ -199,7 +198,7 @@ impl<'a> StateLog<'a> {
         Ok((stored.name, stored.value.filter(|_| is_there).map(Some)))
     }
 
-    /// Whether a value has to be missed because the log does not have the event that it rests on.
+    /// Whether a value has to be missed because the log does not have the event that it depends on.
     fn is_lost_with_event(self, kind: StateKind, stored: &Stored) -> Result<bool> {
         Ok(kind.is_missed() && stored.value.is_some() && !self.is_within_log(stored)?)
     }
@@ -229,7 +228,7 @@ impl<'a> StateLog<'a> {
         }
     }
 
-    /// Whether the log has the event that a value rests on.
+    /// Whether the log has the event that a value depends on.
     fn is_within_log(self, stored: &Stored) -> Result<bool> {
         stored.depends_on.map_or(Ok(true), |event| self.store.has_event(event))
     }
@@ -388,7 +387,7 @@ impl<'a> StateLog<'a> {
             }
         }
         if made.is_ok() && !open.is_whole() {
-            // It stays for whoever wants to mend it.
+            // It stays for whoever wants to recover it.
             let directory = self.store.directory().join(DIRECTORY);
             Current::keep(self.store.fs(), &directory, open.current.number);
         }

@@ -32,8 +32,8 @@ impl StateLog<'_> {
         self.set_if(values, Vec::new())
     }
 
-    /// Like [`StateLog::set`]. A node sets them on all nodes, and fails with [`Error::Outdated`] if one of the
-    /// guards does not hold at their turn. In other stores nobody but the caller sets values.
+    /// Like [`StateLog::set`]. A node sets them on all nodes, and fails with [`Error::Outdated`] if a fencing
+    /// token is outdated when the command is proposed. In other stores nobody but the caller sets values.
     pub fn set_if(
         self,
         values: &[StateValue<'_>],

@@ -1,5 +1,5 @@
-//! Values as events of the state log. The payload is the value, and the metadata tell what it rests
-//! on, and its full name.
+//! Values as events of the state log. The payload is the value, and the metadata tell what it depends on,
+//! and its full name.
 
 use crate::chain::{GENESIS, MetadataKind};
 use crate::codec::{Reader, put_u64};
@@ -10,7 +10,7 @@ use crate::query::{BatchEvent, Checkpoint};
 const SET: &str = "set";
 /// Fact of an event that removes a value.
 const REMOVED: &str = "removed";
-/// The position of values that rest on no event.
+/// The position of values that depend on no event.
 const NOTHING: u64 = u64::MAX;
 
 /// Bytes of the metadata before the name.
@@ -20,7 +20,7 @@ pub(super) const DEPENDS_ON_LEN: usize = 16;
 #[derive(Debug)]
 pub(super) struct Stored {
     pub(super) name: String,
-    /// The event of the store's log that the value rests on.
+    /// The event of the store's log that the value depends on.
     pub(super) depends_on: Option<Checkpoint>,
     /// `None` if the value was removed.
     pub(super) value: Option<Vec<u8>>,
@@ -37,7 +37,7 @@ impl Stored {
         })
     }
 
-    /// The event of the store's log that the value in an event rests on.
+    /// The event of the store's log that the value in an event depends on.
     pub(super) fn depends_on(event: &BatchEvent) -> Option<Checkpoint> {
         let mut reader = Reader::new(&event.metadata);
         let (position, link) = (reader.u64()?, reader.array()?);

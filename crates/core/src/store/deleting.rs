@@ -37,8 +37,8 @@ impl Store {
     }
 
     /// Like [`Store::delete`], with an id that the caller has made, so that it can ask with
-    /// [`Store::decision`] whether the removal was stored. A node fails with [`Error::Outdated`] if one of the
-    /// guards does not hold at its turn.
+    /// [`Store::decision`] whether the removal was stored. A node fails with [`Error::Outdated`] if a fencing
+    /// token is outdated when the command is proposed.
     pub fn delete_as(
         &self,
         id: [u8; 16],
@@ -120,7 +120,7 @@ impl Store {
         self.undelete_if(id, &[])
     }
 
-    /// Like [`Store::undelete`], with guards as for [`Store::delete_as`].
+    /// Like [`Store::undelete`], with fencing tokens as for [`Store::delete_as`].
     pub fn undelete_if(&self, id: [u8; 16], fencing_tokens: &[FencingToken]) -> Result<Deleted> {
         let _one_at_a_time = self.raw.lock_deletions();
         loop {
@@ -136,7 +136,7 @@ impl Store {
         }
     }
 
-    /// Deciding again is of no use once a guard has failed.
+    /// Deciding again is of no use once a fencing token is outdated.
     fn check_fencing_tokens(&self, fencing_tokens: &[FencingToken]) -> Result<()> {
         self.node()?.check_all(fencing_tokens, &[])
     }

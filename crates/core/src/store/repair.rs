@@ -83,7 +83,7 @@ fn run(
     Ok(RepairReport { kept, foreign_file: fs.foreign_file(), ..report })
 }
 
-/// Verifies the state log of the store as a repair will leave it, because values rest on events.
+/// Verifies the state log of the store as a repair will leave it, because values depend on events.
 fn verify_state(store: &RawStore) -> Result<StateReport> {
     StateLog::new(store, &StateSlot::default()).verify()
 }

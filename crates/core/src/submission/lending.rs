@@ -6,7 +6,7 @@ use crate::host::Host;
 use crate::layouts::{append, append_flag, durability, packed, stamp};
 use crate::options::StoreOptions;
 
-/// The inputs of a stamp.
+/// The inputs of a retry header.
 #[derive(Debug)]
 pub(crate) struct RetryContext<'a> {
     /// No append is stored before this position.
@@ -39,7 +39,7 @@ pub(crate) fn is_repeated(bytes: &[u8]) -> bool {
     u16_at(bytes, append::FLAGS) & append_flag::REPEATED != 0
 }
 
-/// Copies a packed append with another sequence number, and with a stamp if it has none.
+/// Copies a packed append with another sequence number, and with a retry header if it has none.
 pub(crate) fn lend(bytes: &[u8], sequence: u32, retry_context: &RetryContext<'_>) -> Vec<u8> {
     let flags = u16_at(bytes, append::FLAGS);
     let has_retry_header = flags & append_flag::STAMPED != 0;
@@ -54,7 +54,7 @@ pub(crate) fn lend(bytes: &[u8], sequence: u32, retry_context: &RetryContext<'_>
     lent
 }
 
-/// Copies a packed append that has a stamp, and says that it was sent before.
+/// Copies a packed append that has a retry header, and says that it was sent before.
 pub(crate) fn as_repeated(bytes: &[u8]) -> Vec<u8> {
     let mut repeated = bytes.to_vec();
     let flags = u16_at(bytes, append::FLAGS) | append_flag::REPEATED;

@@ -29,8 +29,8 @@ const ZEROS_BELOW_BYTES: u64 = 64 << 10;
 /// Bytes of a file system block, where zeros end.
 const BLOCK_BYTES: u64 = 4096;
 
-/// Time for which the store's files are trusted to be in their place. A check takes a fiftieth of it
-/// on a machine with slow system calls.
+/// Time for which the store's files are trusted to be at their location. A check takes a fiftieth of it on
+/// a machine with slow system calls.
 const LOCATION_CHECK_INTERVAL_NS: u64 = 500_000;
 
 /// The way in which frames reach the file.
@@ -61,7 +61,7 @@ pub(super) struct Appender {
     /// An append asked for `Interval` in a store whose own durability is less.
     pub(super) asked_interval: bool,
     pub(super) spare_requested: bool,
-    /// Time of the last check that the store's files are in their place.
+    /// Time of the last check that the store's files are still at their location.
     location_checked_ns: u64,
     /// Error of the check, if the files were moved or replaced. Nothing can be written then.
     location_error: Option<Error>,
@@ -128,8 +128,8 @@ impl Appender {
         let _ = self.end.segment().file().map(|file| file.release(unused..self.size));
     }
 
-    /// Checks that the store's files are in their place, if the last check is too old. Call it only
-    /// between groups, because files take no writes after a failed check.
+    /// Checks that the store's files are still at their location, if the last check is too old. Call it
+    /// only between groups, because files take no writes after a failed check.
     pub(super) fn check_location_if_due(&mut self, now_ns: u64) {
         if self.location_error.is_some()
             || now_ns.abs_diff(self.location_checked_ns) >= LOCATION_CHECK_INTERVAL_NS
@@ -234,7 +234,7 @@ impl Appender {
         }
     }
 
-    /// Hands the tail to the keeper, which makes it a run, and begins an empty one.
+    /// Hands the tail to the maintenance thread, which makes it a run, and begins an empty one.
     pub(super) fn start_run(&mut self) {
         let tail = self.end.begin_tail();
         let next = Arc::clone(self.end.tail());

@@ -1,8 +1,8 @@
 //! The work of a node that waits for the journal. Each piece stays here until its outcome is final, because
-//! it is judged again if another node's item takes the place of its own.
+//! it is validated again if another node's item takes the place of its own.
 //!
-//! Appends get their outcomes in their order. Values and forgettings have a lane of their own, so that they do
-//! not wait for appends that another node judges, nor these for them.
+//! Appends get their outcomes in their order. Values and tombstones have a lane of their own, so that they do
+//! not wait for appends that another node validates, nor these for them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ enum Stage {
     Validated(Outcome),
     /// Its item was found in the journal, which has confirmed no put since.
     Found(Outcome),
-    /// Another node judges it.
+    /// Another node validates it.
     Lent,
     Done(Outcome),
 }
@@ -75,7 +75,7 @@ impl Entry {
     }
 }
 
-/// Work that was taken to be judged, with the numbers by which it is found again.
+/// Work that was taken to be validated, with the numbers by which it is found again.
 pub(crate) type Taken = Vec<(u32, Arc<Task>)>;
 
 /// A number for each lane.
@@ -83,7 +83,7 @@ pub(crate) type Taken = Vec<(u32, Arc<Task>)>;
 pub struct Lanes {
     /// Appends.
     pub appends: usize,
-    /// Values and forgettings.
+    /// Values and tombstones.
     pub commands: usize,
 }
 
@@ -179,7 +179,7 @@ impl Backlog {
         Ok(())
     }
 
-    /// The numbers of those that wait to be judged, and of all.
+    /// The numbers of those that wait to be validated, and of all.
     pub(crate) fn count(&self) -> (Lanes, usize) {
         let entries = self.entries.lock();
         let waiting =
@@ -189,7 +189,7 @@ impl Backlog {
         (lanes, entries.appends.len() + entries.commands.len())
     }
 
-    /// Returns the first decisions and appends that wait, as far as they fit into `room` bytes. The first
+    /// Returns the first commands and appends that wait, as far as they fit into `room` bytes. The first
     /// one always does.
     pub(crate) fn take(&self, most: Lanes, room: usize) -> (Taken, Taken) {
         let entries = self.entries.lock();
@@ -248,8 +248,8 @@ impl Backlog {
         self.deliver(&mut entries);
     }
 
-    /// Packs the first appends that wait for another node. Each gets a stamp, so that it is stored once,
-    /// whichever node judges it in the end.
+    /// Packs the first appends that wait for another node. Each gets a retry header, so that it is stored
+    /// once, whichever node validates it in the end.
     pub(crate) fn lend(&self, retry_context: &RetryContext<'_>, room: usize) -> Vec<u8> {
         let mut entries = self.entries.lock();
         let mut packed = Vec::new();
@@ -280,7 +280,7 @@ impl Backlog {
             }
         }
         self.deliver(&mut entries);
-        // What is left is judged in its order, so an append that the queue has refused waits too.
+        // What is left is validated in its order, so an append that the queue has refused waits too.
         for entry in entries.appends.iter_mut().take_while(|entry| !entry.is_waiting()) {
             if let Task::Append(Ok(bytes)) = &*entry.task {
                 entry.task = Arc::new(Task::Append(Ok(as_repeated(bytes))));

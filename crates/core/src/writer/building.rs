@@ -27,7 +27,7 @@ impl Sequencer {
         self.appender.reserve(self.group.offset + self.group.length() + SEAL_LEN)
     }
 
-    /// Removes from the group what was added after a mark, and its forgetting.
+    /// Removes from the group what was added after a savepoint, and its tombstone.
     pub(super) fn take_back(&mut self, savepoint: Savepoint) {
         self.group.roll_back(savepoint, &mut self.dictionary, &mut self.heads);
         self.group.set_tombstone(Vec::new());

@@ -1,5 +1,5 @@
-//! Announcements of appends that will follow at once. A group that is to be synced stays open for
-//! them for a moment, because an append that comes too late waits for a whole sync.
+//! The commit delay. When a caller announces more appends, a group that is to be synced stays open for a
+//! moment, because an append that comes too late waits for a whole sync.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -11,7 +11,8 @@ const LONGEST_WAIT: Duration = Duration::from_micros(150);
 /// After the n-th wait in vain in a row, 2^(n-1) groups do not wait, but at most 2^this.
 const DOUBLINGS_MAX: u32 = 6;
 
-/// Whether more appends are announced, and whether such announcements came true lately.
+/// Decides whether a commit waits: only if more appends are announced, and such announcements
+/// came true lately.
 #[derive(Debug, Default)]
 pub(super) struct CommitDelay {
     more: AtomicBool,

@@ -1,7 +1,7 @@
-//! Finds appends again that came over a link, so that none is stored twice.
+//! Recognises appends that an RPC client has retried, so that none is stored twice.
 //!
-//! The sender's mark becomes a part of the id that the store makes for the first event. So the log alone says
-//! whether an append is stored, also to the next writer, and that takes no row in an index.
+//! The sender's deduplication token becomes a part of the id that the store makes for the first event. So the
+//! log alone says whether an append is stored, also to the next writer, and that takes no row in an index.
 
 use hashbrown::HashSet;
 
@@ -9,22 +9,22 @@ use crate::error::Result;
 use crate::log::View;
 use crate::submission::{RetryHeader, TOKEN_MASK};
 
-/// Marks of repetitions that are remembered, at least.
+/// Tokens of retries that are remembered, at least.
 const REMEMBERED: usize = 1 << 16;
 
-/// The marks that the writer knows without reading.
+/// The deduplication tokens that the writer knows without reading.
 #[derive(Debug, Default)]
 pub(super) struct RecentTokens {
-    /// Marks of the open group, whose records cannot be read back.
+    /// Tokens of the open group, whose records cannot be read back.
     in_group: Vec<u64>,
-    /// Marks of appends that were stored by a repetition. The original may still come,
-    /// over a connection that its sender has given up.
+    /// Tokens of appends that were stored by a retry. The original may still come, over a connection that
+    /// its sender has given up.
     repeated: Recent,
-    /// The same for repetitions that any node has refused.
+    /// The same for retries that any node has refused.
     pub(super) refused: Recent,
 }
 
-/// The marks that were added last.
+/// The tokens that were added last.
 #[derive(Debug, Default)]
 pub(super) struct Recent {
     newer: HashSet<u64>,

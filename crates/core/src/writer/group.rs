@@ -31,7 +31,7 @@ pub(super) struct Savepoint {
 }
 
 impl Savepoint {
-    /// Whether the mark was set before the group's first event.
+    /// Whether the savepoint is before the group's first event.
     pub(super) fn is_first(self) -> bool {
         self.planned == 0
     }
@@ -77,8 +77,7 @@ pub(super) struct Group {
     tags: Vec<u32>,
     /// Links of the events that are linked already, which are the first ones.
     links: Vec<Hash>,
-    /// The encoded [`Tombstone`](crate::format::forgetting::Forgetting) of the frame; empty if it has
-    /// none.
+    /// The encoded [`Tombstone`](crate::format::tombstone::Tombstone) of the frame; empty if it has none.
     tombstone: Vec<u8>,
     /// Number of events that are in the tail already.
     pub(super) indexed: usize,
@@ -153,7 +152,7 @@ impl Group {
         }
     }
 
-    /// Removes everything that was added after a mark.
+    /// Removes everything that was added after a savepoint.
     pub(super) fn roll_back(
         &mut self,
         savepoint: Savepoint,

@@ -1,4 +1,4 @@
-//! The writer: judges appends, writes and syncs them in groups, and releases their outcomes in log
+//! The writer: validates appends, writes and syncs them in groups, and releases their outcomes in log
 //! order.
 //!
 //! Two threads take turns. While one syncs a group, the other builds and writes the next. A caller
@@ -7,9 +7,8 @@
 //! has built a group takes the second lock, writes, and gives up the first. So groups are released
 //! in the order in which they were built, and appends that come during a sync share the next one.
 //!
-//! Invariant: an outcome is released only when everything that it was judged against is released,
-//! and at the durability that its append asked for. After one failed write or sync nothing is
-//! acknowledged.
+//! Invariant: an outcome is released only when everything that it was validated against is released, and at
+//! the durability that its append asked for. After one failed write or sync nothing is acknowledged.
 
 mod appender;
 mod backlog;
@@ -130,7 +129,7 @@ impl Writer {
         })
     }
 
-    /// Starts the keeper's thread.
+    /// Starts the maintenance thread.
     pub(crate) fn start_maintenance(&self) -> Result<()> {
         self.maintenance.start()
     }
@@ -231,7 +230,7 @@ impl Writer {
         (sequencer.extent(), sequencer.appender.end.frames().recorded_us)
     }
 
-    /// Judges appends for a node, and writes nothing.
+    /// Validates appends for a node, and writes nothing.
     pub(crate) fn try_appends(
         &self,
         appends: &[Result<&[u8]>],
@@ -242,7 +241,7 @@ impl Writer {
         })
     }
 
-    /// Notes marks of appends that a node has refused.
+    /// Notes the deduplication tokens of appends that a node has refused.
     pub(crate) fn note_refused(&self, tokens: &[u64]) {
         for token in tokens {
             self.sequencer.lock().tokens.refused.add(*token);
@@ -322,7 +321,7 @@ impl Writer {
         sequencer.appender.location_error().cloned().map_or(Ok(()), Err)
     }
 
-    /// Syncs the log, and stops the keeper even if that fails.
+    /// Syncs the log, and stops the maintenance thread even if that fails.
     pub(crate) fn finish(&self) {
         self.supervise(|| self.sequencer.lock().finish(&mut self.release.lock()));
         self.supervise(|| self.maintenance.stop());

@@ -1,5 +1,6 @@
-//! The sequencer of a node. It judges appends on trial, which leaves no trace, and writes what any node has
-//! decided, without judging it. So the node that has decided writes its events in the same way as the others.
+//! The sequencer of a node. It validates appends in a trial, which leaves no trace, and writes the commits of
+//! the replication log without validating them again. So the node that proposed a commit writes it in the
+//! same way as the others.
 
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ use crate::log::Layout;
 use crate::outcome::{Outcome, Receipt};
 use crate::submission::Append;
 
-/// A group that is only tried. Its events are indexed in a tail that nobody but the judge sees.
+/// A group that is only tried. Its events are indexed in a tail that only validation sees.
 #[derive(Debug)]
 pub(super) struct Trial {
     pub(super) tail: Arc<Tail>,
@@ -58,7 +59,7 @@ pub(crate) struct Tried {
 }
 
 impl Sequencer {
-    /// Judges appends as far as they fit into one frame. `tombstone` goes with the only one.
+    /// Validates appends as far as they fit into one frame. `tombstone` goes with the only one.
     pub(super) fn try_appends(
         &mut self,
         appends: &[Result<&[u8]>],
@@ -214,7 +215,7 @@ impl Sequencer {
         self.shared.poisoned().map_or(Ok(()), Err)
     }
 
-    /// Makes the group of a commit, in a segment that has room for it. Returns the mark before it.
+    /// Makes the group of a commit, in a segment that has room for it. Returns the savepoint before it.
     fn build(
         &mut self,
         commit: &Commit<'_>,

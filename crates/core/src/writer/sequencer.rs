@@ -1,4 +1,4 @@
-//! The sequencer: judges appends in order, and collects them in groups.
+//! The sequencer: validates appends in order, and collects them in groups.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,13 +24,13 @@ use crate::outcome::{Outcome, Receipt};
 use crate::progress::Unobserved;
 use crate::submission::Append;
 
-/// The result of judging an append.
+/// The result of validating an append.
 pub(super) enum Verdict {
     /// The append was added to the group.
     Accepted(Receipt),
     /// The append has its outcome without being written.
     NothingToWrite(Receipt),
-    /// The group has to be committed before the append can be judged or added.
+    /// The group has to be committed before the append can be validated or added.
     CommitFirst,
     /// The append needs a fresh segment, with room for a frame of this many bytes.
     NeedsSegment(u64),
@@ -60,7 +60,7 @@ enum Stage {
     Finished,
 }
 
-/// Judges appends and builds groups of them. One thread at a time holds it.
+/// Validates appends and builds groups of them. One thread at a time holds it.
 #[derive(Debug)]
 pub(super) struct Sequencer {
     pub(super) shared: Arc<Shared>,
@@ -122,8 +122,8 @@ impl Sequencer {
         Ok(())
     }
 
-    /// Judges the appends of some work and adds them to the group. A full group is written and
-    /// released; the last one stays open.
+    /// Validates the appends of some work and adds them to the group. A full group is written and released;
+    /// the last one stays open.
     pub(super) fn sequence(
         &mut self,
         work: VecDeque<Work>,
@@ -232,8 +232,8 @@ impl Sequencer {
         self.start_group();
     }
 
-    /// Writes, syncs and releases a group that hides events or shows them again. Appends after it
-    /// are judged by what readers see then.
+    /// Writes, syncs and releases a group that hides events or shows them again. Appends after it are
+    /// validated against what readers see then.
     pub(super) fn commit_tombstone(
         &mut self,
         tombstone: &Tombstone,

@@ -1,4 +1,4 @@
-//! Judges an append and adds it to the group. The checks come in this order: ids, expected versions,
+//! Validates an append and adds it to the group. The checks come in this order: ids, expected versions,
 //! conditions, the highest position. `Append::decode` has checked the arguments and their limits. Any
 //! verdict takes effect only when everything that it depends on is released.
 
@@ -27,10 +27,10 @@ const GROUP_BYTES: u64 = 4 << 20;
 const FEW_ENTITIES: usize = 16;
 
 impl Sequencer {
-    /// Judges one append, with what it hides from readers or shows again. It leaves no trace unless
-    /// the verdict is `Accepted`.
+    /// Validates one append, with what it hides from readers or shows again. It leaves no trace unless the
+    /// verdict is `Accepted`.
     ///
-    /// The verdict rests on the log and the append alone, so that every machine would give the same.
+    /// The verdict depends on the log and the append alone, so that every machine would give the same.
     pub(super) fn validate(
         &mut self,
         append: &Append<'_>,
@@ -91,14 +91,14 @@ impl Sequencer {
     }
 
     /// Whether the open group may have an event with this id. Its records cannot be read back, so a
-    /// possible hit is judged after the group is written.
+    /// possible hit is validated after the group is written.
     fn may_be_in_group(&self, entity: &str, id: &[u8; 16]) -> bool {
         let (group, tail) = (&self.group, self.group_tail());
         let locals = if group.is_empty() { Vec::new() } else { tail.with_id(entity, id) };
         locals.iter().any(|local| tail.base() + u64::from(*local) >= group.base)
     }
 
-    /// Looks for the append that was made for the same purpose as this one, by its first id.
+    /// Looks for the append with the same idempotency key as this one, by its first id.
     fn find_first(&self, append: &Append<'_>, view: &View) -> Result<IdSearch> {
         let id = append.events.first().and_then(|event| event.id).unwrap_or_default();
         if self.may_be_in_group(ANY_ENTITY, &id) {
@@ -108,8 +108,8 @@ impl Sequencer {
         Ok(stored.map_or(IdSearch::New, |stored| IdSearch::Duplicate(stored.receipt())))
     }
 
-    /// Looks for an append without ids that a link has sent before. Its caller has called once, so the receipt
-    /// is no duplicate.
+    /// Looks for an append without ids that an RPC client has sent before. Its caller has called once, so the
+    /// receipt is no duplicate.
     fn find_sent_before(&self, append: &Append<'_>, view: &View) -> Result<IdSearch> {
         // Another node may have stored its repetition.
         let is_node = self.shared.options.is_node;

@@ -1,4 +1,4 @@
-//! Appends that came over a link may be sent again, and are stored once.
+//! Appends that an RPC client retries are stored once.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
@@ -8,8 +8,8 @@ use tetralog_core::{AppendOptions, Expected, Outcome, OutcomeSink, Receipt, Stor
 
 use crate::common::{append, event, packed, small};
 
-/// An append of two events to a new entity, as a sender stamps it.
-fn stamped(entity: &str, token: u32, is_repeated: bool) -> Vec<u8> {
+/// An append of two events to a new entity, with a retry header.
+fn with_retry_header(entity: &str, token: u32, is_repeated: bool) -> Vec<u8> {
     let options = AppendOptions { expected: Some(Expected::None), ..AppendOptions::default() };
     let mut bytes = packed(&[event(entity, "made", b""), event(entity, "paid", b"")], &options);
     let flags = append_flag::STAMPED | if is_repeated { append_flag::REPEATED } else { 0 };
@@ -21,7 +21,7 @@ fn stamped(entity: &str, token: u32, is_repeated: bool) -> Vec<u8> {
 }
 
 fn send(store: &Store, entity: &str, token: u32, is_repeated: bool) -> Receipt {
-    store.append_packed(stamped(entity, token, is_repeated)).unwrap()
+    store.append_packed(with_retry_header(entity, token, is_repeated)).unwrap()
 }
 
 #[test]
@@ -37,7 +37,10 @@ fn an_append_that_is_sent_again_gets_its_receipt_also_from_the_next_writer() {
     assert_eq!(send(&store, "a", 7, true), first);
     assert_eq!(store.head().unwrap(), Some(3));
     // The ids of an append count up from its mark, so senders leave room between marks.
-    assert!(store.append_packed(stamped("a", 1 << 20, true)).is_err(), "another one is judged");
+    assert!(
+        store.append_packed(with_retry_header("a", 1 << 20, true)).is_err(),
+        "another one is validated"
+    );
 }
 
 #[test]
@@ -63,7 +66,7 @@ impl OutcomeSink for Outcomes {
 fn an_append_and_its_repetition_in_one_submission_are_stored_once() {
     let store = Store::memory(small()).unwrap();
     let (sender, outcomes) = channel();
-    let both = [stamped("a", 7, false), stamped("a", 7, true)].concat();
+    let both = [with_retry_header("a", 7, false), with_retry_header("a", 7, true)].concat();
     store.submit(both, Arc::new(Outcomes(sender)), false).unwrap();
     assert_eq!(outcomes.recv().unwrap().unwrap(), outcomes.recv().unwrap().unwrap());
     assert_eq!(store.head().unwrap(), Some(1));

@@ -69,7 +69,7 @@ fn deleted_events_leave_every_answer_and_keep_their_places() {
 }
 
 #[test]
-fn a_decision_that_rests_on_a_deleted_newest_event_fails() {
+fn a_decision_that_depends_on_a_deleted_newest_event_fails() {
     let store = Store::memory(StoreOptions::default()).unwrap();
     filled(&store, 8);
     let newest = ReadSpec { from: Some(3), ..ReadSpec::new(entity("a")) };

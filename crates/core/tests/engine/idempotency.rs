@@ -1,4 +1,4 @@
-//! Appends that are made once for a purpose: the first one stands, whatever a later one wants.
+//! Appends with the same idempotency key are stored once: the first one counts, whatever a later one contains.
 
 use std::sync::{Arc, Mutex};
 
@@ -41,7 +41,7 @@ fn assert_first(receipt: &Receipt) {
 }
 
 #[test]
-fn the_first_append_for_a_purpose_stands_whatever_the_next_one_wants() {
+fn the_first_append_with_an_idempotency_key_stands_whatever_the_next_one_wants() {
     let directory = tempfile::tempdir().unwrap();
     let mut store = Store::open(directory.path(), small()).unwrap();
     append(&store, &[event("before", "made", b"")]).unwrap();
@@ -74,7 +74,7 @@ fn the_first_append_for_a_purpose_stands_whatever_the_next_one_wants() {
 }
 
 #[test]
-fn appends_for_one_purpose_in_one_group_are_made_once() {
+fn appends_with_one_idempotency_key_in_one_group_are_stored_once() {
     let store = Store::memory(small()).unwrap();
     let mut submission = SubmissionBuilder::new();
     let id = derive_ids(b"a", 1).next();

@@ -1,4 +1,4 @@
-//! Nodes: what one has decided, all write, and nothing else.
+//! Replication: every node writes the changes of the journal, and nothing else.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -136,7 +136,7 @@ fn a_proposal_shows_nothing_and_answers_nobody() {
 }
 
 #[test]
-fn a_proposal_that_loses_is_judged_again_with_its_refusals() {
+fn a_proposal_that_loses_is_validated_again_with_its_refusals() {
     let (one, other) = (Member::new(), Member::new());
     let expecting = |expected| AppendOptions { expected: Some(expected), ..Default::default() };
     one.submit(&[event("a", "f", b"first")], &expecting(Expected::None));
@@ -237,7 +237,7 @@ fn after_a_crash_a_node_passes_over_what_its_log_has_and_writes_nothing_before()
 }
 
 #[test]
-fn a_value_is_refused_if_another_node_has_changed_its_guard() {
+fn a_value_is_refused_if_another_node_has_changed_its_fencing_token() {
     let (one, other) = (Member::new(), Member::new());
     let absent =
         || vec![FencingToken { kind: StateKind::Meta, name: "name".to_owned(), value: None }];

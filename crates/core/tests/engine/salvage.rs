@@ -505,7 +505,7 @@ fn intact_records_before_the_first_whole_frame_count_when_two_headers_are_lost()
 }
 
 #[test]
-fn the_remains_of_removed_events_are_not_taken_for_a_record() {
+fn purge_stubs_are_not_taken_for_a_record() {
     let shape = Shape { events: 901, entities: 7, batch: 700, payload: 702, ..USUAL };
     let example = example(Shape { deletes: true, compacts: true, ..shape });
     let path = &segments(&example.files)[0];

@@ -25,7 +25,7 @@ fn remove(store: &Store, kind: StateKind, name: &str) -> Result<()> {
     store.state().set(&[StateValue { kind, name, value: None, depends_on: None }])
 }
 
-/// A consumer's place, which rests on the event there.
+/// A consumer's checkpoint, which depends on the event there.
 fn set_place(store: &Store, name: &str, position: u64) {
     let value = position.to_string();
     let value = StateValue {
@@ -202,7 +202,7 @@ fn damage_takes_only_the_values_that_it_meets() {
     assert_eq!(list(&store, META, ""), []);
     set(&store, META, "size", "7").unwrap();
     let files = closed(&store, &fs);
-    assert!(files.contains_key(&segment), "the damaged one stays for whoever wants to mend it");
+    assert!(files.contains_key(&segment), "the damaged one stays for whoever wants to recover it");
     let (store, _) = open(&files).unwrap();
     assert!(is_lost(&store, META, "color"));
     assert_eq!(get(&store, CONSUMER, "unheard of").unwrap(), None, "the index knows what is lost");

@@ -34,7 +34,7 @@ pub(super) struct Fragment {
     offset: u64,
     header: Option<FrameHeader>,
     pub(super) records: Vec<Piece>,
-    /// Offset of its remains.
+    /// Offset of its purge stubs.
     purge_stubs: Option<u64>,
     /// Its events without a record, by position.
     pub(super) removed: BTreeMap<u64, PurgeStub>,
@@ -122,7 +122,7 @@ fn find_fragments(source: &Source, offsets: &Range<u64>, allowed: &Range<u64>) -
         if at >= offsets.end {
             break;
         }
-        // Remains begin as a record does, and may parse as one. Those of a known frame are no record.
+        // Purge stubs begin as a record does, and may parse as one. Those of a known frame are no record.
         let purge_stubs = source.find_purge_stubs(at, offsets.start).map(|(frame, _)| frame);
         if at.is_multiple_of(ALIGNMENT)
             && let Some(header) = source.frame_header(at).filter(fits)

@@ -60,7 +60,7 @@ impl Source {
         is_intact.then_some((frame, bytes.len() as u64))
     }
 
-    /// The offset of the frame of intact remains, and the remains. The frame starts at `from` or later.
+    /// The offset of the frame of intact purge stubs, and the purge stubs. The frame starts at `from` or later.
     pub(super) fn find_purge_stubs(&self, offset: u64, from: u64) -> Option<(u64, PurgeStubs<'_>)> {
         let block = purge_stubs::bounded(self.rest(offset)).filter(|_| self.header.is_thinned)?;
         let frame = frame_before(offset, purge_stubs::distance(block), from)?;

@@ -19,7 +19,7 @@ pub(super) enum Slot {
     Lost,
     /// The offset of its intact record.
     Record(u32),
-    /// A compaction has removed it, and its remains are intact.
+    /// A compaction has removed it, and its purge stub is intact.
     Removed(Box<PurgeStub>),
 }
 
@@ -237,7 +237,7 @@ impl Survey {
         Some(*taken.iter().min()?..taken.iter().max()? + 1)
     }
 
-    /// Adds frames in their order. One with a forgetting comes before the events at its base.
+    /// Adds frames in their order. One with a tombstone comes before the events at its base.
     pub(super) fn add_frames(&mut self, starts: Vec<FrameStart>) {
         self.frames.extend(starts);
         let has_events = |start: &FrameStart| start.latest_us.is_some();
