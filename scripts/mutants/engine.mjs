@@ -8,7 +8,7 @@ const core = (module, test) =>
 export const engineMutants = [
   {
     name: 'events are published before the sync',
-    ...core('writer', 'what_comes_while_a_group_is_synced_shares_the_next_sync'),
+    ...core('writer::groups', 'what_comes_while_a_group_is_synced_shares_the_next_sync'),
     edits: [
       [
         'writer/release.rs',
@@ -30,7 +30,7 @@ export const engineMutants = [
   },
   {
     name: 'rot is cut',
-    ...core('damage', 'every_flipped_byte_of_the_active_segment_is_noticed'),
+    ...core('damage::detection', 'every_flipped_byte_of_the_active_segment_is_noticed'),
     edits: [
       [
         'recovery/active.rs',
@@ -43,14 +43,14 @@ export const engineMutants = [
   },
   {
     name: 'the end of a segment that is not the last is cut',
-    ...core('damage', 'the_end_of_a_segment_that_is_not_the_last_is_never_cut'),
+    ...core('damage::crashes', 'the_end_of_a_segment_that_is_not_the_last_is_never_cut'),
     edits: [
       ['recovery/active.rs', 'if is_last && !shared.is_damaged()', 'if !shared.is_damaged()'],
     ],
   },
   {
     name: 'a cut tail is not zeroed',
-    ...core('damage', 'what_was_cut_never_comes_back'),
+    ...core('damage::crashes', 'what_was_cut_never_comes_back'),
     edits: [
       [
         'recovery/torn.rs',
@@ -66,7 +66,7 @@ export const engineMutants = [
   },
   {
     name: 'the CRCs of records and frames are not checked',
-    ...core('damage', 'every_flipped_byte_of_the_active_segment_is_noticed'),
+    ...core('damage::detection', 'every_flipped_byte_of_the_active_segment_is_noticed'),
     edits: [
       [
         'format/frame.rs',
@@ -114,10 +114,10 @@ export const engineMutants = [
   },
   {
     name: 'an expected version is not compared',
-    ...core('writer', 'expected_versions_serialize_concurrent_callers'),
+    ...core('writer::groups', 'expected_versions_serialize_concurrent_callers'),
     edits: [
       [
-        'writer/judge.rs',
+        'writer/validate.rs',
         'if head.satisfies(expected, added)\n',
         'if head.satisfies(expected, added) || added == 0\n',
       ],
@@ -128,7 +128,7 @@ export const engineMutants = [
     ...core('identity', 'an_id_that_the_store_made_is_known_whatever_became_of_the_machines_clock'),
     edits: [
       [
-        'writer/judge.rs',
+        'writer/validate.rs',
         '*found = written.find_made_id(event.entity, &id)?;',
         'let _ = (found, id);',
       ],
@@ -147,7 +147,7 @@ export const engineMutants = [
   },
   {
     name: 'links are not verified',
-    ...core('damage', 'an_event_that_was_exchanged_does_not_verify'),
+    ...core('damage::detection', 'an_event_that_was_exchanged_does_not_verify'),
     edits: [
       [
         'query/verify/event.rs',
@@ -178,7 +178,7 @@ export const engineMutants = [
   },
   {
     name: 'a torn header of a spare is taken for that of a segment',
-    ...core('damage', 'a_torn_header_of_a_segment_without_frames_is_no_damage'),
+    ...core('damage::crashes', 'a_torn_header_of_a_segment_without_frames_is_no_damage'),
     edits: [
       [
         'recovery/listed.rs',
@@ -197,8 +197,8 @@ export const engineMutants = [
   },
   {
     name: 'a spare whose sync failed is used',
-    ...core('writer', 'a_spare_that_could_not_be_synced_is_never_used'),
-    edits: [['upkeep/keeper.rs', '                file.sync()\n', 'file.sync().or(Ok(()))\n']],
+    ...core('writer::failing_disk', 'a_spare_that_could_not_be_synced_is_never_used'),
+    edits: [['maintenance/thread.rs', '                file.sync()\n', 'file.sync().or(Ok(()))\n']],
   },
   {
     name: 'a repair leaves its readers in the dark',
@@ -207,15 +207,18 @@ export const engineMutants = [
   },
   {
     name: 'a reader publishes what the writer has not',
-    ...core('writer', 'a_reader_beside_the_writer_sees_nothing_that_is_not_acknowledged_yet'),
+    ...core(
+      'writer::groups',
+      'a_reader_beside_the_writer_sees_nothing_that_is_not_acknowledged_yet',
+    ),
     edits: [
       [
-        'tracker.rs',
+        'tailer.rs',
         'let limit = if live { published.offset } else { self.end.segment().file_length()? };',
         'let limit = self.end.segment().file_length()?;',
       ],
       [
-        'tracker.rs',
+        'tailer.rs',
         'if let Some(reason) = scanned.stop {',
         'if let Some(reason) = scanned.stop.filter(|_| !live) {',
       ],
@@ -223,7 +226,10 @@ export const engineMutants = [
   },
   {
     name: 'a reader that opens shows what is not published',
-    ...core('writer', 'a_reader_beside_the_writer_sees_nothing_that_is_not_acknowledged_yet'),
+    ...core(
+      'writer::groups',
+      'a_reader_beside_the_writer_sees_nothing_that_is_not_acknowledged_yet',
+    ),
     edits: [
       [
         'recovery/active.rs',
@@ -234,7 +240,7 @@ export const engineMutants = [
   },
   {
     name: 'verification does not compare the hash of a seal',
-    ...core('damage', 'a_frame_of_a_sealed_segment_that_was_exchanged_does_not_verify'),
+    ...core('damage::detection', 'a_frame_of_a_sealed_segment_that_was_exchanged_does_not_verify'),
     edits: [
       [
         'query/verify/log.rs',
@@ -262,7 +268,7 @@ export const engineMutants = [
   {
     name: 'a dry run of a repair writes',
     ...core('repair', 'a_flipped_byte_is_put_right_wherever_it_is'),
-    edits: [['repair/mod.rs', 'if dry_run || ', 'if dry_run && ']],
+    edits: [['store/repair.rs', 'if dry_run { None }', 'if false { None }']],
   },
   {
     name: 'a repair keeps no copy of what it changes',
@@ -299,8 +305,8 @@ export const engineMutants = [
   },
   {
     name: 'an append that is made once forgets the open group',
-    ...core('once', 'appends_for_one_purpose_in_one_group_are_made_once'),
-    edits: [['writer/judge.rs', 'if self.may_be_in_group(ANY_ENTITY, &id) {', 'if false {']],
+    ...core('idempotency', 'appends_with_one_idempotency_key_in_one_group_are_stored_once'),
+    edits: [['writer/validate.rs', 'if self.may_be_in_group(ANY_ENTITY, &id) {', 'if false {']],
   },
   {
     name: 'an index of version 0.1 is trusted with derived ids',
@@ -330,23 +336,23 @@ export const engineMutants = [
   },
   {
     name: 'an opening does not look for deletions',
-    ...core('forgetting', 'deletions_outlast_restarts_kills_full_segments_and_lost_indexes'),
-    edits: [['recovery/mod.rs', '    load_forgotten(shared)?;\n', '']],
+    ...core('deleting', 'deletions_outlast_restarts_kills_full_segments_and_lost_indexes'),
+    edits: [['recovery/mod.rs', '    load_tombstones(shared)?;\n', '']],
   },
   {
     name: 'an append is judged by events that are hidden',
-    ...core('forgetting', 'a_decision_that_rests_on_a_deleted_newest_event_fails'),
+    ...core('deleting', 'a_decision_that_depends_on_a_deleted_newest_event_fails'),
     edits: [['writer/sequencer.rs', '        self.heads.clear();\n', '']],
   },
   {
     name: 'an undone deletion shows what another one hides',
-    ...core('forgetting', 'an_undone_deletion_shows_only_what_no_other_one_covers'),
-    edits: [['forget/mod.rs', 'positions.remove(&other.positions);', '']],
+    ...core('deleting', 'an_undone_deletion_shows_only_what_no_other_one_covers'),
+    edits: [['deletion/mod.rs', 'positions.remove(&other.positions);', '']],
   },
   {
     name: 'filters find what was redacted',
     ...core(
-      'forgetting',
+      'deleting',
       'redacted_events_stay_without_payload_and_metadata_or_some_members_of_them',
     ),
     edits: [['query/hit.rs', '|_, record, _| {', '|_, _, _| {\nlet record = &found.parse()?;']],
@@ -393,7 +399,7 @@ export const engineMutants = [
     ),
     edits: [
       [
-        'forget/expiry.rs',
+        'deletion/expiry.rs',
         '*position < self.end_contained(entity)?',
         '*position <= self.end_contained(entity)?',
       ],

@@ -25,14 +25,15 @@
 
 mod backup;
 mod chain;
+mod change;
 mod codec;
 mod compact;
+mod deletion;
 mod derived_id;
 mod error;
 mod event;
 mod filter;
 mod follow;
-mod forget;
 mod format;
 pub mod fs;
 mod host;
@@ -41,14 +42,18 @@ mod json;
 pub mod layouts;
 pub mod limits;
 mod log;
+mod maintenance;
 mod name_map;
-mod node;
 mod options;
+mod outcome;
 mod positions;
 mod progress;
 mod query;
+mod random;
+mod raw;
 mod recovery;
 mod repair;
+mod replication;
 #[cfg(test)]
 #[path = "../tests/common/seeded.rs"]
 mod seeded;
@@ -56,13 +61,14 @@ mod segment;
 mod state;
 mod store;
 mod submission;
-mod tracker;
-mod upkeep;
+mod tailer;
 mod writer;
 
 pub use backup::Backup;
 pub use chain::{Digester, Digestible, GENESIS, Hash, MetadataKind, content_hash, link};
+pub use change::{Extent, FencingToken};
 pub use compact::{Compacted, Compaction};
+pub use deletion::{Age, AtRisk, Expiry, Found, Retention, StateNeeds};
 pub use derived_id::derive_ids;
 pub use error::{
     Argument, Damage, Error, EventField, Expected, FilterField, JournalFault, Remedy, Result,
@@ -71,22 +77,24 @@ pub use error::{
 pub use event::NewEvent;
 pub use filter::{ClockRange, Filter, Pattern};
 pub use follow::{Followers, Woken};
-pub use forget::{Age, AtRisk, Expiry, Found, Retention, StateNeeds};
-pub use format::forgetting::Removal;
+pub use format::state::{StateKind, StateValue};
+pub use format::tombstone::Removal;
 pub use host::{Host, ManualHost, SystemHost};
 pub use index::Coordinate;
 pub use json::JsonMatch;
 pub use log::{Appended, Identity, Known, Losses};
-pub use node::{ChangedValue, Extent, Guard, Node, Proposal};
-pub use options::StoreOptions;
+pub use options::{Durability, StoreOptions};
+pub use outcome::{Outcome, OutcomeSink, Receipt};
 pub use progress::{OpenProgress, Progress, Unobserved};
 pub use query::{
     Batch, BatchEvent, Checkpoint, Entities, Explanation, ListedName, Order, Put, Read, ReadSpec,
     Source, Subject, Verification, VerifyProgress, VerifyReport, unpack_names,
 };
+pub use raw::StoreStats;
 pub use recovery::Recovery;
-pub use repair::{Action, RepairOptions, RepairReport, RepairStep, empty_log, repair, repair_with};
-pub use state::{LostValue, StateDamage, StateKind, StateLog, StatePage, StateReport, StateValue};
-pub use store::{Deleted, Store, StoreStats};
-pub use submission::{AppendOptions, Condition, Durability, SubmissionBuilder, set_length};
-pub use writer::{Lanes, Outcome, OutcomeSink, Receipt};
+pub use repair::{Action, LostValue, RepairReport, RepairStep, StateDamage, StateReport};
+pub use replication::{ChangedValue, Node, Proposal};
+pub use state::{StateLog, StatePage};
+pub use store::{Deleted, RepairOptions, Store, empty_log, repair, repair_with};
+pub use submission::{AppendOptions, Condition, SubmissionBuilder, set_length};
+pub use writer::Lanes;

@@ -8,11 +8,11 @@ use super::rewrite::rewrite;
 use super::segments::{After, excess_before, index_of, positions_of};
 use crate::error::Result;
 use crate::log::{Layout, View};
+use crate::maintenance;
 use crate::options::StoreOptions;
 use crate::positions::Positions;
 use crate::progress::WorkCounter;
-use crate::store::core::Core;
-use crate::upkeep;
+use crate::raw::RawStore;
 
 /// Bytes up to which a segment is written again for the sake of any neighbour. A larger one waits until its
 /// neighbours together are as large, or each compaction would copy it to add a few events.
@@ -49,13 +49,13 @@ fn to_join(segments: &[(u64, bool)], limit: u64) -> Option<usize> {
 
 /// Joins all of them. Adds the events whose segments were written again to `renewed`.
 pub(super) fn join_all(
-    store: &Core,
+    store: &RawStore,
     renewed: &mut Positions,
     watch: &WorkCounter<'_>,
 ) -> Result<Compacted> {
     let (shared, mut sum) = (store.shared(), Compacted::default());
     while let Some(range) = next(&shared.layout(), store.options()) {
-        let found = upkeep::with_view(shared, |view| {
+        let found = maintenance::with_view(shared, |view| {
             let mut after = After::default();
             let mut sources = Vec::new();
             for nth in range.clone().rev() {

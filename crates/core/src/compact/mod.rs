@@ -1,6 +1,5 @@
 //! Compaction: removes from the files what readers do not see any more.
 
-mod aside;
 mod exchange;
 mod join;
 mod names;
@@ -9,14 +8,13 @@ mod places;
 mod rewrite;
 mod segments;
 
-pub(crate) use aside::{bytes_in, remove_aside};
-
 use crate::error::Result;
-use crate::log::Forgotten;
+use crate::log::TombstoneSet;
+use crate::maintenance::remove_replaced;
 use crate::progress::WorkCounter;
+use crate::raw::RawStore;
+use crate::recovery::remove_aside;
 use crate::state::StateLog;
-use crate::store::core::Core;
-use crate::upkeep::remove_replaced;
 
 /// The extent of a compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,7 +22,7 @@ pub enum Compaction {
     /// All that is hidden or outdated, and what recovery and repair have set aside, where that can hold
     /// something hidden.
     All,
-    /// The same on a node, after another one has compacted. Later forgettings can still be taken back.
+    /// The same on a node, after another one has compacted. Later tombstones can still be taken back.
     Final,
     /// Events that retention rules have hidden, in segments of which these are half or more.
     Expired,
@@ -35,7 +33,7 @@ pub enum Compaction {
 pub(crate) struct Task<'a> {
     pub(crate) what: Compaction,
     /// On a node, what is hidden for good. Other nodes may still show the rest again.
-    pub(crate) finals: Option<&'a Forgotten>,
+    pub(crate) finals: Option<&'a TombstoneSet>,
 }
 
 /// The result of a compaction.
@@ -53,7 +51,7 @@ pub struct Compacted {
 
 /// Compacts a store, or only tells what that would remove.
 pub(crate) fn run(
-    store: &Core,
+    store: &RawStore,
     state: StateLog<'_>,
     task: Task<'_>,
     dry_run: bool,
@@ -70,7 +68,7 @@ pub(crate) fn run(
 }
 
 fn compact_all(
-    store: &Core,
+    store: &RawStore,
     state: StateLog<'_>,
     task: Task<'_>,
     dry_run: bool,

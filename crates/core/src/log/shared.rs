@@ -1,5 +1,5 @@
-//! The state that the writer, the readers and the keeper of a store share: the layout of the log, and
-//! the watermark, below which readers see events.
+//! The state that the writer, the readers and the maintenance thread of a store share: the layout of the
+//! log, and the watermark, below which readers see events.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -9,10 +9,10 @@ use parking_lot::{Mutex, RwLock};
 
 use super::catalog::Catalog;
 use super::damage::FoundDamage;
-use super::forgotten::Forgotten;
 use super::layout::Layout;
 use super::listeners::Listeners;
 use super::replaced::Replaced;
+use super::tombstones::TombstoneSet;
 use super::view::View;
 use crate::error::{AtPath, Damage, Error, MANIFEST, OPENED_FOR_READING, Result};
 use crate::fs::Fs;
@@ -21,7 +21,12 @@ use crate::index::IndexFile;
 use crate::options::StoreOptions;
 use crate::progress::VisibleProgress;
 use crate::segment::{HEADER_PAGE, Segment, file_name};
-use crate::tracker::Tracker;
+
+/// Brings a read-only store up to date with a writer in another process.
+pub(crate) trait Refresh: Send + Sync + std::fmt::Debug {
+    /// Reads the frames that the writer has published since the last call.
+    fn refresh(&self, shared: &Shared) -> Result<()>;
+}
 
 /// The state of an open store that its threads share.
 #[derive(Debug)]
@@ -48,7 +53,7 @@ pub(crate) struct Shared {
     /// The catalog on disk.
     pub(crate) catalog: Mutex<Option<Catalog>>,
     /// Follows the writer, if that is another process.
-    pub(crate) tracker: OnceLock<Arc<Tracker>>,
+    pub(crate) tailer: OnceLock<Arc<dyn Refresh>>,
 }
 
 impl Shared {
@@ -76,7 +81,7 @@ impl Shared {
             rebuilding: Mutex::default(),
             rebuild: VisibleProgress::default(),
             catalog: Mutex::default(),
-            tracker: OnceLock::new(),
+            tailer: OnceLock::new(),
         }
     }
 
@@ -93,9 +98,9 @@ impl Shared {
 
     /// Hides events from readers, or shows them again, at the same moment at which all events below
     /// `next` become visible.
-    pub(crate) fn publish_forgotten(&self, forgotten: Arc<Forgotten>, next: u64) {
+    pub(crate) fn publish_tombstones(&self, tombstones: Arc<TombstoneSet>, next: u64) {
         self.change_layout(|layout| {
-            layout.forgotten = forgotten;
+            layout.tombstones = tombstones;
             self.publish(next);
         });
     }
@@ -126,13 +131,13 @@ impl Shared {
         self.change_layout(|layout| layout.cover(&file));
     }
 
-    /// Uses a segment that was written again in the place of the old one. `forgetting` are the offsets
-    /// of its frames with a forgetting.
-    pub(crate) fn exchange(&self, index: &Arc<IndexFile>, forgetting: &[u32]) {
+    /// Uses a segment that was written again in the place of the old one. `tombstone_offsets` are the offsets of
+    /// its frames with a tombstone.
+    pub(crate) fn exchange(&self, index: &Arc<IndexFile>, tombstone_offsets: &[u32]) {
         // Readers that find the new segment in the layout hold a place in the list that has the old one.
         let mut end = self.replaced.lock();
         let mut old = Vec::new();
-        self.change_layout(|layout| old = layout.exchange(index, forgetting));
+        self.change_layout(|layout| old = layout.exchange(index, tombstone_offsets));
         *end = end.add(old);
     }
 
@@ -207,8 +212,8 @@ impl Shared {
     }
 
     /// Fails if the store's directory or the active segment's file is no longer where it was.
-    pub(crate) fn check_place(&self, active: &Segment) -> Result<()> {
-        active.file()?.check_place().at(&self.directory)
+    pub(crate) fn check_location(&self, active: &Segment) -> Result<()> {
+        active.file()?.check_location().at(&self.directory)
     }
 
     pub(crate) fn close(&self) {

@@ -5,8 +5,8 @@ use std::ops::Range;
 use super::latest::Entities;
 use crate::chain::Hash;
 use crate::codec::{Reader, f64_at, u8_at};
-use crate::error::{Argument, Error, Result};
-use crate::filter::{Filter, too_many};
+use crate::error::{Argument, Error, Result, too_many};
+use crate::filter::Filter;
 use crate::format::record::LOST_LINK;
 use crate::index::Coordinate;
 use crate::layouts::{coordinate, spec, spec_flag, spec_kind};
@@ -59,7 +59,7 @@ pub struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// The place of the event at a position.
+    /// The checkpoint of the event at a position.
     pub(crate) fn at(log: &View, position: u64) -> Result<Self> {
         let head = log.end().checked_sub(1);
         if head < Some(position) {
@@ -107,7 +107,7 @@ pub struct ReadSpec {
     pub follows: bool,
     /// Whether batches bring the strings and previous links of their events, so that these need no
     /// [`super::Source`].
-    pub whole: bool,
+    pub self_contained: bool,
 }
 
 impl ReadSpec {
@@ -123,7 +123,7 @@ impl ReadSpec {
             as_of: None,
             limit: None,
             follows: false,
-            whole: false,
+            self_contained: false,
         }
     }
 
@@ -168,7 +168,7 @@ impl ReadSpec {
             return Err(Error::invalid(Argument::After, "is given together with from; choose one"));
         }
         let order = if flags & spec_flag::BY_CLOCK != 0 { Order::Clock } else { Order::Position };
-        let (backwards, follows, whole) = (
+        let (backwards, follows, self_contained) = (
             flags & spec_flag::BACKWARDS != 0,
             flags & spec_flag::FOLLOWS != 0,
             flags & spec_flag::WHOLE != 0,
@@ -183,7 +183,7 @@ impl ReadSpec {
             as_of,
             limit,
             follows,
-            whole,
+            self_contained,
         })
     }
 

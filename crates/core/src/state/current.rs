@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use crate::codec::{Reader, put_u32, put_u64};
 use crate::error::{AtPath, Error, Result};
-use crate::format::{checksum, mend};
+use crate::format::{checksum, correction};
 use crate::fs::{self, Fs, OpenMode};
 
 /// The file's name in the directory of state logs.
@@ -86,7 +86,7 @@ impl Current {
             }
             return Ok((found_id == store_id).then_some((current, true)));
         }
-        let ways = mend::correct_bytes(&bytes);
+        let ways = correction::correct_bytes(&bytes);
         let mut decoded = ways.iter().filter_map(|bytes| Self::decode(bytes));
         let own = decoded.find(|(format, id, _)| (*format, *id) == (FORMAT, store_id));
         Ok(own.map(|(_, _, current)| (current, false)))
@@ -124,7 +124,7 @@ impl Current {
         put_u32(&mut bytes, crc);
         let path = directory.join(NAME);
         fs::replace(file_system, &path, &bytes).at(&path)?;
-        // Nothing rests on the copy while the file is there, so it need not be durable.
+        // Nothing depends on the copy while the file is there, so it need not be durable.
         let copy = own_directory(directory, self.number).join(COPY);
         let _ = file_system.open(&copy, OpenMode::Create).and_then(|file| file.write_at(&bytes, 0));
         Ok(())

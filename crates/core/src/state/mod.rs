@@ -1,8 +1,8 @@
 //! The state log: small values by name, of which only the newest counts. It is a second store of
 //! the same engine inside the store's directory, made with the first value.
 //!
-//! Invariants: a value rests on synced events only, so the state log is never ahead of the log. A
-//! value that may have been lost is never taken for one that was never set.
+//! Invariants: a value depends on synced events only, so the state log is never ahead of the log. A value
+//! that may have been lost is never taken for one that was never set.
 
 mod check;
 mod compacting;
@@ -19,13 +19,13 @@ use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 
+use crate::change::{COMPLETE, complete_value};
 use crate::error::{Error, Result};
-use crate::node::{COMPLETE, complete_value};
+use crate::format::state::{DIRECTORY, StateKind, StateValue};
 use crate::progress::WorkCounter;
 use crate::query::BatchEvent;
-use crate::store::core::Core;
+use crate::raw::RawStore;
 
-pub use check::{LostValue, StateDamage, StateReport};
 pub(crate) use current::Current;
 use name::prefix_of;
 pub(crate) use name::{snapshot_name, snapshots_of};
@@ -33,80 +33,17 @@ use state_store::Entry;
 pub(crate) use state_store::{StateStore, directory_of};
 use value::Stored;
 
-/// The directory of the state log in that of the store.
-pub(crate) const DIRECTORY: &str = "state";
-
 /// Most values of a page of a list.
 const PAGE_VALUES: usize = 256;
 /// Bytes at which a page of a list ends.
 const PAGE_BYTES: usize = 1 << 20;
 
-/// The part of the store that a value belongs to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum StateKind {
-    /// Values of the application.
-    Meta,
-    /// Saved states of folds.
-    Snapshot,
-    /// Places of consumers.
-    Consumer,
-    /// Keys that consumers have set aside.
-    Waiting,
-    /// Rules of retention.
-    Retention,
-    /// What is known of each read model.
-    Model,
-    /// A value by which the nodes of a cluster tell each other something.
-    Node,
-}
-
 impl StateKind {
-    const ALL: [Self; 7] = [
-        Self::Meta,
-        Self::Snapshot,
-        Self::Consumer,
-        Self::Waiting,
-        Self::Retention,
-        Self::Model,
-        Self::Node,
-    ];
-
-    /// The kind with a name.
-    pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.name() == name)
-    }
-
-    /// Its name.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Meta => "meta",
-            Self::Snapshot => "snapshot",
-            Self::Consumer => "consumer",
-            Self::Waiting => "waiting",
-            Self::Retention => "retention",
-            Self::Model => "model",
-            Self::Node => "node",
-        }
-    }
-
     /// Whether a lost value has to be noticed when it is asked for. Snapshots are made again, and hidden
     /// events tell of those that cannot be. A key that is set aside is lost with its consumer.
     fn is_missed(self) -> bool {
         matches!(self, Self::Meta | Self::Consumer | Self::Model | Self::Retention)
     }
-}
-
-/// A value to set.
-#[derive(Debug, Clone, Copy)]
-pub struct StateValue<'a> {
-    /// Its kind.
-    pub kind: StateKind,
-    /// Its name, of any length.
-    pub name: &'a str,
-    /// The value; `None` removes it.
-    pub value: Option<&'a [u8]>,
-    /// The position of the newest event that the value is made from. A value is lost with it.
-    pub rests_on: Option<u64>,
 }
 
 /// Some values of a list.
@@ -115,7 +52,7 @@ pub struct StatePage {
     /// Names and values, in bytewise order of the names. A missing value is lost. If the list may lack
     /// names that nobody knows, it ends with the prefix itself, without a value.
     pub values: Vec<(String, Option<Vec<u8>>)>,
-    /// The place after which the list goes on; `None` at its end.
+    /// The cursor after which the list goes on; `None` at its end.
     pub next: Option<String>,
 }
 
@@ -175,27 +112,26 @@ enum Newest {
 /// Reads and sets the values in the state log of a store.
 #[derive(Debug, Clone, Copy)]
 pub struct StateLog<'a> {
-    store: &'a Core,
+    store: &'a RawStore,
     slot: &'a StateSlot,
 }
 
 impl<'a> StateLog<'a> {
-    pub(crate) fn new(store: &'a Core, slot: &'a StateSlot) -> Self {
+    pub(crate) fn new(store: &'a RawStore, slot: &'a StateSlot) -> Self {
         Self { store, slot }
     }
 
     /// Returns a value; `None` if there is none.
     ///
-    /// Fails with [`Error::StateLost`] if a value of the application, a consumer's place or a retention
-    /// rule may have been lost. Setting or removing the value ends that.
+    /// Fails with [`Error::StateLost`] if a value of the application, a consumer's checkpoint or a
+    /// retention rule may have been lost. Setting or removing the value ends that.
     pub fn get(self, kind: StateKind, name: &str) -> Result<Option<Vec<u8>>> {
         match self.read((Newest::Absent, Newest::Lost), |open| open.newest(kind, name))? {
             Newest::Absent => Ok(None),
             Newest::Stored(stored) if (kind, name) == (StateKind::Node, COMPLETE) => {
-                Ok(stored.value.filter(|value| *value == complete_value(self.store)))
+                Ok(stored.value.filter(|value| *value == complete_value(self.store.stubs())))
             }
-            // The log is looked at after the state log, so it has everything that the value rests
-            // on.
+            // The log is looked at after the state log, so it has everything that the value depends on.
             Newest::Stored(stored) if self.is_within_log(&stored)? => Ok(stored.value),
             Newest::Stored(_) | Newest::Lost if !kind.is_missed() => Ok(None),
             Newest::Stored(_) | Newest::Lost => Err(Error::StateLost { name: name.to_owned() }),
@@ -203,12 +139,12 @@ impl<'a> StateLog<'a> {
     }
 
     /// The position of the newest event that a value is made from. `None` if there is no value, or it
-    /// rests on no event.
+    /// depends on no event.
     pub fn newest_event_of(self, kind: StateKind, name: &str) -> Result<Option<u64>> {
         let newest = self.read((Newest::Absent, Newest::Lost), |open| open.newest(kind, name))?;
         let Newest::Stored(stored) = newest else { return Ok(None) };
         let is_there = stored.value.is_some() && self.is_within_log(&stored)?;
-        Ok(stored.rests_on.filter(|_| is_there).map(|event| event.position))
+        Ok(stored.depends_on.filter(|_| is_there).map(|event| event.position))
     }
 
     /// Lists values whose names begin with a prefix. `after` is [`StatePage::next`] of the page
@@ -246,8 +182,8 @@ impl<'a> StateLog<'a> {
         })
     }
 
-    /// The name and the value in a whole event. The value is `None` if it was removed, and `Some(None)`
-    /// if it is lost with the event that it rests on.
+    /// The name and the value in a whole event. The value is `None` if it was removed, and `Some(None)` if
+    /// it is lost with the event that it depends on.
     #[expect(clippy::option_option, reason = "a removed value and a lost one are two things")]
     fn value_in(
         self,
@@ -262,7 +198,7 @@ impl<'a> StateLog<'a> {
         Ok((stored.name, stored.value.filter(|_| is_there).map(Some)))
     }
 
-    /// Whether a value has to be missed because the log does not have the event that it rests on.
+    /// Whether a value has to be missed because the log does not have the event that it depends on.
     fn is_lost_with_event(self, kind: StateKind, stored: &Stored) -> Result<bool> {
         Ok(kind.is_missed() && stored.value.is_some() && !self.is_within_log(stored)?)
     }
@@ -292,9 +228,9 @@ impl<'a> StateLog<'a> {
         }
     }
 
-    /// Whether the log has the event that a value rests on.
+    /// Whether the log has the event that a value depends on.
     fn is_within_log(self, stored: &Stored) -> Result<bool> {
-        stored.rests_on.map_or(Ok(true), |event| self.store.has_event(event))
+        stored.depends_on.map_or(Ok(true), |event| self.store.has_event(event))
     }
 
     /// Reads from the state log.
@@ -451,7 +387,7 @@ impl<'a> StateLog<'a> {
             }
         }
         if made.is_ok() && !open.is_whole() {
-            // It stays for whoever wants to mend it.
+            // It stays for whoever wants to recover it.
             let directory = self.store.directory().join(DIRECTORY);
             Current::keep(self.store.fs(), &directory, open.current.number);
         }
@@ -461,7 +397,7 @@ impl<'a> StateLog<'a> {
 
 /// Notes in the manifest that a store has a state log, if it has one in any state. An older version may have
 /// cleared the note.
-pub(crate) fn note_if_there(store: &Core) -> Result<()> {
+pub(crate) fn note_if_there(store: &RawStore) -> Result<()> {
     let is_there = Current::exists(store.fs(), &store.directory().join(DIRECTORY))?;
     if is_there { store.note_state_log() } else { Ok(()) }
 }

@@ -1,8 +1,8 @@
 //! The work of a node that waits for the journal. Each piece stays here until its outcome is final, because
-//! it is judged again if another node's item takes the place of its own.
+//! it is validated again if another node's item takes the place of its own.
 //!
-//! Appends get their outcomes in their order. Values and forgettings have a lane of their own, so that they do
-//! not wait for appends that another node judges, nor these for them.
+//! Appends get their outcomes in their order. Values and tombstones have a lane of their own, so that they do
+//! not wait for appends that another node validates, nor these for them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,17 +11,18 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::delivery::Delivery;
-use super::queue::{Outcome, OutcomeSink, Queue, Submission};
+use super::queue::{Queue, Submission};
+use crate::change::Command;
 use crate::error::{Error, Result};
-use crate::node::Decision;
-use crate::submission::{Stamping, as_repeated, is_repeated, lend};
+use crate::outcome::{Outcome, OutcomeSink};
+use crate::submission::{RetryContext, as_repeated, is_repeated, lend};
 
 /// A piece of work.
 #[derive(Debug)]
 pub(crate) enum Task {
     /// A packed append, or the error with which the queue has refused it.
     Append(Result<Vec<u8>>),
-    Decision(Decision),
+    Command(Command),
 }
 
 impl Task {
@@ -34,7 +35,7 @@ impl Task {
     fn bytes(&self) -> usize {
         match self {
             Self::Append(bytes) => bytes.as_ref().map_or(0, Vec::len),
-            Self::Decision(decision) => decision.bytes(),
+            Self::Command(command) => command.bytes(),
         }
     }
 }
@@ -43,10 +44,10 @@ impl Task {
 enum Stage {
     Waiting,
     /// It is in the item under way.
-    Judged(Outcome),
+    Validated(Outcome),
     /// Its item was found in the journal, which has confirmed no put since.
     Found(Outcome),
-    /// Another node judges it.
+    /// Another node validates it.
     Lent,
     Done(Outcome),
 }
@@ -74,7 +75,7 @@ impl Entry {
     }
 }
 
-/// Work that was taken to be judged, with the numbers by which it is found again.
+/// Work that was taken to be validated, with the numbers by which it is found again.
 pub(crate) type Taken = Vec<(u32, Arc<Task>)>;
 
 /// A number for each lane.
@@ -82,14 +83,14 @@ pub(crate) type Taken = Vec<(u32, Arc<Task>)>;
 pub struct Lanes {
     /// Appends.
     pub appends: usize,
-    /// Values and forgettings.
-    pub decisions: usize,
+    /// Values and tombstones.
+    pub commands: usize,
 }
 
 #[derive(Default)]
 struct Entries {
     appends: VecDeque<Entry>,
-    decisions: VecDeque<Entry>,
+    commands: VecDeque<Entry>,
     /// The last numbers of the two lanes.
     serial: u32,
     decided: u32,
@@ -99,7 +100,7 @@ struct Entries {
 
 impl Entries {
     fn all(&mut self) -> impl Iterator<Item = &mut Entry> {
-        self.appends.iter_mut().chain(&mut self.decisions)
+        self.appends.iter_mut().chain(&mut self.commands)
     }
 
     fn find(&mut self, serial: u32) -> Option<&mut Entry> {
@@ -107,7 +108,7 @@ impl Entries {
         let nth = (serial.wrapping_sub(first) >> 1) as usize;
         match serial & 1 {
             0 => self.appends.get_mut(nth),
-            _ => self.decisions.iter_mut().find(|entry| entry.serial == serial),
+            _ => self.commands.iter_mut().find(|entry| entry.serial == serial),
         }
     }
 }
@@ -143,9 +144,9 @@ impl Backlog {
         self.add(tasks, &sink)
     }
 
-    pub(crate) fn add_decision(&self, one: Decision, sink: &Arc<dyn OutcomeSink>) -> Result<()> {
+    pub(crate) fn add_command(&self, one: Command, sink: &Arc<dyn OutcomeSink>) -> Result<()> {
         self.queue.count_without_bytes();
-        self.add([(0, Task::Decision(one))].into_iter(), sink)
+        self.add([(0, Task::Command(one))].into_iter(), sink)
     }
 
     fn add(
@@ -165,7 +166,7 @@ impl Backlog {
                 (&mut entries.appends, entries.serial, bytes.as_deref().unwrap_or_default())
             } else {
                 entries.decided = entries.decided.wrapping_add(2) | 1;
-                (&mut entries.decisions, entries.decided, &[][..])
+                (&mut entries.commands, entries.decided, &[][..])
             };
             is_news |= !lane.back().is_some_and(Entry::is_waiting);
             let bytes = bytes.len() as u64;
@@ -178,17 +179,17 @@ impl Backlog {
         Ok(())
     }
 
-    /// The numbers of those that wait to be judged, and of all.
+    /// The numbers of those that wait to be validated, and of all.
     pub(crate) fn count(&self) -> (Lanes, usize) {
         let entries = self.entries.lock();
         let waiting =
             |lane: &VecDeque<Entry>| lane.len() - lane.partition_point(|one| !one.is_waiting());
         let lanes =
-            Lanes { appends: waiting(&entries.appends), decisions: waiting(&entries.decisions) };
-        (lanes, entries.appends.len() + entries.decisions.len())
+            Lanes { appends: waiting(&entries.appends), commands: waiting(&entries.commands) };
+        (lanes, entries.appends.len() + entries.commands.len())
     }
 
-    /// Returns the first decisions and appends that wait, as far as they fit into `room` bytes. The first
+    /// Returns the first commands and appends that wait, as far as they fit into `room` bytes. The first
     /// one always does.
     pub(crate) fn take(&self, most: Lanes, room: usize) -> (Taken, Taken) {
         let entries = self.entries.lock();
@@ -202,19 +203,19 @@ impl Backlog {
             });
             fitting.map(|entry| (entry.serial, Arc::clone(&entry.task))).collect()
         };
-        (take(&entries.decisions, most.decisions), take(&entries.appends, most.appends))
+        (take(&entries.commands, most.commands), take(&entries.appends, most.appends))
     }
 
     /// Notes the outcomes of an item that is about to be put. Returns false, and notes nothing, if some of
     /// its work was given up meanwhile: its caller was told that it is not written.
-    pub(crate) fn judge(&self, outcomes: Vec<(u32, Outcome)>) -> bool {
+    pub(crate) fn set_outcomes(&self, outcomes: Vec<(u32, Outcome)>) -> bool {
         let mut entries = self.entries.lock();
         if !outcomes.iter().all(|(serial, _)| entries.find(*serial).is_some()) {
             return false;
         }
         for (serial, outcome) in outcomes {
             if let Some(entry) = entries.find(serial) {
-                entry.stage = Stage::Judged(outcome);
+                entry.stage = Stage::Validated(outcome);
             }
         }
         true
@@ -223,7 +224,7 @@ impl Backlog {
     /// Lets the work of the item under way wait again.
     pub(crate) fn lose(&self) {
         self.advance(|stage| match stage {
-            Stage::Judged(_) => Stage::Waiting,
+            Stage::Validated(_) => Stage::Waiting,
             other => other,
         });
     }
@@ -231,8 +232,10 @@ impl Backlog {
     /// Notes that the item under way is in the journal. Outcomes leave if the journal has confirmed that.
     pub(crate) fn keep(&self, is_confirmed: bool) {
         self.advance(|stage| match stage {
-            Stage::Judged(outcome) | Stage::Found(outcome) if is_confirmed => Stage::Done(outcome),
-            Stage::Judged(outcome) => Stage::Found(outcome),
+            Stage::Validated(outcome) | Stage::Found(outcome) if is_confirmed => {
+                Stage::Done(outcome)
+            }
+            Stage::Validated(outcome) => Stage::Found(outcome),
             other => other,
         });
     }
@@ -245,9 +248,9 @@ impl Backlog {
         self.deliver(&mut entries);
     }
 
-    /// Packs the first appends that wait for another node. Each gets a stamp, so that it is stored once,
-    /// whichever node judges it in the end.
-    pub(crate) fn lend(&self, stamping: &Stamping<'_>, room: usize) -> Vec<u8> {
+    /// Packs the first appends that wait for another node. Each gets a retry header, so that it is stored
+    /// once, whichever node validates it in the end.
+    pub(crate) fn lend(&self, retry_context: &RetryContext<'_>, room: usize) -> Vec<u8> {
         let mut entries = self.entries.lock();
         let mut packed = Vec::new();
         for entry in entries.appends.iter_mut().filter(|entry| entry.is_waiting()) {
@@ -255,7 +258,7 @@ impl Backlog {
                 Task::Append(Ok(bytes))
                     if packed.is_empty() || packed.len() + bytes.len() <= room =>
                 {
-                    let lent = lend(bytes, entry.serial, stamping);
+                    let lent = lend(bytes, entry.serial, retry_context);
                     packed.extend_from_slice(&lent);
                     (entry.task, entry.stage) = (Arc::new(Task::Append(Ok(lent))), Stage::Lent);
                 }
@@ -277,7 +280,7 @@ impl Backlog {
             }
         }
         self.deliver(&mut entries);
-        // What is left is judged in its order, so an append that the queue has refused waits too.
+        // What is left is validated in its order, so an append that the queue has refused waits too.
         for entry in entries.appends.iter_mut().take_while(|entry| !entry.is_waiting()) {
             if let Task::Append(Ok(bytes)) = &*entry.task {
                 entry.task = Arc::new(Task::Append(Ok(as_repeated(bytes))));
@@ -293,10 +296,10 @@ impl Backlog {
         for entry in entries.all().filter(|entry| now.duration_since(entry.since) >= after) {
             let may_be_written = match &entry.stage {
                 Stage::Done(_) => continue,
-                Stage::Waiting | Stage::Judged(Err(_)) | Stage::Found(Err(_)) => {
+                Stage::Waiting | Stage::Validated(Err(_)) | Stage::Found(Err(_)) => {
                     entry.is_repeated()
                 }
-                Stage::Judged(Ok(_)) | Stage::Found(Ok(_)) | Stage::Lent => true,
+                Stage::Validated(Ok(_)) | Stage::Found(Ok(_)) | Stage::Lent => true,
             };
             entry.stage =
                 Stage::Done(Err(if may_be_written { unknown } else { not_written }.clone()));
@@ -316,7 +319,7 @@ impl Backlog {
     /// Delivers the outcomes that are final, as far as all before them are. The lock keeps their order.
     fn deliver(&self, entries: &mut Entries) {
         let mut delivery = Delivery::default();
-        for lane in [&mut entries.appends, &mut entries.decisions] {
+        for lane in [&mut entries.appends, &mut entries.commands] {
             let done = lane.iter().take_while(|one| matches!(one.stage, Stage::Done(_))).count();
             for entry in lane.drain(..done) {
                 if let Stage::Done(outcome) = entry.stage {

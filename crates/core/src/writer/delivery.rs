@@ -3,10 +3,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::queue::{Outcome, OutcomeSink, Queue, Submission, SyncRequest, Work};
+use super::queue::{Queue, Submission, SyncRequest, Work};
 use crate::error::Error;
-use crate::log::{Forgotten, Shared};
-use crate::submission::Durability;
+use crate::log::{Shared, TombstoneSet};
+use crate::options::Durability;
+use crate::outcome::{Outcome, OutcomeSink};
 
 /// An append whose outcome is not delivered yet.
 #[derive(Debug)]
@@ -29,7 +30,7 @@ pub(super) struct Delivery {
     /// The outcomes so far have to be synced before they are delivered.
     pub(super) sync: bool,
     /// Everything that is hidden once the group is released, if the group changes that.
-    pub(super) forgotten: Option<Arc<Forgotten>>,
+    pub(super) tombstones: Option<Arc<TombstoneSet>>,
 }
 
 impl Delivery {

@@ -8,53 +8,17 @@ use std::time::Instant;
 
 use parking_lot::{Condvar, Mutex};
 
-use super::announced::Announced;
+use super::commit_delay::CommitDelay;
 use super::spin::yield_once;
 use super::waiter::Gate;
 use crate::error::{Argument, Error, Result};
-use crate::format::forgetting::Forgetting;
+use crate::format::tombstone::Tombstone;
+use crate::outcome::OutcomeSink;
 
 /// Whether the machine has several cores. Waiting without sleeping pays only where other threads
 /// can work meanwhile. The answer is read from several files, so it is kept.
 static SEVERAL_CORES: LazyLock<bool> =
     LazyLock::new(|| std::thread::available_parallelism().is_ok_and(|cores| cores.get() > 1));
-
-/// The receipt of an accepted append.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Receipt {
-    /// Positions of the first and the last event; `None` for an empty append.
-    pub positions: Option<(u64, u64)>,
-    /// Versions of the first and the last event, each in its own entity.
-    pub versions: Option<(u64, u64)>,
-    /// Number of events.
-    pub count: u32,
-    /// Nothing was written: an earlier append had the same ids.
-    pub duplicate: bool,
-    /// Readers do not see all events of that append any more.
-    pub deleted: bool,
-    /// The version of every event, if they are of several entities.
-    pub each_version: Vec<u64>,
-    /// Seconds by which the recorded time is ahead of the machine's.
-    pub recorded_ahead_s: u32,
-}
-
-/// The outcome of an append.
-pub type Outcome = Result<Receipt>;
-
-/// Takes outcomes, in log order. A thread of the writer calls it, so it must not block.
-pub trait OutcomeSink: Send + Sync + std::fmt::Debug {
-    /// Takes the outcomes of a group, each with the sequence number that came with the append.
-    fn deliver(&self, outcomes: Vec<(u32, Outcome)>);
-
-    /// Called when all sinks have had the outcomes of a group.
-    fn wake(&self) {}
-
-    /// Whether a submission answers each delivery, if only an empty one. A group that is to be
-    /// synced then waits a moment for it.
-    fn answers(&self) -> bool {
-        false
-    }
-}
 
 /// Packed appends, and the sink for their outcomes.
 #[derive(Debug)]
@@ -64,7 +28,7 @@ pub(crate) struct Submission {
     pub(crate) appends: Vec<(u32, std::result::Result<std::ops::Range<usize>, Error>)>,
     pub(crate) sink: Arc<dyn OutcomeSink>,
     /// The events that the only append hides from readers, or shows again, in the same commit.
-    pub(crate) forgetting: Option<Forgetting>,
+    pub(crate) tombstone: Option<Tombstone>,
 }
 
 /// Work for the writer.
@@ -149,7 +113,7 @@ pub(crate) struct Queue {
     state: Mutex<QueuedWork>,
     changed: Condvar,
     max_bytes: u64,
-    announced: Announced,
+    commit_delay: CommitDelay,
     /// A thread is building a group and will take new work until it closes the group, so no other
     /// thread has to be woken.
     is_draining: AtomicBool,
@@ -166,7 +130,7 @@ impl Queue {
             state: Mutex::default(),
             changed: Condvar::new(),
             max_bytes,
-            announced: Announced::default(),
+            commit_delay: CommitDelay::default(),
             is_draining: AtomicBool::new(false),
             ready: AtomicBool::new(false),
             gates: Default::default(),
@@ -196,7 +160,7 @@ impl Queue {
             }
             state.pending_appends += 1;
         }
-        Ok(Submission { bytes, appends, sink, forgetting: None })
+        Ok(Submission { bytes, appends, sink, tombstone: None })
     }
 
     /// Counts work that gets an outcome like an append, and is always taken.
@@ -211,7 +175,7 @@ impl Queue {
             return Err(Error::Closed);
         }
         state.work.push_back(work);
-        self.announced.set(more);
+        self.commit_delay.set(more);
         self.ready.store(true, Ordering::Release);
         drop(state);
         if !self.is_draining.load(Ordering::Acquire) {
@@ -250,14 +214,14 @@ impl Queue {
 
     /// Announces whether more work follows at once.
     pub(super) fn announce(&self, more: bool) {
-        self.announced.set(more);
+        self.commit_delay.set(more);
     }
 
     /// Waits a moment for announced work. The caller then takes it with `pop`.
-    pub(super) fn await_announced(&self) {
+    pub(super) fn delay_commit(&self) {
         let is_ready = || self.ready.load(Ordering::Acquire);
-        if *SEVERAL_CORES && !is_ready() && self.announced.is_worth_waiting() {
-            self.announced.wait(is_ready, yield_once);
+        if *SEVERAL_CORES && !is_ready() && self.commit_delay.is_worth_waiting() {
+            self.commit_delay.wait(is_ready, yield_once);
         }
     }
 

@@ -25,8 +25,8 @@ use crate::fs::read_around;
 use crate::index::IndexFile;
 use crate::log::{CopiedBlock, run_name};
 use crate::progress::Progress;
+use crate::raw::RawStore;
 use crate::segment::{HEADER_PAGE, Segment, SegmentHeader, file_name};
-use crate::store::core::Core;
 
 pub(super) use source::frame_before;
 use source::{Source, references};
@@ -38,7 +38,7 @@ const ATTEMPTS_MAX: u32 = 4;
 
 /// The damaged segments of a log, in order, and the log as it can be read.
 struct Salvage<'a> {
-    store: &'a Core,
+    store: &'a RawStore,
     surveys: Vec<Survey>,
 }
 
@@ -111,7 +111,7 @@ impl Plan {
         &self,
         manifest: &Manifest,
         damage: &[Damage],
-        store: &Core,
+        store: &RawStore,
     ) -> Result<Vec<Survey>> {
         let mut last_damage = BTreeMap::new();
         for one in damage {
@@ -201,9 +201,8 @@ impl Plan {
             for one in
                 self.planned.iter_mut().flat_map(|blocks| blocks.lost.extract_if(.., stood_here))
             {
-                let forgetting = one.block.encode();
-                starts
-                    .push(FrameStart { forgetting, ..FrameStart::new(one.base, one.recorded_us) });
+                let tombstone = one.block.encode();
+                starts.push(FrameStart { tombstone, ..FrameStart::new(one.base, one.recorded_us) });
             }
             if gap.may_hide_events() {
                 self.note_loss(survey.source.header.number, gap.offsets.start)?;
@@ -230,7 +229,7 @@ impl Plan {
         let SegmentHeader { number, generation, .. } = survey.source.header;
         let path = self.segments().join(file_name(number, generation));
         let (file, length) = (self.name_of(&path), bytes.len() as u64);
-        self.forget_corrections(number);
+        self.discard_corrections(number);
         self.steps.push(RepairStep {
             action: Action::Salvage,
             segment: number,

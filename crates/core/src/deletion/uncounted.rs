@@ -1,0 +1,47 @@
+//! Entities that indexes fail to count. An index counts an entity at its first event, which keeps its record
+//! in every compaction. But that record can be lost with damage, and if the events after it have no records,
+//! a repair cannot tell whose it was.
+
+use crate::error::{Error, Result};
+use crate::fs::{borrowing, wait_policy};
+use crate::index::{EntityEntry, Part};
+use crate::log::{View, record_of};
+
+/// Number of entities whose oldest record follows an event without a record. Only a repair changes it.
+pub(crate) fn count_uncounted(view: &View) -> Result<u64> {
+    let mut count = 0;
+    for part in view.parts().iter().skip_while(|part| !part.segment().header.is_salvaged) {
+        if wait_policy::must_not_wait() {
+            return Err(Error::WouldWait);
+        }
+        let mut add = |entity: &str| {
+            match borrowing(|| is_uncounted(view, part, entity)) {
+                // Reads of the entity report the damage.
+                Err(Error::Corrupt { .. }) => {}
+                found => count += u64::from(found?),
+            }
+            Ok(())
+        };
+        match part {
+            Part::Tail(tail) => tail.entities().iter().try_for_each(|name| add(name))?,
+            Part::File(index) => borrowing(|| {
+                index.each_history(|name, _, _, versions| match versions.at(0) {
+                    0 => Ok(()),
+                    _ => add(&String::from_utf8_lossy(name)),
+                })
+            })?,
+        }
+    }
+    Ok(count)
+}
+
+fn is_uncounted(view: &View, part: &Part, entity: &str) -> Result<bool> {
+    let Some(entry) = part.entity(entity)?.filter(EntityEntry::continues) else { return Ok(false) };
+    let follows_no_record = match (entry.previous, part.posting(&entry, 0)?) {
+        (Some(position), _) => view.purge_stub(position)?.is_some(),
+        // A stub that follows nothing is counted as a first event.
+        (None, Some(first)) => record_of(part, first)?.parse()?.back > 0,
+        (None, None) => false,
+    };
+    Ok(follows_no_record && view.cut(part.base()).head_of(entity)?.is_none())
+}

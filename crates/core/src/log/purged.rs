@@ -1,0 +1,172 @@
+//! Reads the purge stubs of events that have no record any more.
+
+use roaring::RoaringBitmap;
+
+use super::found::{FoundRecord, record_of};
+use super::layout::Layout;
+use super::tombstones::TombstoneSet;
+use super::view::View;
+use crate::chain::Hash;
+use crate::error::{Error, Result};
+use crate::format::frame::FrameHeader;
+use crate::format::purge_stubs::{PurgeStub, PurgeStubs};
+use crate::format::record::{LOST_LINK, Record};
+use crate::fs::borrowing;
+use crate::index::Part;
+use crate::positions::Positions;
+use crate::segment::Segment;
+
+/// Most events of [`perhaps_emptied`]. Each is looked up when entities are counted.
+const EMPTIED_MAX: u64 = 1 << 16;
+
+/// The hidden events that may have become the newest of their entities, because events from `end` on are lost.
+pub(crate) fn perhaps_emptied(hidden: &Positions, end: u64) -> Positions {
+    let older = hidden.count(0..end).saturating_sub(EMPTIED_MAX);
+    let below = hidden.iter().take_while(|position| *position < end);
+    Positions::from_sorted(below.skip(older as usize))
+}
+
+/// The purge stub of an event of a part. `None` if it has a record.
+fn purge_stub_of(part: &Part, local: u32) -> Result<Option<PurgeStub>> {
+    let Some((first, offset)) = part.block_of(local)? else { return Ok(None) };
+    part.segment().with_purge_stubs(offset, |purge_stubs| purge_stubs.at(local - first)).map(Some)
+}
+
+/// Local numbers of events without a record whose id has this hash.
+pub(super) fn with_removed_id(part: &Part, hash: u64) -> Result<Vec<u32>> {
+    let mut found = Vec::new();
+    if part.removed_count().ids > 0 {
+        for (first, offset) in part.blocks()? {
+            let places = |purge_stubs: &PurgeStubs<'_>| Some(purge_stubs.places_with(hash));
+            let places = part.segment().with_purge_stubs(offset, places)?;
+            found.extend(places.into_iter().map(|place| first + place));
+        }
+    }
+    Ok(found)
+}
+
+/// The link of an event of a part, or its beginning if nobody needs the rest.
+pub(crate) fn link_of(part: &Part, local: u32) -> Result<Hash> {
+    match purge_stub_of(part, local)? {
+        Some(purge_stub) => Ok(purge_stub.link),
+        None => Ok(*record_of(part, local)?.parse()?.link),
+    }
+}
+
+/// Hides the stubs of lost events, and the events that compactions have removed if the frames that hid them are
+/// lost. Only damage takes such frames, so the indexes of a whole log are read only if `is_suspect`, or if their
+/// counts show it.
+pub(crate) fn hide_removed(
+    layout: &Layout,
+    tombstones: &mut TombstoneSet,
+    is_suspect: bool,
+) -> Result<()> {
+    for part in &layout.parts {
+        let positions = part.base()..part.base() + u64::from(part.count());
+        let removed = u64::from(part.removed_count().all);
+        let is_suspect = is_suspect || part.segment().header.is_salvaged;
+        if removed > 0 && (is_suspect || tombstones.hidden.count(positions) < removed) {
+            match hide_removed_in(part, tombstones) {
+                // Reads of the part report the damage.
+                Err(Error::Corrupt { .. }) => {}
+                hidden => hidden?,
+            }
+        }
+    }
+    Ok(())
+}
+
+fn hide_removed_in(part: &Part, tombstones: &mut TombstoneSet) -> Result<()> {
+    let range = part.base()..part.base() + u64::from(part.count());
+    let positions = |locals: &RoaringBitmap| {
+        Positions::from_sorted(locals.iter().map(|local| range.start + u64::from(local)))
+    };
+    let unexplained = part.removed()? - tombstones.hidden.locals(&range);
+    let places = part.places()?;
+    tombstones.emptied.add(&positions(&(&unexplained & &places)));
+    if part.segment().header.is_salvaged {
+        let stubs = stubs_in(part)?;
+        if let Some(last) = (&stubs - &places).max() {
+            let end = range.start + u64::from(last);
+            tombstones.emptied.add(&perhaps_emptied(&tombstones.hidden, end));
+        }
+        tombstones.emptied.add(&positions(&(&stubs & &places)));
+        tombstones.add_stubs(&positions(&stubs));
+    }
+    tombstones.hidden.add(&positions(&unexplained));
+    Ok(())
+}
+
+/// The events of a part that a repair has replaced by stubs, as far as these can be read.
+fn stubs_in(part: &Part) -> Result<RoaringBitmap> {
+    let mut stubs = RoaringBitmap::new();
+    let unless_damaged = |read: Result<()>| match read {
+        Err(Error::Corrupt { .. }) => Ok(()),
+        read => read,
+    };
+    for local in part.places()? {
+        let link = link_of(part, local);
+        unless_damaged(link.map(|link| stubs.extend((link == LOST_LINK).then_some(local))))?;
+    }
+    for (first, offset) in part.blocks()? {
+        unless_damaged(part.segment().with_purge_stubs(offset, |purge_stubs| {
+            purge_stubs.each(|event| {
+                stubs.extend((event.link == LOST_LINK).then_some(first + event.place));
+            });
+            Some(())
+        }))?;
+    }
+    Ok(stubs)
+}
+
+impl View {
+    /// The record at a position. `None` if a compaction has left no record of the event.
+    pub(crate) fn record_left(&self, position: u64) -> Result<Option<FoundRecord<'_>>> {
+        let (part, local) = self.part_at(position)?;
+        if part.block_of(local)?.is_some() { Ok(None) } else { record_of(part, local).map(Some) }
+    }
+
+    /// Runs `read` on the parsed record at a position. `None` if a compaction has left no record of the
+    /// event.
+    pub(crate) fn with_record_left<T: 'static>(
+        &self,
+        position: u64,
+        read: impl FnOnce(&Segment, &Record<'_>) -> Result<T>,
+    ) -> Result<Option<T>> {
+        borrowing(|| match self.record_left(position)? {
+            Some(found) => read(found.segment, &found.parse()?).map(Some),
+            None => Ok(None),
+        })
+    }
+
+    /// The frame with the event at a position: its segment, its offset there, and its header.
+    pub(crate) fn frame_at(&self, position: u64) -> Result<(&Segment, u64, FrameHeader)> {
+        let (part, local) = self.part_at(position)?;
+        let (offset, distance) = if let Some((_, offset)) = part.block_of(local)? {
+            let distance = |purge_stubs: &PurgeStubs<'_>| Some(purge_stubs.distance);
+            (offset.into(), part.segment().with_purge_stubs(offset, distance)?)
+        } else {
+            let found = record_of(part, local)?;
+            (found.offset, found.distance())
+        };
+        let header = part.segment().frame_of(offset, distance)?;
+        Ok((part.segment(), offset - u64::from(distance), header))
+    }
+
+    /// The purge stub of the event at a position. `None` if it has a record.
+    pub(crate) fn purge_stub(&self, position: u64) -> Result<Option<PurgeStub>> {
+        borrowing(|| {
+            let (part, local) = self.part_at(position)?;
+            purge_stub_of(part, local)
+        })
+    }
+
+    /// The link of the event at a position. Of an event that a compaction has removed, only the beginning is
+    /// left if nobody needs the rest.
+    pub(crate) fn link_at(&self, position: u64) -> Result<Hash> {
+        borrowing(|| {
+            let (part, local) = self.part_at(position)?;
+            link_of(part, local)
+        })
+    }
+}

@@ -1,0 +1,289 @@
+//! The tombstone set: all events that the log's tombstones hide from readers at one moment.
+//!
+//! Parts know the frames with such blocks, so that opening a store reads no others.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::{Range, RangeInclusive};
+use std::sync::Arc;
+
+use roaring::{MultiOps, RoaringBitmap};
+
+use super::deletion_copy::CopiedBlock;
+use super::layout::Layout;
+use crate::error::{Damage, Error, Result};
+use crate::format::frame::FrameHeader;
+use crate::format::manifest::{EXPIRY, TOMBSTONE};
+use crate::format::tombstone::{Removal, Tombstone};
+use crate::index::Part;
+use crate::positions::Positions;
+use crate::segment::{Found, Scanner, Segment};
+
+/// The address of a frame: its segment's number, and its offset there.
+pub(crate) type FrameAddress = (u64, u32);
+
+/// The events that are hidden from readers.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct TombstoneSet {
+    pub(crate) hidden: Positions,
+    /// Events that are hidden for good though nobody has deleted them: by retention rules, or because they are lost.
+    pub(crate) expired: Positions,
+    /// Those of them that were lost with damage.
+    pub(crate) lost: Positions,
+    /// All events that a repair has replaced by stubs, also those that a rule had hidden before.
+    pub(crate) stubs: Positions,
+    /// Those that rules have hidden, by the names of the rules.
+    expired_by: BTreeMap<String, Positions>,
+    /// Expired events that somebody has deleted too.
+    pub(crate) erased: Positions,
+    /// Positions that were the newest of their entity when nothing was left of it to see. The entity
+    /// may have got new events since.
+    pub(crate) emptied: Positions,
+    /// Events without these members of payload and metadata; without both if the list is empty.
+    redacted: BTreeMap<Vec<String>, Positions>,
+    /// The frames with blocks, oldest first.
+    frames: Vec<FrameAddress>,
+    /// Frames whose deletions were made by retention rules.
+    expiries: Vec<FrameAddress>,
+    /// Blocks whose frames are lost, by the addresses that stand for theirs.
+    restored: BTreeMap<FrameAddress, CopiedBlock>,
+}
+
+impl TombstoneSet {
+    /// Whether nothing was ever hidden.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.frames.is_empty() && self.hidden.is_empty()
+    }
+
+    /// The frames with blocks, oldest first.
+    pub(crate) fn frames(&self) -> &[FrameAddress] {
+        &self.frames
+    }
+
+    /// Collects the blocks of a damaged log, and those of its copy whose frames are lost.
+    pub(crate) fn merged(own: Vec<(FrameAddress, CopiedBlock)>, copied: Vec<CopiedBlock>) -> Self {
+        let mut merged = Self::default();
+        let mut copied = VecDeque::from(copied);
+        for (address, block) in own {
+            let same = copied.iter().position(|other| other.key() == block.key());
+            let is_before = |other: &&CopiedBlock| other.base <= block.base;
+            let before = same.unwrap_or_else(|| copied.iter().take_while(is_before).count());
+            copied.drain(..before).for_each(|lost| merged.restore(lost));
+            if same.is_some() {
+                copied.pop_front();
+            }
+            merged.apply(&block.block, address);
+        }
+        for lost in copied {
+            merged.restore(lost);
+        }
+        merged
+    }
+
+    /// Adds a block whose frame is lost. No frame begins so soon after the one before.
+    fn restore(&mut self, lost: CopiedBlock) {
+        let (segment, offset) = self.frames.last().copied().unwrap_or_default();
+        self.apply(&lost.block, (segment, offset + 1));
+        self.restored.insert((segment, offset + 1), lost);
+    }
+
+    /// The block that has this address because its frame is lost.
+    pub(super) fn restored(&self, address: FrameAddress) -> Option<&CopiedBlock> {
+        self.restored.get(&address)
+    }
+
+    /// The blocks whose frames are lost.
+    pub(crate) fn restored_blocks(&self) -> impl Iterator<Item = &CopiedBlock> {
+        self.restored.values()
+    }
+
+    /// Adds what the next block says.
+    pub(crate) fn apply(&mut self, block: &Tombstone, frame: FrameAddress) {
+        let positions = &block.positions;
+        match (&block.removal, block.is_undone) {
+            (Removal::Delete, false) => {
+                self.hidden.add(positions);
+                self.erased.add(&positions.common(&self.expired));
+            }
+            (Removal::Delete, true) => {
+                let mut shown = positions.clone();
+                shown.remove(&self.expired);
+                self.hidden.remove(&shown);
+                self.emptied.remove(&shown);
+                self.erased.remove(positions);
+            }
+            (Removal::Redact(members), false) => {
+                self.redacted.entry(members.clone()).or_default().add(positions);
+            }
+            (Removal::Redact(members), true) => {
+                self.redacted.entry(members.clone()).or_default().remove(positions);
+            }
+            (Removal::Expire(rule), _) => {
+                self.expired_by.entry(rule.clone()).or_default().add(positions);
+                self.hidden.add(positions);
+                self.expired.add(positions);
+                self.expiries.push(frame);
+            }
+        }
+        self.emptied.add(&block.emptied);
+        self.frames.push(frame);
+    }
+
+    /// Adds events that a repair has replaced by stubs. States miss them like those that a rule has hidden.
+    pub(super) fn add_stubs(&mut self, stubs: &Positions) {
+        let mut lost = stubs.clone();
+        lost.remove(&self.expired);
+        self.erased.add(&lost.common(&self.hidden));
+        for set in [&mut self.lost, &mut self.expired, &mut self.hidden] {
+            set.add(&lost);
+        }
+        self.stubs.add(stubs);
+    }
+
+    /// Whether only a retention rule hides the event at a position.
+    #[inline]
+    pub(crate) fn is_expired(&self, position: u64) -> bool {
+        self.expired.contains(position) && !self.erased.contains(position)
+    }
+
+    /// The events that retention rules have hidden, by the rules as the log names them.
+    pub(crate) fn expired_by(&self) -> impl Iterator<Item = (&str, &Positions)> {
+        self.expired_by.iter().map(|(rule, events)| (rule.as_str(), events))
+    }
+
+    /// The frames in which somebody has hidden something or shown it again, without those of retention
+    /// rules.
+    pub(crate) fn decisions(&self) -> impl Iterator<Item = FrameAddress> {
+        let is_expiry = |frame: &FrameAddress| self.expiries.binary_search(frame).is_ok();
+        self.frames.iter().copied().filter(move |frame| !is_expiry(frame))
+    }
+
+    /// Number of [`TombstoneSet::decisions`].
+    pub(crate) fn decision_count(&self) -> usize {
+        self.frames.len() - self.expiries.len()
+    }
+
+    /// Number of frames that retention rules have made.
+    pub(crate) fn expiry_count(&self) -> usize {
+        self.expiries.len()
+    }
+
+    /// Features that a reader must know to leave out what is hidden.
+    pub(crate) fn features(&self) -> u64 {
+        let of = |frames: &[FrameAddress], feature| if frames.is_empty() { 0 } else { feature };
+        of(&self.frames, TOMBSTONE) | of(&self.expiries, EXPIRY)
+    }
+
+    /// Notes where the frames with blocks stand after their segments were written again, as the last of
+    /// them.
+    pub(crate) fn move_frames(&mut self, segments: RangeInclusive<u64>, offsets: &[u32]) {
+        let own = self.frames.iter().copied().filter(|(number, _)| segments.contains(number));
+        let moved: Vec<(FrameAddress, u32)> = own.zip(offsets.iter().copied()).collect();
+        for frame in self.frames.iter_mut().chain(&mut self.expiries) {
+            if let Ok(nth) = moved.binary_search_by_key(frame, |(old, _)| *old) {
+                *frame = (*segments.end(), moved.get(nth).map_or(0, |(_, offset)| *offset));
+            }
+        }
+    }
+
+    /// The events of which something was removed in this way.
+    pub(crate) fn set(&self, removal: &Removal) -> Option<&Positions> {
+        match removal {
+            Removal::Delete | Removal::Expire(_) => Some(&self.hidden),
+            Removal::Redact(members) => self.redacted.get(members),
+        }
+    }
+
+    /// Lists of members that are removed from an event. An empty list stands for everything.
+    pub(crate) fn redactions_of(&self, position: u64) -> impl Iterator<Item = &[String]> {
+        let lists = self.redacted.iter().filter(move |(_, events)| events.contains(position));
+        lists.map(|(members, _)| members.as_slice())
+    }
+
+    /// Events of a range of which payload or metadata are hidden in part, counted from its start.
+    pub(crate) fn redacted_locals(&self, range: &Range<u64>) -> RoaringBitmap {
+        self.redacted.values().map(|events| events.locals(range)).union()
+    }
+
+    /// Events of which payload or metadata are hidden in part.
+    pub(crate) fn redacted(&self) -> Positions {
+        let mut redacted = Positions::default();
+        self.redacted.values().for_each(|events| redacted.add(events));
+        redacted
+    }
+
+    /// The same, and what a further block says.
+    pub(crate) fn with(&self, block: &Tombstone) -> Self {
+        let mut next = self.clone();
+        next.apply(block, FrameAddress::default());
+        next
+    }
+
+    /// Whether people have left as much of an event as with `other`. What only retention rules hide does not
+    /// count.
+    pub(crate) fn leaves_the_same(&self, other: &Self, position: u64) -> bool {
+        let is_whole = |one: &Self| one.redactions_of(position).any(<[String]>::is_empty);
+        self.is_deleted(position) == other.is_deleted(position)
+            && (self.redactions_of(position).eq(other.redactions_of(position))
+                || is_whole(self) && is_whole(other))
+    }
+
+    fn is_deleted(&self, position: u64) -> bool {
+        self.hidden.contains(position) && !self.is_expired(position)
+    }
+
+    /// Reads the blocks of frames at `from` and after it. `None` if there are none. Blocks that are
+    /// damaged are added to `damage`, and hide nothing.
+    pub(crate) fn catch_up(
+        layout: &Layout,
+        from: FrameAddress,
+        damage: &mut Vec<Damage>,
+    ) -> Result<Option<Self>> {
+        let is_new = |part: &&Part| {
+            (part.segment().header.number, part.extent().end) > (from.0, from.1.into())
+        };
+        let fresh: Vec<&Part> = layout.parts.iter().rev().take_while(is_new).collect();
+        let mut next: Option<Self> = None;
+        for part in fresh.into_iter().rev() {
+            let segment = part.segment();
+            let offsets = match part.tombstone_offsets() {
+                Err(Error::Corrupt { damage: found }) => {
+                    damage.extend(found);
+                    continue;
+                }
+                offsets => offsets?,
+            };
+            for offset in offsets {
+                let frame = (segment.header.number, offset);
+                if frame < from {
+                    continue;
+                }
+                match read_tombstone(segment, offset) {
+                    Ok((_, block)) => next
+                        .get_or_insert_with(|| Self::clone(&layout.tombstones))
+                        .apply(&block, frame),
+                    Err(Error::Corrupt { damage: found }) => damage.extend(found),
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        Ok(next)
+    }
+}
+
+/// Reads the block of the frame at an offset, and the frame's header.
+pub(super) fn read_tombstone(
+    segment: &Arc<Segment>,
+    offset: u32,
+) -> Result<(FrameHeader, Tombstone)> {
+    let offset = u64::from(offset);
+    let mut scanner = Scanner::new(segment, offset, segment.end());
+    let reason = match scanner.next()? {
+        Found::Frame(frame) => match frame.tombstone() {
+            Some(block) => return Ok((frame.header, block)),
+            None => "the frame says in no known way what it hides",
+        },
+        Found::Damaged(reason) => reason,
+        Found::Zeros | Found::Limit => "a frame that hides events is missing",
+    };
+    Err(segment.damaged(offset, 0, reason))
+}

@@ -1,0 +1,502 @@
+//! The maintenance thread, which works beside the writer. It prepares the next segment's file and writes
+//! the derived files. Jobs that the writer may have to wait for (a spare, a run) are done at once, even in
+//! the middle of a merge, so that appends go on. The writer waits only when maintenance falls far behind.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::thread::JoinHandle;
+
+use parking_lot::{Condvar, Mutex};
+
+use super::{
+    extend_key_index, merge_key_index, merge_runs, merge_sealed, renew_key_index, unmerged,
+    unwritten, update_catalog, write_run,
+};
+use crate::error::{AtPath, Error, Result};
+use crate::format::manifest::{COMPACTED, Manifest, THINNED};
+use crate::fs::{ALLOCATES_HOLES, File, OpenMode};
+use crate::index::keys::Pace;
+use crate::index::{FrameTotals, Part, Tail};
+use crate::log::{Durable, Reached, Shared};
+use crate::positions::Positions;
+use crate::segment::{HEADER_PAGE, Segment, SegmentHeader, is_spare};
+
+/// Jobs that may wait before the writer has to.
+const BACKLOG_MAX: usize = 4;
+/// Sealed segments that may wait for their index before the writer has to wait.
+const UNMERGED_MAX: usize = 4;
+/// Times that a compaction has the indexes of sealed segments made. A damaged run is made again first.
+const INDEX_TRIES: usize = 2;
+/// Unwritten tails that are allowed when a new segment begins. With more, the append fails.
+const UNWRITTEN_MAX: usize = 8;
+
+/// A file for the next segment. It is allocated and listed in the manifest, and its header is not
+/// yet written, or torn.
+#[derive(Debug, Clone)]
+pub(crate) struct Spare {
+    pub(crate) file: Arc<dyn File>,
+    pub(crate) path: PathBuf,
+    pub(crate) number: u64,
+    pub(crate) size: u64,
+}
+
+/// A job for the maintenance thread.
+#[derive(Debug)]
+pub(crate) enum Job {
+    /// Prepare the file of a coming segment.
+    Spare { number: u64, size: u64 },
+    /// Write the index of a tail as a run. The tail ends at `end`.
+    Run { tail: Arc<Tail>, totals: FrameTotals, end: Reached },
+    /// Make the index of a sealed segment, and free the unused space of its file.
+    Seal { segment: Arc<Segment>, totals: FrameTotals },
+    /// Nothing but the maintenance pass that follows every job. It tries again what has failed.
+    Maintenance,
+    /// Renew the files of the key index that cover some of these events.
+    Renew { positions: Positions, done: Sender<Result<()>> },
+}
+
+#[derive(Debug, Default)]
+struct MaintenanceWork {
+    spare: Option<Spare>,
+    /// The thread is preparing the spare.
+    preparing: bool,
+    /// Number of the last segment whose file the writer took. The maintenance thread must not touch files
+    /// up to it.
+    taken_up_to: u64,
+    /// Jobs that are queued or under way.
+    backlog: usize,
+    /// A maintenance pass has run since the last job. The first one runs when the thread starts.
+    is_rested: bool,
+    /// Sealed segments whose runs were not yet merged into one index.
+    unmerged: usize,
+    /// Error of the last tail that could not be written.
+    run_error: Option<Error>,
+    /// Error of the last try to make the indexes of sealed segments.
+    merge_error: Option<Error>,
+}
+
+/// The maintenance thread of a store that is open for writing.
+#[derive(Debug)]
+pub(crate) struct MaintenanceThread {
+    shared: Arc<Shared>,
+    durable: Arc<Durable>,
+    manifest: Mutex<Manifest>,
+    manifest_generation: AtomicU64,
+    state: Mutex<MaintenanceWork>,
+    changed: Condvar,
+    /// The store closes. Work that can wait for the next opening is skipped.
+    closing: AtomicBool,
+    jobs: Mutex<Option<Sender<Job>>>,
+    /// The other end of `jobs`, which the thread locks.
+    receiver: Mutex<Receiver<Job>>,
+    thread: Mutex<Option<JoinHandle<()>>>,
+}
+
+impl MaintenanceThread {
+    /// Prepares the thread without starting it. `spare` is the one that recovery found.
+    pub(crate) fn new(
+        shared: Arc<Shared>,
+        durable: Arc<Durable>,
+        manifest: Manifest,
+        spare: Option<Spare>,
+    ) -> Self {
+        let (sender, receiver) = mpsc::channel();
+        Self {
+            shared,
+            durable,
+            manifest_generation: AtomicU64::new(manifest.generation),
+            manifest: Mutex::new(manifest),
+            state: Mutex::new(MaintenanceWork { spare, ..MaintenanceWork::default() }),
+            changed: Condvar::new(),
+            closing: AtomicBool::new(false),
+            jobs: Mutex::new(Some(sender)),
+            receiver: Mutex::new(receiver),
+            thread: Mutex::new(None),
+        }
+    }
+
+    /// Starts the thread, once.
+    pub(crate) fn start(self: &Arc<Self>) -> Result<()> {
+        let mut thread = self.thread.lock();
+        if thread.is_none() {
+            let own = Arc::clone(self);
+            let started = std::thread::Builder::new()
+                .name("tetralog-keeper".into())
+                .spawn(move || own.do_jobs(&own.receiver.lock()))
+                .at(&self.shared.directory)?;
+            *thread = Some(started);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn manifest_generation(&self) -> u64 {
+        self.manifest_generation.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn queue_job(&self, job: Job) {
+        if let Some(jobs) = &*self.jobs.lock() {
+            let mut state = self.state.lock();
+            state.backlog += 1;
+            state.is_rested = false;
+            drop(state);
+            let _ = jobs.send(job);
+        }
+    }
+
+    /// Waits until maintenance is not far behind. This bounds the memory for tails that it has not written.
+    pub(crate) fn wait_for_backlog(&self) {
+        let mut state = self.state.lock();
+        while state.backlog > BACKLOG_MAX || state.unmerged > UNMERGED_MAX {
+            self.changed.wait(&mut state);
+        }
+    }
+
+    /// Finishes the waiting jobs, stops the thread, and removes an unused spare, so that a closed
+    /// store takes little more space than it uses.
+    pub(crate) fn stop(&self) {
+        self.jobs.lock().take();
+        self.closing.store(true, Ordering::Release);
+        let thread = self.thread.lock().take();
+        if let Some(thread) = thread {
+            let _ = thread.join();
+        }
+        if let Some(spare) = self.state.lock().spare.take() {
+            let _ = self.shared.fs.remove(&spare.path);
+        }
+    }
+
+    /// Returns the file of a segment with at least `size` bytes: the prepared one, or a new one. A
+    /// file that could not be synced is never returned again, because nobody can tell what the
+    /// disk has of it.
+    pub(crate) fn take_spare(&self, number: u64, size: u64) -> Result<Spare> {
+        let mut state = self.state.lock();
+        while state.preparing {
+            self.changed.wait(&mut state);
+        }
+        // A job that is still queued must not touch the file.
+        state.taken_up_to = number;
+        let ready = state.spare.take().filter(|spare| spare.number == number);
+        drop(state);
+        let spare = match ready {
+            Some(spare) => spare,
+            None => self.make_spare(number, size)?,
+        };
+        if spare.size >= size {
+            return Ok(spare);
+        }
+        if let Err(error) = spare.file.allocate(size).at(&spare.path) {
+            self.state.lock().spare = Some(spare);
+            return Err(error);
+        }
+        spare.file.sync().at(&spare.path)?;
+        Ok(Spare { size, ..spare })
+    }
+
+    /// Makes the file of a segment and lists it in the manifest. A file of an earlier attempt is
+    /// replaced and never removed, because a power cut must not leave a sealed segment without the
+    /// file after it.
+    fn make_spare(&self, number: u64, size: u64) -> Result<Spare> {
+        let (fs, path) = (&self.shared.fs, self.shared.segment_path(number));
+        if fs.kind(&path).at(&path)?.is_some() && !is_spare(&**fs, &path)? {
+            return Err(Error::format(&path, "is a segment already"));
+        }
+        let unfinished = path.with_extension("tmp");
+        let made = fs
+            .open(&unfinished, OpenMode::Create)
+            .and_then(|file| {
+                file.allocate(size)?;
+                if ALLOCATES_HOLES {
+                    // Its header is written after the segment before is sealed, when that must not fail.
+                    file.reserve(0..HEADER_PAGE)?;
+                }
+                file.sync()
+            })
+            .and_then(|()| fs.rename(&unfinished, &path));
+        if let Err(error) = made.at(&path) {
+            let _ = fs.remove(&unfinished);
+            return Err(error);
+        }
+        let directory = self.shared.segments_directory();
+        let listed = fs.sync_dir(&directory).at(&directory);
+        if let Err(error) = listed.and_then(|()| self.list_in_manifest(number)) {
+            if !self.manifest.lock().lists(number) {
+                let _ = fs.remove(&path);
+            }
+            return Err(error);
+        }
+        let file = fs.open(&path, OpenMode::Write).at(&path)?;
+        Ok(Spare { file, path, number, size })
+    }
+
+    fn list_in_manifest(&self, number: u64) -> Result<()> {
+        let mut manifest = self.manifest.lock();
+        if manifest.lists(number) {
+            // A process may have listed it and been killed before the manifest's name was durable.
+            let directory = &self.shared.directory;
+            return self.shared.fs.sync_dir(directory).at(directory);
+        }
+        let mut next = manifest.clone();
+        next.generation += 1;
+        next.segments.push((number, 1));
+        next.write(&*self.shared.fs, &self.shared.directory)?;
+        self.manifest_generation.store(next.generation, Ordering::Release);
+        *manifest = next;
+        Ok(())
+    }
+
+    /// Lists a segment that was written again in the manifest, durably. From then on the files of those that
+    /// it stands for count no more.
+    pub(crate) fn list_rewritten(&self, new: &SegmentHeader) -> Result<()> {
+        let mut manifest = self.manifest.lock();
+        let mut next = manifest.clone();
+        next.generation += 1;
+        next.incompatible |= COMPACTED | THINNED;
+        next.segments.retain(|(listed, _)| !new.stands_for(*listed));
+        let at = next.segments.partition_point(|(listed, _)| *listed < new.number);
+        next.segments.insert(at, (new.number, new.generation));
+        let (fs, directory) = (&*self.shared.fs, &self.shared.directory);
+        if let Err(error) = next.write(fs, directory) {
+            let there = Manifest::read(fs, directory);
+            if !matches!(there, Ok(Some(there)) if there == *manifest) {
+                // The manifest may list the new file after a crash. That one lacks events which may be
+                // shown again until then.
+                self.shared.poison(&error.to_string());
+            }
+            return Err(error);
+        }
+        self.manifest_generation.store(next.generation, Ordering::Release);
+        *manifest = next;
+        Ok(())
+    }
+
+    /// Renews the files of the key index that cover some of these events, which were written again.
+    pub(crate) fn renew_key_index(&self, positions: Positions) -> Result<()> {
+        let (done, renewed) = mpsc::channel();
+        self.queue_job(Job::Renew { positions, done });
+        // Nothing is sent if the store closes first.
+        renewed.recv().unwrap_or(Err(Error::Closed))
+    }
+
+    /// Waits until every sealed segment has its index. Fails if one cannot be written.
+    pub(crate) fn wait_for_indexes(&self) -> Result<()> {
+        let is_done = || unmerged(&self.shared.layout()).is_empty();
+        for _ in 0..INDEX_TRIES {
+            if is_done() {
+                return Ok(());
+            }
+            self.queue_job(Job::Maintenance);
+            let mut state = self.state.lock();
+            while !state.is_rested && !is_done() {
+                self.changed.wait(&mut state);
+            }
+        }
+        if is_done() {
+            return Ok(());
+        }
+        let state = self.state.lock();
+        state.run_error.clone().or_else(|| state.merge_error.clone()).map_or(Ok(()), Err)
+    }
+
+    /// Notes in the manifest that the store has a state log.
+    pub(crate) fn note_state_log(&self) -> Result<()> {
+        self.note(|manifest| manifest.has_state_log = true)
+    }
+
+    /// Notes features in the manifest, so that versions which do not know them refuse the store.
+    pub(crate) fn note_features(&self, features: u64) -> Result<()> {
+        self.note(|manifest| manifest.incompatible |= features)
+    }
+
+    pub(crate) fn is_node(&self) -> bool {
+        self.manifest.lock().is_node
+    }
+
+    /// Notes in the manifest whether the store is a node.
+    pub(crate) fn note_node(&self, is_node: bool) -> Result<()> {
+        self.note(|manifest| manifest.is_node = is_node)
+    }
+
+    /// Changes the features in the manifest, durably. The generation stays, because it counts changes
+    /// of the list of segments.
+    fn note(&self, change: impl FnOnce(&mut Manifest)) -> Result<()> {
+        let mut manifest = self.manifest.lock();
+        let mut next = manifest.clone();
+        change(&mut next);
+        if next != *manifest {
+            next.write(&*self.shared.fs, &self.shared.directory)?;
+            *manifest = next;
+        }
+        Ok(())
+    }
+
+    /// Fails while too many tails are unwritten, because they stay in memory. The log itself has
+    /// not failed.
+    pub(crate) fn check_unwritten_tails(&self) -> Result<()> {
+        let failed = self.state.lock().run_error.clone();
+        match failed.filter(|_| unwritten(&self.shared.layout()).len() > UNWRITTEN_MAX) {
+            Some(error) => {
+                self.queue_job(Job::Maintenance);
+                Err(error)
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Does jobs until the store closes, with a maintenance pass after each.
+    fn do_jobs(&self, jobs: &Receiver<Job>) {
+        self.maintenance(jobs);
+        self.rest();
+        while let Ok(job) = jobs.recv() {
+            self.do_job(job);
+            self.maintenance(jobs);
+            self.rest();
+        }
+    }
+
+    fn rest(&self) {
+        let mut state = self.state.lock();
+        state.is_rested = state.backlog == 0;
+        drop(state);
+        self.changed.notify_all();
+    }
+
+    /// Does the jobs that have come during long work.
+    fn do_new_jobs(&self, jobs: &Receiver<Job>) {
+        while let Ok(job) = jobs.try_recv() {
+            self.do_job(job);
+        }
+    }
+
+    /// Does a job. Failures harm nothing: the log has every event, and the index in memory answers
+    /// until its file is written by a later try. A missing spare is made by the writer when it
+    /// needs one, and the append fails if that fails too.
+    fn do_job(&self, job: Job) {
+        let prepares = matches!(job, Job::Spare { .. });
+        let done = catch_unwind(AssertUnwindSafe(|| match job {
+            Job::Spare { number, size } => self.prepare_spare(number, size),
+            Job::Run { tail, totals, end } => self.finish_tail(&tail, totals, &end),
+            Job::Seal { segment, totals } => self.finish_segment(&segment, totals),
+            Job::Maintenance => Ok(()),
+            Job::Renew { positions, done } => {
+                let _ = done.send(renew_key_index(&self.shared, &positions));
+                Ok(())
+            }
+        }));
+        if done.is_err() {
+            self.shared.poison("the maintenance thread stopped unexpectedly");
+        }
+        let mut state = self.state.lock();
+        state.backlog -= 1;
+        state.preparing &= !prepares;
+        drop(state);
+        self.changed.notify_all();
+    }
+
+    /// Makes a tail a run. Opening does not read the frames that a run covers, so they have to be
+    /// durable before the run is written.
+    fn finish_tail(&self, tail: &Tail, totals: FrameTotals, end: &Reached) -> Result<()> {
+        self.durable.reach(end)?;
+        tail.finish(totals);
+        self.write_runs();
+        Ok(())
+    }
+
+    /// Writes all tails that have no file yet, with those that could not be written before.
+    fn write_runs(&self) {
+        let tails = unwritten(&self.shared.layout());
+        let failed = tails.iter().find_map(|tail| write_run(&self.shared, tail).err());
+        self.state.lock().run_error = failed;
+    }
+
+    /// Merges derived files until no sealed segment waits. Failed work is tried again after the
+    /// next job.
+    fn maintenance(&self, jobs: &Receiver<Job>) {
+        loop {
+            let done = catch_unwind(AssertUnwindSafe(|| self.maintain_once(jobs)));
+            if done.is_err() {
+                self.shared.poison("the maintenance thread stopped unexpectedly");
+                self.note_merged(usize::MAX);
+            }
+            if self.state.lock().unmerged == 0 {
+                return;
+            }
+        }
+    }
+
+    /// Writes, merges and lists derived files once, and does new jobs in between.
+    fn maintain_once(&self, jobs: &Receiver<Job>) {
+        let mut jobs_first = || {
+            self.do_new_jobs(jobs);
+            Ok(())
+        };
+        // Parts that the key index does not cover slow every append down, so covering them never
+        // waits for a merge.
+        let mut between = || {
+            jobs_first()?;
+            extend_key_index(&self.shared, &mut jobs_first)
+        };
+        self.write_runs();
+        let _ = between();
+        self.merge_sealed(&mut between);
+        let _ = merge_runs(&self.shared, &mut between);
+        let mut unless_closing = || {
+            between()?;
+            if self.state.lock().unmerged > 0 {
+                self.merge_sealed(&mut between);
+            }
+            if self.closing.load(Ordering::Acquire) { Err(Error::Closed) } else { Ok(()) }
+        };
+        let _ = merge_key_index(&self.shared, &mut unless_closing);
+        let _ = update_catalog(&self.shared);
+    }
+
+    /// Makes the indexes of the segments that were sealed.
+    fn merge_sealed(&self, pace: Pace<'_>) {
+        let waiting = self.state.lock().unmerged;
+        let merged = merge_sealed(&self.shared, pace);
+        self.state.lock().merge_error = merged.err();
+        self.note_merged(waiting);
+    }
+
+    /// Notes that the runs of some sealed segments were merged, or that the attempt failed.
+    fn note_merged(&self, segments: usize) {
+        let mut state = self.state.lock();
+        state.unmerged = state.unmerged.saturating_sub(segments);
+        drop(state);
+        self.changed.notify_all();
+    }
+
+    /// Prepares the next segment's file. A writer that needs it waits until the job is done.
+    fn prepare_spare(&self, number: u64, size: u64) -> Result<()> {
+        {
+            let mut state = self.state.lock();
+            if number <= state.taken_up_to || state.spare.is_some() {
+                return Ok(());
+            }
+            state.preparing = true;
+        }
+        let spare = self.make_spare(number, size)?;
+        self.state.lock().spare = Some(spare);
+        Ok(())
+    }
+
+    /// Writes the last run of a sealed segment, and frees the unused space of its file.
+    fn finish_segment(&self, segment: &Arc<Segment>, totals: FrameTotals) -> Result<()> {
+        self.state.lock().unmerged += 1;
+        for part in &self.shared.layout().parts {
+            if let Part::Tail(tail) = part
+                && Arc::ptr_eq(part.segment(), segment)
+            {
+                tail.finish(totals);
+            }
+        }
+        self.write_runs();
+        let length = segment.file_length()?;
+        segment.file()?.release(segment.end()..length).at(&segment.path)?;
+        segment.may_close(&self.shared.fs, None);
+        Ok(())
+    }
+}

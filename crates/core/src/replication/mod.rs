@@ -1,0 +1,186 @@
+//! Replication: a store as one of several nodes, which agree through a replication log, the journal. The engine
+//! knows neither the journal nor the network. The caller takes a proposed change, appends it to the journal,
+//! and hands in the changes that the journal has.
+//!
+//! Invariants: nothing but [`Node::apply`] writes events, tombstones or values. An outcome leaves only after
+//! [`Node::keep`]. The saved applied index is never ahead of the log, and the state log is never behind it.
+
+mod apply;
+mod propose;
+
+use std::time::Duration;
+
+pub use apply::ChangedValue;
+pub use propose::Proposal;
+
+use crate::change::{Command, Extent, NodePart, OwnedValue, Precondition};
+use crate::codec::{Reader, put_u64};
+use crate::error::{Error, Result};
+use crate::format::state::{StateKind, StateValue};
+use crate::host::random_uuid;
+use crate::log::TombstoneSet;
+use crate::outcome::Outcome;
+use crate::raw::RawStore;
+use crate::state::StateLog;
+use crate::submission::RetryContext;
+use crate::writer::{Backlog, Lanes, Writer};
+
+/// The name of the value that holds the node's applied index. It is not in the journal.
+const APPLIED_INDEX: &str = "place";
+/// The name of the value that says how many tombstones a compaction has made final.
+const FINAL: &str = "final";
+/// The name of the value that has the id of the last tombstone of a retention rule, which serves as a fencing token.
+const EXPIRY: &str = "expiry";
+/// Bytes of work in one change, unless it is a single piece. So a change mostly fits into one item.
+const CHANGE_BYTES: usize = 800_000;
+
+/// The calls of a node. [`Node::propose`] and [`Node::apply`] wait for the disk, and must not overlap.
+#[derive(Debug, Clone, Copy)]
+pub struct Node<'a> {
+    store: &'a RawStore,
+    state: StateLog<'a>,
+    writer: &'a Writer,
+    backlog: &'a Backlog,
+    part: &'a NodePart,
+}
+
+impl<'a> Node<'a> {
+    /// Fails unless the store was opened as a node, and can be written.
+    pub(crate) fn new(store: &'a RawStore, state: StateLog<'a>) -> Result<Self> {
+        store.check_open()?;
+        let writer = store.working_writer()?;
+        let Some((writer, backlog)) = writer.and_then(|one| Some((one, one.backlog()?))) else {
+            let reason = "it was not opened as a node".to_owned();
+            return Err(store.shared().refuses_writes().unwrap_or(Error::ReadOnly { reason }));
+        };
+        Ok(Self { store, state, writer, backlog, part: &store.node })
+    }
+
+    /// The extent of the log, and the time below which no later event is recorded.
+    pub fn extent(self) -> (Extent, u64) {
+        self.writer.extent()
+    }
+
+    /// Number of events that repairs have replaced by stubs.
+    pub fn stubs(self) -> u64 {
+        self.store.stubs()
+    }
+
+    /// Whether the store is marked as a node.
+    pub fn is_marked(self) -> bool {
+        self.writer.maintenance().is_node()
+    }
+
+    /// Marks the store as a node, so that nobody writes it without a journal, or takes that back.
+    pub fn mark(self, is_node: bool) -> Result<()> {
+        self.writer.maintenance().note_node(is_node)
+    }
+
+    /// Makes the store an ordinary one, from its next opening on.
+    pub fn leave(self) -> Result<()> {
+        let (state, kind) = (self.state, StateKind::Node);
+        let mut after = None;
+        loop {
+            let page = state.list(kind, "", after.as_deref())?;
+            let removed = page.values.iter().map(|(name, _)| StateValue {
+                kind,
+                name,
+                value: None,
+                depends_on: None,
+            });
+            self.write(&removed.collect::<Vec<_>>())?;
+            after = page.next;
+            if after.is_none() {
+                return self.mark(false);
+            }
+        }
+    }
+
+    /// Sets the function that is called when work comes. It must not block.
+    pub fn listen(self, wake: Option<Box<dyn Fn() + Send>>) {
+        self.backlog.listen(wake);
+    }
+
+    /// The work that waits to be validated, and the number of all that have no outcome yet.
+    pub fn waiting(self) -> (Lanes, usize) {
+        self.backlog.count()
+    }
+
+    /// Says that the proposal has not become an item. Its work is validated again.
+    pub fn lose(self) {
+        self.backlog.lose();
+    }
+
+    /// Says that the proposal was applied, or changes nothing. If the journal has confirmed it, its outcomes leave,
+    /// after those of earlier ones that were not confirmed.
+    pub fn keep(self, is_confirmed: bool) {
+        self.backlog.keep(is_confirmed);
+    }
+
+    /// Packs appends that wait, for another node to validate. [`Node::take_back`] has to follow.
+    pub fn lend(self) -> Vec<u8> {
+        let shared = self.store.shared();
+        let retry_context = RetryContext {
+            from: shared.watermark(),
+            options: &shared.options,
+            host: &*shared.host,
+        };
+        self.backlog.lend(&retry_context, 4 * CHANGE_BYTES)
+    }
+
+    /// Hands on the outcomes that the other node has given. Appends without one wait again.
+    pub fn take_back(self, outcomes: Vec<(u32, Outcome)>) {
+        self.backlog.take_back(outcomes);
+    }
+
+    /// Fails the work that has waited for some time: with `unknown` if it may be in the journal.
+    pub fn give_up(self, after: Duration, not_written: &Error, unknown: &Error) {
+        self.backlog.give_up(after, not_written, unknown);
+    }
+
+    /// Makes all tombstones so far final: no node takes them back, so each may remove their events from its files.
+    pub(crate) fn make_final(self) -> Result<()> {
+        let raw = self.store;
+        let _one_at_a_time = raw.lock_deletions();
+        loop {
+            let precondition = Precondition { changes: None, ..raw.precondition() };
+            let mut value = Vec::new();
+            put_u64(&mut value, precondition.tombstone_count);
+            // Each compaction has its own value, by which the other nodes notice it.
+            value.extend_from_slice(&random_uuid(&*raw.shared().host));
+            let value = StateValue {
+                kind: StateKind::Node,
+                name: FINAL,
+                value: Some(&value),
+                depends_on: None,
+            };
+            let (values, fencing_tokens) = (vec![OwnedValue::of(&value)], Vec::new());
+            match raw.submit_command(Command::Values {
+                values,
+                fencing_tokens,
+                precondition: Some(precondition),
+            }) {
+                Err(Error::Outdated) => {}
+                result => return result.map(drop),
+            }
+        }
+    }
+
+    /// The number of tombstones that are final.
+    pub(crate) fn final_count(self) -> Result<usize> {
+        let value = self.state.get(StateKind::Node, FINAL)?.unwrap_or_default();
+        Ok(Reader::new(&value).u64().unwrap_or(0) as usize)
+    }
+
+    /// The events that the final tombstones hide.
+    pub(crate) fn final_tombstones(self) -> Result<TombstoneSet> {
+        let count = self.final_count()?;
+        self.store.with_view(|view| {
+            let mut tombstones = TombstoneSet::default();
+            for address in view.tombstones().frames().iter().take(count) {
+                tombstones.apply(&view.tombstone_at(*address)?.1, *address);
+            }
+            Ok(tombstones)
+        })
+    }
+}

@@ -1,0 +1,301 @@
+//! Deletions of a store: they hide events from every reader, in this and other processes.
+
+use super::Store;
+use crate::change::{FencingToken, Precondition};
+use crate::deletion::{self, AtRisk, Expiry, Found, Pace, Retention, StateNeeds};
+use crate::error::{Argument, Error, Result};
+use crate::filter::Filter;
+use crate::format::state::StateKind;
+use crate::format::tombstone::{Removal, Tombstone};
+use crate::host::random_uuid;
+use crate::query::{Read, ReadSpec, Subject, may_match};
+use crate::raw::nothing;
+use crate::replication::Node;
+use crate::state::snapshots_of;
+
+/// The result of a deletion, or of taking one back.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Deleted {
+    /// Names the deletion.
+    pub id: [u8; 16],
+    /// Events that are hidden now, or seen again.
+    pub events: u64,
+    /// Entities of these events.
+    pub entities: u64,
+    /// Entities with snapshots that may have been the only ones to have what retention rules have hidden.
+    pub at_risk: Vec<AtRisk>,
+}
+
+impl Store {
+    /// Removes the events of a read that has not begun, or a part of them, for every reader, in the same
+    /// commit as one packed append, which may have no events. It is synced when this returns.
+    ///
+    /// Events that are hidden already belong to the removal too, so that they stay hidden when the
+    /// earlier one is taken back.
+    pub fn delete(&self, read: &Read, removal: &Removal, append: Vec<u8>) -> Result<Deleted> {
+        self.delete_as(random_uuid(&*self.raw.shared.host), read, removal, append, &[])
+    }
+
+    /// Like [`Store::delete`], with an id that the caller has made, so that it can ask with
+    /// [`Store::decision`] whether the removal was stored. A node fails with [`Error::Outdated`] if a fencing
+    /// token is outdated when the command is proposed.
+    pub fn delete_as(
+        &self,
+        id: [u8; 16],
+        read: &Read,
+        removal: &Removal,
+        append: Vec<u8>,
+        fencing_tokens: &[FencingToken],
+    ) -> Result<Deleted> {
+        let _one_at_a_time = self.raw.lock_deletions();
+        let subject = Some(read.subject());
+        let pace = || read.check_cancelled();
+        let (receipt, deleted) = loop {
+            let precondition = Precondition { changes: None, ..self.raw.precondition() };
+            let tombstone = Tombstone { id, ..self.removal_of(read, removal)? };
+            let deleted = self.deleted(&tombstone, false, subject, &pace)?;
+            if tombstone.positions.is_empty() {
+                return self.append_packed(append).map(|_| deleted);
+            }
+            match self.raw.commit(append.clone(), tombstone, precondition, fencing_tokens) {
+                Err(Error::Outdated) => self.check_fencing_tokens(fencing_tokens)?,
+                receipt => break (receipt?, deleted),
+            }
+        };
+        let repeated = receipt.positions.filter(|_| receipt.duplicate);
+        let Some((first, _)) = repeated else { return Ok(deleted) };
+        let earlier = self.raw.with_view(|view| deletion::deletion_with(view, first))?;
+        let Some(earlier) = earlier else {
+            return Err(Error::invalid(
+                Argument::DeletionAppend,
+                "has the ids of events that are stored already, and that deleted nothing: give them new ids",
+            ));
+        };
+        self.deleted(&earlier, true, subject, &pace)
+    }
+
+    /// The result of the removal with an id, or of taking it back, if that is stored. It waits for one that is
+    /// being decided.
+    pub fn decision(&self, id: [u8; 16], is_undone: bool) -> Result<Option<Deleted>> {
+        let _one_at_a_time = self.raw.lock_deletions();
+        let found = self.raw.with_view(|view| {
+            let places: Vec<_> = view.tombstones().decisions().collect();
+            for place in places.into_iter().rev() {
+                let (_, block) = view.tombstone_at(place)?;
+                if block.id == id && block.is_undone == is_undone {
+                    return Ok(Some(block));
+                }
+            }
+            Ok(None)
+        })?;
+        found.map(|block| self.deleted(&block, true, None, &|| Ok(()))).transpose()
+    }
+
+    /// Tells what [`Store::delete`] would remove.
+    pub fn would_delete(&self, read: &Read, removal: &Removal) -> Result<Deleted> {
+        let tombstone = self.removal_of(read, removal)?;
+        self.deleted(&tombstone, false, Some(read.subject()), &|| read.check_cancelled())
+    }
+
+    /// Tells of each query whether [`Store::delete`] would change events that it may match.
+    pub fn would_change(
+        &self,
+        read: &Read,
+        removal: &Removal,
+        queries: &[ReadSpec],
+    ) -> Result<Vec<bool>> {
+        let decision = self.removal_of(read, removal)?;
+        self.raw.with_view(|view| {
+            let changed = deletion::changed_by(view, &view.tombstones().with(&decision), &decision);
+            let is_changed = |query: &ReadSpec| {
+                let Subject::Query(filters) = &query.subject else { return Ok(true) };
+                Ok(!may_match(view, filters, &changed, &query.positions())?.is_empty())
+            };
+            queries.iter().map(is_changed).collect()
+        })
+    }
+
+    /// Takes a removal back. What another one covers stays removed.
+    pub fn undelete(&self, id: [u8; 16]) -> Result<Deleted> {
+        self.undelete_if(id, &[])
+    }
+
+    /// Like [`Store::undelete`], with fencing tokens as for [`Store::delete_as`].
+    pub fn undelete_if(&self, id: [u8; 16], fencing_tokens: &[FencingToken]) -> Result<Deleted> {
+        let _one_at_a_time = self.raw.lock_deletions();
+        loop {
+            let precondition = self.raw.precondition();
+            let finals = self.own_node()?.map_or(Ok(0), Node::final_count)?;
+            let tombstone =
+                self.raw.with_view(|view| deletion::undo(view, id, finals, &|| Ok(())))?;
+            let undone = self.deleted(&tombstone, false, None, &|| Ok(()))?;
+            match self.raw.commit(nothing(), tombstone, precondition, fencing_tokens) {
+                Err(Error::Outdated) => self.check_fencing_tokens(fencing_tokens)?,
+                result => return result.map(|_| undone),
+            }
+        }
+    }
+
+    /// Deciding again is of no use once a fencing token is outdated.
+    fn check_fencing_tokens(&self, fencing_tokens: &[FencingToken]) -> Result<()> {
+        self.node()?.check_all(fencing_tokens, &[])
+    }
+
+    /// Number of commits so far that hid events or showed them again, without those of retention rules.
+    /// Something that was made of events is as new as this number when they were read. Beside a writer
+    /// in another process it is that of the last read.
+    pub fn deletion_epoch(&self) -> u64 {
+        self.raw.deletion_epoch()
+    }
+
+    /// Whether readers see other parts of what a read finds than after that number of commits. The read
+    /// must not have begun. Events that its filters may match count as found.
+    pub fn is_changed_since(&self, read: &Read, since: u64) -> Result<bool> {
+        self.is_changed_among(read, None, since)
+    }
+
+    /// Like [`Store::is_changed_since`]. Of the events of an entity only those count that may have one of
+    /// `facts`, if there are some.
+    pub fn is_changed_among(
+        &self,
+        read: &Read,
+        facts: Option<&[String]>,
+        since: u64,
+    ) -> Result<bool> {
+        if self.raw.with_view(|view| Ok(view.tombstones().decision_count() as u64))? == since {
+            return Ok(false);
+        }
+        let own = match read.subject() {
+            Subject::Stream(_) => Some(read.positions()?),
+            _ => None,
+        };
+        self.raw.with_view(|view| {
+            let mut touched = self.touched.lock();
+            let Some(touched) = touched.since(view, since as usize)? else { return Ok(true) };
+            let events = match (&own, read.subject()) {
+                (Some(own), _) if facts.is_some() => {
+                    let about =
+                        [Filter { fact: facts.map(<[String]>::to_vec), ..Filter::default() }];
+                    may_match(view, &about, &touched.common(own), &(0..u64::MAX))?
+                }
+                (Some(own), _) => touched.common(own),
+                (None, Subject::Query(filters)) => {
+                    may_match(view, filters, touched, &read.spec().positions())?
+                }
+                _ => return Ok(true),
+            };
+            Ok(!events.is_empty() && deletion::is_changed_since(view, since, &events)?)
+        })
+    }
+
+    /// Begins to hide for good what a rule does not keep of the events that match any of the filters.
+    pub fn expiry(&self, filters: Vec<Filter>, rule: Retention) -> Result<Expiry> {
+        Expiry::new(&self.raw, &self.state, filters, rule)
+    }
+
+    /// The newest version of an entity, later than the version `after` and before the position `end`, that
+    /// only a retention rule hides.
+    pub fn newest_expired(
+        &self,
+        entity: &str,
+        after: Option<u64>,
+        end: u64,
+    ) -> Result<Option<u64>> {
+        self.raw.with_view(|view| {
+            let view = view.cut(end);
+            let tombstones = view.tombstones();
+            let Some(head) = view.head_of(entity)? else { return Ok(None) };
+            let first = after.map_or(0, |after| after + 1);
+            let found = view.newest_wanted(entity, head, first, |at| tombstones.is_expired(at))?;
+            Ok(found.map(|head| head.version))
+        })
+    }
+
+    /// Like [`Store::newest_expired`], for events that a state of the entity needs.
+    pub fn newest_needed(
+        &self,
+        entity: &str,
+        after: Option<u64>,
+        end: u64,
+        needs: &StateNeeds,
+    ) -> Result<Option<u64>> {
+        let first = after.map_or(0, |after| after + 1);
+        self.raw.with_view(|view| deletion::newest_needed(view, entity, (first, end), needs))
+    }
+
+    /// Whether retention rules may have hidden events that a query matches, within its positions. Of what a
+    /// compaction has removed, only the entity can tell that it does not match.
+    pub fn may_have_expired(&self, query: &ReadSpec) -> Result<bool> {
+        let Subject::Query(filters) = &query.subject else { return Ok(false) };
+        self.raw.with_view(|view| {
+            let expired = &view.tombstones().expired;
+            Ok(!may_match(view, filters, expired, &query.positions())?.is_empty())
+        })
+    }
+
+    /// The newest event that was lost with damage and that a query matches, within its positions.
+    pub fn newest_lost(&self, query: &ReadSpec) -> Result<Option<Found>> {
+        let Subject::Query(filters) = &query.subject else { return Ok(None) };
+        self.raw.with_view(|view| deletion::newest_lost(view, filters, &query.positions()))
+    }
+
+    /// Number of events that repairs have replaced by stubs.
+    pub fn stubs(&self) -> u64 {
+        self.raw.stubs()
+    }
+
+    /// Whether an older version has hidden events by rules of a name. It did not say what the rules took.
+    pub fn has_expired_by(&self, rule: &str) -> bool {
+        self.raw.shared.layout().tombstones.expired_by().any(|(known, _)| known == rule)
+    }
+
+    /// Number of commits in which retention rules have hidden events.
+    pub fn expiries(&self) -> usize {
+        self.raw.expiries()
+    }
+
+    /// Whether retention rules have hidden any event, or one is lost.
+    pub fn has_expired(&self) -> bool {
+        !self.raw.shared.layout().tombstones.expired.is_empty()
+    }
+
+    /// The result of a decision, which may be in force already.
+    fn deleted(
+        &self,
+        decision: &Tombstone,
+        is_stored: bool,
+        subject: Option<&Subject>,
+        pace: Pace<'_>,
+    ) -> Result<Deleted> {
+        let Tombstone { id, events, entities, .. } = *decision;
+        let mut deleted = Deleted { id, events, entities, at_risk: Vec::new() };
+        let may_have = |prefix: &str| self.state().may_have(StateKind::Snapshot, prefix);
+        if !self.has_expired() || !may_have("")? {
+            return Ok(deleted);
+        }
+        let found = self.raw.with_view(|view| {
+            if is_stored {
+                let changed = &decision.positions;
+                return deletion::at_risk(view, view.tombstones(), changed, subject, pace);
+            }
+            let after = view.tombstones().with(decision);
+            let changed = deletion::changed_by(view, &after, decision);
+            deletion::at_risk(view, &after, &changed, subject, pace)
+        })?;
+        for one in found {
+            if may_have(&snapshots_of(&one.entity))? {
+                deleted.at_risk.push(one);
+            }
+        }
+        Ok(deleted)
+    }
+
+    fn removal_of(&self, read: &Read, removal: &Removal) -> Result<Tombstone> {
+        deletion::refuse_everything(read.subject())?;
+        let (positions, pace) = (read.positions()?, || read.check_cancelled());
+        let id = random_uuid(&*self.raw.shared.host);
+        self.raw.with_view(|view| {
+            deletion::remove(view, read.subject(), id, removal.clone(), positions.clone(), &pace)
+        })
+    }
+}

@@ -1,0 +1,97 @@
+//! The proof of power cuts in its short form. It runs every workload and tries a few states of each
+//! cut. The long form is `cargo run --release -p tetralog-proof -- power-cut`.
+
+use std::path::{Path, PathBuf};
+
+use tetralog_proof::disk::{Disk, Effect, Entry, Node, Pending};
+use tetralog_proof::power_cut::{Report, SHORT, WORKLOADS, prove};
+
+/// Cuts the power of a workload. `TETRALOG_SEED` selects another seed than the usual one.
+fn holds(name: &str) {
+    let seed = std::env::var("TETRALOG_SEED").ok().and_then(|seed| seed.parse().ok());
+    let mut report = Report::default();
+    let workload = WORKLOADS.iter().find(|workload| workload.name == name).unwrap();
+    prove(workload, seed.unwrap_or(1), SHORT, &mut report);
+    let violation = report.violations.first().map(|one| (one.seed, &one.message, &one.history));
+    assert_eq!(violation, None, "{} of {} states", report.violations.len(), report.states);
+    assert!(report.cuts > 10 && report.states > 100, "{} cuts", report.cuts);
+}
+
+#[test]
+fn synced_appends_survive_every_power_cut() {
+    holds("sync, small appends");
+}
+
+#[test]
+fn synced_appends_survive_power_cuts_while_segments_are_sealed_and_begun() {
+    holds("sync, rotation");
+}
+
+#[test]
+fn runs_and_their_merging_survive_power_cuts() {
+    holds("sync, runs");
+}
+
+/// Checks that the workload of the test above does what its name says.
+#[test]
+fn the_workload_with_runs_merges_runs_and_files_of_the_key_index() {
+    let disk = Disk::default();
+    WORKLOADS.iter().find(|one| one.name == "sync, runs").unwrap().run(1, &disk).unwrap();
+    let log = disk.recording().log;
+    let changes = log.iter().filter_map(|entry| match entry {
+        Entry::Did(Pending { effect: Effect::Names(changes), .. }) => Some(changes),
+        _ => None,
+    });
+    let changes: Vec<_> = changes.flatten().collect();
+    let ends = |path: &Path, ending: &str| path.extension().is_some_and(|own| own == ending);
+    for replaced in ["run", "heads", "ids"] {
+        let gone = |(path, node): &&(PathBuf, Option<Node>)| ends(path, replaced) && node.is_none();
+        assert!(changes.iter().copied().any(|change| gone(&change)), "no {replaced} is merged");
+    }
+    assert!(changes.iter().any(|(path, node)| path.ends_with("catalog") && node.is_some()));
+}
+
+#[test]
+fn events_synced_at_intervals_survive_every_power_cut() {
+    holds("interval, small appends");
+}
+
+#[test]
+fn events_synced_at_intervals_survive_power_cuts_while_segments_are_sealed_and_begun() {
+    holds("interval, rotation");
+}
+
+#[test]
+fn events_reported_as_synced_survive_every_power_cut() {
+    holds("none, small appends");
+}
+
+#[test]
+fn events_reported_as_synced_survive_power_cuts_while_segments_are_sealed_and_begun() {
+    holds("none, rotation");
+}
+
+#[test]
+fn appends_acknowledged_after_a_failed_sync_survive_power_cuts() {
+    holds("sync, a sync fails");
+}
+
+#[test]
+fn values_survive_power_cuts_while_the_state_log_is_made_and_replaced() {
+    holds("values");
+}
+
+#[test]
+fn readers_see_a_deletion_with_its_event_or_neither_after_every_power_cut() {
+    holds("deletions");
+}
+
+#[test]
+fn readers_see_the_same_after_a_power_cut_during_a_compaction_and_the_next_one_completes_it() {
+    holds("compactions");
+}
+
+#[test]
+fn a_power_cut_leaves_the_backup_before_or_the_new_one() {
+    holds("backups");
+}
