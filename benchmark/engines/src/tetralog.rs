@@ -18,7 +18,7 @@ impl Tetralog {
         let (read, source) = (self.0.read(ReadSpec::new(subject)).unwrap(), self.0.source());
         let mut types = HashMap::new();
         while let Some(batch) = read.next().unwrap() {
-            // Read as src/read/batch.ts reads it. `Batch::events`, which the engine has for Rust, copies every field and
+            // Read as src/log/read/batch.ts reads it. `Batch::events`, which the engine has for Rust, copies every field and
             // looks up every string again, which takes ten times as long in a scan.
             let u32_at = |at: usize| u32::from_le_bytes(batch[at..at + 4].try_into().unwrap());
             let (count, rows) = (u32_at(0) as usize, u32_at(8) as usize);

@@ -8,7 +8,7 @@ use tetralog_core::{
 
 use crate::argument::name_of;
 
-/// Converts an engine error to a JavaScript error whose message is JSON. `src/engine/errors.ts`
+/// Converts an engine error to a JavaScript error whose message is JSON. `src/base/errors.ts`
 /// turns it into the public one.
 pub fn to_js(error: &Error) -> napi::Error {
     napi::Error::from_reason(error_json(error).to_string())
@@ -93,7 +93,7 @@ pub fn error_json(error: &Error) -> Value {
     value
 }
 
-/// Converts damage to the form in `src/types.ts`.
+/// Converts damage to the form in `src/types/store.ts`.
 pub fn damage_json(damage: &[Damage]) -> Value {
     damage.iter().map(one_damage_json).collect()
 }

@@ -16,7 +16,7 @@ const CUT: char = '\u{4}';
 /// Separates the hashes of long names from all other uses of BLAKE3.
 const CONTEXT: &str = "Tetralog 1 name of a value";
 
-/// The name of an entity's newest snapshot among those of one name. `src/state/saved-states.ts` saves it
+/// The name of an entity's newest snapshot among those of one name. `src/log/state/saved-states.ts` saves it
 /// so.
 pub(crate) fn snapshot_name(entity: &str, name: &str) -> String {
     format!("{}{name}\0", snapshots_of(entity))

@@ -1,7 +1,7 @@
 //! What was deleted stays deleted, whatever is damaged, and through a repair. Where that cannot be, the damage or the
 //! report says so. And no read ends early without an error.
 //!
-//! A sample runs with the other tests; all of it with `npm run proof:damage`, which sets `TETRALOG_PROOF=full`.
+//! A sample runs with the other tests; all of it with `npm run proof damage`, which sets `TETRALOG_PROOF=full`.
 #![expect(clippy::print_stdout, reason = "the proof shows its counts")]
 
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! The proof by exhaustion: every byte of a small store flipped, every length cut, frames put in each other's
 //! places. Never a wrong event, never a crash, never a silent loss; and every flip is put right by a repair.
 //!
-//! A sample of it runs with the other tests; all of it with `npm run proof:damage`, which sets
+//! A sample of it runs with the other tests; all of it with `npm run proof damage`, which sets
 //! `TETRALOG_PROOF=full`.
 #![expect(clippy::print_stdout, reason = "the proof shows its counts")]
 

@@ -1,6 +1,6 @@
 //! A repair keeps every intact event, at its position and with its version, and puts stubs in the place of the others.
 //!
-//! `npm run proof:damage` sets `TETRALOG_PROOF=full`, and zeroes every page in turn.
+//! `npm run proof damage` sets `TETRALOG_PROOF=full`, and zeroes every page in turn.
 #![expect(clippy::print_stdout, reason = "the proof shows its counts")]
 
 use std::collections::{BTreeMap, BTreeSet};
