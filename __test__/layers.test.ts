@@ -1,0 +1,88 @@
+// Every import points down, in the package and in the engine. The tables are those of docs/internals/README.md.
+import { readdirSync, readFileSync } from 'node:fs'
+import { posix } from 'node:path'
+import { expect, test } from 'vitest'
+
+const page = readFileSync('docs/internals/README.md', 'utf8')
+
+/** Returns the row of each part in the table under a heading. The top row is 0. */
+function rowsUnder(heading: string): Map<string, number> {
+  const section = page.split(`\n### ${heading}\n`)[1]?.split('\n#')[0] ?? ''
+  const cells = [...section.matchAll(/^\| (`.*?) \|/gm)].map(([, cell = '']) => cell)
+  return new Map(
+    cells.flatMap((cell, row) =>
+      [...cell.matchAll(/`(.*?)`/g)].map(([, part = '']) => [part, row]),
+    ),
+  )
+}
+
+const filesIn = (folder: string, ending: string): string[] =>
+  readdirSync(folder, { recursive: true })
+    .map((path) => String(path).replaceAll('\\', '/'))
+    .filter((path) => path.endsWith(ending))
+
+interface Import {
+  readonly file: string
+  readonly from: string
+  readonly to: string
+}
+
+/** Lists the imports that point up or sideways, or involve a part that the table lacks. */
+const violations = (rows: Map<string, number>, imports: Import[]): string[] =>
+  imports
+    .filter(({ from, to }) => from !== to && !((rows.get(from) ?? NaN) < (rows.get(to) ?? NaN)))
+    .map(({ file, to }) => `${file} imports ${to}`)
+
+function packageImports(parts: string[]): Import[] {
+  const partOf = (path: string): string =>
+    parts
+      .filter((part) => (part.endsWith('/') ? path.startsWith(part) : path === part))
+      .sort((one, other) => other.length - one.length)[0] ?? path.replace('../', '')
+  return [...filesIn('src', '.ts'), '../index.ts'].flatMap((file) => {
+    const text = readFileSync(posix.join('src', file), 'utf8')
+    return [...text.matchAll(/(?:from |import |import\()'(\.[^']*)\.js'/g)].map(([, path]) => {
+      const target = posix.relative('src', posix.join('src', file, '..', `${path}.ts`))
+      return { file, from: partOf(file), to: partOf(target) }
+    })
+  })
+}
+
+/** Returns the first names of the paths that follow `crate::`, also of `crate::{a::b, c}`. */
+function namesAfterCrate(text: string): string[] {
+  return [...text.matchAll(/\bcrate::(\w+|\{[^;]*;)/g)].flatMap(([, path = '']) => {
+    let flat = path.replace(/^\{/, '')
+    while (/\{[^{}]*\}/.test(flat)) flat = flat.replace(/\{[^{}]*\}/g, '')
+    return flat.split(',').flatMap((one) => /\w+/.exec(one) ?? [])
+  })
+}
+
+function engineImports(): Import[] {
+  const files = filesIn('crates/core/src', '.rs').filter((file) => file !== 'lib.rs')
+  return files.flatMap((file) => {
+    const text = readFileSync(`crates/core/src/${file}`, 'utf8').replace(/\/\/.*/g, '')
+    const [from = ''] = file.split(/[/.]/)
+    const up = 'super::'.repeat(file.replace('/mod.rs', '').split('/').length)
+    const [code = ''] = text.split(/^#\[cfg\(test\)\]\nmod tests \{/m)
+    const absolute = code.replaceAll(new RegExp(`^use ${up}`, 'gm'), 'use crate::')
+    return namesAfterCrate(absolute).map((to) => ({ file, from, to }))
+  })
+}
+
+test('every import of the package points down', () => {
+  const rows = rowsUnder('The package')
+  const imports = packageImports([...rows.keys()])
+  expect(violations(rows, imports)).toEqual([])
+  expect(new Set(imports.flatMap(({ from, to }) => [from, to]))).toEqual(new Set(rows.keys()))
+  const between = (from: RegExp) =>
+    new Set(imports.filter((one) => from.test(one.from)).map(({ to }) => to))
+  expect(between(/^features/)).not.toContain('rpc/')
+  // The journals are entries of their own, and must not load a second copy of the store.
+  expect(between(/^journals/)).toEqual(new Set(['journals/', 'index.ts', 'base/', 'types/']))
+})
+
+test('every import of the engine points down', () => {
+  const rows = rowsUnder('The engine')
+  const imports = engineImports()
+  expect(violations(rows, imports)).toEqual([])
+  expect(new Set(imports.flatMap(({ from, to }) => [from, to]))).toEqual(new Set(rows.keys()))
+})
