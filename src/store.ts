@@ -122,7 +122,7 @@ import type {
 // Keeps the constructor private at run time too.
 const INTERNAL = Symbol('internal')
 
-/** Makes the store of its parts, for commands and threads that open it in their own way. */
+/** Creates a store from its context, for commands and threads that open it in their own way. */
 export let storeOf: (open: StoreContext) => Store
 /** Returns the context of a store, for the server and the commands. `method` is named in the error if it is no store. */
 export let contextOf: (store: unknown, method: string) => StoreContext
@@ -141,9 +141,9 @@ export let contextOf: (store: unknown, method: string) => StoreContext
  * ```
  */
 export class Store<Events extends EventType = AnyEvents> implements AsyncDisposable {
-  /** Small durable values of the application, by name. */
+  /** A durable key-value store for small values of the application. */
   readonly meta: Meta
-  /** Saved states of entities. */
+  /** Snapshots: saved states of entities. */
   readonly snapshots: Snapshots
   readonly #open: StoreContext
   #retention: Retention | undefined
@@ -164,13 +164,13 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Opens the store in a directory, or makes one there.
+   * Opens the store in a directory, or creates one there.
    *
-   * A store has one writer at a time. With `readOnly: true` any number of openers follow it, in any process. With
-   * `shared: true` any number of processes and threads write it. With a `journal` it is one of several nodes.
+   * A store has one writer at a time. With `readOnly: true`, any number of instances follow it, in any process. With
+   * `shared: true`, any number of processes and threads write to it. With a `journal` (replication log), it is a cluster node.
    *
    * @param path The directory, as a path or a `file:` URL.
-   * @param options How durable appends are, whether to open for reading only, schemas for payloads, and others.
+   * @param options Durability, read-only mode, payload schemas and more.
    *
    * @example
    * ```ts
@@ -182,16 +182,16 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @throws {TetralogError} ERR_LOCKED if another writer has it open; ERR_FORMAT if the directory
    * holds something else; ERR_JOURNAL, ERR_IO, ERR_DISK_FULL; ERR_INVALID_ARGUMENT.
    */
-  // `_` is never given. It keeps calls with one type argument out of this overload.
+  // `_` is never passed. It keeps calls with one type argument out of this overload.
   static open<S extends Schemas, _>(
     path: string | URL,
     options: StoreOptions & { readonly schemas: S },
   ): Promise<Store<EventsOf<S>>>
   /**
-   * Opens the store in a directory, or makes one there. `Events` are the types of its events.
+   * Opens the store in a directory, or creates one there. `Events` is the union of its event types.
    *
    * @param path The directory, as a path or a `file:` URL.
-   * @param options How durable appends are, whether to open for reading only, schemas for payloads, and others.
+   * @param options Durability, read-only mode, payload schemas and more.
    */
   static open<Events extends EventType = AnyEvents>(
     path: string | URL,
@@ -205,10 +205,10 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Connects to a server, and gives its store. It is used as any other one, and goes on by itself after a lost connection.
+   * Connects to a server and returns a remote store. It works like any other store, and reconnects automatically.
    *
-   * @param url The server's address, as `http://localhost:2113`, or those of some nodes of a cluster.
-   * @param options A token, the certificate that the server's is signed with, and schemas for payloads.
+   * @param url The server's address, such as `http://localhost:2113`, or the addresses of some cluster nodes.
+   * @param options The access token, the CA certificate, and payload schemas.
    *
    * @example
    * ```ts
@@ -227,10 +227,10 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     options: ConnectOptions & { readonly schemas: S },
   ): Promise<Store<EventsOf<S>>>
   /**
-   * Connects to a server, and gives its store. `Events` are the types of its events.
+   * Connects to a server and returns a remote store. `Events` is the union of its event types.
    *
-   * @param url The server's address, as `http://localhost:2113`, or those of some nodes of a cluster.
-   * @param options A token, and the certificate that the server's is signed with.
+   * @param url The server's address, such as `http://localhost:2113`, or the addresses of some cluster nodes.
+   * @param options The access token and the CA certificate.
    */
   static connect<Events extends EventType = AnyEvents>(
     url: OneOrMore<string | URL>,
@@ -244,10 +244,10 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Makes a store in memory, which is gone when it is closed. It is the same engine over another
-   * file system, so it behaves like one on disk.
+   * Creates an in-memory store, which is discarded on close. It runs the same engine over another file system, so it behaves
+   * like a store on disk.
    *
-   * @param options The time of the store, schemas for payloads, and limits.
+   * @param options A fake clock, payload schemas, and limits.
    *
    * @example
    * ```ts
@@ -262,9 +262,9 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     options: MemoryOptions & { readonly schemas: S },
   ): Promise<Store<EventsOf<S>>>
   /**
-   * Makes a store in memory, which is gone when it is closed. `Events` are the types of its events.
+   * Creates an in-memory store, which is discarded on close. `Events` is the union of its event types.
    *
-   * @param options The time of the store, and limits.
+   * @param options A fake clock, and limits.
    */
   static memory<Events extends EventType = AnyEvents>(
     options?: MemoryOptions,
@@ -276,11 +276,10 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   /**
    * Repairs a damaged store that nobody has open. With `dryRun` it only reports what that would do and lose.
    *
-   * Bytes that have changed are corrected where checksums prove the original, and a lost manifest or seal is written
-   * again; neither loses anything. Where bytes are gone, every intact event is kept at its position, and stubs stand for
-   * the lost ones. The report names them, and states that need them are refused. A damaged end is cut off.
-   * Files that change are kept as they were, in `damaged/` of the store's directory. The result is verified before
-   * anything is changed.
+   * Changed bytes are corrected where checksums prove the original, and a lost manifest or seal is written again; neither loses
+   * anything. Where bytes are gone, every intact event is kept at its position, and stubs replace the lost ones. The report
+   * lists them, and loading a state that needs them fails. A damaged tail is truncated. The originals of changed files are kept
+   * in `damaged/` in the store's directory. The result is verified before anything is changed.
    *
    * @param path The directory, as a path or a `file:` URL.
    * @param options With `dryRun` nothing is changed. With `cut` the log ends at the first damage that cannot be corrected.
@@ -301,12 +300,12 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     return await repair(directoryOf(path), repairOptions(options))
   }
 
-  /** A UUID made with the store. Keep it beside every checkpoint. */
+  /** The store's UUID, generated at its creation. Save it with every external checkpoint. */
   get id(): string {
     return this.#open.info.id
   }
 
-  /** Whether the store refuses appends, because it was opened so or is damaged. */
+  /** Whether the store rejects appends, because it was opened read-only or is damaged. */
   get readOnly(): boolean {
     return this.#open.info.readOnly
   }
@@ -322,20 +321,20 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Appends one event or a batch, all or nothing. Resolves when it is as durable as the store's
-   * `durability` says. Appends settle in the order of the calls.
+   * Atomically appends one event or a batch. Resolves when it is as durable as the store's `durability` requires. Appends
+   * settle in call order.
    *
-   * Up to 32 events are copied before the call returns, if no payload has more than a MiB. They may be changed then.
-   * Larger appends may be copied over several turns of the event loop, so that none of them takes long. Their events,
-   * and the bytes in them, must stay as they are until the append settles. (The list may change.)
+   * Up to 32 events with payloads of up to 1 MiB are copied before the call returns, and may then be mutated. Larger appends
+   * may be copied over several turns of the event loop, to keep each turn short. Do not mutate their events or bytes until the
+   * append settles. (The array itself may change.)
    *
-   * An append whose ids are all stored already gets the original receipt, with `duplicate: true`. So after an unknown
-   * outcome, append the same ids again.
+   * Event ids are idempotency keys: if all of them are already stored, the append returns the original receipt with
+   * `duplicate: true`. So after an unknown outcome, retry with the same ids.
    *
-   * Limits: 65,536 events, 16 MiB a payload (`maxPayloadBytes`), 64 MiB altogether.
+   * Limits: 65,536 events, 16 MiB per payload (`maxPayloadBytes`), 64 MiB in total.
    *
-   * @param events One event or a list of them. Each needs an entity and a fact.
-   * @param options `expect` and `unless` say when it is refused, `durability` when it resolves.
+   * @param events One event or an array. Each needs an `entity` (stream id) and a `fact` (event type).
+   * @param options `expect` and `unless` for optimistic concurrency; `durability` sets when the append resolves.
    *
    * @example
    * ```ts
@@ -367,11 +366,11 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Appends like {@link Store.append}, but blocks the thread until the append is durable. It is for scripts, and for
-   * the last moment before a process ends. Earlier appends go before it.
+   * Appends like {@link Store.append}, but blocks the thread until the append is durable. It is meant for scripts and process
+   * exit. Earlier appends are stored first.
    *
-   * @param events One event or a list of them. Each needs an entity and a fact.
-   * @param options `expect` and `unless` say when it is refused, `durability` when it resolves.
+   * @param events One event or an array. Each needs an `entity` (stream id) and a `fact` (event type).
+   * @param options `expect` and `unless` for optimistic concurrency; `durability` sets when the append returns.
    */
   appendSync<E extends EventType = Own<Events>>(
     events: OneOrMore<NewEvent<E>>,
@@ -389,10 +388,10 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Gives the newest event of each of some entities, in their order, with `undefined` for those that have none. All are of one
-   * moment of the log. A store on a server is asked once.
+   * Returns the newest event of each entity, in the given order, with `undefined` for those that have none. All results come
+   * from one point in the log. A remote store sends one request.
    *
-   * @param entities Their names, taken literally; 65,536 at most.
+   * @param entities The stream ids, taken literally; at most 65,536.
    *
    * @example
    * ```ts
@@ -409,10 +408,9 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     entities: readonly string[],
   ): Promise<(RecordedEvent<E> | undefined)[]>
   /**
-   * Gives the newest event of an entity, or `undefined` if it has none. The name is taken literally, never as a
-   * pattern.
+   * Returns the newest event of an entity, or `undefined` if it has none. The name is taken literally, never as a pattern.
    *
-   * @param entity Its name.
+   * @param entity The stream id.
    *
    * @example
    * ```ts
@@ -434,9 +432,9 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Gives the event at a position, or `undefined` past the newest event.
+   * Returns the event at a position, or `undefined` past the newest event.
    *
-   * @param position Its place in the log, from 0.
+   * @param position The global position, from 0.
    */
   event<E extends EventType = Own<Events>>(
     position: number,
@@ -447,9 +445,9 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Gives the version of an entity's newest event, or -1 if it has none.
+   * Returns the version of an entity's newest event, or -1 if it has none.
    *
-   * @param entity Its name, taken literally.
+   * @param entity The stream id, taken literally.
    */
   version(entity: string): Promise<number> {
     return Store.#answer(this, 'version', (open) =>
@@ -460,24 +458,24 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   /**
    * Whether an entity has events.
    *
-   * @param entity Its name, taken literally.
+   * @param entity The stream id, taken literally.
    */
   async exists(entity: string): Promise<boolean> {
     Store.#of(this, 'exists')
     return (await this.version(entity)) >= 0
   }
 
-  /** Gives the newest visible position, or -1 if there is none. */
+  /** Returns the newest visible position, or -1 if there is none. */
   head(): Promise<number> {
     return Store.#answer(this, 'head', (open) => readHead(open.session))
   }
 
   /**
-   * Reads the events of one entity, by version. The name is taken literally, never as a pattern; `from`
-   * and `after` are versions. An unknown entity has no events.
+   * Reads one entity's stream, in version order. The name is taken literally, never as a pattern; `from` and `after` are
+   * versions. An unknown entity has no events.
    *
-   * @param entity Its name.
-   * @param options Where to begin, how many events, and in which direction.
+   * @param entity The stream id.
+   * @param options The start, limit and direction.
    *
    * @example
    * ```ts
@@ -501,9 +499,9 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Reads all events, by position.
+   * Reads all events, in position order.
    *
-   * @param options Where to begin, how many events, and in which direction.
+   * @param options The start, limit and direction.
    * @throws {TetralogError} ERR_INVALID_ARGUMENT, at the call.
    */
   all<E extends EventType = Own<Events>>(options?: ReadOptions): Reading<RecordedEvent<E>> {
@@ -511,11 +509,11 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Reads events by their coordinates. An event must match the filter, or one filter of a list. Without a filter all
-   * events match.
+   * Reads events by their coordinates. An event must match the filter, or one filter of a list. Without a filter all events
+   * match.
    *
-   * @param filter Coordinates that an event must have, and members of its payload or metadata.
-   * @param options Where to begin, how many events, in which direction and order.
+   * @param filter The coordinates, and the payload or metadata fields, that an event must have.
+   * @param options The start, limit, direction and order.
    *
    * @example
    * ```ts
@@ -533,17 +531,17 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * ```
    * @throws {TetralogError} ERR_INVALID_ARGUMENT, at the call.
    */
-  // `_` is never given. It keeps calls with one type argument out of this overload.
+  // `_` is never passed. It keeps calls with one type argument out of this overload.
   query<const F extends OneOrMore<Filter<Own<Events>>>, _>(
     filter: F,
     options?: QueryOptions,
   ): Query<Picked<Own<Events>, F>>
   /**
-   * Reads events by their coordinates. An event must match the filter, or one filter of a list. Without a filter all
-   * events match.
+   * Reads events by their coordinates. An event must match the filter, or one filter of a list. Without a filter all events
+   * match.
    *
-   * @param filter Coordinates that an event must have, and members of its payload or metadata.
-   * @param options Where to begin, how many events, in which direction and order.
+   * @param filter The coordinates, and the payload or metadata fields, that an event must have.
+   * @param options The start, limit, direction and order.
    */
   query<E extends EventType = Own<Events>>(
     filter?: OneOrMore<Filter<E>>,
@@ -560,7 +558,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   /**
    * Lists the entities that have events, in bytewise order of their names.
    *
-   * @param options How the names begin, and a page of them.
+   * @param options A name prefix, and paging.
    */
   entities(options?: NameOptions): Reading<EntityInfo> {
     const { session } = Store.#of(this, 'entities')
@@ -571,9 +569,9 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Lists the facts in the store, in bytewise order, each with the number of its events.
+   * Lists the facts (event types) in the store, in bytewise order, each with the number of its events.
    *
-   * @param options How the names begin, and a page of them.
+   * @param options A name prefix, and paging.
    *
    * @example
    * ```ts
@@ -598,9 +596,9 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Lists the scopes that events are in, like {@link EventLog.facts}.
+   * Lists the scopes that events are in, like {@link Store.facts}.
    *
-   * @param options How the names begin, and a page of them.
+   * @param options A name prefix, and paging.
    */
   scopes(options?: NameOptions): Reading<ScopeInfo> {
     const { session } = Store.#of(this, 'scopes')
@@ -610,9 +608,9 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Lists the tags that events have, like {@link EventLog.facts}.
+   * Lists the tags that events have, like {@link Store.facts}.
    *
-   * @param options How the names begin, and a page of them.
+   * @param options A name prefix, and paging.
    */
   tags(options?: NameOptions): Reading<TagInfo> {
     const { session } = Store.#of(this, 'tags')
@@ -622,10 +620,10 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Reads the whole store again, or one entity, and checks its checksums, digests and links. Damage is reported, not
+   * Rereads the whole store, or one entity, and verifies its checksums, digests and chain hashes. Damage is reported, not
    * thrown.
    *
-   * @param options `entity` verifies only the events of one.
+   * @param options `entity` limits verification to one stream.
    *
    * @example
    * ```ts
@@ -641,22 +639,22 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     return await verify(Store.#of(this, 'verify').session, verifyOptions(options))
   }
 
-  /** Gives the present counts and sizes. */
+  /** Returns the current counts and sizes. */
   async stats(): Promise<StoreStats> {
     return await readStats(Store.#of(this, 'stats'))
   }
 
-  /** Resolves when every earlier append is on the device, for any durability. */
+  /** Resolves when every earlier append is synced to disk, whatever its durability. */
   async sync(): Promise<void> {
     return await syncStore(Store.#of(this, 'sync'))
   }
 
   /**
-   * Follows the log: gives the events that match, first those that are stored, then each one soon after it is stored.
-   * Takes what `query()` takes, or a query without a window.
+   * Starts a catch-up subscription: yields the stored events that match, then each new one soon after it is stored. Takes what
+   * `query()` takes, or a query without a window.
    *
-   * @param query Which events: a filter, several of which one must match, or a query without a window. Default: all.
-   * @param options Where to begin, and a signal that ends it.
+   * @param query A filter, a list of filters of which one must match, or a query without a window. Default: all.
+   * @param options Where to start, and an abort signal.
    *
    * @example
    * ```ts
@@ -671,28 +669,28 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * await store.close()
    * ```
    * @throws {TetralogError} ERR_INVALID_ARGUMENT, at the call. The loop throws ERR_POSITION_AHEAD and
-   * ERR_CHECKPOINT_DIVERGED if the log does not have the place to begin after.
+   * ERR_CHECKPOINT_DIVERGED if the log does not have the position or checkpoint to begin after.
    */
   subscribe<E extends EventType = Own<Events>>(
     query: Query<E>,
     options?: SubscribeOptions,
   ): Subscription<E>
   /**
-   * Follows the log: gives the events that match, first those that are stored, then each one soon after it is stored.
+   * Starts a catch-up subscription: yields the stored events that match, then each new one soon after it is stored.
    *
-   * @param filter Which events: a filter, several of which one must match, or a query without a window. Default: all.
-   * @param options Where to begin, and a signal that ends it.
+   * @param filter A filter, a list of filters of which one must match, or a query without a window. Default: all.
+   * @param options Where to start, and an abort signal.
    */
-  // `_` is never given. It keeps calls with one type argument out of this overload.
+  // `_` is never passed. It keeps calls with one type argument out of this overload.
   subscribe<const F extends OneOrMore<Filter<Own<Events>>>, _>(
     filter: F,
     options?: SubscribeOptions,
   ): Subscription<Picked<Own<Events>, F>>
   /**
-   * Follows the log: gives the events that match, first those that are stored, then each one soon after it is stored.
+   * Starts a catch-up subscription: yields the stored events that match, then each new one soon after it is stored.
    *
-   * @param filter Which events: a filter, several of which one must match, or a query without a window. Default: all.
-   * @param options Where to begin, and a signal that ends it.
+   * @param filter A filter, a list of filters of which one must match, or a query without a window. Default: all.
+   * @param options Where to start, and an abort signal.
    */
   subscribe<E extends EventType = Own<Events>>(
     filter?: OneOrMore<Filter<E>>,
@@ -706,10 +704,10 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Loads the state that a fold makes of the events of an entity, or of all events that match a query or filters.
+   * Loads a state by applying a fold (reducer) to the events of an entity, or to all events that match a query or filters.
    *
-   * @param fold Makes the state of the events.
-   * @param entity Its name, taken literally.
+   * @param fold The reducer that builds the state.
+   * @param entity The stream id, taken literally.
    * @param options `asOf` loads an earlier state.
    *
    * @example
@@ -726,17 +724,17 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * await store.close()
    * ```
    */
-  // `_` is never given. It keeps calls with type arguments out of these overloads.
+  // `_` is never passed. It keeps calls with type arguments out of these overloads.
   load<S, const F extends Own<Events>['fact'], _>(
     fold: FoldAbout<S, Own<Events>, F>,
     entity: string,
     options?: LoadOptions,
   ): Promise<Loaded<S>>
   /**
-   * Loads the state that a fold makes of all events that match. Pass `unless` to an append that rests on it.
+   * Loads a state by applying a fold (reducer) to all matching events. Pass `unless` to an append that depends on it.
    *
-   * @param fold Makes the state of the events.
-   * @param over Which events: a query, or a list of filters.
+   * @param fold The reducer that builds the state.
+   * @param over A query, or a list of filters.
    * @param options `asOf` loads an earlier state.
    */
   load<S, const F extends Own<Events>['fact'], _>(
@@ -745,10 +743,10 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     options?: LoadOptions,
   ): Promise<LoadedOver<S>>
   /**
-   * Loads the state that a fold makes of the events of an entity.
+   * Loads a state by applying a fold (reducer) to the events of an entity.
    *
-   * @param fold Makes the state of the events.
-   * @param entity Its name, taken literally.
+   * @param fold The reducer that builds the state.
+   * @param entity The stream id, taken literally.
    * @param options `asOf` loads an earlier state.
    */
   load<S, E extends EventType = Own<Events>>(
@@ -757,10 +755,10 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     options?: LoadOptions,
   ): Promise<Loaded<S>>
   /**
-   * Loads the state that a fold makes of all events that match. Pass `unless` to an append that rests on it.
+   * Loads a state by applying a fold (reducer) to all matching events. Pass `unless` to an append that depends on it.
    *
-   * @param fold Makes the state of the events.
-   * @param over Which events: a query, or a list of filters.
+   * @param fold The reducer that builds the state.
+   * @param over A query, or a list of filters.
    * @param options `asOf` loads an earlier state.
    */
   load<S, E extends EventType = Own<Events>>(
@@ -777,8 +775,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Decides what happens to an entity, from its state, and appends it if nothing has changed meanwhile; otherwise decides
-   * again. Also decides over all events that match a query or filters.
+   * Runs a command handler: decides on new events from an entity's state, and appends them if nothing has changed meanwhile;
+   * otherwise decides again. Also works over all events that match a query or filters.
    *
    * @example
    * ```ts
@@ -800,12 +798,12 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Keeps a state up to date in this process, from all events or those that match. `upTo()` gives it with everything that
-   * is stored at the call.
+   * Starts a projection (read model): a state that is kept up to date in this process, from all events or those that match.
+   * `upTo()` returns it with everything that is stored at the call.
    *
-   * @param fold Makes the state of the events.
-   * @param over Which events: a filter, several of which one must match, or a query without a window. Default: all.
-   * @param options A signal that closes it, and a listener for the progress at the beginning.
+   * @param fold The reducer that builds the state.
+   * @param over A filter, a list of filters of which one must match, or a query without a window. Default: all.
+   * @param options An abort signal that closes it, and a progress listener for the initial catch-up.
    *
    * @example
    * ```ts
@@ -822,18 +820,18 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * ```
    * @throws {TetralogError} ERR_INVALID_ARGUMENT, at the call.
    */
-  // `_` is never given. It keeps calls with type arguments out of this overload.
+  // `_` is never passed. It keeps calls with type arguments out of this overload.
   project<S, const F extends Own<Events>['fact'], _>(
     fold: FoldAbout<S, Own<Events>, F>,
     over?: Query<Own<Events>> | OneOrMore<Filter<Own<Events>>>,
     options?: ProjectOptions,
   ): Projection<S>
   /**
-   * Keeps a state up to date in this process, from all events or those that match.
+   * Starts a projection (read model): a state that is kept up to date in this process, from all events or those that match.
    *
-   * @param fold Makes the state of the events.
-   * @param over Which events: a filter, several of which one must match, or a query without a window. Default: all.
-   * @param options A signal that closes it, and a listener for the progress at the beginning.
+   * @param fold The reducer that builds the state.
+   * @param over A filter, a list of filters of which one must match, or a query without a window. Default: all.
+   * @param options An abort signal that closes it, and a progress listener for the initial catch-up.
    */
   project<S, E extends EventType = Own<Events>>(
     fold: Fold<S, E>,
@@ -845,14 +843,14 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Starts a consumer: a job that is done for each event that matches, at least once, with a place that the store
-   * remembers. It begins where the consumer of this name has stopped. The events of an entity are handled one after the
-   * other; what fails is tried again.
+   * Starts a consumer: a persistent subscription that handles each matching event at least once, with a checkpoint that the
+   * store saves. It resumes where the consumer of this name stopped. The events of an entity are handled in order, and failures
+   * are retried.
    *
-   * @param name Names the place that the store remembers.
-   * @param query Which events: a filter, several of which one must match, or a query without a window.
-   * @param handler Does the job for one event. What it throws is tried again.
-   * @param options The order, the number of events side by side, attempts, and what is done when they are used up.
+   * @param name The name under which the store saves the checkpoint.
+   * @param query A filter, a list of filters of which one must match, or a query without a window.
+   * @param handler Handles one event. If it throws, the event is retried.
+   * @param options Ordering, concurrency, attempts, and what happens when they are exhausted.
    *
    * @example
    * ```ts
@@ -867,7 +865,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * await mails.upTo()
    * await store.close()
    * ```
-   * @throws {TetralogError} ERR_CONSUMER_RUNNING if one of this name runs; ERR_READ_ONLY; ERR_STATE_LOST if its place
+   * @throws {TetralogError} ERR_CONSUMER_RUNNING if one of this name runs; ERR_READ_ONLY; ERR_STATE_LOST if its checkpoint
    * may be lost: `consumers.reset()` says where to go on; ERR_INVALID_ARGUMENT.
    */
   consume<E extends EventType = Own<Events>>(
@@ -877,13 +875,13 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     options?: ConsumerOptions,
   ): Promise<Consumer>
   /**
-   * Starts a consumer: a job that is done for each event that matches, at least once, with a place that the store
-   * remembers.
+   * Starts a consumer: a persistent subscription that handles each matching event at least once, with a checkpoint that the
+   * store saves.
    *
-   * @param name Names the place that the store remembers.
-   * @param filter Which events: a filter, several of which one must match, or a query without a window.
-   * @param handler Does the job for one event. What it throws is tried again.
-   * @param options The order, the number of events side by side, attempts, and what is done when they are used up.
+   * @param name The name under which the store saves the checkpoint.
+   * @param filter A filter, a list of filters of which one must match, or a query without a window.
+   * @param handler Handles one event. If it throws, the event is retried.
+   * @param options Ordering, concurrency, attempts, and what happens when they are exhausted.
    */
   consume<const F extends OneOrMore<Filter<Own<Events>>>, _>(
     name: string,
@@ -892,13 +890,13 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     options?: ConsumerOptions,
   ): Promise<Consumer>
   /**
-   * Starts a consumer: a job that is done for each event that matches, at least once, with a place that the store
-   * remembers.
+   * Starts a consumer: a persistent subscription that handles each matching event at least once, with a checkpoint that the
+   * store saves.
    *
-   * @param name Names the place that the store remembers.
-   * @param filter Which events: a filter, several of which one must match, or a query without a window.
-   * @param handler Does the job for one event. What it throws is tried again.
-   * @param options The order, the number of events side by side, attempts, and what is done when they are used up.
+   * @param name The name under which the store saves the checkpoint.
+   * @param filter A filter, a list of filters of which one must match, or a query without a window.
+   * @param handler Handles one event. If it throws, the event is retried.
+   * @param options Ordering, concurrency, attempts, and what happens when they are exhausted.
    */
   consume<E extends EventType = Own<Events>>(
     name: string,
@@ -915,22 +913,22 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     return await consume(Store.#of(this, 'consume'), name, match, handler, options)
   }
 
-  /** The state of the connection, for a store of `Store.connect()`. Undefined for all others. */
+  /** The connection state of a remote store, from `Store.connect()`. Undefined for all others. */
   get connection(): Connection | undefined {
     return Store.#of(this, 'connection').connection?.()
   }
 
-  /** The consumers of the store, running or not: their places, and what is parked. */
+  /** The store's consumers, running or not: their checkpoints and their parked (dead-lettered) events. */
   get consumers(): Consumers {
     return strictMethods(consumersOf(Store.#of(this, 'consumers')))
   }
 
   /**
-   * Copies the store to a directory while it is in use. The copy has the events of one moment, and opens as a store. A
-   * later backup to the same directory copies only what is new. Until it is done, the directory has the backup before.
+   * Backs the store up to a directory while it is in use. The backup has the events of one moment, and opens as a store. A
+   * later backup to the same directory is incremental. Until it completes, the directory holds the previous backup.
    *
-   * @param target The directory of the backup.
-   * @param options A signal that stops it, and a listener for the progress.
+   * @param target The backup directory.
+   * @param options An abort signal and a progress listener.
    *
    * @example
    * ```ts
@@ -951,8 +949,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Writes events to a file or stream, in the order of the log, up to the newest event when it begins. A file is replaced
-   * when the export is whole. A stream is ended.
+   * Exports events to a file or stream, in log order, up to the head at its start. A file is replaced when the export is
+   * complete. A stream is ended.
    *
    * @param target A path, a `file:` URL or a stream.
    * @param options Which events, and the format.
@@ -977,11 +975,11 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Appends the events of a file, of a stream of its text, or of a list, a cursor or another store. Those that are stored
-   * already are skipped, so an import that was interrupted goes on when it is run again.
+   * Imports events from a file, a text stream, a list, a cursor or another store. Events that are already stored are skipped,
+   * so running an interrupted import again resumes it.
    *
-   * @param source A path, a `file:` URL, a stream, or events themselves.
-   * @param options The format, a signal that stops it, and a listener for the progress.
+   * @param source A path, a `file:` URL, a stream, or the events themselves.
+   * @param options The format, an abort signal and a progress listener.
    *
    * @example
    * ```ts
@@ -995,7 +993,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * console.log(await store.import([{ entity: 'order:2', fact: 'placed' }])) // { events: 1, skipped: 0 }
    * await store.close()
    * ```
-   * @throws {TetralogError} ERR_IMPORT with the place of a mistake, and the errors of {@link KeptLog.append}.
+   * @throws {TetralogError} ERR_IMPORT with the location of an error, and the errors of {@link Store.append}.
    */
   async import(source: ImportSource<Own<Events>>, options?: TransferOptions): Promise<Transferred> {
     const open = Store.#of(this, 'import')
@@ -1003,14 +1001,13 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Hides the events of an entity, or those that match, from every read, in one synced commit. The name of an entity is
-   * taken literally. The events stay in the files until the store is compacted. {@link KeptLog.undelete} brings them back.
+   * Soft-deletes the events of an entity, or those that match: one synced commit hides them from every read. An entity name is
+   * taken literally. The events stay in the files until the store is compacted. {@link Store.undelete} restores them.
    *
-   * Versions and positions are never given again: the next event of an entity that was deleted at version 5 gets 6.
+   * Versions and positions are never reused: the next event of an entity that was deleted at version 5 gets 6.
    *
-   * @param entityOrMatch The name of an entity, a filter, several of which one must match, or a query.
-   * @param options `dryRun` only counts, `archive` exports the events before, `append` stores others in the same
-   * commit.
+   * @param entityOrMatch An entity name, a filter, a list of filters of which one must match, or a query.
+   * @param options `dryRun` only counts, `archive` exports the events first, `append` stores others in the same commit.
    *
    * @example
    * ```ts
@@ -1030,10 +1027,10 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Removes payload and metadata of events, or members of these, for every reader. The events stay, with everything else.
+   * Removes the payload and metadata of events, or some of their fields, for every reader. The rest of each event stays.
    *
-   * @param entityOrMatch The name of an entity, a filter, several of which one must match, or a query.
-   * @param options `members` are removed, or all if there are none.
+   * @param entityOrMatch An entity name, a filter, a list of filters of which one must match, or a query.
+   * @param options `members` names the fields to remove. Default: everything.
    *
    * @example
    * ```ts
@@ -1045,17 +1042,17 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * console.log((await store.latest('order:1'))?.payload) // { cents: 300 }
    * await store.close()
    * ```
-   * @throws {TetralogError} What {@link KeptLog.delete} throws.
+   * @throws {TetralogError} What {@link Store.delete} throws.
    */
   async redact(entityOrMatch: EntityOrMatch<Events>, options?: RedactOptions): Promise<Deleted> {
     return await redactEvents(Store.#of(this, 'redact'), entityOrMatch, options)
   }
 
   /**
-   * Takes a deletion or redaction back. Events that another deletion covers stay hidden.
+   * Undoes a deletion or redaction. Events that another deletion covers stay hidden.
    *
-   * @param id That of the deletion, as `delete()` and `deletions()` give it.
-   * @throws {TetralogError} ERR_INVALID_ARGUMENT if no deletion has this id, or it was taken back.
+   * @param id The id of the deletion, as returned by `delete()` and `deletions()`.
+   * @throws {TetralogError} ERR_INVALID_ARGUMENT if no deletion has this id, or it was already undone.
    */
   async undelete(id: string): Promise<Deleted> {
     return await undeleteEvents(Store.#of(this, 'undelete'), id)
@@ -1066,18 +1063,18 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     return deletionReading(Store.#of(this, 'deletions').session)
   }
 
-  /** Rules that hide events by their age or number, for good. */
+  /** Retention policies: rules that permanently hide events by age or count. */
   get retention(): Retention<Events> {
     this.#retention ??= strictMethods(retentionOf(Store.#of(this, 'retention')))
     return this.#retention
   }
 
   /**
-   * Removes from the files what was deleted or redacted, and everything else that no reader sees: outdated snapshots and
-   * values, and, if the store ever hid an event or a part of one, the copies that recovery and repair have kept. What is
-   * removed cannot be restored. Reads and appends go on meanwhile.
+   * Purges deleted and redacted data from the files, with everything else that no reader sees: outdated snapshots and values,
+   * and, if the store ever hid an event or a part of one, the copies that recovery and repair have kept. Purged data cannot be
+   * restored. Reads and appends continue meanwhile.
    *
-   * @param options `dryRun` only tells how much would be removed.
+   * @param options `dryRun` only reports how much would be purged.
    *
    * @example
    * ```ts
@@ -1097,8 +1094,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Serves the store on one port: to `Store.connect()`, over HTTP, to EventfoldDB's clients, and as a page for people. The
-   * server has a thread of its own, keeps the process alive, and ends with the store.
+   * Serves the store on one port: to `Store.connect()`, over HTTP, to EventfoldDB's clients, and as a web console. The server
+   * runs in its own thread, keeps the process alive, and closes with the store.
    *
    * @param options The address, TLS and tokens. Default: port 2113 of this machine alone.
    * @throws {TetralogError} ERR_IO if a file cannot be read; ERR_INVALID_ARGUMENT, also if the port is taken.
@@ -1109,8 +1106,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Lets pending appends finish, ends open reads with ERR_CLOSED, and frees the directory. Events
-   * that were read stay valid. A second call gives the same promise.
+   * Lets pending appends finish, ends open reads with ERR_CLOSED, and releases the directory. Events that were read stay valid.
+   * A second call returns the same promise.
    */
   close(): Promise<void> {
     const open = Store.#of(this, 'close')
@@ -1140,7 +1137,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     return shown('Store', fieldsOf, inspecting)
   }
 
-  /** Gives the parts of a store. Throws if a method was taken off it, as by `const { append } = store`. */
+  /** Returns the context of a store. Throws if a method was detached from it, as by `const { append } = store`. */
   static #of(store: unknown, method: string): StoreContext {
     if (typeof store === 'object' && store !== null && #open in store) return store.#open
     throw invalidArgument(`${method}()`, `must be called on its store, as store.${method}(…)`)

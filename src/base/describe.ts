@@ -1,4 +1,4 @@
-// Words for values, which messages of errors use.
+// Describes values for error messages.
 
 /**
  * Whether a value is an object that is nothing but its properties. A Date, a Map or a promise that was not awaited
@@ -8,7 +8,7 @@ export function isRecord(value: unknown): value is object {
   return Object.prototype.toString.call(value) === '[object Object]'
 }
 
-/** Gives the message of an error, or any other thrown value as text. Not every object can become text. */
+/** Returns the message of an error, or any other thrown value as text. Not every object can become text. */
 export function messageOf(thrown: unknown): string {
   try {
     return String((thrown as Partial<Error> | undefined)?.message ?? thrown)

@@ -1,4 +1,4 @@
-// Errors of the link, and errors as data that crosses it.
+// RPC errors, and the serialization of errors for RPC.
 import { messageOf } from './describe.js'
 import { CodedError, type ErrorFields, fromNative } from './errors.js'
 
@@ -36,7 +36,7 @@ export function writerSilent(path: string, pid: number | undefined): ErrorData {
   return { code: 'ERR_LOCKED', message, retryable: true, path, pid }
 }
 
-/** Says that the other side is not the one that a link was made to, or that it does not speak the link. */
+/** Returns the error for a peer that is not the expected one, or does not speak the RPC protocol. */
 export function otherStore(path: string, problem: string): ErrorData {
   return { code: 'ERR_FORMAT', message: `${path}: ${problem}.`, path }
 }

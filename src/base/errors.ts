@@ -1,4 +1,4 @@
-// The only class of errors, and the only place that turns errors of the engine into it.
+// The package's only error class, and the only conversion of engine errors into it.
 import process from 'node:process'
 import { inspect } from 'node:util'
 import { isNativeError } from 'node:util/types'
@@ -25,8 +25,8 @@ type Coded<C extends ErrorCode> = Error & {
 } & Readonly<ErrorDetails[C]>
 
 /**
- * Every error of this package. Its `code` tells TypeScript which further fields it has. `written` says whether an
- * append may have been stored all the same, `retryable` whether the same call may succeed later.
+ * Every error of this package. Its `code` narrows the type to its further fields. `written` says whether an append may have
+ * been stored all the same, `retryable` whether the same call may succeed later.
  *
  * @example
  * ```ts
@@ -58,7 +58,7 @@ export interface ErrorFields {
 const OWN_FRAMES = 25
 
 /**
- * Gives the stacks that are taken next room for the caller, however deep in the package that is done. Gives the function
+ * Returns the stacks that are taken next room for the caller, however deep in the package that is done. Returns the function
  * that ends this.
  */
 export function makeRoomForCallers(): () => void {
@@ -236,7 +236,7 @@ export function fromSystem(path: string, error: unknown): unknown {
 /** Errors whose cause may pass, as in the engine. */
 const PASSING = ['EACCES', 'EBUSY', 'EMFILE', 'ENFILE', 'ENOENT', 'EPERM', 'EROFS', 'ETXTBSY']
 
-/** Makes the error for an event of a whole batch whose previous link is asked for, and could not be read. */
+/** Makes the error for an event of a self-contained batch whose previous link is asked for, and could not be read. */
 export function previousLinkLost(position: number): TetralogError {
   const message = `The event before the one at position ${position} is damaged, and its link with it: store.verify() says where.`
   return coded('ERR_CORRUPT', message, { damage: [] })
@@ -290,7 +290,7 @@ export function callExpired(horizon: number | undefined): TetralogError {
 export const mayBeWritten = (error: unknown): boolean =>
   error instanceof CodedError && error.written !== false
 
-/** Gives an error of a step after its call has taken effect. It says so. */
+/** Returns an error of a step after its call has taken effect. It says so. */
 export function afterAppend(error: unknown): unknown {
   return error instanceof CodedError ? Object.assign(error, { written: true }) : error
 }
@@ -357,7 +357,7 @@ export function isUnreachable(error: unknown): boolean {
   return hasCode(error, 'ERR_UNREACHABLE') || hasCode(error, 'ERR_LOCKED')
 }
 
-/** Whether the engine has refused a decision, because another node has changed what it rests on. Programs never get this. */
+/** Whether the engine rejected a command because another node changed its precondition. Programs never see this error. */
 export function isOutdatedDecision(error: unknown): boolean {
   return (error as { code?: unknown } | undefined)?.code === 'ERR_OUTDATED'
 }
@@ -405,7 +405,7 @@ export function projectionClosed(): TetralogError {
   return coded('ERR_CLOSED', 'The projection is closed: project again to go on.', {})
 }
 
-/** Gives a TetralogError as it is. An error that a getter or proxy of the caller threw becomes the cause of one. */
+/** Returns a TetralogError as it is. An error that a getter or proxy of the caller threw becomes the cause of one. */
 export function wrapThrown(argument: string, error: unknown): TetralogError {
   if (error instanceof CodedError) return error as unknown as TetralogError
   const reason = isNativeError(error) ? error.message : 'see the cause'
@@ -489,7 +489,7 @@ function panicked(cause: Error): unknown {
   return new CodedError({ code: 'ERR_POISONED', message, written: 'unknown' }, {}, { cause })
 }
 
-/** Gives damage as the engine reports it, frozen, and without empty fields. */
+/** Returns damage as the engine reports it, frozen, and without empty fields. */
 export function toDamage(raw: Damage): Damage {
   const { file, segment, offset, length, reason, positions, entities } = raw
   const names = Object.freeze([...(entities ?? [])])

@@ -3,7 +3,7 @@ import { isAbsolute } from 'node:path'
 import { invalidArgument } from './errors.js'
 import { getBuiltinModule } from './platform.js'
 
-/** Gives `require` as the installed package has it. If there is none, it throws that `argument` has a `problem`. */
+/** Returns `require` as the installed package has it. If there is none, it throws that `argument` has a `problem`. */
 export function requireInstalled(argument: string, problem: string): NodeJS.Require {
   const own =
     typeof __filename === 'string' && isAbsolute(__filename) ? __filename : import.meta.url

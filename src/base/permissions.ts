@@ -1,11 +1,11 @@
-// Rights of those who call a server.
+// Permissions of a server's callers.
 import { forbidden } from './errors.js'
 
-/** Each right includes those before it. */
+/** Each permission includes those before it. */
 export const PERMISSIONS = ['read', 'append', 'admin'] as const
 export type Permission = (typeof PERMISSIONS)[number]
 
-/** Throws ERR_FORBIDDEN unless a right includes the one that a call needs. Who is not known has none. */
+/** Throws ERR_FORBIDDEN unless a permission includes the one that a call needs. An unknown caller has none. */
 export function demand(has: Permission | undefined, needed: Permission, call: string): void {
   if (has !== undefined && PERMISSIONS.indexOf(has) >= PERMISSIONS.indexOf(needed)) return
   throw forbidden(call, needed, has)

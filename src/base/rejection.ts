@@ -5,7 +5,7 @@ import { makeRoomForCallers, TetralogError } from './errors.js'
 
 const { captureStackTrace } = Error
 
-/** Replaces the stack of a TetralogError by the calls that led to the function `below`, and gives the error back. */
+/** Replaces the stack of a TetralogError by the calls that led to the function `below`, and returns the error. */
 export function withCallerStack(error: unknown, below: (...args: never) => unknown): unknown {
   if (!(error instanceof TetralogError)) return error
   const done = makeRoomForCallers()

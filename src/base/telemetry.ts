@@ -1,4 +1,4 @@
-// Tells listeners of node:diagnostics_channel what happens. Without a listener only `hasSubscribers` is asked.
+// Publishes telemetry on node:diagnostics_channel. Without a subscriber, only `hasSubscribers` is read.
 import {
   channel as plainChannel,
   type TracingChannel,
@@ -45,7 +45,7 @@ export const channels = {
 
 const consumerChanges = plainChannel('tetralog:consumer-change')
 
-/** Tells what has happened to a consumer. */
+/** Publishes a change of a consumer. */
 export function publishChange(change: ConsumerChange): void {
   if (consumerChanges.hasSubscribers) consumerChanges.publish(change)
 }

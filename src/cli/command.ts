@@ -1,4 +1,4 @@
-// Commands, and how their words are read.
+// Command definitions and argument parsing.
 import { parseArgs } from 'node:util'
 import { suggest } from '../base/validate/suggestion.js'
 import type { Terminal } from './terminal.js'
@@ -45,7 +45,7 @@ export interface Command<O extends Options = Options> {
   readonly examples: readonly string[]
   /** More for the help, in lines. */
   readonly notes?: string
-  /** Gives the exit code, if it is not 0. */
+  /** Returns the exit code, if it is not 0. */
   run(call: Call<O>): Promise<number | undefined>
 }
 
@@ -59,7 +59,7 @@ export const FAILED = 1
 /** Exit code of a command that looked for damage and found some. */
 export const DAMAGED = 3
 
-/** Gives a command its types. */
+/** Infers the types of a command. */
 export function command<const O extends Options>(definition: Command<O>): Command {
   return definition as unknown as Command
 }
@@ -91,7 +91,7 @@ export function readWords(
   ])
   const { tokens } = parseArgs({
     args: [...given],
-    // Words that are no options are judged here.
+    // Validates the positional arguments.
     strict: false,
     tokens: true,
     options: Object.fromEntries(config) as Record<string, { type: 'string' }>,
@@ -124,7 +124,7 @@ interface OptionToken {
   readonly inlineValue: boolean | undefined
 }
 
-/** Gives what was typed for an option. Its value may begin with a dash, unless it is an option itself. */
+/** Returns what was typed for an option. Its value may begin with a dash, unless it is an option itself. */
 function givenValue(
   { type }: Option,
   { name, value, inlineValue }: OptionToken,

@@ -1,4 +1,4 @@
-// Completion scripts for shells, made from the commands.
+// Shell completion scripts, generated from the commands.
 import { type Command, command, type Option, UsageError } from './command.js'
 
 type Commands = Readonly<Record<string, Command>>

@@ -1,4 +1,4 @@
-// Events as rows of a table, and as lines for programs.
+// Formats events as table rows, and as lines for programs.
 
 import { writeLine } from '../features/transfer/ndjson.js'
 import { clock } from '../log/codec/clock.js'
@@ -32,7 +32,7 @@ export class EventWriter {
   }
 }
 
-/** Gives the cells of an event. */
+/** Returns the cells of an event. */
 export function rowOf(event: RecordedEvent): Cell[] {
   const { position, entity, version, fact, scope } = event
   return [position, timeOf(event.clock), entity, version, fact, scope, payloadOf(event)]

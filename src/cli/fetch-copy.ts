@@ -1,4 +1,4 @@
-// Gets the files of a node from its server.
+// Downloads the files of a node from its server.
 import { once } from 'node:events'
 import { get as getPlain, type IncomingMessage } from 'node:http'
 import { get as getSecure } from 'node:https'
@@ -12,7 +12,7 @@ import { type SERVER, type Servers, serversOf } from './servers.js'
 const SILENCE_MS = 30_000
 const PROBLEM_BYTES = 16 * 1024
 
-/** Gives the function that fills a folder from the first of the servers that begins a copy. */
+/** Returns the function that fills a folder from the first of the servers that begins a copy. */
 export async function copyFromServer(
   call: Call<typeof SERVER>,
 ): Promise<(folder: string) => Promise<void>> {

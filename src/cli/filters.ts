@@ -1,4 +1,4 @@
-// Values that several options take: filters, times, places, numbers.
+// Parses values that several options take: filters, times, positions and numbers.
 
 import { parseJson } from '../base/platform.js'
 import { NS_PER_MS, readTime } from '../base/validate/time.js'
@@ -54,7 +54,7 @@ export const FILTERS = {
 
 type Given = Values<typeof FILTERS>
 
-/** Gives the filter that the options describe. */
+/** Returns the filter that the options describe. */
 export function filterOf(given: Given): Filter {
   const { entity, fact, scope, tag, since, until, payload, metadata } = given
   const clock = {
@@ -105,7 +105,7 @@ export const PLACE = {
   help: "events after a position, a checkpoint or 'start'",
 } as const
 
-/** Gives a place as the option `after` takes it. */
+/** Returns a position or checkpoint for the option `after`. */
 export function placeOf(text: string): number | string {
   if (text === 'start') return -1
   return /^\d+$/.test(text) ? Number(text) : text

@@ -1,4 +1,4 @@
-// The help texts, made from the commands.
+// The help texts, generated from the commands.
 import type { Command, Option } from './command.js'
 
 export function overview(commands: Readonly<Record<string, Command>>): string {

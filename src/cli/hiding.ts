@@ -1,4 +1,4 @@
-// What `delete` and `redact` have in common: they count first, do it with --yes, list, and take back.
+// The code shared by `delete` and `redact`: count first, apply with --yes, list, and undo.
 import { rm } from 'node:fs/promises'
 import { TetralogError } from '../base/errors.js'
 import type { Store } from '../store.js'

@@ -1,4 +1,4 @@
-// `journal check`: reads the copies that are named, walks the journal, and says what to run next.
+// `journal check`: reads the named copies and the journal, and reports what to run next.
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
@@ -55,7 +55,7 @@ const VERDICTS: Readonly<Record<Verdict, string>> = {
   foreign: 'it is of another store',
 }
 
-/** Gives a command the journal, with calls that end in time or with a signal. */
+/** Returns the journal for a command, with calls that end in time or with a signal. */
 export async function withJournal<T>(
   { values, signal }: Call<typeof JOURNAL>,
   work: (journal: Journal) => Promise<T>,
@@ -188,7 +188,7 @@ function flawOf({ damage, hasLosses }: Found): string {
 }
 
 /**
- * A saved place may lag behind the log, so the log counts first. Of copies with the same log an intact one comes first,
+ * A saved applied index may lag behind the log, so the log counts first. Of copies with the same log an intact one comes first,
  * although it may lack a few newer values. A journal that was replaced has no say.
  */
 function furthestOf(copies: readonly Assessed[]): Assessed | undefined {

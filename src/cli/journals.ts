@@ -1,4 +1,4 @@
-// The journal that a command is given. No message here shows its address, which may have a password.
+// The journal argument of a command. No message here shows its address, which may have a password.
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { env } from 'node:process'
@@ -49,7 +49,7 @@ const nameOf = (values: Given) => values['journal-name'] ?? (env.TETRALOG_JOURNA
 
 export const isJournalUrl = (word: string): boolean => kindOf(word) !== undefined
 
-/** Gives undefined if none is named. */
+/** Returns undefined if none is named. */
 export async function journalOf(values: Given): Promise<Journal | undefined> {
   const [address, name] = [addressOf(values), nameOf(values)]
   if (address === undefined) {
@@ -101,14 +101,14 @@ async function journalIn(path: string, source: string): Promise<Journal> {
   return checkedJournal(module.default, `the default export of ${path}`)
 }
 
-/** Words the error of a journal that is away for a command that ends with it. */
+/** Words the error of an unavailable journal, for a command that ends with it. */
 export function ofCommand(error: unknown): unknown {
   if (!isUnavailable(error)) return error
   const advice = 'Check its address, and run this again when it is back.'
   return new Error(withAdvice(error, advice).message, { cause: error })
 }
 
-/** Gives the options that name the journal in another command, or with `isNew` one that may follow it. */
+/** Returns the options that name the journal in another command, or with `isNew` one that may follow it. */
 export function journalWords(values: Given, isNew = false): string {
   const [address = '', name = ''] = [addressOf(values), nameOf(values)]
   if (!isJournalUrl(address)) return `--journal ${isNew ? 'NEW_MODULE' : shellWord(address)}`

@@ -1,4 +1,4 @@
-// A store that a command makes, and takes away again if the command fails before anybody has used it.
+// A store that a command creates, and removes again if the command fails before anybody has used it.
 import { readdir, rm, rmdir } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { hasCode } from '../base/errors.js'
@@ -11,7 +11,7 @@ interface Made {
   removeIfUnused(): Promise<void>
 }
 
-/** Gives undefined if another process was faster. */
+/** Returns undefined if another process was faster. */
 export async function makeStore(
   path: string,
   { shared: _, ...options }: OpenOptions,

@@ -1,4 +1,4 @@
-// Finds the command that was typed, runs it, and tells what went wrong.
+// Finds the requested command, runs it, and reports errors.
 import { constants } from 'node:os'
 import { suggest } from '../base/validate/suggestion.js'
 import { version } from '../native/binding.js'
@@ -66,13 +66,13 @@ export class Interrupted extends Error {
   }
 }
 
-/** Runs the command in some words, and gives its exit code. `stop` ends it early. */
+/** Runs the command in some words, and returns its exit code. `stop` ends it early. */
 export async function run(
   words: readonly string[],
   streams: Streams,
   stop: AbortController,
 ): Promise<number> {
-  // Nobody is left to be told.
+  // Nobody is left to notify.
   streams.stderr.on('error', () => {})
   try {
     return await runCommand(words, streams, stop)

@@ -1,4 +1,4 @@
-// The part of `serve` for a node: it reads its options, and tells how it is.
+// The node mode of `serve`: reads the node's options, and reports its status.
 import { env } from 'node:process'
 import { clearInterval, setInterval } from '../base/platform.js'
 import { checkedAddress } from '../rpc/address.js'
@@ -78,8 +78,8 @@ export async function peerProblem(
 }
 
 /**
- * Tells of problems and recoveries, until the function that it gives is called. It asks, because the node of a shared store
- * runs in another thread or process, whose channels are its own.
+ * Reports problems and recoveries, until the returned function is called. It polls, because the node of a shared store runs in
+ * another thread or process, whose channels are its own.
  */
 export function tellChanges(store: Store, first: ClusterStats, terminal: Terminal): () => void {
   let reason: string | undefined

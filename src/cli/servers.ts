@@ -1,4 +1,4 @@
-// A server in the place of a directory. No message here shows a token, or a URL that may have one.
+// Connects commands to a server instead of a directory. No message here shows a token, or a URL that may have one.
 import { readFile } from 'node:fs/promises'
 import { env } from 'node:process'
 import { TetralogError } from '../base/errors.js'

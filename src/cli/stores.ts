@@ -1,4 +1,4 @@
-// Opening stores for commands. None is made where a path was mistyped.
+// Opens stores for commands. A mistyped path creates no store.
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { TetralogError } from '../base/errors.js'
@@ -50,7 +50,7 @@ export function isStore(directory: string): boolean {
   return ['MANIFEST', 'UNFINISHED'].some((name) => existsSync(join(directory, name)))
 }
 
-/** Whether an opening has failed because the directory is that of a node. */
+/** Whether opening failed because the directory is that of a node. */
 export function isWithoutJournal(error: unknown): boolean {
   return (
     error instanceof TetralogError && error.code === 'ERR_JOURNAL' && error.reason === 'missing'

@@ -1,4 +1,4 @@
-// Tables for people. Where a row is too long for the terminal, the widest texts are cut, so that every column stays.
+// Human-readable tables. If a row is too long for the terminal, the widest cells are truncated, so that every column stays.
 import { stringifyJson } from '../base/platform.js'
 import type { Terminal } from './terminal.js'
 import { cut, pad, printable, widthOf } from './text.js'
@@ -61,7 +61,7 @@ class Columns {
     return widths
   }
 
-  /** Gives a row as a line. */
+  /** Returns a row as a line. */
   line(row: readonly Cell[]): string {
     const cells = row.map((cell, nth) => {
       const [text, width] = [textOf(cell), this.#widths[nth] as number]
@@ -72,7 +72,7 @@ class Columns {
   }
 }
 
-/** Gives rows as the lines of a table. */
+/** Returns rows as the lines of a table. */
 export function aligned(rows: readonly (readonly Cell[])[], width: number): string[] {
   const columns = new Columns(width)
   columns.add(rows)

@@ -43,7 +43,7 @@ export class Terminal {
     stdout.on('error', (error) => this.#fail(error))
   }
 
-  /** Gives a stream to the output, for a command that only writes there. */
+  /** Returns a stream to the output, for a command that only writes there. */
   output(): NodeJS.WritableStream {
     this.endWithReader()
     const { stdout } = this.streams

@@ -1,4 +1,4 @@
-// Text as terminals may get it: without characters that they obey, and as wide as there is room.
+// Prepares text for terminals: without control characters, and fitted to the available width.
 
 /** Characters that would move the cursor or change the terminal, and halves of pairs. */
 const UNPRINTABLE = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/gu
@@ -26,7 +26,7 @@ export function printableLines(json: string): string {
   return json.replaceAll(UNPRINTABLE_IN_LINES, escaped)
 }
 
-/** Gives the number of columns that printable text takes. */
+/** Returns the number of columns that printable text takes. */
 export function widthOf(text: string): number {
   if (PLAIN.test(text)) return text.length
   let width = 0

@@ -1,5 +1,5 @@
-// Pauses of a node that puts item after item. Another node has to read an item before it can put the next, so without
-// them it would always come too late.
+// Backoff for a node that puts item after item. Another node has to read an item before it can put the next, so without pauses
+// it would always come too late.
 import { now } from '../base/platform.js'
 
 /** The time for which a node puts without a pause: short after another node has put something, and doubled while none does. */
@@ -25,7 +25,7 @@ export class Backoff {
     this.rested()
   }
 
-  /** Gives the milliseconds to pause for after a put that has taken `putMs`; mostly 0. */
+  /** Returns the milliseconds to pause for after a put that has taken `putMs`; mostly 0. */
   after(putMs: number): number {
     const gapMs = Math.min(PUTS * putMs + 2, MOST_MS / LONGER)
     if (now() - this.#since < Math.max(this.#turnMs, 4 * gapMs)) return 0

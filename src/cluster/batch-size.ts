@@ -1,4 +1,4 @@
-// How many bytes a node puts or reads in one call: as many as its line carries in less than a second.
+// How many bytes a node puts or reads in one call: as many as its connection carries in less than a second.
 
 /** Other nodes wait two seconds for the next part of a change, so a call aims at well under that. */
 const TARGET_MS = 600

@@ -1,4 +1,4 @@
-// How a store becomes a node: it begins a journal, or finds its place in one.
+// Bootstraps a node: it begins a journal, or finds its applied index in one.
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { invalidArgument } from '../base/errors.js'
@@ -43,7 +43,7 @@ type First = ReturnType<typeof bootstrapEntryOf>
 export const describe = async (native: NativeNode): Promise<Described> =>
   parseJson(await native.describe()) as Described
 
-/** Does a step again while the journal is away, for some time. */
+/** Retries a step for some time while the journal is unavailable. */
 export async function retryWhileUnavailable<T>(
   timeoutMs: number,
   signal: AbortSignal | undefined,
@@ -62,7 +62,7 @@ export async function retryWhileUnavailable<T>(
   }
 }
 
-/** Gives undefined if the journal is empty. */
+/** Returns undefined if the journal is empty. */
 async function readFirst(journal: Journal): Promise<First | undefined> {
   const [first] = await journal.read(0, FIRST_ITEM)
   if (first === undefined) return undefined
@@ -70,7 +70,7 @@ async function readFirst(journal: Journal): Promise<First | undefined> {
   return bootstrapEntryOf(journal, first.item)
 }
 
-/** Puts item 1. Gives the one that is there afterwards, which may be another node's. */
+/** Puts item 1. Returns the one that is there afterwards, which may be another node's. */
 async function putFirst(
   journal: Journal,
   author: string,
@@ -99,7 +99,7 @@ async function putFirst(
 const BEGAN_LATER = (events: number): string =>
   `began when the store had ${events === 0 ? 'values' : 'events'} already, which only the nodes have`
 
-/** Gives the store that an empty directory has to become. It is a new one if the journal is empty. */
+/** Returns the store that an empty directory has to become. It is a new one if the journal is empty. */
 export async function originOf(journal: Journal): Promise<NativeOrigin> {
   const empty = { events: 0, forgettings: 0, recordedUs: dateNow() * 1000, isEmpty: true }
   const { beginning } =
@@ -111,14 +111,14 @@ export async function originOf(journal: Journal): Promise<NativeOrigin> {
   return { id, recordedUs: beginning.recordedUs }
 }
 
-/** Finds the place of a store that has none. It begins the journal if that is empty. */
+/** Finds the applied index of a store that has none. It begins the journal if that is empty. */
 export async function findAppliedIndex(own: Joining): Promise<AppliedIndex> {
   const { journal, native, store, id } = own
   const log = await describe(native)
   const first = await readFirst(journal)
   const { beginning, author, place } = first ?? (await begin(own, log, undefined))
   const isSame = beginning.events === log.events && beginning.forgettings === log.forgettings
-  // A node whose place was lost has a part of what a journal has, if that began with nothing.
+  // A node whose applied index was lost has a part of what a journal has, if that began with nothing.
   const fits =
     beginning.store === store &&
     // With stubs for events that other nodes have, it would compute other links than they do.
@@ -146,7 +146,7 @@ export async function findAppliedIndex(own: Joining): Promise<AppliedIndex> {
   return place
 }
 
-/** Begins a journal that is empty with a store as it is. `before` is its place in the journal that it had. */
+/** Begins a journal that is empty with a store as it is. `before` is its applied index in the journal that it had. */
 export async function beginAnew(
   own: Joining,
   before: AppliedIndex | undefined,
@@ -176,7 +176,7 @@ async function begin(
   return putFirst(journal, id, { store, events, forgettings, recordedUs, isEmpty, from })
 }
 
-/** Gives the place in a journal that was restored from a copy like this one. Throws if it was from another copy. */
+/** Returns the applied index in a journal that was restored from a copy like this one. Throws if it was from another copy. */
 export async function restoredAppliedIndex(
   { journal, native, store }: Joining,
   own: AppliedIndex,

@@ -1,4 +1,4 @@
-// The calls of the writer that nodes make.
+// Declares the writer calls that nodes make.
 import type { CallDeclaration } from '../log/writer.js'
 
 /** An address may lead to another node than the one that has reported it, so the call names its receiver. */

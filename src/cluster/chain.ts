@@ -4,7 +4,7 @@ import type { Journal, JournalItem } from '../types/index.js'
 import { changed, newer, ofAnother, pruned } from './errors.js'
 import { decodeItem, hashOf, type Item } from './items.js'
 
-/** The place after an item. */
+/** The applied index after an item. */
 export interface AppliedIndex {
   /** The id of the journal. */
   readonly journal: string
@@ -16,7 +16,7 @@ export interface AppliedIndex {
 
 export interface Chain {
   readonly place: AppliedIndex
-  /** The parts of a change that is not whole yet, and the place before them, from which a node goes on after a restart. */
+  /** The parts of a change that is not whole yet, and the applied index before them, from which a node goes on after a restart. */
   readonly parts: readonly Uint8Array[]
   readonly settled: AppliedIndex
 }
@@ -30,18 +30,19 @@ export interface Change extends Pick<Item, 'author' | 'hasAppends' | 'expires'> 
 export interface BootstrapEntry {
   readonly store: string
   readonly events: number
+  /** The deletion epoch. */
   readonly forgettings: number
   /** No later event is recorded before this time, in microseconds since 1970. */
   readonly recordedUs: number
   /** Whether it had neither events nor values, so that the journal has all of it. */
   readonly isEmpty: boolean
-  /** If it was restored: `chain` of the place in the journal before. */
+  /** If it was restored: `chain` of the applied index in the journal before. */
   readonly from?: string | undefined
 }
 
 export const chainAt = (place: AppliedIndex): Chain => ({ place, parts: [], settled: place })
 
-/** Gives the chain after the next item, and the change that this ends. Throws if it is not the next one. */
+/** Returns the chain after the next item, and the change that this ends. Throws if it is not the next one. */
 export function follow(
   journal: Journal,
   { place, parts, settled }: Chain,
@@ -89,9 +90,9 @@ export function bootstrapEntryOf(
   }
 }
 
-/** The engine's part of the saved place. */
+/** The engine's part of the saved applied index. */
 const EXTENT_BYTES = 16
 
-/** Decodes the value that a node saves its place in. */
+/** Decodes the value that a node saves its applied index in. */
 export const appliedIndexIn = (value: Uint8Array): AppliedIndex =>
   parseJson(Buffer.from(value.subarray(EXTENT_BYTES)).toString()) as AppliedIndex

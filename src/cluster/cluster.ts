@@ -1,4 +1,4 @@
-// A store as a node: joins its work with the journal to the parts above the log.
+// A store as a node: connects replication to the features above the log.
 
 import { invalidArgument } from '../base/errors.js'
 import { within } from '../base/loop/time.js'
@@ -26,7 +26,7 @@ const TICK_MS = 1000
 /** A node reports this often, and more often while others wait for it to fall silent. */
 const REPORT_MS = { usual: 10_000, claiming: 2500 } as const
 const PRUNE_MS = { first: 60_000, later: 3_600_000 } as const
-/** A report tells the other node's clock if this node had all items this long before it. */
+/** A report shows the other node's clock if this node had all items this long before it. */
 const FRESH_MS = 3000
 /** The time that a node's last report may add to closing. */
 const LEAVING_MS = 1000
@@ -40,7 +40,7 @@ export class Cluster {
   readonly leases: Leases
   readonly requests: NodeRequests
   readonly tickets: Tickets
-  /** The turns of all callers of this node. Those of its own program have taken one in their store before. */
+  /** The locks of all callers of this node. Those of its own program have already taken one in their store. */
   readonly decisionLocks = new DecisionLocks()
   readonly #open: DeletionContext
   readonly #journal: GuardedJournal
@@ -138,7 +138,7 @@ export class Cluster {
     }
   }
 
-  /** Tells the others of this node. Calls share a report that is under way. */
+  /** Reports this node to the others. Calls share a report that is in progress. */
   report(): Promise<void> {
     this.#reporting ??= this.members
       .report(this.savedIndex)
@@ -151,7 +151,7 @@ export class Cluster {
     return this.#reporting
   }
 
-  /** The place up to which this node's disk has everything. */
+  /** The applied index up to which this node's disk has everything. */
   get savedIndex(): Pick<AppliedIndex, 'journal' | 'n'> {
     return { journal: this.replica.place.journal, n: this.replica.saved }
   }
@@ -235,7 +235,7 @@ export class Cluster {
     )
   }
 
-  /** Judges the appends of another node. */
+  /** Validates the appends of another node. */
   async validate({ to, journal, submission }: Forwarded): Promise<ForwardedOutcomes> {
     if (to !== this.members.id || journal !== this.replica.place.journal) {
       throw invalidArgument(
@@ -262,7 +262,7 @@ export class Cluster {
     }
   }
 
-  /** Tells the others that this node closes, so that they take over at once. */
+  /** Notifies the others that this node is closing, so that they take over at once. */
   async leave(): Promise<void> {
     clearInterval(this.#ticker)
     this.#ticker = undefined

@@ -1,4 +1,4 @@
-// Decides which node runs a consumer: the one that has the lease of its name.
+// Decides which node runs a consumer: the one that holds the lease on its name.
 
 import { consumerRunning, hasCode } from '../base/errors.js'
 import { aborted } from '../base/loop/abort.js'
@@ -21,10 +21,10 @@ const ASK_AFTER_MS = 1500
 const ANSWER_MS = 5000
 /** It waits at most this long for a lease whose node does not say so. */
 const LEASE_WAIT_MS = 30_000
-/** A holder stands by if the journal takes longer than this to give it the name. */
+/** An owner goes on standby if the journal takes longer than this to grant it the lease. */
 const TAKING_MS = 2000
 
-/** Asks a node to give up the lease that it has for a holder, which has connected to another node since. */
+/** Asks a node to give up the lease that it has for an owner, which has connected to another node since. */
 interface Moved {
   readonly to: 'moved'
   readonly given: string
@@ -32,7 +32,7 @@ interface Moved {
 
 export class NodeConsumerLeases implements ConsumerLeases {
   readonly #cluster: Cluster
-  /** Ends the lease of a holder that runs here, by its holding. */
+  /** Ends the lease of an owner that runs here, identified by its `holding` (ownership id). */
   readonly #endings = new Map<string, AbortController>()
 
   constructor(cluster: Cluster, askHere: AskHere) {
@@ -68,7 +68,7 @@ export class NodeConsumerLeases implements ConsumerLeases {
       if (!isStandby && !signal?.aborted) await call.ask?.({ to: 'standBy' })
       isStandby = true
     }
-    // One that comes back has to read its place again, because another node may have run it meanwhile.
+    // One that comes back has to read its checkpoint again, because another node may have run it meanwhile.
     if (call.isRepeated || !this.#cluster.node.hasCaughtUp) await standBy()
     // Its last node may take a minute to notice that the connection is dead.
     if (call.isRepeated) this.ask(name, { to: 'moved', given: holding }, TAKING_MS).catch(() => {})
@@ -98,7 +98,7 @@ export class NodeConsumerLeases implements ConsumerLeases {
     }
   }
 
-  /** Gives undefined also while the node cannot write. */
+  /** Returns undefined also while the node cannot write. */
   async #take(name: string): Promise<Lease | undefined> {
     const { leases, node } = this.#cluster
     try {

@@ -1,6 +1,6 @@
-// A node's files on their way to a clone: lines of JSON, and after each that names a file, its bytes.
+// Streams a node's files to a clone: lines of JSON, and after each line that names a file, its bytes.
 
-/** A line. `preparing` comes every second while the server makes its copy, and `error` in the place of the rest. */
+/** A line. `preparing` comes every second while the server makes its copy, and `error` instead of the rest. */
 export type CopyLine =
   | { readonly preparing: { readonly bytes: number; readonly share: number } }
   | { readonly files: number; readonly total: number }

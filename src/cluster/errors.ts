@@ -1,4 +1,4 @@
-// Errors of a node and its journal. Each names the place, and says what to do.
+// Errors of a node and its journal. Each says where it occurred and what to do.
 import { isNativeError } from 'node:util/types'
 import { messageOf } from '../base/describe.js'
 import { CodedError, hasCode, type TetralogError } from '../base/errors.js'

@@ -1,5 +1,5 @@
-// Sends a node's appends to the node that writes at the moment, so that the two do not race for each item. Whatever goes
-// wrong with that, the node puts them itself: their stamps keep them from being stored twice.
+// Forwards a node's appends to the node that currently writes, so that the two do not race for each item. If that fails, the
+// node puts them itself: their retry headers keep them from being stored twice.
 
 import type { TetralogError } from '../base/errors.js'
 import { within } from '../base/loop/time.js'
@@ -44,7 +44,7 @@ export class Forwarding {
     return now() >= (this.#avoided.get(url) ?? 0)
   }
 
-  /** Lets the node at an address judge the appends that wait. Never rejects. */
+  /** Lets the node at an address validate the pending appends. Never rejects. */
   async forward(url: string, to: string, journal: string): Promise<void> {
     this.isBusy = true
     let outcomes: Uint8Array = NOTHING
@@ -78,7 +78,7 @@ export class Forwarding {
     this.#clients.delete(url)
   }
 
-  /** Tells once of a mistake in the settings. A node that is down is none. */
+  /** Warns once of a configuration mistake. A node that is down is not one. */
   #warn(url: string, { code, message }: TetralogError): void {
     const isMistake =
       code === 'ERR_FORBIDDEN' || code === 'ERR_FORMAT' || code === 'ERR_INVALID_ARGUMENT'
@@ -96,7 +96,7 @@ export class Forwarding {
   }
 }
 
-/** Gives the outcomes before the first one that is a failure of the other node. */
+/** Returns the outcomes before the first one that is a failure of the other node. */
 function verdictsOf(bytes: Uint8Array): Uint8Array {
   const outcomes = new Outcomes(bytes)
   while (

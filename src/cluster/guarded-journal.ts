@@ -1,4 +1,4 @@
-// A journal whose calls end when they make no progress, and fail with ERR_JOURNAL. Its code may be anybody's.
+// Wraps a journal so that calls without progress time out with ERR_JOURNAL. The journal may be third-party code.
 import { isUint8Array } from 'node:util/types'
 import { closed } from '../base/errors.js'
 import { clearTimeout, now, setTimeout } from '../base/platform.js'
@@ -19,7 +19,7 @@ const isCount = (value: unknown): boolean => Number.isSafeInteger(value) && (val
 const isItem = (one: Partial<JournalItem> | undefined): boolean =>
   isCount(one?.n) && isUint8Array(one?.item)
 
-/** Gives undefined if the journal cannot be watched. Hints only save time, so neither this nor what it gives fails. */
+/** Returns undefined if the journal cannot be watched. Hints only save time, so neither this nor what it gives fails. */
 export function tryWatch(journal: Journal, wake: () => void): (() => void) | undefined {
   const quietly = (call: () => unknown): unknown => {
     try {
@@ -107,7 +107,7 @@ export class GuardedJournal implements Journal {
     )
   }
 
-  /** Gives undefined if the journal cannot be watched. */
+  /** Returns undefined if the journal cannot be watched. */
   tryWatch(wake: () => void): (() => void) | undefined {
     return tryWatch(this.#journal, wake)
   }

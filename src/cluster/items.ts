@@ -1,4 +1,4 @@
-// Items of a journal, as bytes. Each names the one before it, and carries a change of the engine or a part of one.
+// The encoding of journal items. Each names the one before it, and carries a change of the engine or a part of one.
 // docs/format.md has the layout.
 import { createHash, randomFillSync } from 'node:crypto'
 

@@ -1,4 +1,4 @@
-// A journal in another thread. It is an object of the program, so its calls are made where the program runs.
+// A proxy for a journal in another thread. The journal is an object of the program, so its calls run in the program's thread.
 import { isUint8Array } from 'node:util/types'
 import { MessageChannel, type MessagePort } from 'node:worker_threads'
 import { messageOf } from '../base/describe.js'
@@ -43,7 +43,7 @@ export function proxyJournal({ journal, timeoutMs, link }: NodeSettings): Proxie
   const reply = (message: Reply): void => here.postMessage(message)
   const run = async (method: Method, given: unknown[]): Promise<unknown> => {
     const value: unknown = await Reflect.apply(journal[method], journal, given)
-    // Nobody looks at these answers, and a driver's result may not cross to a thread.
+    // Nobody reads these results, and a driver's result may not cross to a thread.
     if (method === 'prune' || method === 'close') return undefined
     return Array.isArray(value)
       ? value.map(({ n, item }: JournalItem) => ({ n, item: isUint8Array(item) && own(item) }))

@@ -1,5 +1,5 @@
-// Names that one node has at a time. A claim is a value of the state log, and what is saved under it has that value as a
-// guard: so a node that has lost its claim changes nothing, however late it learns that.
+// Leases: names that one node holds at a time. A lease is a value in the state log, and what is saved under it has that value
+// as its fencing token. So a node that has lost its lease changes nothing, however late it learns that.
 
 import { isOutdatedDecision } from '../base/errors.js'
 import { aborted } from '../base/loop/abort.js'
@@ -12,7 +12,7 @@ import { randomId } from './items.js'
 import type { Members } from './members.js'
 
 export const LEASES = 'claim/'
-/** Who waits for a name looks this often whether its node has gone silent. */
+/** How often a node that waits for a lease checks whether the owner has gone silent. */
 const POLL_MS = 500
 
 interface Stored {
@@ -27,7 +27,7 @@ export interface Lease {
   readonly guard: Guard
   /** Aborted when another node has taken it. */
   readonly lost: AbortSignal
-  /** Gives it up, if nobody else here uses it. Never rejects. */
+  /** Releases the lease, if nobody else here uses it. Never rejects. */
   release(): Promise<void>
 }
 
@@ -61,12 +61,12 @@ export class Leases {
     return this.#held.size > 0
   }
 
-  /** Gives the guard of a name that this node has. */
+  /** Returns the fencing token of a lease that this node holds. */
   guardOf(name: string): Guard | undefined {
     return this.#held.get(name)?.guard
   }
 
-  /** Gives a word for the claim of another node that runs, if one has the name. */
+  /** Returns an identifier of the lease, if another running node holds the name. */
   async elsewhere(name: string): Promise<string | undefined> {
     return this.#liveLease(await this.#parts.state.get('node', LEASES + name))
   }
@@ -78,7 +78,7 @@ export class Leases {
     return run === members.run || members.isGone(node, run, currentAt()) ? undefined : lease
   }
 
-  /** Takes a name. Gives undefined if another node has it. */
+  /** Takes a name. Returns undefined if another node has it. */
   take(name: string): Promise<Lease | undefined> {
     return this.#locks.run(name, async () => {
       const held = this.#held.get(name) ?? (await this.#lease(name))
@@ -95,7 +95,7 @@ export class Leases {
       const lease = await this.take(name)
       if (lease === undefined) {
         await this.change(name, undefined)
-        // Fails when the journal is away, so that this does not wait for ever.
+        // Fails when the journal is unavailable, so that this does not wait for ever.
         await this.#parts.catchUp()
         continue
       }
@@ -160,7 +160,7 @@ export class Leases {
     this.#listeners.delete(listener)
   }
 
-  /** Looks at a claim that has changed. */
+  /** Handles a change of a lease. */
   async changed(valueName: string): Promise<void> {
     const name = valueName.slice(LEASES.length)
     const held = this.#held.get(name)
@@ -175,7 +175,7 @@ export class Leases {
     for (const listener of [...this.#listeners]) listener(name)
   }
 
-  /** Removes the claims of this node that nobody here uses, as after a call whose outcome was unknown. */
+  /** Removes the leases of this node that nobody here uses, as after a call whose outcome was unknown. */
   async sweep(): Promise<void> {
     const { state, members } = this.#parts
     for await (const page of state.list('node', LEASES)) {

@@ -1,4 +1,4 @@
-// The nodes of a store, as each reports itself in a value of the state log.
+// Cluster membership: each node reports itself in a value of the state log.
 
 import { hostname } from 'node:os'
 import { dateNow, now } from '../base/platform.js'
@@ -10,7 +10,7 @@ import type { AppliedIndex } from './chain.js'
 import { ITEM_FORMAT, randomId } from './items.js'
 
 export const REPORTS = 'report/'
-/** A node that has been silent for so long loses what it has claimed, and later counts as away. */
+/** A node that has been silent for this long loses its leases, and later counts as unavailable. */
 const GONE_MS = 10_000
 const AWAY_MS = 30_000
 /** A clock that differs from those of the others by more is wrong. */
@@ -134,8 +134,8 @@ export class Members {
   }
 
   /**
-   * Whether the last reports of all other nodes that may run are far from this clock, and none has come since the opening.
-   * Those nodes are dead or this clock is wrong: their next reports, or their silence, will tell.
+   * Whether the last reports of all other nodes that may run are far from this clock, and none has come since the store was
+   * opened. Those nodes are dead or this clock is wrong: their next reports, or their silence, will show which.
    */
   get isClockInDoubt(): boolean {
     const others = [...this.#known].filter(

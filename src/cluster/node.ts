@@ -1,5 +1,5 @@
-// The work of a node, one step after the other: it reads the journal, and puts or forwards what waits. What is safe rests
-// on the journal's order alone. The times here only decide who waits for how long.
+// A node's main loop: it reads the journal, and puts or forwards what waits. Safety depends on the journal's order alone. The
+// times here only decide who waits for how long.
 
 import { fromData, toData } from '../base/error-data.js'
 import { closed, fromNative, hasCode } from '../base/errors.js'
@@ -43,7 +43,7 @@ export interface NodeDependencies extends Joining {
   readonly journal: GuardedJournal
   readonly timeoutMs: number
   readonly link: PeerAddress | undefined
-  /** Gives the address of another node. */
+  /** Returns the address of another node. */
   urlOf(node: string): string | undefined
   /** Called when the node follows the journal again after a problem. */
   onRecovery(): void
@@ -185,7 +185,7 @@ export class Node {
       return this.#proposer.drop()
     }
     progress.setBack('reads')
-    // The put cannot tell a journal that has lost its place from one that is slow.
+    // The put cannot distinguish a journal that has lost the node's applied index from one that is slow.
     await this.#replica.lastOfJournal()
     await this.#replica.compare(true)
     await this.#proposer.putNext(false)
@@ -220,7 +220,7 @@ export class Node {
     const hasRead = await this.#replica.readOn()
     this.#emptyReads = hasRead ? 0 : this.#emptyReads + 1
     if (hasRead) this.#backoff.used()
-    // A read may give a part of what is there. A journal that has more, and gives nothing, is asked in earnest.
+    // A read may give a part of what is there. A journal that has more, and returns nothing, is asked in earnest.
     if (hasRead) this.#hasNews = true
     if (!hasRead && this.#replica.known > n) this.#checkAt = now()
     this.#progressAt = now()
@@ -307,7 +307,7 @@ export class Node {
   async #fail(error: Error): Promise<void> {
     const before = this.failure && problemOf(this.failure).reason
     const problem = problemOf(error)
-    // A fault of the journal is still reported while the journal is away.
+    // A fault of the journal is still reported while the journal is unavailable.
     const stays =
       problem.reason === 'away' && before !== undefined && before !== 'away' && before !== 'local'
     if (!stays) this.failure = error
@@ -315,7 +315,7 @@ export class Node {
     this.#giveUp()
     if (!stays && problem.reason !== before) {
       publishNodeChange({ path: this.#parts.directory, item: this.#replica.place.n, problem })
-      // Who mends the journal compares the places of the nodes.
+      // Whoever recovers the journal compares the applied indexes of the nodes.
       if (problem.reason !== 'away') await this.#replica.save().catch(() => {})
     }
     const isLasting = problem.reason !== 'away' || now() - this.#progressAt >= this.#parts.timeoutMs
@@ -388,7 +388,7 @@ export class Node {
       this.#unwatch?.()
     } finally {
       await Promise.all([this.#parts.journal.close(), this.#running])
-      // The next opening reads again what came after the saved place.
+      // The next start rereads what came after the saved applied index.
       await this.#replica.save().catch(() => {})
       this.#native.stop()
     }

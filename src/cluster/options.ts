@@ -1,4 +1,4 @@
-// The options of Store.open() that make a store a node, checked.
+// Validates the options of Store.open() that make a store a node.
 
 import { describe } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'

@@ -1,4 +1,4 @@
-// Decides whether the calls that wait on a node are coming closer to their answer. Their timeout counts from the last progress.
+// Decides whether the calls that wait on a node are making progress. Their timeout counts from the last progress.
 import { now } from '../base/platform.js'
 
 /** After this many setbacks a node is too slow for its cluster, and its writes time out although bytes move. */

@@ -1,4 +1,4 @@
-// Puts what waits on a node into the journal, one change at a time, and settles what became of it.
+// Proposes a node's pending changes to the journal, one at a time, and settles their outcomes.
 
 import { fromNative, hasCode } from '../base/errors.js'
 import { now, wait } from '../base/platform.js'
@@ -13,7 +13,7 @@ import type { Progress } from './progress.js'
 import type { Replica } from './replica.js'
 
 const ALL = 0xffff_ffff
-/** Times that a put is made again when the journal says no, and has nothing in that place. */
+/** How often a put is retried when the journal refuses it but has no item with that number. */
 const MOST_REFUSALS = 3
 /** A refusal that comes sooner says nothing about the speed of the line. */
 const REFUSAL_MS = 1000
@@ -73,7 +73,7 @@ export class Proposer {
     this.#native.lose()
   }
 
-  /** Puts the next change, or goes on with the one under way. Gives false if another node was faster. */
+  /** Puts the next change, or goes on with the one under way. Returns false if another node was faster. */
   async putNext(withAppends: boolean): Promise<boolean> {
     if (this.#underWay === undefined) {
       const proposal = await this.#judge(withAppends)
@@ -115,7 +115,7 @@ export class Proposer {
     await this.#propose(0, 0)
   }
 
-  /** Gives the change to put. Undefined if all outcomes could leave without one. */
+  /** Returns the change to put. Undefined if all outcomes could leave without one. */
   async #judge(withAppends: boolean): Promise<NativeProposal | undefined> {
     let proposal = await this.#propose(withAppends ? ALL : 0, ALL)
     if (this.#needsItem(proposal)) return proposal
@@ -128,7 +128,7 @@ export class Proposer {
     return undefined
   }
 
-  /** A receipt of events that were found in the log rests on items that may not be safe yet. A later put confirms them. */
+  /** A receipt of events that were found in the log depends on items that may not be safe yet. A later put confirms them. */
   #needsItem({ isEmpty, hasReceipts }: NativeProposal): boolean {
     return (
       !isEmpty || this.#isOwing || (hasReceipts && this.#confirmed !== this.#replica.place.hash)
@@ -154,7 +154,10 @@ export class Proposer {
     return { item: { n, item }, end }
   }
 
-  /** Gives true if the journal has confirmed the item, false if it was found there, and otherwise the items in its place. */
+  /**
+   * Returns true if the journal has confirmed the item, false if it was found there, and otherwise the items that took its
+   * number.
+   */
   async #settle(
     { n, item }: JournalItem,
     onProgress: (() => void) | undefined,

@@ -32,7 +32,7 @@ function changeNotes(
   })
 }
 
-/** Notes that a backup has everything up to a place. */
+/** Notes that a backup has everything up to an applied index. */
 export async function noteBackup(
   state: StateLog,
   { journal, n }: Pick<AppliedIndex, 'journal' | 'n'>,

@@ -29,9 +29,9 @@ export interface Hearing {
   part(): void
 }
 
-/** A node's place as it is saved, with its last compaction. */
+/** A node's applied index as it is saved, with its last compaction. */
 export interface Saved extends AppliedIndex {
-  /** Tells the last compaction of any node that this one has followed. */
+  /** Returns the last compaction of any node that this one has followed. */
   readonly compacted?: string | undefined
 }
 
@@ -81,7 +81,7 @@ export class Replica {
     return this.#chain.parts.length > 0
   }
 
-  /** Applies what the journal has next. Gives whether there was something. */
+  /** Applies what the journal has next. Returns whether there was something. */
   async readOn(): Promise<boolean> {
     const askedAt = now()
     const items = await this.#journal.read(this.place.n)
@@ -90,7 +90,7 @@ export class Replica {
     return items.length > 0
   }
 
-  /** Gives the number of the journal's last item. Throws if this copy has more. */
+  /** Returns the number of the journal's last item. Throws if this copy has more. */
   async lastOfJournal(): Promise<number> {
     let last = await this.#journal.last()
     // A server that has just been replaced may answer once more.
@@ -120,7 +120,7 @@ export class Replica {
 
   /**
    * Throws if the journal has another item than this copy has applied last. Unless `isDue`, that is not read again and again.
-   * Gives false if the journal has given nothing.
+   * Returns false if the journal has given nothing.
    */
   async compare(isDue: boolean): Promise<boolean> {
     const { n, hash } = this.place
@@ -211,7 +211,7 @@ export class Replica {
     await this.#hearing.applied(changes, values)
   }
 
-  /** Saves the place, which is otherwise saved with values. */
+  /** Saves the applied index, which is otherwise saved with values. */
   async save(): Promise<void> {
     await this.#native.apply([], this.#text(this.#chain), true, undefined)
     this.saved = this.#chain.settled.n

@@ -1,5 +1,5 @@
-// Questions to the node that has claimed a name, and its answers. They are rare, and go through the journal as values, so
-// they need no link between the nodes.
+// Requests to the node that holds a lease, and its replies. They are rare, and go through the journal as values, so they need
+// no RPC connection between the nodes.
 import { type ErrorData, fromData, toData } from '../base/error-data.js'
 import { within } from '../base/loop/time.js'
 import { decodeRecord, encodeRecord } from '../log/state/records.js'
@@ -8,24 +8,24 @@ import { randomId } from './items.js'
 import type { Leases } from './leases.js'
 
 export const REQUESTS = 'question/'
-/** Who waits for an answer looks this often whether the other node still has the name. */
+/** How often a node that waits for a reply checks whether the other node still holds the lease. */
 const POLL_MS = 500
 
 /** Undefined says that nobody is there to answer. */
 export type Reply = { readonly value: unknown } | undefined
 
-/** The answer takes the place of the question, and who has asked removes it. */
+/** `question` is the request. The reply replaces it, and the requester removes it. */
 type Stored =
   | { readonly name: string; readonly question: unknown }
   | { readonly answer?: Reply; readonly error?: ErrorData }
 
 export class NodeRequests {
-  /** Answers a question about a name that this node has. */
+  /** Replies to a request about a lease that this node holds. */
   onRequest: ((name: string, question: unknown) => Promise<Reply>) | undefined
   readonly #state: StateLog
   readonly #leases: Leases
   readonly #prefix: string
-  /** The questions of this node that are open, each with the function that wakes its caller. */
+  /** This node's pending requests, each with the function that wakes its caller. */
   readonly #open = new Map<string, () => void>()
 
   constructor(state: StateLog, leases: Leases, node: string) {
@@ -34,7 +34,7 @@ export class NodeRequests {
     this.#prefix = `${REQUESTS}${node}/`
   }
 
-  /** Asks the node that has a name. Gives undefined if none has, or it loses the name before it answers. */
+  /** Sends a request to the node that holds a lease. Returns undefined if none does, or it loses the lease before it replies. */
   async ask(name: string, question: unknown, signal: AbortSignal | undefined): Promise<Reply> {
     const lease = await this.#leases.elsewhere(name)
     if (lease === undefined) return undefined
@@ -62,7 +62,7 @@ export class NodeRequests {
     }
   }
 
-  /** Looks at a question or an answer that has come. */
+  /** Handles an incoming request or reply. */
   async changed(name: string): Promise<void> {
     if (name.startsWith(this.#prefix)) return this.#open.get(name)?.()
     const value = this.#leases.hasAny ? await this.#state.get('node', name) : undefined
@@ -87,7 +87,7 @@ export class NodeRequests {
       .catch(() => {})
   }
 
-  /** Removes the questions of this node that nobody waits for. */
+  /** Removes the requests of this node that nobody waits for. */
   async sweep(): Promise<void> {
     for await (const page of this.#state.list('node', this.#prefix)) {
       for (const { name } of page)

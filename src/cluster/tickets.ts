@@ -1,7 +1,7 @@
-// Fair turns for `execute()` among nodes: a ticket lock whose tickets are values, in the order of the journal.
+// Fair locking for `execute()` among nodes: a ticket lock whose tickets are values, in the order of the journal.
 //
-// Nobody takes a ticket until there is a conflict, so decisions without contention cost nothing. While a key has tickets, all its
-// callers take one. Safety never depends on tickets, because every append is still judged by its conditions.
+// Nobody takes a ticket until there is a conflict, so decisions without contention cost nothing. While a key has tickets, all
+// its callers take one. Safety never depends on tickets, because every append is still validated against its conditions.
 import { mayBeWritten } from '../base/errors.js'
 import { unlessAborted } from '../base/loop/abort.js'
 import { within } from '../base/loop/time.js'
@@ -41,7 +41,7 @@ export class Tickets {
     return this.#queues.size > 0 && this.#queues.has(prefixOf(key))
   }
 
-  /** Takes a ticket and waits until it is the first. Returns the function that gives it back. */
+  /** Takes a ticket and waits until it is the first. Returns the function that releases it. */
   async take(key: string, signal: AbortSignal | undefined): Promise<() => void> {
     const prefix = prefixOf(key)
     const own = prefix + randomId()
@@ -74,7 +74,7 @@ export class Tickets {
     this.#state.set('node', name, undefined, -1).catch(() => {})
   }
 
-  /** Looks at a ticket that a node has taken or given back. */
+  /** Handles a ticket that a node has taken or released. */
   async changed(name: string): Promise<void> {
     this.#note(name, (await this.#state.get('node', name)) !== undefined)
   }

@@ -1,9 +1,9 @@
-// Checks of what both journals are given. No message repeats an address, because it may have a password.
+// Validates the arguments of both journals. No message repeats an address, because it may have a password.
 import { TetralogError } from '../../index.js'
 import { describe, isRecord } from '../base/describe.js'
 import { CodedError, invalidArgument } from '../base/errors.js'
 
-/** Gives an error the class that the package exports. The entry is one file, with a copy of the class of its own. */
+/** Converts an error to the class that the package exports. The entry is one file, with its own copy of the class. */
 export function exported<E>(error: E): E {
   return error instanceof CodedError ? Object.setPrototypeOf(error, TetralogError.prototype) : error
 }
@@ -27,7 +27,7 @@ export function plainObject(value: unknown, argument: string): object {
   throw invalidArgument(argument, `must be a plain object, not ${kindOf(value)}`)
 }
 
-/** Gives the name of a journal. The rule is the same for both, and fits the subjects and streams of NATS. */
+/** Validates the name of a journal. The rule is the same for both, and fits the subjects and streams of NATS. */
 export function journalName(value: unknown): string {
   if (typeof value === 'string' && /^[\w-]{1,64}$/.test(value)) return value
   throw invalidArgument(
@@ -36,7 +36,7 @@ export function journalName(value: unknown): string {
   )
 }
 
-/** Gives a copy of the options for a client. `refused` are those that the address gives. */
+/** Returns a copy of the options for a client. `refused` are those that the address sets. */
 export function clientOptions(
   value: unknown,
   refused: readonly string[],
@@ -59,7 +59,7 @@ export interface Address {
   readonly rest: string
 }
 
-/** Takes a URL apart that may have several hosts, with commas between them. Gives undefined if it is none. */
+/** Parses a URL that may have several comma-separated hosts. Returns undefined if the text is no URL. */
 export function addressOf(text: string): Address | undefined {
   const parts = /^([a-z]+):\/\/(?:([^/?#]*)@)?([^/?#]*)([^#]*)$/.exec(text.trim())
   if (parts === null) return undefined

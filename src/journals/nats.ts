@@ -32,11 +32,14 @@ import {
 } from './journal.js'
 
 export interface NatsJournalSettings {
-  /** All servers, as in `nats://user:password@host:4222` or `nats://token@host`. With `tls://`, TLS is required. */
+  /** The server URLs, such as `nats://user:password@host:4222` or `nats://token@host`. With `tls://`, TLS is required. */
   readonly servers: string | readonly string[]
-  /** Tells the stores in one account apart: 1 to 64 letters from a to z, digits, `-` or `_`. */
+  /** Identifies the store within the account: 1 to 64 characters from a to z, digits, `-` or `_`. */
   readonly name: string
-  /** Is passed to `connect()` of `@nats-io/transport-node`, as in `{ tls: { caFile } }` or `{ authenticator }`. What a URL says comes first. */
+  /**
+   * Passed to `connect()` of `@nats-io/transport-node`, such as `{ tls: { caFile } }` or `{ authenticator }`. Settings in a URL
+   * take precedence.
+   */
   readonly options?: object | undefined
 }
 
@@ -101,7 +104,7 @@ function handshakeRequest({ host, options }: Server, signal: AbortSignal): Promi
   }).finally(() => socket.destroy())
 }
 
-/** Gives a connection to the first server that answers. */
+/** Returns a connection to the first server that answers. */
 async function dial(
   servers: readonly Server[],
   signal: AbortSignal,
@@ -162,7 +165,7 @@ async function makeStream({ streams }: JetStreamManager, name: string): Promise<
   }
 }
 
-/** Gives what is unsafe, as far as a client can see it. No server tells its sync_interval. */
+/** Returns what is unsafe, as far as a client can see it. No server reports its sync_interval. */
 function problemsOf({ info: server }: NatsConnection, { config, state }: StreamInfo): string[] {
   const isOld = /^2\.\d\./.test(server?.version ?? '')
   const hasLimit = [config.max_msgs, config.max_bytes].some((limit) => limit > 0)
@@ -307,7 +310,7 @@ async function connectionOf(
   }
 
   /**
-   * A leader that is cut off answers questions for up to 20 seconds. Only a write proves that it still leads, and a purge that
+   * A leader that is cut off answers queries for up to 20 seconds. Only a write proves that it still leads, and a purge that
    * keeps everything is one that changes nothing.
    */
   async function last(): Promise<number> {
@@ -394,9 +397,9 @@ function serversOf(value: unknown, options: object): Server[] {
 }
 
 /**
- * Gives a journal in the stream `tetralog-NAME`, which is made if it is missing. It needs the packages `@nats-io/transport-node`
- * and `@nats-io/jetstream`. It connects when it is first used, with up to three connections, and keeps the process alive until
- * it is closed.
+ * Returns a journal (replication log) in the stream `tetralog-NAME`, which is created if it is missing. Requires the packages
+ * `@nats-io/transport-node` and `@nats-io/jetstream`. It opens up to three connections on first use, and keeps the process
+ * alive until it is closed.
  */
 export function natsJournal(settings: NatsJournalSettings): Journal
 export function natsJournal(...args: [NatsJournalSettings]): Journal {

@@ -1,4 +1,4 @@
-// The calls of the writer that the log itself makes. Each feature declares its own in a file of this name.
+// Declares the writer calls that the log itself makes. Each feature declares its own in a file of this name.
 
 import type { ClusterStats, StoreStats } from '../types/index.js'
 import type { Call, CallDeclaration } from './writer.js'

@@ -1,4 +1,4 @@
-// Waiting for the appends that are on their way, and closing.
+// Waits for pending appends, and closes the store.
 
 import { fromNative } from '../base/errors.js'
 import { channels, traced } from '../base/telemetry.js'
@@ -54,7 +54,7 @@ async function closeContext(open: StoreContext): Promise<void> {
   }
 }
 
-/** Tells that the owner of a store cannot go on with it, because of a file that this process has made there. */
+/** Reports that the owner of a store cannot go on with it, because of a file that this process has made there. */
 export function warnOfForeignFile(path: string | null): void {
   if (path === null) return
   warn(

@@ -18,7 +18,7 @@ import type { StateKey } from './state/saved-states.js'
 import type { StateLog } from './state/state-log.js'
 import type { Writer } from './writer.js'
 
-/** A read model that runs through this opening. */
+/** A read model that runs through this open store. */
 export interface OwnModel {
   readonly key: StateKey | undefined
   /** Stands for the functions of the fold, in this process. */
@@ -27,7 +27,7 @@ export interface OwnModel {
   readonly begun: Promise<unknown>
 }
 
-/** The parts that every opening has. It reads through its session, and changes the store through its queue and its writer. */
+/** The context that every open store has. It reads through its session, and changes the store through its queue and its writer. */
 export interface StoreContext {
   readonly session: Session
   readonly queue: AppendQueue
@@ -41,10 +41,10 @@ export interface StoreContext {
   readonly recentStates: RecentStates
   /** Small durable values by name. */
   readonly state: StateLog
-  /** The parts that have to end before the log closes. */
+  /** The steps that have to finish before the log closes. */
   readonly shutdown: ShutdownSteps
   readonly ownModels: Set<OwnModel>
-  /** Names of the consumers that run or stand by through this opening. */
+  /** Names of this open store's consumers, running or on standby. */
   readonly ownConsumers: Set<string>
   /** False if it was opened to be read, or with a token that may only read. */
   readonly mayAppend: boolean

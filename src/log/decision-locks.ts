@@ -1,4 +1,4 @@
-// Turns of the callers that decide on the same thing. If they all decided at once, all but one would have to do it again.
+// Locks for callers that decide on the same thing. If they all decided at once, all but one would have to retry.
 
 import { aborted, unlessAborted } from '../base/loop/abort.js'
 import { systemTime } from '../base/loop/time.js'
@@ -8,18 +8,18 @@ import type { Writer } from './writer.js'
 /** The longest time for which others wait for a caller. It goes on beside the next one then. */
 const HOLD_MS = 1000
 
-/** The turns of the nodes of a cluster. */
+/** The locks among the nodes of a cluster. */
 export interface NodeLocks {
   isContended(key: string): boolean
-  /** Waits for the turn of this node, and returns the function that ends it. */
+  /** Acquires the lock for this node, and returns the function that releases it. */
   take(key: string, signal: AbortSignal | undefined): Promise<() => void>
 }
 
 export class DecisionLocks {
-  /** The end of the last turn, by what is decided on. */
+  /** The release of the last queued lock, by what is decided on. */
   readonly #ends = new Map<string, Promise<void>>()
 
-  /** Tells a caller of the writer when it is its turn, which lasts until it replies. On a node, `nodes` makes that fair. */
+  /** Notifies a caller of the writer when it has the lock, which it holds until it replies. On a node, `nodes` makes that fair. */
   async hold(key: string, call: LockCall, nodes?: NodeLocks): Promise<void> {
     const { signal } = call
     const go = () => Promise.race([aborted(signal), call.ask?.('go')])
@@ -32,7 +32,7 @@ export class DecisionLocks {
     }
   }
 
-  /** Waits for a turn, and gives the function that ends it. Rejects on an abort. */
+  /** Acquires a lock, and returns the function that releases it. Rejects on an abort. */
   async begin(key: string, signal: AbortSignal | undefined): Promise<() => void> {
     const before = this.#ends.get(key)
     let resolve!: () => void
@@ -51,7 +51,7 @@ export class DecisionLocks {
       before?.then(finish)
       throw error
     }
-    // The machine's time, because a caller that waits for its own turn would stop a test whose time stands still.
+    // The machine's time, because a caller that waits for its own lock would stop a test whose time stands still.
     const timer = systemTime.after(HOLD_MS, finish)
     return () => {
       timer.cancel()
@@ -60,7 +60,7 @@ export class DecisionLocks {
   }
 }
 
-/** A turn among all processes and nodes of a store. */
+/** A lock among all processes and nodes of a store. */
 export class SharedLock {
   /** Settles with the writer's call. */
   readonly #ended: Promise<void>
@@ -68,7 +68,7 @@ export class SharedLock {
   #reply: ((reply: 'conflict' | undefined) => void) | undefined
   #hasTicket = false
 
-  /** Waits for the turn. */
+  /** Waits for the lock. */
   static async begin(
     writer: Writer,
     key: string,
@@ -80,7 +80,7 @@ export class SharedLock {
   }
 
   private constructor(writer: Writer, key: string, signal: AbortSignal | undefined) {
-    // A call that is repeated after its turn has begun is answered at once.
+    // A call that is retried after it got the lock is answered at once.
     const ask = (): Promise<'conflict' | undefined> | undefined => {
       const onGo = this.#onGo
       this.#onGo = undefined

@@ -94,7 +94,7 @@ class Attempt implements Effect {
 
 export class Deduplication {
   readonly #state: StateLog
-  /** Guards hold only on nodes. In one writer, this keeps a retry from running beside its original. */
+  /** Fencing tokens apply only on nodes. In one writer, this keeps a retry from running beside its original. */
   readonly #clients = new Locks()
   #pruneAt = 0
 

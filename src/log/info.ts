@@ -1,4 +1,4 @@
-// What a store says of itself: the state that its properties show, and counts and sizes.
+// Information about a store: the state that its properties show, and counts and sizes.
 
 import { fromNative, toDamage } from '../base/errors.js'
 import { parseJson, stringifyJson } from '../base/platform.js'
@@ -89,7 +89,7 @@ export async function readStats({
   try {
     const { native } = session
     const stats = parseJson(native.statsNow?.() ?? (await native.stats())) as StoreStats
-    // A reader of the files cannot tell what is synced.
+    // A reader of the files cannot know what is synced.
     const unsettled = shared && (await writer.call(UNSYNCED, undefined))
     const cluster = info.isNode ? await writer.call(CLUSTER_STATS, undefined) : undefined
     return { ...stats, ...unsettled, ...(cluster && { cluster }), pendingAppends: queue.size }

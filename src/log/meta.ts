@@ -37,7 +37,7 @@ export function metaOf({ state, order }: StoreContext): Meta {
   }
 }
 
-/** Gives a function that turns values into JSON, in memory that it uses again. */
+/** Returns a function that turns values into JSON, in memory that it uses again. */
 function encoder(): (value: unknown) => Uint8Array {
   let packer: Packer | undefined
   return (value) => {

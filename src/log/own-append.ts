@@ -1,4 +1,4 @@
-// Appends of the writer itself.
+// The writer's own appends.
 
 import { KeepAlive } from '../base/loop/alive.js'
 import { Outcomes } from './append/receipt.js'

@@ -1,4 +1,4 @@
-// The states that were made last. They spare hot entities a look into the state log and most of their events.
+// A cache of the most recent states. It spares hot entities a lookup in the state log, and most of their events.
 import type { CopiedState, StateKey } from './state/saved-states.js'
 
 const MAX_STATES = 256

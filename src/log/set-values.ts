@@ -12,7 +12,7 @@ export async function setValues(
   effect: Effect,
   { isRepeated }: Call,
 ): Promise<void> {
-  // The other kinds have calls of their own, with their rights.
+  // The other kinds have calls of their own, with their permissions.
   if (!values.every(({ kind }) => kind === 'meta' || kind === 'snapshot')) {
     throw invalidArgument('kind', 'is of values that only the writer sets')
   }
@@ -29,7 +29,7 @@ export async function setValues(
 const isNewestSnapshot = ({ kind, name }: NewValue): boolean =>
   kind === 'snapshot' && isKeyOfNewest(name)
 
-/** The newest snapshot of an entity stays, also if another client has saved it since this one has looked. */
+/** The newest snapshot of an entity stays, also if another client has saved it since this one has checked. */
 async function withoutOlderSnapshots(state: StateLog, values: readonly NewValue[]) {
   const [kept, guards] = [[] as NewValue[], [] as Guard[]]
   for (const { kind, name, value, restsOn } of values) {

@@ -1,10 +1,11 @@
-// The parts that have to end before the log closes, in stages. Subscriptions and reads need not: closing ends them.
+// The steps that have to finish before the log closes, in stages. Subscriptions and reads need not: closing ends them.
 
 import { closed } from '../base/errors.js'
 
 /**
- * Servers let the calls of their clients finish. Consumers and imports append until they have ended, and commands that are being stored get their answers. Projections see
- * all that, and save their states. Then a node tells the others that it has gone.
+ * Servers let the calls of their clients finish. Consumers and imports append until they have ended, and commands that are
+ * being stored get their answers. Projections see all that, and save their states. Then a node notifies the others that it has
+ * gone.
  */
 const STAGES = ['servers', 'consumers', 'commands', 'projections', 'node'] as const
 export type Stage = (typeof STAGES)[number]
@@ -22,7 +23,7 @@ export class ShutdownSteps {
     return this.#isClosing
   }
 
-  /** Adds a function that ends something when the store closes. Gives a function that takes it back. */
+  /** Adds a function that ends something when the store closes. Returns a function that takes it back. */
   add(stage: Stage, close: () => Promise<void>): () => void {
     const steps = this.#byStage.get(stage) ?? new Set()
     this.#byStage.set(stage, steps)
@@ -32,7 +33,7 @@ export class ShutdownSteps {
     }
   }
 
-  /** Lets work end before the log closes, until the function that this gives is called. Throws if it comes too late. */
+  /** Lets work end before the log closes, until the returned function is called. Throws if it comes too late. */
   begin(stage: Stage): () => void {
     if (this.#ending > STAGES.indexOf(stage)) throw closed()
     let end = (): void => {}
@@ -46,7 +47,7 @@ export class ShutdownSteps {
     }
   }
 
-  /** Ends everything, stage by stage. Gives undefined if there is nothing to wait for. */
+  /** Ends everything, stage by stage. Returns undefined if there is nothing to wait for. */
   close(): Promise<void> | undefined {
     this.#isClosing = true
     const isEmpty = [...this.#byStage.values()].every((steps) => steps.size === 0)
@@ -59,7 +60,7 @@ export class ShutdownSteps {
     for (const stage of STAGES) {
       this.#ending++
       const steps = [...(this.#byStage.get(stage) ?? [])]
-      // Each tells its own owner what has gone wrong. The log closes in any case.
+      // Each reports its errors to its own owner. The log closes in any case.
       if (steps.length > 0) await Promise.allSettled(steps.map((close) => close()))
     }
   }

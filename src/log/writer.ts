@@ -17,10 +17,11 @@ export interface NewValue {
   readonly kind: StateKind
   readonly name: string
   readonly value: Uint8Array | undefined
+  /** The position that the value depends on, or -1. */
   readonly restsOn: number
 }
 
-/** A value that has to be as it was read, when it is the turn of a set on a node. Elsewhere nobody else sets values. */
+/** A fencing token: a value that must still be as it was read when a set runs on a node. Elsewhere nobody else sets values. */
 export interface Guard {
   readonly kind: StateKind
   readonly name: string
@@ -57,28 +58,32 @@ export interface Effect {
 
 /** One call, as its caller has made it. */
 export interface Call<Request = never, Reply = unknown> {
-  /** Ends it early. A reason that is text crosses the link. */
+  /** Ends it early. A reason that is text is sent over RPC. */
   readonly signal?: AbortSignal | undefined
   /** Whether it was sent before, over a connection that was lost, and so may have been done. */
   readonly isRepeated?: boolean | undefined
-  /** Whether it came over the link, from one of several processes. */
+  /** Whether it came over RPC, from one of several processes. */
   readonly isOverRpc?: boolean | undefined
   /** Set if a client has sent it with one. */
   readonly retry?: RetryHeader | undefined
-  /** Tells or asks the caller something while the call goes on. */
+  /** Sends the caller a notification or a callback request while the call runs. */
   ask?(request: Request): Reply | Promise<Reply>
 }
 
-/** All that clients and servers know of a call. The feature that makes the call declares it, and `handlers.ts` binds its handler. */
+/**
+ * All that clients and servers know of a call. The feature that makes the call declares it, and `open/handlers.ts` binds its
+ * handler.
+ */
 export interface CallDeclaration<Args = never, Result = unknown, C = Call> {
   /** Its name in messages. */
   readonly name: string
   /** What the program has tried, as the subject of an error message. */
   readonly action: string
+  /** The permission that the call needs. */
   readonly right: Permission
-  /** A `long` call may wait for others. A `standing` one lasts until it is stopped, and keeps no process alive. */
+  /** A `long` call may wait for others. A `long-lived` one lasts until it is stopped, and keeps no process alive. */
   readonly lasts?: 'long' | 'long-lived'
-  /** Whether a standing call times out like a short one until its first callback. */
+  /** Whether a long-lived call times out like a short one until its first callback. */
   readonly timesOutAtFirst?: true
   /**
    * Set if it changes the store. Says why a retry does no harm:
@@ -90,7 +95,7 @@ export interface CallDeclaration<Args = never, Result = unknown, C = Call> {
   readonly writes?: 'append' | 'once' | 'checkpoint'
   /** Whether later calls of its `Store` run beside it. It has a client id of its own then. */
   readonly runsBeside?: true
-  /** Returns the packed appends among its arguments, which a server stamps with its own settings. */
+  /** Returns the packed appends among its arguments, which get a server's own settings in their retry headers. */
   readonly appendsOf?: (args: Args) => Uint8Array | null
   /** Whether it decides on what it reads, so that a node has to catch up with its journal first. */
   readonly decides?: true

@@ -27,16 +27,16 @@ export interface NativeBatch {
 
 /** Looks up strings and links that events need and their batch does not have. Works after the store is closed too. */
 export interface NativeSource {
-  /** Gives the string that a reference of the event at a position stands for. */
+  /** Returns the string that a reference of the event at a position stands for. */
   text(position: number, serial: number, reference: number): string
   /** Whether later reads should have another source, because this one keeps files that were replaced. */
   readonly isOutdated: boolean
   /** Lets V8 know of the replaced files that it keeps. */
   reportReplaced(): void
   previousLinks(positions: Float64Array): Uint8Array
-  /** Gives the event at a position again, as a packed batch. What was redacted since is missing. */
+  /** Returns the event at a position again, as a packed batch. What was redacted since is missing. */
   event(position: number): Uint8Array
-  /** Gives the first 8 bytes of the link of the event at a position. */
+  /** Returns the first 8 bytes of the link of the event at a position. */
   linkStart(position: number): Uint8Array
 }
 
@@ -58,13 +58,13 @@ export interface NativeStore {
   info(): string
   /** Hands over packed appends. `more` says that further ones follow soon. */
   submit(submission: Uint8Array, more: boolean): void
-  /** Adds a part of a large append. The first part tells the estimated bytes of all parts. */
+  /** Adds a part of a large append. The first part carries the estimated bytes of all parts. */
   stage(part: Uint8Array, totalBytes: number): void
   /** Hands over the append whose parts were added. */
   submitStaged(more: boolean): void
   /** Drops the parts of an append that is refused. */
   unstage(): void
-  /** Appends, and waits. Puts the packed outcome into `outcome`, or gives it if it is longer. */
+  /** Appends, and waits. Puts the packed outcome into `outcome`, or returns it if it is longer. */
   appendSync(submission: Uint8Array, outcome: Uint8Array): Uint8Array | null
   /** Keeps the process alive until `unref`. */
   ref(): void
@@ -75,32 +75,34 @@ export interface NativeStore {
   eventAsync(position: number): Promise<Uint8Array | null>
   versionAsync(entity: string): Promise<number>
   head(): Promise<number>
-  /** Gives the append that holds a derived id as JSON, in the form of `EarlierAppend`. */
+  /** Returns the append that holds a derived id as JSON, in the form of `EarlierAppend`. */
   appended(id: Uint8Array): Promise<string | null>
-  /** Gives the entity of each event of the append for a purpose, with names that `appended` lacks after a compaction. */
+  /**
+   * Returns the entity of each event of the append for an idempotency key, with names that `appended` lacks after a compaction.
+   */
   entitiesFor(idempotencyKey: Uint8Array): Promise<string[]>
-  /** Gives for each event whether the store has it: 0 no, 1 yes, 2 it is deleted, 3 another event has its id. */
+  /** Returns for each event whether the store has it: 0 no, 1 yes, 2 it is deleted, 3 another event has its id. */
   identify(events: readonly NativeIdentity[]): Promise<Uint8Array>
   read(spec: Uint8Array): NativeRead
-  /** Puts the first batch into `out`, and gives its length. -1 means that the read would have to wait: use `read`. */
+  /** Puts the first batch into `out`, and returns its length. -1 means that the read would have to wait: use `read`. */
   readNow(spec: Uint8Array, out: Uint8Array): number
-  /** Gives the number of events of a read, or NaN if another thread has to count. */
+  /** Returns the number of events of a read, or NaN if another thread has to count. */
   countNow(spec: Uint8Array): number
-  /** Gives the read of the last `readNow`, for its further batches. */
+  /** Returns the read of the last `readNow`, for its further batches. */
   begun(): AddonRead
   source(): NativeSource
-  /** Gives the first 8 bytes of the link of the event at a position, hidden or not. */
+  /** Returns the first 8 bytes of the link of the event at a position, hidden or not. */
   linkStart(position: number): Uint8Array
-  /** Gives the newest position at once, without reading the log; -1 for none. */
+  /** Returns the newest position at once, without reading the log; -1 for none. */
   newest(): number
-  /** Lets a follower wait. Gives the position up to which nothing is there for it, or NaN if it has to read. */
+  /** Lets a follower wait. Returns the position up to which nothing is there for it, or NaN if it has to read. */
   waitForEvents(id: number, spec: Uint8Array): number
   stopWaiting(id: number): void
-  /** Gives the number of events that a follower will miss, because retention rules hide them already. */
+  /** Returns the number of events that a follower will miss, because retention rules hide them already. */
   missed(spec: Uint8Array): Promise<number>
   /**
-   * Ends the waits of followers that have events. Gives the position up to which nothing is there for the others, in a
-   * list with the numbers of the followers, if there are any. Gives null if another thread has to look: use `woken`.
+   * Ends the waits of followers that have events. Returns the position up to which nothing is there for the others, in a list
+   * with the numbers of the followers, if there are any. Returns null if another thread has to check: use `woken`.
    */
   wokenNow(): number | number[] | null
   woken(): Promise<number | number[]>
@@ -108,9 +110,8 @@ export interface NativeStore {
   watch(): void
   verify(entity: string | null): NativeVerify
   /**
-   * Hides the events of a read that has not begun, in the same commit as one packed append. With `members` it redacts
-   * these members, or everything if there are none. Without an append it only tells what that would do. Gives the result
-   * as JSON.
+   * Hides the events of a read that has not begun, in the same commit as one packed append. With `members` it redacts these
+   * members, or everything if there are none. Without an append it only reports what that would do. Returns the result as JSON.
    */
   forget(
     read: NativeRead,
@@ -119,15 +120,15 @@ export interface NativeStore {
     id: Uint8Array,
     guards: readonly NativeGuard[],
   ): Promise<string>
-  /** Gives the result of the deletion with an id, or of taking it back, as JSON; null if that is not stored. */
+  /** Returns the result of the deletion with an id, or of taking it back, as JSON; null if that is not stored. */
   decision(id: Uint8Array, isUndone: boolean): Promise<string | null>
-  /** Reads what another process has published, if that needs no waiting. Gives whether the numbers below are up to date. */
+  /** Reads what another process has published, if that needs no waiting. Returns whether the numbers below are up to date. */
   catchUpNow(): boolean
-  /** Number of commits so far that hid events or showed them again. */
+  /** The deletion epoch: the number of commits so far that hid events or showed them again. */
   readonly forgettings: number
   /** Whether any commit since that number concerns the events of a packed read; of an entity, those of `facts`. */
   isChangedSince(spec: Uint8Array, since: number, facts?: string[]): Promise<boolean>
-  /** Tells of each packed query whether `forget` would change events that it may match. */
+  /** Returns for each packed query whether `forget` would change events that it may match. */
   wouldChange(read: NativeRead, members: string[] | null, queries: Uint8Array[]): Promise<boolean[]>
   /** Begins to apply a retention rule: finds those events of a packed query that the rule does not keep. */
   expire(query: Uint8Array, rule: NativeRule): Promise<NativeExpiry>
@@ -142,7 +143,7 @@ export interface NativeStore {
   /** Number of times that retention rules have hidden events. */
   readonly expiries: number
   /**
-   * Gives the newest version of an entity, later than the version `after` and up to the position `asOf`, that only a
+   * Returns the newest version of an entity, later than the version `after` and up to the position `asOf`, that only a
    * retention rule hides; -1 if there is none. With `needs`, one that such a state needs.
    */
   newestExpired(
@@ -151,7 +152,7 @@ export interface NativeStore {
     asOf: number | undefined,
     needs: NativeNeeds | undefined,
   ): Promise<number>
-  /** Gives the same at once, or null if that would have to wait. */
+  /** Returns the same at once, or null if that would have to wait. */
   newestExpiredNow(
     entity: string,
     after: number,
@@ -162,18 +163,18 @@ export interface NativeStore {
   hasExpiredBy(rule: string): boolean
   /**
    * Whether retention rules may have hidden events that a packed query matches. Of what a compaction has removed, only the
-   * entity can tell that it does not match.
+   * entity can show that it does not match.
    */
   mayHaveExpired(query: Uint8Array): Promise<boolean>
-  /** Takes the deletion or redaction with an id of 16 bytes back. Gives the result as JSON. */
+  /** Takes the deletion or redaction with an id of 16 bytes back. Returns the result as JSON. */
   unforget(id: Uint8Array, guards: readonly NativeGuard[]): Promise<string>
   statsNow(): string | null
   stats(): Promise<string>
   sync(): Promise<void>
   stateGet(kind: string, name: string): Promise<Uint8Array | null>
-  /** Gives the position that a value rests on, or -1. */
+  /** Returns the position that a value depends on, or -1. */
   stateRestsOn(kind: string, name: string): Promise<number>
-  /** Sets values, all or none; undefined removes one. `restsOn` has the position that each rests on, or -1. */
+  /** Sets values, all or none; undefined removes one. `restsOn` has the position that each depends on, or -1. */
   stateSet(
     kinds: string[],
     names: string[],
@@ -183,8 +184,8 @@ export interface NativeStore {
   ): Promise<void>
   stateList(kind: string, prefix: string, after: string | undefined): Promise<NativeStatePage>
   /**
-   * Removes from the files what readers do not see any more; with `expired` only what rules of retention have hidden,
-   * and with `follows` what another node has made final. Gives the result as JSON.
+   * Removes from the files what readers do not see any more; with `expired` only what rules of retention have hidden, and with
+   * `follows` what another node has made final. Returns the result as JSON.
    */
   compact(
     expired: boolean,
@@ -192,17 +193,17 @@ export interface NativeStore {
     opening: NativeOpening,
     follows?: boolean,
   ): Promise<string>
-  /** Gives the result as JSON. */
+  /** Returns the result as JSON. */
   backup(target: string, opening: NativeOpening): Promise<string>
-  /** Gives a file that the store has made, and that the owner of its directory cannot write to. */
+  /** Returns a file that the store has made, and that the owner of its directory cannot write to. */
   close(): Promise<string | null>
   /** Whether its path still leads to the store's files. */
   isInPlace(): boolean
-  /** Gives the key by which other threads of this process attach to the store. */
+  /** Returns the key by which other threads of this process attach to the store. */
   key(): string
   /** Lets go of the store, and leaves it open for the others. */
   detach(): void
-  /** Gives the store as a node. `onWork` is called when something begins to wait for the journal. */
+  /** Returns the store as a node. `onWork` is called when something begins to wait for the journal. */
   node(onWork: () => void): NativeNode
 }
 
@@ -224,23 +225,23 @@ export interface NativeProposal {
   readonly hasReceipts: boolean
 }
 
-/** The calls of a node, which crates/core/src/node describes. Places are text that the engine only keeps. */
+/** The calls of a node, which crates/core/src/replication describes. Applied indexes are text that the engine only keeps. */
 export interface NativeNode {
-  /** Gives the extent of the log, its last recorded time, and whether it is marked as a node, as JSON. */
+  /** Returns the extent of the log, its last recorded time, and whether it is marked as a node, as JSON. */
   describe(): Promise<string>
   resume(): Promise<Uint8Array | null>
   mark(isNode: boolean): Promise<void>
   begin(events: number, forgettings: number, place: string, wasEmpty: boolean): Promise<void>
   leave(): Promise<void>
   propose(appends: number, decisions: number): Promise<NativeProposal>
-  /** Gives the kinds and names of changed values as JSON. With `isConfirmed` it is the node's proposal, which is kept. */
+  /** Returns the kinds and names of changed values as JSON. With `isConfirmed` it is the node's proposal, which is kept. */
   apply(
     changes: Uint8Array[],
     place: string,
     isDue: boolean,
     isConfirmed: boolean | undefined,
   ): Promise<string>
-  /** Gives the appends and the decisions that wait to be judged, and all that have no outcome yet. */
+  /** Returns the appends and the decisions that wait to be validated, and all that have no outcome yet. */
   waiting(): number[]
   keep(isConfirmed: boolean): void
   lose(): void
@@ -286,17 +287,17 @@ export interface NativeFound {
 
 /** The application of a retention rule. */
 export interface NativeExpiry {
-  /** Does a step of the search. Gives null while it goes on, then the number of events that wait to be hidden. 0 is the end. */
+  /** Does a step of the search. Returns null while it goes on, then the number of events that wait to be hidden. 0 is the end. */
   search(): Promise<number | null>
-  /** Gives the newest waiting event that a packed query matches. */
+  /** Returns the newest waiting event that a packed query matches. */
   newest(query: Uint8Array): Promise<NativeFound | null>
   /** Leaves the waiting events that a packed query matches to the next application of the rule. */
   spare(query: Uint8Array): Promise<void>
-  /** Hides the waiting events, and gives their number. */
+  /** Hides the waiting events, and returns their number. */
   hide(): Promise<number>
 }
 
-/** Some values of a list, and the place after which it goes on. */
+/** Some values of a list, and the cursor after which it continues. */
 export interface NativeStatePage {
   readonly names: readonly string[]
   /** Lost values are missing. */
@@ -304,9 +305,9 @@ export interface NativeStatePage {
   readonly next?: string
 }
 
-/** An opening or a repair that is under way. */
+/** An open or a repair that is in progress. */
 export interface NativeOpening {
-  /** Gives the progress as JSON, or null at the beginning. */
+  /** Returns the progress as JSON, or null at the beginning. */
   progress(): string | null
   cancel(): void
 }
@@ -344,11 +345,11 @@ interface NativeStoreClass {
 }
 
 /**
- * Reads that answer at once or not at all. -1, or NaN from `versionNow`, means that the read would have to wait: use
- * the store's `…Async`.
+ * Reads that answer at once or not at all. -1, or NaN from `versionNow`, means that the read would have to wait: use the
+ * store's `…Async`.
  *
- * The name of the entity stands in the slab from `at` on, in `length` bytes. The event is put in its place. The answer
- * is the offset of its row, 0 if there is no event, or -n if the slab has no room for n bytes.
+ * The name of the entity stands in the slab from `at` on, in `length` bytes. The event is put in its place. The result is the
+ * offset of its row, 0 if there is no event, or -n if the slab has no room for n bytes.
  */
 interface PointReads {
   latestNow(store: number, slab: Uint8Array, at: number, length: number): number
@@ -358,19 +359,19 @@ interface PointReads {
 
 /** Functions that need no store. */
 interface Tools {
-  /** Gives another object for the store with a key, with outcomes and followers of its own; null if this process has none. */
+  /** Returns another object for the store with a key, with outcomes and followers of its own; null if this process has none. */
   attach(key: string, onOutcomes: OnOutcomes): NativeStore | null
   /** Throws if a packed read is one that every store refuses. */
   checkRead(spec: Uint8Array): void
   /** Lends memory, which is used again when the array is collected. */
   lendSlab(): Uint8Array
-  /** Derives the ids of the events of an append from its purpose, 16 bytes each. */
+  /** Derives the ids of the events of an append from its idempotency key, 16 bytes each. */
   deriveIds(idempotencyKey: Uint8Array, count: number): Uint8Array
-  /** Gives the version of the addon, which is that of the package. */
+  /** Returns the version of the addon, which is that of the package. */
   version(): string
   /** Whether nobody reads the standard output any more. */
   outputIsClosed(): boolean
-  /** Gives the report as JSON. */
+  /** Returns the report as JSON. */
   repair(path: string, dryRun: boolean, cut: boolean, opening: NativeOpening): Promise<string>
   /** Empties the log of a node whose journal has all its events. Returns the directory with the old files. */
   emptyLog(path: string, opening: NativeOpening): Promise<string>

@@ -1,5 +1,5 @@
-// The engine as everything above the log reads it: the addon of this process, or a server behind the link. What changes a
-// store goes to its writer instead (src/writer).
+// The engine as everything above the log reads it: the addon of this process, or a server over RPC. What changes a store goes
+// to its writer instead (src/log/writer.ts).
 import type { NativeStore } from './binding.js'
 
 /** Calls that answer by promise. */
@@ -18,7 +18,7 @@ export type EngineCall =
   | 'stateGet'
   | 'stateList'
 
-/** What an engine knows at once. Behind the link it is as new as the last answer. */
+/** What an engine knows at once. Over RPC, it is as new as the last answer. */
 type Known =
   | 'info'
   | 'newest'
@@ -36,7 +36,7 @@ export interface Engine
     Partial<Pick<NativeStore, FastWay>> {
   hasExpiredBy(rule: string): boolean | Promise<boolean>
   linkStart(position: number): Uint8Array | Promise<Uint8Array>
-  /** Gives the newest position as it is at this call, where `newest` may be older. */
+  /** Returns the newest position as it is at this call, where `newest` may be older. */
   askNewest?(): Promise<number>
   /** See `Session.guardLog()`. Only a server's log can be replaced under an open store. */
   guardLog?(): () => void

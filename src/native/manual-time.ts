@@ -1,4 +1,4 @@
-// A time that only a test moves, for stores in memory.
+// A fake clock for in-memory stores, which only a test advances.
 
 import { describe } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
@@ -21,10 +21,10 @@ interface Alarm {
 const CALM_TURNS = 5
 /** Real milliseconds after which a program that never rests, as one that appends all the time, is not waited for. */
 const TIMEOUT_MS = 5000
-/** The same before upkeep, on which no outcome of a program depends. */
+/** The same before maintenance, on which no outcome of a program depends. */
 const MAINTENANCE_TIMEOUT_MS = 100
 
-/** The parts of a time that stores use. */
+/** The internals of a manual time that stores use. */
 export class MovedTime implements Time {
   /** The same time for the engine, which gives events their recorded times and clocks. It never goes back. */
   readonly native = new NativeTime()
@@ -104,7 +104,7 @@ export class MovedTime implements Time {
     }
   }
 
-  /** Calls back what is due next. Gives false if there is nothing. */
+  /** Calls back what is due next. Returns false if there is nothing. */
   #callNext(): boolean {
     const next = this.#next()
     const isDueEarlier = next !== undefined && next.kind === undefined
@@ -120,7 +120,7 @@ export class MovedTime implements Time {
     return true
   }
 
-  /** Gives the first alarm that is due. Those for upkeep come last. */
+  /** Returns the first alarm that is due. Those for maintenance come last. */
   #next(): Alarm | undefined {
     let first: Alarm | undefined
     for (const alarm of this.#alarms) {
@@ -183,7 +183,7 @@ function msOf(start: unknown): number {
   return ms
 }
 
-/** Gives the parts of a time that {@link manualTime} made. */
+/** Returns the internals of a time that {@link manualTime} made. */
 export function movedTime(value: unknown, argument: string): MovedTime {
   const moved = typeof value === 'object' && value !== null ? movedTimes.get(value) : undefined
   if (moved !== undefined) return moved

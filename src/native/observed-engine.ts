@@ -8,7 +8,7 @@ type Method = (...args: readonly unknown[]) => unknown
 /** The engine's own objects. Only these can be passed to it. */
 const originals = new WeakMap<object, object>()
 
-/** Gives an object of the engine that notes each call until it is answered, and appends until they have settled. */
+/** Returns an object of the engine that notes each call until it is answered, and appends until they have settled. */
 export function observed<T>(object: T, time: MovedTime): T {
   if (!isOfEngine(object)) return object
   const observer = new Proxy(object, {

@@ -1,4 +1,4 @@
-// The arguments of Store.connect(), checked.
+// Validates the arguments of Store.connect().
 
 import { describe } from '../base/describe.js'
 import { invalidArgument, wrapThrown } from '../base/errors.js'

@@ -1,4 +1,4 @@
-// Store.connect(): a store that a server has open.
+// Store.connect(): opens a remote store.
 
 import { invalidArgument } from '../base/errors.js'
 import { clearInterval, queueMicrotask, setInterval } from '../base/platform.js'

@@ -1,4 +1,4 @@
-// Opening of stores that are their own writers, on disk and in memory.
+// Opens stores that are their own writers, on disk and in memory.
 
 import { Locks } from '../base/loop/locks.js'
 import { systemTime, type Time } from '../base/loop/time.js'
@@ -40,7 +40,7 @@ import type { EngineOptions, OpenOptions } from './options.js'
 
 const NO_PROGRESS: ProgressOptions = { signal: undefined, onProgress: undefined }
 
-/** Tells listeners of the opening of a directory. They get what it had to do, and no parts of the store. */
+/** Traces the opening of a directory. Listeners get the recovery report, and not the store's context. */
 export function tracedOpening<T extends StoreContext>(
   path: string,
   readOnly: boolean,
@@ -105,7 +105,7 @@ export function openEngine(
   return watched(progressOptions, open, async (native) => void (await native.close()))
 }
 
-/** Makes the parts that begin empty. */
+/** Creates the members of a context that begin empty. */
 export function newContext(session: Session, queue: AppendQueue) {
   const shutdown = new ShutdownSteps()
   return {

@@ -97,7 +97,8 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handleOnce(
     deletionCalls.SET_RULE,
     async ({ retention, cluster }, rule, effect) => {
-      // Programs set their rules at each start, also while the journal is away. A rule that is there as it is needs none.
+      // Programs set their rules at each start, also while the journal is unavailable. A rule that is there as it is needs
+      // none.
       if (cluster?.node.failure === undefined) await cluster?.node.catchUp()
       await retention.set(retentionRule(rule), effect)
     },
@@ -135,7 +136,7 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handleOnce(consumerCalls.DELETE_CONSUMER, consumers.remove),
 ])
 
-/** Gives the writer of a store that is written in this thread, or only read. */
+/** Returns the writer of a store that is written in this thread, or only read. */
 export function ownWriter(openOf: () => EmbeddedContext): Writer {
   return {
     isOverRpc: false,

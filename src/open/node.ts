@@ -37,7 +37,7 @@ import type { Journal } from '../types/index.js'
 import type { EmbeddedContext } from './context.js'
 import { settings } from './options.js'
 
-/** An opening waits this long for a sign of life from the journal. Reads need none. */
+/** Opening waits this long for a sign of life from the journal. Reads need none. */
 const FIRST_ANSWER_MS = 2000
 const POLL_MS = 2
 const PROGRESS_MS = 100
@@ -219,7 +219,7 @@ async function withNode<T>(
   }
 }
 
-/** Begins an empty journal with the store in a directory, which may be a backup. Gives the number of its events. */
+/** Begins an empty journal with the store in a directory, which may be a backup. Returns the number of its events. */
 export function restoreJournal(path: string, given: Journal, timeoutMs: number): Promise<number> {
   const journal = new GuardedJournal(given, timeoutMs)
   return withNode(path, async (native, store) => {
@@ -230,7 +230,7 @@ export function restoreJournal(path: string, given: Journal, timeoutMs: number):
   }).finally(() => journal.close())
 }
 
-/** Makes a node an ordinary store. Gives false if it is one. */
+/** Makes a node an ordinary store. Returns false if it is one. */
 export function leaveCluster(path: string): Promise<boolean> {
   return withNode(path, async (native) => {
     const { isMarked } = await describe(native)

@@ -1,4 +1,4 @@
-// The parts of a store whose writer is behind the link.
+// The context of a store whose writer is reached over RPC.
 
 import { systemTime } from '../base/loop/time.js'
 import { parseJson } from '../base/platform.js'

@@ -74,7 +74,7 @@ function lostEvents({
   }
 }
 
-/** Gives the name of a value as people know it: the entity of a snapshot, and a consumer with the key that it has set aside. */
+/** Returns the name of a value as people know it: the entity of a snapshot, and a consumer with the key that it has set aside. */
 function readableName(kind: LostValue['kind'], name: string): string {
   const parts = name.split('\0')
   if (kind === 'waiting') return parts.join(': ')

@@ -1,4 +1,4 @@
-// The options of a server, checked.
+// Validates the options of a server.
 import { BlockList, isIP } from 'node:net'
 import { resolve } from 'node:path'
 import { describe } from '../base/describe.js'
@@ -64,7 +64,7 @@ function tlsOf(value: unknown): ServeSettings['tls'] {
   return { cert: pathOf(cert, 'options.tls.cert'), key: pathOf(key, 'options.tls.key') }
 }
 
-/** The value is never shown: it may be the secret itself, given in the place of its file. */
+/** The value is never shown: it may be the secret itself, given instead of its file. */
 function pathOf(value: unknown, argument: string): string {
   if (typeof value !== 'string' || value === '' || /[\n\0]|-----BEGIN/.test(value)) {
     throw invalidArgument(argument, 'must be the path of a file, not what is in it')

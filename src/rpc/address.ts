@@ -1,4 +1,4 @@
-// The address of a server and what it takes to connect to it, checked.
+// Validates a server's address and the settings for connecting to it.
 
 import { describe } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'

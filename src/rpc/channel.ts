@@ -32,7 +32,7 @@ export interface Receiver {
   ended(): void
   /** Called when bytes have left. */
   sent?(): void
-  /** Gives a message that goes before those of a tick. */
+  /** Returns a message that goes before those of a tick. */
   first?(): Buffer | undefined
 }
 

@@ -40,7 +40,7 @@ export class RpcClient {
   peer!: HandshakeResponse
   status!: Status
   info!: string
-  /** Called when the log behind the link is no longer the one that this side has seen. */
+  /** Called when the remote log is no longer the one that this side has seen. */
   onDiverged: (() => void) | undefined
   /** Whether this side has read or written values, of which the status has no count. */
   hasUsedValues = false
@@ -157,7 +157,7 @@ export class RpcClient {
     return this.#dialer.silence()
   }
 
-  /** Gives the appends that have no outcomes yet, for another link to send. So they count as sent. */
+  /** Returns the appends that have no outcomes yet, for another RPC client to send. So they count as sent. */
   lendAppends(): Uint8Array[] {
     const appends = [...this.#pending.values()].filter(({ declared }) => declared === APPEND_CALL)
     for (const pending of appends) {
@@ -175,7 +175,7 @@ export class RpcClient {
   #use(established: Established): void {
     const { channel, peer } = established
     if (peer.hasDiverged === true) {
-      // All that waits rests on events that are gone.
+      // All that waits depends on events that are gone.
       this.onDiverged?.()
       this.#divergence = diverged(this.status.newest)
       for (const pending of this.#pending.values()) this.#fail(pending, this.#divergence)

@@ -1,4 +1,4 @@
-// The server's side of one connection of the link: runs its calls, as far as its right allows.
+// The server's side of one RPC connection: runs its calls, as far as its permission allows.
 
 import { type ErrorData, fromData, toData, unknownCall } from '../base/error-data.js'
 import {
@@ -26,7 +26,7 @@ import { READING_CALLS, type ReadingCall } from './reading-calls.js'
 import { hashAt, reachSeen } from './seen.js'
 import { borrow } from './spare-buffers.js'
 
-/** The most bytes of a greeting, and the time for it. */
+/** The size limit and the timeout of a handshake request. */
 export const HANDSHAKE_BYTES = 4096
 const HANDSHAKE_MS = 60_000
 /** Calls of a connection at a time. Each subscription, consumer and read model has one or two. */
@@ -46,6 +46,7 @@ export interface ConnectionOptions {
   readonly open: StoreContext
   /** The calls of the writer, by name. */
   readonly calls: ReadonlyMap<string, { readonly declared: CallDeclaration<never, unknown, never> }>
+  /** The client's permission. */
   readonly right: Permission
   /** The most bytes of a message. */
   readonly maxBytes: number
@@ -53,7 +54,7 @@ export interface ConnectionOptions {
   readonly settings?: AppendSettings
   /** The memory of all clients of a server. Large answers are reserved in it. */
   readonly memory?: MemoryBudget
-  /** Throws if a greeting is not that of a process of this directory. Gives what proves the same in return. */
+  /** Throws if a handshake request is not that of a process of this directory. Returns what proves the same in return. */
   admit?(handshakeRequest: HandshakeRequest): Pick<HandshakeResponse, 'proof' | 'key'>
   /** Gives up the lock of a shared directory. */
   resign?(): void
@@ -116,7 +117,7 @@ export class Connection implements Receiver {
   readonly #waitingForRoom: (() => void)[] = []
   /** Bytes of the calls under way. A pause frees only those that pass. */
   readonly #callBytes = { short: 0, longLived: 0 }
-  /** Holds the large answers that have not left, and the filters of standing calls. */
+  /** Holds the large answers that have not left, and the filters of long-lived calls. */
   readonly #reservation: Reservation | undefined
   #unwatch: (() => void) | undefined
   #onDone!: () => void
@@ -295,7 +296,7 @@ export class Connection implements Receiver {
     }
   }
 
-  /** Refuses a large answer, or a standing call with large filters, for which the server has no memory. */
+  /** Refuses a large answer, or a long-lived call with large filters, for which the server has no memory. */
   #reserve(answerBytes: number): void {
     if (this.#reservation?.growTo(this.#heldBytes(answerBytes)) !== false) return
     const { limit, used } = this.#options.memory as MemoryBudget

@@ -15,7 +15,7 @@ export interface Dialer {
   readonly isNetwork: boolean
   /** Whether there are other servers to go to. */
   readonly hasAlternatives?: boolean
-  /** Whether another process can take the writer's place. */
+  /** Whether another process can take over as the writer. */
   readonly canTakeOver: boolean
   close(): Promise<void>
 }

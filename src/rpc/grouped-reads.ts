@@ -16,7 +16,7 @@ const MOST_READS = 16
 const FULL_BYTES = 256 << 10
 const LENGTH_BYTES = 4
 
-/** Errors of the group as such. An older server may have taken the connection's place. */
+/** Errors of the group as such. An older server may be on the other end by now. */
 const OF_GROUP = ['ERR_FORMAT', 'ERR_OVERLOADED', 'ERR_LIMIT_EXCEEDED'] as const
 
 /** The server's time for groups in one turn of its event loop. */
@@ -40,7 +40,7 @@ export class GroupedReads {
     this.#rpc = rpc
   }
 
-  /** Gives the first batch of a read, or undefined if it has to be read alone. */
+  /** Returns the first batch of a read, or undefined if it has to be read alone. */
   first(id: number, spec: Uint8Array): Promise<Uint8Array | undefined> | undefined {
     if (this.#rpc.peer.version < 2 || this.#groups.goesAlone()) return undefined
     return new Promise((resolve, reject) => this.#groups.add({ id, spec, resolve, reject }))

@@ -1,4 +1,4 @@
-// The first call of each connection, and its answer.
+// The handshake: the first call of each connection, and its response.
 
 import { type ErrorData, fromData } from '../base/error-data.js'
 import type { Permission } from '../base/permissions.js'
@@ -7,7 +7,7 @@ import { encode, KIND, VERSION } from './messages.js'
 
 export interface HandshakeRequest {
   readonly version: number
-  /** Between processes of a directory: the secret from `LINK`, and what tells the directory from its copies. */
+  /** Between processes of a directory: the secret from `LINK`, and what distinguishes the directory from its copies. */
   readonly secret?: string
   readonly directory?: string
   /** Over the network: a random word that is the same for all connections of a client. */
@@ -17,6 +17,7 @@ export interface HandshakeRequest {
 
 /** What a client has seen over its last connection. A client of version 1 names only the event. */
 export interface Seen extends Pick<Status, 'newest' | 'hash'> {
+  /** The deletion epoch. */
   readonly forgettings?: number
   readonly expiries?: number
   readonly node?: string | undefined
@@ -34,6 +35,7 @@ export interface Status {
   readonly newest: number
   /** The first bytes of that event's link, if they are known. */
   readonly hash?: string | undefined
+  /** The deletion epoch. */
   readonly forgettings: number
   readonly expiries: number
   readonly hasExpired: boolean
@@ -47,6 +49,7 @@ export interface Status {
 
 export interface HandshakeResponse {
   readonly version: number
+  /** The client's permission. */
   readonly right: Permission
   readonly status: Status & { readonly info: string }
   /** Between processes of a directory: the proof from `LINK`, and the key for threads of the writer's own process. */
@@ -66,7 +69,7 @@ export interface Established {
   readonly peer: HandshakeResponse
 }
 
-/** Greets the other side. Gives undefined if the channel ends before it answers, and rejects if it refuses. */
+/** Performs the handshake. Returns undefined if the channel ends before it answers, and rejects if it refuses. */
 export function handshake(
   channel: Channel,
   handshakeRequest: Omit<HandshakeRequest, 'version'>,

@@ -1,9 +1,9 @@
-// The messages of the link, as bytes. docs/internals/link.md has the layout, and what each kind means.
+// The encoding of RPC messages. docs/internals/rpc.md has the layout, and what each kind means.
 import { isDate, isUint8Array } from 'node:util/types'
 import { parseJson, stringifyJson } from '../base/platform.js'
 import type { NativeBatch } from '../native/binding.js'
 
-/** The newest version of the link. Both sides name theirs, and use the smaller one. */
+/** The newest version of the RPC protocol. Both sides name theirs, and use the smaller one. */
 export const VERSION = 2
 
 export const KIND = {
@@ -23,7 +23,7 @@ export const KIND = {
 
 export interface Message {
   readonly kind: number
-  /** The number of the call or question that it belongs to. */
+  /** The number of the call or callback request that it belongs to. */
   readonly id: number
   readonly value: unknown
   /** Its length. */

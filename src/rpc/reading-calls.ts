@@ -1,4 +1,4 @@
-// The calls by which a client reads a server's store. All need the right `read`.
+// The calls by which a client reads a server's store. All need `read` permission.
 
 import { closed } from '../base/errors.js'
 import { offAbort, onAbort } from '../base/loop/abort.js'
@@ -49,7 +49,7 @@ export interface Followed extends Pick<Waiting, 'position' | 'isUrgent'> {
   readonly tellAt: number
 }
 
-/** Waits until there are events for a follower, or its place has moved as far as it wants to know. Gives the next batch. */
+/** Waits until there are events for a follower, or its position has moved as far as it wants to know. Returns the next batch. */
 async function follow(
   reads: Reads,
   { spec, position, tellAt, isUrgent }: Followed,
@@ -82,7 +82,7 @@ async function follow(
         reject(closed())
       },
     }
-    // A place that the log lacks is refused by the read.
+    // A position that the log lacks is refused by the read.
     place = position > session.native.newest() ? Number.NaN : wakeUps.wait(waiting, spec)
     if (Number.isNaN(place)) return resolve()
     session.wait(waiting)

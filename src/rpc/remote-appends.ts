@@ -1,4 +1,4 @@
-// The way of appends over the link, for the queue that packs them. Their outcomes come back in order, whatever happens.
+// Sends appends over RPC, for the queue that packs them. Their outcomes come back in order, whatever happens.
 
 import { toData } from '../base/error-data.js'
 import { overloaded } from '../base/errors.js'
@@ -21,10 +21,10 @@ export interface RemoteAppendsOptions {
   readonly rpc: RpcClient
   readonly settings: AppendSettings
   readonly maxInFlightBytes: number
-  /** Gives a position that the log has reached. */
+  /** Returns a position that the log has reached. */
   newest(): number
   readonly onOutcomes: OnOutcomes
-  /** Appends while the thread waits, and gives the packed outcome. */
+  /** Appends while the thread waits, and returns the packed outcome. */
   appendSync(submission: Uint8Array): Uint8Array
 }
 
@@ -49,7 +49,10 @@ export class RemoteAppends implements Appending {
   /** A position of a recent receipt. A process that only appends knows no other, and the search for a repetition ends there. */
   #stored = -1
   #staged: Uint8Array[] = []
-  /** Stamped parts of this tick. They would leave together anyway, and one call costs less than several, and shares a sync. */
+  /**
+   * The submissions of this tick, with their retry headers. They would leave together anyway, and one call costs less than
+   * several, and shares a sync.
+   */
   #gathered: Uint8Array[] = []
   #gatheredBytes = 0
 
@@ -145,7 +148,7 @@ export class RemoteAppends implements Appending {
     return this.#parts.appendSync(this.stamp(submission))
   }
 
-  /** The link keeps the process alive while it has calls. */
+  /** The RPC client keeps the process alive while it has calls. */
   ref(): void {}
   unref(): void {}
 }

@@ -1,4 +1,4 @@
-// The engine of a server, and the wake-ups of its followers, as its clients have them.
+// The engine of a server, and the wake-ups of its followers, as its clients see them.
 
 import { KeepAlive } from '../base/loop/alive.js'
 import { isStream } from '../log/read/spec.js'
@@ -63,7 +63,7 @@ export function remoteEngine(rpc: RpcClient): Engine {
   }
 }
 
-/** Positions without a match after which a follower learns that its place has moved, at the latest. */
+/** Positions without a match after which a follower learns that its position has moved, at the latest. */
 const MOST_PASSED = 4096
 
 const FOLLOW = { name: 'follow', lasts: 'long-lived' } as const
@@ -106,7 +106,7 @@ export class RemoteWakeUps implements WakeUps {
         first instanceof Uint8Array ? new RemoteRead(this.#rpc, spec, first) : undefined,
       )
     }
-    // After an error the follower reads, and that tells what is wrong.
+    // After an error the follower reads, and that shows what is wrong.
     this.#rpc.call(FOLLOW, followed, { signal: stop.signal }).then(wake, wake)
     return position
   }
@@ -127,6 +127,6 @@ export class RemoteWakeUps implements WakeUps {
   /** The server knows of all events. */
   notify(): void {}
 
-  /** The server wakes a follower within 10 ms when its place has moved. */
+  /** The server wakes a follower within 10 ms when its position has moved. */
   updatePosition(): void {}
 }

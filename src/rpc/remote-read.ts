@@ -70,7 +70,7 @@ export class RemoteRead implements NativeRead {
   async #ask(): Promise<Uint8Array | null> {
     const rest = this.#rest
     this.#refuseOtherLog()
-    // Followers wait for their server however long it is away.
+    // Followers wait for their server however long it is unavailable.
     const call =
       rest !== undefined && isFollowing(rest) ? { hasNoTimeout: true, signal: this.#signal() } : {}
     if (this.#isOpen) {
@@ -104,7 +104,7 @@ export class RemoteRead implements NativeRead {
     }) as Promise<string>
   }
 
-  /** Whole batches have them. */
+  /** Self-contained batches have them. */
   wantPreviousLinks(): void {}
 
   cancel(): void {

@@ -9,7 +9,7 @@ const MOST_KEPT = 4
 const pools = SIZES.map((size) => ({ size, spares: [] as ArrayBufferLike[] }))
 const lent = new WeakMap<Buffer, ArrayBufferLike[]>()
 
-/** Gives memory for a message that nobody keeps after it was sent. */
+/** Returns memory for a message that nobody keeps after it was sent. */
 export function borrow(length: number): Buffer {
   const pool = length < LEAST_BYTES ? undefined : pools.find(({ size }) => size >= length)
   if (pool === undefined) return Buffer.allocUnsafe(length)

@@ -1,4 +1,4 @@
-// The link over the network: a WebSocket, which proxies pass on.
+// The RPC transport over the network: a WebSocket, which proxies pass on.
 import type { Socket } from 'node:net'
 import type { WebSocket } from 'ws'
 import { requireInstalled } from '../base/installed.js'

@@ -1,4 +1,4 @@
-// What happens to each call: its route is found, its caller judged, the limits are kept, and it is counted.
+// Dispatches each call: routes it, authorizes its caller, enforces the limits, and counts it.
 
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import {
@@ -34,9 +34,10 @@ const GRPC_UNAVAILABLE = 14
 
 const ignore = (): void => {}
 
-/** A call under way that has a right. */
+/** A call under way that has a permission. */
 interface Granted {
   readonly asking: Asking
+  /** The caller's permission. */
   readonly right: Permission
   cut(): void
 }
@@ -123,7 +124,7 @@ export class Dispatcher implements Responder {
     }
   }
 
-  /** Ends the calls whose tokens no longer give the right that they began with. */
+  /** Ends the calls whose tokens no longer grant the permission that they began with. */
   cutRevoked(): void {
     for (const { asking, right, cut } of this.#granted) {
       const present = this.#shared.access.callerOf(asking).right
@@ -214,7 +215,7 @@ export class Dispatcher implements Responder {
     }
   }
 
-  /** Gives a call its place within the limits, or throws. Gives the function that frees the place. */
+  /** Reserves a slot for a call within the limits, or throws. Returns the function that frees the slot. */
   #admit(
     connection: Connection,
     kind: 'requests' | 'streams',
@@ -243,7 +244,7 @@ export class Dispatcher implements Responder {
   }
 }
 
-/** Gives the right of a caller who may take a route, or throws. */
+/** Returns the permission of a caller who may take a route, or throws. */
 function authorize(
   { right, reason = '', isForeign }: Caller,
   route: Route,

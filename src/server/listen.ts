@@ -1,4 +1,4 @@
-// A server for a store: puts its parts together, and takes them apart.
+// A server for a store: starts its components, and shuts them down.
 
 import { isIPv6 } from 'node:net'
 import { AcceptGate } from '../base/loop/accept-gate.js'

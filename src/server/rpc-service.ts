@@ -1,4 +1,4 @@
-// A server's side of the link over the network.
+// A server's RPC endpoint on the network.
 
 import type { IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'

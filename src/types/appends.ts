@@ -3,15 +3,18 @@ import type { ExpectedVersion, OneOrMore } from './events.js'
 import type { Match } from './reads.js'
 
 /**
- * The moment when an append resolves.
+ * When an append resolves.
  *
- * - `sync` (the default): when it is on the device.
+ * - `sync` (the default): when it is synced to disk.
  * - `interval`: when it is written. It is synced within 100 ms or 1000 events.
  * - `none`: when it is written. It is synced in the background.
  */
 export type Durability = 'sync' | 'interval' | 'none'
 
-/** Makes an append fail if an event after position `after` matches. With -1, or without `after`, every event counts. */
+/**
+ * An append condition (dynamic consistency boundary): the append fails if an event after position `after` matches. With -1, or
+ * without `after`, every event counts.
+ */
 export interface AppendCondition {
   /** A query, as `store.query({ fact: 'placed' })`, can only name facts of the store's own type. A filter can name any. */
   readonly match: Match
@@ -20,13 +23,13 @@ export interface AppendCondition {
 
 export interface AppendOptions {
   /**
-   * One version for a batch of one entity, or versions by entity. These may include entities without events in the
-   * batch.
+   * Optimistic concurrency: one expected version for a batch of one entity, or versions by entity. These may include entities
+   * without events in the batch.
    */
   readonly expect?: ExpectedVersion | Readonly<Record<string, ExpectedVersion>> | undefined
-  /** Conditions. Each of them can make the append fail with ERR_CONDITION_FAILED. */
+  /** Append conditions. Each can fail the append with ERR_CONDITION_FAILED. */
   readonly unless?: OneOrMore<AppendCondition> | undefined
-  /** A stricter durability than the store's, for this append. A weaker one is refused. */
+  /** A stricter durability than the store's, for this append. A weaker one is rejected. */
   readonly durability?: Durability | undefined
   /** Rejects the append at once on an abort, with ERR_ABORTED. Its `written` is false if it was not sent, and else `'unknown'`. */
   readonly signal?: AbortSignal | undefined
@@ -43,18 +46,16 @@ export interface Receipt {
   /** Version of the last event in its entity. */
   readonly lastVersion: number
   readonly count: number
-  /**
-   * Whether all ids were stored already. Then nothing was written, and the other fields are those of the first append.
-   */
+  /** Whether all ids were already stored. If so, nothing was written, and the other fields describe the original append. */
   readonly duplicate: boolean
   /**
-   * Only there together with `duplicate`, if events of the first append were deleted, or a retention rule has hidden them.
-   * Readers do not see them, and nothing was written.
+   * Present only with `duplicate`, if events of the original append were deleted or have expired. Readers do not see them, and
+   * nothing was written.
    */
   readonly deleted?: true
   /**
-   * The last version that the batch gave to each entity. In JSON it is an object. The receipt of an earlier append may lack
-   * entities whose events were deleted and compacted.
+   * Each entity's last appended version. In JSON it is an object. The receipt of an earlier append may lack entities whose
+   * events were deleted and compacted.
    */
   readonly versions: ReadonlyMap<string, number>
 }

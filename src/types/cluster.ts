@@ -1,6 +1,6 @@
-// Types of a store on several machines.
+// Cluster types: the journal (replication log) and the status of nodes.
 
-/** An item of a journal, with its number. */
+/** An entry of the replication log, with its number. */
 export interface JournalItem {
   readonly n: number
   readonly item: Uint8Array
@@ -12,26 +12,27 @@ export interface JournalCallOptions {
   readonly timeoutMs?: number | undefined
   /** Call it while bytes of this call are moving. Each time, the timeout starts again. */
   readonly onProgress?: (() => void) | undefined
-  /** For `read()`: the node wants no more bytes than this, but always the first item. */
+  /** For `read()`: the maximum bytes to return, but always return the first item. */
   readonly maxBytes?: number | undefined
 }
 
 /**
- * An ordered list that somebody else keeps safe, and through which the nodes of a store agree. `tetralog/postgres` and
- * `tetralog/nats` have one each. Calls may overlap, and one that throws is made again.
+ * A replication log: an ordered list that another system stores durably, and through which the nodes of a store agree.
+ * `tetralog/postgres` and `tetralog/nats` each provide one. Calls may overlap, and a call that throws is retried.
  */
 export interface Journal {
-  /** Names it in messages and figures. It has no password. */
+  /** The journal's name in messages and metrics. It contains no password. */
   readonly label?: string | undefined
   /** Whether nodes pass `options` to its calls. */
   readonly acceptsOptions?: boolean | undefined
-  /** Nodes put no larger items than this, from 16,384 to 1,000,000 bytes, which is the default. */
+  /** The maximum size of the items that nodes put, from 16,384 to 1,000,000 bytes (the default). */
   readonly maxItemBytes?: number | undefined
   /**
-   * Puts item `n` after item `n - 1`, which must be there and have this SHA-256. Items begin at 1, and `hashBefore` of the first
-   * is empty. An item has at most 1,000,000 bytes.
+   * Puts item `n` after item `n - 1`, which must be there and have this SHA-256. Items begin at 1, and `hashBefore` of the
+   * first is empty. An item has at most 1,000,000 bytes.
    *
-   * Gives true if it is stored for good, and false if `n` is taken, or `n - 1` is missing or another one. Throws if that is unknown.
+   * Returns true if it is stored durably, and false if `n` is taken, or `n - 1` is missing or different. Throws if the outcome
+   * is unknown.
    */
   put(
     n: number,
@@ -39,33 +40,36 @@ export interface Journal {
     hashBefore: Uint8Array,
     options?: JournalCallOptions,
   ): Promise<boolean>
-  /** Gives the first items that are there after item `after`, in order, 16 MiB at most; none if there are none yet. */
+  /** Returns the first items that are there after item `after`, in order, 16 MiB at most; none if there are none yet. */
   read(after: number, options?: JournalCallOptions): Promise<readonly JournalItem[]>
-  /** Gives the number of the last item, 0 for none. It is at least that of every put which has given true before the call. */
+  /** Returns the number of the last item, 0 for none. It is at least that of every put that returned true before the call. */
   last(options?: JournalCallOptions): Promise<number>
   /** Removes the items below a number. The last item is never among them. */
   prune(below: number, options?: JournalCallOptions): Promise<void>
-  /** Calls back when an item may have come, until the function that this gives is called. Without it, nodes read every 100 ms. */
+  /**
+   * Calls `wake` when an item may have arrived, until the returned function is called. Without this method, nodes poll every
+   * 100 ms.
+   */
   watch?(wake: () => void): () => void
-  /** Ends its connections. A later call of another method makes them again. */
+  /** Closes its connections. A later call of another method reopens them. */
   close(): Promise<void>
 }
 
-/** How the other nodes reach this one. */
+/** This node's peer address, and the credentials for its peers. */
 export interface NodeLink {
   /** The address at which this node serves the store. */
   readonly url: string | URL
-  /** A token with the right `'admin'` on all nodes. */
+  /** A token with `'admin'` permission on all nodes. */
   readonly token?: string | undefined
-  /** The certificate that those of the other nodes are signed with, in PEM. Default: those that Node.js trusts. */
+  /** The CA certificate of the other nodes, in PEM. Default: those that Node.js trusts. */
   readonly ca?: string | Uint8Array | undefined
 }
 
 /**
  * Why a node cannot write.
  *
- * - `away`: the journal does not answer. It passes by itself.
- * - `shortened`, `changed`: the journal has lost items that this node has applied, or has other ones.
+ * - `away`: the journal is unavailable. This clears by itself.
+ * - `shortened`, `changed`: the journal has lost items that this node has applied, or has different ones.
  * - `behind`: the journal does not have the items that this node lacks. It has to be cloned.
  * - `newer`: an item is of a format that this version cannot read.
  * - `missing`: the directory of a node was opened without its journal.
@@ -85,15 +89,15 @@ export interface NodeInfo {
   readonly host: string
   /** Its `link.url`, if it has one. */
   readonly url: string | undefined
-  /** The last item that it had on its disk for good. */
+  /** The last item that it had durably on its disk. */
   readonly item: number
-  /** When it has reported, by its own clock, in milliseconds since 1970. A node that runs does so every 10 seconds. */
+  /** When it reported, by its own clock, in milliseconds since 1970. A running node reports every 10 seconds. */
   readonly reportedAt: number
-  /** Whether it was closed, or has been silent for 30 seconds. */
+  /** Whether it is unavailable: closed, or silent for 30 seconds. */
   readonly away: boolean
 }
 
-/** A node's place in its cluster. */
+/** The replication status of a node. */
 export interface ClusterStats {
   /** The id of this node. */
   readonly node: string

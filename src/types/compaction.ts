@@ -2,24 +2,24 @@
 import type { Progress } from './transfer.js'
 
 export interface CompactOptions {
-  /** Only tells what would be removed. A store that is open with `readOnly` can tell too. */
+  /** Only reports what would be purged. Also works on a store opened with `readOnly`. */
   readonly dryRun?: boolean | undefined
-  /** Stops the compaction, and rejects with `signal.reason`. The next one goes on with what is left. */
+  /** Stops the compaction, and rejects with `signal.reason`. The next one continues with what is left. */
   readonly signal?: AbortSignal | undefined
   /** Called every 100 ms. `share` only grows. */
   readonly onProgress?: ((progress: Progress) => void) | undefined
 }
 
 export interface Compacted {
-  /** Events that were removed from the files, or of which a part was. */
+  /** Number of events that were purged from the files, wholly or in part. */
   readonly events: number
-  /** Bytes by which the files have become smaller, about. */
+  /** Approximate number of bytes by which the files shrank. */
   readonly bytes: number
-  /** Files of the log that were written again. */
+  /** Number of log files that were rewritten. */
   readonly segments: number
   /**
-   * Number of old files that could not be removed, and still have what was taken out: on Windows, those that a read or
-   * another process uses. They go at the next opening or compaction. Only there if there are any.
+   * Number of old files that could not be removed, and still contain purged data: on Windows, those that a read or another
+   * process uses. They are removed when the store is next opened or compacted. Present only if there are any.
    */
   readonly filesLeft?: number
 }

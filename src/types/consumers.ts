@@ -1,28 +1,28 @@
-// Consumers.
+// Consumers: persistent subscriptions with retries.
 import type { AppendOptions, Receipt } from './appends.js'
 import type { AnyEvents, EventType, NewEvent, OneOrMore, Own, RecordedEvent } from './events.js'
 import type { Execute } from './folds.js'
 import type { Filter, Reading } from './reads.js'
 
-/** The second argument of a handler. Its functions can be taken off it. */
+/** The second argument of a handler. Its functions can be destructured. */
 export interface Delivery<Events extends EventType = AnyEvents> {
   /** Number of the attempt, from 1. After a restart it may begin at 1 again. */
   readonly attempt: number
-  /** Aborted when nobody waits for the handler any longer. The event then comes again. */
+  /** Aborted when nobody waits for the handler any longer. The event is then redelivered. */
   readonly signal: AbortSignal
   /**
-   * Appends once for this consumer, event and step. If the handler runs again, the first append stands, whatever is
-   * passed then, and its receipt comes back with `duplicate: true`. A handler that appends more than once names its
-   * steps. The events get their ids here, so they must have none.
+   * Appends once for this consumer, event and step. If the handler runs again, the first append stands, whatever is passed the
+   * second time, and its receipt is returned with `duplicate: true`. A handler that appends more than once names its steps. The
+   * events get their ids here, so they must have none.
    */
   append<E extends EventType = Own<Events>>(
     events: OneOrMore<NewEvent<E>>,
     options?: AppendOptions & { readonly step?: string | undefined },
   ): Promise<Receipt>
   /**
-   * Decides and appends like `store.execute()`, but once for this consumer and event, and the entity if there is one. If
-   * the handler runs again, `decide` is not called, and the first receipt comes back. The option `id` tells several
-   * decisions of a handler on one entity apart.
+   * Decides and appends like `store.execute()`, but once for this consumer and event, and the entity if there is one. If the
+   * handler runs again, `decide` is not called, and the first receipt is returned. The option `id` distinguishes several
+   * decisions of a handler on one entity.
    */
   readonly execute: Execute<Events>
 }
@@ -39,49 +39,52 @@ export interface Failure {
 export interface ConsumerOptions {
   /** Where a new consumer begins: with the oldest event, the next one after the call, or a position. Default: `'start'`. */
   readonly from?: 'start' | 'now' | number | undefined
-  /** The events of one of these are handled one after the other, in the order of the log. Default: `'entity'`. */
+  /** The unit within which events are handled one at a time, in log order. Default: `'entity'`. */
   readonly order?: 'entity' | 'scope' | 'log' | undefined
-  /** Number of entities (or scopes) whose events are handled side by side, from 1 to 1024. Default: 1. */
+  /** Number of entities (or scopes) whose events are handled concurrently, from 1 to 1024. Default: 1. */
   readonly concurrency?: number | undefined
-  /** Attempts at an event. Those made while nothing succeeds do not count. Default: 10. */
+  /** Maximum attempts per event. Attempts made while nothing succeeds do not count. Default: 10. */
   readonly attempts?: number | undefined
-  /** The first and the longest pause before another attempt, in milliseconds. Default: `[100, 30_000]`. */
+  /** The initial and the maximum delay before a retry, in milliseconds. Default: `[100, 30_000]`. */
   readonly retryDelayMs?: readonly [first: number, most: number] | undefined
-  /** After the last attempt: set the entity aside until somebody looks, or stop the consumer. Default: `'park'`. */
+  /** After the last attempt: park (dead-letter) the entity until somebody intervenes, or stop the consumer. Default: `'park'`. */
   readonly onExhausted?: 'park' | 'stop' | undefined
   /** Closes the consumer on an abort. */
   readonly signal?: AbortSignal | undefined
   /** Called after an attempt that will be followed by another. Without it, the first failure is a process warning. */
   readonly onRetry?: ((failure: Failure) => void) | undefined
-  /** Called when an event is parked. */
+  /** Called when an event is parked (dead-lettered). */
   readonly onParked?: ((failure: Failure) => void) | undefined
   /** Called when nothing succeeds any more. From then on single attempts are made, until one succeeds. */
   readonly onPaused?: ((failure: Failure) => void) | undefined
 }
 
-/** A consumer that runs in this process, or stands by here. */
+/** A consumer in this process, either running or on standby. */
 export interface Consumer extends AsyncDisposable {
   readonly name: string
-  /** Whether it runs here. False while another process runs the consumer of this name: this one takes over when that ends. */
+  /**
+   * Whether it runs here. False on standby, while another process runs the consumer of this name; this one takes over when that
+   * ends.
+   */
   readonly active: boolean
-  /** Everything up to here is done, but for entities that take long or are parked. */
+  /** Everything up to this position is done, except for entities that are slow or parked. */
   readonly position: number
-  /** Whether everything that was stored when the log was last looked at has been handled. False while it is not active. */
+  /** Whether everything that was stored at the last check of the log has been handled. False while it is not active. */
   readonly live: boolean
   /**
-   * Resolves when everything up to a position is done or parked; default: the head of now. Rejects if the consumer stops
-   * before.
+   * Resolves when everything up to a position is done or parked; default: the current head. Rejects if the consumer stops
+   * first.
    */
   upTo(position?: number): Promise<void>
-  /** Resolves when the consumer is closed. Rejects with what has stopped it. */
+  /** Resolves when the consumer is closed. Rejects with the error that stopped it. */
   readonly stopped: Promise<void>
-  /** Lets the consumer keep the process alive until it is closed. This is so until `unref()`. */
+  /** Lets the consumer keep the process alive until it is closed. This is the default, until `unref()`. */
   ref(): this
   /** Lets the process end while the consumer waits for events. */
   unref(): this
   /**
-   * Hands out no more events, waits for the handlers that run, 5 seconds at most, and saves the place. Events whose
-   * handlers have not ended come again.
+   * Stops delivering, waits up to 5 seconds for running handlers, and saves the checkpoint. Events whose handlers have not
+   * finished are redelivered.
    */
   close(options?: { readonly timeoutMs?: number | undefined }): Promise<void>
 }
@@ -94,8 +97,8 @@ export interface ConsumerInfo {
   /** Number of positions from the first event that is neither done nor parked, up to the head. */
   readonly lag: number
   /**
-   * Number of events that match and never come, because retention rules have hidden them before the consumer came to them.
-   * Of those that a compaction has removed only entity and fact are known, so some may not have matched.
+   * Number of matching events that are never delivered, because they expired before the consumer reached them. For purged
+   * events only entity and fact are known, so some may not have matched.
    */
   readonly missed: number
   /**
@@ -113,7 +116,7 @@ export interface ConsumerInfo {
   readonly filters: readonly Filter[]
 }
 
-/** An event whose attempts are used up, and everything that waits for it. */
+/** A dead-lettered event, whose attempts are exhausted, and the events that wait behind it. */
 export interface Parked {
   /** The entity or scope; empty if the consumer handles the log in order. */
   readonly key: string
@@ -131,25 +134,26 @@ export interface Parked {
 export interface Consumers {
   /** Lists them by name. */
   list(): Reading<ConsumerInfo>
-  /** Gives the state of one, or `undefined` if no consumer is called so. */
+  /** Returns the state of a consumer, or `undefined` if none has this name. */
   get(name: string): Promise<ConsumerInfo | undefined>
-  /** Lists what a consumer has parked. Like the functions below, it refuses a name that no consumer has. */
+  /** Lists a consumer's parked (dead-lettered) events. Like the methods below, it rejects an unknown name. */
   parked(name: string): Reading<Parked>
-  /** Delivers parked events again, of one key or of all, and what waits for them. Gives the number of keys. */
+  /** Redelivers the parked events of one key or of all, and the events that wait behind them. Returns the number of keys. */
   retry(name: string, key?: string): Promise<number>
-  /** Gives up the parked event of a key, and goes on after it. */
+  /** Skips the parked event of a key, and continues after it. */
   skip(name: string, key: string): Promise<void>
   /**
-   * Sends a consumer that is not running to another place. Its handlers' appends stay single, unless `again` says that
-   * they are to be made anew.
+   * Moves the checkpoint of a consumer that is not running. Its handlers' appends stay deduplicated, unless `again` asks for
+   * them to be made anew.
    */
   reset(
     name: string,
     options: { readonly from: 'start' | 'now' | number; readonly again?: boolean | undefined },
   ): Promise<void>
   /**
-   * Forgets the place of a consumer that is not running. Gives whether there was one. Its handlers' appends stay single:
-   * a new consumer of this name gets the first receipts. To have them made anew, use `reset()` with `again` instead.
+   * Deletes the checkpoint of a consumer that is not running. Returns whether there was one. Its handlers' appends stay
+   * deduplicated: a new consumer of this name gets the original receipts. To have them made anew, use `reset()` with `again`
+   * instead.
    */
   delete(name: string): Promise<boolean>
 }

@@ -2,19 +2,19 @@
 import type { AnyEvents, EventType, NewEvent, OneOrMore, Own } from './events.js'
 import type { Match, Reading } from './reads.js'
 
-/** The name of an entity, or what some of a store's events match. */
+/** An entity name, or the filters or query that select events. */
 export type EntityOrMatch<Events extends EventType> = string | Match<Own<Events>>
 
 export interface DeleteOptions {
   /** The version that the entity must have, as in an append. Only for one entity, given by its name. */
   readonly expect?: number | undefined
-  /** The last position to hide. Default: the head of now. */
+  /** The last position to hide. Default: the current head. */
   readonly upTo?: number | undefined
   /** Events that are appended in the same commit, so that consumers and read models elsewhere learn of the deletion. */
   readonly append?: OneOrMore<NewEvent> | undefined
-  /** A new NDJSON file for the events, as `export()` writes it. It is on the device before they are hidden. */
+  /** A new NDJSON file for the events, as `export()` writes it. It is synced to disk before they are hidden. */
   readonly archive?: string | URL | undefined
-  /** Only tells what would be hidden. */
+  /** Only reports what would be hidden. */
   readonly dryRun?: boolean | undefined
   /** Stops the search for the events on an abort, and rejects with `signal.reason`. Nothing is hidden then. */
   readonly signal?: AbortSignal | undefined
@@ -22,14 +22,14 @@ export interface DeleteOptions {
 
 export interface RedactOptions extends DeleteOptions {
   /**
-   * Only these members at the top of payload and metadata, where they are JSON objects. Events without any of them are
-   * left as they are, and do not count. Default: everything.
+   * Only these top-level fields of payload and metadata, where they are JSON objects. Events without any of them are left as
+   * they are, and do not count. Default: everything.
    */
   readonly members?: readonly string[] | undefined
 }
 
 export interface Deleted {
-  /** Names the deletion, for `undelete()`. */
+  /** The id of the deletion, for `undelete()`. */
   readonly id: string
   /** Events that readers saw before, and do not see any more. After `undelete()`: the other way round. */
   readonly events: number
@@ -40,7 +40,7 @@ export interface Deleted {
    * that has these is of no use any more. Until the next `compact()`, `undelete()` brings it back.
    */
   readonly lostStates?: readonly string[]
-  /** The same of read models, by the names of their folds. */
+  /** The same for read models, by the names of their folds. */
   readonly lostReadModels?: readonly string[]
 }
 
@@ -48,11 +48,11 @@ export interface Deleted {
 export interface Deletion extends Omit<Deleted, 'lostStates' | 'lostReadModels'> {
   readonly kind: 'delete' | 'redact' | 'retention'
   readonly at: Date
-  /** Whether the events are gone from the files, so that they cannot be restored. */
+  /** Whether the events were purged from the files, so that they cannot be restored. */
   readonly compacted: boolean
 }
 
-/** Says which events a store keeps. With an age and a number, events that exceed either are hidden. */
+/** A retention policy: which events a store keeps. With both an age and a count, events that exceed either are hidden. */
 export interface RetentionRule<E extends EventType = EventType> {
   readonly name: string
   /** The events that the rule is about. `{}` matches all. */
@@ -74,8 +74,8 @@ export interface RetentionRule<E extends EventType = EventType> {
 }
 
 /**
- * Rules that hide events by their age or number, for good. They are applied when they are set, and from time to time while
- * the store is open for writing.
+ * Retention policies: rules that permanently hide events by age or count. They are applied when they are set, and periodically
+ * while the store is open for writing.
  *
  * @example
  * ```ts
@@ -92,14 +92,14 @@ export interface RetentionRule<E extends EventType = EventType> {
  */
 export interface Retention<Events extends EventType = AnyEvents> {
   /**
-   * Sets a rule, or replaces the one of its name. Resolves when it is applied. If that fails, the rule is set all the
-   * same, and applied later. A rule that is set already is left as it is.
+   * Sets a rule, or replaces the one of its name. Resolves when it is applied. If that fails, the rule is still set, and
+   * applied later. A rule that is set already is left as it is.
    *
    * @throws {TetralogError} ERR_INVALID_ARGUMENT, ERR_READ_ONLY, ERR_DISK_FULL, ERR_IO, ERR_CLOSED.
    */
   set(rule: RetentionRule<Own<Events>>): Promise<void>
   /** Lists the rules by name. */
   list(): Reading<RetentionRule>
-  /** Removes a rule. What it has hidden stays hidden. Gives whether there was one. */
+  /** Removes a rule. What it has hidden stays hidden. Returns whether there was one. */
   delete(name: string): Promise<boolean>
 }

@@ -1,18 +1,16 @@
-// The codes of errors, each with its fields.
+// The error codes, each with its fields.
 import type { Damage, ExpectedVersion, JournalReason, PayloadIssue } from './index.js'
 
 /** The fields that an error has beside `code`, `written` and `retryable`, by its code. */
 export interface ErrorDetails {
-  /**
-   * The entity has another version than expected. `index` is the event's index in the append, if the event expected it.
-   */
+  /** The entity does not have the expected version. `index` is the event's index in the append, if the event expected it. */
   ERR_WRONG_EXPECTED_VERSION: {
     entity: string
     expected: ExpectedVersion
     actual: number
     index: number | undefined
   }
-  /** An event matches `unless[index]`. The first one stands at `position`. Read again and retry. */
+  /** An event matches `unless[index]`. The first one is at `position`. Read again and retry. */
   ERR_CONDITION_FAILED: { position: number; index: number }
   /**
    * Some of the append's ids are stored already, but not all of them in this order. `stored` says for each event
@@ -25,7 +23,7 @@ export interface ErrorDetails {
     stored: readonly boolean[]
     deleted: readonly boolean[]
   }
-  /** An argument is wrong. The call did nothing. `issues` is there if the schema of a fact has refused a payload. */
+  /** An argument is invalid. The call did nothing. `issues` is present if the schema of a fact rejected a payload. */
   ERR_INVALID_ARGUMENT: {
     argument: string
     suggestion: string | undefined
@@ -33,9 +31,9 @@ export interface ErrorDetails {
   }
   /** An argument is larger than the store accepts. */
   ERR_LIMIT_EXCEEDED: { argument: string; limit: number; actual: number }
-  /** The stored bytes do not fit the content type. `event.bytes()` gives them. */
+  /** The stored bytes do not fit the content type. `event.bytes()` returns them. */
   ERR_PAYLOAD_DECODE: { position: number; contentType: string }
-  /** The store's option `upcast` has thrown the `cause` at this event. */
+  /** The store's `upcast` function threw the `cause` for this event. */
   ERR_UPCAST: { position: number; entity: string; version: number }
   /** The position lies past the newest event. `index` is the condition's index in `unless`, if its `after` is wrong. */
   ERR_POSITION_AHEAD: { position: number; head: number; index: number | undefined }
@@ -50,8 +48,8 @@ export interface ErrorDetails {
   /** The log has another event at the checkpoint's position, or none. */
   ERR_CHECKPOINT_DIVERGED: { position: number }
   /**
-   * The file of an import has a mistake at this place, counted from 1. The events before it are stored, so the import
-   * goes on there when the file is corrected. If the events were given as objects, `line` is the number of the wrong one, and
+   * The imported file has an error at this location, counted from 1. The events before it are stored, so the import resumes
+   * there when the file is corrected. If the events were given as objects, `line` is the number of the invalid one, and
    * `column` is 0.
    */
   ERR_IMPORT: { path: string | undefined; line: number; column: number }
@@ -61,8 +59,8 @@ export interface ErrorDetails {
    */
   ERR_STATE_LOST: { lost: string }
   /**
-   * A retention rule has hidden events of the entity that no snapshot contains. `version` is the newest of them. The
-   * option `partial` makes a state from the events that are left. `entity` is empty if a compaction has removed its name.
+   * A retention rule has hidden events of the entity that no snapshot contains. `version` is the newest of them. The option
+   * `partial` builds a state from the remaining events. `entity` is empty if a compaction has removed its name.
    */
   ERR_HISTORY_HIDDEN: { entity: string; version: number }
   /** The operating system refused to read or write. */
@@ -75,7 +73,7 @@ export interface ErrorDetails {
   ERR_READ_ONLY: Record<never, never>
   /** A consumer of this name is running. A name belongs to one at a time. */
   ERR_CONSUMER_RUNNING: { consumer: string; pid: number | undefined }
-  /** The server does not know the token, or the call needs a right that the token does not give. */
+  /** The server does not know the token, or the token lacks the permission that the call needs. */
   ERR_FORBIDDEN: { needed: 'read' | 'append' | 'admin' }
   /** The server does not answer. */
   ERR_UNREACHABLE: { url: string }

@@ -26,8 +26,8 @@ type Payload<E> = '~input' extends keyof E
 type Given<P> = undefined extends P ? { readonly payload?: P } : { readonly payload: P }
 
 /**
- * The version that an entity must have for an append to succeed. `'none'` means no event yet, `'exists'` at least one,
- * and a number exactly this version. -1 is the same as `'none'`, so `expect: await store.version(entity)` works.
+ * The expected version, which an entity must have for an append to succeed. `'none'` means no event yet, `'exists'` at least
+ * one, and a number exactly this version. -1 is the same as `'none'`, so `expect: await store.version(entity)` works.
  */
 export type ExpectedVersion = 'any' | 'none' | 'exists' | number
 
@@ -37,21 +37,22 @@ export type ExpectedVersion = 'any' | 'none' | 'exists' | number
  */
 export type ClockInput = Uint8Array | Date
 
-/** The fields of every new event beside its fact, payload and metadata. */
+/** The fields of every new event besides its fact (event type), payload and metadata. */
 export interface Envelope {
-  /**
-   * The thing that the event is about: 1 to 1024 bytes of UTF-8, no NUL, no `*` at the end. One entity is one stream.
-   */
+  /** The stream id: what the event is about. 1 to 1024 bytes of UTF-8, with no NUL and no trailing `*`. */
   readonly entity: string
-  /** The place where it happened: a path of up to 1024 bytes, separated by `/`. `''` if left out. */
+  /** A hierarchical namespace, such as a tenant or region: a path of up to 1024 bytes, separated by `/`. Default: `''`. */
   readonly scope?: string | undefined
-  /** The time when it happened. If left out, the store takes the present time, in nanoseconds. */
+  /** The event time. Default: the current time, in nanoseconds. */
   readonly clock?: ClockInput | undefined
-  /** Any UUID. All events of a batch have one, or none has. Appending the same ids again is harmless. */
+  /**
+   * Any UUID, used as an idempotency key: appending the same ids again is harmless. All events of a batch have one, or none
+   * has.
+   */
   readonly id?: string | undefined
   /** A set of up to 64 strings of 1 to 256 bytes. It is kept sorted bytewise. */
   readonly tags?: readonly string[] | undefined
-  /** Up to 256 bytes. If left out, it follows from the payload. */
+  /** Up to 256 bytes. Default: derived from the payload. */
   readonly contentType?: string | undefined
   /** The version that the entity must have before this event. Earlier events of the batch count. */
   readonly expect?: ExpectedVersion | undefined
@@ -66,8 +67,8 @@ export type NewEvent<E extends EventType = EventType> = E extends EventType
   : never
 
 /**
- * A place in the log. It has the 16 digits of an event's position, a colon, and the first 16 hexadecimal digits of its
- * link. Later places are greater strings. `''` is the place before the first event.
+ * A resume token: the 16 digits of an event's position, a colon, and the first 16 hexadecimal digits of its chain hash. Later
+ * checkpoints sort as greater strings. `''` is the checkpoint before the first event.
  */
 export type Checkpoint = string
 
@@ -78,23 +79,23 @@ export type Checkpoint = string
  * the prototype. An event keeps its batch of about 1 MiB in memory; `detach()` copies it out.
  */
 export interface EventView<F extends string, P, M> {
-  /** Its number in the whole log, from 0, without gaps. */
+  /** The global position in the log, from 0, without gaps. */
   readonly position: number
-  /** Its number among the events of its entity, from 0, without gaps. */
+  /** The revision within its entity's stream, from 0, without gaps. */
   readonly version: number
-  /** What it is about. */
+  /** The stream id. */
   readonly entity: string
-  /** What has happened. */
+  /** The event type. */
   readonly fact: F
-  /** Where it belongs; `''` if it has no scope. */
+  /** The hierarchical namespace; `''` if it has none. */
   readonly scope: string
-  /** The event's own time, or another value that orders events. */
+  /** The event time, or another value that orders events. */
   readonly clock: Bytes
-  /** The time that its clock says, rounded down to the millisecond; `undefined` if the clock is no time of 8 bytes. */
+  /** The clock as a date, rounded down to the millisecond; `undefined` if the clock is not an 8-byte time. */
   readonly occurredAt: Date | undefined
   /** A UUID in lower case. */
   readonly id: string
-  /** Its marks. */
+  /** The event's tags. */
   readonly tags: readonly string[]
   /** `''` if there is no payload. */
   readonly contentType: string
@@ -112,36 +113,36 @@ export interface EventView<F extends string, P, M> {
   readonly payload: P
   /** The metadata as it was appended: a JSON value, bytes or `undefined`. */
   readonly metadata: M
-  /** Whether payload and metadata, or members of them, were removed by `redact()`. */
+  /** Whether payload and metadata, or some of their fields, were removed by `redact()`. */
   readonly redacted: boolean
-  /** Gives a copy of the stored bytes of the payload, for any content type. Never fails. */
+  /** Returns a copy of the stored bytes of the payload, for any content type. Never fails. */
   bytes(): Bytes
   /**
-   * Gives the stored payload as text.
+   * Returns the stored payload as text.
    *
    * @throws {TetralogError} ERR_PAYLOAD_DECODE if it is not valid UTF-8.
    */
   text(): string
   /**
-   * Gives the stored payload, parsed as JSON.
+   * Returns the stored payload, parsed as JSON.
    *
    * @throws {TetralogError} ERR_PAYLOAD_DECODE if it is not valid JSON.
    */
   json(): unknown
-  /** Gives the stored payload, parsed as JSON, as a type that you vouch for. */
+  /** Returns the stored payload, parsed as JSON, as a type that you vouch for. */
   json<T>(): T
   /**
-   * Its place, for a program that works through the log and continues later. A read that continues `after` it notices
-   * when the log is another one, because an older backup was restored.
+   * A resume token, for a program that works through the log and continues later. A read that continues `after` it detects a
+   * log that has diverged because an older backup was restored.
    */
   readonly checkpoint: Checkpoint
-  /** Its hash in the entity's chain, 32 bytes. */
+  /** The event's hash in its entity's hash chain, 32 bytes. */
   readonly link: Bytes
-  /** The link of the entity's previous event. For version 0 it is 32 zero bytes. */
+  /** The chain hash of the entity's previous event. For version 0 it is 32 zero bytes. */
   readonly previousLink: Bytes
-  /** Gives a copy that keeps no batch in memory. Its byte fields own their ArrayBuffers. */
+  /** Returns a copy that keeps no batch in memory. Its byte fields own their ArrayBuffers. */
   detach(): this
-  /** Gives a plain object, with clock and links in hex, bytes as `{ base64 }`, and times with microseconds. */
+  /** Returns a plain object, with clock and chain hashes in hex, bytes as `{ base64 }`, and times with microseconds. */
   toJSON(): EventJson
 }
 
@@ -157,7 +158,7 @@ export interface EventJson {
   fact: string
   scope: string
   clock: string
-  /** The time of the clock, with microseconds. Only there if it has one. */
+  /** The time of the clock, with microseconds. Present only if it has one. */
   occurredAt?: string
   id: string
   tags: string[]
@@ -165,7 +166,7 @@ export interface EventJson {
   contentType: string
   payload?: unknown
   metadata?: unknown
-  /** Only there if payload or metadata were redacted. */
+  /** Present only if payload or metadata were redacted. */
   redacted?: true
   link: string
   previousLink: string

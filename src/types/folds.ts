@@ -1,10 +1,10 @@
-// States that are folded from events, and decisions that rest on them.
+// Folds (reducers), command handlers and projections.
 import type { AppendCondition, AppendOptions, Receipt } from './appends.js'
 import type { AnyEvents, EventType, NewEvent, OneOrMore, Own, RecordedEvent } from './events.js'
 import type { Apply, Filter, Picked, Query } from './reads.js'
 
 /**
- * Makes a state from events.
+ * A reducer that builds a state from events.
  *
  * @example
  * ```ts
@@ -26,7 +26,7 @@ import type { Apply, Filter, Picked, Query } from './reads.js'
  * ```
  */
 export interface Fold<S, E extends EventType = EventType> {
-  /** Makes the state before the first event. */
+  /** Returns the state before the first event. */
   readonly initial: () => S
   /** Changes the state and returns nothing, or returns the next state. */
   readonly apply: Apply<S, RecordedEvent<E>>
@@ -36,20 +36,19 @@ export interface Fold<S, E extends EventType = EventType> {
    */
   readonly facts?: readonly E['fact'][] | undefined
   /**
-   * Names the snapshots, which spare reading old events again; without a name there are none. The state must survive
-   * `structuredClone()` then: plain objects and arrays, `Map`, `Set`, `Date`, bytes, but no functions and no instances
-   * of classes.
+   * Names the snapshots, which avoid rereading old events; without a name there are none. The state must then survive
+   * `structuredClone()`: plain objects and arrays, `Map`, `Set`, `Date`, bytes, but no functions and no instances of classes.
    */
   readonly name?: string | undefined
   /** Raise it when `apply` or the shape of the state changes. Snapshots of other revisions are not used. Default: 1. */
   readonly revision?: number | undefined
-  /** Turns a state of an older revision into one of today; `undefined` stands for folding the events again. */
+  /** Converts a state of an older revision to the current one. Return `undefined` to fold the events again. */
   readonly upgrade?: ((state: unknown, revision: number) => S | undefined) | undefined
   /** Number of events after which the next snapshot is taken. Default: 200. */
   readonly snapshotEvery?: number | undefined
 }
 
-/** A fold that names its facts in place, so that `apply` gets events of these alone. */
+/** A fold that names its facts inline, so that `apply` gets events of these alone. */
 export type FoldAbout<S, E extends EventType, F extends E['fact']> = Fold<
   S,
   Picked<E, { readonly fact: F }>
@@ -59,8 +58,8 @@ export interface LoadOptions {
   /** Loads the state as if the log ended with this position. Default: the head. */
   readonly asOf?: number | undefined
   /**
-   * Makes a state from the events that are left, where retention rules have hidden others of the entity or query that no
-   * snapshot contains. Default: it rejects then, with ERR_HISTORY_HIDDEN.
+   * Builds the state from the remaining events if retention rules have hidden others of the entity or query that no snapshot
+   * contains. By default, that rejects with ERR_HISTORY_HIDDEN.
    */
   readonly partial?: boolean | undefined
 }
@@ -75,9 +74,9 @@ export interface Loaded<S> {
 /** The state of all events that match. */
 export interface LoadedOver<S> {
   readonly state: S
-  /** The newest position that was looked at, or -1. */
+  /** The newest position that was examined, or -1. */
   readonly head: number
-  /** Pass it to an append, so that it fails if another event matches by then. */
+  /** An append condition: pass it to an append, which then fails if another event matches by then. */
   readonly unless: AppendCondition
 }
 
@@ -94,11 +93,11 @@ export type Decision<E extends EventType, K extends string = 'entity' | 'expect'
 
 export interface ExecuteOptions extends Omit<AppendOptions, 'expect'> {
   /**
-   * A UUID for the command, which makes it harmless to repeat. If it was executed before, `decide` is not called, and
-   * the first receipt comes back.
+   * A UUID as the command's idempotency key. If the command was executed before, `decide` is not called, and the original
+   * receipt is returned.
    */
   readonly id?: string | undefined
-  /** Number of decisions that are made before a conflict is thrown. Default: 10. */
+  /** Maximum number of decisions before a conflict is thrown. Default: 10. */
   readonly attempts?: number | undefined
   /** Stops before the append on an abort, and rejects with `signal.reason`. */
   readonly signal?: AbortSignal | undefined
@@ -119,23 +118,23 @@ export interface ExecutedOver<S> {
 }
 
 /**
- * Loads a state, lets `decide` say what happens, and appends it, if nothing has changed meanwhile; otherwise starts
- * again. Over an entity, the condition is its version; over a query or filters, that no other event matches.
+ * A command handler: loads a state, calls `decide`, and appends its events if nothing has changed meanwhile; otherwise retries.
+ * Over an entity, the condition is its version; over a query or filters, that no other event matches.
  *
- * `decide` must not change the state, nor call `execute` on the same events: that would outdate its own state. What it
- * throws comes out as it is, and nothing is appended.
+ * `decide` must not change the state, nor call `execute` on the same events: that would outdate its own state. Its errors
+ * propagate unchanged, and nothing is appended.
  */
 export interface Execute<Events extends EventType = AnyEvents> {
-  // `_` is never given. It keeps calls with type arguments out of these overloads.
+  // `_` is never passed. It keeps calls with type arguments out of these overloads.
   /**
-   * Decides over all events that match, and appends the decision if no other event matches by then; otherwise loads the
-   * state and decides again.
+   * Decides over all events that match, and appends the decision if no other event matches by then; otherwise loads the state
+   * and decides again.
    *
-   * @param fold Makes the state of the events.
-   * @param over Which events: a query, or a list of filters.
-   * @param decide Gets the state and the newest position that was looked at. Gives the events to append, or nothing.
-   * What it throws comes out, and nothing is appended.
-   * @param options With an `id` the command can be repeated without harm.
+   * @param fold The reducer that builds the state.
+   * @param over A query, or a list of filters.
+   * @param decide Receives the state and the newest position that was examined. Returns the events to append, or nothing. Its
+   *   errors propagate, and nothing is appended.
+   * @param options `id` is an idempotency key, which makes the command safe to repeat.
    */
   <S, const F extends Own<Events>['fact'], const D extends Decision<Own<Events>, 'id'>, _>(
     fold: FoldAbout<S, Own<Events>, F>,
@@ -144,14 +143,14 @@ export interface Execute<Events extends EventType = AnyEvents> {
     options?: Omit<ExecuteOptions, 'unless'>,
   ): Promise<ExecutedOver<S>>
   /**
-   * Decides what happens to an entity, from its state, and appends it if nothing has changed meanwhile; otherwise loads
-   * the state and decides again.
+   * Decides on new events from an entity's state, and appends them if nothing has changed meanwhile; otherwise loads the state
+   * and decides again.
    *
-   * @param fold Makes the state of the events.
-   * @param entity Its name, taken literally.
-   * @param decide Gets the state and the version of the entity. Gives the events to append, without their entity, or
-   * nothing. What it throws comes out, and nothing is appended.
-   * @param options With an `id` the command can be repeated without harm.
+   * @param fold The reducer that builds the state.
+   * @param entity The stream id, taken literally.
+   * @param decide Receives the state and the version of the entity. Returns the events to append, without their entity, or
+   *   nothing. Its errors propagate, and nothing is appended.
+   * @param options `id` is an idempotency key, which makes the command safe to repeat.
    */
   <S, const F extends Own<Events>['fact'], const D extends Decision<Own<Events>>, _>(
     fold: FoldAbout<S, Own<Events>, F>,
@@ -160,14 +159,14 @@ export interface Execute<Events extends EventType = AnyEvents> {
     options?: ExecuteOptions,
   ): Promise<Executed<S>>
   /**
-   * Decides over all events that match, and appends the decision if no other event matches by then; otherwise loads the
-   * state and decides again.
+   * Decides over all events that match, and appends the decision if no other event matches by then; otherwise loads the state
+   * and decides again.
    *
-   * @param fold Makes the state of the events.
-   * @param over Which events: a query, or a list of filters.
-   * @param decide Gets the state and the newest position that was looked at. Gives the events to append, or nothing.
-   * What it throws comes out, and nothing is appended.
-   * @param options With an `id` the command can be repeated without harm.
+   * @param fold The reducer that builds the state.
+   * @param over A query, or a list of filters.
+   * @param decide Receives the state and the newest position that was examined. Returns the events to append, or nothing. Its
+   *   errors propagate, and nothing is appended.
+   * @param options `id` is an idempotency key, which makes the command safe to repeat.
    */
   <S, E extends EventType, const D extends Decision<E, 'id'>>(
     fold: 0 extends 1 & Events ? Fold<S, E> : never,
@@ -176,14 +175,14 @@ export interface Execute<Events extends EventType = AnyEvents> {
     options?: Omit<ExecuteOptions, 'unless'>,
   ): Promise<ExecutedOver<S>>
   /**
-   * Decides over all events that match, and appends the decision if no other event matches by then; otherwise loads the
-   * state and decides again.
+   * Decides over all events that match, and appends the decision if no other event matches by then; otherwise loads the state
+   * and decides again.
    *
-   * @param fold Makes the state of the events.
-   * @param over Which events: a query, or a list of filters.
-   * @param decide Gets the state and the newest position that was looked at. Gives the events to append, or nothing.
-   * What it throws comes out, and nothing is appended.
-   * @param options With an `id` the command can be repeated without harm.
+   * @param fold The reducer that builds the state.
+   * @param over A query, or a list of filters.
+   * @param decide Receives the state and the newest position that was examined. Returns the events to append, or nothing. Its
+   *   errors propagate, and nothing is appended.
+   * @param options `id` is an idempotency key, which makes the command safe to repeat.
    */
   <S>(
     fold: Fold<S, Own<Events>>,
@@ -195,14 +194,14 @@ export interface Execute<Events extends EventType = AnyEvents> {
     options?: Omit<ExecuteOptions, 'unless'>,
   ): Promise<ExecutedOver<S>>
   /**
-   * Decides what happens to an entity, from its state, and appends it if nothing has changed meanwhile; otherwise loads
-   * the state and decides again.
+   * Decides on new events from an entity's state, and appends them if nothing has changed meanwhile; otherwise loads the state
+   * and decides again.
    *
-   * @param fold Makes the state of the events.
-   * @param entity Its name, taken literally.
-   * @param decide Gets the state and the version of the entity. Gives the events to append, without their entity, or
-   * nothing. What it throws comes out, and nothing is appended.
-   * @param options With an `id` the command can be repeated without harm.
+   * @param fold The reducer that builds the state.
+   * @param entity The stream id, taken literally.
+   * @param decide Receives the state and the version of the entity. Returns the events to append, without their entity, or
+   *   nothing. Its errors propagate, and nothing is appended.
+   * @param options `id` is an idempotency key, which makes the command safe to repeat.
    */
   <S, E extends EventType, const D extends Decision<E>>(
     fold: 0 extends 1 & Events ? Fold<S, E> : never,
@@ -211,14 +210,14 @@ export interface Execute<Events extends EventType = AnyEvents> {
     options?: ExecuteOptions,
   ): Promise<Executed<S>>
   /**
-   * Decides what happens to an entity, from its state, and appends it if nothing has changed meanwhile; otherwise loads
-   * the state and decides again.
+   * Decides on new events from an entity's state, and appends them if nothing has changed meanwhile; otherwise loads the state
+   * and decides again.
    *
-   * @param fold Makes the state of the events.
-   * @param entity Its name, taken literally.
-   * @param decide Gets the state and the version of the entity. Gives the events to append, without their entity, or
-   * nothing. What it throws comes out, and nothing is appended.
-   * @param options With an `id` the command can be repeated without harm.
+   * @param fold The reducer that builds the state.
+   * @param entity The stream id, taken literally.
+   * @param decide Receives the state and the version of the entity. Returns the events to append, without their entity, or
+   *   nothing. Its errors propagate, and nothing is appended.
+   * @param options `id` is an idempotency key, which makes the command safe to repeat.
    */
   <S>(
     fold: Fold<S, Own<Events>>,
@@ -232,8 +231,8 @@ export interface ProjectOptions {
   /** Closes the projection on an abort. */
   readonly signal?: AbortSignal | undefined
   /**
-   * Makes the state from the events that are left, as in {@link LoadOptions}. Default: the projection stops where others
-   * are missing, with ERR_HISTORY_HIDDEN.
+   * Builds the state from the remaining events, as in {@link LoadOptions}. Default: the projection stops where others are
+   * missing, with ERR_HISTORY_HIDDEN.
    */
   readonly partial?: boolean | undefined
   /** Called while the events that were there at the beginning are read. `share` goes from 0 to 1. */
@@ -242,26 +241,26 @@ export interface ProjectOptions {
     | undefined
 }
 
-/** A state that follows the log. */
+/** A read model: a state that follows the log. */
 export interface Projection<S> extends AsyncDisposable {
-  /** The present state. Read it, and change it only in `apply`. */
+  /** The current state. Read it, and change it only in `apply`. */
   readonly state: S
   /** The state contains everything that matches up to this position; -1 is the start. */
   readonly position: number
   /**
-   * How many events up to `position` are not in the state, because retention rules had hidden them before it came to
-   * them. Counted since it began in this process.
+   * How many events up to `position` are not in the state, because they expired before the projection reached them. Counted
+   * since it began in this process.
    */
   readonly missed: number
-  /** Whether the state contained everything when the log was last looked at. */
+  /** Whether the state contained everything at the last check of the log. */
   readonly live: boolean
-  /** Resolves when the projection is closed. Rejects with what has stopped it, as an error of `apply`. */
+  /** Resolves when the projection is closed. Rejects with the error that stopped it, as an error of `apply`. */
   readonly stopped: Promise<void>
   /**
-   * Gives the state when it contains everything up to a position; default: the head of now. So a program finds its own
-   * appends in it.
+   * Returns the state once it contains everything up to a position; default: the current head. So a program reads its own
+   * writes.
    */
   upTo(position?: number): Promise<S>
-  /** Ends it, and saves its state if its fold has a name. */
+  /** Closes the projection, and saves its state if its fold has a name. */
   close(): Promise<void>
 }

@@ -1,4 +1,4 @@
-// Filters, and what reads are given and give.
+// Filters, and the options and results of reads.
 import type { AppendCondition } from './appends.js'
 import type { Checkpoint, ClockInput, EventType, OneOrMore, RecordedEvent } from './events.js'
 
@@ -24,18 +24,18 @@ export interface ClockRange {
 export type Scalar = string | number | boolean | null
 
 /**
- * Members that stored JSON must have. Each must be there and equal (`===` after `JSON.parse`), or equal to one of a list.
- * An object is matched member by member. If the stored value is an array, one of its items must match all members.
+ * Members that stored JSON must have. Each must be there and equal (`===` after `JSON.parse`), or equal to one of a list. An
+ * object is matched member by member. If the stored value is an array, one of its items must match all members.
  *
- * `{}` and an explicit undefined are refused.
+ * `{}` and an explicit undefined are rejected.
  */
 export interface JsonMatch {
   readonly [member: string]: Scalar | readonly Scalar[] | JsonMatch
 }
 
 /**
- * A filter for events. Every coordinate that is given must match. In a list, one item must match, so an empty list
- * matches nothing. An explicit undefined is refused, because it would match everything.
+ * A filter for events. Every coordinate that is given must match. In a list, one item must match, so an empty list matches
+ * nothing. An explicit undefined is rejected, because it would match everything.
  *
  * @example
  * ```ts
@@ -48,13 +48,13 @@ export interface JsonMatch {
  * ```
  */
 export interface Filter<E extends EventType = EventType> {
-  /** The entity, or one of a list. `'user:*'` stands for all that start so. */
+  /** The entity (stream id), or one of a list. `'user:*'` matches all with that prefix. */
   readonly entity?: OneOrMore<Pattern>
-  /** The fact, or one of a list. */
+  /** The fact (event type), or one of a list. */
   readonly fact?: OneOrMore<E['fact']>
-  /** The scope, or one of a list. `'org:acme/*'` takes in everything below it. */
+  /** The scope, or one of a list. `'org:acme/*'` includes everything below it. */
   readonly scope?: OneOrMore<Pattern>
-  /** The event's own time. */
+  /** The event time. */
   readonly clock?: ClockRange
   /** Tags of which the event has one, or all. */
   readonly tags?: { readonly any?: readonly string[]; readonly all?: readonly string[] }
@@ -72,7 +72,7 @@ type FactsOf<F> = F extends readonly (infer I)[]
       : K
     : string
 
-/** The events that a filter lets through, as far as their facts tell. */
+/** The event types that a filter selects, as far as its facts determine them. */
 export type Picked<E extends EventType, F> = E extends EventType
   ? string extends E['fact']
     ? E
@@ -94,16 +94,16 @@ export interface ReadOptions {
   /** The first event to read. Default: the beginning, or the head if backwards. */
   readonly from?: number | undefined
   /**
-   * The last event that was read before (the page token). The read continues after it in reading order; -1 is the
-   * start. A checkpoint is a place in the log, in `stream()` too. The read rejects with ERR_CHECKPOINT_DIVERGED if the
-   * log does not have its event.
+   * The last event that was read before (the page token). The read continues after it in reading order; -1 is the start. A
+   * checkpoint refers to the whole log, in `stream()` too. The read rejects with ERR_CHECKPOINT_DIVERGED if the log does not
+   * have its event.
    */
   readonly after?: number | Checkpoint | undefined
   /** Reads as if the log ended with this position. Default: the head when the read starts. */
   readonly asOf?: number | undefined
-  /** The largest number of events to read. 0 gives nothing. */
+  /** The maximum number of events to read. 0 returns nothing. */
   readonly limit?: number | undefined
-  /** Gives the newest event first. */
+  /** Returns the newest event first. */
   readonly backwards?: boolean | undefined
   /** Stops the read on an abort, and rejects it with `signal.reason`. */
   readonly signal?: AbortSignal | undefined
@@ -118,14 +118,14 @@ export interface QueryOptions extends ReadOptions {
 // biome-ignore lint/suspicious/noConfusingVoidType: functions that are declared to return nothing fit too
 export type Apply<S, T> = (state: S, item: T) => S | void
 
-/** A description of a read. Each loop, and each call of a method, reads anew, up to the head at its beginning. */
+/** A lazy, repeatable read result. Each loop and each method call reads again, up to the head at its start. */
 export interface Reading<T> extends AsyncIterable<T, undefined> {
-  /** Gives batches of up to 512 items and about 1 MiB, never empty. This is the fastest loop. */
+  /** Yields batches of up to 512 items and about 1 MiB, never empty. This is the fastest loop. */
   batches(): AsyncIterable<readonly T[], undefined>
-  /** Gives all items in a list. */
+  /** Returns all items in a list. */
   toArray(): Promise<T[]>
   /**
-   * Applies the items to a state, one after the other, and gives the last state.
+   * Applies the items to a state, in order, and returns the final state.
    *
    * @example
    * ```ts
@@ -140,9 +140,9 @@ export interface Reading<T> extends AsyncIterable<T, undefined> {
    * ```
    */
   reduce<S>(apply: Apply<S, T>, initial: S): Promise<S>
-  /** Gives the first item, or `undefined` if there is none. */
+  /** Returns the first item, or `undefined` if there is none. */
   first(): Promise<T | undefined>
-  /** Gives the number of items. The indexes tell it, where they can. */
+  /** Returns the number of items, from the indexes where possible. */
   count(): Promise<number>
 }
 
@@ -151,15 +151,15 @@ type Narrow<E extends EventType, F> = string extends E['fact']
   : Extract<E, { readonly fact: F }>
 
 /**
- * A query. It is immutable, so each method gives a new one. Each coordinate can be given once, `tagged()` any number of
+ * A query. It is immutable, so each method returns a new one. Each coordinate can be given once, `tagged()` any number of
  * times. A method of the window replaces the value that was given earlier.
  */
 export interface Query<E extends EventType = EventType> extends Reading<RecordedEvent<E>> {
   /** Events with any of these facts. */
   fact<const F extends E['fact']>(...anyOf: readonly F[]): Query<Narrow<E, F>>
-  /** Events of any of these entities. `'user:*'` stands for all that start so. */
+  /** Events of any of these entities. `'user:*'` matches all with that prefix. */
   entity(...anyOf: readonly Pattern[]): Query<E>
-  /** Events in any of these scopes. `'org:acme/*'` takes in everything below it. */
+  /** Events in any of these scopes. `'org:acme/*'` includes everything below it. */
   scope(...anyOf: readonly Pattern[]): Query<E>
   /** Sets the `from` of a {@link ClockRange}, which is inclusive. */
   since(clock: ClockInput): Query<E>
@@ -171,19 +171,19 @@ export interface Query<E extends EventType = EventType> extends Reading<Recorded
   taggedAny(...anyOf: readonly string[]): Query<E>
   /** Begins with the event at this position. */
   from(position: number): Query<E>
-  /** Goes on after a position or checkpoint, as the page token that the last event of a page gives. */
+  /** Continues after a position or checkpoint: the page token from the last event of a page. */
   after(position: number | Checkpoint): Query<E>
   /** Reads as if the log ended with this position. */
   asOf(position: number): Query<E>
-  /** Gives at most so many events. */
+  /** Returns at most this many events. */
   limit(count: number): Query<E>
-  /** Gives the newest event first. */
+  /** Returns the newest event first. */
   backwards(): Query<E>
-  /** Gives the events in the order in which they were appended, or in that of their clocks. */
+  /** Orders the events by position (append order) or by clock. */
   orderBy(order: 'position' | 'clock'): Query<E>
   /** Stops the read on an abort, and rejects it with `signal.reason`. */
   signal(signal: AbortSignal): Query<E>
-  /** What its events match: one of these. */
+  /** The query's filters, of which an event must match one. */
   readonly filters: readonly Filter[]
   /**
    * Reads all matching events up to the head. Pass `unless` to an append, so that it fails if another event matches by
@@ -192,7 +192,7 @@ export interface Query<E extends EventType = EventType> extends Reading<Recorded
    * @throws {TetralogError} ERR_INVALID_ARGUMENT if the query has a window.
    */
   boundary(): Promise<{ events: RecordedEvent<E>[]; head: number; unless: AppendCondition }>
-  /** Tells how the query would be answered, for people to read. */
+  /** Returns a human-readable query plan. */
   explain(): Promise<{ plan: string; recordsTouched: number }>
 }
 
@@ -231,7 +231,7 @@ export interface NameOptions {
   readonly prefix?: string | undefined
   /** The last name that was read before (the page token). */
   readonly after?: string | undefined
-  /** Lists so many names at most. */
+  /** The maximum number of names to list. */
   readonly limit?: number | undefined
   /** Ends the reading on an abort. */
   readonly signal?: AbortSignal | undefined

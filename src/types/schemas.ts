@@ -25,7 +25,7 @@ interface StandardSchemaIssue {
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined
 }
 
-/** What a schema has found in a payload. The path leads to the member, from the payload on. */
+/** An issue that a schema found in a payload. The path leads from the payload to the field. */
 export interface PayloadIssue {
   readonly message: string
   readonly path: readonly PropertyKey[]

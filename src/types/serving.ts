@@ -8,7 +8,7 @@ export interface ServeOptions {
   /** Paths of the certificate chain and of its key, in PEM. The files are read again when they change. */
   readonly tls?: { readonly cert: string; readonly key: string } | undefined
   /**
-   * The path of a file with a line for each token: its right, the token, and a name, as in `append Zk3v… shop`. It is read
+   * The path of a file with a line for each token: its permission, the token, and a name, as in `append Zk3v… shop`. It is read
    * again when it changes. With this file, every caller needs a token.
    */
   readonly tokens?: string | undefined
@@ -16,12 +16,12 @@ export interface ServeOptions {
   readonly insecure?: boolean | undefined
 }
 
-/** A server that runs. */
+/** A running server. */
 export interface Serving {
-  /** Where it answers, as `http://localhost:2113`. */
+  /** The server's address, such as `http://localhost:2113`. */
   readonly url: string
-  /** A token with the right `admin`, made at the start. */
+  /** A token with `admin` permission, generated at the start. */
   readonly token: string
-  /** Takes no more calls, lets those under way finish, and ends streams. The store stays open. */
+  /** Stops accepting calls, lets running ones finish, and ends streams. The store stays open. */
   close(): Promise<void>
 }

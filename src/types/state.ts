@@ -1,4 +1,4 @@
-// Small durable values of the application, and saved states of entities.
+// The application's key-value store, and snapshots of entities.
 import type { Reading } from './reads.js'
 
 /** A value of {@link Meta}. */
@@ -8,7 +8,7 @@ export interface MetaEntry {
 }
 
 /**
- * Small durable values of the application, by name: settings, the place of an export, the last run of a job. They are
+ * A durable key-value store for small values, such as settings, the position of an export or the last run of a job. Values are
  * JSON, and only the newest value of a name counts.
  *
  * @example
@@ -23,24 +23,24 @@ export interface MetaEntry {
  */
 export interface Meta {
   /**
-   * Gives a value, or `undefined` if there is none.
+   * Returns a value, or `undefined` if there is none.
    *
    * @throws {TetralogError} ERR_STATE_LOST if the value may have been lost with the state log, until it is set again.
    */
   get<T = unknown>(name: string): Promise<T | undefined>
   /**
-   * Sets a value; `undefined` removes it. Resolves when it is on the device, with every event that was visible at the
-   * call. The value is copied before the call returns.
+   * Sets a value; `undefined` removes it. Resolves when it is synced to disk, with every event that was visible at the call.
+   * The value is copied before the call returns.
    *
    * @throws {TetralogError} ERR_INVALID_ARGUMENT, ERR_LIMIT_EXCEEDED above 48 MiB, ERR_READ_ONLY, ERR_DISK_FULL, ERR_IO,
-   * ERR_CLOSED.
+   *   ERR_CLOSED.
    */
   set(name: string, value: unknown): Promise<void>
   /** Lists values in bytewise order of their names. */
   list(options?: { readonly prefix?: string | undefined }): Reading<MetaEntry>
 }
 
-/** A saved state of an entity. It is given only while its event, and those below it, are in the log. */
+/** A saved state of an entity. It is returned only while its event, and those below it, are in the log. */
 export interface Snapshot<S = unknown> {
   readonly entity: string
   /** The name of the fold, or another one; `''` by default. */
@@ -59,17 +59,17 @@ export interface NewSnapshot {
   /** The version of the newest event that the state contains. */
   readonly version: number
   readonly state: unknown
-  /** What the program wants to know of it without its state. */
+  /** Data that the program can read without loading the state. */
   readonly metadata?: unknown
-  /** Tells several states of an entity apart. Default: `''`. */
+  /** Distinguishes several snapshots of an entity. Default: `''`. */
   readonly name?: string | undefined
-  /** The revision of what has made the state. Default: 1. */
+  /** The revision of the code that built the state. Default: 1. */
   readonly revision?: number | undefined
 }
 
 /**
- * Saved states of entities. `load()` and `execute()` save them on their own, of which the newest stays. Those that
- * `save()` has saved stay until they are deleted.
+ * Saved states of entities. `load()` and `execute()` save them automatically, and keep only the newest. Those saved by `save()`
+ * stay until they are deleted.
  *
  * @example
  * ```ts
@@ -91,7 +91,7 @@ export interface Snapshots {
    * copied; ERR_LIMIT_EXCEEDED above 48 MiB; ERR_READ_ONLY, ERR_DISK_FULL, ERR_IO, ERR_CLOSED.
    */
   save(entity: string, snapshot: NewSnapshot): Promise<void>
-  /** Gives the newest snapshot of a name, up to a version; `undefined` if there is none. */
+  /** Returns the newest snapshot of a name, up to a version; `undefined` if there is none. */
   load<S = unknown>(
     entity: string,
     options?: { readonly atMost?: number | undefined; readonly name?: string | undefined },
@@ -101,7 +101,7 @@ export interface Snapshots {
     entity: string,
     options?: { readonly name?: string | undefined },
   ): Reading<Omit<Snapshot, 'state'>>
-  /** Deletes snapshots of an entity: by default all, else those of a version or a name. Gives their number. */
+  /** Deletes snapshots of an entity: by default all, else those of a version or a name. Returns their number. */
   delete(
     entity: string,
     options?: { readonly version?: number | undefined; readonly name?: string | undefined },

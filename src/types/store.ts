@@ -6,9 +6,9 @@ import type { RecordedEvent } from './events.js'
 import type { Schemas } from './schemas.js'
 
 /**
- * Gives the payload that a program sees in place of the stored one, which is `event.payload` here; `undefined` leaves it as
- * it is. Called when a payload is first read. Reads, folds and subscriptions have its result; `bytes()`, `text()`,
- * `json()`, `toJSON()`, filters and exports have what is stored.
+ * Returns the payload that a program sees instead of the stored one, which is `event.payload` here; `undefined` leaves it as it
+ * is. Called when a payload is first read. Reads, folds and subscriptions see its result; `bytes()`, `text()`, `json()`,
+ * `toJSON()`, filters and exports see the stored payload.
  */
 export type Upcast = (event: RecordedEvent) => unknown
 
@@ -17,18 +17,18 @@ export interface MemoryOptions {
   readonly maxPayloadBytes?: number | undefined
   /** Default: 256 MiB. From 1 MiB to 4 GiB - 1. */
   readonly segmentMaxBytes?: number | undefined
-  /** Turns payloads of older shapes into those that the program knows. */
+  /** Converts old payloads to the shapes that the program expects. */
   readonly upcast?: Upcast | undefined
   /**
-   * The schema of each fact's payload, of any library that follows Standard Schema. Every append is checked, and what the
-   * schema gives is stored. Facts without a schema are refused. Events that are read are not checked.
+   * A payload schema per fact, from any Standard Schema library. Every append is validated, and the schema's output is stored.
+   * Facts without a schema are rejected. Reads are not validated.
    */
   readonly schemas?: Schemas | undefined
-  /** A time that only the test moves, made by `manualTime()`. Default: the machine's. */
+  /** A fake clock from `manualTime()`, which only the test advances. Default: the system clock. */
   readonly time?: ManualTime | undefined
 }
 
-/** The time of stores in memory, for tests. See `manualTime()`. */
+/** A fake clock for in-memory stores in tests. See `manualTime()`. */
 export interface ManualTime {
   readonly now: Date
   /**
@@ -39,25 +39,28 @@ export interface ManualTime {
 }
 
 export interface StoreOptions extends Omit<MemoryOptions, 'time'> {
-  /** Default: `'sync'`. With a journal it concerns only the node's own copy, and is `'interval'`. */
+  /** Default: `'sync'`. With a journal it applies only to the node's local copy, and defaults to `'interval'`. */
   readonly durability?: Durability | undefined
-  /** Opens the store for reading only. Any number of such openers may follow a store that another process writes. */
+  /** Opens the store read-only. Any number of read-only instances may follow a store that another process writes. */
   readonly readOnly?: boolean | undefined
   /**
-   * Lets any number of processes and threads write the store, if all open it so. One of them writes for all, and another one
-   * takes over when it ends. Default: `false`.
+   * Lets any number of processes and threads write the store, if all of them set this option. One of them writes for all, and
+   * another one takes over when it ends. Default: `false`.
    */
   readonly shared?: boolean | undefined
   /**
-   * Makes the store one of several nodes, each with a whole copy, that agree through this journal. The store closes it. A node
-   * keeps its process alive until then.
+   * A replication log that makes the store a cluster node. Each node has a full copy, and they agree through this journal. The
+   * store closes it. A node keeps its process alive until then.
    */
   readonly journal?: Journal | undefined
-  /** The time that writes wait for the journal, before ERR_JOURNAL. Default: 10,000. */
+  /** How long a write waits for the journal, before ERR_JOURNAL. Default: 10,000. */
   readonly journalTimeoutMs?: number | undefined
-  /** Lets nodes send their appends to the one that writes, in the place of taking turns. Each has to serve the store at its address. */
+  /**
+   * This node's peer address. It lets nodes forward their appends to the one that writes, instead of alternating as the writer.
+   * Each node must serve the store at its address.
+   */
   readonly link?: NodeLink | undefined
-  /** Whether a store is made if there is none. With `false` a mistyped path is an error. Default: `true`. */
+  /** Whether a store is created if there is none. With `false` a mistyped path is an error. Default: `true`. */
   readonly create?: boolean | undefined
   /** The longest time between syncs with durability `'interval'`. Default: 100. */
   readonly fsyncIntervalMs?: number | undefined
@@ -66,16 +69,16 @@ export interface StoreOptions extends Omit<MemoryOptions, 'time'> {
   /** The bytes that may wait for the writer. Further appends fail with ERR_OVERLOADED. Default: 256 MiB. */
   readonly maxInFlightBytes?: number | undefined
   /**
-   * The time to wait for another writer to close the store, before ERR_LOCKED. Default: 0. With `shared` it is the time that
-   * calls wait for a writer that does not answer, and 30 seconds by default.
+   * How long to wait for another writer to close the store, before ERR_LOCKED. Default: 0. With `shared`, it is how long calls
+   * wait for an unresponsive writer, and defaults to 30 seconds.
    */
   readonly lockTimeoutMs?: number | undefined
   /**
-   * Allows a directory on NFS or SMB, which is refused by default. It is safe only if a single machine uses the store,
-   * and the server keeps its locks and the data that it was told to sync.
+   * Allows a directory on NFS or SMB, which is rejected by default. It is safe only if a single machine uses the store, and the
+   * server keeps its locks and the data that it was told to sync.
    */
   readonly networkFileSystem?: boolean | undefined
-  /** Stops the opening on an abort, and rejects it with `signal.reason`. The store is as it was. */
+  /** Cancels opening on an abort, and rejects with `signal.reason`. The store is left unchanged. */
   readonly signal?: AbortSignal | undefined
   /**
    * Called every 100 ms while opening reads the part of the log that no index covers, after a crash or when index files
@@ -104,19 +107,19 @@ export interface Connection {
 
 export interface ConnectOptions extends Pick<MemoryOptions, 'upcast' | 'schemas'> {
   /**
-   * Gives a right on the server. On its own machine, reading and appending may need none. A function is called for each
-   * connection, so it can return a token that has been renewed.
+   * The access token, which grants a permission on the server. On the server's own machine, reading and appending may need
+   * none. A function is called for each connection, so it can return a renewed token.
    */
   readonly token?: string | (() => string | PromiseLike<string>) | undefined
-  /** The certificate that the server's is signed with, in PEM or DER. Default: those that Node.js trusts. */
+  /** The CA certificate that signed the server's, in PEM or DER. Default: those that Node.js trusts. */
   readonly ca?: string | Uint8Array | undefined
-  /** How long a call waits while nothing comes from the server. A transfer that makes progress never times out. Default: 30000. */
+  /** A call's timeout while the server is silent. A transfer that makes progress never times out. Default: 30000. */
   readonly timeoutMs?: number | undefined
-  /** The time for one try to connect to one address. Default: 10000, or 4000 with several addresses, and at most `timeoutMs`. */
+  /** The timeout per connection attempt and address. Default: 10000, or 4000 with several addresses, and at most `timeoutMs`. */
   readonly connectTimeoutMs?: number | undefined
   /** Called whenever the state of `store.connection` changes. Without it, a long outage is a warning. */
   readonly onConnectionChange?: ((connection: Connection) => void) | undefined
-  /** Stops the first connecting on an abort, and rejects it with `signal.reason`. */
+  /** Cancels the initial connection on an abort, and rejects with `signal.reason`. */
   readonly signal?: AbortSignal | undefined
 }
 
@@ -153,7 +156,7 @@ export interface VerifyOptions {
     | undefined
 }
 
-/** An event whose link does not hold. */
+/** An event whose chain hash does not match. */
 export interface BrokenLink {
   readonly position: number
   readonly version: number
@@ -162,17 +165,17 @@ export interface BrokenLink {
   readonly reason: string
 }
 
-/** The result of checking the chains of exported events. */
+/** The result of verifying the hash chains of exported events. */
 export interface LinkReport {
-  /** Whether every link holds, and no event is missing between two others. */
+  /** Whether every chain hash matches, and no event is missing between two others. */
   readonly ok: boolean
   /** Number of events that were checked. */
   readonly events: number
   /** Number of their entities. */
   readonly entities: number
-  /** The first 1000 events whose links do not hold. */
+  /** The first 1000 events whose chain hashes do not match. */
   readonly broken: readonly BrokenLink[]
-  /** Number of places where events of an entity are missing between two others, because they were deleted or left out. */
+  /** Number of gaps where events of an entity are missing between two others, because they were deleted or left out. */
   readonly gaps: number
   /** Number of events that say that they were redacted. What is left of them cannot be checked. */
   readonly redacted: number
@@ -213,15 +216,15 @@ export interface RepairStep {
   /**
    * The last three can lose events, the others nothing.
    *
-   * - `correct`: changed bytes, or the first page of a segment, are put right, as checksums prove.
-   * - `seal`, `manifest`: it is written again from the data that is whole.
+   * - `correct`: changed bytes, or the first page of a segment, are corrected, as checksums prove.
+   * - `seal`, `manifest`: it is written again from the intact data.
    * - `rename`: the file gets the name of the segment that it contains.
    * - `deletions`: what was deleted, redacted or hidden by a rule would be seen again, so it is hidden again.
    * - `clear`: a damaged record without events is replaced by one that does nothing. It may have been a deletion.
-   * - `copy`: the values in `state/` that are whole are copied into new files.
+   * - `copy`: the values in `state/` that are intact are copied into new files.
    * - `salvage`: the segment is written again with its intact events, and with stubs for the lost ones.
    * - `cut`: the log ends here.
-   * - `remove`: the file is removed, because it stands after the cut.
+   * - `remove`: the file is removed, because it lies after the cut.
    */
   readonly action:
     | 'correct'
@@ -263,18 +266,18 @@ export interface RepairReport {
     readonly whole: number
     /** The first and the last of them. Events between them may be kept. */
     readonly positions?: { readonly from: number; readonly to: number }
-    /** The events that are replaced by stubs. Their positions are not given again. Only there if there are some. */
+    /** The events that are replaced by stubs. Their positions are not reused. Present only if there are some. */
     readonly replaced?: LostEvents
-    /** The positions that are cut off the end of the log. New events get them. Only there if there are some. */
+    /** The positions that are cut off the end of the log. New events get them. Present only if there are some. */
     readonly cut?: { readonly from: number; readonly to: number }
-    /** Number of kept events whose recorded time is an estimate. Only there if there are some. */
+    /** Number of kept events whose recorded time is an estimate. Present only if there are some. */
     readonly recordedTimes?: number
     /**
-     * Deletions, redactions and what retention rules have hidden since this time may be lost, so that it is seen again.
-     * Only there if any can be.
+     * Deletions, redactions and what retention rules have hidden since this time may be lost, so that it is seen again. Present
+     * only if any can be.
      */
     readonly deletionsSince?: Date
-    /** The values in `state/` that are lost, now or since earlier damage. Only there if there are some. */
+    /** The values in `state/` that are lost, now or since earlier damage. Present only if there are some. */
     readonly values?: readonly LostValue[]
   }
   /** The directory with the original files, if any were changed. */
@@ -286,7 +289,7 @@ export interface VerifyReport {
   readonly events: number
   readonly entities: number
   readonly damage: readonly Damage[]
-  /** The events that repairs have replaced by stubs. They are no damage. Only there if there are some. */
+  /** The events that repairs have replaced by stubs. They are no damage. Present only if there are some. */
   readonly lost?: LostEvents
 }
 
@@ -300,9 +303,9 @@ export interface StoreStats {
   readonly segments: number
   readonly pendingAppends: number
   readonly pendingBytes: number
-  /** Progress of building a damaged index again. Only there while that lasts. */
+  /** Progress of building a damaged index again. Present only while that lasts. */
   readonly rebuilding?: OpenProgress
-  /** Only there if the store is a node. */
+  /** Present only if the store is a node. */
   readonly cluster?: ClusterStats
 }
 

@@ -1,4 +1,4 @@
-// The messages of the channels of node:diagnostics_channel.
+// The messages published on node:diagnostics_channel.
 
 import type { Receipt } from './appends.js'
 import type { NodeProblem } from './cluster.js'
@@ -37,7 +37,7 @@ export interface ReadTrace extends Trace {
 export interface SubscriptionTrace extends Trace {
   /** Number of events in the batch. */
   readonly events: number
-  /** The place after the batch. */
+  /** The position after the batch. */
   readonly position: number
   /** Whether nothing more was waiting. */
   readonly live: boolean
@@ -78,7 +78,7 @@ export interface ClosingTrace extends Trace {
   readonly readOnly: boolean
 }
 
-/** A deletion, a redaction, or one of them that is taken back: the channel `tetralog:deletion`. Dry runs have none. */
+/** A deletion, a redaction, or the undoing of one: the channel `tetralog:deletion`. Dry runs have none. */
 export interface DeletionTrace extends Trace {
   readonly kind: 'delete' | 'redact' | 'undelete'
   readonly result?: Deleted
@@ -111,10 +111,10 @@ export interface ConsumerChange {
   /**
    * - `begin`, `end`: it runs from now on, or has ended. `error` is what has stopped it, if something has.
    * - `pause`, `resume`: nothing succeeds any more, so that only single attempts are made, or one has succeeded.
-   * - `park`: an event is set aside after its last attempt, with those of its `key` that come later.
+   * - `park`: an event is dead-lettered after its last attempt, with those of its `key` that come later.
    */
   readonly change: 'begin' | 'end' | 'pause' | 'resume' | 'park'
-  /** The consumer's place. With `pause` and `park` the position of the event that has failed. */
+  /** The position of the consumer's checkpoint. With `pause` and `park`, the position of the event that has failed. */
   readonly position: number
   /** The entity or scope that is parked. */
   readonly key?: string
@@ -131,7 +131,7 @@ export interface JournalTrace extends Trace {
   readonly result?: boolean
 }
 
-/** A node that has got a problem, another one, or none any more: the plain channel `tetralog:node-change`. */
+/** A node's problem has appeared, changed or cleared: the plain channel `tetralog:node-change`. */
 export interface NodeChange {
   /** The node's directory. */
   readonly path: string

@@ -1,4 +1,4 @@
-// Backups, and events on their way out of a store and into one.
+// Backups, exports and imports.
 import type { ClockInput, EventJson, EventType, NewEvent, RecordedEvent } from './events.js'
 import type { Match } from './reads.js'
 
@@ -69,7 +69,7 @@ export interface Transferred {
   /** Number of events that an import found in the store already. */
   readonly skipped: number
   /**
-   * The number of them that are deleted in the store, or hidden by a retention rule. They stay so. Only there if there are
+   * The number of them that are deleted in the store, or hidden by a retention rule. They stay so. Present only if there are
    * any.
    */
   readonly deleted?: number

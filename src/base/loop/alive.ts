@@ -1,4 +1,4 @@
-// Keeps the process alive while something waits that Node.js does not know of.
+// Keeps the process alive during waits that Node.js does not know of.
 import { clearInterval, setInterval } from '../platform.js'
 
 /** The longest interval that Node.js knows. Its timer only stands for those who wait. */

@@ -1,10 +1,10 @@
-// The async context of callbacks, which is what an AsyncLocalStorage gives in them.
+// The async context of callbacks, as an AsyncLocalStorage sees it.
 import { AsyncResource } from 'node:async_hooks'
 
 const NAME = 'tetralog.callback'
 
 /**
- * Gives a function that runs in the async context of now, whoever calls it. What one call does to its context, as by
+ * Returns a function that runs in the async context of now, whoever calls it. What one call does to its context, as by
  * `enterWith()`, reaches neither the next call nor the caller.
  */
 export function inPresentContext<A extends readonly unknown[], R>(

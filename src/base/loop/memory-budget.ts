@@ -1,4 +1,4 @@
-// One limit for the bytes that all callers of a server hold together, whichever protocol they speak.
+// One memory limit shared by all callers of a server, whichever protocol they use.
 
 /** A call of up to this size is never refused, so that a few large ones cannot lock out all others. */
 export const SMALL_CALL_BYTES = 64 * 1024

@@ -1,5 +1,4 @@
-// The clock and the timers of what waits for a time of day or a delay: retries, ages, pauses. A store in memory can have
-// its own, which only a test moves.
+// The clock and timers for retries, ages and pauses. An in-memory store can have a fake clock, which only a test advances.
 import { clearTimeout, dateNow, setTimeout } from '../platform.js'
 
 /** A callback that is due later. It keeps the process alive unless it is unref'd. */
@@ -10,11 +9,11 @@ export interface Timer {
 }
 
 export interface Time {
-  /** Milliseconds since 1970, as the machine's clock tells them. They may go back. */
+  /** Milliseconds since 1970 by the system clock. They may go back. */
   now(): number
   /**
    * Calls back once, in a later turn of the event loop. A delay of more than 24 days ends after 24 days. Work that may come
-   * late is `upkeep`: if a test moves its time by a long step, that is called once, at the end.
+   * late is `maintenance`: if a test moves its time by a long step, that is called once, at the end.
    */
   after(ms: number, callback: () => void, kind?: 'maintenance'): Timer
   /** Notes work that goes on, for which a step of a test has to wait before it calls back again. */

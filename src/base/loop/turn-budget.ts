@@ -12,7 +12,7 @@ const SAMPLE_EVERY = 8
 
 export class TurnBudget {
   readonly #limitMs: number
-  /** Time of the first question in this turn; negative if there was none. */
+  /** Time of the first check in this turn; negative if there was none. */
   #startedAt = -1
   #isSpent = false
   #samples = 0
@@ -48,7 +48,7 @@ export class TurnBudget {
     setImmediate(this.#endTurn)
   }
 
-  /** Whether the budget of this turn is spent. The first question of a turn starts it. */
+  /** Whether the budget of this turn is spent. The first check of a turn starts it. */
   isSpent(): boolean {
     if (this.#startedAt < 0) this.start()
     else if (!this.#isSpent) this.#isSpent = now() - this.#startedAt > this.#limitMs
@@ -56,8 +56,8 @@ export class TurnBudget {
   }
 
   /**
-   * Asks the same before work of a few microseconds. It looks at the clock once in eight times, because that takes a
-   * thirtieth of such work.
+   * Checks the same before work of a few microseconds. It reads the clock once in eight times, because that takes a thirtieth
+   * of such work.
    */
   isSpentSampled(): boolean {
     if (this.#startedAt < 0 || this.#isSpent) return this.isSpent()

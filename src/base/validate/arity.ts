@@ -1,5 +1,5 @@
-// Arguments that a public call does not take are refused: an option in the wrong place, like `{ dryRun: true }`, would be
-// ignored without a word. Extra arguments that arrays and emitters pass to their callbacks are harmless, and are let through.
+// Rejects arguments that a public call does not take: an option in the wrong place, like `{ dryRun: true }`, would be silently
+// ignored. Extra arguments that arrays and emitters pass to their callbacks are harmless, and are let through.
 import { isAsyncFunction } from 'node:util/types'
 import { describe, isRecord } from '../describe.js'
 import { invalidArgument } from '../errors.js'
@@ -12,7 +12,7 @@ const PROMISING = new Set(
 )
 /** Methods that are passed to `on()` and `then()`, which call them with anything. */
 const LISTENERS = new Set(['close', 'sync', 'ref', 'unref'])
-/** Members that tell the results of other calls from options. */
+/** Members that distinguish the results of other calls from options. */
 const OF_RESULTS = ['position', 'events', 'state']
 
 /** Returns the error for a call with more than `arity` arguments, unless the further ones are harmless. */

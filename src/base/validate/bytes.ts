@@ -1,4 +1,4 @@
-// Checks of bytes.
+// Validates byte arguments.
 import { isUint8Array } from 'node:util/types'
 import { invalidArgument } from '../errors.js'
 
@@ -7,7 +7,7 @@ export function isUint8(value: unknown): value is Uint8Array {
   return ArrayBuffer.isView(value) && isUint8Array(value)
 }
 
-/** Refuses bytes that went away with their buffer, which would pass for an empty value. */
+/** Rejects bytes whose buffer was detached, which would pass for an empty value. */
 export function refuseDetached(value: Uint8Array, argument: string): void {
   if (value.length === 0 && isDetached(value)) {
     throw invalidArgument(

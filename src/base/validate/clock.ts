@@ -1,5 +1,5 @@
-// Clocks as callers give them, and the bytes that they become. All of them compare with each other, because a date has
-// the encoding of the store's own clock, a big-endian u64 of nanoseconds since 1970.
+// Validates clocks and encodes them as bytes. All of them compare with each other, because a date has the encoding of the
+// store's own clock, a big-endian u64 of nanoseconds since 1970.
 import { isDate } from 'node:util/types'
 import type { Bytes, ClockRange } from '../../types/index.js'
 import { describe } from '../describe.js'
@@ -44,7 +44,7 @@ export function nsOfClock(clock: Uint8Array): bigint {
   return new DataView(clock.buffer, clock.byteOffset, 8).getBigUint64(0, false)
 }
 
-/** Gives a clock as bytes of its own, which stay the same when the caller changes the value that was given. */
+/** Returns a clock as bytes of its own, which stay the same when the caller changes the value that was given. */
 export function clockBytes(value: unknown, argument: string): Bytes {
   try {
     return bytesOf(value, argument)
@@ -85,11 +85,11 @@ function adviceFor(value: unknown): string {
 }
 
 /**
- * Gives the bytes at which a range of clocks begins or ends.
+ * Returns the bytes at which a range of clocks begins or ends.
  *
- * Bytes are taken as they are. A Date stands for its whole millisecond, so `from` and `to` include all of it, with its
- * clocks of more than 8 bytes, and `before` excludes all of it. A date before 1970 comes before all clocks, one
- * later than 2554 after them.
+ * Bytes are taken as they are. A Date stands for its whole millisecond, so `from` and `to` include all of it, with its clocks
+ * of more than 8 bytes, and `before` excludes all of it. A date before 1970 comes before all clocks, one later than 2554 after
+ * them.
  */
 export function clockBound(value: unknown, bound: keyof ClockRange, argument: string): Bytes {
   try {

@@ -1,4 +1,4 @@
-// The directory of a store, or another file, as callers name it.
+// Validates the path of a store's directory, or of another file.
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import process from 'node:process'
@@ -7,7 +7,7 @@ import { describe } from '../describe.js'
 import { invalidArgument } from '../errors.js'
 import { wellFormed } from './text.js'
 
-/** Gives the absolute path, because the process may change its directory while the store is open. */
+/** Returns the absolute path, because the process may change its directory while the store is open. */
 export function directoryOf(path: unknown, argument = 'path'): string {
   const text = isUrl(path) ? pathOfUrl(path, argument) : path
   if (typeof text !== 'string') {
@@ -23,7 +23,7 @@ export function directoryOf(path: unknown, argument = 'path'): string {
   return resolve(wellFormed(text, argument))
 }
 
-/** Gives the absolute path of the file to write, or the stream that was given in its place. */
+/** Returns the absolute path of the file to write, or the stream that was given instead. */
 export function fileOrStream(target: unknown): string | NodeJS.WritableStream {
   if (Object.prototype.toString.call(target) === '[object WritableStream]') {
     const problem = "is a web stream: give Writable.fromWeb() of it, from 'node:stream'"

@@ -1,4 +1,4 @@
-// Names of entities where they are taken literally, never as a pattern.
+// Validates entity names that are taken literally, never as a pattern.
 import { wrapThrown } from '../errors.js'
 import { warnOfStar } from './no-pattern.js'
 import { wellFormed } from './text.js'
@@ -24,7 +24,7 @@ const ADVICE = {
     `use store.execute(fold, [{ entity: ${quoted} }], decide) to decide on all that begin so`,
 } as const
 
-/** Gives a name that can be looked up. One that ends in `*` is valid, but no event has it, which a warning says. */
+/** Returns a name that can be looked up. One that ends in `*` is valid, but no event has it, which a warning says. */
 export function entityName(value: unknown, call: keyof typeof ADVICE, argument = 'entity'): string {
   const name = wellFormed(value, argument)
   warnOfStar(
@@ -36,7 +36,7 @@ export function entityName(value: unknown, call: keyof typeof ADVICE, argument =
   return name
 }
 
-/** Gives such a name, or a copy of a list of them. */
+/** Returns such a name, or a copy of a list of them. */
 export function entityNames(value: unknown, call: keyof typeof ADVICE): string | string[] {
   if (typeof value === 'string') return entityName(value, call)
   try {

@@ -1,5 +1,5 @@
-// Warnings of names that end in `*` where names are taken literally. The caller probably means a pattern, and would get
-// nothing without a word.
+// Warns of names that end in `*` where names are taken literally. The caller probably means a pattern, and would silently get
+// nothing.
 
 import { inspect } from 'node:util'
 import { warn } from '../warnings.js'

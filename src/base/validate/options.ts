@@ -1,5 +1,4 @@
-// Objects of options, and the kinds of values that several of them take. Each known key is read once, unknown keys are
-// refused.
+// Validates option objects and common kinds of option values. Each known key is read once, and unknown keys are rejected.
 
 import { describe, isRecord } from '../describe.js'
 import { invalidArgument, wrapThrown } from '../errors.js'
@@ -62,7 +61,7 @@ export function numberAdvice(value: unknown): string {
   return isNumeric ? `: use ${Number(value)}` : ''
 }
 
-/** Gives an integer between two bounds. NaN, infinities and fractions are refused. */
+/** Returns an integer between two bounds. NaN, infinities and fractions are refused. */
 export function integer(value: unknown, argument: string, min: number, max: number): number {
   if (typeof value !== 'number') {
     const advice = numberAdvice(value)
@@ -83,7 +82,7 @@ export function boolean(value: unknown, argument: string): boolean {
   return value
 }
 
-/** Gives one of a few words. The error for another one suggests the word that is nearest. */
+/** Returns one of a few words. The error for another one suggests the word that is nearest. */
 export function oneOf<W extends string>(value: unknown, argument: string, words: readonly W[]): W {
   if (typeof value === 'string' && (words as readonly string[]).includes(value)) return value as W
   const list = words.map((word) => `'${word}'`).join(', ')
@@ -94,7 +93,7 @@ export function oneOf<W extends string>(value: unknown, argument: string, words:
   )
 }
 
-/** Gives an AbortSignal. It is known by its members, because it may come from another realm. */
+/** Returns an AbortSignal. It is known by its members, because it may come from another realm. */
 export function abortSignal(value: unknown, argument: string): AbortSignal {
   try {
     if (isSignal(value)) return value
@@ -115,12 +114,12 @@ function isSignal(value: unknown): value is AbortSignal {
   )
 }
 
-/** Gives `options.signal`, if there is one. */
+/** Returns `options.signal`, if there is one. */
 export function optionalSignal(signal: unknown): AbortSignal | undefined {
   return signal === undefined ? undefined : abortSignal(signal, 'options.signal')
 }
 
-/** Gives `options.onProgress`, if there is one. */
+/** Returns `options.onProgress`, if there is one. */
 export function progressListener<P>(value: unknown): ((progress: P) => void) | undefined {
   const given = optionalFunction<(progress: P) => void>(value, 'options.onProgress')
   return given && inPresentContext(given)
@@ -131,7 +130,7 @@ export function optionalFunction<F>(value: unknown, argument: string): F | undef
   throw invalidArgument(argument, `must be a function, not ${describe(value)}`)
 }
 
-/** Gives what a function of the caller has returned. Refuses a promise, because the value is needed at once. */
+/** Returns what a function of the caller has returned. Refuses a promise, because the value is needed at once. */
 export function syncResult<T>(result: T, argument: string): T {
   // Not isThenable(): this runs for each event of a fold, and is fast only while it sees few kinds of objects.
   const promise = result as Partial<Promise<unknown>> | null | undefined

@@ -1,4 +1,4 @@
-// Words of other event stores, databases and CloudEvents, with the words used here.
+// Maps the terms of other event stores, databases and CloudEvents to the names used here.
 
 const MEANINGS: Readonly<Record<string, string>> = {
   // Members of events and coordinates of filters. `type` stands in two lines, because it may be the content's.
@@ -58,7 +58,7 @@ for (const [word, others] of Object.entries(MEANINGS)) {
     KNOWN_WORDS.set(other, [...(KNOWN_WORDS.get(other) ?? []), word])
 }
 
-/** Gives the first known word with the meaning of another one, if there is one. */
+/** Returns the first known word with the meaning of another one, if there is one. */
 export function synonym(word: string, known: readonly string[]): string | undefined {
   const plain = word.toLowerCase().replaceAll(/[^a-z]/g, '')
   return KNOWN_WORDS.get(plain)?.find((candidate) => known.includes(candidate))

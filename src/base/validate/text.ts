@@ -1,4 +1,4 @@
-// Checks of text. Only valid Unicode can be stored as UTF-8.
+// Validates text. Only valid Unicode can be stored as UTF-8.
 
 import { describe } from '../describe.js'
 import { invalidArgument } from '../errors.js'
@@ -11,14 +11,14 @@ export function notUnicode(argument: string): Error {
   return invalidArgument(argument, NOT_UNICODE)
 }
 
-/** Gives the name of a snapshot. */
+/** Returns the name of a snapshot. */
 export function snapshotName(value: unknown, argument: string): string {
   const name = wellFormed(value, argument)
   if (name.includes('\0')) throw invalidArgument(argument, 'contains a NUL character; names cannot')
   return name
 }
 
-/** Gives a string that can be stored, or throws. */
+/** Returns a string that can be stored, or throws. */
 export function wellFormed(value: unknown, argument: string): string {
   if (typeof value !== 'string') {
     throw invalidArgument(argument, `must be a string, not ${describe(value)}`)

@@ -1,4 +1,4 @@
-// Times as text, in ISO 8601 and as databases write it.
+// Timestamps as text, in ISO 8601 and in the formats of databases.
 
 export const NS_PER_MS = 1_000_000n
 
@@ -16,7 +16,7 @@ const TIME =
   /^(\d{4})(-?)(\d\d)\2(\d\d)(?:[T ](\d\d):?(\d\d)(?::?(\d\d)(?:[.,](\d+))?)?(?: ?(Z|UTC|GMT|[+-]\d\d(?::?\d\d)?)(?: ?\[[\w/+-]+\]| [A-Z]{3,4})?)?)?$/i
 const OTHER_ZONE = /^\d{4}-?\d\d-?\d\d[T ][\d:.,]+ ?\[?([A-Z][\w/+-]+)\]?$/i
 
-/** Reads a time, or gives the reason why the text is none; '' if it is in no known form. */
+/** Reads a time, or returns the reason why the text is none; '' if it is in no known form. */
 export function readTime(given: string): TextTime | string {
   const text = given.trim()
   const found = TIME.exec(text)

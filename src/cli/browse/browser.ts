@@ -1,4 +1,4 @@
-// The browser: a stack of views, and what the keys do.
+// The terminal browser: a stack of views, and its key bindings.
 import type { Store } from '../../store.js'
 import { cut, printable } from '../text.js'
 import { Entities } from './entities.js'
@@ -68,7 +68,7 @@ export class Browser {
     return this.#message || [this.#view.help, 'Esc: back  q: quit'].filter(Boolean).join('  ')
   }
 
-  /** Does what a key asks for. Gives whether to go on. */
+  /** Does what a key asks for. Returns whether to go on. */
   async press(key: Key): Promise<boolean> {
     this.#message = ''
     try {

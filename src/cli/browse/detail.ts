@@ -1,4 +1,4 @@
-// One event in full.
+// The detail view of one event.
 import { parseJson, stringifyJson } from '../../base/platform.js'
 import { writeLine } from '../../features/transfer/ndjson.js'
 import type { RecordedEvent } from '../../types/index.js'

@@ -1,4 +1,4 @@
-// The entities of a store.
+// The list view of a store's entities.
 import type { Store } from '../../store.js'
 import { Events } from './events.js'
 import { type Item, List } from './list.js'

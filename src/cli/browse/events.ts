@@ -1,4 +1,4 @@
-// Events that match a filter, those that come too.
+// The list view of events that match a filter, including new ones.
 import type { Store } from '../../store.js'
 import type { Filter, RecordedEvent } from '../../types/index.js'
 import { command, readWords } from '../command.js'

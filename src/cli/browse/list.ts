@@ -1,4 +1,4 @@
-// A list that loads its items as somebody moves through them.
+// A list that loads its items as the user scrolls.
 import { Mutex } from '../../base/loop/mutex.js'
 import { aligned, type Cell } from '../table.js'
 

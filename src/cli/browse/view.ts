@@ -9,16 +9,16 @@ export interface View {
   readonly help: string
   /** The beginning of the filter line; undefined if there is nothing to filter. */
   readonly filter: string | undefined
-  /** Gives at most `height` lines, and the index of the one that is selected. */
+  /** Returns at most `height` lines, and the index of the one that is selected. */
   show(
     height: number,
     width: number,
   ): { readonly lines: readonly string[]; readonly selected?: number }
   /** Moves by a number of lines; infinities are the ends. */
   move(by: number): Promise<void>
-  /** Gives the view of what is selected. */
+  /** Returns the view of what is selected. */
   open(): Promise<View | undefined>
-  /** Gives this view with another filter, or throws a UsageError. */
+  /** Returns this view with another filter, or throws a UsageError. */
   filtered(text: string): Promise<View>
   close(): void
 }

@@ -1,4 +1,4 @@
-// Walks a whole journal, and compares copies of its store with it. It puts nothing.
+// Reads a whole journal, and compares copies of its store with it. It writes nothing.
 import { crc32 } from 'node:zlib'
 import { wait } from '../../base/platform.js'
 import {
@@ -20,7 +20,10 @@ const MOST_EMPTY_READS = 20
 const [FORGETTINGS_AT, LAST_LINK_AT, STRINGS_AT] = [8, 56, 64]
 const ID_BYTES = 16
 
-/** How far a log has come. Events count whether they are hidden or not, and forgettings are those of people and of rules. */
+/**
+ * How far a log has come. Events count whether they are hidden or not, and `forgettings` (the deletion epoch) counts deletions
+ * by people and by rules.
+ */
 export interface Extent {
   readonly events: number
   readonly forgettings: number
@@ -46,7 +49,7 @@ export interface Fault {
  * - `fits`: it can go on with the journal, as far as that is whole.
  * - `ahead`, `differs`: it has applied what the journal lacks, or has otherwise.
  * - `behind`: the items that it needs are pruned.
- * - `elsewhere`: its place is in another journal of the store. `foreign`: it is of another store.
+ * - `elsewhere`: its applied index is in another journal of the store. `foreign`: it is of another store.
  */
 export type Verdict = 'fits' | 'ahead' | 'differs' | 'behind' | 'elsewhere' | 'foreign'
 
@@ -178,7 +181,7 @@ class Walk {
     return undefined
   }
 
-  /** Gives the chain before the first item of a pruned journal, as that item tells it. */
+  /** Returns the chain before the first item of a pruned journal, as that item records it. */
   #anchor(n: number, item: ReturnType<typeof decodeItem>): Chain {
     const { journal = '', chain = '', part = 0 } = typeof item === 'string' ? {} : item
     this.#isCut = part > 0
@@ -210,7 +213,7 @@ class Walk {
       : 'fits'
   }
 
-  /** Gives the fault that only copies show: a journal that was cut off, or went on otherwise, is whole in itself. */
+  /** Returns the fault that only copies show: a journal that was cut off, or went on otherwise, is whole in itself. */
   faultBy(copies: readonly Copy[], verdicts: readonly Verdict[]): Fault | undefined {
     const differing = copies.filter((_, nth) => verdicts[nth] === 'differs')
     if (differing.length > 0) {
@@ -261,7 +264,7 @@ interface End extends Extent {
   readonly link: string | undefined
 }
 
-/** Gives undefined if the change is damaged. */
+/** Returns undefined if the change is damaged. */
 function endOf(change: Uint8Array): End | undefined {
   const bytes = Buffer.from(change.buffer, change.byteOffset, change.length)
   const end = bytes.length - 4

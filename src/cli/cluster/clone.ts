@@ -1,4 +1,4 @@
-// Makes the directory of a new node. It is no store until all has arrived and is verified.
+// Creates the directory of a new node. It is not a store until everything has arrived and is verified.
 import { existsSync } from 'node:fs'
 import { mkdir, open, readdir, readFile, rename, rm, rmdir } from 'node:fs/promises'
 import { join } from 'node:path'

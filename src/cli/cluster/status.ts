@@ -1,4 +1,4 @@
-// Where a copy stands in its journal: what its files say, and what its node says if that runs.
+// Replication status of a node: from its files, and from the node itself if it is running.
 
 import { connect } from 'node:net'
 import { writerSilent } from '../../base/error-data.js'
@@ -19,25 +19,25 @@ import type { ClusterStats, NodeInfo } from '../../types/index.js'
 
 const TIMEOUT_MS = 5000
 
-/** Gives the place that was saved last, or undefined if the store is no node. The log may have come further. */
+/** Returns the applied index that was saved last, or undefined if the store is no node. The log may have come further. */
 export async function savedIndexOf(store: Store): Promise<AppliedIndex | undefined> {
   const value = await contextOf(store, 'stats').state.get('node', 'place')
   return value && appliedIndexIn(value)
 }
 
-/** Whether a node can go on from its saved place. It cannot if damage has taken values or events that other nodes have. */
+/** Whether a node can go on from its saved applied index. It cannot if damage has taken values or events that other nodes have. */
 export async function isComplete(store: Store): Promise<boolean> {
   return (await contextOf(store, 'stats').state.get('node', 'complete')) !== undefined
 }
 
-/** Gives the nodes as this copy has last heard of them. */
+/** Returns the nodes as this copy has last heard of them. */
 export async function reportedNodes(store: Store): Promise<NodeInfo[]> {
   const members = new Members(contextOf(store, 'stats').state, '', undefined)
   await members.load()
   return members.list()
 }
 
-/** Gives the figures of the node that a store is connected to, or reads beside; undefined if none answers. */
+/** Returns the figures of the node that a store is connected to, or reads beside; undefined if none answers. */
 export async function runningNode(store: Store): Promise<ClusterStats | undefined> {
   const { session, path } = contextOf(store, 'stats')
   if (session.isRemote) return (await store.stats()).cluster
@@ -45,8 +45,8 @@ export async function runningNode(store: Store): Promise<ClusterStats | undefine
 }
 
 /**
- * Calls the process that writes a directory. Gives undefined if there is none that answers this user. Unlike a shared opening,
- * this never tries for the lock, which would be in the way of a node that starts.
+ * Calls the process that writes a directory. Returns undefined if there is none that answers this user. Unlike a shared
+ * opening, this never tries for the lock, which would be in the way of a node that starts.
  */
 export async function askWriter<T>(
   directory: string,

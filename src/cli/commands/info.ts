@@ -63,7 +63,7 @@ type Cluster =
   | ({ readonly running: true } & ClusterStats)
   | ({ readonly running: false } & Pick<ClusterStats, 'item' | 'nodes'>)
 
-/** Gives undefined if the store is no node. */
+/** Returns undefined if the store is no node. */
 async function clusterOf(store: Store): Promise<Cluster | undefined> {
   // The state log may be damaged, which must not hide the rest.
   const place = await savedIndexOf(store).catch(() => undefined)

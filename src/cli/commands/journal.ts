@@ -69,7 +69,7 @@ leave DIR       makes a stopped node or a backup an ordinary store, for good.`,
   },
 })
 
-/** Gives what the files of a copy say. `item` is undefined if it is no node. */
+/** Returns what the files of a copy say. `item` is undefined if it is no node. */
 function look(
   call: Changing,
 ): Promise<{ events: number; item: number | undefined; running: boolean }> {
@@ -130,7 +130,7 @@ async function leave(call: Changing, directory: string): Promise<void> {
   const { values, terminal } = call
   const dryRun = values.yes !== true
   const { events, item, running } = await look(call)
-  // A node that has lost its place with damage is one all the same.
+  // A node that has lost its applied index with damage is one all the same.
   const wasNode = dryRun ? item !== undefined : await leaveCluster(directory)
   const lines = [
     `${directory} ${dryRun ? 'would be' : 'is'} an ordinary store with ${counted(events, 'event', 'events')}, for good. It gets nothing more from the journal, and cannot join it again`,

@@ -1,4 +1,4 @@
-// Lists of names with their numbers of events. They differ only in what is listed.
+// The commands that list names with their event counts. They differ only in what they list.
 import type { Store } from '../../store.js'
 import type { NameOptions } from '../../types/index.js'
 import { type Command, command, OUTPUT } from '../command.js'

@@ -1,4 +1,4 @@
-// Events that a consumer has passed under the filters of one release, while another release that wants them stood by.
+// Events that a consumer has passed under the filters of one release, while another release that wants them was on standby.
 
 import { warn } from '../../base/warnings.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
@@ -13,7 +13,7 @@ import type { Job } from './start.js'
 /** Events that are compared at once. */
 const PAGE = 1024
 
-/** Where the consumer stood when a process began to stand by. */
+/** The consumer's position when a process went on standby. */
 export interface Standby {
   /** Undefined if the consumer had no record yet. */
   readonly since: string | undefined

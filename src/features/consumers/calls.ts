@@ -1,4 +1,4 @@
-// The calls of the writer about consumers.
+// Declares the writer calls for consumers.
 import type { FollowStart } from '../../log/subscribe/follower.js'
 import type { CallDeclaration } from '../../log/writer.js'
 import type { ConsumerInfo, Parked } from '../../types/index.js'
@@ -8,6 +8,7 @@ import type { Owner } from './records.js'
 
 export interface Hold {
   readonly name: string
+  /** The owner that asks to run it. */
   readonly holder: Owner
 }
 
@@ -25,11 +26,13 @@ export interface Saved {
   /** The records of keys. Undefined removes one. */
   readonly keys?: readonly (readonly [key: string, record: Uint8Array | undefined])[]
   readonly record?: Uint8Array
+  /** The position that it depends on. */
   readonly restsOn: number
 }
 
 export interface SavedBy extends Saved {
   readonly name: string
+  /** The owner's id. */
   readonly holding: string
 }
 

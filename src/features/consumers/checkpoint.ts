@@ -1,4 +1,4 @@
-// The place of a consumer in the state log, with the keys that were set aside. It is saved at most ten times a second.
+// The checkpoint of a consumer in the state log, with the keys that were set aside. It is saved at most ten times a second.
 
 import type { Timer } from '../../base/loop/time.js'
 import { stringifyJson } from '../../base/platform.js'
@@ -16,9 +16,9 @@ import { type ConsumerRecord, encodeKey } from './records.js'
 import type { Schedule } from './schedule.js'
 
 const PAUSE_MS = 100
-/** The same on a node, where each saved place costs an item, and a sync on every node. */
+/** The same on a node, where each saved checkpoint costs an item, and a sync on every node. */
 const NODE_PAUSE_MS = 1000
-/** Positions that the place moves on without being saved, while no event is handled. */
+/** Positions that the checkpoint moves on without being saved, while no event is handled. */
 const PASSED_EVENTS = 1000
 
 export interface CheckpointDependencies<E extends Positioned> {
@@ -30,7 +30,7 @@ export interface CheckpointDependencies<E extends Positioned> {
   readonly marker: () => RunMarker | undefined
   /** The events that the follower has missed. */
   readonly missed: Missed
-  /** Called if the place cannot be saved. */
+  /** Called if the checkpoint cannot be saved. */
   readonly fail: (error: unknown) => void
 }
 
@@ -52,7 +52,7 @@ export class ConsumerCheckpoint<E extends Positioned> {
   /** Number of missed events that were found so far. */
   #found = 0
   #hasWarned = false
-  /** Number of events that were done when the place was saved. */
+  /** Number of events that were done when the checkpoint was saved. */
   #doneCount = 0
   #timer: Timer | undefined
   #saving: Promise<void> | undefined
@@ -143,7 +143,7 @@ export class ConsumerCheckpoint<E extends Positioned> {
 
   async #save(): Promise<void> {
     const { session, queue } = this.#open
-    // Taken together, before anything is awaited, because the records of keys have to fit the place.
+    // Taken together, before anything is awaited, because the records of keys have to fit the checkpoint.
     const place = this.#schedule.place
     const { ahead, doneCount } = this.#schedule
     const missed = this.#missedBefore + this.#missed.upTo(place)

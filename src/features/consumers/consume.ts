@@ -1,4 +1,4 @@
-// store.consume(): checks the call, and takes the name.
+// store.consume(): validates the call, and acquires the name.
 import { hostname } from 'node:os'
 import { closed, consumerRunning, readOnly } from '../../base/errors.js'
 import { inPresentContext } from '../../base/loop/context.js'
@@ -55,7 +55,7 @@ export async function consume(
   }
 }
 
-/** Tells listeners of each call of a handler. */
+/** Traces each call of a handler. */
 function tracedHandler(path: string | undefined, name: string, handler: Handler): Handler {
   return (event, delivery) => {
     if (!channels.consumer.hasSubscribers) return handler(event, delivery)

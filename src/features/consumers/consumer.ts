@@ -1,4 +1,4 @@
-// A running consumer: takes events from the log, and knows up to where they are done.
+// A running consumer: takes events from the log, and tracks up to where they are done.
 
 import { consumerClosed, hasCode } from '../../base/errors.js'
 import { nextTick } from '../../base/platform.js'
@@ -106,7 +106,7 @@ export class LogConsumer implements Running {
 
   get position(): number {
     const { schedule } = this.#parts
-    // A follower that waits tells of other events only some time after it has passed them.
+    // A follower that waits reports other events only some time after it has passed them.
     schedule.passed(this.#follower.position)
     return schedule.place
   }
@@ -167,7 +167,7 @@ export class LogConsumer implements Running {
     this.#timers.keepAlive(keepsAlive)
   }
 
-  /** Takes up parked keys again, one or all. Gives their number. */
+  /** Takes up parked keys again, one or all. Returns their number. */
   async retry(name?: string, only?: ParkedSelection): Promise<number> {
     const { schedule } = this.#parts
     const isMeant = (key: Key<RecordedEvent>): boolean =>
@@ -190,7 +190,7 @@ export class LogConsumer implements Running {
     this.#onChange()
   }
 
-  /** Gives up the event that a parked key has failed with. Gives whether there is one. */
+  /** Gives up the event that a parked key has failed with. Returns whether there is one. */
   async skip(name: string, only?: ParkedSelection): Promise<boolean> {
     const { schedule } = this.#parts
     const key = schedule.get(name)
@@ -221,7 +221,7 @@ export class LogConsumer implements Running {
     await this.#ending
   }
 
-  /** Gives what a handler of this consumer got, if it has made the present call before its first `await`. */
+  /** Returns what a handler of this consumer got, if it has made the present call before its first `await`. */
   #callingHandler(): EventDelivery | undefined {
     const within = presentDelivery()
     return within?.isFor(this.#parts.origin) ? within : undefined
@@ -270,13 +270,13 @@ export class LogConsumer implements Running {
     if (isSynced) await sendNote(open, name, record.since, { finished })
   }
 
-  /** Hands out no more events, waits for the handlers that run, and saves the place. */
+  /** Stops delivering events, waits for running handlers, and saves the checkpoint. */
   async #end(limitMs: number, failure: { readonly error: unknown } | undefined): Promise<void> {
     const closed = consumerClosed(this.name)
     this.#follower.close()
     this.#timers.cancel()
     await this.#handling.stop(limitMs, closed)
-    // The error that stopped the consumer tells more than those that follow from it.
+    // The error that stopped the consumer says more than those that follow from it.
     const end = await this.#checkpoint.close().then(
       () => failure,
       async (error: unknown) => {

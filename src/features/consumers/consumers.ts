@@ -1,4 +1,4 @@
-// store.consumers: looks at consumers and changes them, whether they run or not, and wherever.
+// store.consumers: inspects and changes consumers, running or not, in any process.
 
 import { consumerRunning, invalidArgument } from '../../base/errors.js'
 import { pid } from '../../base/platform.js'

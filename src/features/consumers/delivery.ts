@@ -1,4 +1,4 @@
-// The second argument of handlers: appends and decisions that are made once.
+// The second argument of handlers: idempotent appends and decisions.
 import { inspect } from 'node:util'
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
@@ -24,7 +24,7 @@ export interface Origin {
 /** Set only while a handler runs up to its first `await`, so whoever sees it was called by this handler. */
 let present: EventDelivery | undefined
 
-/** Gives what the handler got that has called. */
+/** Returns what the handler got that has called. */
 export function presentDelivery(): EventDelivery | undefined {
   return present
 }

@@ -1,4 +1,4 @@
-// Records of keys, without what is in them of events that were deleted or redacted: names of entities, and messages of errors.
+// Erases what the records of keys hold of deleted or redacted events: entity names and error messages.
 
 import type { StoreContext } from '../../log/context.js'
 import { LogQuery } from '../../log/read/query.js'
@@ -11,7 +11,7 @@ import { type ConsumerRecord, encodeKey, keyRecordName, listKeys, listRecords } 
 export const ERASED =
   'The message was erased, because events of the entity were deleted or redacted.'
 
-/** Gives what is left of a key's record. Undefined if the key has no event that can be seen from there on. */
+/** Returns what is left of a key's record. Undefined if the key has no event that can be seen from there on. */
 export async function withoutDeleted(
   { session }: StoreContext,
   { filters, order }: Pick<ConsumerRecord, 'filters' | 'order'>,

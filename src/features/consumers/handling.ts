@@ -1,4 +1,4 @@
-// Hands events to the handler of a consumer, and tries again what has failed.
+// Delivers events to a consumer's handler, and retries failures.
 
 import { inspect } from 'node:util'
 import { isNativeError } from 'node:util/types'
@@ -35,7 +35,7 @@ const MOST_SLOW_EVENTS = 64
 export type Handler = (event: RecordedEvent, delivery: Delivery) => unknown
 type EventKey = Key<RecordedEvent>
 
-/** The parts of a consumer that the handling of events needs. */
+/** What event handling needs from its consumer. */
 export interface HandlingDependencies {
   readonly origin: Origin
   readonly filters: readonly CheckedFilter[]
@@ -119,7 +119,7 @@ export class Handling {
     this.#epoch = this.#parts.origin.open.session.native.forgettings
   }
 
-  /** Hands out the events whose turn it is, as long as this turn of the event loop has time. */
+  /** Delivers the events that are due, as long as this turn of the event loop has time. */
   run(): void {
     while (!this.#isStopped && !this.#waitsForTurn) {
       if (this.#crashes !== undefined && this.#isHeldBack(this.#crashes)) return
@@ -199,7 +199,7 @@ export class Handling {
     if (probe === undefined) return schedule.take()
     const isBusy = probe.key?.state === 'running' && timers.now() - probe.begunAt < SLOW_MS
     if (!probe.isDue || isBusy) return undefined
-    // Keys that have not been tried take turns with those that have failed.
+    // Keys that have not been tried alternate with those that have failed.
     const key = schedule.take(probe.count % 2 === 1)
     if (key !== undefined) this.#probeLater(key, probe.count + 1)
     return key
@@ -296,7 +296,7 @@ export class Handling {
     }
   }
 
-  /** Sets keys aside that take long, and looks again after a time. */
+  /** Sets keys aside that take long, and checks again after a time. */
   #watch(afterMs: number): void {
     if (this.#isWatching) return
     this.#isWatching = true
@@ -366,7 +366,7 @@ export class Handling {
     )
   }
 
-  /** Lets the key have its turn again. The attempt does not count. */
+  /** Makes the key ready again. The attempt does not count. */
   #failedInOutage(key: EventKey, failure: Failure): void {
     const { schedule, options } = this.#parts
     schedule.rest(key)
@@ -437,7 +437,7 @@ function warnOfOwnClose(consumer: string, position: number): void {
   )
 }
 
-/** Gives the message of what a handler has thrown, cut to a length that every record can have. */
+/** Returns the message of what a handler has thrown, cut to a length that every record can have. */
 function textOf(error: unknown): string {
   const message = isNativeError(error) ? error.message : inspect(error, { depth: 0 })
   return message.slice(0, 1000).toWellFormed()

@@ -15,11 +15,11 @@ export interface Positioned {
  * - `running`: a handler has its next event.
  * - `resting`: the last attempt has failed, and the next one is not due.
  * - `parked`: the attempts are used up, so it waits for somebody.
- * - `done`: nothing of it is open, so the consumer has forgotten it.
+ * - `done`: nothing of it is open, so the consumer has dropped it.
  */
 export type KeyState = 'ready' | 'running' | 'resting' | 'parked' | 'done'
 
-/** An event that is in memory. The consumer's place stays before it as long as it is open. */
+/** An event that is in memory. The consumer's checkpoint stays before it as long as it is open. */
 export interface HeldEvent<E extends Positioned> {
   readonly event: E
   isOpen: boolean
@@ -110,7 +110,7 @@ export class Key<E extends Positioned> {
   /** Whether it was taken up again because something else has succeeded. */
   retriedAfterOutage = false
 
-  /** Whether the consumer's place moves on without it. The rest is about such a key. */
+  /** Whether the consumer's checkpoint moves on without it. The rest is about such a key. */
   isAside = false
   position = 0
   /** The last event of it that the consumer has passed, or a later position. */
@@ -127,7 +127,7 @@ export class Key<E extends Positioned> {
     this.name = name
   }
 
-  /** Makes a key that was set aside before the consumer has started. `place` is the place of the consumer. */
+  /** Makes a key that was set aside before the consumer has started. `place` is the consumer's checkpoint. */
   static restored<E extends Positioned>(name: string, record: KeyRecord, place: number): Key<E> {
     const key = new Key<E>(name)
     Object.assign(key, record)
@@ -168,7 +168,7 @@ export class Key<E extends Positioned> {
     return events.filter(({ position }) => position >= backfill.before || open.has(position))
   }
 
-  /** Forgets the attempts at an event. */
+  /** Clears the attempts at an event. */
   clearAttempts(): void {
     this.begunAt = undefined
     this.attempts = 0
@@ -181,7 +181,7 @@ export class Key<E extends Positioned> {
   }
 }
 
-/** Sums up the keys of a consumer that are not done, for those who look after it. */
+/** Sums up the keys of a consumer that are not done, for its operators. */
 export class OpenKeys {
   parked = 0
   /** Keys that wait for another attempt, or whose handler still runs. */
@@ -210,7 +210,7 @@ export class OpenKeys {
   }
 }
 
-/** Gives the key that an event belongs to. */
+/** Returns the key that an event belongs to. */
 export function keyOf(order: Order, event: RecordedEvent): string {
   return order === 'log' ? '' : event[order]
 }

@@ -1,5 +1,5 @@
-// A warning for calls of upTo() that wait long for a handler. The handler may have made the call itself, and then neither
-// ends. Nobody can tell such a call from others, so it is not refused.
+// A warning for calls of upTo() that wait long for a handler. The handler may have made the call itself, and then neither ends.
+// Such a call cannot be distinguished from others, so it is not rejected.
 
 import type { Time, Timer } from '../../base/loop/time.js'
 import { warn } from '../../base/warnings.js'

@@ -1,4 +1,4 @@
-// The writer's calls about consumers. What concerns one that runs is done by that one.
+// Handles the writer calls for consumers. A call about a running consumer is carried out by that consumer.
 
 import { describe } from '../../base/describe.js'
 import {
@@ -65,12 +65,12 @@ export function save(
   )
 }
 
-/** Lets all that run save their places. One that cannot tells its owner. */
+/** Makes all running consumers save their checkpoints. One that cannot notifies its owner. */
 export async function saveAll({ owners }: ConsumerContext): Promise<void> {
   await Promise.allSettled(owners.names.map((name) => owners.ask(name, 'saved')))
 }
 
-/** Waits until the holder of a name has done everything up to a position. Gives false if there is none, or it ends before. */
+/** Waits until the owner of a name has done everything up to a position. Returns false if there is none, or it ends before. */
 export async function awaitPosition(
   { owners }: ConsumerContext,
   { name, position }: AwaitedPosition,
@@ -231,7 +231,7 @@ async function noConsumer({ state }: ConsumerContext, name: string): Promise<Err
   )
 }
 
-/** Gives null for a record that may be lost, because it is about to be replaced. */
+/** Returns null for a record that may be lost, because it is about to be replaced. */
 function nullIfLost(error: unknown): null {
   if (isStateLost(error)) return null
   throw error
@@ -256,7 +256,7 @@ async function savedProgress(
   }
 }
 
-/** Gives the number of events after a position that a consumer will miss, because retention rules hide them already. */
+/** Returns the number of events after a position that a consumer will miss, because retention rules hide them already. */
 async function missedAfter(
   { native }: Session,
   filters: readonly CheckedFilter[],

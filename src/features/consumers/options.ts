@@ -1,4 +1,4 @@
-// The arguments of consumers, checked.
+// Validates the arguments of consumers.
 
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'

@@ -1,10 +1,10 @@
-// Tells an outage, in which nothing can be handled, from single events that cannot.
+// Distinguishes an outage, in which no event can be handled, from failures of single events.
 
 export class Outage {
-  /** Keys whose last attempt has failed since anything has succeeded. */
+  /** Keys whose most recent attempt has failed, since the last success. */
   readonly #failing = new Set<string>()
 
-  /** Whether the last attempts of several keys have failed, and nothing has succeeded since. */
+  /** Whether the most recent attempts of several keys have failed, and nothing has succeeded since. */
   get isOn(): boolean {
     return this.#failing.size > 1
   }
@@ -23,7 +23,7 @@ export class Outage {
   }
 }
 
-/** Gives the pause after a number of failures in a row. It doubles, and varies so that not everything comes back at once. */
+/** Returns the pause after a number of failures in a row. It doubles, and varies so that not everything comes back at once. */
 export function pauseAfter(
   failures: number,
   [first, most]: readonly [first: number, most: number],

@@ -1,4 +1,4 @@
-// A consumer as programs have it: it runs while this process holds its name, and stands by while another one does.
+// The consumer that programs see: it runs while this process owns its name, and is on standby while another one does.
 
 import { inspect } from 'node:util'
 import { closed, consumerClosed, hasCode, isWriterUnavailable } from '../../base/errors.js'
@@ -24,7 +24,7 @@ const PAUSE_MS = 20
 /** How long consume() waits until other processes can know of a standby's filters. The journal may be down. */
 const NOTING_MS = 500
 
-/** Whether an error ends a run, and not the consumer. Events after the saved place come again, here or elsewhere. */
+/** Whether an error ends a run, and not the consumer. Events after the saved checkpoint come again, here or elsewhere. */
 const isInterruption = (error: unknown): boolean =>
   isWriterUnavailable(error) ||
   hasCode(error, 'ERR_JOURNAL') ||
@@ -34,16 +34,16 @@ export class OwnedConsumer implements Consumer {
   readonly stopped: Promise<void>
   readonly #job: Job
   readonly #onEnd: () => void
-  /** Gives the name up. */
+  /** Releases the name. */
   readonly #hold = new AbortController()
-  /** Keeps the process alive while it stands by. */
+  /** Keeps the process alive while it is on standby. */
   readonly #alive = new KeepAlive()
   #keepsAlive = true
   #holds = false
-  /** What has ended the hold. Its place may be one of a log that is gone, and is not saved any more. */
+  /** What has ended the ownership. Its checkpoint may be one of a log that is gone, and is not saved any more. */
   #loss: { readonly error: unknown } | undefined
   #running: LogConsumer | undefined
-  /** The place at which it has stopped running. */
+  /** The position at which it stopped running. */
   #position = -1
   #standby: Standby | undefined
   /** Starts and stops, one after the other. */
@@ -56,7 +56,7 @@ export class OwnedConsumer implements Consumer {
 
   readonly #onAbort = (): void => void this.close()
 
-  /** Resolves when the consumer runs, or stands by. `onEnd` is called when it has ended. */
+  /** Resolves when the consumer runs, or is on standby. `onEnd` is called when it has ended. */
   static async begin(job: Job, onEnd: () => void): Promise<Consumer> {
     const consumer = new OwnedConsumer(job, onEnd)
     const { open, name, holder, options } = job
@@ -117,7 +117,7 @@ export class OwnedConsumer implements Consumer {
     return undefined
   }
 
-  /** Runs or stands by, as the writer has said last. */
+  /** Runs or goes on standby, as the writer last said. */
   #change(): Promise<void> {
     this.#changing = this.#changing
       .then(() => (this.#holds ? this.#run() : this.#standBy()))
@@ -128,13 +128,13 @@ export class OwnedConsumer implements Consumer {
   #takeFailure(error: unknown): void {
     // The writer says what to do when the name has gone to another process.
     if (hasCode(error, 'ERR_CONSUMER_RUNNING')) return
-    // A node may be mended while its program runs.
+    // A node may be recovered while its program runs.
     const mayPass = isWriterUnavailable(error) || hasCode(error, 'ERR_JOURNAL')
     if (this.#begun === undefined && mayPass) this.#startAgain()
     else this.#fail(error)
   }
 
-  /** Goes on from the saved place when the writer is back. */
+  /** Goes on from the saved checkpoint when the writer is back. */
   #startAgain(): void {
     if (this.#ending !== undefined) return
     this.#position = this.position
@@ -210,7 +210,7 @@ export class OwnedConsumer implements Consumer {
         )
           return
       } catch (error) {
-        // A run that is ending says that it is closed. Whether the consumer is, the next round tells.
+        // A run that is ending says that it is closed. Whether the consumer is, the next round shows.
         const isLost =
           running !== this.#running || isInterruption(error) || hasCode(error, 'ERR_CLOSED')
         if (running === undefined ? !this.#hold.signal.aborted : !isLost) throw error
@@ -260,7 +260,7 @@ export class OwnedConsumer implements Consumer {
     this.#ending ??= this.#finish({ error })
   }
 
-  /** Gives the name up when the place is saved. */
+  /** Releases the name once the checkpoint is saved. */
   async #finish(failure: { readonly error: unknown } | undefined): Promise<void> {
     offAbort(this.#job.options.signal, this.#onAbort)
     const ended = await this.#running?.stopped.then(

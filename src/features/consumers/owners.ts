@@ -1,4 +1,4 @@
-// Who runs which consumer, as the writer knows it. A name has one holder at a time, in whatever process; the others stand by.
+// The writer's record of who runs which consumer. A name has one owner at a time, in any process; the others are on standby.
 
 import { hostname } from 'node:os'
 import { consumerRunning, hasCode, isOutdatedDecision } from '../../base/errors.js'
@@ -11,10 +11,10 @@ import type { Call, Guard } from '../../log/writer.js'
 import type { ParkedSelection } from './key.js'
 import { type Owner, readRecord } from './records.js'
 
-/** A holder that has lost its connection, or its writer, has this long to come back, unless its process is seen to be gone. */
+/** An owner that has lost its connection, or its writer, has this long to come back, unless its process is seen to be gone. */
 const GRACE_MS = 3000
 const POLL_MS = 50
-/** The writer waits this long for the answer of a holder. */
+/** The writer waits this long for the reply of an owner. */
 const ANSWER_MS = 5000
 
 /** The state of a consumer that runs. */
@@ -49,7 +49,7 @@ export interface ConsumerRequest {
   readonly only?: ParkedSelection | undefined
 }
 
-/** The answer to a question for a consumer; undefined if it does not run any more. */
+/** The reply to a request for a consumer; undefined if it no longer runs. */
 export type OwnerReply = { readonly value: unknown } | undefined
 
 export type OwnerCall = Call<OwnerRequest, OwnerReply>
@@ -70,8 +70,9 @@ export interface ConsumerLeases {
 /** Calls a consumer that runs on this node. */
 export type AskHere = (name: string, request: ConsumerRequest) => Promise<OwnerReply>
 
-/** A name that is taken: by a holder, or for a change. */
+/** A name that is taken: by an owner, or for a change. */
 interface Taken {
+  /** Its owner. */
   readonly holder?: Owner
   readonly call?: OwnerCall
 }
@@ -138,7 +139,7 @@ export class ConsumerOwners {
     onAbort(call.signal, release)
     try {
       const begin = async (): Promise<void> => {
-        // The new holder must read all that the one before has saved.
+        // The new owner must read all that the one before has saved.
         await this.#state.settled()
         if (!call.signal?.aborted) await call.ask?.({ to: 'run' })
       }
@@ -177,7 +178,7 @@ export class ConsumerOwners {
     for (const tell of [...this.#onFree]) tell()
   }
 
-  /** Saves what a holder sends, unless another one has had the name since. */
+  /** Saves what an owner sends, unless another one has had the name since. */
   async whileHeld(
     name: string,
     holding: string,
@@ -214,8 +215,8 @@ export class ConsumerOwners {
   }
 
   /**
-   * Calls a consumer where it runs. Gives undefined if it does not, or does not answer for some seconds; `upTo` may take
-   * any time.
+   * Calls a consumer where it runs. Returns undefined if it does not, or does not answer for some seconds; `upTo` may take any
+   * time.
    */
   async ask<N extends keyof Running>(
     name: string,
@@ -237,7 +238,7 @@ export class ConsumerOwners {
   async #askHere(name: string, request: ConsumerRequest): Promise<OwnerReply> {
     const call = this.#taken.get(name)?.call
     if (call === undefined) return undefined
-    // An owner knows these questions by the member `given`, which is dropped on the way between nodes if it is undefined.
+    // An owner recognizes these requests by the member `given`, which is dropped on the way between nodes if it is undefined.
     const answer = Promise.resolve(call.ask?.({ ...request, given: request.given })).catch(
       (error: unknown) => {
         // One that cannot save has lost the name, and does not run any more.

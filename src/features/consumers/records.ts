@@ -16,13 +16,13 @@ export interface ConsumerRecord {
   readonly ahead?: readonly number[] | undefined
   readonly order: Order
   readonly filters: readonly CheckedFilter[]
-  /** Number of events up to the place that retention rules had hidden before the consumer came to them. */
+  /** Number of events up to the checkpoint that retention rules had hidden before the consumer came to them. */
   readonly missed?: number | undefined
   /** Whether it has ever been at the end of the log, so that what it misses is news. */
   readonly hasCaughtUp?: boolean | undefined
   /** Differs after each reset. Records of keys belong to the consumer only if theirs is the same. */
   readonly since: string
-  /** Who runs it from another process, until that closes it. The next writer leaves it to that one. */
+  /** The owner that runs it from another process, until that closes it. The next writer leaves it to that owner. */
   readonly holder?: Owner | undefined
   /** Is there while a crash of the run may be the fault of an event. */
   readonly run?: RunMarker | undefined
@@ -30,7 +30,7 @@ export interface ConsumerRecord {
 
 /** One call of `consume()`. */
 export interface Owner {
-  /** Tells it from all others. */
+  /** The owner's id, which distinguishes it from all others. */
   readonly holding: string
   readonly host: string
   readonly pid: number
@@ -60,7 +60,7 @@ export function encodeKey(record: KeyRecord, since: string): Uint8Array {
   return encodeRecord(stored)
 }
 
-/** Gives undefined for a record from before a reset. */
+/** Returns undefined for a record from before a reset. */
 function decodeKey(bytes: Uint8Array, present: string): KeyRecord | undefined {
   const { counted, isAlone, hadSecondChance, since, ...rest } = decodeRecord(bytes) as StoredKey
   if (since !== present) return undefined

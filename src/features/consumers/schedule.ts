@@ -1,17 +1,17 @@
-// The schedule of a consumer: which event is handled next, and up to where everything is done. It knows no store, no
-// promise and no clock.
+// The schedule of a consumer: which event is handled next, and up to where everything is done. It knows no store, no promise
+// and no clock.
 //
-// Events come in the order of the log, and those of a key are handled in that order. A key that takes long is set aside:
-// the place moves past it, and its events leave memory, to be read again when their turn comes.
+// Events come in the order of the log, and those of a key are handled in that order. A key that takes long is set aside: the
+// checkpoint moves past it, and its events leave memory, to be read again when they are due.
 import { type HeldEvent, Key, type KeyRecord, type Positioned } from './key.js'
 
 /** Events in memory from which on no more are taken from the log. */
 const MOST_HELD = 1024
 /** Handlers of keys that were set aside, which run beside the others. */
 const MOST_BESIDE = 64
-/** Keys that are aside and not parked. With more, the place waits for the others. */
+/** Keys that are aside and not parked. With more, the checkpoint waits for the others. */
 const MOST_ASIDE = 1024
-/** Done events after the place that are remembered. Any others come again when the consumer starts again. */
+/** Done events after the checkpoint that are remembered. Any others come again when the consumer starts again. */
 const MOST_AHEAD = 4096
 
 export class Schedule<E extends Positioned> {
@@ -25,7 +25,7 @@ export class Schedule<E extends Positioned> {
   /** Events from the first open one on, in the order of the log. Those before #first are done. */
   readonly #held: HeldEvent<E>[] = []
   #first = 0
-  /** Positions of done events that the place has not passed, because an earlier event is open. */
+  /** Positions of done events that the checkpoint has not passed, because an earlier event is open. */
   readonly #doneAhead: Set<number>
   #upTo: number
   #running = 0
@@ -85,7 +85,7 @@ export class Schedule<E extends Positioned> {
     return this.#running + this.#retriesRunning > 0
   }
 
-  /** Positions after the place that are done. */
+  /** Positions after the checkpoint that are done. */
   get ahead(): readonly number[] {
     const { place } = this
     for (const position of this.#doneAhead) if (position <= place) this.#doneAhead.delete(position)
@@ -143,7 +143,7 @@ export class Schedule<E extends Positioned> {
     let key = this.#keys.get(name)
     if (key?.isAside) {
       key.seen = Math.max(key.seen, event.position)
-      // The place moves past the event, so the key needs a record.
+      // The checkpoint moves past the event, so the key needs a record.
       if (!key.isSaved) this.#changed.add(key)
       return
     }
@@ -163,7 +163,7 @@ export class Schedule<E extends Positioned> {
   }
 
   /**
-   * Gives the next key to be handled, if a handler is free. Keys that are aside come first, unless `isAsideLast`. They may
+   * Returns the next key to be handled, if a handler is free. Keys that are aside come first, unless `isAsideLast`. They may
    * have no event in memory: `load` it.
    */
   take(isAsideLast = false): Key<E> | undefined {
@@ -186,7 +186,7 @@ export class Schedule<E extends Positioned> {
     }
   }
 
-  /** Puts events of a running key that is aside into memory. Gives whether there is one to be handled. */
+  /** Puts events of a running key that is aside into memory. Returns whether there is one to be handled. */
   load(key: Key<E>, events: readonly E[], readTo: number): boolean {
     key.events = events.map((event) => ({ event, isOpen: false }))
     key.readTo = readTo
@@ -275,8 +275,8 @@ export class Schedule<E extends Positioned> {
   }
 
   /**
-   * Sets keys aside whose next event was begun at `since` or earlier. Gives the time at which the oldest of the others
-   * was begun.
+   * Sets keys aside whose next event was begun at `since` or earlier. Returns the time at which the oldest of the others was
+   * begun.
    */
   setAside(since: number): number | undefined {
     let oldest: number | undefined
@@ -324,7 +324,7 @@ export class Schedule<E extends Positioned> {
     else this.#running--
   }
 
-  /** Gives the keys whose records have changed since the last call. */
+  /** Returns the keys whose records have changed since the last call. */
   takeChanged(): Key<E>[] {
     const changed = [...this.#changed].filter((key) => key.state !== 'done' || key.isSaved)
     this.#changed.clear()

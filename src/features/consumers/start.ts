@@ -1,4 +1,4 @@
-// Starts a consumer whose name this process holds.
+// Starts a consumer whose name this process owns.
 
 import { invalidArgument } from '../../base/errors.js'
 import { RESERVED_PREFIX } from '../../log/append/reserved.js'
@@ -30,6 +30,7 @@ export interface Job {
   readonly options: CheckedConsumerOptions
   /** Where a new consumer begins. */
   readonly start: FollowStart
+  /** The owner that runs it. */
   readonly holder: Owner
 }
 
@@ -106,15 +107,15 @@ export async function prepare(
   return { origin, filters, handler, options, record, schedule, crashes, finished, save }
 }
 
-/** Throws if the log does not have the place where to begin. */
+/** Throws if the log does not have the starting checkpoint. */
 export async function checkStart({ session }: StoreContext, start: FollowStart): Promise<void> {
-  // The first step of a follower compares its place with the log. This one finds nothing.
+  // The first step of a follower compares its checkpoint with the log. This one finds nothing.
   const follower = new Follower(session, [], start)
   await follower.next()
   follower.close()
 }
 
-/** Gives the place where to begin, as the state log has it. */
+/** Returns the starting checkpoint from the state log. */
 export async function checkpointOf(
   { session }: StoreContext,
   start: FollowStart,

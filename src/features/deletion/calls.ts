@@ -1,4 +1,4 @@
-// The calls of the writer about deletions, retention rules and compaction.
+// Declares the writer calls for deletions, retention rules and compaction.
 import type { CheckedRule } from '../../log/state/rule-records.js'
 import type { Call, CallDeclaration } from '../../log/writer.js'
 import type { Compacted, Deleted, Progress } from '../../types/index.js'

@@ -1,5 +1,5 @@
-// Compaction: takes what readers do not see any more out of the files. The engine does it, but for saved states, of which
-// only the folds know what they contain.
+// Compaction: purges from the files what readers no longer see. The engine does the work, except for saved states, whose
+// contents only the folds know.
 
 import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { parseJson } from '../../base/platform.js'
@@ -146,8 +146,8 @@ async function compactFiles(
 }
 
 /**
- * Removes the saved states of events that were deleted or redacted since. Gives their bytes. The others over queries get the
- * number of deletions of now, because nobody can tell what a removed event matched.
+ * Removes the saved states of events that were deleted or redacted since. Returns their bytes. The others over queries get the
+ * current deletion epoch, because nobody can tell what a removed event matched.
  */
 async function removeOutdatedStates(
   open: DeletionContext,

@@ -1,4 +1,4 @@
-// Deletions and redactions: what to hide is checked and packed here, and decided by the engine.
+// Deletions and redactions: what to hide is validated and packed here, and decided by the engine.
 
 import { stat } from 'node:fs/promises'
 import { afterAppend, fromNative, invalidArgument, mayBeWritten } from '../../base/errors.js'
@@ -55,7 +55,7 @@ export async function redactEvents(
   return tracedUnlessDry(open, 'redact', fields, () => hide(open, subject, fields, names.sort()))
 }
 
-/** Tells listeners of the work, unless it changes nothing. */
+/** Traces the work, unless it changes nothing. */
 function tracedUnlessDry(
   { path }: StoreContext,
   kind: 'delete' | 'redact',
@@ -204,7 +204,7 @@ function uuidBytes(id: unknown): Uint8Array {
   return bytes
 }
 
-/** Keeps an archive from taking the place of an older one. */
+/** Keeps an archive from replacing an older one. */
 async function refuseExisting(path: string): Promise<void> {
   const found = await stat(path).catch((error: NodeJS.ErrnoException) => {
     if (error.code !== 'ENOENT') throw error

@@ -1,4 +1,4 @@
-// The space of what retention rules have hidden. It comes back beside the application of rules, which never waits for it.
+// Reclaims the space of expired events. This runs beside the application of retention rules, which never waits for it.
 import { now } from '../../base/platform.js'
 import type { Session } from '../../log/read/session.js'
 import type { StateLog } from '../../log/state/state-log.js'

@@ -10,7 +10,7 @@ import type { Deleted } from '../../types/index.js'
 import type { StateRecord } from '../folds/state-records.js'
 import { isOutdated } from '../snapshots/outdated.js'
 
-/** Gives the saved states of read models that are of use, and alone have events that rules have hidden. */
+/** Returns the saved states of read models that are of use, and alone have events that rules have hidden. */
 export async function modelsAtRisk({
   session,
   state,
@@ -28,7 +28,7 @@ export async function modelsAtRisk({
   return heads
 }
 
-/** Tells of a deletion which of these states are lost with it. A dry run says with `wouldChange` which would be. */
+/** Adds to a deletion's result which of these states are lost with it. A dry run uses `wouldChange` to say which would be. */
 export async function withLostModels(
   { session }: StoreContext,
   deleted: Deleted,

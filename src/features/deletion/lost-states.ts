@@ -13,10 +13,10 @@ interface AtRisk {
   readonly changed: readonly (readonly [fact: string, version: number])[]
 }
 
-/** A deletion as the engine tells of it. */
+/** A deletion as the engine reports it. */
 export type DeletedWithRisk = Deleted & { readonly atRisk: readonly AtRisk[] }
 
-/** Tells of a deletion which states are lost with it, or would be if it is a dry run. */
+/** Reports which states are lost with a deletion, or would be in a dry run. */
 export async function withLostStates(
   open: StoreContext,
   { atRisk, ...deleted }: DeletedWithRisk,

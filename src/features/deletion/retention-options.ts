@@ -1,4 +1,4 @@
-// Retention rules, checked.
+// Validates retention rules.
 
 import { invalidArgument } from '../../base/errors.js'
 import { integer, oneOf, readFields } from '../../base/validate/options.js'

@@ -33,7 +33,7 @@ const inUse = new WeakMap<Session, RetentionRules>()
 
 /** What needs events before a rule hides them. */
 export interface Readers {
-  /** Hides the events that a rule has found and that nobody needs any more. Gives their number. */
+  /** Hides the events that a rule has found and that nobody needs any more. Returns their number. */
   hide(rule: string, expiry: NativeExpiry): Promise<number>
 }
 
@@ -56,7 +56,7 @@ export function retentionOf({ session, state, writer, order, ownModels }: StoreC
 
 /** The rules where the store is written. */
 export class RetentionRules {
-  /** Set on a node. Gives whether it may apply rules now. */
+  /** Set on a node. Returns whether it may apply rules now. */
   isFit: (() => Promise<boolean>) | undefined
   readonly #session: Session
   readonly #info: StoreInfo
@@ -118,7 +118,7 @@ export class RetentionRules {
     this.#next = { timer, dueAt }
   }
 
-  /** Timers must not keep the rules. Otherwise a store that was forgotten could not be collected. */
+  /** Timers must not keep the rules. Otherwise an abandoned store could not be collected. */
   static #weakly(rules: WeakRef<RetentionRules>): () => void {
     return () => {
       const kept = rules.deref()
@@ -127,8 +127,8 @@ export class RetentionRules {
   }
 
   /**
-   * Changes what rules rest on, while none is applied. An application in the background ends after its step, and begins
-   * again later.
+   * Changes what rules depend on, while none is applied. An application in the background ends after its step, and begins again
+   * later.
    */
   whileAtRest<T>(change: () => Promise<T>): Promise<T> {
     this.#changes++
@@ -136,7 +136,7 @@ export class RetentionRules {
     return this.#mutex.run(change)
   }
 
-  /** Notes that another node has changed a rule, or what rules rest on. */
+  /** Notes that another node has changed a rule, or what rules depend on. */
   noteChange(): void {
     this.#changes++
     this.begin()
@@ -250,7 +250,7 @@ export class RetentionRules {
   }
 }
 
-/** Gives the time after which a rule is applied again. */
+/** Returns the time after which a rule is applied again. */
 function pauseOf({ maxAgeMs = TIMES_AN_AGE * HOUR_MS }: CheckedRule): number {
   return Math.min(Math.max(maxAgeMs / TIMES_AN_AGE, MINUTE_MS), 24 * HOUR_MS)
 }

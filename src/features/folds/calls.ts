@@ -1,4 +1,4 @@
-// The calls of the writer about the states of folds, and about read models.
+// Declares the writer calls for fold states and read models.
 import type { CheckedFilter } from '../../log/read/filter.js'
 import type { CopiedState, StateKey } from '../../log/state/saved-states.js'
 import type { Call, CallDeclaration } from '../../log/writer.js'
@@ -8,6 +8,7 @@ export interface EncodedState {
   readonly key: StateKey
   readonly fold: string
   readonly bytes: Uint8Array
+  /** The position that it depends on. */
   readonly restsOn: number
 }
 

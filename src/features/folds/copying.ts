@@ -1,11 +1,11 @@
-// Copies states as they are saved. A copy has plain objects in the place of instances of classes, without a word, so each
-// state is looked through. That takes about as long as copying it.
+// Copies states as they are saved. A copy silently turns class instances into plain objects, so each state is scanned. That
+// takes about as long as copying it.
 import { isDeepStrictEqual, types } from 'node:util'
 import { deserialize, serialize } from 'node:v8'
 
 const { getOwnPropertyDescriptor, getOwnPropertySymbols, getPrototypeOf, hasOwn, keys } = Object
 
-/** Levels of objects that are looked through without a list of those that were seen. */
+/** Levels of objects that are scanned without a list of those that were seen. */
 const LEVELS = 100
 
 /** Copies a state. Throws what `structuredClone()` throws, and an error that says what would come back as something else. */
@@ -20,12 +20,12 @@ export function copied(state: unknown): Buffer {
 }
 
 interface Search {
-  /** Number of objects that may still be looked at without a list. */
+  /** Number of objects that may still be visited without a list. */
   left: number
   readonly seen: Set<object> | undefined
 }
 
-/** The answer of a search that needs a list of what was seen: objects are in several places, or within themselves. */
+/** The result of a search that needs a list of what was seen: objects are in several places, or within themselves. */
 const AGAIN = ' '
 
 /** Says what a copy of an object would change; undefined if nothing. */

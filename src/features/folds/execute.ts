@@ -1,4 +1,4 @@
-// Decisions that rest on a state: load it, decide, and append only if nothing has changed meanwhile.
+// Command handling: loads a state, decides, and appends only if nothing has changed meanwhile.
 
 import { describe, isRecord } from '../../base/describe.js'
 import { afterAppend, invalidArgument, TetralogError } from '../../base/errors.js'
@@ -40,7 +40,7 @@ interface CheckedOptions {
   readonly append: Pick<AppendOptions, 'unless' | 'durability'>
 }
 
-/** Gives the function `execute` of a store. It can be taken off it. */
+/** Returns the function `execute` of a store. It can be taken off it. */
 export function executeOn<Events extends EventType>(
   open: StoreContext,
   idempotencyKeyOf: IdempotencyKeyOf = idempotencyKeyOfCommand,
@@ -129,7 +129,8 @@ async function decideUntilStored<S, E extends EventType>(
   const refuseOtherLog = open.session.guardLog()
   const first = await earlier()
   if (first) return { ...(await load()), receipt: first }
-  // Nobody judges a decision that appends nothing. On a node it counts only if the copy had all that was stored before the call.
+  // Nothing validates a decision that appends nothing. On a node it counts only if the copy had all that was stored before the
+  // call.
   let catchUp = open.session.catchUp
   const isStale = async ({ place }: Placed<S>): Promise<boolean> => {
     const once = catchUp
@@ -180,7 +181,7 @@ async function decideUntilStored<S, E extends EventType>(
   }
 }
 
-/** Gives the events of a decision. With an entity they are all of this one. */
+/** Returns the events of a decision. With an entity they are all of this one. */
 function decided(decision: unknown, entity: string | undefined): readonly unknown[] {
   if (decision === undefined) return []
   const events: readonly unknown[] = Array.isArray(decision) ? decision : [decision]

@@ -1,12 +1,12 @@
-// Tells the states of one fold from those of another one that has its name: by the shape of the first state, and within a
-// process by the functions. Nothing else of a fold is the same in every process: its text depends on compilers.
+// A fold's fingerprint distinguishes its states from those of another fold with the same name: by the shape of the first state,
+// and within a process by the functions. Nothing else of a fold is the same in every process: its text depends on compilers.
 
 import type { FoldFingerprint, SavedHead } from '../../log/state/saved-states.js'
 import type { EventType, Fold } from '../../types/index.js'
 
 /** Stands for this process, or this thread of it. */
 const here = crypto.randomUUID()
-/** Most texts of functions that are told apart. A program that makes ever new ones shares the last number. */
+/** The maximum number of function texts that are distinguished. A program that makes ever new ones shares the last number. */
 const MAX_TEXTS = 1000
 const texts = new Map<string, number>()
 /** Folds are often made once and used for ever. */
@@ -28,7 +28,7 @@ export function fingerprintOf<S, E extends EventType>(
 
 export const OTHER_FUNCTIONS = 'a fold with other functions has saved it under the same name'
 
-/** Says why a state may not be the one that the fold would make of the same events; undefined if nothing tells. */
+/** Returns why a state may not be the one that the fold would make of the same events; undefined if nothing suggests that. */
 export function doubtAbout(saved: SavedHead['madeBy'], own: FoldFingerprint): string | undefined {
   if (saved === undefined || saved === 'program' || saved === own) return undefined
   if (saved.functions !== own.functions && saved.functions.startsWith(here)) {

@@ -1,4 +1,4 @@
-// Folds, checked and applied.
+// Validates and applies folds.
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { integer } from '../../base/validate/options.js'
@@ -11,7 +11,7 @@ import { copied } from './copying.js'
 
 const MAX = Number.MAX_SAFE_INTEGER
 
-/** Gives a fold. It may be an instance of a class, so its functions are called as its methods. */
+/** Returns a fold. It may be an instance of a class, so its functions are called as its methods. */
 export function checkFold<S, E extends EventType>(fold: Fold<S, E>): Fold<S, E> {
   // A function has a method `apply` too.
   if (typeof fold !== 'object' || fold === null) {
@@ -111,7 +111,7 @@ export function applyEvents<S, E extends EventType>(
   })
 }
 
-/** Refuses the number of `(list, event) => list.push(event)`, which would take the place of the list. */
+/** Refuses the number of `(list, event) => list.push(event)`, which would replace the list. */
 function refuseByproduct<S, E extends EventType>(fold: Fold<S, E>, last: S, next: unknown): void {
   // A fold that begins without an object may mean it, as one whose state is false or an order.
   if (!isObject(last) || !isObject(fold.initial())) return

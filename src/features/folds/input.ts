@@ -1,5 +1,5 @@
-// The events that a state is made of: those of an entity, or all that match filters. Each has places between its events,
-// and a condition that fails an append if it has gone on from a place.
+// The input of a state: the events of an entity, or all that match filters. Each input has offsets between its events, and a
+// condition that fails an append if the input has advanced past an offset.
 
 import { describe } from '../../base/describe.js'
 import { hasCode, historyHidden, invalidArgument, type TetralogError } from '../../base/errors.js'
@@ -20,13 +20,13 @@ import { REFUSE_LOST_STATE } from './calls.js'
 /** Where a read of events ends, and what stops it. */
 export type Bounds = Pick<Window, 'asOf' | 'limit' | 'signal'>
 
-/** A state, and the place of its input up to which it goes. */
+/** A state, and the offset of its input up to which it goes. */
 export interface Placed<S> {
   readonly state: S
   readonly place: number
 }
 
-/** The place that a read has reached, and the position of the newest event up to there. */
+/** The offset that a read has reached, and the position of the newest event up to there. */
 export interface Reached {
   readonly place: number
   readonly position: number
@@ -37,17 +37,17 @@ export interface FoldInput<E extends EventType> {
   readonly key: string
   /** The facts that the state is about, if these are not all. */
   readonly facts: readonly string[] | undefined
-  /** Reads the events after a place. -1 is the place before all events. */
+  /** Reads the events after an offset. -1 is the offset before all events. */
   read(place: number, bounds: Bounds): Cursor<RecordedEvent<E>> | Promise<Cursor<RecordedEvent<E>>>
-  /** Gives the place after a read that has ended. */
+  /** Returns the offset after a read that has ended. */
   placeAfter(
     place: number,
     cursor: Cursor<RecordedEvent<E>>,
     last: RecordedEvent<E> | undefined,
   ): Reached | Promise<Reached>
-  /** Whether the log had reached a place when it ended with a position. */
+  /** Whether the log had reached an offset when it ended with a position. */
   isWithin(place: number, asOf: number): boolean | Promise<boolean>
-  /** Gives the error for events after a place that a state needs and that only retention rules hide, or that are lost. */
+  /** Returns the error for events after an offset that a state needs and that only retention rules hide, or that are lost. */
   hiddenAfter(
     place: number,
     bounds: Bounds,
@@ -55,13 +55,13 @@ export interface FoldInput<E extends EventType> {
   ): Promise<TetralogError | undefined>
   /** Names the snapshots of a fold. */
   stateKey(fold: string): StateKey
-  /** Makes an append fail if there are events after a place. */
+  /** Makes an append fail if there are events after an offset. */
   condition(place: number): Pick<AppendOptions, 'expect' | 'unless'>
   /** Whether an append has failed because of that condition. */
   isConflict(error: TetralogError): boolean
 }
 
-/** The events of an entity. Its places are versions. */
+/** The events of an entity. Its offsets are versions. */
 export class EntityInput<E extends EventType> implements FoldInput<E> {
   readonly entity: string
   readonly facts: readonly string[] | undefined
@@ -137,7 +137,7 @@ export class EntityInput<E extends EventType> implements FoldInput<E> {
     return new Cursor(eventRequest<E>(this.#open.session, window, spec))
   }
 
-  /** Gives the position of the first event after a version. */
+  /** Returns the position of the first event after a version. */
   async #startAfter(version: number, { asOf }: Bounds): Promise<number> {
     if (version < 0) return 0
     const bounds = asOf === undefined ? {} : { asOf }
@@ -145,7 +145,7 @@ export class EntityInput<E extends EventType> implements FoldInput<E> {
     return next?.[0]?.position ?? Number.MAX_SAFE_INTEGER
   }
 
-  /** Gives the place after the newest event of any fact, because the expected version covers all of them. */
+  /** Returns the offset after the newest event of any fact, because the expected version covers all of them. */
   async #newest(reached: Reached, asOf: number): Promise<Reached> {
     const newest = await this.#stream({ asOf, backwards: true, limit: 1 }).pull()
     const { version: place = -1, position = -1 } = newest?.[0] ?? {}
@@ -158,7 +158,7 @@ export class EntityInput<E extends EventType> implements FoldInput<E> {
   }
 }
 
-/** The events that match filters. Its places are positions. */
+/** The events that match filters. Its offsets are positions. */
 export class MatchInput<E extends EventType> implements FoldInput<E> {
   readonly facts: readonly string[] | undefined
   /** The filters of the events that the state is made of. */

@@ -48,7 +48,7 @@ export async function loadState<S, E extends EventType>(
     }
     if (hidden !== undefined && !partial) throw hidden
   }
-  // An older state must not take the place of a newer one, nor a partial one that of a whole one.
+  // An older state must not replace a newer one, nor a partial one a complete one.
   if (bounds.asOf === undefined && hidden === undefined) {
     keepState(open, fold, input, next, snapshot?.unsaved ?? 0, { forgettings, expiries })
   }

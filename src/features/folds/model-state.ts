@@ -111,7 +111,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
   async add(events: number): Promise<void> {
     this.#unsaved += events
     const isTime = this.#open.time.now() - this.#savedAt >= SAVE_MS && now() >= this.#restsUntil
-    // Retention rules tell if a state cannot be saved, and else only time is lost.
+    // Retention rules report it if a state cannot be saved, and else only time is lost.
     if (isTime && isDue(this.#fold, this.#unsaved)) await this.#save(false).catch(() => {})
   }
 
@@ -142,7 +142,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
     return undefined
   }
 
-  /** Its beginning may wait for the node that asks this, so it is repeated in the place of being waited for. */
+  /** Its beginning may wait for the node that asks this, so it is repeated instead of awaited. */
   async #pass(position: number): Promise<void> {
     if (this.#hasBegun) await this.#projection.reach(position)
     else this.#isOvertaken = true
@@ -247,7 +247,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
     }
   }
 
-  /** Copies a state, and gives a function that saves the copy. */
+  /** Copies a state, and returns a function that saves the copy. */
   #copy(key: StateKey, placed: Placed<S>, forgettings: number): () => Promise<void> {
     const startedAt = now()
     let copy: CopiedState

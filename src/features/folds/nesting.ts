@@ -1,5 +1,5 @@
-// Decisions that are asked for within a decision on the same thing. The first one would wait for the second, find that its
-// state is outdated, and begin again.
+// Detects a decision that is nested in a decision on the same thing. The outer one would wait for the inner, find its state
+// outdated, and begin again.
 import { invalidArgument } from '../../base/errors.js'
 import type { DecisionLocks } from '../../log/decision-locks.js'
 
@@ -38,8 +38,8 @@ export async function decideAs<T>(one: Deciding, decide: () => T | Promise<T>): 
 }
 
 /**
- * Refuses a decision whose turn has come although one that asked for it, on the same thing, still waits, and has been
- * outdated before.
+ * Refuses a decision that got the lock although one that asked for it, on the same thing, still waits, and has been outdated
+ * before.
  */
 export function refuseNested(
   within: Deciding | undefined,

@@ -6,7 +6,7 @@ const PROGRESS_MS = 100
 
 export type OnProgress = NonNullable<ProjectOptions['onProgress']>
 
-/** Tells how many of the events that were there at the beginning have been applied. */
+/** Reports how many of the events that were there at the beginning have been applied. */
 export class CatchingUp {
   readonly #head: number
   readonly #onProgress: OnProgress

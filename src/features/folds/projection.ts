@@ -1,4 +1,4 @@
-// States that follow the log in this process.
+// Projections: states that follow the log in this process.
 import { inspect } from 'node:util'
 import { closed, projectionClosed } from '../../base/errors.js'
 import { inPresentContext } from '../../base/loop/context.js'
@@ -84,7 +84,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
     }
     this.#saved = new ModelState(open, fold, input, progressing, options.partial === true)
     this.stopped = this.#run(options)
-    // The state and upTo() tell the error too, so it must not count as an unhandled rejection.
+    // The state and upTo() report the error too, so it must not count as an unhandled rejection.
     this.stopped.catch(() => {})
   }
 

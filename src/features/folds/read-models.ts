@@ -1,5 +1,5 @@
-// Read models are kept whole: before a retention rule hides events, each state that project() makes of them has them, and
-// is saved if it has a name. A rule spares the events that a state still lacks.
+// Read models are kept complete: before a retention rule hides events, each state that project() makes of them has them, and is
+// saved if it has a name. A rule spares the events that a state still lacks.
 
 import { modelHistoryHidden, type TetralogError } from '../../base/errors.js'
 import { Mutex } from '../../base/loop/mutex.js'
@@ -52,7 +52,7 @@ export class ReadModels {
     this.records = new StateRecords(session, state, time)
   }
 
-  /** Adds a read model that runs. Gives a function that takes it out, with what has stopped it. */
+  /** Adds a read model that runs. Returns a function that takes it out, with what has stopped it. */
   add(model: RunningModel): (error: string | undefined) => void {
     this.#running.add(model)
     return (error) => {
@@ -116,7 +116,7 @@ export class ReadModels {
       })
       // Rules spare the events of one that has no record.
       const settled = noted.catch(() => {})
-      // Reads do not wait for a journal that is away.
+      // Reads do not wait for a journal that is unavailable.
       await (this.#info.isNode ? within(NOTING_MS, settled, undefined) : settled)
     })
   }
@@ -134,7 +134,7 @@ export class ReadModels {
     return parts === undefined || !isPartOf(key, parts, name)
   }
 
-  /** Hides the events that a rule has found, but for those that a read model still lacks. Gives their number. */
+  /** Hides the events that a rule has found, but for those that a read model still lacks. Returns their number. */
   hide(rule: string, expiry: NativeExpiry): Promise<number> {
     return this.#mutex.run(async () => {
       await this.#prepare(rule, expiry)
@@ -212,7 +212,7 @@ export class ReadModels {
     })
   }
 
-  /** Gives the error for a state over a query that cannot be made again, because rules have hidden events that it had. */
+  /** Returns the error for a state over a query that cannot be made again, because rules have hidden events that it had. */
   async lossOf(key: StateKey, hasState: boolean): Promise<TetralogError | undefined> {
     if (!this.#session.native.hasExpired) return undefined
     const record = this.#info.readOnly
@@ -257,7 +257,7 @@ export class ReadModels {
   }
 }
 
-/** Gives the newest event that is about to be hidden and that a read model is about. */
+/** Returns the newest event that is about to be hidden and that a read model is about. */
 async function newest(
   expiry: NativeExpiry,
   filters: readonly CheckedFilter[],

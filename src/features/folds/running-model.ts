@@ -13,7 +13,7 @@ const SOON_MS = 5000
 
 export type ModelRequest =
   | { readonly to: 'tell' }
-  /** Passes the deletions so far, before a compaction removes the events by which that could be told. */
+  /** Passes the deletions so far, before a compaction removes the events by which that could be determined. */
   | { readonly to: 'renew' }
   /** Applies everything up to a position, and with `keep` saves the state too. */
   | { readonly to: 'reach' | 'keep'; readonly position: number }

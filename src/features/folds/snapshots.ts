@@ -36,7 +36,7 @@ export interface Snapshot<S> extends Placed<S> {
   readonly unsaved: number
 }
 
-/** Gives the newest snapshot of a fold, if it contains no event after `asOf`. */
+/** Returns the newest snapshot of a fold, if it contains no event after `asOf`. */
 export async function newestSnapshot<S, E extends EventType>(
   open: StoreContext,
   fold: Fold<S, E>,
@@ -67,7 +67,7 @@ export async function newestSnapshot<S, E extends EventType>(
   return state === undefined ? undefined : { state, place, unsaved }
 }
 
-/** Gives the newest snapshot of a fold in the state log, whatever was made in this process. */
+/** Returns the newest snapshot of a fold in the state log, whatever was made in this process. */
 export async function savedSnapshot<S, E extends EventType>(
   open: StoreContext,
   fold: Fold<S, E>,
@@ -89,7 +89,7 @@ function isOwn<S, E extends EventType>(
   return isSame && saved.madeBy === fingerprintOf(fold, session.hasUpcast)
 }
 
-/** Gives a saved state, which `upgrade` may have to change, or `undefined` if it cannot be used. */
+/** Returns a saved state, which `upgrade` may have to change, or `undefined` if it cannot be used. */
 async function stateOfToday<S, E extends EventType>(
   open: StoreContext,
   fold: Fold<S, E>,
@@ -108,7 +108,7 @@ async function stateOfToday<S, E extends EventType>(
     doubtAbout(madeBy, fingerprintOf(fold, open.session.hasUpcast)) ??
     (hasMore ? 'the fold was about other facts then' : undefined)
   if (doubt === undefined) return state as S
-  // The events tell what is right, unless some are gone for good.
+  // The events are the source of truth, unless some are gone for good.
   const isLast = (await input.hiddenAfter(-1, {}, fold.name)) !== undefined
   warnOfDoubt(fold.name ?? '', doubt, isLast)
   return isLast ? (state as S) : undefined
@@ -123,7 +123,7 @@ export function isDue<S, E extends EventType>(fold: Fold<S, E>, events: number):
 export interface Made<S> extends Placed<S> {
   /** Number of these events. */
   readonly count: number
-  /** The position of the newest event that it rests on. */
+  /** The position of the newest event that it depends on. */
   readonly position: number
 }
 
@@ -162,7 +162,7 @@ export function keepState<S, E extends EventType>(
   }
 }
 
-/** Tells once that the states of a fold cannot be saved. */
+/** Warns once that the states of a fold cannot be saved. */
 export function warnUnsaved(fold: string, { message }: Error): void {
   const reason = message.replace(/\.$/, '')
   const advice = 'All events are applied each time.'
@@ -205,12 +205,12 @@ export function copyState<S, E extends EventType>(
   return { head, state: copied(state) }
 }
 
-/** Tells once that a state is not taken as it is, or that it has to be. */
+/** Warns once that a state is not taken as it is, or that it has to be. */
 export function warnOfDoubt(fold: string, doubt: string, isUsed: boolean): void {
   const advice = isUsed
     ? 'It is used all the same, because retention rules have hidden events that only it has: raise the revision of the fold, and give it an upgrade'
     : 'It is made anew from the events: give each fold a name of its own, and raise the revision of one that has changed'
-  // Changes of a release are mended by making the state anew, but two folds would go on doing so.
+  // Changes of a release are corrected by rebuilding the state, but two folds would go on doing so.
   if (isUsed || doubt === OTHER_FUNCTIONS) {
     warnOnce(
       'TETRALOG_FOLD_CHANGED',

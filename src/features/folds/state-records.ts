@@ -1,5 +1,5 @@
-// What is known of each saved state over a query. It stands beside the states, because these may be large, and tells what
-// was lost when one of them is gone.
+// A record of each saved state over a query. It is stored beside the states, because these may be large, and shows what was
+// lost when one of them is gone.
 
 import type { Time } from '../../base/loop/time.js'
 import { type CheckedFilter, EVERYTHING } from '../../log/read/filter.js'
@@ -69,7 +69,7 @@ export class StateRecords {
     this.#time = time
   }
 
-  /** Gives all records. Only the process that writes the store may ask for them, because only it changes them. */
+  /** Returns all records. Only the process that writes the store may ask for them, because only it changes them. */
   all(): Promise<ReadonlyMap<StateKey, StateRecord>> {
     return this.#load()
   }
@@ -80,7 +80,7 @@ export class StateRecords {
     return bytes && (decodeRecord(bytes) as StateRecord)
   }
 
-  /** Changes a record. `change` gets the one of now, and gives the next one. */
+  /** Changes a record. `change` gets the one of now, and returns the next one. */
   async update(
     key: StateKey,
     change: (record: StateRecord | undefined) => StateRecord | undefined,

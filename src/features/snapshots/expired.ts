@@ -10,8 +10,8 @@ import { type Needing, ruleRecords } from '../../log/state/rule-records.js'
 import type { NativeNeeds } from '../../native/binding.js'
 
 /**
- * Gives the newest version later than `after`, and up to the position `asOf`, that only a retention rule hides; -1 if
- * there is none. What somebody has deleted does not count.
+ * Returns the newest version later than `after`, and up to the position `asOf`, that only a retention rule hides; -1 if there
+ * is none. What somebody has deleted does not count.
  */
 export async function newestExpired(
   { native }: Session,
@@ -29,7 +29,7 @@ export async function newestExpired(
   }
 }
 
-/** Gives the same of events without which a state would be another one: docs/internals/folds.md says which these are. */
+/** Returns the same of events without which a state would be another one: docs/internals/folds.md says which these are. */
 export async function newestNeeded(
   open: Pick<StoreContext, 'session' | 'state'>,
   entity: string,

@@ -1,5 +1,5 @@
-// Saved states that deletions have left good get the number of deletions of now before a compaction, because nobody can
-// tell afterwards what a removed event matched.
+// Before a compaction, saved states that deletions have left valid get the current deletion epoch, because afterwards it is
+// unknown what a purged event matched.
 import type { Session } from '../../log/read/session.js'
 import { decodeHead, entityOfState, renewedState } from '../../log/state/saved-states.js'
 import type { StateLog } from '../../log/state/state-log.js'

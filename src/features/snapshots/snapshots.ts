@@ -140,7 +140,7 @@ async function* entries(
 /** The engine's name of the value that a node's rule sets whenever it hides events. */
 const EXPIRY = 'expiry'
 
-/** Deletes snapshots where the store is written, because retention rules rest on them. Gives their number. */
+/** Deletes snapshots where the store is written, because retention rules depend on them. Returns their number. */
 export function deleteSnapshots(
   open: SnapshotContext,
   which: SnapshotSelection,

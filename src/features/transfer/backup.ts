@@ -30,7 +30,8 @@ async function copy(
       "copies the store's files, which are the server's: run 'tetralog backup' on its machine",
     )
   }
-  // Without their places, the copy would do again what they have done last. One that cannot save its place tells its owner.
+  // Without the consumers' checkpoints, the copy would repeat their most recent work. One that cannot save its checkpoint
+  // notifies its owner.
   const earlier = order.settled()
   await writer.call(SAVE_CONSUMERS, undefined)
   await Promise.all([earlier, queue.handedOver()])

@@ -37,7 +37,7 @@ const COMMON = [
   'data',
   'data_base64',
 ]
-/** Attributes of an export, which its sequence tells from those of other producers. */
+/** Attributes of an export, which its sequence distinguishes from those of other producers. */
 const OWN = [
   'scope',
   'clock',
@@ -254,7 +254,7 @@ function payloadOf(
   return { payload: kind === PAYLOAD_KIND.text ? text : Buffer.from(text), contentType }
 }
 
-/** Gives the metadata of an export, with the attributes that have no other place here. */
+/** Returns the metadata of an export, with the attributes that map to no other field. */
 function metadataOf({ metadata, metadatabase64 }: Attributes, others: Attributes): unknown {
   const hasOthers = Object.keys(others).length > 0
   if (metadatabase64 !== undefined) return bytesOfBase64(metadatabase64, 'metadatabase64')
@@ -267,7 +267,7 @@ function parsed(value: unknown, name: string): unknown {
   try {
     if (typeof value === 'string') return parseJson(value)
   } catch {
-    // Told below.
+    // Reported below.
   }
   throw new Mistake(`${name} must be JSON in a string`, name)
 }

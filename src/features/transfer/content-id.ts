@@ -1,4 +1,4 @@
-// Ids of events that come without one, or with another text than a UUID.
+// Derives ids for events that come without one, or with a text that is not a UUID.
 
 import { describe, isRecord } from '../../base/describe.js'
 import { stringifyJson } from '../../base/platform.js'
@@ -23,8 +23,8 @@ interface Content {
 }
 
 /**
- * Gives the function that makes the ids of one file. An event without an id is known by all that it says. If it says no
- * time, its number in the file counts too, because the same may happen again on another day.
+ * Returns the function that makes the ids of one file. An event without an id is known by all that it says. If it says no time,
+ * its number in the file counts too, because the same may happen again on another day.
  */
 export function contentIds(): (
   content: Content,
@@ -52,7 +52,7 @@ export function contentIds(): (
   }
 }
 
-/** Gives a value whose objects have their members in the order of their names. */
+/** Returns a value whose objects have their members in the order of their names. */
 function sorted(value: unknown): unknown {
   if (typeof value !== 'object' || value === null) return value
   if (Array.isArray(value)) return value.map(sorted)
@@ -78,7 +78,7 @@ export function hasId({ id, link }: Content): boolean {
   return id != null && (link != null || typeof id !== 'string' || uuidOf(id) !== NIL_UUID)
 }
 
-/** Gives the UUID that an id is, or one that is made of it. */
+/** Returns the UUID that an id is, or one that is made of it. */
 export function givenId(id: unknown): string {
   const text = Number.isSafeInteger(id) ? String(id) : id
   if (typeof text === 'string' && text !== '') return uuidOf(text) ?? uuidFrom(text)

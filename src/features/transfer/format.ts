@@ -1,4 +1,4 @@
-// The formats that events are exported in, and the parts that they share.
+// The export formats' shared code.
 
 import { isUtf8 } from 'node:buffer'
 import { describe } from '../../base/describe.js'
@@ -13,7 +13,7 @@ import { inOneLine, Mistake } from './json-text.js'
 export interface Format {
   /** Writes an event as one line, without its end. */
   write(event: RecordedEvent): string
-  /** Gives the function that reads the events of one file, in their order. */
+  /** Returns the function that reads the events of one file, in their order. */
   reader(): (value: object, json: string) => Incoming
 }
 
@@ -27,13 +27,13 @@ export interface Incoming {
   /** Its scope or fact, if an event with the same id and another one is another event. */
   readonly scope?: string | undefined
   readonly fact?: string | undefined
-  /** Gives the id that it has in the store if another event has its own, or if an older version has imported it. */
+  /** Returns the id that it has in the store if another event has its own, or if an older version has imported it. */
   readonly secondId?: (() => string) | undefined
   /** The names that the file has for fields of events, where they differ. */
   readonly names?: Readonly<Record<string, string>>
 }
 
-/** Gives what an import knows of an event that a store has exported. */
+/** Returns what an import knows of an event that a store has exported. */
 export function ofExport(
   checkpoint: string,
   { fact }: NewEvent,
@@ -51,7 +51,7 @@ export function ofExport(
 /** Up to this size JSON.parse() checks a text. It is faster for long strings, but far slower for many values. */
 const PARSED_BYTES = 64 * 1024
 
-/** Gives stored JSON in one line; undefined if the bytes are no JSON. */
+/** Returns stored JSON in one line; undefined if the bytes are no JSON. */
 export function jsonLine(bytes: Bytes): string | undefined {
   if (!isUtf8(bytes)) return undefined
   const text = textOf(bytes)
@@ -98,7 +98,7 @@ export function bytesOfBase64(value: unknown, member: string): Bytes {
 const UUID =
   /^(?:urn:uuid:)?\{?([\da-f]{8})-?([\da-f]{4})-?([\da-f]{4})-?([\da-f]{4})-?([\da-f]{12})\}?$/i
 
-/** Gives the UUID that a text is, in any of the usual forms; `undefined` if it is another text. */
+/** Returns the UUID that a text is, in any of the usual forms; `undefined` if it is another text. */
 export function uuidOf(text: string): string | undefined {
   return UUID.exec(text)?.slice(1).join('-').toLowerCase()
 }
@@ -108,7 +108,7 @@ export function isJsonType(contentType: string): boolean {
   return /[/+]json\s*(?:;|$)/i.test(contentType)
 }
 
-/** Gives the clock of a time like `2026-11-21T08:00:00.123456789Z`. */
+/** Returns the clock of a time like `2026-11-21T08:00:00.123456789Z`. */
 export function clockOfTime(given: unknown, member: string): Bytes {
   if (isDateValue(given)) return clockBytes(given, member)
   const time = readTime(String(given))

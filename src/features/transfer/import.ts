@@ -1,5 +1,5 @@
 // Imports: events of a file, a stream or a program, appended to a store. Events that the store has already are skipped, so an
-// import that was interrupted goes on when it is run again.
+// import that was interrupted resumes when it is run again.
 import { isUtf8 } from 'node:buffer'
 import { createReadStream } from 'node:fs'
 import { stat } from 'node:fs/promises'
@@ -86,7 +86,7 @@ async function importUntil(
   return { events, skipped, ...(deleted > 0 && { deleted }) }
 }
 
-/** Gives the function that reads the events of one import. It tells a mistake with its place. */
+/** Returns the function that reads the events of one import. It reports an error with its location. */
 function eventReader(format: CheckedTransfer['format']): (event: Piece | GivenEvent) => Incoming {
   const readLine = lineReader()
   const read = format === 'ndjson' ? readLine : FORMATS[format].reader()

@@ -76,7 +76,7 @@ export class Importer {
     if (position > this.#head) return false
     const { session } = this.#store
     const event = await readEvent(session, position)
-    // Deleted events keep their places.
+    // Deleted events keep their positions.
     if ((event?.checkpoint ?? (await session.checkpointAt(position))) !== checkpoint) return false
     this.#skip(event === undefined)
     return true
@@ -114,8 +114,8 @@ export class Importer {
   }
 
   /**
-   * Stops after an error, and gives the one that came first in the file. The events before it are stored: a live source
-   * does not give them again.
+   * Stops after an error, and returns the one that came first in the file. The events before it are stored: a live source does
+   * not give them again.
    */
   async stop(error: unknown): Promise<unknown> {
     try {
@@ -154,7 +154,7 @@ export class Importer {
     return this.#append(items)
   }
 
-  /** Gives the events that are not stored yet, with the ids that they get. */
+  /** Returns the events that are not stored yet, with the ids that they get. */
   async #newOf(batch: readonly Item[]): Promise<Item[]> {
     const items: Item[] = []
     for (let from = 0; from < batch.length; from += LOOK_EVENTS) {
@@ -195,7 +195,7 @@ export class Importer {
     }
   }
 
-  /** Appends the events before one that the store refuses, and gives the error with its place. */
+  /** Appends the events before one that the store refuses, and returns the error with its location. */
   async #refused(items: readonly Item[], error: TetralogError): Promise<unknown> {
     if (!('argument' in error)) return error
     const [start = '', index = '0', member = ''] =

@@ -36,7 +36,7 @@ export function withoutSpaces(json: string): string {
   return bytes.toString('utf8', 0, length)
 }
 
-/** Gives the texts of some members of an object, from JSON that JSON.parse() has accepted. */
+/** Returns the texts of some members of an object, from JSON that JSON.parse() has accepted. */
 export function memberTexts(json: string, names: readonly string[]): Map<string, string> {
   const found = new Map<string, string>()
   eachMember(json, (name, _, start, end) => {
@@ -45,7 +45,7 @@ export function memberTexts(json: string, names: readonly string[]): Map<string,
   return found
 }
 
-/** Gives the offset of a member's name; 0 if there is none. */
+/** Returns the offset of a member's name; 0 if there is none. */
 export function offsetOfMember(json: string, member: string): number {
   let offset = 0
   eachMember(json, (name, at) => {
@@ -69,7 +69,7 @@ function eachMember(
   }
 }
 
-/** Gives the name of a member, which may be written with escapes. */
+/** Returns the name of a member, which may be written with escapes. */
 function nameOf(text: string): string {
   return text.includes('\\') ? (parseJson(text) as string) : text.slice(1, -1)
 }

@@ -1,4 +1,4 @@
-// Lists of events within an object, as web services answer.
+// Lists of events inside an object, as web services return them.
 import { isRecord } from '../../base/describe.js'
 import { stringifyJson } from '../../base/platform.js'
 import { Mistake } from './json-text.js'
@@ -6,7 +6,7 @@ import { Mistake } from './json-text.js'
 const LEVELS = 4
 const NAME = /^[a-z_]\w*$/i
 
-/** Gives the mistake that an object is no event, but has a list of them; `undefined` if it has none. */
+/** Returns the mistake that an object is no event, but has a list of them; `undefined` if it has none. */
 export function listWithin(object: object): Mistake | undefined {
   let level: [path: string, object: object][] = [['', object]]
   for (let depth = 0; depth < LEVELS; depth++) {

@@ -156,7 +156,7 @@ function unknown(line: Line, member: string, members: readonly string[]): Mistak
   return new Mistake(`'${member}' is no member of an event${hint}; there are ${known}`, member)
 }
 
-/** Gives the clock, which may be a time or bytes in hexadecimal, and `occurredAt` the same time. */
+/** Returns the clock, which may be a time or bytes in hexadecimal, and `occurredAt` the same time. */
 function clockOf(line: Line): Bytes | undefined {
   const { clock, occurredAt } = line
   if (isUint8(clock)) return clockBytes(clock, 'clock')

@@ -42,7 +42,7 @@ export function backupOptions(options: BackupOptions | undefined): CheckedBackup
   return { signal: optionalSignal(signal), onProgress: progressListener(onProgress) }
 }
 
-/** Gives the absolute path of a file, or what an import goes through: chunks of text, or events. */
+/** Returns the absolute path of a file, or what an import goes through: chunks of text, or events. */
 export function importSource(value: unknown): string | Iterable<unknown> | AsyncIterable<unknown> {
   const isOther = typeof value === 'object' && value !== null && !isUrl(value)
   if (typeof value === 'string' && /^\s*(?:\{|\[\s*\{)/.test(value) && !existsSync(value)) {

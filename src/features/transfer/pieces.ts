@@ -1,5 +1,5 @@
-// Events in a file, cut out of its bytes: objects in JSON, one after the other. It makes no difference whether each has a
-// line, several, or shares one, and whether lists are around them.
+// Splits the bytes of a file into events: consecutive JSON objects. Each may have one line, several, or share one, and arrays
+// may enclose them.
 import { Mistake, offsetOfMember } from './json-text.js'
 import { textOf, Unreadable } from './text.js'
 
@@ -7,11 +7,11 @@ import { textOf, Unreadable } from './text.js'
 export interface Origin {
   /** Bytes, about. */
   readonly size: number
-  /** Gives the place of a mistake in the event. */
+  /** Returns the location of a mistake in the event. */
   locate(mistake: Mistake): Misplaced
 }
 
-/** A mistake with its place, counted from 1. An event that was given as an object has a number as its line, and column 0. */
+/** A mistake with its location, counted from 1. An event that was given as an object has a number as its line, and column 0. */
 export class Misplaced extends Mistake {
   readonly line: number
   readonly column: number
@@ -23,7 +23,7 @@ export class Misplaced extends Mistake {
   }
 }
 
-/** The bytes of an event, with the place of the first one. */
+/** The bytes of an event, with the location of the first one. */
 export class Piece implements Origin {
   readonly bytes: Buffer
   readonly line: number
@@ -74,8 +74,8 @@ const CLOSE_OBJECT = 0x7d
 const MARK = 0xef
 
 /**
- * Finds where events begin and end. It looks at brackets and quotes only, so that a mistake within an event stays there.
- * One that has no end is over at the latest where the next one begins on a line of its own.
+ * Finds where events begin and end. It examines brackets and quotes only, so that a mistake within an event stays there. One
+ * that has no end is over at the latest where the next one begins on a line of its own.
  */
 class Cutter {
   #chunk: Buffer = Buffer.alloc(0)
@@ -85,11 +85,11 @@ class Cutter {
   /** The offset in the chunk that line and column belong to. */
   #counted = 0
   #endsWithReturn = false
-  /** Lists that are open around the events, and the place of the first one. */
+  /** Lists that are open around the events, and the location of the first one. */
   #lists = 0
   #listAt: [line: number, column: number] = [1, 1]
 
-  /** The event under way: its bytes in earlier chunks, its beginning in this one, and its place. */
+  /** The event under way: its bytes in earlier chunks, its beginning in this one, and its location. */
   readonly #parts: Buffer[] = []
   #length = 0
   #start = -1
@@ -103,12 +103,12 @@ class Cutter {
   /** Its last sign that is no space. */
   #last = 0
 
-  /** The place that was reached. */
+  /** The location that was reached. */
   get place(): readonly [line: number, column: number] {
     return [this.#line, this.#column]
   }
 
-  /** Takes bytes of the file, and gives the events that end in them. */
+  /** Takes bytes of the file, and returns the events that end in them. */
   push(chunk: Buffer): Piece[] {
     this.#chunk = chunk
     this.#counted = 0
@@ -121,7 +121,7 @@ class Cutter {
     return this.#take()
   }
 
-  /** Gives the last event. */
+  /** Returns the last event. */
   end(): Piece[] {
     if (this.#start >= 0) {
       this.#start = 0
@@ -140,7 +140,7 @@ class Cutter {
     return done
   }
 
-  /** Passes over what stands between events. Gives the offset of the next one. */
+  /** Passes over what stands between events. Returns the offset of the next one. */
   #skip(from: number): number {
     const chunk = this.#chunk
     for (let at = from; at < chunk.length; at++) {
@@ -160,7 +160,7 @@ class Cutter {
     return chunk.length
   }
 
-  /** Reads on in an event. Gives the offset after it, or after the chunk. */
+  /** Reads on in an event. Returns the offset after it, or after the chunk. */
   #read(from: number): number {
     const chunk = this.#chunk
     const open = this.#open
@@ -258,7 +258,7 @@ class Cutter {
   }
 }
 
-/** Gives the events of a file, as far as each chunk completes them. */
+/** Returns the events of a file, as far as each chunk completes them. */
 export async function* piecesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Piece[], void> {
   const cutter = new Cutter()
   try {

@@ -1,4 +1,4 @@
-// Events that say exactly the same, like two sales in one second. Each is an event of its own.
+// Events with identical content, like two sales in one second. Each is a separate event.
 const NEAR = 65_536
 
 interface Last {
@@ -13,7 +13,7 @@ export class Repeats {
   #older = new Map<string, Last>()
   #place = 0
 
-  /** Gives 1 for the first one, 2 for the second, and so on. */
+  /** Returns 1 for the first one, 2 for the second, and so on. */
   count(text: string): number {
     const place = this.#place++
     if (place % NEAR === 0) {

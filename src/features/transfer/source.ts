@@ -46,7 +46,7 @@ export class Source {
     this.#progress = progress
   }
 
-  /** Gives the events, as far as they are there. The first thing that comes tells whether it is text. */
+  /** Returns the events, as far as they are there. The first thing that comes shows whether it is text. */
   async *events(): AsyncGenerator<readonly (Piece | GivenEvent)[], void> {
     const isAsync = Symbol.asyncIterator in this.#items
     const iterator = isAsync

@@ -1,4 +1,4 @@
-// Where an export goes: a file, which is written beside its place and renamed when it is whole, or a stream.
+// Where an export goes: a file, which is written beside its target and renamed when it is complete, or a stream.
 import { randomBytes } from 'node:crypto'
 import type { Stats } from 'node:fs'
 import { type FileHandle, open, realpath, rename, rm, stat } from 'node:fs/promises'
@@ -30,7 +30,7 @@ async function writeFile(
   chunks: AsyncIterable<Buffer>,
   signal: AbortSignal,
 ): Promise<void> {
-  // A link stays one, and leads to the new file.
+  // A symbolic link is kept, and leads to the new file.
   const target = await realpath(path).catch(() => path)
   const there = await stat(target).catch(() => undefined)
   // A device or a pipe cannot be replaced. Opening a directory says that it is one.
@@ -52,7 +52,7 @@ async function writeFile(
   await syncDirectory(dirname(target))
 }
 
-/** Gives a new file the owner, group and mode of the one that it replaces, as far as this process may. */
+/** Copies to a new file the owner, group and mode of the one that it replaces, as far as this process may. */
 async function giveRights(file: FileHandle, { uid, gid, mode }: Stats): Promise<void> {
   // Only root may give files away. Others may choose among their own groups.
   await file.chown(uid, gid).catch(() => file.chown(-1, gid).catch(() => {}))

@@ -26,10 +26,10 @@ const KINDS: readonly [start: string, problem: string][] = [
 ]
 const GZIP = Buffer.from([0x1f, 0x8b])
 
-/** As many bytes as it takes to tell the kinds from each other, and UTF-16 from others. */
+/** As many bytes as it takes to distinguish the kinds, and UTF-16 from others. */
 const START_BYTES = 4
 
-/** Gives the text of a file in UTF-8. */
+/** Returns the text of a file in UTF-8. */
 export async function* textOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Buffer, void> {
   const whole = startingWhole(chunks)
   const { value: start, done } = await whole.next()
@@ -87,7 +87,7 @@ export function decodeFile(bytes: Buffer): string {
   return new TextDecoder(utf16Of(bytes)).decode(bytes)
 }
 
-/** Tells UTF-16 by its mark, or by a zero beside the first character. */
+/** Detects UTF-16 by its byte-order mark, or by a zero beside the first character. */
 function utf16Of([first, second]: Buffer): 'utf-16le' | 'utf-16be' | undefined {
   if ((first === 0xff && second === 0xfe) || (first !== 0 && second === 0)) return 'utf-16le'
   if ((first === 0xfe && second === 0xff) || (first === 0 && second !== 0)) return 'utf-16be'

@@ -1,4 +1,4 @@
-// Ends an export or import when it is aborted or the store closes, also while the stream of the caller stands still.
+// Ends an export or import when it is aborted or the store closes, also while the stream of the caller is stalled.
 import { closed } from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
 import type { StoreContext } from '../../log/context.js'

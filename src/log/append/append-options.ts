@@ -1,4 +1,4 @@
-// The options of an append, checked and packed.
+// Validates and packs the options of an append.
 import { describe, isRecord } from '../../base/describe.js'
 import { appendAborted, invalidArgument } from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
@@ -17,7 +17,10 @@ import { expectationKind, kindOfExpectation, NO_EXPECTATION, refuseNoMap } from 
 
 export const APPEND_OPTIONS = ['expect', 'unless', 'durability', 'signal'] as const
 
-/** Writes the options into the header of an append and after it. Gives whether `expect` is among them. The signal goes to `append`. */
+/**
+ * Writes the options into the header of an append and after it. Returns whether `expect` is among them. The signal goes to
+ * `append`.
+ */
 export function writeOptions(
   packer: Packer,
   header: number,
@@ -56,7 +59,7 @@ export function writeOptions(
   return expect !== undefined
 }
 
-/** Writes expected versions by entity, and gives their number. */
+/** Writes expected versions by entity, and returns their number. */
 function writeExpectMap(packer: Packer, map: object): number {
   refuseNoMap(map, 'options.expect')
   let count = 0

@@ -37,13 +37,13 @@ interface Paused {
   isWithdrawn?: true
 }
 
-/** Where packed appends go: to the addon, or over the link. */
+/** Where packed appends go: to the addon, or over RPC. */
 export interface Appending
   extends Pick<
     NativeStore,
     'submit' | 'stage' | 'submitStaged' | 'unstage' | 'appendSync' | 'ref' | 'unref'
   > {
-  /** Makes a submission ready for the link. */
+  /** Prepares a submission for RPC. */
   stamp?(submission: Uint8Array): Uint8Array
   /** Keeps an append from being stored if it has not been sent, and returns whether it has not. */
   withdraw?(sequence: number): boolean
@@ -94,7 +94,7 @@ export class AppendQueue {
     nextTick(this.#flushTick)
   }
 
-  /** Gives the time budget for an append of a number of events. */
+  /** Returns the time budget for an append of a number of events. */
   readonly #budgetOf = (count: number): TurnBudget | undefined =>
     count > LONG_EVENTS || this.#paused.length < MOST_PAUSED ? packing : undefined
 
@@ -106,13 +106,13 @@ export class AppendQueue {
     setImmediate(this.#nextTurn)
   }
 
-  /** The followers that `onOutcomes` tells. They may live longer than the queue: a program may keep only a subscription. */
+  /** The followers that `onOutcomes` notifies. They may live longer than the queue: a program may keep only a subscription. */
   readonly #followers: { wakeUps?: WeakRef<WakeUps> } = {}
 
   /**
-   * Receives outcomes from the native store, or nothing when another process has published events. The native store
-   * keeps this function in memory, and the queue and the followers keep the native store. So this function must not keep
-   * them. Otherwise a store that was forgotten could not be collected.
+   * Receives outcomes from the native store, or nothing when another process has published events. The native store keeps this
+   * function in memory, and the queue and the followers keep the native store. So this function must not keep them. Otherwise
+   * an abandoned store could not be collected.
    */
   readonly onOutcomes: (bytes: Uint8Array) => void = AppendQueue.#weakly(
     new WeakRef(this),
@@ -381,7 +381,7 @@ export class AppendQueue {
     this.#handedOverTo(this.#sequence)
   }
 
-  /** Tells the engine not to wait for further appends. */
+  /** Notifies the engine that it need not wait for further appends. */
   #endSeries(): void {
     if (!this.#isAwaited) return
     this.#isAwaited = false

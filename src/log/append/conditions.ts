@@ -1,4 +1,4 @@
-// The conditions of an append (`options.unless`), checked and packed.
+// Validates and packs the conditions of an append (`options.unless`).
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { integer, refuseUnknownKeys } from '../../base/validate/options.js'
@@ -7,7 +7,7 @@ import { type CheckedFilter, checkFilter, checkFilters, FILTER_KEYS } from '../r
 import { writeFilters } from '../read/filter-packer.js'
 import { LogQuery } from '../read/query.js'
 
-/** Writes the conditions, and gives their number. */
+/** Writes the conditions, and returns their number. */
 export function writeConditions(packer: Packer, unless: unknown): number {
   if (unless === undefined) return 0
   if (!Array.isArray(unless)) {
@@ -35,7 +35,7 @@ function writeCondition(packer: Packer, condition: unknown, argument: string): v
   writeFilters(packer, matchFilters(match, `${argument}.match`))
 }
 
-/** Refuses the parts of a condition, given in its place: a query, the answer of its boundary(), or a filter. */
+/** Rejects a part of a condition that was passed instead of one: a query, the result of its boundary(), or a filter. */
 function refuseNoCondition(value: object, argument: string): void {
   if ('match' in value) return
   if ('boundary' in value) {
@@ -50,7 +50,7 @@ function refuseNoCondition(value: object, argument: string): void {
   }
 }
 
-/** Gives the filters of `match`, which may be filters, objects that have filters, or a list of both. */
+/** Returns the filters of `match`, which may be filters, objects that have filters, or a list of both. */
 export function matchFilters(match: unknown, argument: string): readonly CheckedFilter[] {
   if (!Array.isArray(match)) return filtersOf(match, argument)
   return Array.from(match, (one: unknown, i) => filtersOf(one, `${argument}[${i}]`)).flat()

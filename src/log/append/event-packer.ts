@@ -1,4 +1,4 @@
-// Events of an append, checked and packed one by one.
+// Validates and packs the events of an append, one by one.
 
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument, limitExceeded, PAYLOAD_MAX_BYTES } from '../../base/errors.js'
@@ -73,7 +73,7 @@ export class EventPacker {
     return this.#index < 0 ? 'events' : `events[${this.#index}]`
   }
 
-  /** Writes an event, and gives its entity. */
+  /** Writes an event, and returns its entity. */
   write(event: unknown, index: number): string {
     this.#index = index
     if (typeof event !== 'object' || event === null || Array.isArray(event)) {
@@ -189,7 +189,7 @@ export class EventPacker {
     }
   }
 
-  /** Writes the content type, and gives the kind of payload that it means. */
+  /** Writes the content type, and returns the kind of payload that it means. */
   #contentType(given: unknown, payload: unknown, header: number): number {
     const bytes = isUint8(payload)
     let kind: number
@@ -240,7 +240,7 @@ export class EventPacker {
     packer.view.setUint32(lengthAt, packer.at - start, true)
   }
 
-  /** Writes the metadata, and gives its kind. */
+  /** Writes the metadata, and returns its kind. */
   #metadata(metadata: unknown, lengthAt: number): number {
     if (isUint8(metadata)) {
       this.#bytes(metadata, lengthAt, 'metadata')
@@ -289,8 +289,8 @@ export class EventPacker {
   }
 
   /**
-   * Writes the id, and gives whether there is one. All events of an append have an id or none has, because an append
-   * that is tried again is recognised by the ids of all its events.
+   * Writes the id, and returns whether there is one. All events of an append have an id or none has, because an append that is
+   * tried again is recognised by the ids of all its events.
    */
   #id(id: unknown, at: number): boolean {
     const given = id !== undefined

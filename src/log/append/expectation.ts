@@ -11,7 +11,7 @@ export const NO_EXPECTATION = -1
 
 const WORDS = ['any', 'none', 'exists'] as const
 
-/** Gives the kind of a value, or `NO_EXPECTATION`. */
+/** Returns the kind of a value, or `NO_EXPECTATION`. */
 export function kindOfExpectation(value: unknown): number {
   switch (value) {
     case undefined:
@@ -40,7 +40,7 @@ export function refusedExpectation(value: unknown, argument: string): Error {
   )
 }
 
-/** Gives the kind of a value, or throws. Makes no garbage if the argument's name is at hand. */
+/** Returns the kind of a value, or throws. Makes no garbage if the argument's name is at hand. */
 export function expectationKind(value: unknown, argument: string): number {
   const kind = kindOfExpectation(value)
   if (kind === NO_EXPECTATION) throw refusedExpectation(value, argument)

@@ -1,5 +1,5 @@
-// Appends that are made once for a purpose, like a command or a step of a job. The ids of their events are derived from
-// the purpose. The first append for a purpose stands, whatever a later one contains.
+// Appends with the same idempotency key, such as a command or a step of a job, are stored once. The ids of their events are
+// derived from the key. The first append for a key stands, whatever a later one contains.
 
 import { afterAppend, fromNative } from '../../base/errors.js'
 import { parseJson } from '../../base/platform.js'
@@ -10,8 +10,8 @@ import type { AppendQueue } from './append-queue.js'
 import { type EarlierAppend, earlierReceipt } from './receipt.js'
 
 /**
- * Gives the receipt of the append that was made for a purpose, or `undefined` if there is none. `entity` is that of all its
- * events, if they are of one: a compaction may have removed the name.
+ * Returns the receipt of the append that was made for an idempotency key, or `undefined` if there is none. `entity` is that of
+ * all its events, if they are of one: a compaction may have removed the name.
  */
 export async function receiptFor(
   session: Session,
@@ -32,7 +32,7 @@ export async function receiptFor(
   }
 }
 
-/** Appends, unless an append was made for the purpose. Then that one's receipt is the answer. */
+/** Appends, unless an append with this idempotency key exists. Then it returns that append's receipt. */
 export async function appendOnce(
   { session, queue }: { readonly session: Session; readonly queue: AppendQueue },
   idempotencyKey: Uint8Array,

@@ -9,8 +9,8 @@ import type { Submission } from './submission.js'
 
 // Bytes that are copied at once. Into fresh memory that takes a third of a millisecond.
 const COPIED_BYTES = 1024 * 1024
-// Factor for the expected size, which leaves room for events that are longer than the first ones. Moving the parts to a
-// larger place takes long.
+// Factor for the expected size, which leaves room for events that are longer than the first ones. Moving the parts to a larger
+// buffer takes long.
 const RESERVE = 1.125
 
 export type Staging = Pick<NativeStore, 'submit' | 'stage' | 'submitStaged' | 'unstage'>
@@ -48,8 +48,8 @@ export class LargeAppend {
   }
 
   /**
-   * Packs and stages until its time in this turn is used up. Gives whether the append is complete and handed over.
-   * `more` says that other appends follow.
+   * Packs and stages until its time in this turn is used up. Returns whether the append is complete and handed over. `more`
+   * says that other appends follow.
    */
   proceed(native: Staging, more: boolean, budget: TurnBudget | undefined): boolean {
     do {

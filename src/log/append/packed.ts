@@ -1,17 +1,20 @@
-// Submissions and outcomes on their way over the link. Nobody unpacks them there: only their lengths are read, and the stamps.
+// Submissions and outcomes as they travel over RPC. They are not unpacked there: only their lengths and retry headers are read.
 //
-// A stamp ends each append that crosses the link. crates/core/src/submission.rs reads it.
+// Each append that is sent over RPC ends with a retry header. crates/core/src/submission.rs reads it.
 import { invalidArgument } from '../../base/errors.js'
 import { APPEND, APPEND_FLAG, STAMP } from '../../native/layouts.js'
 
-/** The options of an opening that count for its appends. 0 leaves one to the writer. */
+/** The options of an open store that apply to its appends. 0 leaves one to the writer. */
 export interface AppendSettings {
   readonly maxPayloadBytes: number
   readonly durability: number
 }
 
 const MARKS = 2 ** 48
-/** Distance between marks. The ids of an append's further events count up from its mark, and must not meet the next one. */
+/**
+ * Distance between deduplication tokens. The ids of an append's further events count up from its token, and must not reach the
+ * next one.
+ */
 const MARK_STEP = 2 ** 20
 let lastMark: number | undefined
 
@@ -24,7 +27,7 @@ function nextMark(): number {
 export const viewOf = (bytes: Uint8Array): DataView =>
   new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 
-/** Gives the offsets at which the appends of a submission end. Throws if the lengths do not fit. */
+/** Returns the offsets at which the appends of a submission end. Throws if the lengths do not fit. */
 export function endsOf(submission: Uint8Array): number[] {
   const view = viewOf(submission)
   const ends: number[] = []
@@ -39,7 +42,7 @@ export function endsOf(submission: Uint8Array): number[] {
   return ends
 }
 
-/** Copies a submission, with a stamp on each append. None of them is stored before the position `from`. */
+/** Copies a submission, with a retry header on each append. None of them is stored before the position `from`. */
 export function stamped(
   submission: Uint8Array,
   from: number,
@@ -68,7 +71,7 @@ function writeSettings(view: DataView, stamp: number, settings: AppendSettings):
   view.setUint32(stamp + STAMP.durability, settings.durability, true)
 }
 
-/** Says in the stamps of a submission that it was sent before, or gives them the settings of a server. */
+/** Flags the retry headers of a submission as sent before, or writes a server's settings into them. */
 export function restamp(
   submission: Uint8Array,
   isRepeated: boolean,
@@ -87,7 +90,7 @@ export function restamp(
   }
 }
 
-/** Gives the sequence number of each append. */
+/** Returns the sequence number of each append. */
 export function sequencesOf(submission: Uint8Array): number[] {
   const view = viewOf(submission)
   const starts = [0, ...endsOf(submission)].slice(0, -1)
@@ -109,7 +112,7 @@ export function joinStaged(parts: readonly Uint8Array[]): Uint8Array {
 const WITHDRAWN = 0xff
 
 /**
- * Keeps an append from being stored, if a submission has it, and returns whether it does. The append stays in its place, so that
+ * Keeps an append from being stored, if a submission has it, and returns whether it does. The append stays where it is, so that
  * outcomes keep their order.
  */
 export function withdrawFrom(submission: Uint8Array, sequence: number): boolean {

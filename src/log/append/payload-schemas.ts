@@ -1,5 +1,5 @@
 // The schemas of a store. Every payload on its way to the log comes through here, from whichever call, while its event is
-// packed. What is read was checked then, or is older than the schemas, and is never checked.
+// packed. What is read was validated then, or is older than the schemas, and is never validated.
 import { isUtf8 } from 'node:buffer'
 import { isDeepStrictEqual } from 'node:util'
 import { describe, isRecord } from '../../base/describe.js'
@@ -68,7 +68,7 @@ export class PayloadSchemas {
     }
   }
 
-  /** Gives the payload to store in place of the one that was given. `event` is what messages call the event. */
+  /** Returns the payload to store in place of the one that was given. `event` is what messages call the event. */
   check(fact: string, given: unknown, contentType: unknown, event: string): unknown {
     if (given instanceof Answer) return given.payload
     const schema = this.#byFact.get(fact)
@@ -97,8 +97,8 @@ export class PayloadSchemas {
   }
 
   /**
-   * Appends events. If a schema answers with a promise, they are appended when all answers are there. Until then they have
-   * no place in the log, so a slow check holds up nobody else, and may use the store itself.
+   * Appends events. If a schema answers with a promise, they are appended when all answers are there. Until then they have no
+   * position in the log, so a slow check holds up nobody else, and may use the store itself.
    */
   append(events: unknown, append: (events: unknown) => Promise<Receipt>): Promise<Receipt> {
     let receipt: Promise<Receipt>
@@ -144,7 +144,7 @@ export class PayloadSchemas {
     })
   }
 
-  /** Gives an event with the answer in place of its payload. An event that is wrong is refused when it is packed. */
+  /** Returns an event with the answer in place of its payload. An event that is wrong is refused when it is packed. */
   async #answered(event: unknown, index: number): Promise<unknown> {
     if (!isRecord(event)) return event
     const { fact, payload, contentType } = event as { [member: string]: unknown }
@@ -178,7 +178,7 @@ function validate(
   }
 }
 
-/** Gives the payload to store, or throws what the schema has found. */
+/** Returns the payload to store, or throws what the schema has found. */
 function outcome(
   result: Result,
   value: unknown,
@@ -202,7 +202,7 @@ function outcome(
   return value !== given && isDeepStrictEqual(result.value, value) ? given : result.value
 }
 
-/** Gives what readers will get of a payload: JSON and text may be given as bytes. */
+/** Returns what readers will get of a payload: JSON and text may be given as bytes. */
 function readable(payload: unknown, contentType: unknown, argument: string): unknown {
   if (isRawJson(payload)) return parseJson(payload.rawJSON)
   const kind = typeof contentType === 'string' ? kindOf(contentType) : undefined

@@ -130,7 +130,7 @@ export class PendingAppends {
     else queueMicrotask(this.#settleSome)
   }
 
-  /** Gives the append that the current outcome belongs to. */
+  /** Returns the append that the current outcome belongs to. */
   #appendOf(outcomes: Outcomes): PendingAppend {
     const append = this.#pending[this.#first]
     if (append === undefined || append.sequence !== outcomes.sequence) {

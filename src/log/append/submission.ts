@@ -14,7 +14,7 @@ const MAX_EVENTS = 65_536
 
 // An append of more bytes is handed over in parts, so that each is packed into memory that is in the cache.
 const PART_BYTES = 512 * 1024
-// Events between two looks at the clock. The first ones, up to this number, are always packed at the call.
+// Events between two readings of the clock. The first ones, up to this number, are always packed at the call.
 const STEP_EVENTS = 32
 
 const NO_EVENTS: readonly unknown[] = []
@@ -54,10 +54,11 @@ export class Submission {
   }
 
   /**
-   * Packs one append, and gives whether it is complete. After an error the buffer is as it was.
+   * Packs one append, and returns whether it is complete. After an error the buffer is as it was.
    *
-   * An append with a `idempotencyKey` is made once for it. `budgetOf` gives the time budget for a number of events. With one, packing may pause and give false. The buffer can
-   * be taken away then, the uncopied payload belongs after it, and `resume` continues.
+   * Appends with the same `idempotencyKey` are stored once. `budgetOf` returns the time budget for a number of events. With
+   * one, packing may pause and return false. The buffer can be taken away then, the uncopied payload belongs after it, and
+   * `resume` continues.
    */
   append(
     appended: AppendedEntities,
@@ -88,7 +89,7 @@ export class Submission {
     }
   }
 
-  /** Continues the append that has paused, in an empty buffer. Gives whether it is complete. */
+  /** Continues the append that has paused, in an empty buffer. Returns whether it is complete. */
   resume(budget?: TurnBudget): boolean {
     this.#start = this.packer.at
     this.#busy = true
@@ -107,14 +108,14 @@ export class Submission {
     return (this.packer.at - this.#start) / share + (this.#eventPacker.uncopied?.length ?? 0)
   }
 
-  /** Gives the payload that belongs right after the buffer, if the append has paused before one. */
+  /** Returns the payload that belongs right after the buffer, if the append has paused before one. */
   takeUncopied(): UncopiedPayload | undefined {
     const { uncopied } = this.#eventPacker
     this.#eventPacker.uncopied = undefined
     return uncopied
   }
 
-  /** Takes the buffer back to where the append began, and gives the error for the caller. */
+  /** Takes the buffer back to where the append began, and returns the error for the caller. */
   #undo(error: unknown): Error {
     this.packer.at = this.#start
     this.#events = NO_EVENTS
@@ -122,7 +123,7 @@ export class Submission {
     return wrapThrown(this.#readsOptions ? 'options' : this.#eventPacker.argument, error)
   }
 
-  /** Writes the header with the options, and gives whether they have an expected version. */
+  /** Writes the header with the options, and returns whether they have an expected version. */
   #writeHeader(appended: AppendedEntities, sequence: number, options: unknown): boolean {
     const { packer } = this
     const start = this.#start
@@ -171,7 +172,7 @@ export class Submission {
     return false
   }
 
-  /** Packs the events that are left. Gives false if it pauses before the last one. */
+  /** Packs the events that are left. Returns false if it pauses before the last one. */
   #packEvents(budget: TurnBudget | undefined): boolean {
     const { packer } = this
     const eventPacker = this.#eventPacker

@@ -42,7 +42,7 @@ export class Submissions {
     }
   }
 
-  /** Gives the packed outcomes. Rejects with ERR_CLOSED if the store has closed before it took all appends. */
+  /** Returns the packed outcomes. Rejects with ERR_CLOSED if the store has closed before it took all appends. */
   append(submission: Uint8Array): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
       const { native } = this
@@ -70,7 +70,7 @@ export class Submissions {
     nextTick(this.#endSeries)
   }
 
-  /** Tells the engine not to wait for the next appends of those who got outcomes. */
+  /** Notifies the engine that it need not wait for the next appends of those who got outcomes. */
   readonly #endSeries = (): void => {
     try {
       this.#native?.submit(NOTHING, false)

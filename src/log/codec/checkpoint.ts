@@ -4,19 +4,19 @@ import type { Checkpoint } from '../../types/index.js'
 const POSITION_DIGITS = 16
 const LINK_BYTES = 8
 
-/** Gives the place after an event. Only the first bytes of its link are used. */
+/** Returns the checkpoint after an event. Only the first bytes of its link are used. */
 export function checkpointOf(position: number, link: Uint8Array): Checkpoint {
   const { buffer, byteOffset } = link
   const start = Buffer.from(buffer, byteOffset, LINK_BYTES).toString('hex')
   return `${String(position).padStart(POSITION_DIGITS, '0')}:${start}`
 }
 
-/** Gives the position of a place; -1 is the start. */
+/** Returns the position of a checkpoint; -1 is the start. */
 export function positionOf(place: number | Checkpoint): number {
   return typeof place === 'number' ? place : Number(place.slice(0, POSITION_DIGITS))
 }
 
-/** Gives the link's first bytes of a checkpoint. */
+/** Returns the first bytes of the chain hash in a checkpoint. */
 export function linkStartOf(checkpoint: Checkpoint): Buffer {
   return Buffer.from(checkpoint.slice(-2 * LINK_BYTES), 'hex')
 }

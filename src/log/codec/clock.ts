@@ -93,10 +93,10 @@ export const clock = Object.freeze(
   fromMs(ms: number): Bytes
   /** Takes nanoseconds since 1970, from 0 to 2^64 - 1. */
   fromNs(ns: bigint): Bytes
-  /** Gives the time, rounded down to the millisecond. The clock must have 8 bytes. */
+  /** Returns the time, rounded down to the millisecond. The clock must have 8 bytes. */
   toDate(clock: Uint8Array): Date
-  /** Gives the nanoseconds since 1970. The clock must have 8 bytes. */
+  /** Returns the nanoseconds since 1970. The clock must have 8 bytes. */
   toNs(clock: Uint8Array): bigint
-  /** Compares as the store does: bytewise, a shorter prefix first. Gives -1, 0 or 1. */
+  /** Compares as the store does: bytewise, a shorter prefix first. Returns -1, 0 or 1. */
   compare(a: Uint8Array, b: Uint8Array): number
 }

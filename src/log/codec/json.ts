@@ -1,4 +1,4 @@
-// JSON, written into the packed buffer in one pass. The text is the one that JSON.stringify gives. A value that
+// JSON, written into the packed buffer in one pass. The text is the one that JSON.stringify returns. A value that
 // JSON.stringify would silently turn into something else is refused, with its path.
 import {
   isAnyArrayBuffer,
@@ -88,8 +88,8 @@ export class JsonWriter {
   }
 
   /**
-   * Writes a value after the comma and key that go before it. Gives false, and writes nothing, if it is undefined.
-   * A `converted` value comes from a toJSON(), so its own toJSON() is not called.
+   * Writes a value after the comma and key that go before it. Returns false, and writes nothing, if it is undefined. A
+   * `converted` value comes from a toJSON(), so its own toJSON() is not called.
    */
   #value(
     value: unknown,
@@ -313,13 +313,13 @@ export function memberPath(value: string, keys: readonly PropertyKey[]): string 
   return path
 }
 
-/** Gives the toJSON() of a value, which JSON.stringify calls first, if it has one. */
+/** Returns the toJSON() of a value, which JSON.stringify calls first, if it has one. */
 function toJsonOf(value: object): ((key: string) => unknown) | undefined {
   const { toJSON } = value as { toJSON?: unknown }
   return typeof toJSON === 'function' ? (toJSON as (key: string) => unknown) : undefined
 }
 
-/** Gives the primitive in a boxed one, as JSON.stringify does: numbers and strings are converted by their methods. */
+/** Returns the primitive in a boxed one, as JSON.stringify does: numbers and strings are converted by their methods. */
 function unboxed(value: object): unknown {
   if (isNumberObject(value)) return +(value as unknown as number)
   if (isStringObject(value)) return `${value as unknown as string}`

@@ -36,7 +36,7 @@ export class Packer {
     this.view = new DataView(bytes.buffer)
   }
 
-  /** Gives everything written so far. It is valid until the packer is used again. */
+  /** Returns everything written so far. It is valid until the packer is used again. */
   written(): Uint8Array {
     return this.bytes.subarray(0, this.at)
   }
@@ -50,7 +50,7 @@ export class Packer {
     }
   }
 
-  /** Gives the buffer back. The next write makes another one. */
+  /** Releases the buffer. The next write makes another one. */
   release(): void {
     this.at = 0
     this.bytes = Buffer.allocUnsafeSlow(0)
@@ -110,7 +110,7 @@ export class Packer {
     this.view.setUint32(start - 4, this.at - start, true)
   }
 
-  /** Writes a string as UTF-8, without its length. Gives false if it is not valid Unicode. */
+  /** Writes a string as UTF-8, without its length. Returns false if it is not valid Unicode. */
   text(value: string): boolean {
     const { length } = value
     if (length <= SHORT_STRING) {
@@ -132,7 +132,7 @@ export class Packer {
   }
 }
 
-/** Puts a short string where there is room for it. Gives false if it is not ASCII. */
+/** Puts a short string where there is room for it. Returns false if it is not ASCII. */
 function putAscii(bytes: Uint8Array, at: number, value: string): boolean {
   const { length } = value
   for (let i = 0; i < length; i++) {
@@ -143,7 +143,7 @@ function putAscii(bytes: Uint8Array, at: number, value: string): boolean {
   return true
 }
 
-/** Puts a string of valid Unicode where there is room for it, and gives its length in bytes. */
+/** Puts a string of valid Unicode where there is room for it, and returns its length in bytes. */
 export function putText(bytes: Buffer, at: number, value: string): number {
   const { length } = value
   if (length <= SHORT_STRING && putAscii(bytes, at, value)) return length

@@ -8,7 +8,7 @@ import { PAYLOAD_KIND } from '../../native/layouts.js'
 const JSON_TYPE = 'application/json'
 const BYTES_TYPE = 'application/octet-stream'
 
-/** Gives the kind of payload that a content type stands for. Its parameters do not matter. */
+/** Returns the kind of payload that a content type stands for. Its parameters do not matter. */
 export function kindOf(contentType: string): number {
   if (contentType === '') return PAYLOAD_KIND.none
   if (contentType === JSON_TYPE) return PAYLOAD_KIND.json

@@ -30,7 +30,7 @@ export function writeUuid(bytes: Uint8Array, at: number, value: unknown, argumen
   }
 }
 
-/** Gives the 16 bytes of a UUID. */
+/** Returns the 16 bytes of a UUID. */
 export function uuidBytes(id: string): Uint8Array {
   const bytes = new Uint8Array(16)
   writeUuid(bytes, 0, id, 'id')

@@ -1,6 +1,6 @@
-// Packed batches of events, little-endian. A batch is a header, the records as they stand in the log, a row for each
-// record that says where its fields are, and the previous links, if they were asked for. A whole batch has these,
-// and a supplement with its strings.
+// Packed batches of events, little-endian. A batch is a header, the records as they stand in the log, a row for each record
+// that says where its fields are, and the previous links, if they were asked for. A self-contained batch has these, and a
+// string table with its strings.
 
 import {
   BATCH,
@@ -33,7 +33,10 @@ function isSelfContained(bytes: Uint8Array): boolean {
   return ((bytes[BATCH.flags] as number) & BATCH_FLAG.whole) !== 0
 }
 
-/** Gives the events of packed bytes. Those of a whole batch cannot be read again, so programs get a copy of its memory. */
+/**
+ * Returns the events of packed bytes. Those of a self-contained batch cannot be read again, so programs get a copy of its
+ * memory.
+ */
 export function batchOf(bytes: Uint8Array, source: BatchSource): EventBatch {
   return isSelfContained(bytes)
     ? new SelfContainedBatch(bytes, source)
@@ -43,9 +46,9 @@ export function batchOf(bytes: Uint8Array, source: BatchSource): EventBatch {
 /** Strings and links that events need and their batch does not have. */
 export interface BatchSource {
   readonly texts: Texts
-  /** Gives the previous links of the events at some positions, at least that of the first one. */
+  /** Returns the previous links of the events at some positions, at least that of the first one. */
   previousLinks(positions: Float64Array): Bytes
-  /** Gives the event at a position again, as a packed batch. */
+  /** Returns the event at a position again, as a packed batch. */
   event(position: number): Uint8Array
   /** Changes payloads for the program. */
   readonly upcast?: Upcast | undefined
@@ -115,7 +118,7 @@ export class EventBatch {
     return this.#bytes.length > 0
   }
 
-  /** Returns an event's place in a batch that has its memory. */
+  /** Returns an event's location in a batch that has its memory. */
   again(position: number, _row: number): readonly [batch: EventBatch, row: number] {
     const batch = new EventBatch(this.#source.event(position), this.#source)
     return [batch, batch.row(0)]
@@ -128,7 +131,7 @@ export class EventBatch {
     return this.#copying
   }
 
-  /** Gives the offset of an event's row. */
+  /** Returns the offset of an event's row. */
   row(index: number): number {
     return this.#rowsAt + index * ROW.bytes
   }
@@ -137,7 +140,7 @@ export class EventBatch {
     return this.view.getUint32(at, true)
   }
 
-  /** Gives the string that a field of a row refers to. */
+  /** Returns the string that a field of a row refers to. */
   string(row: number, field: number): string {
     return this.#string(row, this.#u32(row + field))
   }
@@ -151,7 +154,7 @@ export class EventBatch {
     )
   }
 
-  /** Gives the kind of the payload, one of `PAYLOAD_KIND`. */
+  /** Returns the kind of the payload, one of `PAYLOAD_KIND`. */
   kind(row: number): number {
     const type = this.#u32(row + ROW.contentType)
     if (type === 0) return PAYLOAD_KIND.none
@@ -168,7 +171,7 @@ export class EventBatch {
     return new Uint8Array(this.#buffer, this.#byteOffset + offset, length)
   }
 
-  /** Gives the kind of the metadata, one of `METADATA_KIND`. */
+  /** Returns the kind of the metadata, one of `METADATA_KIND`. */
   metadataKind(row: number): number {
     return this.view.getUint8(row + ROW.metadataKind) & ~ROW_FLAG.redacted
   }
@@ -194,7 +197,7 @@ export class EventBatch {
     const index = (row - this.#rowsAt) / ROW.bytes
     if (this.#hasPreviousLinks) {
       const at = this.row(this.count) + index * LINK_BYTES
-      // A link that begins with zeros may be damaged. Asking the engine for it tells.
+      // A link that begins with zeros may be damaged. Asking the engine for it settles that.
       if (this.#u32(at) !== 0) return this.slice(at, LINK_BYTES)
     }
     if (this.view.getFloat64(row + ROW.version, true) === 0) return new Uint8Array(LINK_BYTES)
@@ -277,7 +280,7 @@ export class EventBatch {
     return new CopyingBatch(bytes, source)
   }
 
-  /** Gives all strings of an event. */
+  /** Returns all strings of an event. */
   #textsOf(row: number): Texts {
     const fields = [ROW.entity, ROW.fact, ROW.scope, ROW.contentType]
     const count = this.view.getUint8(row + ROW.tagCount)
@@ -354,7 +357,7 @@ export interface BatchPart {
   readonly end: number
   /** Everything that matches up to this position has been given with this part; -1 is the start. */
   readonly upTo: number
-  /** The same place as a checkpoint, if the batch is a whole one. */
+  /** The same position as a checkpoint, if the batch is self-contained. */
   readonly checkpoint: Checkpoint | undefined
 }
 
@@ -385,7 +388,7 @@ export function decodeParts(bytes: Uint8Array): {
   return { parts, gaps }
 }
 
-/** Tells how far a batch that is not the last one has brought its read: by its last event, or by its follower's place. */
+/** Returns how far a batch that is not the last one has brought its read: by its last event, or by its follower's position. */
 export function readUpTo(
   bytes: Uint8Array,
   order: 'position' | 'version' | 'place',

@@ -1,4 +1,4 @@
-// Reads that give events.
+// Reads that return events.
 
 import type { EventType, RecordedEvent } from '../../types/index.js'
 import type { Decoded } from './batch.js'

@@ -33,12 +33,12 @@ export interface StoredFields {
 }
 
 export let storedFields: (event: RecordedEvent) => StoredFields
-/** Gives only the bytes, without the cost of the other fields. */
+/** Returns only the bytes, without the cost of the other fields. */
 export let storedBytes: (event: RecordedEvent) => Pick<StoredFields, 'payload' | 'metadata'>
 /** Whether a value is an event that was read from a store. */
 export let isStoredEvent: (value: object) => value is RecordedEvent
 
-/** Gives an event anew, as it is stored, whatever was done to the objects and bytes that it has given. */
+/** Returns an event anew, as it is stored, whatever was done to the objects and bytes that it has given. */
 export let asStored: (event: RecordedEvent) => RecordedEvent
 
 class LogEvent implements EventView<string, unknown, unknown> {
@@ -56,7 +56,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
   }
 
   /**
-   * Gives the batch. The event is read again if the program has given the memory of the batch away with other bytes. It is no
+   * Returns the batch. The event is read again if the program has given the memory of the batch away with other bytes. It is no
    * getter, because V8 leaves compiled code for each call of a private one.
    */
   #intact(): EventBatch {
@@ -214,12 +214,11 @@ class LogEvent implements EventView<string, unknown, unknown> {
   }
 
   /**
-   * Gives the event its fields as own properties when somebody is about to list them. Code that compares objects, or
-   * shows how they differ, reads this tag first. Own properties on every event would take ten times as long as reading
-   * it.
+   * Defines the event's fields as own properties when somebody is about to list them. Code that compares objects, or shows how
+   * they differ, reads this tag first. Own properties on every event would take ten times as long as reading it.
    */
   get [Symbol.toStringTag](): string {
-    // A frozen event cannot get properties, so its tag tells it from other events.
+    // A frozen event cannot get properties, so its tag distinguishes it from other events.
     return LogEvent.#listFields(this) ? 'Object' : this.checkpoint
   }
 
@@ -229,7 +228,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
     return undefined
   }
 
-  /** Gives an event its fields as own properties. Gives false if it cannot have any. */
+  /** Defines an event's fields as own properties. Returns false if it cannot have any. */
   static #listFields(event: object): boolean {
     if (!(#batch in event) || Object.hasOwn(event, 'position')) return true
     if (!Object.isExtensible(event)) return false
@@ -237,7 +236,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
     return true
   }
 
-  /** Tells events apart in comparisons that use the text of an object. */
+  /** Distinguishes events in comparisons that use the text of an object. */
   toString(): string {
     return this.checkpoint
   }
@@ -392,7 +391,7 @@ export function decodeEvent(bytes: Uint8Array, source: BatchSource): RecordedEve
   return eventAt(batch, batch.row(0))
 }
 
-/** Gives the event whose row stands at an offset. */
+/** Returns the event whose row stands at an offset. */
 export function eventAt(batch: EventBatch, row: number): RecordedEvent {
   return new LogEvent(batch, row)
 }

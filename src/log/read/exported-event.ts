@@ -1,4 +1,4 @@
-// Events that were exported from a store, as they were read or as their toJSON() gave them.
+// Events that were exported from a store, as they were read or as their toJSON() returned them.
 
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
@@ -7,7 +7,7 @@ import type { EventJson, RecordedEvent } from '../../types/index.js'
 
 export type Exported = RecordedEvent | EventJson
 
-/** Gives the events to go through, which may come one by one. */
+/** Returns the events to go through, which may come one by one. */
 export function exportedEvents(events: unknown): Iterable<Exported> | AsyncIterable<Exported> {
   const given = events as Partial<Iterable<Exported> & AsyncIterable<Exported>> | null | undefined
   if (typeof given === 'object' && given !== null) {
@@ -17,7 +17,7 @@ export function exportedEvents(events: unknown): Iterable<Exported> | AsyncItera
   throw invalidArgument('events', `must be a list of events, not ${describe(events)}`)
 }
 
-/** Gives an event that has every field that links cover, or throws. */
+/** Returns an event that has every field that links cover, or throws. */
 export function exportedEvent(event: Exported, argument: string): Exported {
   if (!isRecordOrView(event)) {
     throw invalidArgument(argument, `must be an event, not ${describe(event)}`)

@@ -1,4 +1,4 @@
-// Filters, packed for the engine.
+// Packs filters for the engine.
 
 import { stringifyJson } from '../../base/platform.js'
 import { FILTER_HAS, PATTERN_KIND, RANGE_HAS } from '../../native/layouts.js'

@@ -1,4 +1,4 @@
-// Filters, checked and copied at the call.
+// Validates and copies filters at the call.
 import { inspect } from 'node:util'
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument, wrapThrown } from '../../base/errors.js'
@@ -156,7 +156,7 @@ export function checkTagList(value: unknown, argument: string): readonly string[
   return literal('tag', checkStrings(value, argument))
 }
 
-/** Gives names of which there are no patterns, and warns of one that looks like a pattern. */
+/** Returns names of which there are no patterns, and warns of one that looks like a pattern. */
 function literal(kind: 'fact' | 'tag', names: readonly string[]): readonly string[] {
   for (const name of names) warnOfStar(name, kind, (quoted) => noPattern(kind, quoted))
   return names

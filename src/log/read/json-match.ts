@@ -1,4 +1,4 @@
-// Conditions on the members of stored JSON, checked and copied at the call.
+// Validates and copies conditions on the fields of stored JSON at the call.
 
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'

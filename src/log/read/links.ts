@@ -27,15 +27,15 @@ interface LastEvent {
 }
 
 /**
- * Checks the chains of exported events. Each event must have the content that its link covers, and follow the event
- * before it.
+ * Verifies the hash chains of exported events. Each event must have the content that its chain hash (`link`) covers, and follow
+ * the event before it.
  *
- * No store is needed. The events may be of several entities, as they were read or as `toJSON()` gave them. Those of one
- * entity must be in the order of their versions.
+ * No store is needed. The events may be of several entities, as they were read or as `toJSON()` returned them. Those of one
+ * entity must be in version order.
  *
- * A chain that begins with a later version than 0 is checked from there on, and its first `previousLink` is taken as
- * right. So is the first one after a gap, and the link of a redacted event. Links cannot tell whether events were cut
- * off at a chain's end. To find out, compare the last link with one that was kept.
+ * A chain that begins with a later version than 0 is checked from there on, and its first `previousLink` is trusted. So is the
+ * first one after a gap, and the `link` of a redacted event. Chain hashes cannot show whether events were cut off a chain's
+ * end. To find out, compare the last `link` with one that was kept.
  *
  * @example
  * ```ts
@@ -157,7 +157,7 @@ function jsonOf(value: unknown, argument: string): Uint8Array {
   }
 }
 
-/** Gives the bytes of `{ base64 }`, which stands for bytes in JSON. */
+/** Returns the bytes of `{ base64 }`, which stands for bytes in JSON. */
 function fromBase64(value: unknown): Uint8Array | undefined {
   const text = (value as { base64?: unknown } | null)?.base64
   return typeof text === 'string' ? Buffer.from(text, 'base64') : undefined

@@ -11,7 +11,7 @@ export class Listing<T> extends NotAwaited implements Reading<T> {
   readonly #of: string
   readonly #pages: () => AsyncGenerator<readonly T[], void>
 
-  /** `of` tells people what is listed. */
+  /** `of` describes what is listed. */
   constructor(of: string, pages: () => AsyncGenerator<readonly T[], void>) {
     super()
     this.#of = of

@@ -9,14 +9,14 @@ export interface Gap {
 
 export class Missed {
   #passed = 0
-  /** Gaps after the place that was asked about last. */
+  /** Gaps after the position that was asked about last. */
   #ahead: Gap[] = []
 
   add(gaps: readonly Gap[]): void {
     this.#ahead.push(...gaps)
   }
 
-  /** Gives the number of those up to a place, which never goes back. */
+  /** Returns the number of those up to a position, which never goes back. */
   upTo(place: number): number {
     const left = this.#ahead.findIndex(({ last }) => last > place)
     for (const { events } of this.#ahead.splice(0, left < 0 ? this.#ahead.length : left)) {

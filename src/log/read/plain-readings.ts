@@ -28,7 +28,7 @@ export function allReading<E extends EventType>(
   return new PlainReading(eventRequest<E>(session, window, spec), () => about(window))
 }
 
-/** Tells what a reading of events reads. */
+/** Describes what a reading of events reads. */
 function about({ signal: _, ...window }: Window, entity?: string): object {
   return { of: 'events', entity, ...window }
 }

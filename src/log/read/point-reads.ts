@@ -50,7 +50,7 @@ export class PointReads {
     return this.#take(eventNow(this.#store, this.#slab, this.#at, position))
   }
 
-  /** Gives -1 if the entity has no events, NaN if the engine would have to wait. */
+  /** Returns -1 if the entity has no events, NaN if the engine would have to wait. */
   version(entity: string): number {
     if (entity.length > NAME_MAX) return Number.NaN
     return versionNow(this.#store, this.#slabFor(entity), this.#at, this.#put(entity))
@@ -74,7 +74,7 @@ export class PointReads {
     return this.#slab
   }
 
-  /** Puts a name where its event will stand, and gives its length in bytes. */
+  /** Puts a name where its event will stand, and returns its length in bytes. */
   #put(entity: string): number {
     return putText(this.#slab, this.#at, entity)
   }

@@ -1,4 +1,4 @@
-// The query builder. Queries are immutable, so each method gives a new one.
+// The query builder. Queries are immutable, so each method returns a new one.
 import { inspect } from 'node:util'
 import { fromNative, invalidArgument } from '../../base/errors.js'
 import { parseJson } from '../../base/platform.js'
@@ -45,7 +45,7 @@ export class LogQuery<E extends EventType = EventType>
     this.#window = window
   }
 
-  /** Names a part of the window that a query was given. Gives undefined if it has none, or if the value is no query. */
+  /** Names a part of the window that a query was given. Returns undefined if it has none, or if the value is no query. */
   static windowOf(value: object): string | undefined {
     if (!(#window in value)) return undefined
     const { from, after, asOf, limit, backwards } = value.#window

@@ -76,9 +76,8 @@ export class Cursor<T> implements WaitingRead {
   }
 
   /**
-   * Gives the next items, or undefined at the end. A long batch is given in parts, and the event loop has its turn
-   * between two of them, because the caller may take long for each item. The next batch is asked for with the first
-   * part.
+   * Returns the next items, or undefined at the end. A long batch is given in parts, and the event loop has its turn between
+   * two of them, because the caller may take long for each item. The next batch is asked for with the first part.
    */
   pull(): Promise<T[] | undefined> {
     if (this.#ended) return Promise.resolve(undefined)
@@ -132,7 +131,7 @@ export class Cursor<T> implements WaitingRead {
     return batch.items(from, to)
   }
 
-  /** Gives the first batch if the engine has it at once. Otherwise the next call begins the read. */
+  /** Returns the first batch if the engine has it at once. Otherwise the next call begins the read. */
   #readNow(): Uint8Array | undefined {
     this.#check()
     const { session } = this.#request
@@ -150,7 +149,7 @@ export class Cursor<T> implements WaitingRead {
     }
   }
 
-  /** Gives the first items of a batch, or undefined at the end. */
+  /** Returns the first items of a batch, or undefined at the end. */
   #take(bytes: Uint8Array | null): T[] | undefined {
     if (bytes === null) {
       this.cancel()
@@ -327,7 +326,7 @@ export class Cursor<T> implements WaitingRead {
     })
   }
 
-  /** Begins the read again when the node has caught up, if it has failed because of a place that another node has given. */
+  /** Begins the read again when the node has caught up, if it has failed because of a position that another node has given. */
   async #askAgain<V>(call: (native: NativeRead) => Promise<V>, error: unknown): Promise<V> {
     const { session } = this.#request
     if (!mayComeYet(session, error)) throw error
@@ -348,8 +347,8 @@ export class Cursor<T> implements WaitingRead {
 }
 
 /**
- * Gives the source for the events of a read. When one of them is asked for its previous link, the next batches of the
- * read come with theirs.
+ * Returns the source for the events of a read. When one of them is asked for its previous link, the next batches of the read
+ * come with theirs.
  */
 function sourceOf(source: BatchSource, native: NativeRead | undefined): BatchSource {
   if (native === undefined) return source
@@ -514,7 +513,7 @@ export class PlainReading<T> extends BaseReading<T> {
   readonly #request: ReadRequest<T>
   readonly #about: () => object
 
-  /** `about` tells people what is read. */
+  /** `about` describes what is read. */
   constructor(request: ReadRequest<T>, about: () => object = Object) {
     super()
     this.#request = request

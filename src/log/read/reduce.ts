@@ -7,7 +7,7 @@ import { syncResult } from '../../base/validate/options.js'
 import { warn } from '../../base/warnings.js'
 import type { Apply, RecordedEvent } from '../../types/index.js'
 
-/** Applies items to a state, and gives the next one. */
+/** Applies items to a state, and returns the next one. */
 export function applyAll<S, T>(state: S, items: readonly T[], apply: Apply<S, T>): S {
   let last = state
   let nth = 0
@@ -44,7 +44,7 @@ function nameEvent(error: unknown, event: Partial<RecordedEvent> | undefined): v
   )
 }
 
-/** Applies all items of a read to a state, and gives the last one. */
+/** Applies all items of a read to a state, and returns the last one. */
 export async function reduceBatches<S, T>(
   batches: AsyncIterable<readonly T[]>,
   apply: Apply<S, T>,

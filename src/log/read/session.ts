@@ -1,4 +1,4 @@
-// The part of an open store that its reads share: the native handle, memory for answers, and whether it is closed.
+// The part of an open store that its reads share: the native handle, memory for results, and whether it is closed.
 
 import { closed, fromNative, hasCode } from '../../base/errors.js'
 import { platform } from '../../base/platform.js'
@@ -17,7 +17,7 @@ export interface WaitingRead {
   fail(error: unknown): void
 }
 
-/** Reads after which a session looks whether files were replaced. The look takes as long as a short read. */
+/** Number of reads after which a session checks whether files were replaced. The check takes as long as a short read. */
 const LOOK_READS = 16
 
 /** Room for an answer that comes at once. The engine packs at most half of this without waiting. */
@@ -112,8 +112,8 @@ export class Session {
   }
 
   /**
-   * Gives a function that makes checkpoints of positions at once, where that can be done: not behind the link, and after the
-   * store is closed only if events keep its files.
+   * Returns a function that makes checkpoints of positions at once, where that can be done: not over RPC, and after the store
+   * is closed only if events keep its files.
    */
   checkpoints(): (position: number) => Checkpoint | undefined {
     if (!this.hasSelfContainedBatches) {
@@ -158,7 +158,7 @@ export class Session {
     return this.#points
   }
 
-  /** Gives the place after the event at a position as a checkpoint. -1 is the start. */
+  /** Returns the position after the event at a position as a checkpoint. -1 is the start. */
   async checkpointAt(position: number): Promise<Checkpoint> {
     try {
       return position < 0 ? '' : checkpointOf(position, await this.native.linkStart(position))
@@ -194,7 +194,7 @@ export class Session {
     this.#waiting.delete(read)
   }
 
-  /** Ends the reads that wait, refuses later ones, and gives the handle, which the caller closes. */
+  /** Ends the reads that wait, refuses later ones, and returns the handle, which the caller closes. */
   close(): Engine {
     this.#closed = true
     this.#source = undefined
@@ -208,7 +208,7 @@ export class Session {
   }
 }
 
-/** Whether a read has failed because of a place that the copy of a node may not have reached yet. */
+/** Whether a read has failed because of a position that the copy of a node may not have reached yet. */
 export function mayComeYet({ catchUp }: Session, thrown: unknown): boolean {
   if (catchUp === undefined) return false
   const error = fromNative(thrown)

@@ -33,7 +33,7 @@ function latestOfStream(session: Session, entity: string): Promise<RecordedEvent
   return readFirst(session, (limit) => streamSpec(entity, { backwards: true }, limit))
 }
 
-/** Gives the newest event of each entity, or undefined in its place. */
+/** Returns the newest event of each entity, or undefined for one that has none. */
 export async function readEachLatest<E extends EventType>(
   session: Session,
   entities: readonly string[],

@@ -1,4 +1,4 @@
-// The sources of events: where they get what their batches lack.
+// Event sources: where events get what their batches lack.
 
 import { fromNative, previousLinkLost } from '../../base/errors.js'
 import type { NativeSource } from '../../native/binding.js'
@@ -51,7 +51,7 @@ export class SharedSource implements BatchSource {
     this.#native.reportReplaced()
   }
 
-  /** Gives the place after the event at a position as a checkpoint. -1 is the start. */
+  /** Returns the position after the event at a position as a checkpoint. -1 is the start. */
   checkpointAt(position: number): Checkpoint {
     if (position < 0) return ''
     try {
@@ -62,7 +62,7 @@ export class SharedSource implements BatchSource {
   }
 }
 
-/** Gives the source for whole batches. It keeps nothing of the store. */
+/** Returns the source for self-contained batches. It keeps nothing of the store. */
 export function selfContainedSource(upcast: Upcast | undefined): BatchSource {
   return {
     upcast,

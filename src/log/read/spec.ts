@@ -1,4 +1,4 @@
-// Descriptions of reads, packed for the engine, little-endian: a header, then the entity or the filters.
+// Read specifications, packed for the engine, little-endian: a header, then the entity or the filters.
 
 import { COORDINATE, SPEC, SPEC_FLAG, SPEC_KIND } from '../../native/layouts.js'
 import { linkStartOf, positionOf } from '../codec/checkpoint.js'
@@ -33,7 +33,7 @@ function writeHeader(kind: number, window: Window, limit: number | undefined): v
   if (checkpoint !== undefined) packer.raw(linkStartOf(checkpoint))
 }
 
-/** Lets a read ask for whole batches. */
+/** Lets a read ask for self-contained batches. */
 export function asSelfContained(spec: Uint8Array): Uint8Array {
   spec[SPEC.flags] = (spec[SPEC.flags] as number) | SPEC_FLAG.whole
   return spec
@@ -45,7 +45,7 @@ export const isFollowing = (spec: Uint8Array): boolean =>
 export const isStream = (spec: Uint8Array): boolean =>
   spec[SPEC.kind] === SPEC_KIND.stream && !isFollowing(spec)
 
-/** Gives the number by which a read can go on after a batch, if there is one. */
+/** Returns the number by which a read can go on after a batch, if there is one. */
 export function orderOf(spec: Uint8Array): 'position' | 'version' | 'place' | undefined {
   if (isFollowing(spec)) return 'place'
   if (spec[SPEC.kind] === SPEC_KIND.stream) return 'version'

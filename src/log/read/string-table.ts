@@ -1,21 +1,21 @@
-// The supplement at the end of a whole batch, by which its events need nothing of their store.
+// The string table at the end of a self-contained batch, which makes its events independent of their store.
 import { STRING_ROW, SUPPLEMENT } from '../../native/layouts.js'
 import type { Texts } from './texts.js'
 
 const PART_LINK_BYTES = 8
 
-/** Gives the offset at which the supplement of a whole batch begins. */
+/** Returns the offset at which the string table of a self-contained batch begins. */
 export function stringTableAt(view: DataView): number {
   return view.getUint32(view.byteLength - SUPPLEMENT.bytes + SUPPLEMENT.start, true)
 }
 
-/** Gives the first bytes of the link of the event up to which a part goes. */
+/** Returns the first bytes of the link of the event up to which a part goes. */
 export function partLink(view: DataView, part: number): Uint8Array {
   const at = view.byteOffset + stringTableAt(view) + part * PART_LINK_BYTES
   return new Uint8Array(view.buffer, at, PART_LINK_BYTES)
 }
 
-/** The strings of a whole batch. Each is decoded when it is first asked for. */
+/** The strings of a self-contained batch. Each is decoded when it is first asked for. */
 export class StringTable implements Texts {
   readonly #view: DataView
   readonly #count: number

@@ -1,4 +1,4 @@
-// Strings that events share. Each is decoded once, and kept until two others have taken its place.
+// Strings that events share. Each is decoded once, and kept until two others have displaced it.
 
 /** Number of sets in the cache, a power of two. Each has two strings. */
 const SETS = 1 << 15
@@ -19,7 +19,7 @@ export interface Texts {
 export class TextCache implements Texts {
   readonly #lookUp: (position: number, serial: number, reference: number) => string
   // Reference and serial number of a set's first string, then of its second, so that a look-up touches one line of the
-  // processor's cache. No string stands at offset 0, so 0 means an empty place.
+  // processor's cache. No string stands at offset 0, so 0 means an empty slot.
   readonly #keys = new Uint32Array(SETS * 4)
   readonly #texts: string[] = new Array(SETS * 2).fill('')
 

@@ -1,5 +1,5 @@
-// Wakes the followers that wait when there are events for them. The engine knows what each of them wants, and looks at
-// new events once for all. So those that nothing concerns cost little, however many there are.
+// Wakes the followers that wait when there are events for them. The engine knows what each of them wants, and checks new events
+// once for all. So those that nothing concerns cost little, however many there are.
 
 import { FOREVER_MS } from '../../base/loop/alive.js'
 import { clearInterval, setInterval, setTimeout } from '../../base/platform.js'
@@ -27,8 +27,8 @@ export interface WakeUps {
   /** Nothing is there up to this position for those who wait. */
   readonly upTo: number
   /**
-   * Lets a follower wait for what a packed read describes. Gives the position up to which nothing is there for it, or
-   * NaN if it has to read, and does not wait.
+   * Lets a follower wait for what a packed read describes. Returns the position up to which nothing is there for it, or NaN if
+   * it has to read, and does not wait.
    */
   wait(one: Waiting, spec: Uint8Array): number
   /** Ends a follower's wait without a word. */
@@ -38,11 +38,11 @@ export interface WakeUps {
   release(): void
   /** Says that events may have been published. `isElsewhere` says that another process or thread did it. */
   notify(isElsewhere: boolean): void
-  /** Wakes a follower that waits, if its place has moved as far as it wants to know: at once, or soon. */
+  /** Wakes a follower that waits, if its position has moved as far as it wants to know: at once, or soon. */
   updatePosition(one: Waiting): void
 }
 
-/** Time within which followers learn that nothing but their place has moved. To wake them for each append costs more. */
+/** Time within which followers learn that nothing but their position has moved. To wake them for each append costs more. */
 const IDLE_MS = 10
 
 export class AddonWakeUps implements WakeUps {
@@ -60,7 +60,7 @@ export class AddonWakeUps implements WakeUps {
   #isWakingSoon = false
   /** Whether the engine will say when another process has published. It needs to be asked each time. */
   #isWatching = false
-  /** Whether another thread looks at new events, and whether there are further ones since it began. */
+  /** Whether another thread is checking new events, and whether there are further ones since it began. */
   #isPolling = false
   #hasMore = false
 

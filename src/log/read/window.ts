@@ -1,4 +1,4 @@
-// Windows of reads, checked: where a read starts, where it ends, and in which direction it goes.
+// Validates the window of a read: where it starts, where it ends, and its direction.
 
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
@@ -47,7 +47,7 @@ export const checkWindow = {
   signal: abortSignal,
 }
 
-/** Gives a checkpoint. The empty string is the place before the first event, which is -1. */
+/** Returns a checkpoint. The empty string is the position before the first event, which is -1. */
 function checkpointOrStart(text: string, argument: string): number | Checkpoint {
   if (text === '') return -1
   const position = CHECKPOINT.exec(text)?.[1]

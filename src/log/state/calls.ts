@@ -1,4 +1,4 @@
-// The calls of the writer about values and snapshots.
+// Declares the writer calls for values and snapshots.
 import type { CallDeclaration, NewValue } from '../writer.js'
 
 export interface SentValue extends NewValue {

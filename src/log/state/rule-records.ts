@@ -67,7 +67,7 @@ export class RuleRecords {
     return rule && !rule.isDeleted ? withoutNotes(rule) : undefined
   }
 
-  /** Saves a rule. Gives false if it is there as it is. */
+  /** Saves a rule. Returns false if it is there as it is. */
   async set(rule: CheckedRule, effect: Committing): Promise<boolean> {
     const before = (await this.#get(rule.name)) ?? undefined
     const record = encodeRecord({ ...rule, ...(await this.#notes(before)) })
@@ -78,7 +78,7 @@ export class RuleRecords {
     return true
   }
 
-  /** Removes a rule, and gives whether it was there, or may have been. */
+  /** Removes a rule, and returns whether it was there, or may have been. */
   async delete(name: string, effect: Committing): Promise<boolean> {
     const before = await this.#get(name)
     if (before === undefined || before?.isDeleted) return false
@@ -88,7 +88,7 @@ export class RuleRecords {
     return true
   }
 
-  /** Gives the names of rules by which older versions have hidden nothing that a state needs. */
+  /** Returns the names of rules by which older versions have hidden nothing that a state needs. */
   async unrelatedTo({ name: snapshot, facts }: Needing): Promise<string[]> {
     const unrelated: string[] = []
     const isElsewhere = ({ fact }: CheckedFilter): boolean =>
@@ -112,7 +112,7 @@ export class RuleRecords {
     return { taking: { match, ...(behindSnapshot !== undefined && { behindSnapshot }) } }
   }
 
-  /** Gives null for a rule that may be lost. */
+  /** Returns null for a rule that may be lost. */
   async #get(name: string): Promise<SavedRule | undefined | null> {
     try {
       const bytes = await this.#state.get('retention', name)

@@ -14,7 +14,7 @@ export interface SavedHead {
   readonly metadata?: unknown
   /** Milliseconds since 1970. */
   readonly savedAt: number
-  /** The number of deletions, and of those taken back, when the events were read. */
+  /** The deletion epoch when the events were read: the number of deletions, and of those undone. */
   readonly forgettings?: number
   /** The filters that the events of a state match, if it is not of one entity. */
   readonly filters?: readonly CheckedFilter[]
@@ -26,7 +26,7 @@ export interface SavedHead {
   readonly parts?: Parts | undefined
 }
 
-/** What tells a state of one fold from that of another one with its name. */
+/** The fingerprint that distinguishes a fold's state from that of another fold with its name. */
 export interface FoldFingerprint {
   /** The members of the first state, with their types. */
   readonly shape: string
@@ -36,7 +36,7 @@ export interface FoldFingerprint {
   readonly functions: string
 }
 
-/** The values that a large state is divided into. There are two sets of names in turn, so that a new one replaces none. */
+/** The values that a large state is divided into. There are two alternating sets of names, so that a new one replaces none. */
 export interface Parts {
   readonly set: 0 | 1
   readonly count: number
@@ -73,7 +73,7 @@ export const keyOfFilters = (filters: string, fold: string): StateKey =>
 
 const partName = (key: StateKey, set: number, nth: number): string => `${key}${set}/${nth}`
 
-/** Gives the key of the state that a part is of; undefined for the name of a state. */
+/** Returns the key of the state that a part is of; undefined for the name of a state. */
 export function keyOfPart(name: string): StateKey | undefined {
   if (!name.startsWith(STATES_OF_QUERIES) || isKeyOfNewest(name)) return undefined
   return name.slice(0, name.lastIndexOf('\0') + 1) as StateKey
@@ -94,8 +94,8 @@ export const keptName = (key: StateKey, version: number): string =>
   key + String(Number.MAX_SAFE_INTEGER - version).padStart(16, '0')
 
 /**
- * Gives the newest state of a fold, if the log has its newest event, and this version of Node.js can read it. Its
- * revision may be another one.
+ * Returns the newest state of a fold, if the log has its newest event, and this version of Node.js can read it. Its revision
+ * may be another one.
  */
 export async function newestState(log: StateLog, key: StateKey): Promise<SavedState | undefined> {
   const bytes = await log.get('snapshot', key)
@@ -118,7 +118,7 @@ interface Saving {
   readonly state: Setting
 }
 
-/** Saves an encoded state that rests on the events up to a position. */
+/** Saves an encoded state that depends on the events up to a position. */
 export function saveEncoded(
   { state, path }: Saving,
   key: string,
@@ -137,7 +137,7 @@ const PART_BYTES = 16 << 20
 /** Begins a part, so that nobody takes it for a state: a head has bytes. */
 const PART_MARK = new Uint8Array(4)
 
-/** Saves a copied state of any size in the place of one that had the parts `before`. Gives its own parts. */
+/** Saves a copied state of any size instead of one that had the parts `before`. Returns its own parts. */
 export async function saveLarge(
   open: Saving,
   key: StateKey,
@@ -187,7 +187,7 @@ export function encodeState({ state, ...head }: SavedState): Uint8Array {
   return withHead(head, serialize(state))
 }
 
-/** Gives a saved state as if its events had been read after this number of deletions. */
+/** Returns a saved state as if its events had been read after this number of deletions. */
 export function renewedState(bytes: Uint8Array, head: SavedHead, forgettings: number): Uint8Array {
   return withHead({ ...head, forgettings }, bytes.subarray(4 + lengthOf(bytes)))
 }
@@ -206,7 +206,7 @@ export function decodeState(bytes: Uint8Array): SavedState | undefined {
   return state && { ...head, state: state.value }
 }
 
-/** Gives what is saved beside a state, without reading the state. */
+/** Returns what is saved beside a state, without reading the state. */
 export function decodeHead(bytes: Uint8Array): SavedHead | undefined {
   return read(bytes, 4, 4 + lengthOf(bytes))?.value as SavedHead | undefined
 }

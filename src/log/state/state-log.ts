@@ -25,13 +25,13 @@ export interface FoundEntry {
   readonly value: Uint8Array | undefined
 }
 
-/** Sets values, perhaps under a guard. */
+/** Sets values, perhaps under a fencing token. */
 export type Setting = Pick<StateLog, 'set'>
 
 /** Sets values, all or none. */
 export type SetValues = (values: readonly NewValue[], guards: readonly Guard[]) => Promise<void>
 
-/** Says, when it is the turn of a set, whether the value that is there stays. */
+/** Decides, when a set is about to run, whether the existing value stays. */
 export type Unless = (present: Uint8Array) => Promise<boolean>
 
 /** Values that are set together, and wait for the ones before them. */
@@ -51,7 +51,7 @@ export const COMMIT_VALUES = 4096
 const isWhole = (entry: FoundEntry): entry is StateEntry => entry.value !== undefined
 
 export class StateLog {
-  /** Whether other nodes set values too, which this opening's memory does not keep from it. */
+  /** Whether other nodes set values too, which this open store's memory does not keep from it. */
   readonly hasRivals: boolean
   readonly #session: Session
   readonly #native: Engine
@@ -69,8 +69,8 @@ export class StateLog {
   }
 
   /**
-   * Gives a value, or undefined if there is none. Rejects with ERR_STATE_LOST if a value of the kind `meta`,
-   * `consumer`, `retention` or `model` may have been lost with the state log, until the next `set` of its name.
+   * Returns a value, or undefined if there is none. Rejects with ERR_STATE_LOST if a value of the kind `meta`, `consumer`,
+   * `retention` or `model` may have been lost with the state log, until the next `set` of its name.
    */
   async get(kind: StateKind, name: string): Promise<Uint8Array | undefined> {
     this.#session.refuseIfClosed()
@@ -102,13 +102,13 @@ export class StateLog {
     return this.#queue({ values: [value], guards: [] }, true)
   }
 
-  /** Sets values like `set`, all or none. A node rejects with an outdated decision if one of the guards does not hold. */
+  /** Sets values like `set`, all or none. A node rejects with an outdated decision if one of the fencing tokens does not hold. */
   commit(values: readonly NewValue[], guards: readonly Guard[]): Promise<void> {
     if (values.length === 0) return Promise.resolve()
     return this.#queue({ values, guards: this.hasRivals ? guards : [] })
   }
 
-  /** Gives a `set` that rejects with an outdated decision if another node has changed a value. */
+  /** Returns a `set` that rejects with an outdated decision if another node has changed a value. */
   guarded(guard: Guard | undefined): Setting {
     if (guard === undefined || !this.hasRivals) return this
     return {
@@ -116,7 +116,9 @@ export class StateLog {
     }
   }
 
-  /** Sets a value that is made of the present one, and rests on no event. `next` may be called again. Gives its last result. */
+  /**
+   * Sets a value that is made of the present one, and depends on no event. `next` may be called again. Returns its last result.
+   */
   async change(
     kind: StateKind,
     name: string,
@@ -135,7 +137,7 @@ export class StateLog {
     }
   }
 
-  /** Gives false if another node has changed the value. */
+  /** Returns false if another node has changed the value. */
   async #setInPlaceOf(
     present: Uint8Array | undefined,
     { kind, name, value, restsOn }: NewValue,
@@ -159,7 +161,7 @@ export class StateLog {
     })
   }
 
-  /** Sets a value that rests on the same event as the one `before`, or removes it, unless another one has taken its place. */
+  /** Sets a value that depends on the same event as the one `before`, or removes it, unless another one has replaced it. */
   async replace(
     kind: StateKind,
     name: string,
@@ -244,11 +246,11 @@ export class StateLog {
     return this.#waiting.splice(0, end < 0 ? this.#waiting.length : end)
   }
 
-  /** Settles the writes whose values are not wanted, and gives the others. */
+  /** Settles the writes whose values are not wanted, and returns the others. */
   async #withoutNeedless(writes: readonly Write[]): Promise<Write[]> {
     const due: Write[] = []
     const newest = new Map<string, NewValue>()
-    // Gives undefined if the present value stays.
+    // Returns undefined if the present value stays.
     const decide = async (write: Write): Promise<Write | undefined> => {
       const { values, unless } = write
       if (unless === undefined) return write

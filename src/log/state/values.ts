@@ -1,4 +1,4 @@
-// The ways of values into the state log: straight to the engine, or over RPC.
+// How values reach the state log: straight to the engine, or over RPC.
 
 import type { NativeStore } from '../../native/binding.js'
 import type { Writer } from '../writer.js'

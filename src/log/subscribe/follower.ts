@@ -1,4 +1,4 @@
-// Follows the log: reads what is after its place, then waits for news. Catching up and live are one path, so there is
+// Follows the log: reads what is after its position, then waits for news. Catching up and live are one path, so there is
 // neither a gap nor a duplicate between them.
 
 import { fromNative } from '../../base/errors.js'
@@ -25,17 +25,17 @@ export interface First {
 export type FollowStart = number | Checkpoint | First
 
 export interface FollowedBatch<E extends EventType> {
-  /** The next events. Empty if the place moved and nothing matched, and when the end is first reached. */
+  /** The next events. Empty if the position moved and nothing matched, and when the end is first reached. */
   readonly events: readonly RecordedEvent<E>[]
-  /** The place after this batch: everything that matches up to this position was given. */
+  /** The position after this batch: everything that matches up to this position was given. */
   readonly upTo: number
-  /** That place as a checkpoint, if the batch was a whole one. */
+  /** That position as a checkpoint, if the batch was self-contained. */
   readonly checkpoint?: Checkpoint | undefined
   /** Whether nothing more was waiting when this batch was read. */
   readonly live: boolean
 }
 
-/** Gives where to begin, as it is at this call. `'now'` is the head, which a server has to be asked for. */
+/** Returns the starting point, as it is at this call. `'now'` is the head, which a server has to be asked for. */
 export function presentStart(
   { native }: Session,
   start: FollowStart | 'now',
@@ -47,7 +47,7 @@ export function presentStart(
   return asked ?? native.newest()
 }
 
-/** Gives the place before everything that may come. */
+/** Returns the position before everything that may come. */
 export function placeBefore(start: FollowStart): number | Checkpoint {
   return typeof start === 'object' ? start.from - 1 : start
 }
@@ -55,8 +55,8 @@ export function placeBefore(start: FollowStart): number | Checkpoint {
 /**
  * Calls of `next` must not overlap. An error ends the follower.
  *
- * A batch ends where an append ends, unless that append alone is larger than a batch. Its place moves past a batch when
- * the next one is asked for. A batch that is read when the follower ends is given to nobody.
+ * A batch ends where an append ends, unless that append alone is larger than a batch. Its position moves past a batch when the
+ * next one is asked for. A batch that is read when the follower ends is given to nobody.
  */
 export class Follower<E extends EventType> implements Waiting {
   readonly id: number
@@ -66,15 +66,15 @@ export class Follower<E extends EventType> implements Waiting {
   readonly #session: Session
   readonly #request: ReadRequest<RecordedEvent<E>>
   readonly #signal: AbortSignal | undefined
-  /** The place. A checkpoint to begin after is compared with the log by the first read. */
+  /** The position. A checkpoint to begin after is compared with the log by the first read. */
   #place: number | Checkpoint
   /** Where to begin, if it was given by the first event. The first read compares it with the log. */
   #first: First | undefined
   /** Where to begin, until a server has said it. */
   #starting: Promise<number> | undefined
   /**
-   * The place after the batch that was given last, until the next one is asked for. From a server it is a checkpoint, because
-   * the next answer may come from a store that was restored.
+   * The position after the batch that was given last, until the next one is asked for. From a server it is a checkpoint,
+   * because the next answer may come from a store that was restored.
    */
   #placeAfter: number | Checkpoint | undefined
   #cursor: Cursor<RecordedEvent<E>> | undefined
@@ -132,7 +132,7 @@ export class Follower<E extends EventType> implements Waiting {
     return this.#session.health.problem === undefined
   }
 
-  /** Whether next() has an end or an error to tell, although nobody has called it. */
+  /** Whether next() has an end or an error to report, although nobody has called it. */
   get isStopped(): boolean {
     return this.#isClosed || this.#session.closed || this.#signal?.aborted === true
   }
@@ -145,7 +145,7 @@ export class Follower<E extends EventType> implements Waiting {
     return this.#isUrgent
   }
 
-  /** Says whether somebody waits for the place to move. Then next() gives empty batches at once, else within 10 ms. */
+  /** Says whether somebody waits for the position to move. Then next() gives empty batches at once, else within 10 ms. */
   hurry(isUrgent: boolean): void {
     if (this.#isUrgent === isUrgent) return
     this.#isUrgent = isUrgent
@@ -153,7 +153,7 @@ export class Follower<E extends EventType> implements Waiting {
   }
 
   /**
-   * Gives the next batch, and waits for it. Gives undefined once the follower or the store is closed. While nothing
+   * Returns the next batch, and waits for it. Returns undefined once the follower or the store is closed. While nothing
    * matches, it gives an empty batch when a number of events have passed.
    */
   async next(idleEvents = 1): Promise<FollowedBatch<E> | undefined> {
@@ -198,7 +198,7 @@ export class Follower<E extends EventType> implements Waiting {
     this.#stopWaiting()
   }
 
-  /** Resolves with true when there are events, and with false when the place has moved, on an abort and a close. */
+  /** Resolves with true when there are events, and with false when the position has moved, on an abort and a close. */
   #wait(): Promise<boolean> {
     const { wakeUps } = this.#session
     const upTo = wakeUps.wait(this, this.#request.spec(undefined))
@@ -241,7 +241,7 @@ export class Follower<E extends EventType> implements Waiting {
     this.wake(upTo, false)
   }
 
-  /** Gives undefined if the follower has ended meanwhile. */
+  /** Returns undefined if the follower has ended meanwhile. */
   async #read(): Promise<FollowedBatch<E> | undefined> {
     if (this.isStopped) return undefined
     this.#cursor ??= new Cursor(this.#request)

@@ -1,4 +1,4 @@
-// Checks of what a subscription follows, and of where it begins.
+// Validates what a subscription follows, and where it begins.
 
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
@@ -9,7 +9,7 @@ import { LogQuery } from '../read/query.js'
 import { checkWindow, refuseTwoStarts } from '../read/window.js'
 import type { FollowStart } from './follower.js'
 
-/** Gives the filters of what can be followed: a query, a filter, a list of filters, or nothing, which is everything. */
+/** Returns the filters of what can be followed: a query, a filter, a list of filters, or nothing, which is everything. */
 export function followedFilters(value: unknown, argument: string): readonly CheckedFilter[] {
   if (value === undefined) return EVERYTHING
   if (!(value instanceof LogQuery)) return checkFilters(value, argument)

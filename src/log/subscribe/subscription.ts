@@ -1,4 +1,4 @@
-// A subscription: hands out what a follower reads, as events or in batches, and knows its place.
+// A subscription: delivers what a follower reads, as events or in batches, and tracks its position.
 import { EventEmitter } from 'node:events'
 import { inspect } from 'node:util'
 import { invalidArgument, subscriptionClosed } from '../../base/errors.js'
@@ -24,7 +24,7 @@ type Result<T> = IteratorResult<T, undefined>
 
 const END: IteratorReturnResult<undefined> = Object.freeze({ done: true, value: undefined })
 
-/** Events without a match after which a loop over batches gets an empty one, so that it can store its place. */
+/** Events without a match after which a loop over batches gets an empty one, so that it can store its position. */
 const IDLE_EVENTS = 4096
 
 export function subscribe<E extends EventType>(
@@ -113,7 +113,7 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     return { done: false, value }
   }
 
-  /** Gets the next batch. Gives false at the end. Calls that overlap share one batch. */
+  /** Gets the next batch. Returns false at the end. Calls that overlap share one batch. */
   #fill(idleEvents: number): Promise<boolean> {
     this.#filling ??= this.#next(idleEvents).finally(() => {
       this.#filling = undefined
@@ -182,7 +182,7 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
   }
 
   get position(): number {
-    // The follower's place is the one before the batch, until the loop asks for more. Then it moves on past what does not
+    // The follower's position is the one before the batch, until the loop asks for more. Then it moves on past what does not
     // match.
     const { position } = this.#follower
     return this.#isHandedOut()

@@ -19,7 +19,7 @@ async function append({ id, earlier, submission }: BlockingCall): Promise<Blocki
       { lockTimeoutMs: timeoutMs },
       false,
     )
-    // Their outcomes reach the program over its own link.
+    // Their outcomes reach the program over its own RPC connection.
     for (const one of earlier) rpc.call(APPEND_CALL, one, { isRepeated: true }).catch(() => {})
     return { id, outcome: new Uint8Array(await rpc.call(APPEND_CALL, submission)) }
   } catch (error) {

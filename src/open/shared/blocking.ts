@@ -1,4 +1,4 @@
-// appendSync() of a shared store. The link needs the event loop, so a thread with a link of its own appends while this one waits.
+// appendSync() of a shared store. RPC needs the event loop, so a thread with its own connection appends while this one waits.
 import {
   MessageChannel,
   type MessagePort,

@@ -10,7 +10,7 @@ const DELAY_MS = 200
 /** Ends the listeners of stores that nobody has closed. */
 const collected = new FinalizationRegistry<() => Promise<void>>((close) => void close())
 
-/** Listens for commands soon, and with `isShared` for stores that are opened so too. Gives the function that ends that. */
+/** Listens for commands soon, and with `isShared` for stores that are opened so too. Returns the function that ends that. */
 export function inviteCommands(
   open: EmbeddedContext,
   directory: string,

@@ -1,4 +1,4 @@
-// The file LINK, in which the writer of a directory says where it listens.
+// The discovery file LINK, in which the writer of a directory publishes where it listens.
 import { open, readFile, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { parseJson, pid, stringifyJson } from '../../base/platform.js'
@@ -19,7 +19,7 @@ export interface DiscoveryFile {
   readonly isOpening?: boolean
 }
 
-/** Gives undefined if there is none, or none that is whole. Rejects if this process may not read it. */
+/** Returns undefined if there is none, or none that is whole. Rejects if this process may not read it. */
 export async function readDiscoveryFile(directory: string): Promise<DiscoveryFile | undefined> {
   try {
     const file = parseJson(await readFile(join(directory, NAME), 'utf8')) as DiscoveryFile
@@ -55,7 +55,7 @@ export async function writeDiscoveryFile(directory: string, content: DiscoveryFi
   }
 }
 
-/** Tells the others that the holder of the lock shares the directory, so that they wait for it. */
+/** Notifies the others that the holder of the lock shares the directory, so that they wait for it. */
 export async function announceOpening(directory: string): Promise<void> {
   // The listener removes the old socket.
   const { socket = '' } = (await readDiscoveryFile(directory).catch(() => undefined)) ?? {}
@@ -67,15 +67,15 @@ export function removeDiscoveryFile(directory: string): Promise<void> {
   return rm(join(directory, NAME), { force: true })
 }
 
-/** Gives what tells a directory from its copies, which have the same `LINK` and the same store. */
+/** Returns what distinguishes a directory from its copies, which have the same `LINK` and the same store. */
 export async function identityOf(directory: string): Promise<string> {
   const { dev, ino } = await stat(directory, { bigint: true })
   return `${dev}:${ino}`
 }
 
 /**
- * Gives the address of the socket that `LINK` names, until `close`. Node.js cuts long paths of sockets without a word, so one
- * in the directory is reached through a handle of that.
+ * Returns the address of the socket that `LINK` names, until `close`. Node.js silently truncates long socket paths, so one in
+ * the directory is reached through a handle of that.
  */
 export async function addressOf(
   directory: string,

@@ -60,7 +60,7 @@ export async function joinDirectory(
   }
 }
 
-/** Gives the function that says whether an opening gives up. */
+/** Returns the function that decides whether opening has timed out. */
 function timeoutCheck(
   dialer: LocalDialer,
   directory: string,

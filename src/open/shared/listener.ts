@@ -36,7 +36,7 @@ export interface Listening {
 
 export interface Invitation {
   readonly directory: string
-  /** Gives the store, unless the program has let go of it. */
+  /** Returns the store, unless the program has let go of it. */
   open(): EmbeddedContext | undefined
   readonly isShared: boolean
   /** Set by a writer that another process can take over from. */
@@ -132,7 +132,7 @@ export async function listenLocally({
     reached = await addressOf(directory, own)
     const { address } = reached
     await new Promise<void>((resolve, reject) => {
-      // Without `exclusive`, the primary of a cluster would listen in the place of its worker. Asking for that also loads
+      // Without `exclusive`, the primary of a cluster would listen instead of its worker. Asking for that also loads
       // `node:cluster` with the package, where listen() would hold the event loop of a program at work for 6 ms.
       server.on('error', reject).listen({ path: address, exclusive: cluster.isWorker }, resolve)
     })

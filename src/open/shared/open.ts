@@ -19,7 +19,7 @@ import { joinDirectory } from './joining.js'
 const DEFAULT_PAYLOAD_BYTES = 16 << 20
 const SYNC = 1
 
-/** Gives the options of an opening that go with each of its appends. */
+/** Returns the options of an open store that go with each of its appends. */
 export function appendSettingsOf({
   maxPayloadBytes,
   durability,
@@ -64,7 +64,7 @@ export async function openShared(
       ...linked,
       async call(declared, args, call) {
         const result = await linked.call(declared, args, call)
-        // The numbers of deletions and expiries are read without a look at the files.
+        // The numbers of deletions and expiries are read without checking the files.
         if (declared.hides) await reader.head().catch(() => {})
         return result
       },

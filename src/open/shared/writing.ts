@@ -7,7 +7,7 @@ import { becomeNode, openOwn } from '../embedded.js'
 import type { WritingOptions } from './dialer.js'
 import { listenLocally } from './listener.js'
 
-/** Takes the calls of all processes, until `toEnd` resolves or one of them asks for the lock. Gives whether one has. */
+/** Takes the calls of all processes, until `toEnd` resolves or one of them asks for the lock. Returns whether one has. */
 export async function writeForAll(
   locked: NativeStore,
   directory: string,

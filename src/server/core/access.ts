@@ -1,11 +1,11 @@
-// Who calls: the right of a request, from its token, its cookie, or the place that it comes from.
+// Authentication: the permission of a request, from its token, its cookie, or where it comes from.
 import type { IncomingHttpHeaders } from 'node:http'
 import { isIP } from 'node:net'
 import type { Permission } from '../../base/permissions.js'
 import { isLoopback, type ServeSettings } from '../../open/serve-options.js'
 import { cookieValueOf, type Tokens } from './tokens.js'
 
-/** What tells of a caller. */
+/** What identifies a caller. */
 export interface Asking {
   readonly method: string
   readonly headers: IncomingHttpHeaders
@@ -13,8 +13,9 @@ export interface Asking {
 }
 
 export interface Caller {
+  /** The caller's permission. */
   readonly right: Permission | undefined
-  /** Why there is no right, and what to do. */
+  /** Why there is no permission, and what to do. */
   readonly reason?: string
   /** Whether a page of another site has made the request. */
   readonly isForeign?: true
@@ -54,7 +55,7 @@ export class Access {
     return right === undefined ? this.#withoutToken(asking) : { right }
   }
 
-  /** Gives the header that sets the cookie for a token, or removes it. */
+  /** Returns the header that sets the cookie for a token, or removes it. */
   cookie(token: string | undefined, { headers }: Asking): string {
     const isSecure = this.#settings.tls !== undefined || headers['x-forwarded-proto'] === 'https'
     const value = token === undefined ? '; Max-Age=0' : cookieValueOf(token)

@@ -29,7 +29,7 @@ export class Connection {
     this.#wait(limits.firstRequestMs)
     raw.once('close', () => {
       clearTimeout(this.#timer)
-      // Node.js tells nothing to requests that wait behind another one.
+      // Node.js does not notify requests that wait behind another one.
       for (const end of this.#calls) end()
     })
   }
@@ -47,7 +47,7 @@ export class Connection {
     return this.#begunCalls > 1
   }
 
-  /** Counts a call. Gives the function that ends it. `onEnd` is called once, at the latest when the connection closes. */
+  /** Counts a call. Returns the function that ends it. `onEnd` is called once, at the latest when the connection closes. */
   begin(onEnd: () => void): () => void {
     const end = (): void => {
       if (!this.#calls.delete(end)) return

@@ -1,4 +1,4 @@
-// What a server bears. docs/server.md has the same figures.
+// The limits of a server. docs/server.md has the same figures.
 const KIB = 1024
 const MIB = 1024 * KIB
 
@@ -8,9 +8,9 @@ export const LIMITS = {
   refusedConnections: 256,
   /** Requests under way, without streams. */
   requests: 2048,
-  /** Followers of the log, links, and calls of gRPC. */
+  /** Followers of the log, RPC connections, and calls of gRPC. */
   streams: 8192,
-  /** Calls that need no right or have none. They have their own limit, so that strangers cannot use up the others. */
+  /** Calls that need no permission or have none. They have their own limit, so that strangers cannot use up the others. */
   anonymous: 1024,
   headerBytes: 16 * KIB,
   /** Room for a payload of 16 MiB in base64. */
@@ -32,7 +32,7 @@ export const LIMITS = {
   heartbeatMs: 15_000,
   /** Time that a stop gives to calls under way. Docker kills after 10 seconds. */
   stopMs: 8000,
-  /** Time between two looks at the files of tokens and certificates. */
+  /** Time between two checks of the files of tokens and certificates. */
   pollMs: 500,
 }
 

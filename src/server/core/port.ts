@@ -1,4 +1,4 @@
-// One port for all protocols. The first bytes of a connection tell HTTP/1 from HTTP/2; with TLS, ALPN does.
+// One port for all protocols. The first bytes of a connection distinguish HTTP/1 from HTTP/2; with TLS, ALPN does.
 import { once } from 'node:events'
 import { createServer as createHttp1, type IncomingMessage, type ServerResponse } from 'node:http'
 import {
@@ -128,7 +128,7 @@ export class Port {
     return this.#connections.size
   }
 
-  /** Listens on an address, or on both loopbacks. Gives the port. */
+  /** Listens on an address, or on both loopbacks. Returns the port. */
   async listen(host: string | undefined, port: number): Promise<number> {
     for (let attempt = 1; ; attempt++) {
       try {
@@ -236,7 +236,7 @@ function mayBeHttp2(bytes: Buffer): boolean {
   return HTTP2_PREFACE.compare(bytes, 0, length, 0, length) === 0
 }
 
-/** Calls back with enough bytes to tell the protocol. They stay in the socket, which is paused. */
+/** Calls back with enough bytes to detect the protocol. They stay in the socket, which is paused. */
 function firstBytes(socket: Socket, tell: (bytes: Buffer) => void): void {
   let bytes = Buffer.alloc(0)
   socket.on('data', function take(chunk: Buffer) {

@@ -1,4 +1,4 @@
-// Whether a balancer should send callers to a store.
+// Whether a load balancer should send callers to a store.
 import type { Store } from '../../store.js'
 import type { NodeProblem } from '../../types/index.js'
 
@@ -12,8 +12,8 @@ export const NODE_PROBLEMS: readonly NodeProblem['reason'][] = [
 ]
 
 /**
- * Gives the reason why a node does not follow its journal, and whether it is stuck until somebody acts. A journal that is away
- * is so for all nodes at once, and taking them all out would end the reads too.
+ * Returns the reason why a node does not follow its journal, and whether it is stuck until somebody acts. A journal that is
+ * unavailable is so for all nodes at once, and taking them all out would end the reads too.
  */
 export async function troubleOf(
   store: Store,

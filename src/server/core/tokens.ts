@@ -16,7 +16,7 @@ export const newToken = (): string => randomBytes(24).toString('base64url')
 
 const digest = (text: string): string => hash('sha256', text, 'base64url')
 
-/** Gives what a cookie has in the place of a token. It holds as long as the token, in every process that knows that. */
+/** Returns what a cookie has instead of a token. It holds as long as the token, in every process that knows that. */
 export const cookieValueOf = (token: string): string => digest(`cookie ${token}`)
 
 export class Tokens {
@@ -25,7 +25,7 @@ export class Tokens {
   /** By a digest of the cookie's value, so that the time of a search says nothing of a secret. */
   #rights = new Map<string, Permission>()
 
-  /** `ofNodes` has the right `admin` unless a file is followed. */
+  /** `ofNodes` has `admin` permission unless a file is followed. */
   constructor(own: string, ofNodes: string | undefined) {
     this.own = own
     this.#take(ofNodes === undefined ? [] : [[ofNodes, 'admin']])
@@ -39,7 +39,7 @@ export class Tokens {
     return this.#rights.get(digest(value))
   }
 
-  /** Reads a file, now and whenever it changes. Gives the function that ends this. */
+  /** Reads a file, now and whenever it changes. Returns the function that ends this. */
   async follow(path: string, pollMs: number, onChange: () => void): Promise<() => void> {
     const texts = await readTexts([path])
     const { entries, mistakes, doubts } = entriesOf(texts.join())

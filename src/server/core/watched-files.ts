@@ -1,5 +1,5 @@
-// Files that are read again when they change. Their contents are compared, because notices and times of files say nothing
-// where links are exchanged, as in the volumes of Kubernetes.
+// Files that are read again when they change. Their contents are compared, because notices and times of files say nothing where
+// symbolic links are exchanged, as in the volumes of Kubernetes.
 
 import { readFile } from 'node:fs/promises'
 import { fromSystem } from '../../base/errors.js'
@@ -16,8 +16,8 @@ export function readTexts(paths: readonly string[]): Promise<string[]> {
 }
 
 /**
- * Calls `take` with texts that differ from the last ones, once two looks have found the same: a file may be half written.
- * What cannot be read or taken is told once. Gives the function that ends this.
+ * Calls `take` with texts that differ from the last ones, once two polls have found the same: a file may be half written. What
+ * cannot be read or taken is reported once. Returns the function that ends this.
  */
 export function watchTexts(
   paths: readonly string[],

@@ -88,8 +88,8 @@ function faultOf(events: readonly ProposedEvent[]): GrpcError | undefined {
 }
 
 /**
- * Answers an append with a faulty event. A repetition and a wrong version come before the fault. The store tells both for
- * an append of the same ids that expects a version which no stream reaches, so that it writes nothing.
+ * Answers an append with a faulty event. A repetition and a wrong version come before the fault. The store reports both for an
+ * append of the same ids that expects a version which no stream reaches, so that it writes nothing.
  */
 async function earlierReceipt(
   store: Store,

@@ -43,7 +43,7 @@ export async function readAll(store: Store, request: Buffer, exchange: Exchange)
   await exchange.session?.beforeRead(from - 1)
   const answer = new Answer(exchange, READ_LESS)
   let left = count
-  /** Gives the number of events that it has looked at, and the position after them. */
+  /** Returns the number of events that it has examined, and the position after them. */
   const read = async (start: number, limit: number): Promise<[seen: number, next: number]> => {
     let seen = 0
     let next = start

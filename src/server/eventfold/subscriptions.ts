@@ -22,7 +22,7 @@ export async function subscribeAll(
   const { from } = plainRequest(request, 'from')
   exchange.whenStopping(() => exchange.fail(stopping()))
   await exchange.session?.beforeRead(from - 1)
-  // The store refuses a place that the log has not reached. These clients wait for it.
+  // The store refuses a position that the log has not reached. These clients wait for it.
   const start = Math.min(from, (await store.head()) + 1)
   const isWanted = (event: RecordedEvent) => event.position >= from && isStream(event.entity)
   await new Feed(store, exchange, undefined, isWanted, start).run()
@@ -41,7 +41,7 @@ export async function subscribeStream(
   await new Feed(store, exchange, { entity }, (event) => event.version >= from, start).run()
 }
 
-/** Gives a position before which a stream has nothing from a version on. */
+/** Returns a position before which a stream has nothing from a version on. */
 async function positionOf(store: Store, entity: string, version: number): Promise<number> {
   // The head is taken first, so that an event which the read does not find lies after it.
   const head = await store.head()

@@ -14,7 +14,7 @@ export function isStream(entity: string): boolean {
   return USUAL.test(entity)
 }
 
-/** Gives a UUID in lower case with hyphens. It may come in upper case, without hyphens, in braces or as a URN. */
+/** Returns a UUID in lower case with hyphens. It may come in upper case, without hyphens, in braces or as a URN. */
 export function usualUuid(text: string, field: string): string {
   if (USUAL.test(text)) return text
   if (text.length <= LONGEST) {

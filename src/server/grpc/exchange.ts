@@ -43,7 +43,7 @@ export class Exchange {
   #trailers: Record<string, string> = OK
   #aborter: AbortController | undefined
   #deadline: NodeJS.Timeout | undefined
-  /** Runs while it is the caller's turn: to send the request, or to take the answer. */
+  /** Runs while the server waits for the caller to send the request or take the response. */
   #timeout: NodeJS.Timeout | undefined
   /** Ends the wait for the request, or for a write. */
   #wake: (() => void) | undefined
@@ -52,7 +52,7 @@ export class Exchange {
     this.#reservation = new Reservation(shared.memory)
     this.#stream = stream
     this.shared = shared
-    // A stream that fails is closed too, and nobody is left to tell.
+    // A stream that fails is closed too, and nobody is left to notify.
     stream.on('error', () => {})
     this.closed = new Promise((resolve) => {
       stream.on('close', () => {
@@ -102,7 +102,7 @@ export class Exchange {
     this.#reservation.release()
   }
 
-  /** Gives the one message of the request, or undefined if the call is over before that. */
+  /** Returns the one message of the request, or undefined if the call is over before that. */
   async request(maxBytes: number, connection: { bytesRead: number }): Promise<Buffer | undefined> {
     if (this.isOver) return undefined
     const stream = this.#stream
@@ -250,7 +250,7 @@ class ArrivingMessage {
     this.#maxBytes = maxBytes
   }
 
-  /** Gives the number of bytes so far. A chunk is copied, because it keeps all that was read with it in memory. */
+  /** Returns the number of bytes so far. A chunk is copied, because it keeps all that was read with it in memory. */
   add(chunk: Buffer): number {
     const writer = this.#writer
     if (writer.length < PREFIX_BYTES) {

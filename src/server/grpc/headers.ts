@@ -7,7 +7,7 @@ const CONTENT_TYPE = /^application\/grpc(?:\+proto)?\s*(?:;|$)/i
 const TIMEOUT = /^(\d{1,8})([HMSmun])$/
 const UNIT_MS = { H: 3_600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 }
 
-/** Gives the status of HTTP for a request that is no gRPC with Protocol Buffers, such as one of gRPC-Web. */
+/** Returns the status of HTTP for a request that is no gRPC with Protocol Buffers, such as one of gRPC-Web. */
 export function httpRefusal(headers: IncomingHttpHeaders): number | undefined {
   if (headers[':method'] !== 'POST') return 405
   return CONTENT_TYPE.test(headers['content-type'] ?? '') ? undefined : 415
@@ -21,7 +21,7 @@ export function refuseCompression(headers: IncomingHttpHeaders): void {
   throw new GrpcError('UNIMPLEMENTED', message)
 }
 
-/** Gives the milliseconds that the caller waits. */
+/** Returns the milliseconds that the caller waits. */
 export function timeoutOf(headers: IncomingHttpHeaders): number {
   const timeout = headers['grpc-timeout']
   if (timeout === undefined) return Number.POSITIVE_INFINITY

@@ -1,4 +1,4 @@
-// What callers may cost the server.
+// Limits on what callers may cost the server.
 import { LIMITS as SERVER } from '../core/limits.js'
 
 const KIB = 1024
@@ -9,7 +9,7 @@ export const PIECE_BYTES = 64 * KIB
 
 export const LIMITS = {
   requestBytes: 4 * MIB,
-  /** For calls that need no right. */
+  /** For calls that need no permission. */
   openRequestBytes: 4 * KIB,
   /** Clients take 4 MiB unless they are told otherwise, and say so themselves. */
   answerBytes: 64 * MIB,
@@ -19,7 +19,7 @@ export const LIMITS = {
   stallMs: SERVER.stallMs,
   /** The time for an answer to be taken when the server stops. */
   stoppingMs: 2000,
-  /** The time after which a subscriber that takes nothing keeps only its place. */
+  /** The time after which a subscriber that takes nothing keeps only its position. */
   stalledMs: 250,
   /** A subscription ends when its node has not followed the journal for this long. */
   cutOffMs: SERVER.heartbeatMs,

@@ -36,7 +36,7 @@ export class Reader {
     this.#bytes = bytes
   }
 
-  /** Goes to the next field, whose value has to be read or skipped. Gives false at the end. */
+  /** Goes to the next field, whose value has to be read or skipped. Returns false at the end. */
   next(): boolean {
     if (this.#at === this.#bytes.length) return false
     const key = this.#varint()
@@ -52,7 +52,7 @@ export class Reader {
     return this.#varint()
   }
 
-  /** Gives a view, not a copy. */
+  /** Returns a view, not a copy. */
   bytes(): Buffer {
     this.#expect(DELIMITED)
     const start = this.#pass(this.#varint())
@@ -103,7 +103,7 @@ export class Reader {
     throw malformed(`field ${this.field} has the wire type ${this.#wireType}, not ${wireType}`)
   }
 
-  /** Gives where the bytes begin that it has passed. */
+  /** Returns where the bytes begin that it has passed. */
   #pass(length: number): number {
     const start = this.#at
     if (length > this.#bytes.length - start)
@@ -149,7 +149,7 @@ export class Writer {
     return this.#at
   }
 
-  /** Gives what was written, and begins anew. */
+  /** Returns what was written, and begins anew. */
   take(): Buffer {
     const written = this.#bytes.subarray(0, this.#at)
     this.#bytes = NO_BYTES
@@ -157,7 +157,7 @@ export class Writer {
     return written
   }
 
-  /** Begins a message on a stream. Gives what `endMessage` needs. */
+  /** Begins a message on a stream. Returns what `endMessage` needs. */
   beginMessage(): number {
     this.reserve(PREFIX_BYTES)
     this.#bytes[this.#at] = 0

@@ -21,7 +21,7 @@ export const STATUS = {
 
 export type Status = keyof typeof STATUS
 
-/** An end of a call that the caller is told as it stands. */
+/** An error that ends a call, and is sent to the caller unchanged. */
 export class GrpcError extends Error {
   readonly status: Status
   /** Further trailers. */
@@ -86,7 +86,7 @@ export function stopping(): GrpcError {
 /** Clients take 8 KiB of trailers, and an escaped byte has three characters. */
 const MESSAGE_BYTES = 1024
 
-/** Gives the trailers of a refusal. Its message is escaped, because it may quote the caller. */
+/** Returns the trailers of a refusal. Its message is escaped, because it may quote the caller. */
 export function trailersOf({ status, message, details }: GrpcError): Record<string, string> {
   const escaped = Buffer.from(message)
     .toString('latin1', 0, MESSAGE_BYTES)

@@ -34,7 +34,7 @@ Install tetralog where the bundle runs. The HTTP API works without it.
 
 let files: ReadonlyMap<string, ConsoleFile> | undefined
 
-/** Gives the file for `/` or `/console/…`. A path is only ever a key of a table, so it reaches nothing else on the disk. */
+/** Returns the file for `/` or `/console/…`. A path is only ever a key of a table, so it reaches nothing else on the disk. */
 export function consoleFile(path: string): ConsoleFile | undefined {
   files ??= readFiles()
   return files.get(path)

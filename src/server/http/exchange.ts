@@ -1,4 +1,4 @@
-// A request and its answer, the same over HTTP/1 and HTTP/2.
+// A request and its response, the same over HTTP/1 and HTTP/2.
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
 import type { Http2ServerRequest, Http2ServerResponse, ServerHttp2Stream } from 'node:http2'
 import { Reservation } from '../../base/loop/memory-budget.js'
@@ -34,7 +34,7 @@ export class Exchange {
   status = ABANDONED
   /** Whether nobody takes the answer any more. */
   isAbandoned = false
-  /** Is set on a node, for callers with a right. */
+  /** Is set on a node, for callers with a permission. */
   session: SessionRequest | undefined
   // Node.js gives the classes of HTTP/2 the methods of these, as far as they are used here.
   readonly #request: IncomingMessage

@@ -1,4 +1,4 @@
-// Figures of a server and its store, in the text format of Prometheus.
+// Metrics of a server and its store, in the Prometheus text format.
 
 import { memoryUsage } from 'node:process'
 import type { MemoryBudget } from '../../base/loop/memory-budget.js'

@@ -1,4 +1,4 @@
-// The OpenAPI document, made of the table of routes.
+// The OpenAPI document, generated from the route table.
 import { version } from '../../native/binding.js'
 import { PROBLEM_TYPE } from '../core/problem.js'
 import type { Answer, Parameter, Route, Schema } from './route.js'

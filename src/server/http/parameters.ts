@@ -12,7 +12,7 @@ export function readParameters(
   search: string,
 ): URLSearchParams {
   if (id === undefined) return new URLSearchParams()
-  // URLSearchParams would put other characters in the place of wrong ones.
+  // URLSearchParams would put other characters instead of wrong ones.
   decoded(search, 'The query')
   const given = new URLSearchParams(search)
   const known = parameters.filter((parameter) => parameter.in === 'query')
@@ -52,12 +52,12 @@ function decoded(text: string, argument: string): string {
   }
 }
 
-/** Gives the number that a text is; other texts stay as they are. */
+/** Returns the number that a text is; other texts stay as they are. */
 export function numberOrText(text: string): number | string {
   return /^-?\d+$/.test(text) ? Number(text) : text
 }
 
-/** Gives a parameter that is a number from 0 on. */
+/** Returns a parameter that is a number from 0 on. */
 export function countOf(parameters: URLSearchParams, name: string): number | undefined {
   const text = parameters.get(name)
   if (text === null) return undefined

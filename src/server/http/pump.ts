@@ -11,7 +11,7 @@ export interface Source<T> {
   /** Begins a read after the last item that `textOf` was given. */
   read(): AsyncIterable<readonly T[]>
   textOf(item: T): string
-  /** Gives what stands for a batch without items. */
+  /** Returns what stands for a batch without items. */
   textOfNone?(): string
   /** Whether no more items are wanted. */
   isDone?(): boolean

@@ -104,7 +104,7 @@ export async function followEvents(call: Call): Promise<void> {
       const subscription = store.subscribe(filter, { ...start, signal })
       try {
         for await (const events of subscription.batches()) {
-          // An empty id would remove the place that a browser has.
+          // An empty id would remove the position that a browser has.
           if (events.length === 0) after = subscription.checkpoint || -1
           isWaiting = false
           yield events
@@ -119,7 +119,7 @@ export async function followEvents(call: Call): Promise<void> {
       left--
       return followers.messageOf(event)
     },
-    // An id without data moves the place of a browser, and is no event for it.
+    // An id without data moves the position of a browser, and is no event for it.
     textOfNone: () => `id: ${after}\n\n`,
     isDone: () => left === 0,
   }

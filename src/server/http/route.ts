@@ -1,4 +1,4 @@
-// What a route is, and what its answer is given.
+// What a route is, and what its handler receives.
 import type { MemoryBudget } from '../../base/loop/memory-budget.js'
 import type { Permission } from '../../base/permissions.js'
 import type { Store } from '../../store.js'
@@ -30,7 +30,7 @@ export interface Route {
   readonly method: 'GET' | 'POST' | 'DELETE'
   /** `{name}` stands for one part of a path, and a star at the end for all the rest. */
   readonly path: string
-  /** The right that it needs; `null` if everybody may call it. */
+  /** The permission that it needs; `null` if everybody may call it. */
   readonly right: Permission | null
   readonly summary: string
   /** Its name in OpenAPI. A route without one is no part of the API, and takes any parameters. */
@@ -67,6 +67,7 @@ export interface Shared {
 
 export interface Call extends Shared {
   readonly exchange: Exchange
+  /** The caller's permission. */
   readonly right: Permission | undefined
   readonly path: string
   /** Those of the path and of the query. */

@@ -1,5 +1,5 @@
-// The table of all routes, with the right that each needs. Routing, the OpenAPI document and the test of rights are made
-// of it. The link and gRPC judge each of their calls again.
+// The table of all routes, with the permission that each needs. Routing, the OpenAPI document and the permission test are
+// derived from it. RPC and gRPC authorize each of their calls again.
 import { describe } from '../../base/describe.js'
 import { within } from '../../base/loop/time.js'
 import { suggest } from '../../base/validate/suggestion.js'
@@ -282,7 +282,7 @@ export const ROUTES: readonly Route[] = [
     async answer(call) {
       if (call.stopping.aborted) throw stopping()
       const { reason, isStuck } = await troubleOf(call.store).catch(({ code }) => {
-        // The message may name files, and this caller has no right.
+        // The message may name files, and this caller has no permission.
         throw new HttpError(503, code, 'The store does not answer: GET /stats says why.')
       })
       if (isStuck) {
