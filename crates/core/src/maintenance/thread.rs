@@ -347,11 +347,11 @@ impl MaintenanceThread {
 
     /// Does jobs until the store closes, with a maintenance pass after each.
     fn do_jobs(&self, jobs: &Receiver<Job>) {
-        self.maintenance(jobs);
+        self.maintain(jobs);
         self.rest();
         while let Ok(job) = jobs.recv() {
             self.do_job(job);
-            self.maintenance(jobs);
+            self.maintain(jobs);
             self.rest();
         }
     }
@@ -413,7 +413,7 @@ impl MaintenanceThread {
 
     /// Merges derived files until no sealed segment waits. Failed work is tried again after the
     /// next job.
-    fn maintenance(&self, jobs: &Receiver<Job>) {
+    fn maintain(&self, jobs: &Receiver<Job>) {
         loop {
             let done = catch_unwind(AssertUnwindSafe(|| self.maintain_once(jobs)));
             if done.is_err() {

@@ -102,6 +102,7 @@ mod tests {
     use crate::change::{Commit, Decided, Links};
     use crate::format::published;
     use crate::fs::{Fs, Kind, MemoryFs, OpenMode, read_all};
+    use crate::recovery::LOCK;
     use crate::{AppendOptions, NewEvent, Store, StoreOptions, SystemHost};
 
     fn event(entity: &str) -> NewEvent<'_> {
@@ -117,10 +118,11 @@ mod tests {
         Store::open_with(fs, host, "/store".into(), StoreOptions::default()).unwrap()
     }
 
-    /// Reads all files but HEAD, which tells other processes of the poison.
+    /// Reads all files but HEAD, which tells other processes of the poison, and LOCK, which closing clears.
     fn files(fs: &MemoryFs, directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
         let mut all = BTreeMap::new();
-        for name in fs.list(directory).unwrap().iter().filter(|name| *name != published::NAME) {
+        let is_data = |name: &&String| *name != published::NAME && *name != LOCK;
+        for name in fs.list(directory).unwrap().iter().filter(is_data) {
             let path = directory.join(name);
             if fs.kind(&path).unwrap() == Some(Kind::Directory) {
                 all.extend(files(fs, &path));
@@ -147,8 +149,10 @@ mod tests {
         assert_eq!(append(&store).unwrap_err().to_string(), message);
         assert_eq!(store.close().unwrap_err().to_string(), message);
         drop(store);
-        let is_unchanged = files(&fs, Path::new("/store")) == before;
-        assert!(is_unchanged, "files have changed");
+        let after = files(&fs, Path::new("/store"));
+        let paths = before.keys().chain(after.keys());
+        let changed: Vec<_> = paths.filter(|path| before.get(*path) != after.get(*path)).collect();
+        assert!(changed.is_empty(), "{changed:?}");
 
         let store = open(&fs);
         assert_eq!((store.head().unwrap(), store.damage()), (Some(1), Vec::new()));
