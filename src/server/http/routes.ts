@@ -155,7 +155,7 @@ export const ROUTES: readonly Route[] = [
     path: '/stats',
     right: 'read',
     id: 'stats',
-    summary: 'Gives counts and sizes',
+    summary: 'Returns counts and sizes',
     answers: { 200: json('The figures.', ref('Stats')) },
     async answer({ store, exchange }) {
       // These figures say why a node is behind, so they are never refused for that.
@@ -205,7 +205,7 @@ export const ROUTES: readonly Route[] = [
     path: '/consumers/{name}/skip',
     right: 'admin',
     id: 'skip',
-    summary: 'Gives up the parked event of a key',
+    summary: 'Returns up the parked event of a key',
     parameters: [CONSUMER],
     body: { required: true, content: { [JSON_TYPE]: onlyOf({ key: TEXT }) } },
     answers: { 200: KEYS },
@@ -248,7 +248,7 @@ export const ROUTES: readonly Route[] = [
     path: '/metrics',
     right: 'read',
     id: 'metrics',
-    summary: 'Gives figures for Prometheus',
+    summary: 'Returns figures for Prometheus',
     answers: { 200: { description: 'The figures.', content: { 'text/plain': TEXT } } },
     isProbe: true,
     async answer({ store, exchange, metrics }) {
