@@ -217,7 +217,7 @@ impl View {
     ) -> Result<Option<EntityHead>> {
         let versions = part.versions(entry)?;
         let mut end = self.count_in_view(part, entry)?;
-        let first = versions.checkpoint_at(first_version, end);
+        let first = versions.place_of(first_version, end);
         while end > first {
             wait_policy::check_allowance()?;
             let start = end.saturating_sub(POSTINGS_AT_ONCE).max(first);

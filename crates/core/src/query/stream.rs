@@ -235,8 +235,8 @@ impl Stream {
                 return Ok(false);
             };
             let (count, versions) = (view.count_in_view(index, &entry)?, index.versions(&entry)?);
-            let low = versions.checkpoint_at(self.versions.start, count);
-            let high = versions.checkpoint_at(self.versions.end, count);
+            let low = versions.place_of(self.versions.start, count);
+            let high = versions.place_of(self.versions.end, count);
             if low < high {
                 let (events, ahead) = (low..high, Vec::new());
                 self.current = Some(Postings { part, entry, versions, events, ahead });

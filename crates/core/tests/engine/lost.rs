@@ -9,7 +9,7 @@ use crate::common::images::{Files, open, root, segment, snapshot};
 use crate::common::{append, event, read, small};
 
 /// Where a segment has these bytes.
-fn checkpoint_at(files: &Files, number: u64, wanted: &[u8]) -> usize {
+fn offset_of(files: &Files, number: u64, wanted: &[u8]) -> usize {
     files[&segment(number)].windows(wanted.len()).position(|window| window == wanted).unwrap()
 }
 
@@ -57,7 +57,7 @@ fn an_error_names_the_event_also_where_its_frame_or_a_name_is_damaged() {
     // The definition stands after the frame's header, and its own CRC and length.
     for after in [0, -1, -20_isize] {
         let mut damaged = files.clone();
-        let at = checkpoint_at(&files, 1, b"ENTITY").checked_add_signed(after).unwrap();
+        let at = offset_of(&files, 1, b"ENTITY").checked_add_signed(after).unwrap();
         damaged.get_mut(&segment(1)).unwrap()[at] ^= 1;
         let (store, _) = open(&damaged).unwrap();
         for subject in [Subject::All, Subject::Stream("ENTITY".into())] {
@@ -81,7 +81,7 @@ fn a_reader_that_meets_damage_beside_its_writer_knows_that_there_is_more() {
     append(&store, &[event("b", "f", b"PAYLOAD")]).unwrap();
     let mut files = Files::new();
     snapshot(&*fs, &root(), &mut files);
-    let at = checkpoint_at(&files, 1, b"PAYLOAD");
+    let at = offset_of(&files, 1, b"PAYLOAD");
     fs.open(&segment(1), OpenMode::Write).unwrap().write_at(b"X", at as u64).unwrap();
     for position in 2..5 {
         append(&store, &[event("a", "f", b"")]).unwrap();

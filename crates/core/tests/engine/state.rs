@@ -211,7 +211,7 @@ fn damage_takes_only_the_values_that_it_meets() {
 }
 
 #[test]
-fn a_value_is_lost_with_the_event_that_it_rests_on() {
+fn a_value_is_lost_with_the_event_that_it_depends_on() {
     // The log of another time, to which the state log was copied.
     let (store, fs) = open(&Files::new()).unwrap();
     for _ in 0..2 {

@@ -107,7 +107,7 @@ fn next_whole(view: &View, entity: &str, from: u64) -> Result<Option<u64>> {
             continue;
         };
         let (versions, count) = (part.versions(&entry)?, view.count_in_view(part, &entry)?);
-        for nth in versions.checkpoint_at(from, count)..count {
+        for nth in versions.place_of(from, count)..count {
             if part.posting(&entry, nth)?.is_some_and(|local| local != LOST) {
                 return Ok(Some(versions.at(nth)));
             }
