@@ -18,13 +18,19 @@ const OVER_RPC = {
     reading schemas transfer upcasting values`,
 }
 
-const way = process.env.TETRALOG_WAY as keyof typeof OVER_RPC | undefined
 const filesOf = (names: string): string[] =>
   names.split(/\s+/).map((name) => `__test__/store/${name}.test.ts`)
 
 export default defineConfig({
   test: {
-    include: way === undefined ? ALL : filesOf(OVER_RPC[way]),
+    projects: [
+      { extends: true, test: { name: 'default', include: ALL } },
+      ...Object.entries(OVER_RPC).map(([name, files]) => ({
+        extends: true as const,
+        test: { name, include: filesOf(files), env: { TETRALOG_WAY: name } },
+      })),
+    ],
+    setupFiles: ['__test__/helpers/setup.ts'],
     // `npm run test:package` runs these: they install bundlers, compilers and a registry.
     exclude: process.env.TETRALOG_PACKAGE === 'full' ? [] : ['__test__/package/full/**'],
     // A crash in the addon must not take the whole run with it.

@@ -26,7 +26,10 @@ const PROOFS = {
   'power-cut': ofEngine('every state in which a power cut can leave a store', 'power-cut'),
   disk: ofEngine('power cuts, failing and full disks on a real ext4', 'disk', '--rounds', '150'),
   kill: ofEngine('kills during appends and compactions', 'kill', '--rounds', '60'),
-  damage: script('every damaged byte of a small store, and its repair', 'scripts/damage.mjs'),
+  damage: {
+    about: 'every damaged byte of a small store, and its repair',
+    command: [process.execPath, 'scripts/damage.mjs'],
+  },
   fuzz: script('fuzzes the decoders', 'scripts/fuzz.mjs'),
   asan: script('unsafe code under AddressSanitizer', 'scripts/asan.mjs'),
   mutants: script('seeded bugs, which the tests have to find', 'scripts/mutants.mjs'),

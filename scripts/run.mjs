@@ -1,7 +1,6 @@
 // @ts-check
 import { spawn } from 'node:child_process'
 import { existsSync } from 'node:fs'
-import { constants, setPriority } from 'node:os'
 import { resolve } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 
@@ -44,30 +43,37 @@ export function localCommand(name) {
 
 /**
  * Runs a command at the root of the project, and resolves with its exit code. Its output is shown, unless `isQuiet` leaves
- * it to `onLine` alone. With `isBackground` it gets only the processor time that others leave.
+ * it to `onLine` alone. With `showsOnlyFailure` all of it is held back, and shown if the command fails.
  *
  * @param {string} command
  * @param {readonly string[]} args
- * @param {{ onLine?: (line: string) => void, isQuiet?: boolean, isBackground?: boolean, env?: NodeJS.ProcessEnv }} options
+ * @param {{ onLine?: (line: string) => void, isQuiet?: boolean, showsOnlyFailure?: boolean, env?: NodeJS.ProcessEnv }} options
  * @returns {Promise<number>}
  */
-export function run(command, args, { onLine, isQuiet = false, isBackground = false, env } = {}) {
+export function run(command, args, { onLine, isQuiet, showsOnlyFailure, env } = {}) {
   return new Promise((resolve) => {
+    const errors = showsOnlyFailure ? 'pipe' : 'inherit'
     const child = spawn(isWindows ? `"${command}"` : command, args, {
       cwd: root,
       env: { ...process.env, ...env },
-      stdio: ['ignore', onLine ? 'pipe' : 'inherit', 'inherit'],
+      stdio: ['ignore', onLine ? 'pipe' : errors, errors],
       shell: isWindows,
     })
-    if (isBackground && child.pid !== undefined)
-      setPriority(child.pid, constants.priority.PRIORITY_LOW)
+    let held = ''
+    /** @param {string} text */
+    const show = (text) => {
+      if (showsOnlyFailure) held += text
+      else process.stdout.write(text)
+    }
     if (onLine && child.stdout) readLines(child.stdout, onLine)
-    if (!isQuiet) child.stdout?.on('data', (text) => process.stdout.write(text))
+    if (!isQuiet) child.stdout?.setEncoding('utf8').on('data', show)
+    child.stderr?.setEncoding('utf8').on('data', show)
     child.on('error', (error) => {
       console.error(`${command} could not be started: ${error.message}`)
       resolve(1)
     })
     child.on('close', (code, signal) => {
+      if (code !== 0) process.stdout.write(held)
       if (signal) console.error(`${command} was ended by ${signal}.`)
       resolve(code ?? 1)
     })

@@ -1,5 +1,5 @@
-// Builds, runs every test of the project and ends with the line "N passed, N failed".
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+// Builds, runs every test of the project and ends with the line "N passed, N failed". A suite that passes prints one line.
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { delimiter, dirname, join } from 'node:path'
 import { build } from './build.mjs'
@@ -8,42 +8,33 @@ import { localCommand, root, run } from './run.mjs'
 import { Totals } from './totals.mjs'
 
 const CARGO_TEST = ['test', '--workspace']
+const showsOnlyFailure = true
 
-function heading(text) {
-  console.log(`\n== ${text}`)
+/** Compiles the Rust tests, and the addon with faults, which shares their build of the engine. */
+async function compileTests() {
+  return (
+    (await run('cargo', [...CARGO_TEST, '--no-run'], { showsOnlyFailure })) === 0 &&
+    (await run(process.execPath, ['scripts/build-faults.mjs'], { showsOnlyFailure })) === 0
+  )
 }
 
 async function testRust() {
-  heading('Rust tests')
   const totals = new Totals()
   const code = await run('cargo', [...CARGO_TEST, '--no-fail-fast'], {
     onLine: (line) => totals.addCargoLine(line),
+    showsOnlyFailure,
   })
   return totals.settle('cargo test', code)
 }
 
-/** With a way, the tests reach their stores over the link. */
-function testTypeScript(way) {
-  heading(way === undefined ? 'TypeScript tests' : `TypeScript tests, with ${way} stores`)
-  return runVitest(localCommand('vitest'), ['run'], { TETRALOG_WAY: way })
-}
-
-/** The server depends on node:http and node:http2, which change between versions. */
-function testServerWith(node) {
-  heading(`The server's tests, with ${node}`)
-  const args = [`${root}node_modules/vitest/vitest.mjs`, 'run', '__test__/server']
-  return runVitest(node, args, { PATH: `${dirname(node)}${delimiter}${process.env.PATH}` })
-}
-
-async function runVitest(command, args, env) {
+async function testTypeScript(node, args = []) {
   const folder = mkdtempSync(join(tmpdir(), 'tetralog-report-'))
   const report = join(folder, 'report.json')
+  const reporters = ['--reporter=minimal', '--reporter=json', `--outputFile.json=${report}`]
   const totals = new Totals()
-  const code = await run(
-    command,
-    [...args, '--reporter=default', '--reporter=json', `--outputFile.json=${report}`],
-    { env },
-  )
+  const code = await run(node, ['node_modules/vitest/vitest.mjs', 'run', ...args, ...reporters], {
+    env: { PATH: `${dirname(node)}${delimiter}${process.env.PATH}` },
+  })
   try {
     totals.addVitestReport(JSON.parse(readFileSync(report, 'utf8')))
   } catch {
@@ -54,59 +45,63 @@ async function runVitest(command, args, env) {
   return totals.settle('vitest', code)
 }
 
-async function runDrill() {
-  heading('The drill')
+async function checkPlatform() {
   const totals = new Totals()
   const code = await run(process.execPath, ['drill/main.mjs'], {
     onLine: (line) => totals.addDrillLine(line),
+    showsOnlyFailure,
   })
-  return totals.settle('The drill', code)
-}
-
-function typeTestFiles() {
-  if (!existsSync(`${root}__test__`)) return []
-  const names = readdirSync(`${root}__test__`, { recursive: true }).map(String)
-  return names.filter((name) => name.endsWith('.test-d.ts')).sort()
+  return totals.settle('The platform check', code)
 }
 
 /** A file of type tests passes if the compiler has nothing to say about it. */
 async function testTypes() {
-  heading('Type tests')
   const totals = new Totals()
   const complaints = new Set()
-  const code = await run(
-    localCommand('tsc'),
-    ['-p', '__test__/tsconfig.json', '--pretty', 'false'],
-    {
-      onLine: (line) => complaints.add(line.split('(')[0].replaceAll('\\', '/')),
-    },
-  )
-  for (const name of typeTestFiles()) {
-    const failed = complaints.has(`__test__/${name.replaceAll('\\', '/')}`)
-    console.log(` ${failed ? '✗' : '✓'} ${name}`)
-    if (failed) totals.failed += 1
+  const args = ['-p', '__test__/tsconfig.json', '--pretty', 'false']
+  const code = await run(localCommand('tsc'), args, {
+    onLine: (line) => complaints.add(line.split('(')[0].replaceAll('\\', '/')),
+  })
+  for (const name of readdirSync(`${root}__test__`, { recursive: true }).map(String)) {
+    if (!name.endsWith('.test-d.ts')) continue
+    if (complaints.has(`__test__/${name.replaceAll('\\', '/')}`)) totals.failed += 1
     else totals.passed += 1
   }
   return totals.settle('tsc', code)
 }
 
-async function test() {
-  const totals = new Totals()
-  if ((await build()) && (await buildRelease(UPGRADED_FROM))) {
-    // The compiler uses the time in which the first tests wait. The last tests need its build directory.
-    const compiled = run('cargo', [...CARGO_TEST, '--no-run', '--quiet'], { isBackground: true })
-    for (const way of ['shared', 'connected']) totals.add(await testTypeScript(way))
-    const newestNode = process.env.TETRALOG_NEWEST_NODE
-    if (newestNode) totals.add(await testServerWith(newestNode))
-    for (const runner of [runDrill, testTypes]) totals.add(await runner())
-    await compiled
-    totals.add(await testRust())
-    totals.add(await testTypeScript())
-  } else {
-    totals.failed += 1
-  }
-  console.log(`\n${totals}`)
-  return totals.failed === 0
+async function timed(title, work) {
+  const start = performance.now()
+  const result = await work()
+  const seconds = Math.round((performance.now() - start) / 1000)
+  console.log(`== ${title}${result instanceof Totals ? `: ${result}` : ''} (${seconds} s)`)
+  return result
 }
 
-process.exitCode = (await test()) ? 0 : 1
+async function buildAll() {
+  if (!(await build())) return false
+  console.log('Compiling the tests and the last release. The first time takes some minutes.')
+  return (await Promise.all([buildRelease(UPGRADED_FROM), compileTests()])).every(Boolean)
+}
+
+const suites = {
+  'Platform check': checkPlatform,
+  'Type tests': testTypes,
+  'Rust tests': testRust,
+  'TypeScript tests': () => testTypeScript(process.execPath),
+}
+// The server depends on node:http and node:http2, which change between versions.
+const newestNode = process.env.TETRALOG_NEWEST_NODE
+if (newestNode) {
+  suites['Server tests on the newest Node.js'] = () =>
+    testTypeScript(newestNode, ['__test__/server'])
+}
+
+const totals = new Totals()
+if (await timed('Build', buildAll)) {
+  for (const [title, suite] of Object.entries(suites)) totals.add(await timed(title, suite))
+} else {
+  totals.failed += 1
+}
+console.log(`\n${totals}`)
+process.exitCode = totals.failed === 0 ? 0 : 1

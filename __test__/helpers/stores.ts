@@ -27,7 +27,7 @@ export function temporaryFolder(): string {
   return folder
 }
 
-/** With `TETRALOG_WAY` the stores of all tests are reached over the link. vitest.config.ts names the files that run so. */
+/** Set in the projects `shared` and `connected` of vitest.config.ts, whose tests reach their stores over RPC. */
 export const WAY = process.env.TETRALOG_WAY as 'shared' | 'connected' | undefined
 
 const leftOut = (): void => {}

@@ -1,12 +1,35 @@
-// Warnings of the process.
+// Warnings of the process. A warning fails the running test unless the test allows its code.
 import { setImmediate } from 'node:timers/promises'
+import { afterAll, beforeAll, beforeEach, TestRunner } from 'vitest'
 
-/** Collects the messages of warnings with a code while something runs. */
+type Warning = Error & { code?: string }
+
+const allowedInSuites = new Set<readonly string[]>()
+const allowedInTest = new Set<string>()
+const unexpected: Warning[] = []
+
+/**
+ * Allows warnings with these codes until the running test ends. Outside a test it covers the enclosing `describe` or file.
+ * It does not require them, because many depend on timing.
+ */
+export function allowWarnings(...codes: string[]): void {
+  if (TestRunner.getCurrentTest() !== undefined) {
+    for (const code of codes) allowedInTest.add(code)
+    return
+  }
+  beforeAll(() => {
+    allowedInSuites.add(codes)
+    return () => allowedInSuites.delete(codes)
+  })
+}
+
+/** Allows warnings with a code, and collects their messages while something runs. */
 export async function warningsOf(code: string, run: () => unknown): Promise<string[]> {
   const messages: string[] = []
-  const listen = (warning: Error & { code?: string }): void => {
+  const listen = (warning: Warning): void => {
     if (warning.code === code) messages.push(warning.message)
   }
+  allowWarnings(code)
   process.on('warning', listen)
   try {
     await run()
@@ -15,4 +38,26 @@ export async function warningsOf(code: string, run: () => unknown): Promise<stri
     process.off('warning', listen)
   }
   return messages
+}
+
+function record(warning: Warning): void {
+  const code = warning.code ?? warning.name
+  const isAllowed =
+    allowedInTest.has(code) || [...allowedInSuites].some((codes) => codes.includes(code))
+  if (!isAllowed) unexpected.push(warning)
+}
+
+async function check(): Promise<void> {
+  // A warning is delivered in a later tick.
+  await setImmediate()
+  allowedInTest.clear()
+  const lines = unexpected.splice(0).map(({ code, name, message }) => `${code ?? name}: ${message}`)
+  if (lines.length > 0) throw new Error(`Unexpected warnings:\n${lines.join('\n')}`)
+}
+
+/** Replaces the printing of warnings by a check after each test and its cleanup, and after the file. */
+export function failOnWarnings(): void {
+  process.removeAllListeners('warning').on('warning', record)
+  beforeEach(({ onTestFinished }) => onTestFinished(check))
+  afterAll(check)
 }
