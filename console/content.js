@@ -89,7 +89,7 @@ export function inFull(content) {
   return [h('pre', {}, shown), text.length > first.length && cut()]
 }
 
-const cut = () => h('p', { class: 'card-foot' }, 'This is the beginning. A download has all of it.')
+const cut = () => h('p', { class: 'card-foot' }, 'Only the beginning is shown. Download it to see the rest.')
 
 /** @param {string} json */
 function coloured(json) {

@@ -14,7 +14,7 @@ export const about = (value) => short.format(value)
  * @param {number} count
  * @param {string} one
  */
-export const counted = (count, one) => `${number(count)} ${one}${count === 1 ? '' : 's'}`
+export const counted = (count, one, many = `${one}s`) => `${number(count)} ${count === 1 ? one : many}`
 
 /** @param {number} bytes */
 export function size(bytes) {

@@ -36,7 +36,7 @@ const VIEWS = new Map([
 /** @type {View} */
 const unknown = () => ({
   title: 'No such view',
-  top: heading('No such view', 'The address may have been cut on its way.'),
+  top: heading('No such view', 'The address may be incomplete.'),
   body: h('a', { class: 'button', href: to('') }, 'Go to the overview'),
 })
 

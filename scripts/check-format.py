@@ -127,7 +127,7 @@ class Segment:
         check(self.first_number <= number and (incompatible & 2 or not first), f"{self.name}: its first segment")
         check(
             (own_id, own_number, own_generation) == (store_id, number, generation),
-            f"{self.name}: belongs to another store or place",
+            f"{self.name}: belongs to another store or segment",
         )
         self.running = b3(page)
 

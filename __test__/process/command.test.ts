@@ -196,7 +196,7 @@ test.each([
   ['2026-02-30', 'there is no day 2026-02-30'],
   ['1704164645', "if these are seconds since 1970, it is '2024-01-02"],
   ['', 'it is empty'],
-  ['2026-02-03T08:00 CET', "'CET' is no zone"],
+  ['2026-02-03T08:00 CET', "'CET' is not a standard time zone"],
 ])('delete takes %j for no time', async (time, problem) => {
   const { code, stderr } = await tetralog(['delete', data, '--until', time, '--yes'])
   expect(code).toBe(2)
@@ -423,20 +423,20 @@ describe('a mistake', () => {
     [['read'], 2, /^tetralog: DIR is missing\n/],
     [['read', 'a', 'b'], 2, /'b' is one word too many\n/],
     [['read', 'a', '--fcat', 'b'], 2, /no option '--fcat'; did you mean '--fact'\?\n/],
-    [['read', 'a', '-x'], 2, /no option '-x'; a word that begins with '-' must stand after '--'\n/],
+    [['read', 'a', '-x'], 2, /no option '-x'; a word that begins with '-' must come after '--'\n/],
     [['read', 'a', '--fact'], 2, /the value of --fact is missing\n/],
     [
       ['read', 'a', '--fact', '--last', '2'],
       2,
       /the value of --fact is missing, or write '--fact=/,
     ],
-    [['read', 'a', '--json=5'], 2, /--json has no value/],
+    [['read', 'a', '--json=5'], 2, /--json takes no value/],
     [['read', 'a', '--limit', 'b'], 2, /--limit must be a whole number from 0, not 'b'\n/],
     [['read', 'a', '--limit', '-1'], 2, /--limit must be a whole number from 0, not '-1'\n/],
     [['read', 'a', '-n', '-1'], 2, /--limit must be a whole number from 0, not '-1'\n/],
     [['delete', 'a'], 2, /a filter is missing/],
     [['delete', 'a', '--yes'], 2, /a filter is missing/],
-    [['read', 'a', '--since', '1/2/2026'], 2, /'1\/2\/2026' is no time like/],
+    [['read', 'a', '--since', '1/2/2026'], 2, /'1\/2\/2026' is not a time like/],
     [['append', 'a', 'b', 'c', '{d}'], 2, /PAYLOAD must be JSON/],
     [['export', 'a', 'b', '--format', 'csv'], 2, /'ndjson' or 'cloudevents', not 'csv'\n/],
   ])('in %j is named, with the exit code %i', async (args, code, message) => {

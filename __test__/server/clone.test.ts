@@ -80,11 +80,11 @@ test('clones of a URL, a directory and a backup become nodes, while the source a
 
 test('a clone needs admin, a node, and an empty directory', async () => {
   const { url, token, path } = await source()
-  expect(await tetralog(['clone', url, path('new')])).toMatchObject(failure("the right 'admin'"))
+  expect(await tetralog(['clone', url, path('new')])).toMatchObject(failure("the permission 'admin'"))
   const plain = await served({ store: await openStore(path('plain')) })
   for (const words of [[plain.url, '--token', plain.token], [path('plain')]]) {
     expect(await tetralog(['clone', ...words, path('new')])).toMatchObject(
-      failure('no node of a cluster'),
+      failure('neither a cluster node'),
     )
   }
   expect(existsSync(path('new'))).toBe(false)
@@ -107,8 +107,8 @@ test('a copy that is cut, changed or damaged leaves nothing', async () => {
   flip(changed, changed.indexOf('{"sha256"') - 1)
   for (const [answer, problem] of [
     [(out) => out.write(half, () => out.destroy()), 'the connection was cut'],
-    [(out) => out.end(half), 'ended before the copy was whole'],
-    [(out) => out.end(changed), 'has changed on the way'],
+    [(out) => out.end(half), 'ended before the copy was complete'],
+    [(out) => out.end(changed), 'was corrupted in transit'],
     [(out) => out.end('{"files":1,"total":1}\n{"file":"NODE","bytes":1}\n'), 'something else'],
   ] as [(out: ServerResponse) => void, string][]) {
     expect(await tetralog(['clone', await mock(answer), path('new')])).toMatchObject(

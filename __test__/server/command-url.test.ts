@@ -106,7 +106,7 @@ test.each([
   ['repair URL', /takes no URL/],
   ['serve URL --create', /takes no URL/],
   ['read URL/?token=secret', /belongs in --token/],
-  ['read http://ada:secret@[', /no URL/],
+  ['read http://ada:secret@[', /not a URL/],
   ['read URL --token=secret\n', /--token must be the token alone/],
   ['read URL --limit --token=secret', /--limit is missing/],
   ['--token=secret read URL', /no command '--token'/],

@@ -48,7 +48,7 @@ test('two servers with one journal are a cluster, and commands go to the one tha
   expect(await json('append', `${one.url},${two.url}`, 'a', 'used')).toMatchObject({ position: 1 })
   expect((await tetralog(['append', two.url, 'a', 'b', '"more than ten bytes"'])).code).toBe(1)
   const { stdout } = await tetralog(['info', two.url, '--table'])
-  expect(stdout).toMatch(/^others +\w{8} http:\/\/127.0.0.1:1\/: away, .*\nproblem +none$/m)
+  expect(stdout).toMatch(/^others +\w{8} http:\/\/127.0.0.1:1\/: unavailable, .*\nproblem +none$/m)
   expect((await json('info', path('one'))).cluster).toMatchObject({
     running: false,
     nodes: [{}, {}],
@@ -95,7 +95,7 @@ test.each([
   [['--journal', SECRET], '--journal-name NAME'],
   [['--journal', SECRET, '--journal-name', 'a b'], '--journal-name must be'],
   [['--journal', 'nats://me:hush/x@127.0.0.1:1', '--journal-name', 'a'], '--journal must be a URL'],
-  [['--journal', 'host=db password=hush'], '--journal is no file'],
+  [['--journal', 'host=db password=hush'], '--journal is neither a file'],
   [['--journal-name', 'shop'], 'give --journal URL'],
   [['--node-url', 'http://127.0.0.1:1'], 'give --journal too'],
   [[SECRET], 'one word too many'],

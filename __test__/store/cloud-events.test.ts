@@ -131,7 +131,7 @@ test.each([
   ],
   [{ ...EVENT, data: {}, datacontenttype: 'text/plain' }, /data must be a string/],
   [{ entity: 'a', fact: 'f' }, /format 'ndjson'/],
-  [{ name: 'placed' }, /no CloudEvent, which has a specversion/],
+  [{ name: 'placed' }, /not a CloudEvent, which has a specversion/],
   [{ value: [EVENT] }, /jq '\.value'/],
 ])('%j is refused by the names that it has', async (event, message) => {
   await expect(imported(event)).rejects.toMatchObject({

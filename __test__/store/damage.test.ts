@@ -46,7 +46,7 @@ test('a damaged store opens read-only, and repair corrects a changed byte', asyn
   await expect(store.all().toArray()).rejects.toMatchObject({
     code: 'ERR_CORRUPT',
     message: expect.stringContaining(
-      'position 2 cannot be read; reading can go on from position 3',
+      'position 2 cannot be read; reading can continue from position 3',
     ),
   })
   await store.close()

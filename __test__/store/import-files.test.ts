@@ -94,7 +94,7 @@ describe('an import', () => {
 
   const good = '{"entity":"a","fact":"f"}'
   test.each([
-    ['{"entity":"a","fact":"f"', 3, 25, /the text ends where ',' or '}' must stand/],
+    ['{"entity":"a","fact":"f"', 3, 25, /the text ends where ',' or '}' is expected/],
     ["{'entity':'a'}", 3, 2, /"'" where a name in double quotes/],
     ['{"entity":"a","fact":"f","payload":{"n":1,}}', 3, 43, /"}" where a name in double quotes/],
     ['{"entity":"a","fact":"f","payload":[1 2]}', 3, 39, /"2" where ',' or '\]'/],
@@ -108,7 +108,7 @@ describe('an import', () => {
     ['{"entity":"a"}', 3, 1, /fact is missing/],
     ['{"entity":"a","fact":5}', 3, 15, /fact must be a string, not 5/],
     ['{"entity":"a*","fact":"f"}', 3, 2, /entity/],
-    ['{"entity":"a","type":"f"}', 3, 15, /'type' is no member.*perhaps you mean 'fact'/],
+    ['{"entity":"a","type":"f"}', 3, 15, /'type' is not a member.*perhaps you mean 'fact'/],
     ['{"entity":"a","fact":"f","clock":"01/02/2026"}', 3, 26, /clock must be a time like/],
     ['{"entity":"a","fact":"f","clock":"2026-02-30T08:00Z"}', 3, 26, /there is no day 2026-02-30/],
     ['{"entity":"a","fact":"f","clock":"1704164645"}', 3, 26, /if these are seconds since 1970/],
@@ -119,7 +119,7 @@ describe('an import', () => {
       '{"entity":"a","fact":"f","clock":"16680f0194134e80","occurredAt":"2021-03-02T00:00Z"}',
       3,
       53,
-      /another time than clock/,
+      /differs from clock/,
     ],
     ['{"specversion":"1.0"}', 3, 1, /format 'cloudevents'/],
     ['a,f', 3, 1, /"a" where a value/],
@@ -153,7 +153,7 @@ describe('an import', () => {
     [`[${good}`, 1, 1, /the list has no end/],
     [`[${good},\n  {"entity":"a"}]`, 2, 3, /fact is missing/],
     [`${good}}`, 1, 26, /"}" where a value/],
-    [`${good}\u00a0`, 1, 26, /U\+00A0, which nobody sees/],
+    [`${good}\u00a0`, 1, 26, /U\+00A0, which is invisible/],
     [`${good}\n[[${good}]`, 2, 1, /the list has no end/],
     [gzipSync(`${good}\n${good}`).subarray(0, -9), 2, 26, /compressed data/],
     [Buffer.concat([Buffer.from(`\ufeff${good}`, 'utf16le'), Buffer.of(0, 0xd8)]), 1, 26, /UTF-16/],

@@ -61,7 +61,7 @@ test.each([
   [{ entity: 'a', fact: 'f', payload: { n: Number.NaN } }, /payload\.n is NaN/],
   [{ entity: 'a', fact: 'f', payload: { n: 1n } }, /payload\.n is a bigint/],
   [{ entity: 'a', fact: 'f', clock: new Date('never') }, /clock is not a valid date/],
-  [{ entity: 'a', fact: 'f', time: 5 }, /'time' is no member.*perhaps you mean 'clock'/],
+  [{ entity: 'a', fact: 'f', time: 5 }, /'time' is not a member.*perhaps you mean 'clock'/],
   [['a', 'f'], /must be an object, not an array/],
   [undefined, /must be an object, not undefined/],
 ])('the mistake in %o is told with the number of the event', async (bad, message) => {

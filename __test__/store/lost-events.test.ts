@@ -50,7 +50,7 @@ test('a repair keeps the intact events, and it and verify() name the lost ones',
   expect(await store.event(4)).toBeUndefined()
   const { broken } = await verifyLinks(await store.stream('order:1').toArray())
   expect(broken).toMatchObject([
-    { version: 2, reason: expect.stringContaining('lost with damage') },
+    { version: 2, reason: expect.stringContaining('lost to damage') },
   ])
   expect(await store.append({ entity: 'order:1', fact: 'sent' })).toMatchObject({
     position: 9,

@@ -12,8 +12,8 @@ const LATE_MS = 3000
 
 /** @type {Record<NodeProblem['reason'], string>} */
 const PROBLEMS = {
-  away: 'its journal is away',
-  shortened: 'its journal has lost items',
+  away: 'its journal is unavailable',
+  shortened: 'its journal has lost entries',
   changed: 'its journal has changed',
   behind: 'it is too far behind',
   newer: 'it needs an upgrade',
@@ -57,15 +57,15 @@ function cardOf(cluster) {
         problem.reason === 'away' ? 'warning' : 'bad',
       )
     : lagMs > 0
-      ? badge('catches up', 'warning')
+      ? badge('catching up', 'warning')
       : badge('up to date', 'good')
   const since =
-    lagMs > 0 ? ` It last had all items ${counted(Math.round(lagMs / 1000), 'second')} ago.` : ''
+    lagMs > 0 ? ` It was last up to date ${counted(Math.round(lagMs / 1000), 'second')} ago.` : ''
   /** @type {[string, string][]} */
   const columns = [
     ['Node', ''],
     ['State', 'state'],
-    ['Saved item', 'count'],
+    ['Saved entry', 'count'],
     ['Last report', 'count'],
   ]
   const rows = nodes.map((node) => rowOf(node, cluster))
@@ -76,7 +76,7 @@ function cardOf(cluster) {
     h(
       'p',
       { class: 'card-foot' },
-      `This node is at item ${number(item)} of the journal ${visible(journal)}, with a lag of ${counted(lag, 'item')}.${since}`,
+      `This node is at entry ${number(item)} of the journal ${visible(journal)}, with a lag of ${counted(lag, 'entry', 'entries')}.${since}`,
     ),
   )
 }
@@ -91,7 +91,7 @@ function rowOf({ id, host, url, item, reportedAt, away }, { node, writer, proble
   const state = problem
     ? badge(isOwn ? 'cannot write' : 'unknown', isOwn ? 'warning' : 'plain')
     : away
-      ? badge('away', 'warning')
+      ? badge('unavailable', 'warning')
       : badge(id === writer ? 'wrote last' : 'up', 'good')
   return h(
     'tr',
@@ -107,7 +107,7 @@ function rowOf({ id, host, url, item, reportedAt, away }, { node, writer, proble
       ),
     ),
     h('td', { class: 'state' }, state),
-    h('td', { class: 'count', 'data-label': 'Saved item' }, number(item)),
+    h('td', { class: 'count', 'data-label': 'Saved entry' }, number(item)),
     h('td', { class: 'count report', 'data-label': 'Last report' }, moment(reportedAt)),
   )
 }

@@ -60,7 +60,7 @@ async function read(signal) {
       say(
         action === 'skip'
           ? 'The event is skipped.'
-          : 'Taken up again. What fails again comes back here.',
+          : 'Retrying. Events that fail again are parked again.',
       )
     } catch (error) {
       say(`That did not work. ${messageOf(error)}`)
@@ -120,7 +120,7 @@ function rowOf(consumer) {
       h('bdi', {}, visible(name)),
       error && h('p', { class: 'error' }, visible(error)),
       missed > 0 &&
-        h('p', { class: 'error' }, `${counted(missed, 'event')} expired before it came to them.`),
+        h('p', { class: 'error' }, `${counted(missed, 'event')} expired before it reached them.`),
     ),
     h('td', { class: 'state' }, stateOf(consumer)),
     cell('Position', position < 0 ? '–' : String(position)),
@@ -215,7 +215,7 @@ function confirmSkip(name, { position }) {
       {},
       'The consumer ',
       h('bdi', {}, visible(name)),
-      ' will not handle it, and goes on with the events behind it. The event stays in the log.',
+      ' will not handle it, and continues with the events after it. The event stays in the log.',
     ),
     h(
       'div',

@@ -43,7 +43,7 @@ async function read(name, query, note, signal) {
   ])
   const last = newest.events[0]
   if (last === undefined) {
-    const similar = h('a', { href: to('entities', { prefix: name }) }, 'Entities that begin so')
+    const similar = h('a', { href: to('entities', { prefix: name }) }, 'Entities with this prefix')
     return h('div', { class: 'card' }, nothing('This entity has no events', similar))
   }
   fill(note, `An entity at version ${last.version}, last changed ${moment(last.recordedAt)}.`)

@@ -14,7 +14,7 @@ const KINDS = {
   entities: ['Entities', 'The things that events are about.'],
   facts: ['Facts', 'What has happened.'],
   scopes: ['Scopes', 'Where events belong.'],
-  tags: ['Tags', 'The marks that events carry.'],
+  tags: ['Tags', 'The labels that events carry.'],
 }
 
 /**

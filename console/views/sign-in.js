@@ -43,7 +43,7 @@ export function signInView(query) {
       reason,
       ' ',
       h('code', {}, 'tetralog serve'),
-      ' prints one for admin when it starts; others are in the server’s file of tokens.',
+      ' prints one for admin when it starts; others are in the server’s token file.',
     ),
     h('div', { class: 'field' }, h('label', { for: 'token' }, 'Token'), input),
     refusal,

@@ -13,7 +13,7 @@ export function messageOf(thrown: unknown): string {
   try {
     return String((thrown as Partial<Error> | undefined)?.message ?? thrown)
   } catch {
-    return 'something was thrown that is no error'
+    return 'a value was thrown that is not an error'
   }
 }
 

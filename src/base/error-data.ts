@@ -32,7 +32,7 @@ export function unreachable(url: string, reason: string): ErrorData {
 /** Says that the writer of a directory does not answer. */
 export function writerSilent(path: string, pid: number | undefined): ErrorData {
   const writer = pid === undefined ? 'another process' : `process ${pid}`
-  const message = `The store at ${path} is written by ${writer}, which does not answer: let that go on or end, and try again.`
+  const message = `The store at ${path} is written by ${writer}, which does not answer: resume or stop that process, and try again.`
   return { code: 'ERR_LOCKED', message, retryable: true, path, pid }
 }
 
@@ -43,7 +43,7 @@ export function otherStore(path: string, problem: string): ErrorData {
 
 /** Says that the other side is of an older version. */
 export function unknownCall(name: string): ErrorData {
-  const message = `The process that writes the store is of an older version, without the call '${name}': upgrade it.`
+  const message = `The process that writes the store runs an older version, without the call '${name}': upgrade it.`
   return { code: 'ERR_FORMAT', message, path: '', isUnknownCall: true }
 }
 

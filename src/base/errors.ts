@@ -180,7 +180,7 @@ export function payloadDecode(
 ): TetralogError {
   return coded(
     'ERR_PAYLOAD_DECODE',
-    `The payload of the event at position ${position} (${contentType}) ${problem}. event.bytes() gives it as it is stored.`,
+    `The payload of the event at position ${position} (${contentType}) ${problem}. event.bytes() returns it as it is stored.`,
     { position, contentType },
     cause === undefined ? undefined : { cause },
   )
@@ -248,8 +248,8 @@ export function forbidden(
   has: string | undefined,
 ): TetralogError {
   const given =
-    has === undefined ? 'no token that the server knows was given' : `the caller has '${has}'`
-  const message = `${call} needs the right '${needed}', but ${given}: use a token that has it.`
+    has === undefined ? 'no known token was sent' : `the caller has '${has}'`
+  const message = `${call} needs the permission '${needed}', but ${given}: use a token that has it.`
   return coded('ERR_FORBIDDEN', message, { needed })
 }
 
@@ -260,7 +260,7 @@ export function overloaded(problem: string, pendingBytes = 0): TetralogError {
 }
 
 export function closed(): TetralogError {
-  return coded('ERR_CLOSED', 'The store is closed: open it again to go on.', {})
+  return coded('ERR_CLOSED', 'The store is closed: open it again to continue.', {})
 }
 
 /** Makes the error for a store that this process closes, and opens again before that is done. */
@@ -305,7 +305,7 @@ export function readOnly(): TetralogError {
 
 /** Makes the error for a state whose events are hidden in part. */
 export function historyHidden(entity: string, version: number): TetralogError {
-  const whose = entity === '' ? 'an entity whose name is gone' : `'${entity}'`
+  const whose = entity === '' ? 'an entity whose name was purged' : `'${entity}'`
   return coded(
     'ERR_HISTORY_HIDDEN',
     `A retention rule has hidden events of ${whose} up to version ${version}, and no snapshot of the fold contains them: use partial: true to make a state from those that are left.`,
@@ -318,7 +318,7 @@ export function historyLost(entity: string, version: number, position: number): 
   const which = entity === '' ? '' : `, version ${version} of '${entity}',`
   return coded(
     'ERR_HISTORY_HIDDEN',
-    `The event at position ${position}${which} was lost with damage, and no snapshot of the fold contains it: restore a backup, or use partial: true to make a state from the events that are left.`,
+    `The event at position ${position}${which} was lost to damage, and no snapshot of the fold contains it: restore a backup, or use partial: true to make a state from the events that are left.`,
     { entity, version },
   )
 }
@@ -328,14 +328,14 @@ export function modelHistoryHidden(name: string, entity: string, version: number
   const which = entity === '' ? 'events' : `events, as version ${version} of '${entity}',`
   return coded(
     'ERR_HISTORY_HIDDEN',
-    `Retention rules have hidden ${which} that the read model '${name}' needs, and it has no saved state with them that it can use: give the fold an upgrade if its revision was raised, take a deletion back, or begin anew with partial: true.`,
+    `Retention rules have hidden ${which} that the read model '${name}' needs, and it has no saved state with them that it can use: give the fold an upgrade if its revision was raised, undo a deletion, or start over with partial: true.`,
     { entity, version },
   )
 }
 
 /** Makes the error for a snapshot that has what a retention rule has hidden. */
 export function stateLost(name: string): TetralogError {
-  const message = `what the store's state log said of '${name}' may be lost, because the state log is missing, damaged or newer than the log: set the value again, or remove it`
+  const message = `the stored value of '${name}' may be lost, because the state log is missing, damaged or newer than the log: set the value again, or remove it`
   return new CodedError(
     { code: 'ERR_STATE_LOST', message, written: false, retryable: false },
     { lost: name },
@@ -394,15 +394,15 @@ export function consumerRunning(
 }
 
 export function consumerClosed(name: string): TetralogError {
-  return coded('ERR_CLOSED', `The consumer '${name}' is closed: start it again to go on.`, {})
+  return coded('ERR_CLOSED', `The consumer '${name}' is closed: start it again to continue.`, {})
 }
 
 export function subscriptionClosed(): TetralogError {
-  return coded('ERR_CLOSED', 'The subscription is closed: subscribe again to go on.', {})
+  return coded('ERR_CLOSED', 'The subscription is closed: subscribe again to continue.', {})
 }
 
 export function projectionClosed(): TetralogError {
-  return coded('ERR_CLOSED', 'The projection is closed: project again to go on.', {})
+  return coded('ERR_CLOSED', 'The projection is closed: project again to continue.', {})
 }
 
 /** Returns a TetralogError as it is. An error that a getter or proxy of the caller threw becomes the cause of one. */

@@ -132,7 +132,7 @@ function givenValue(
 ): string | true {
   if (type === 'boolean') {
     if (value === undefined) return true
-    throw new UsageError(`--${name} has no value, so '${value}' is too much`)
+    throw new UsageError(`--${name} takes no value: remove '${value}'`)
   }
   // Taken for a value, a token would be shown in the message about that value.
   if (value === undefined || (!inlineValue && /^--(?:token|node-token|journal)=/.test(value))) {
@@ -153,7 +153,7 @@ function unknownOption(word: string, name: string, options: Options): UsageError
   // What follows '=' may be a token.
   const shown = word.startsWith('--') ? `--${name}` : word.split('=')[0]
   return new UsageError(
-    `there is no option '${shown}'${hint || "; a word that begins with '-' must stand after '--'"}`,
+    `there is no option '${shown}'${hint || "; a word that begins with '-' must come after '--'"}`,
   )
 }
 

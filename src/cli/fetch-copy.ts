@@ -76,12 +76,12 @@ async function ask(
   const detail = await detailOf(answer)
   if (statusCode === 401 || statusCode === 403) {
     throw new Error(
-      "gives a copy only for the right 'admin': give a token that has it with --token or TETRALOG_TOKEN",
+      "needs the permission 'admin' to send a copy: give a token that has it with --token or TETRALOG_TOKEN",
     )
   }
   throw new Error(
     detail === undefined || statusCode === 404
-      ? `answers ${statusCode}, and not as a node of Tetralog does: check the URL`
+      ? `answers ${statusCode}, and does not look like a Tetralog node: check the URL`
       : `refuses: ${detail}`,
   )
 }

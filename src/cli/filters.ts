@@ -19,7 +19,7 @@ export const FILTERS = {
     multiple: true,
     short: 's',
     value: 'PATH',
-    help: "a scope; 'PATH/*' takes in what is below it",
+    help: "a scope; 'PATH/*' includes the scopes below it",
   },
   tag: {
     type: 'string',
@@ -36,7 +36,7 @@ export const FILTERS = {
   until: {
     type: 'string',
     value: 'TIME',
-    help: 'events of this time or earlier; a day is meant as a whole',
+    help: 'events of this time or earlier; a date includes the whole day',
   },
   payload: {
     type: 'string',
@@ -84,7 +84,7 @@ export function timeOf(text: string, isEnd: boolean): Date {
   if (typeof time === 'string') {
     const reason = time === '' ? '' : `: ${time}`
     throw new UsageError(
-      `'${text}' is no time like '2026-11-21', '2026-11-21T08:00' or '90m'${reason}`,
+      `'${text}' is not a time like '2026-11-21', '2026-11-21T08:00' or '90m'${reason}`,
     )
   }
   const ms = Number(time.ns / NS_PER_MS)
@@ -101,7 +101,7 @@ export function countOf(text: string | undefined, option: string): number | unde
 
 export const PLACE = {
   type: 'string',
-  value: 'PLACE',
+  value: 'POSITION',
   help: "events after a position, a checkpoint or 'start'",
 } as const
 

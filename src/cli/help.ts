@@ -5,7 +5,7 @@ export function overview(commands: Readonly<Record<string, Command>>): string {
   const lines = Object.entries(commands).map(
     ([name, { summary }]) => `  ${name.padEnd(12)}${summary}`,
   )
-  return `tetralog looks into event stores, and moves them
+  return `tetralog inspects, copies and serves event stores
 
 ${lines.join('\n')}
 

@@ -66,7 +66,7 @@ export async function runHiding(call: Call<HidingOptions>, hiding: Hiding): Prom
       if (isRefused && archive !== undefined) await rm(archive, { force: true })
       throw error
     })
-    const text = `${eventsOfEntities(hidden)} ${about(hidden, hiding.done)}. '--undo ${hidden.id}' takes it back`
+    const text = `${eventsOfEntities(hidden)} ${about(hidden, hiding.done)}. '--undo ${hidden.id}' undoes it`
     return terminal.tell(text + lostStates(hidden), hidden)
   })
 }

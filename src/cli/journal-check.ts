@@ -48,11 +48,11 @@ interface Step {
 
 const VERDICTS: Readonly<Record<Verdict, string>> = {
   fits: 'it fits',
-  ahead: 'it has what the journal has lost',
-  differs: 'it has applied other items than the journal has',
-  behind: 'the items that it needs are pruned',
-  elsewhere: 'its place is in another journal of this store',
-  foreign: 'it is of another store',
+  ahead: 'it has entries that the journal has lost',
+  differs: 'it has applied entries that differ from the journal',
+  behind: 'the entries that it needs are pruned',
+  elsewhere: 'it follows another journal of this store',
+  foreign: 'it belongs to another store',
 }
 
 /** Returns the journal for a command, with calls that end in time or with a signal. */
@@ -95,7 +95,7 @@ export function check(call: Checking, words: readonly string[]): Promise<number 
       ...(unread.length > 0
         ? [
             {
-              step: 'Check again with the copies that could not be read: one of them may be further',
+              step: 'Check again with the copies that could not be read: one of them may be further ahead',
             },
           ]
         : []),
@@ -105,19 +105,19 @@ export function check(call: Checking, words: readonly string[]): Promise<number 
     if (terminal.isTable) {
       const name = journal.label === undefined ? 'The journal' : `The journal ${journal.label}`
       const pruned = first > 1 ? '; those before are pruned' : ''
-      const whole = fault === undefined && last > 0 ? ', and is whole' : ''
+      const whole = fault === undefined && last > 0 ? ', and is intact' : ''
       await terminal.say(
         last === 0
           ? `${name} is empty`
-          : `${name} has ${first === last ? `item ${last}` : `the items ${first} to ${last}`}${whole}${pruned}`,
+          : `${name} has ${first === last ? `entry ${last}` : `entries ${first} to ${last}`}${whole}${pruned}`,
       )
       if (fault !== undefined)
         await terminal.say(`${fault.kind === 'newer' ? 'unread' : 'damaged'}: ${fault.message}`)
       for (const copy of copies) {
-        const place = `${copy.running ? 'runs' : 'stands'} at item ${copy.item}, with ${counted(copy.events, 'event', 'events')}${copy.forgettings > 0 ? ` and ${counted(copy.forgettings, 'deletion', 'deletions')}` : ''}`
+        const place = `${copy.running ? 'runs' : 'is'} at entry ${copy.item}, with ${counted(copy.events, 'event', 'events')}${copy.forgettings > 0 ? ` and ${counted(copy.forgettings, 'deletion', 'deletions')}` : ''}`
         const mark =
           copy === furthest && copies.length > 1
-            ? `. No ${copies.every(isIntact) ? '' : 'better '}copy is further`
+            ? `. No ${copies.every(isIntact) ? '' : 'better '}copy is further ahead`
             : ''
         await terminal.say(`${copy.name} ${place}: ${VERDICTS[copy.verdict]}${flawOf(copy)}${mark}`)
       }
@@ -153,7 +153,7 @@ function readCopy(call: Checking, name: string): Promise<Found> {
   const own = { ...call, words: [name], values: isServerUrl(name) ? call.values : {} }
   return withReader(own, async (store) => {
     const place = await savedIndexOf(store)
-    if (place === undefined) throw new Error('it is no node of a cluster, and no backup of one')
+    if (place === undefined) throw new Error('it is neither a cluster node nor a backup of one')
     const node = await runningNode(store)
     const { ok, damage } = await store.verify({
       signal: call.signal,
@@ -184,7 +184,7 @@ const isFit = (copy: Assessed): boolean => copy.verdict === 'fits' && isIntact(c
 
 function flawOf({ damage, hasLosses }: Found): string {
   if (damage !== undefined) return `, but it is damaged (${damage})`
-  return hasLosses ? ', but it has lost values or events with damage' : ''
+  return hasLosses ? ', but it has lost values or events to damage' : ''
 }
 
 /**
@@ -211,7 +211,7 @@ function replacing(copy: Assessed, source: string): Step {
     }
   }
   return {
-    step: `${running ? `Stop ${name}, move its directory` : `Move ${name}`} away, and make it anew${isServerUrl(name) ? ', on its machine' : ''}`,
+    step: `${running ? `Stop ${name}, move its directory` : `Move ${name}`} away, and clone it again${isServerUrl(name) ? ', on its machine' : ''}`,
     command: `tetralog clone ${source} ${directoryOf(copy)}`,
   }
 }
@@ -283,7 +283,7 @@ function stepsOf(
       isSameExtent(copy, furthest)
     steps.push(
       isSame
-        ? { step: `Start ${copy.name} with the new journal: it stands at the same item` }
+        ? { step: `Start ${copy.name} with the new journal: it is at the same entry` }
         : replacing(copy, furthest.isBackup ? 'URL_OF_A_NODE' : shellWord(furthest.name)),
     )
   }

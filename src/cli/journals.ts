@@ -91,7 +91,7 @@ export async function neededJournal(values: Given): Promise<Journal> {
 async function journalIn(path: string, source: string): Promise<Journal> {
   if (!existsSync(path)) {
     throw new UsageError(
-      `${source} is no file, and no URL that begins with postgres://, postgresql://, nats:// or tls://`,
+      `${source} is neither a file nor a URL that begins with postgres://, postgresql://, nats:// or tls://`,
     )
   }
   const module = await import(pathToFileURL(resolve(path)).href).catch((error: unknown) => {

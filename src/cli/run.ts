@@ -123,7 +123,7 @@ async function runCommand(
   // Elsewhere the later words are names and payloads.
   const places = command.needsFiles || 'journal' in command.options ? words : words.slice(0, 1)
   if (places.some(isJournalUrl)) {
-    throw new UsageError('the address of a journal is no directory: it stands after --journal')
+    throw new UsageError('the address of a journal is not a directory: put it after --journal')
   }
   const { signal } = stop
   const terminal = new Terminal(streams, stop, values as { json?: boolean; table?: boolean })

@@ -17,7 +17,7 @@ export const NODE = {
   'journal-timeout': {
     type: 'string',
     value: 'MS',
-    help: 'how long a write waits for a journal that is away; default: 10000',
+    help: 'how long a write waits for an unavailable journal; default: 10000',
   },
   'node-url': { type: 'string', value: 'URL', help: 'where the other nodes reach this one' },
   'node-token': {
@@ -67,14 +67,14 @@ export async function peerProblem(
   { token }: NodeLink,
   tokens: string | undefined,
 ): Promise<string | undefined> {
-  const result = 'Until then nodes take turns at the journal, which is slower.'
+  const result = 'Until then nodes compete to write to the journal, which is slower.'
   if (token === undefined) {
     return `This node has no token for the others: give all the same --node-token or TETRALOG_NODE_TOKEN. ${result}`
   }
   if (tokens === undefined) return undefined
   const { entries } = entriesOf((await readTexts([tokens])).join())
   if (entries.get(token) === 'admin') return undefined
-  return `${tokens} does not give the nodes' token the right 'admin': add a line for it. ${result}`
+  return `${tokens} does not give the nodes' token the permission 'admin': add a line for it. ${result}`
 }
 
 /**
@@ -89,7 +89,7 @@ export function tellChanges(store: Store, first: ClusterStats, terminal: Termina
     reason = problem?.reason
     const text =
       problem === undefined
-        ? `The node follows its journal again, at item ${item}.`
+        ? `The node follows its journal again, at entry ${item}.`
         : `The node cannot write (${problem.reason}). ${problem.message}`
     terminal.note(`${new Date().toISOString()} ${text}`)
   }

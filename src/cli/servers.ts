@@ -62,7 +62,7 @@ function urlOf(part: string): URL {
   const word = part.trim()
   if (!isServerUrl(word) || !URL.canParse(word)) {
     throw new UsageError(
-      'DIR is no URL like http://localhost:2113, or several whole ones with commas',
+      'DIR is not a URL like http://localhost:2113, or several whole ones with commas',
     )
   }
   const url = new URL(word)
@@ -91,7 +91,7 @@ export function problemOfServer(call: Connecting, error: TetralogError): string 
   const url = call.words[0] as string
   if (error.code === 'ERR_FORBIDDEN') {
     const { token, source } = tokenOf(call)
-    const needs = `this needs the right '${error.needed}' at ${url}`
+    const needs = `this needs the permission '${error.needed}' at ${url}`
     if (token === undefined)
       return `${needs}: give a token that has it with --token or TETRALOG_TOKEN`
     // Every token that a server knows may read.

@@ -99,7 +99,7 @@ const stoppedNode = (directory: string): string =>
 export const unfinishedClone = (directory: string): string =>
   `${directory} has a clone that is not finished: wait for it, or run 'tetralog clone' again`
 
-const DOUBT = 'The change may be stored all the same: look first.'
+const DOUBT = 'The change may have been stored anyway: check before you retry.'
 
 /** Says why a store cannot be opened, in the words of this command. */
 async function problemOf(directory: string, error: unknown): Promise<string> {

@@ -91,7 +91,7 @@ async function putFirst(
   if (first === undefined)
     throw unavailable(
       journal,
-      'it has no items, but refuses the first one. If it was emptied, use a new name',
+      'it has no entries, but refuses the first one. If it was emptied, use a new name',
     )
   return first
 }
@@ -129,12 +129,12 @@ export async function findAppliedIndex(own: Joining): Promise<AppliedIndex> {
     if (beginning.store !== store)
       throw ofAnother(
         journal,
-        `is that of the store ${beginning.store}, and ${own.directory} has the store ${store}`,
+        `belongs to the store ${beginning.store}, and ${own.directory} has the store ${store}`,
       )
     throw behind(
       journal,
       1,
-      `has no place for the copy in ${own.directory}, which is no node of it, or has lost its place with damage`,
+      `does not match the copy in ${own.directory}, which is not one of its nodes, or has lost its applied index to damage`,
     )
   }
   await native.begin(
@@ -188,7 +188,7 @@ export async function restoredAppliedIndex(
   if (beginning.store !== store)
     throw ofAnother(
       journal,
-      `is that of the store ${beginning.store}, and this node has the store ${store}`,
+      `belongs to the store ${beginning.store}, and this node has the store ${store}`,
     )
   const { events, forgettings } = await describe(native)
   if (
@@ -198,7 +198,7 @@ export async function restoredAppliedIndex(
   ) {
     throw ofAnother(
       journal,
-      `was begun anew from a copy with ${beginning.events} ${beginning.events === 1 ? 'event' : 'events'}, which stood elsewhere than this one with ${events}`,
+      `was restored from a copy with ${beginning.events} ${beginning.events === 1 ? 'event' : 'events'}, whose state differs from this one with ${events}`,
     )
   }
   await native.begin(events, forgettings, stringifyJson(place), false)

@@ -52,12 +52,12 @@ export function follow(
   const [item, hash] = [decodeItem(bytes), hashOf(bytes)]
   if (item === 'stray') return { chain: chainAt({ ...place, n, hash }) }
   if (item === 'newer') throw newer(journal, n)
-  if (item === 'damaged') throw changed(journal, n, 'that item is cut off or damaged')
-  if (item.journal !== place.journal) throw changed(journal, n, 'that item is of another journal')
+  if (item === 'damaged') throw changed(journal, n, 'that entry is cut off or damaged')
+  if (item.journal !== place.journal) throw changed(journal, n, 'that entry belongs to another journal')
   const isInOrder =
     item.n === n && item.kind !== 'beginning' && (item.part === 0 || item.part === parts.length)
   if (!isInOrder || item.chain !== place.chain) {
-    throw changed(journal, n - 1, `item ${n} follows another one than this node has applied`)
+    throw changed(journal, n - 1, `entry ${n} does not follow the one that this node has applied`)
   }
   const next = { journal: place.journal, n, hash, chain: hash }
   const all = item.part === 0 ? [item.body] : [...parts, item.body]
@@ -76,7 +76,7 @@ export function bootstrapEntryOf(
 ): { readonly beginning: BootstrapEntry; readonly author: string; readonly place: AppliedIndex } {
   const [item, hash] = [decodeItem(bytes), hashOf(bytes)]
   if (item === 'newer') throw newer(journal, 1)
-  if (item === 'stray') throw ofAnother(journal, 'begins with a message that is not of Tetralog')
+  if (item === 'stray') throw ofAnother(journal, 'begins with a message that Tetralog did not write')
   try {
     if (item === 'damaged' || item.kind !== 'beginning') throw new Error('no beginning')
     const beginning = parseJson(Buffer.from(item.body).toString()) as BootstrapEntry
@@ -86,7 +86,7 @@ export function bootstrapEntryOf(
       place: { journal: item.journal, n: 1, hash, chain: hash },
     }
   } catch {
-    throw changed(journal, 1, 'that item does not say how it begins')
+    throw changed(journal, 1, 'that entry is not a bootstrap entry')
   }
 }
 

@@ -240,7 +240,7 @@ export class Cluster {
     if (to !== this.members.id || journal !== this.replica.place.journal) {
       throw invalidArgument(
         'options.link.url',
-        'leads to another node than the one that has it: give each node its own address',
+        'leads to a different node than the one that advertises it: give each node its own address',
       )
     }
     const outcomes = await this.#open.submissions.append(submission)

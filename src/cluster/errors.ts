@@ -7,10 +7,10 @@ import type { Journal, JournalReason, NodeProblem } from '../types/index.js'
 export type JournalError = TetralogError<'ERR_JOURNAL'>
 
 const RECOVERY =
-  "Nothing is written until that is mended: 'tetralog journal check' says which copy is furthest, and 'tetralog journal restore' begins a new journal from it."
+  "Nothing is written until the cluster is recovered: 'tetralog journal check' says which copy is furthest, and 'tetralog journal restore' begins a new journal from it."
 const RETRY = 'Reads go on; write again when it is back.'
 const CLONE =
-  "Make this node anew in an empty directory with 'tetralog clone', from a node that runs or from a recent backup."
+  "Recreate this node in an empty directory with 'tetralog clone', from a running node or a recent backup."
 
 export const nameOf = ({ label }: Journal): string =>
   label === undefined ? 'The journal' : `The journal ${label}`
@@ -24,7 +24,7 @@ function journalError(reason: JournalReason, message: string, item?: number): Jo
 export function unavailable(journal: Journal, cause: unknown): JournalError {
   const code = isNativeError(cause) ? (cause as NodeJS.ErrnoException).code : undefined
   const why = String(messageOf(cause) || code || 'it has failed').replace(/\.$/, '')
-  return journalError('away', `${nameOf(journal)} is away: ${why}. ${RETRY}`)
+  return journalError('away', `${nameOf(journal)} is unavailable: ${why}. ${RETRY}`)
 }
 
 /** Returns the error of an unavailable journal for a caller that has no store to read from. */
@@ -42,7 +42,7 @@ export function staleCopy(reason: NodeProblem['reason']): JournalError {
 export function shortened(journal: Journal, last: number, item: number): JournalError {
   return journalError(
     'shortened',
-    `${nameOf(journal)} ends at item ${last}, but this node has applied item ${item}: it has lost its end, or is another one. ${RECOVERY}`,
+    `${nameOf(journal)} ends at entry ${last}, but this node has applied entry ${item}: it was truncated, or is a different journal. ${RECOVERY}`,
     last + 1,
   )
 }
@@ -51,7 +51,7 @@ export function shortened(journal: Journal, last: number, item: number): Journal
 export function shorterThanLog(journal: Journal, last: number, found: string): JournalError {
   return journalError(
     'shortened',
-    `${nameOf(journal)} has lost what came after item ${last}: ${found}. ${RECOVERY}`,
+    `${nameOf(journal)} has lost what came after entry ${last}: ${found}. ${RECOVERY}`,
     last + 1,
   )
 }
@@ -59,7 +59,7 @@ export function shorterThanLog(journal: Journal, last: number, found: string): J
 export function changed(journal: Journal, item: number, found: string): JournalError {
   return journalError(
     'changed',
-    `${nameOf(journal)} has changed at item ${item} or before: ${found}. ${RECOVERY}`,
+    `${nameOf(journal)} has changed at entry ${item} or before: ${found}. ${RECOVERY}`,
     item,
   )
 }
@@ -68,7 +68,7 @@ export function changed(journal: Journal, item: number, found: string): JournalE
 export function ofAnother(journal: Journal, what: string): JournalError {
   return journalError(
     'changed',
-    `${nameOf(journal)} ${what}. If this is the right journal: ${CLONE.replace('Make', 'make')} Otherwise give each store a name of its own.`,
+    `${nameOf(journal)} ${what}. If this is the right journal: ${CLONE.replace('Recreate', 'recreate')} Otherwise give each store a name of its own.`,
     1,
   )
 }
@@ -81,14 +81,14 @@ export function pruned(journal: Journal, needed: number, first: number): Journal
   return behind(
     journal,
     needed,
-    `no longer has item ${needed}, which this node needs: the next one is ${first}`,
+    `no longer has entry ${needed}, which this node needs: the next one is ${first}`,
   )
 }
 
 export function newer(journal: Journal, item: number): JournalError {
   return journalError(
     'newer',
-    `${nameOf(journal)} has item ${item} in a format that this version cannot read: upgrade this node.`,
+    `${nameOf(journal)} has entry ${item} in a format that this version cannot read: upgrade this node.`,
     item,
   )
 }
@@ -96,7 +96,7 @@ export function newer(journal: Journal, item: number): JournalError {
 export function withoutJournal(path: string): JournalError {
   return journalError(
     'missing',
-    `The store at ${path} is written by a process that has no journal: close it there, and give every opening the same journal.`,
+    `The store at ${path} is written by a process that has no journal: close it there, and open the store with the same journal everywhere.`,
   )
 }
 

@@ -86,7 +86,7 @@ export class Forwarding {
     this.#warned.add(url)
     warn(
       'TETRALOG_NODE_LINK',
-      `Appends cannot be sent to the node at ${url}, so this node takes turns with it, which is slower. ${message}`,
+      `Appends cannot be sent to the node at ${url}, so this node competes with it for the journal, which is slower. ${message}`,
     )
   }
 

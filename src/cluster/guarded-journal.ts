@@ -158,7 +158,7 @@ export class GuardedJournal implements Journal {
         if (isAnswer(value)) resolve(value)
         else
           reject(
-            unavailable(this, `its ${name}() has given something else than the type Journal says`),
+            unavailable(this, `its ${name}() returned a value that does not match the type Journal`),
           )
         clearTimeout(timer)
         this.#calls.delete(fail)

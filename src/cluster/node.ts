@@ -348,8 +348,8 @@ export class Node {
     const lag = this.#replica.known - this.#replica.place.n
     const why =
       lag > 0
-        ? `this node has ${lag} of its items still to apply`
-        : `it has taken no item of this node for ${timeoutMs} ms`
+        ? `this node has ${lag} of its entries still to apply`
+        : `it has accepted no entry from this node for ${timeoutMs} ms`
     const error = toData(failure ?? unavailable(journal, why))
     const unknown = {
       ...error,

@@ -32,7 +32,7 @@ export function checkedJournal(journal: unknown, argument: string): Journal {
         : describe(journal)
   throw invalidArgument(
     argument,
-    `must be a journal, as postgresJournal() of 'tetralog/postgres' gives one, not ${given}`,
+    `must be a journal, as postgresJournal() of 'tetralog/postgres' returns one, not ${given}`,
   )
 }
 

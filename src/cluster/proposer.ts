@@ -169,7 +169,7 @@ export class Proposer {
       if (first !== undefined)
         return first.n === n && Buffer.compare(first.item, item) === 0 ? false : items
       if (refusals === MOST_REFUSALS)
-        throw unavailable(this.#journal, `it refuses item ${n}, and has none in that place`)
+        throw unavailable(this.#journal, `it refuses entry ${n}, but has no entry with that number`)
       await wait(refusals * 5)
     }
   }

@@ -29,6 +29,6 @@ export async function prepareRefill(path: string, opening: NativeOpening): Promi
   const kept = await emptyLog(path, opening)
   warn(
     'TETRALOG_JOURNAL',
-    `The node in ${path} has lost events with damage, so it reads its whole journal again. Its old files are in ${kept}.`,
+    `The node in ${path} has lost events to damage, so it reads its whole journal again. Its old files are in ${kept}.`,
   )
 }

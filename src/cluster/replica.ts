@@ -112,7 +112,7 @@ export class Replica {
       else
         throw unavailable(
           this.#journal,
-          `it has ${last} items, but does not give item ${this.place.n + 1}`,
+          `it has ${last} entries, but does not return entry ${this.place.n + 1}`,
         )
     }
     this.currentAt = Math.max(this.currentAt, askedAt)
@@ -128,7 +128,7 @@ export class Replica {
     const [first] = await this.#journal.read(n - 1, FIRST_ITEM)
     if (first !== undefined && first.n > n + 1) throw pruned(this.#journal, n + 1, first.n)
     if (first?.n === n && hashOf(first.item) !== hash) {
-      throw changed(this.#journal, n, 'it has another item there than this node has applied')
+      throw changed(this.#journal, n, 'its entry there differs from the one that this node has applied')
     }
     this.#compared = { n, at: now() }
     return first !== undefined
@@ -171,7 +171,7 @@ export class Replica {
   async #beforeStray(): Promise<void> {
     for (let empty = 1; !(await this.compare(true)); await wait(empty++)) {
       if (empty === MOST_EMPTY_READS)
-        throw unavailable(this.#journal, `it does not give item ${this.place.n} again`)
+        throw unavailable(this.#journal, `it no longer returns entry ${this.place.n}`)
     }
   }
 

@@ -72,4 +72,4 @@ export function addressOf(text: string): Address | undefined {
 }
 
 export const ESCAPING =
-  'special characters of a password are written as encodeURIComponent() gives them'
+  'special characters of a password must be escaped with encodeURIComponent()'

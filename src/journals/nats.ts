@@ -100,7 +100,7 @@ function handshakeRequest({ host, options }: Server, signal: AbortSignal): Promi
       if (text.includes('\n') || !'INFO'.startsWith(text.slice(0, 4)))
         resolve(/"tls_(required|available)": *true/.test(text))
     })
-    socket.on('close', () => reject(new Error('the connection has ended without a greeting')))
+    socket.on('close', () => reject(new Error('the connection has ended before the handshake')))
   }).finally(() => socket.destroy())
 }
 
@@ -170,42 +170,42 @@ function problemsOf({ info: server }: NatsConnection, { config, state }: StreamI
   const isOld = /^2\.\d\./.test(server?.version ?? '')
   const hasLimit = [config.max_msgs, config.max_bytes].some((limit) => limit > 0)
   const checks: [boolean, string][] = [
-    [config.max_age > 0, 'loses items by their age: take max_age from its stream'],
+    [config.max_age > 0, 'loses entries by their age: remove max_age from its stream'],
     [
       (hasLimit && config.discard !== 'new') || config.max_msgs_per_subject > 0,
-      'loses items at a limit: take max_msgs, max_bytes and max_msgs_per_subject from its stream',
+      'loses entries at a limit: remove max_msgs, max_bytes and max_msgs_per_subject from its stream',
     ],
     [
       config.retention !== 'limits',
-      "loses items that no consumer waits for: its stream needs the retention 'limits'",
+      "loses entries that no consumer waits for: its stream needs the retention 'limits'",
     ],
-    [config.storage !== 'file', "loses items in a restart: its stream needs the storage 'file'"],
+    [config.storage !== 'file', "loses entries in a restart: its stream needs the storage 'file'"],
     [
       config.persist_mode === 'async',
-      "loses items in a crash: its stream must not have the persist_mode 'async'",
+      "loses entries in a crash: its stream must not have the persist_mode 'async'",
     ],
     [
       Boolean(server?.cluster) && config.num_replicas < 3,
-      'does not outlast the loss of a server: give its stream 3 replicas',
+      'does not survive the loss of a server: give its stream 3 replicas',
     ],
     [
       config.deny_purge && config.num_replicas > 1,
-      'cannot be pruned, and sync() may miss items at a leader that is cut off: its stream must not have deny_purge',
+      'cannot be pruned, and sync() may miss entries at a leader that is cut off: its stream must not have deny_purge',
     ],
     [
       isOld && config.num_replicas > 1,
-      'can lose items or stall when a server fails while nodes put at once: do not use a cluster of NATS 2.9 or older',
+      'can lose entries or stall when a server fails while nodes write concurrently: do not use a cluster of NATS 2.9 or older',
     ],
-    [isOld, 'can lose items in a power cut: use NATS 2.15 or newer, with sync_interval: always'],
+    [isOld, 'can lose entries in a power cut: use NATS 2.15 or newer, with sync_interval: always'],
     [
       [server?.max_payload ?? 0, config.max_msg_size].some(
         (max) => max > 0 && max < MESSAGE_MAX_BYTES,
       ),
-      'cannot take large items: max_payload of the server and max_msg_size of the stream must allow 1 MB',
+      'cannot take large entries: max_payload of the server and max_msg_size of the stream must allow 1 MB',
     ],
     [
       state.messages === 0 && state.last_seq > 0,
-      'was emptied, and takes no items: delete its stream to begin a new one',
+      'was emptied, and takes no entries: delete its stream to begin a new one',
     ],
   ]
   return checks.filter(([isSo]) => isSo).map(([, problem]) => problem)
@@ -272,7 +272,7 @@ async function connectionOf(
     const expect = { lastSequence: n - 1, ...(n === 1 && { lastSubjectSequence: 0 }) }
     try {
       const { seq } = await publisher.publish(subject, item, { expect, timeout: NEVER_MS })
-      if (seq !== n) throw new Error(`the stream has stored item ${n} as ${seq}`)
+      if (seq !== n) throw new Error(`the stream has stored entry ${n} as ${seq}`)
     } catch (error) {
       if (WRONG_SEQUENCE.includes(codeOf(error))) return false
       throw error

@@ -14,7 +14,7 @@ export async function setValues(
 ): Promise<void> {
   // The other kinds have calls of their own, with their permissions.
   if (!values.every(({ kind }) => kind === 'meta' || kind === 'snapshot')) {
-    throw invalidArgument('kind', 'is of values that only the writer sets')
+    throw invalidArgument('kind', 'is reserved for values that only the writer sets')
   }
   const due = isRepeated ? await withoutReplaced(state, values) : values
   await snapshotLocks.runAll(

@@ -58,7 +58,7 @@ function warnOfOutages(rpc: RpcClient, afterMs: number): (connection: Connection
     clearInterval(timer)
     warn(
       'TETRALOG_CONNECTION',
-      `Subscriptions, read models and consumers of a connected store receive nothing, and go on when that has passed. ${rpc.problem}`,
+      `Subscriptions, read models and consumers of a connected store receive nothing, and resume when the problem is resolved. ${rpc.problem}`,
     )
   }
   return ({ state }) => {

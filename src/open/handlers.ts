@@ -49,7 +49,7 @@ const handleOnce = <Args, Result, C extends Call<never>>(
   })
 
 function clusterOf({ cluster }: EmbeddedContext): Cluster {
-  if (cluster === undefined) throw invalidArgument('store', 'is no node of a cluster')
+  if (cluster === undefined) throw invalidArgument('store', 'is not a cluster node')
   return cluster
 }
 

@@ -134,7 +134,7 @@ export async function joinCluster(
 
 /** Lets a damaged node be read, like any damaged store, and says that it stands still. */
 function leaveDamaged(open: EmbeddedContext, directory: string, { label = '' }: Journal): void {
-  const message = `The copy in ${directory} is damaged, so it gets no new events: make this node anew with 'tetralog clone', or try Store.repair().`
+  const message = `The copy in ${directory} is damaged, so it gets no new events: recreate this node with 'tetralog clone', or try Store.repair().`
   const problem = { reason: 'local', message } as const
   open.session.health.problem = message
   open.damagedNode = {

@@ -61,7 +61,7 @@ export function storeOptions(options: StoreOptions | undefined): OpenOptions {
   if (boolean(shared, 'options.shared') && given.readOnly) {
     throw invalidArgument(
       'options.shared',
-      'is for those who write: leave it out with readOnly, which works beside any writer',
+      'is for writers: leave it out with readOnly, which works beside any writer',
     )
   }
   const node = nodeSettings(fields)

@@ -301,7 +301,7 @@ export class Connection implements Receiver {
     if (this.#reservation?.growTo(this.#heldBytes(answerBytes)) !== false) return
     const { limit, used } = this.#options.memory as MemoryBudget
     throw overloaded(
-      `The clients of the server hold its ${limit} bytes for large calls and answers: try again later.`,
+      `The clients of the server hold its ${limit} bytes for large calls and responses: try again later.`,
       used,
     )
   }

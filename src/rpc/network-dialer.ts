@@ -281,7 +281,7 @@ function refusalOf(
     const reason =
       statusCode >= 502
         ? `a proxy answers ${statusCode} ${statusMessage} in its place`
-        : `${status}, and not as a server of Tetralog does. A proxy has to pass on WebSockets${scheme}`
+        : `${status}, and does not look like a Tetralog server. A proxy has to pass on WebSockets${scheme}`
     return fromData(unreachable(href, reason))
   }
   if (statusCode === 401 || statusCode === 403)

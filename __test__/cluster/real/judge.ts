@@ -90,7 +90,7 @@ export async function judgeStop(cluster: Cluster, { reason, item }: Damage): Pro
       })
       if (failure === undefined) return [`node ${nth} goes on writing`]
       const { problem } = await member.order('state')
-      const named = reason === 'shortened' ? `ends at item ${item - 1},` : `at item ${item} `
+      const named = reason === 'shortened' ? `ends at entry ${item - 1},` : `at entry ${item} `
       const isRight =
         isDeepStrictEqual(
           [failure.code, failure.reason, failure.item],

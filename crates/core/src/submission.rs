@@ -206,7 +206,7 @@ impl<'a> Append<'a> {
         if self.once && !first.is_some_and(|event| event.id.is_some_and(|id| is_derived(&id))) {
             return Err(Error::invalid(
                 Argument::Event { index: 0, field: EventField::Id },
-                "is not derived, but the append is made once",
+                "is not derived, but the append has an idempotency key",
             ));
         }
         let given = self.events.iter().filter(|event| event.id.is_some()).count();
@@ -225,7 +225,7 @@ impl<'a> Append<'a> {
             if !seen.insert((event.entity, event.id)) {
                 return Err(Error::invalid(
                     Argument::Event { index, field: EventField::Id },
-                    "stands twice in this append for the same entity",
+                    "occurs twice in this append for the same entity",
                 ));
             }
         }

@@ -20,7 +20,7 @@ use crate::maintenance::{load_key_index, take_joined, take_rewritten};
 use crate::segment::{ELSEWHERE, HEADER_PAGE, HeaderPage, MISSING, Segment, file_name};
 
 /// Reason for damage: a segment that stands for several is read by its index.
-const NO_INDEX: &str = "the segment stands for several, and its index is damaged or missing";
+const NO_INDEX: &str = "the segment was merged from several, and its index is damaged or missing";
 /// New frames of up to this many bytes are read even by a thread that must not wait: they take a
 /// tenth of a millisecond.
 const NEAR_BYTES: u64 = 64 << 10;

@@ -150,7 +150,7 @@ impl NativeStore {
         let lender = self.lender.clone();
         let begin = move || {
             let Subject::Query(filters) = query?.subject else {
-                let reason = "is no query".to_owned();
+                let reason = "is not a query".to_owned();
                 return Err(Error::InvalidArgument { argument: Argument::Hidden, reason });
             };
             let store = store?;

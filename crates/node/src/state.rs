@@ -31,7 +31,7 @@ pub struct NativeGuard {
 fn kind_of(name: &str) -> tetralog_core::Result<StateKind> {
     StateKind::from_name(name).ok_or_else(|| Error::InvalidArgument {
         argument: Argument::ValueKind,
-        reason: "is no kind of values".to_owned(),
+        reason: "is not a known kind of value".to_owned(),
     })
 }
 

@@ -12,7 +12,7 @@ export function refuseDetached(value: Uint8Array, argument: string): void {
   if (value.length === 0 && isDetached(value)) {
     throw invalidArgument(
       argument,
-      'has lost its bytes: its buffer was transferred to somebody else, or has shrunk',
+      'has lost its bytes: its buffer was transferred, or has shrunk',
     )
   }
 }

@@ -26,7 +26,7 @@ export function directoryOf(path: unknown, argument = 'path'): string {
 /** Returns the absolute path of the file to write, or the stream that was given instead. */
 export function fileOrStream(target: unknown): string | NodeJS.WritableStream {
   if (Object.prototype.toString.call(target) === '[object WritableStream]') {
-    const problem = "is a web stream: give Writable.fromWeb() of it, from 'node:stream'"
+    const problem = "is a web stream: convert it with Writable.fromWeb() from 'node:stream'"
     throw invalidArgument('target', problem)
   }
   const isStream = typeof (target as NodeJS.WritableStream | null | undefined)?.write === 'function'
@@ -43,7 +43,7 @@ function pathOfUrl({ protocol, href }: URL, argument: string): string {
   try {
     return fileURLToPath(href)
   } catch (cause) {
-    const problem = `is a URL of no directory here: ${(cause as Error).message}`
+    const problem = `is not the URL of a local directory: ${(cause as Error).message}`
     throw invalidArgument(argument, problem, undefined, { cause })
   }
 }
@@ -55,12 +55,12 @@ function mistakenPath(path: string): string | undefined {
   if (/^[a-z][a-z\d+.-]+:\/\//i.test(path)) {
     return 'a URL, but it must be a path on this machine'
   }
-  if (/^[a-z]:[\\/]/i.test(path) && process.platform !== 'win32') return 'a path of Windows'
+  if (/^[a-z]:[\\/]/i.test(path) && process.platform !== 'win32') return 'a Windows path'
   const [first = ''] = path.split(/[\\/]/, 1)
   if (first === '~') return "but only a shell knows '~': use join(homedir(), …) of node:os"
   if (/^(\$\w+|\$\{\w+\}|%\w+%)$/.test(first)) {
-    return `but only a shell puts in variables: use process.env.${first.replaceAll(/\W/g, '')}`
+    return `but only a shell expands variables: use process.env.${first.replaceAll(/\W/g, '')}`
   }
-  if (/^(undefined|null|\[object \w+\])$/.test(first)) return 'made with a value that is no text'
+  if (/^(undefined|null|\[object \w+\])$/.test(first)) return 'made from a value that is not a string'
   return undefined
 }

@@ -4,24 +4,24 @@ import { warnOfStar } from './no-pattern.js'
 import { wellFormed } from './text.js'
 
 const entities = (quoted: string): string =>
-  `store.entities({ prefix: ${quoted.replace(/\*(.)$/, '$1')} }) lists those that begin so`
+  `store.entities({ prefix: ${quoted.replace(/\*(.)$/, '$1')} }) lists the entities with this prefix`
 
 /** Says for each call that takes a name which one to use for all entities that begin so. */
 const ADVICE = {
-  stream: (quoted: string) => `use store.query({ entity: ${quoted} }) for all that begin so`,
+  stream: (quoted: string) => `use store.query({ entity: ${quoted} }) for all entities with this prefix`,
   latest: (quoted: string) =>
-    `use store.query({ entity: ${quoted} }).backwards().first() for all that begin so`,
+    `use store.query({ entity: ${quoted} }).backwards().first() for all entities with this prefix`,
   version: entities,
   snapshots: entities,
   verify: () => 'leave it out to verify all',
   expect: (quoted: string) =>
-    `use { unless: { match: { entity: ${quoted} } } } if there must be none that begins so`,
-  delete: (quoted: string) => `use store.delete({ entity: ${quoted} }) for all that begin so`,
-  redact: (quoted: string) => `use store.redact({ entity: ${quoted} }) for all that begin so`,
+    `use { unless: { match: { entity: ${quoted} } } } if no entity may have this prefix`,
+  delete: (quoted: string) => `use store.delete({ entity: ${quoted} }) for all entities with this prefix`,
+  redact: (quoted: string) => `use store.redact({ entity: ${quoted} }) for all entities with this prefix`,
   load: (quoted: string) =>
-    `use store.load(fold, [{ entity: ${quoted} }]) for one state of all that begin so`,
+    `use store.load(fold, [{ entity: ${quoted} }]) for one state of all entities with this prefix`,
   execute: (quoted: string) =>
-    `use store.execute(fold, [{ entity: ${quoted} }], decide) to decide on all that begin so`,
+    `use store.execute(fold, [{ entity: ${quoted} }], decide) to decide on all entities with this prefix`,
 } as const
 
 /** Returns a name that can be looked up. One that ends in `*` is valid, but no event has it, which a warning says. */

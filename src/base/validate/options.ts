@@ -139,6 +139,6 @@ export function syncResult<T>(result: T, argument: string): T {
   promise.then(undefined, () => {})
   throw invalidArgument(
     argument,
-    'gave a promise, but its result is needed at once: it must not be async',
+    'returned a promise, but its result is needed at once: it must not be async',
   )
 }

@@ -79,7 +79,7 @@ export async function checkJournal(
     if (empty >= MOST_EMPTY_READS)
       throw unavailable(
         journal,
-        `its last item is ${last}, but it does not give item ${walk.n + 1}`,
+        `its last entry is ${last}, but it does not return entry ${walk.n + 1}`,
       )
     if (empty > 0) await wait(empty)
     if (await isOvertaken(journal, walk.n, items)) {
@@ -134,7 +134,7 @@ class Walk {
   take(one: JournalItem): void {
     this.first ||= one.n
     if (this.n > 0 && one.n !== this.n + 1) {
-      const message = `item ${this.n + 1} is missing: the next one is ${one.n}`
+      const message = `entry ${this.n + 1} is missing: the next one is ${one.n}`
       this.fault = { kind: 'missing', item: this.n + 1, message }
       return
     }
@@ -163,7 +163,7 @@ class Walk {
         const end = endOf(change.bytes)
         if (end === undefined) {
           const from = typeof item === 'string' ? n : n - item.part
-          const what = from === n ? `item ${n}` : `one of the items ${from} to ${n}`
+          const what = from === n ? `entry ${n}` : `one of the entries ${from} to ${n}`
           return {
             kind: 'changed',
             item: from,
@@ -221,7 +221,7 @@ class Walk {
       return {
         kind: 'changed',
         item,
-        message: `item ${item} or one before it has changed: a copy has applied another one`,
+        message: `entry ${item} or one before it has changed: a copy has applied a different one`,
       }
     }
     if (!verdicts.includes('ahead')) return undefined
@@ -229,7 +229,7 @@ class Walk {
     return {
       kind: 'missing',
       item,
-      message: `item ${item} is missing, with all after it: a copy has come further`,
+      message: `entry ${item} is missing, with all after it: a copy is further ahead`,
     }
   }
 }
@@ -248,14 +248,14 @@ function faultOf({ n }: JournalItem, { reason, item = n }: JournalError): Fault 
     return {
       kind: 'newer',
       item,
-      message: `item ${item} has a format that this version cannot read`,
+      message: `entry ${item} has a format that this version cannot read`,
     }
   }
   const why =
     item < n
-      ? `item ${n} does not follow it, so one of the two is another one`
-      : 'it is damaged, or of another journal'
-  return { kind: 'changed', item, message: `item ${item} has changed: ${why}` }
+      ? `entry ${n} does not follow it, so one of the two was replaced`
+      : 'it is damaged, or belongs to another journal'
+  return { kind: 'changed', item, message: `entry ${item} has changed: ${why}` }
 }
 
 /** The log after a change, with the position of the change's first event, and the link of its last one if it has any. */

@@ -79,7 +79,7 @@ async function claim(directory: string): Promise<void> {
       owner === undefined ? text === '' && names.length === 1 : !names.includes('MANIFEST')
     if (!isLeft) {
       throw new Error(
-        `${directory} is not empty: give a new directory, or move this one away. A node that is made anew needs nothing of its old files`,
+        `${directory} is not empty: give a new directory, or move this one away. A cloned node needs none of its old files`,
       )
     }
     if (owner !== undefined && Number(owner) !== pid && isAlive(Number(owner))) throw busy()
@@ -107,10 +107,10 @@ async function verified(folder: string, watch: Watch): Promise<Cloned> {
     }
     const place = await savedIndexOf(store)
     if (place === undefined)
-      throw new Error('the copy has no place in a journal: clone another node or backup')
+      throw new Error('the copy has no applied index in a journal: clone another node or backup')
     if (!(await isComplete(store))) {
       throw new Error(
-        "the source has lost values or events with damage, so a clone of it could not start: clone another node or backup, or begin a new journal from it with 'tetralog journal restore'",
+        "the source has lost values or events to damage, so a clone of it could not start: clone another node or backup, or begin a new journal from it with 'tetralog journal restore'",
       )
     }
     const { events, head, bytes } = await store.stats()

@@ -8,7 +8,7 @@ import type { Progress } from '../../types/index.js'
 
 const LINE_BYTES = 64 * 1024
 
-const garbled = (): Error => new Error('it has sent something else than the copy of a node')
+const garbled = (): Error => new Error('its response is not a copy of a node')
 
 class Incoming {
   readonly #chunks: AsyncIterator<Buffer>
@@ -20,7 +20,7 @@ class Incoming {
 
   async #more(): Promise<void> {
     const { done, value } = await this.#chunks.next()
-    if (done) throw new Error('its answer has ended before the copy was whole')
+    if (done) throw new Error('its response ended before the copy was complete')
     this.#rest = this.#rest.length === 0 ? value : Buffer.concat([this.#rest, value])
   }
 
@@ -78,7 +78,7 @@ export async function receiveCopy(
     }
     const end = await incoming.line()
     if (!('sha256' in end) || end.sha256 !== sum.digest('hex')) {
-      throw new Error(`its file ${head.file} has changed on the way`)
+      throw new Error(`its file ${head.file} was corrupted in transit`)
     }
   }
 }

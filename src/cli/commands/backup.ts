@@ -10,8 +10,8 @@ export const backup = command({
   needsFiles: true,
   options: OUTPUT,
   examples: ['tetralog backup data /mnt/backup/data', 'tetralog info /mnt/backup/data'],
-  notes: `A later backup to the same place copies only what is new. Until it is done, the place has the backup
-before. A backup opens as a store.`,
+  notes: `A later backup to the same directory copies only what is new. Until it is done, the directory keeps the previous
+backup. A backup opens as a store.`,
   async run(call) {
     const { words, terminal, signal } = call
     const target = words[1] as string

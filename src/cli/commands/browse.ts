@@ -52,7 +52,7 @@ export const browse = command({
   words: 'DIR',
   options: SERVER,
   examples: ['tetralog browse data'],
-  notes: `It shows the entities, the events of each, and an event in full. Lists of events go on as events are stored.
+  notes: `It shows the entities, the events of each, and an event in full. Event lists grow as events are stored.
 Arrows, Enter and Esc move, '/' filters, 'a' shows all events, 'q' ends it.`,
   async run(call) {
     const { streams } = call.terminal

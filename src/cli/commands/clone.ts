@@ -24,8 +24,8 @@ export const clone = command({
     'tetralog clone https://one.example.com:2113 data',
     'tetralog clone /mnt/backup/data data',
   ],
-  notes: `SOURCE is the URL of a node, its directory, or a backup; the node may go on meanwhile. DIR must be empty or missing,
-and is no store until all has arrived and is verified. 'tetralog serve' with the journal then starts the new node.`,
+  notes: `SOURCE is the URL of a node, its directory, or a backup; the node can keep running. DIR must be empty or missing,
+and becomes a store once the copy is complete and verified. 'tetralog serve' with the journal then starts the new node.`,
   async run(call) {
     const { words, terminal, signal } = call
     const [source, directory] = words as [string, string]
@@ -36,7 +36,7 @@ and is no store until all has arrived and is verified. 'tetralog serve' with the
     const fromFiles = async (store: Store) => {
       if ((await savedIndexOf(store)) === undefined) {
         throw new Error(
-          `${source} is no node of a cluster, and no backup of one: serve it with --journal first, or copy it with 'tetralog backup'`,
+          `${source} is neither a cluster node nor a backup of one: serve it with --journal first, or copy it with 'tetralog backup'`,
         )
       }
       return cloneInto(directory, async (folder) => void (await store.backup(folder, watch)), watch)
@@ -56,7 +56,7 @@ and is no store until all has arrived and is verified. 'tetralog serve' with the
     })
     const has = `${counted(cloned.events, 'event', 'events')} in ${size(cloned.bytes)}`
     await terminal.tell(
-      `${directory} has ${has}, verified, and goes on after item ${cloned.item}. Start it with the journal of the other nodes`,
+      `${directory} has ${has}, verified, and continues after entry ${cloned.item}. Start it with the journal of the other nodes`,
       cloned,
     )
     return undefined

@@ -7,14 +7,14 @@ export const compact = command({
   summary: 'remove deleted events from the files',
   words: 'DIR',
   options: {
-    'dry-run': { type: 'boolean', short: 'n', help: 'only tell what would be removed' },
+    'dry-run': { type: 'boolean', short: 'n', help: 'only show what would be removed' },
     ...OUTPUT,
     ...SERVER,
   },
   examples: ['tetralog compact data --dry-run', 'tetralog compact data'],
-  notes: `Outdated snapshots and values go too. So do torn/ and damaged/ with what recovery and repair have kept, if anything
-was ever deleted, redacted or hidden by a rule.
-What is removed cannot be restored. A service that has the store open goes on meanwhile.`,
+  notes: `Outdated snapshots and values are removed too. If anything was ever deleted, redacted or expired, so are the files
+that recovery and repair have kept in torn/ and damaged/.
+What is removed cannot be restored. A service that has the store open can keep running.`,
   async run(call) {
     const { terminal, signal, values } = call
     const dryRun = values['dry-run'] === true
@@ -30,7 +30,7 @@ What is removed cannot be restored. A service that has the store open goes on me
       const left =
         filesLeft === undefined
           ? ''
-          : `, but for ${counted(filesLeft, 'old one that is', 'old ones that are')} in use`
+          : `, except for ${counted(filesLeft, 'old one that is', 'old ones that are')} in use`
       await terminal.tell(text + left, compacted)
     })
     return undefined

@@ -15,10 +15,10 @@ const CHANGES = {
   skip: {
     type: 'string',
     value: 'KEY',
-    help: 'give up the parked event of KEY, and go on after it',
+    help: 'skip the parked event of KEY, and continue after it',
   },
-  reset: { type: 'string', value: 'PLACE', help: "go on from 'start', 'now' or a position" },
-  delete: { type: 'boolean', help: 'forget the consumer' },
+  reset: { type: 'string', value: 'POSITION', help: "continue from 'start', 'now' or a position" },
+  delete: { type: 'boolean', help: 'delete the consumer' },
 } as const satisfies Options
 
 export const consumers = command({
@@ -36,7 +36,7 @@ export const consumers = command({
     const { words, values, terminal } = call
     const [, name] = words
     if (Object.keys(CHANGES).some((option) => option in values)) {
-      if (name === undefined) throw new UsageError('NAME is missing: a change is of one consumer')
+      if (name === undefined) throw new UsageError('NAME is missing: a change applies to one consumer')
       await withWriter(call, false, (store) => change(store, name, values).catch(explainRunning))
       if (values.delete) return undefined
     }

@@ -11,7 +11,7 @@ export const deleteCommand = command({
     archive: { type: 'string', value: 'FILE', help: 'export the events before they are hidden' },
     yes: { type: 'boolean', short: 'y', help: 'hide the events, instead of counting them' },
     list: { type: 'boolean', help: 'list the deletions that are in force' },
-    undo: { type: 'string', value: 'ID', help: 'take a deletion back' },
+    undo: { type: 'string', value: 'ID', help: 'undo a deletion' },
     ...OUTPUT,
     ...SERVER,
   },
@@ -21,7 +21,7 @@ export const deleteCommand = command({
     'tetralog delete data --list',
   ],
   notes: `Events that match are hidden from every reader. The files have them until 'tetralog compact', and a read model that
-runs keeps what it has made of them until its next start.`,
+runs keeps the state derived from them until its next start.`,
   run: (call) =>
     runHiding(call, {
       hide: (store, match, options) => store.delete(match, options),

@@ -13,7 +13,7 @@ export const exportCommand = command({
     "tetralog export data --scope 'org:acme/*' | gzip > acme.ndjson.gz",
     'tetralog export data events.json --format cloudevents',
   ],
-  notes: 'A file is replaced when the export is whole.',
+  notes: 'A file is replaced when the export is complete.',
   async run(call) {
     const { words, values, terminal, signal } = call
     const [, file = '-'] = words

@@ -23,8 +23,8 @@ export const importCommand = command({
 deleted. It makes no difference whether a file has one event on each line or a JSON array, whether it is UTF-8 or UTF-16, and
 whether it is compressed with gzip. Events of a live feed are stored as they come.
 
-An event without an 'id' is known by all that it says. Without a time, its number in the file counts too: if two files have the
-same event at the same place, the second one is skipped. So give events an 'id' or a time.`,
+An event without an 'id' is identified by its content. Without a time, its number in the file counts too: if two files have the
+same event at the same number, the second one is skipped. So give events an 'id' or a time.`,
   async run(call) {
     const { words, values, terminal, signal } = call
     const directory = words[0] as string
@@ -45,7 +45,7 @@ same event at the same place, the second one is skipped. So give events an 'id' 
         const gone =
           deleted === 0
             ? ''
-            : `, ${grouped(deleted)} of them deleted: 'tetralog delete ${directory} --list' shows the deletions, and '--undo ID' takes one back`
+            : `, ${grouped(deleted)} of them deleted: 'tetralog delete ${directory} --list' shows the deletions, and '--undo ID' undoes one`
         terminal.note(`${counted(events, 'event is', 'events are')} new${before}${gone}`)
       }
     })

@@ -12,7 +12,7 @@ import { textOf } from '../table.js'
 import { counted, grouped, size } from '../terminal.js'
 
 export const info = command({
-  summary: 'show what a store holds, and how it is',
+  summary: 'show what a store holds, and its status',
   words: 'DIR',
   options: { ...OUTPUT, ...SERVER },
   examples: [
@@ -79,9 +79,9 @@ function linesOf(cluster: Cluster): (readonly [name: string, value: string])[] {
     .filter(({ id }) => id !== live?.node)
     .map(({ id, host, url, item, reportedAt, away }) => {
       // Reports come through the journal.
-      const state = live === undefined || live.problem ? '' : away ? 'away, ' : 'up, '
+      const state = live === undefined || live.problem ? '' : away ? 'unavailable, ' : 'up, '
       const wrote = id === live?.writer ? 'wrote last, ' : ''
-      return `${id.slice(0, 8)} ${url ?? `on ${host}`}: ${state}${wrote}had item ${item} at ${textOf(new Date(reportedAt))}`
+      return `${id.slice(0, 8)} ${url ?? `on ${host}`}: ${state}${wrote}had entry ${item} at ${textOf(new Date(reportedAt))}`
     })
   const list = (name: string) =>
     (others.length === 0 ? ['none'] : others).map(
@@ -89,8 +89,8 @@ function linesOf(cluster: Cluster): (readonly [name: string, value: string])[] {
     )
   if (live === undefined) {
     return [
-      ['node', 'stopped, a backup, or out of reach; this is what its files say'],
-      ['place', `item ${cluster.item}, or later`],
+      ['node', 'stopped, unreachable or a backup; this status is from its files'],
+      ['applied', `entry ${cluster.item}, or later`],
       ...list('nodes'),
     ]
   }
@@ -98,8 +98,8 @@ function linesOf(cluster: Cluster): (readonly [name: string, value: string])[] {
   return [
     ['node', `${node}${writer === node ? ', wrote last' : ''}`],
     ['journal', journal],
-    ['place', `item ${item}`],
-    ['lag', `${counted(lag, 'item', 'items')}; had all ${(lagMs / 1000).toFixed(1)} s ago`],
+    ['applied', `entry ${item}`],
+    ['lag', `${counted(lag, 'entry', 'entries')}; up to date ${(lagMs / 1000).toFixed(1)} s ago`],
     ...list('others'),
     ['problem', problem === undefined ? 'none' : `${problem.reason}: ${problem.message}`],
   ]

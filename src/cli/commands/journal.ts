@@ -35,7 +35,7 @@ export const journal = command({
     'tetralog journal leave data --yes',
   ],
   notes: `check [DIR...]  reads the whole journal, verifies nodes and backups, compares them with it, and says what to run next.
-                The exit code is ${DAMAGED} if an item is missing or changed, or a copy is damaged or does not fit.
+                The exit code is ${DAMAGED} if an entry is missing or changed, or a copy is damaged or does not fit.
 restore DIR     begins an empty journal with a stopped node or a backup.
 leave DIR       makes a stopped node or a backup an ordinary store, for good.`,
   async run(call) {
@@ -44,7 +44,7 @@ leave DIR       makes a stopped node or a backup an ordinary store, for good.`,
       const meant = suggest(action, ACTIONS)
       const hint = meant === undefined ? '' : `; did you mean '${meant}'?`
       throw new UsageError(
-        `'tetralog journal' goes on with check, restore or leave, not '${action}'${hint}`,
+        `'tetralog journal' must be followed by check, restore or leave, not '${action}'${hint}`,
       )
     }
     if (action === 'check') return check(call, words)
@@ -113,10 +113,10 @@ function restore(call: Changing, directory: string): Promise<void> {
     }
     await refuseDamaged(call, directory)
     if (!dryRun) await restoreJournal(directory, journal, JOURNAL_TIMEOUT_MS)
-    const stood = item === undefined ? '' : `, as it stood at item ${item} of the old one`
+    const stood = item === undefined ? '' : `, as of entry ${item} of the old one`
     const lines = [
-      `${directory} ${dryRun ? 'would begin' : 'has begun'} ${name} with ${counted(events, 'event', 'events')}${stood}. What only other copies have is not in it`,
-      "Nodes that stand at the same item go on when they are started with the new journal. All others refuse to write with it, until 'tetralog clone' makes them anew",
+      `${directory} ${dryRun ? 'would begin' : 'has begun'} ${name} with ${counted(events, 'event', 'events')}${stood}. Events that only other copies have are not included`,
+      "Nodes at the same entry continue when they are started with the new journal. All others refuse to write until they are replaced with 'tetralog clone'",
       'A node that still runs with the old journal does not learn of the new one: stop them all',
       dryRun
         ? confirming(running)
@@ -134,11 +134,11 @@ async function leave(call: Changing, directory: string): Promise<void> {
   const wasNode = dryRun ? item !== undefined : await leaveCluster(directory)
   const lines = [
     `${directory} ${dryRun ? 'would be' : 'is'} an ordinary store with ${counted(events, 'event', 'events')}, for good. It gets nothing more from the journal, and cannot join it again`,
-    'The other nodes go on without it, and do not get what is written here. They keep the items that it has not seen for 30 days after its last report',
+    'The other nodes continue without it, and do not get what is written here. They keep the entries that it has not seen for 30 days after its last report',
     ...(dryRun ? [confirming(running)] : []),
   ]
   const plain = dryRun
-    ? `${directory} has no place in a journal. If it asks for one all the same, '--yes' ends that`
+    ? `${directory} has no applied index in a journal. If it still asks for a journal, '--yes' makes it an ordinary store`
     : `${directory} is an ordinary store already`
   await tell(terminal, wasNode ? lines : [plain], { dryRun, wasNode, events, item })
 }

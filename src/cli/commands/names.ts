@@ -23,7 +23,7 @@ function nameCommand<T>(list: List<T>): Command {
     summary: `list the ${names} in a store, by name, with their numbers of events`,
     words: 'DIR',
     options: {
-      prefix: { type: 'string', short: 'p', value: 'TEXT', help: `${names} that start so` },
+      prefix: { type: 'string', short: 'p', value: 'TEXT', help: `${names} with this prefix` },
       after: { type: 'string', value: 'NAME', help: `${names} after this one` },
       limit: { type: 'string', short: 'n', value: 'COUNT', help: 'the first COUNT of them' },
       ...OUTPUT,

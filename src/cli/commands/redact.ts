@@ -17,7 +17,7 @@ export const redact = command({
     archive: { type: 'string', value: 'FILE', help: 'export the events before they are redacted' },
     yes: { type: 'boolean', short: 'y', help: 'redact the events, instead of counting them' },
     list: { type: 'boolean', help: 'list the redactions that are in force' },
-    undo: { type: 'string', value: 'ID', help: 'take a redaction back' },
+    undo: { type: 'string', value: 'ID', help: 'undo a redaction' },
     ...OUTPUT,
     ...SERVER,
   },

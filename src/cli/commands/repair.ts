@@ -18,7 +18,7 @@ export const repair = command({
     ...OUTPUT,
   },
   examples: ['tetralog repair data', 'tetralog repair data --yes'],
-  notes: `Nobody may have the store open for writing. Intact events keep their positions, and stubs stand for the lost ones.
+  notes: `Nobody may have the store open for writing. Intact events keep their positions, and stubs replace the lost ones.
 Files that change are kept in damaged/. Without --yes the exit code is ${DAMAGED} if there is something to repair.`,
   async run({ words, values, terminal, signal }) {
     const dryRun = values.yes !== true

@@ -42,7 +42,7 @@ export const serve = command({
     'tetralog serve data --host :: --tokens tokens --tls-cert fullchain.pem --tls-key privkey.pem',
     'tetralog serve data --create --journal postgres://db/events --journal-name shop --node-url http://localhost:2113',
   ],
-  notes: `One port has the console, the HTTP API, Store.connect(), gRPC, /metrics and /health. Rights are read, append and admin.
+  notes: `One port has the console, the HTTP API, Store.connect(), gRPC, /metrics and /health. Permissions are read, append and admin.
 The files are read again when they change. With --journal the store is a node of a cluster.`,
   async run({ words, values, terminal, signal }) {
     const directory = words[0] as string
@@ -79,12 +79,12 @@ The files are read again when they change. With --journal the store is a node of
         await terminal.tell(`Serving ${directory} at ${url}`, { url, token, cluster })
         if (terminal.isTable && cluster !== undefined) {
           await terminal.say(
-            `It is the node ${cluster.node}, at item ${cluster.item} of the journal ${cluster.journal}`,
+            `It is the node ${cluster.node}, at entry ${cluster.item} of the journal ${cluster.journal}`,
           )
           const own = cluster.nodes.find(({ id }) => id === cluster.node)?.url ?? node.link?.url
           await terminal.say(
             own === undefined
-              ? 'Without --node-url, it and the other nodes take turns at the journal'
+              ? 'Without --node-url, it and the other nodes compete to write to the journal'
               : `The other nodes reach it at ${own}`,
           )
         }

@@ -18,7 +18,7 @@ export const verify = command({
     ...OUTPUT,
     ...SERVER,
   },
-  examples: ['tetralog verify data', 'tetralog verify backup && echo whole'],
+  examples: ['tetralog verify data', 'tetralog verify backup && echo intact'],
   notes: `The exit code is ${DAMAGED} if something is damaged.`,
   async run(call) {
     const { terminal, signal, values } = call

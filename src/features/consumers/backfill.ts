@@ -39,7 +39,7 @@ export async function beginStandby(job: Job, position: number | undefined): Prom
 function warnOfOwnProcess(consumer: string): void {
   warn(
     'TETRALOG_CONSUMER_TWICE',
-    `The consumer '${consumer}' runs in this process already, with another Store, so this handler stands by. After a hot reload, close the earlier consumer or its store first.`,
+    `The consumer '${consumer}' runs in this process already, with another Store, so this handler is on standby. After a hot reload, close the earlier consumer or its store first.`,
   )
 }
 

@@ -202,6 +202,6 @@ export class ConsumerCheckpoint<E extends Positioned> {
 function warnOfMissed(consumer: string): void {
   warn(
     'TETRALOG_EVENTS_MISSED',
-    `The consumer '${consumer}' misses events, because retention rules have hidden them before it came to them, or they were lost with damage. store.consumers.get() says how many. Let it run more often, or the rules keep events for longer.`,
+    `The consumer '${consumer}' misses events, because retention rules have hidden them before it reached them, or they were lost to damage. store.consumers.get() says how many. Let it run more often, or the rules keep events for longer.`,
   )
 }

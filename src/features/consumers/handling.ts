@@ -361,7 +361,7 @@ export class Handling {
     warn(
       'TETRALOG_HANDLER_FAILED',
       `The handler of the consumer '${origin.name}' has failed with the event at position ${event.position}: ${text}\n` +
-        'This is said once. The option onRetry hears of each failure, and store.consumers.get() says what is unfinished.',
+        'This warning appears once. The option onRetry is called for each failure, and store.consumers.get() says what is unfinished.',
       isNativeError(error) ? (error.stack ?? '') : '',
     )
   }

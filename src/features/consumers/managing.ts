@@ -226,7 +226,7 @@ async function noConsumer({ state }: ConsumerContext, name: string): Promise<Err
   for await (const page of listRecords(state)) names.push(...page.map(([known]) => known))
   return invalidArgument(
     'name',
-    `is ${describe(name)}, but no consumer is called so`,
+    `is ${describe(name)}, but no consumer has this name`,
     suggest(name, names),
   )
 }

@@ -102,7 +102,7 @@ export async function compactHere(
 function warnOfFilesLeft(files: number): void {
   warn(
     'TETRALOG_FILES_LEFT',
-    `The compaction could not remove ${files} of the old files, which still have what was deleted. They go at the next opening or compaction, when no read and no other process uses them.`,
+    `The compaction could not remove ${files} of the old files, which still have what was deleted. They are removed at the next opening or compaction, when no read and no other process uses them.`,
   )
 }
 

@@ -231,7 +231,7 @@ export class RetentionRules {
     this.#hasWarnedOfLost = true
     warn(
       'TETRALOG_STATE_LOST',
-      'Retention rules may be lost with damage in state/, and are not applied: set them again. Store.repair() says which.',
+      'Retention rules may be lost to damage in state/, and are not applied: set them again. Store.repair() says which.',
     )
   }
 

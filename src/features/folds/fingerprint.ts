@@ -34,7 +34,7 @@ export function doubtAbout(saved: SavedHead['madeBy'], own: FoldFingerprint): st
   if (saved.functions !== own.functions && saved.functions.startsWith(here)) {
     return OTHER_FUNCTIONS
   }
-  if (saved.shape !== own.shape) return 'initial() gave a state with other members then'
+  if (saved.shape !== own.shape) return 'initial() returned a state with other members then'
   if (saved.hasUpcast !== own.hasUpcast) {
     return `it was made ${saved.hasUpcast ? 'with' : 'without'} the option upcast of the store`
   }

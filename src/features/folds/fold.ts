@@ -45,7 +45,7 @@ function checkInitial<S, E extends EventType>(fold: Fold<S, E>): void {
   } catch (error) {
     throw invalidArgument(
       'fold.initial',
-      `gives states that cannot be saved, because ${(error as Error).message}: ${PLAIN}; or leave out fold.name`,
+      `returns states that cannot be saved, because ${(error as Error).message}: ${PLAIN}; or leave out fold.name`,
     )
   }
   surviving.add(fold)

@@ -153,7 +153,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
     this.#maySave = false
     warn(
       'TETRALOG_READ_MODEL_PARTIAL',
-      `The read model '${this.fold}' may lack events, because the retention rule of another node has hidden some before it came to them: close it, and project again.`,
+      `The read model '${this.fold}' may lack events, because the retention rule of another node has hidden some before it reached them: close it, and project again.`,
     )
   }
 

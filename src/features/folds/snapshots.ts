@@ -208,8 +208,8 @@ export function copyState<S, E extends EventType>(
 /** Warns once that a state is not taken as it is, or that it has to be. */
 export function warnOfDoubt(fold: string, doubt: string, isUsed: boolean): void {
   const advice = isUsed
-    ? 'It is used all the same, because retention rules have hidden events that only it has: raise the revision of the fold, and give it an upgrade'
-    : 'It is made anew from the events: give each fold a name of its own, and raise the revision of one that has changed'
+    ? 'It is used anyway, because retention rules have hidden events that only it has: raise the revision of the fold, and give it an upgrade'
+    : 'It is rebuilt from the events: give each fold a name of its own, and raise the revision of one that has changed'
   // Changes of a release are corrected by rebuilding the state, but two folds would go on doing so.
   if (isUsed || doubt === OTHER_FUNCTIONS) {
     warnOnce(

@@ -216,9 +216,9 @@ function readCloudEvent(value: object, json: string): Incoming {
 
 function noCloudEvent(value: object): Mistake {
   if ('entity' in value && 'fact' in value) {
-    return new Mistake("this is no CloudEvent: import it with the format 'ndjson'")
+    return new Mistake("this is not a CloudEvent: import it with the format 'ndjson'")
   }
-  const missing = 'this is no CloudEvent, which has a specversion, an id, a source and a type'
+  const missing = 'this is not a CloudEvent, which has a specversion, an id, a source and a type'
   return listWithin(value) ?? new Mistake(missing)
 }
 

@@ -27,7 +27,7 @@ import { untilStopped } from './until-stopped.js'
 const NO_EVENT = {
   ndjson:
     'this is not NDJSON, which has one event on each line, like {"entity":"order:1","fact":"placed"}',
-  cloudevents: 'this is no CloudEvent in JSON, which stands in braces',
+  cloudevents: 'this is not a CloudEvent in JSON, which is an object in braces',
 } as const
 
 const READING = { highWaterMark: 256 * 1024 }

@@ -156,7 +156,7 @@ export class JsonScanner {
     const found = describeStart(bytes.toString('utf8', start, start + 20))
     // A text ends before the line break that follows it.
     const at = start === bytes.length ? this.#at : start
-    return new Mistake(`${found} where ${this.#expected()} must stand`, offsetOf(at))
+    return new Mistake(`${found} where ${this.#expected()} is expected`, offsetOf(at))
   }
 
   #expected(): string {
@@ -175,7 +175,7 @@ export function isJson(bytes: Buffer): boolean {
 /** Finds the first mistake in a text that JSON.parse() has refused. */
 export function findMistake(bytes: Buffer): Mistake {
   const scanner = new JsonScanner(bytes)
-  return scanner.scan() ? new Mistake('this is no JSON') : scanner.mistake()
+  return scanner.scan() ? new Mistake('this is not JSON') : scanner.mistake()
 }
 
 function endOfRun(bytes: Buffer, start: number, table: Uint8Array): number {
@@ -217,5 +217,5 @@ function describeStart(text: string): string {
   if (found === undefined) return 'the text ends'
   if (!/^[\p{Z}\p{C}]$/u.test(found)) return `there is ${stringifyJson(found)}`
   const code = (found.codePointAt(0) as number).toString(16).toUpperCase().padStart(4, '0')
-  return `there is the character U+${code}, which nobody sees,`
+  return `there is the character U+${code}, which is invisible,`
 }

@@ -16,7 +16,7 @@ export function listWithin(object: object): Mistake | undefined {
         const own = `${path}.${NAME.test(name) ? name : stringifyJson(name)}`
         if (Array.isArray(value) && (value.length === 0 || isRecord(value[0]))) {
           return new Mistake(
-            `this is no event, but an object whose member ${own} has a list of them: give that list, as jq '${own}' writes it`,
+            `this is not an event, but an object whose member ${own} has a list of them: give that list, as jq '${own}' writes it`,
           )
         }
         if (isRecord(value)) next.push([own, value])

@@ -153,7 +153,7 @@ function unknown(line: Line, member: string, members: readonly string[]): Mistak
   const meant = suggest(member, members)
   const hint = meant === undefined ? '' : `, perhaps you mean '${meant}'`
   const known = members.join(', ')
-  return new Mistake(`'${member}' is no member of an event${hint}; there are ${known}`, member)
+  return new Mistake(`'${member}' is not a member of an event${hint}; there are ${known}`, member)
 }
 
 /** Returns the clock, which may be a time or bytes in hexadecimal, and `occurredAt` the same time. */
@@ -166,7 +166,7 @@ function clockOf(line: Line): Bytes | undefined {
   const bytes = isHex ? Uint8Array.from(Buffer.from(clock, 'hex')) : clockOfTime(clock, 'clock')
   if (time !== undefined && !isSameTime(bytes, time)) {
     throw new Mistake(
-      'occurredAt is another time than clock: leave out the wrong one',
+      'occurredAt differs from clock: leave out the wrong one',
       'occurredAt',
     )
   }

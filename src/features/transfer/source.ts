@@ -65,7 +65,7 @@ export class Source {
   ): AsyncGenerator<Uint8Array, void> {
     for (let value = first; ; ) {
       if (!isText(value))
-        throw new Unreadable('the source gives text first, and then something else')
+        throw new Unreadable('the source yields text first, and then something else')
       const chunk = typeof value === 'string' ? Buffer.from(value) : value
       this.#progress.bytes += chunk.length
       yield chunk

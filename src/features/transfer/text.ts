@@ -9,18 +9,18 @@ export class Unreadable extends Error {}
 /** Kinds of files that are no text, by their first bytes. */
 const KINDS: readonly [start: string, problem: string][] = [
   ['504b0304', 'this is a .zip file, or one of a spreadsheet: unpack it, or save it as text'],
-  ['425a68', 'this is compressed with bzip2: give what bunzip2 makes of it'],
-  ['fd377a585a00', 'this is compressed with xz: give what unxz makes of it'],
-  ['28b52ffd', 'this is compressed with zstd: give what unzstd makes of it'],
-  ['04224d18', 'this is compressed with lz4: give what unlz4 makes of it'],
+  ['425a68', 'this is compressed with bzip2: decompress it with bunzip2'],
+  ['fd377a585a00', 'this is compressed with xz: decompress it with unxz'],
+  ['28b52ffd', 'this is compressed with zstd: decompress it with unzstd'],
+  ['04224d18', 'this is compressed with lz4: decompress it with unlz4'],
   ['377abcaf271c', 'this is a .7z archive: unpack it'],
   ['526172211a07', 'this is a .rar archive: unpack it'],
   [
     '53514c69746520666f726d617420',
-    'this is a database of SQLite: give what a query writes as JSON',
+    'this is a SQLite database: export its rows as JSON',
   ],
-  ['50415231', 'this is a Parquet file: give the same in JSON'],
-  ['4f626a01', 'this is an Avro file: give the same in JSON'],
+  ['50415231', 'this is a Parquet file: convert it to JSON'],
+  ['4f626a01', 'this is an Avro file: convert it to JSON'],
   ['fffe0000', 'this is UTF-32: save the file as UTF-8'],
   ['0000feff', 'this is UTF-32: save the file as UTF-8'],
 ]
@@ -102,7 +102,7 @@ async function* decoded(
     try {
       return Buffer.from(decoder.decode(chunk, { stream: chunk !== undefined }))
     } catch {
-      throw new Unreadable('the file begins as UTF-16, but goes on in another encoding')
+      throw new Unreadable('the file begins as UTF-16, but continues in another encoding')
     }
   }
   for await (const chunk of chunks) yield decode(chunk)

@@ -42,7 +42,7 @@ function refuseNoCondition(value: object, argument: string): void {
     throw invalidArgument(argument, 'is a query: give (await query.boundary()).unless')
   }
   if ('unless' in value) {
-    throw invalidArgument(argument, 'is the answer of boundary(): give its member `unless`')
+    throw invalidArgument(argument, 'is the result of boundary(): give its member `unless`')
   }
   const key = FILTER_KEYS.find((key) => key in value)
   if (key !== undefined) {

@@ -82,7 +82,7 @@ export function restamp(
   for (const end of endsOf(submission)) {
     const flags = view.getUint8(start + APPEND.flags)
     if ((flags & APPEND_FLAG.stamped) === 0 || end - start < APPEND.bytes + STAMP.bytes) {
-      throw invalidArgument('submission', 'has an append without a stamp')
+      throw invalidArgument('submission', 'has an append without a retry header')
     }
     if (isRepeated) view.setUint8(start + APPEND.flags, flags | APPEND_FLAG.repeated)
     if (settings !== undefined) writeSettings(view, end - STAMP.bytes, settings)

@@ -90,7 +90,7 @@ export class PayloadSchemas {
     this.#hasAnsweredLate = true
     const error = invalidArgument(
       memberPath('options.schemas', [fact]),
-      'answers with a promise, which only append() waits for: use a schema without asynchronous checks here',
+      'returns a promise, which only append() waits for: use a schema without asynchronous checks here',
     )
     late.add(error)
     throw error
@@ -187,7 +187,7 @@ function outcome(
   argument: string,
 ): unknown {
   if (typeof result !== 'object' || result === null || !(result.issues || 'value' in result)) {
-    const problem = `has answered with ${describe(result)}, but a schema must return a value or issues`
+    const problem = `returned ${describe(result)}, but a schema must return a value or issues`
     throw invalidArgument(memberPath('options.schemas', [fact]), problem)
   }
   if (result.issues) {

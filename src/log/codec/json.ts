@@ -84,7 +84,7 @@ export class JsonWriter {
       this.#keys.length = 0
       throw wrapThrown(path, error)
     }
-    throw this.#refuse('has a toJSON() that gives nothing')
+    throw this.#refuse('has a toJSON() that returns nothing')
   }
 
   /**

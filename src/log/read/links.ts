@@ -107,8 +107,8 @@ function whyBroken(
   if (event.redacted === true) return undefined
   if (candidates(event, argument).includes(hexOf(event.link))) return undefined
   return previous === LOST_LINK
-    ? 'the event before it was lost with damage, so its link cannot be checked'
-    : 'its link is not that of what it says'
+    ? 'the event before it was lost to damage, so its link cannot be checked'
+    : 'its link does not match its content'
 }
 
 /** Computes the links that an event may have. There are several if a value in JSON may also stand for bytes. */

@@ -450,7 +450,7 @@ class ItemIterator<T> implements AsyncIterableIterator<T, undefined> {
 function refuseForOf(): never {
   throw invalidArgument(
     'for (… of …)',
-    'cannot wait for a read: use `for await (… of …)`, or take the array that `await reading.toArray()` gives',
+    'cannot wait for a read: use `for await (… of …)`, or take the array that `await reading.toArray()` returns',
   )
 }
 

@@ -40,7 +40,7 @@ function nameEvent(error: unknown, event: Partial<RecordedEvent> | undefined): v
   hasWarned = true
   warn(
     'TETRALOG_APPLY_FAILED',
-    `A function has thrown ${note}. This is said once: throw an Error, whose stack names the event.`,
+    `A function has thrown ${note}. This warning appears once: throw an Error, whose stack names the event.`,
   )
 }
 

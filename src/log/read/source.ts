@@ -75,5 +75,5 @@ export function selfContainedSource(upcast: Upcast | undefined): BatchSource {
 }
 
 function neverAsked(): never {
-  throw new Error('a whole batch has its strings, and keeps its memory')
+  throw new Error('a self-contained batch has its strings, and keeps its memory')
 }

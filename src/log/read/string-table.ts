@@ -46,7 +46,7 @@ export class StringTable implements Texts {
   }
 
   find(): never {
-    throw new Error('a whole batch has all strings of its events')
+    throw new Error('a self-contained batch has all strings of its events')
   }
 
   #decode(index: number, row: number): string {

@@ -54,7 +54,7 @@ function checkpointOrStart(text: string, argument: string): number | Checkpoint 
   if (position !== undefined && Number(position) <= MAX) return text
   throw invalidArgument(
     argument,
-    `must be a number or a checkpoint, as event.checkpoint gives it, not ${describe(text)}${numberAdvice(text)}`,
+    `must be a number or a checkpoint, such as event.checkpoint, not ${describe(text)}${numberAdvice(text)}`,
   )
 }
 

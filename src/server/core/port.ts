@@ -213,7 +213,7 @@ export class Port {
 
   #unreadable({ code }: NodeJS.ErrnoException): HttpError {
     if (code !== 'HPE_HEADER_OVERFLOW') {
-      const detail = `This is no request of HTTP (${code}): spaces and other signs in an address must be written as %20 and the like.`
+      const detail = `This is not an HTTP request (${code}): spaces and special characters in an address must be written as %20 and the like.`
       return new HttpError(400, 'ERR_INVALID_ARGUMENT', detail)
     }
     const limit = this.#limits.headerBytes

@@ -87,7 +87,7 @@ export function entriesOf(text: string): {
       mistakes.push(`${place} must begin with read, append or admin, as in 'append TOKEN shop'`)
     } else if (!TOKEN.test(token)) {
       mistakes.push(
-        `${place} must have a token of 16 to 512 letters, digits or ._~+/=- after the right: 'openssl rand -hex 24' makes one`,
+        `${place} must have a token of 16 to 512 letters, digits or ._~+/=- after the permission: 'openssl rand -hex 24' makes one`,
       )
     } else if (entries.has(token)) mistakes.push(`${place} has the token of an earlier line`)
     else if (isNameAlone && gap.length > 1) mistakes.push(noToken)

@@ -41,7 +41,7 @@ export function watchTexts(
       take(texts)
     } catch (error) {
       const { message } = error as Error
-      warn('TETRALOG_SERVER_FILE', `${message} The server goes on with what it has read before.`)
+      warn('TETRALOG_SERVER_FILE', `${message} The server keeps using what it read before.`)
     }
   }
   const timer = setTimeout(look, pollMs).unref()

@@ -111,7 +111,7 @@ class Answer {
   check(): void {
     const { answerBytes } = this.#exchange.shared.limits
     if (this.writer.length - PREFIX_BYTES > answerBytes) {
-      const message = `The answer would have more than ${answerBytes} bytes: ${this.#advice}.`
+      const message = `The response would have more than ${answerBytes} bytes: ${this.#advice}.`
       throw new GrpcError('RESOURCE_EXHAUSTED', message)
     }
     this.#exchange.hold(this.writer.length)

@@ -83,7 +83,7 @@ export class Exchange {
     if (ms > LONGEST_TIMER_MS) return
     const exceeded = (): void => {
       const message =
-        'The time of the call is up. An append may be stored: repeat it with the same ids.'
+        'The deadline of the call has passed. An append may be stored: repeat it with the same ids.'
       this.fail(new GrpcError('DEADLINE_EXCEEDED', message))
     }
     if (ms === 0) exceeded()
@@ -93,7 +93,7 @@ export class Exchange {
   /** Says how many bytes the call holds now. Throws if all calls together would hold too many. */
   hold(bytes: number): void {
     if (this.isOver || this.#reservation.growTo(bytes)) return
-    const problem = 'Too many large requests and answers are under way: call again after a pause.'
+    const problem = 'Too many large requests and responses are in progress: call again after a pause.'
     throw overloaded(problem, this.shared.memory.used)
   }
 

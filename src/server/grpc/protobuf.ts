@@ -20,7 +20,7 @@ export const NO_BYTES: Buffer = Buffer.alloc(0)
 function malformed(problem: string): GrpcError {
   return new GrpcError(
     'INTERNAL',
-    `The request is no message of this call: ${problem}. Generate the client from the service's .proto file.`,
+    `The request is not a valid message for this call: ${problem}. Generate the client from the service's .proto file.`,
   )
 }
 

@@ -80,6 +80,6 @@ async function appendWithKey(
   const receipt = await appendOnce(contextOf(store, 'append'), idempotencyKey, events, options)
   if (!receipt.duplicate || (await isRepetition(store, events, receipt))) return receipt
   const { position } = receipt
-  const detail = `This ${KEY} was used for other events, which stand at position ${position}: use a new key for each append.`
+  const detail = `This ${KEY} was used for other events, which are at position ${position}: use a new key for each append.`
   throw new HttpError(422, 'ERR_KEY_REUSED', detail, { position })
 }

@@ -25,7 +25,7 @@ const say = (exchange: Exchange, line: CopyLine): Promise<void> =>
 export async function sendCopy({ store, exchange, stopping }: Call): Promise<void> {
   if (!contextOf(store, 'backup').info.isNode) {
     const detail =
-      "The store is no node of a cluster: serve it with --journal first, or copy it with 'tetralog backup' on its machine."
+      "The store is not a cluster node: serve it with --journal first, or copy it with 'tetralog backup' on its machine."
     throw new HttpError(409, 'ERR_INVALID_ARGUMENT', detail, { argument: 'store' })
   }
   exchange.begin(200, { 'content-type': COPY_TYPE, 'x-accel-buffering': 'no' })
@@ -38,7 +38,7 @@ export async function sendCopy({ store, exchange, stopping }: Call): Promise<voi
       folder = await newFolder(store)
       await prepare(store, folder, exchange)
     } catch (error) {
-      const why = `${(error as Error).message} (it makes a backup in ${tmpdir()} first; its variable TMPDIR names another place)`
+      const why = `${(error as Error).message} (it makes a backup in ${tmpdir()} first; its variable TMPDIR selects another directory)`
       await say(exchange, { error: why })
       return exchange.end()
     }

@@ -85,25 +85,25 @@ export class Metrics {
       gauge('pending_appends', 'Appends that wait for the writer.', stats.pendingAppends),
       gauge('pending_bytes', 'Size of the appends that wait.', stats.pendingBytes),
       gauge('read_only', '1 if the store refuses appends.', Number(store.readOnly)),
-      gauge('damaged_places', 'Places of damage that were found.', store.damage.length),
+      gauge('damaged_places', 'Damaged locations that were found.', store.damage.length),
       ...(stats.cluster === undefined ? [] : ofNode(stats.cluster)),
       gauge('consumer_lag', 'Positions that a consumer is behind.', ofConsumers('lag')),
       gauge('consumer_parked', 'Keys that a consumer has parked.', ofConsumers('parked')),
       gauge('consumer_running', '1 if a consumer runs.', ofConsumers('running')),
       gauge('consumer_paused', '1 if nothing succeeds in a consumer.', ofConsumers('paused')),
       gauge('connections', 'Open connections.', this.#connections()),
-      gauge('requests_under_way', 'Requests under way, without streams.', this.#load.requests),
-      gauge('streams', 'Followers, links and calls of gRPC.', this.#load.streams),
+      gauge('requests_under_way', 'Requests in progress, without streams.', this.#load.requests),
+      gauge('streams', 'Open event streams, RPC connections and gRPC calls.', this.#load.streams),
       gauge(
         'reserved_memory_bytes',
-        'Memory that large calls and answers hold.',
+        'Memory that large calls and responses hold.',
         this.#memory.used,
       ),
       gauge('resident_memory_bytes', 'Memory of the process.', memoryUsage.rss()),
       family('counter', 'refusals_total', 'Calls that a limit has refused or cut.', refusals),
       family('counter', 'http_appended_events_total', 'Events that came by POST.', this.appended),
       family('counter', 'http_requests_total', 'Requests that have ended.', [...this.#answers]),
-      family('histogram', 'http_request_duration_seconds', 'Times of requests.', this.#buckets()),
+      family('histogram', 'http_request_duration_seconds', 'Request durations.', this.#buckets()),
     ].join('')
   }
 
@@ -125,10 +125,10 @@ function ofNode({ node, item, lag, lagMs, writer, nodes, problem }: ClusterStats
     (reason): Sample => [`{reason="${reason}"}`, Number(reason === problem?.reason)],
   )
   return [
-    gauge('node_item', 'Last item of the journal that the node has applied.', item),
-    gauge('node_lag_items', 'Items that the node has still to apply.', lag),
-    gauge('node_lag_seconds', 'Time since the node last had all items.', lagMs / 1000),
-    gauge('node_is_writer', '1 if the node has put the newest events.', Number(writer === node)),
+    gauge('node_item', 'Last journal entry that the node has applied.', item),
+    gauge('node_lag_items', 'Journal entries that the node has yet to apply.', lag),
+    gauge('node_lag_seconds', 'Time since the node was last up to date.', lagMs / 1000),
+    gauge('node_is_writer', '1 if the node wrote the newest events.', Number(writer === node)),
     gauge('node_problem', '1 for what keeps the node from writing.', problems),
     gauge('nodes', 'Nodes of the cluster, with this one.', [
       ['{state="up"}', nodes.length - away],

@@ -7,7 +7,7 @@ import { ref, SCHEMAS, TEXT } from './schemas.js'
 const SESSION: Parameter = {
   name: 'Tetralog-Session',
   in: 'header',
-  description: "This header of a node's last response. No node answers with older state then.",
+  description: "The value of this header in the last response. With it, no node responds with older state.",
   schema: { type: 'string', pattern: '^[0-9]{1,16}\\.[0-9]{1,16}$' },
 }
 
@@ -23,7 +23,7 @@ export function openApiOf(routes: readonly Route[]): object {
       title: 'Tetralog',
       version: version(),
       description:
-        'An event store. A server without a file of tokens lets callers without a token read and append. The schema of NDJSON is that of a list, with an item on each line.',
+        'An event store. A server without a token file lets callers without a token read and append. The schema of NDJSON is that of a list, with an item on each line.',
       license: { name: 'MIT', identifier: 'MIT' },
     },
     paths,
@@ -44,7 +44,7 @@ function operationOf(route: Route): object {
   return {
     operationId: id,
     summary,
-    description: right === null ? 'Needs no token.' : `Needs the right \`${right}\`.`,
+    description: right === null ? 'Needs no token.' : `Needs the permission \`${right}\`.`,
     security: right === null ? [] : [{ token: [right] }],
     parameters: [...parameters, ...(right === null ? [] : [SESSION])].map((one) => ({
       ...one,
@@ -60,7 +60,7 @@ function problemsOf({ right, method, body, problems }: Route): Record<number, st
     400: 'A parameter or the body is wrong.',
     ...(right !== null && { 401: 'A token is needed, or the one given is not known.' }),
     ...((right !== null || method !== 'GET') && {
-      403: 'The right is not enough, or a page of another site has made the request.',
+      403: 'The caller lacks the permission, or the request is cross-site.',
     }),
     ...(body && {
       408: 'The body came too slowly.',

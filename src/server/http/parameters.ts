@@ -20,7 +20,7 @@ export function readParameters(
     const parameter = known.find((parameter) => parameter.name === name)
     if (parameter === undefined) {
       const names = known.map(({ name }) => name)
-      const problem = `is no parameter of ${method} ${path}, which has ${names.join(', ') || 'none'}`
+      const problem = `is not a parameter of ${method} ${path}, which has ${names.join(', ') || 'none'}`
       throw invalidArgument(name, problem, suggest(name, names))
     }
     if (parameter.schema.type !== 'array' && given.getAll(name).length > 1) {

@@ -44,10 +44,10 @@ const parameter =
 const [query, inPath, header] = [parameter('query'), parameter('path'), parameter('header')]
 
 const PLACE: Schema = { type: 'string', pattern: '^(-?[0-9]+|[0-9]{16}:[0-9a-f]{16}|now)?$' }
-const LIMIT = query('limit', COUNT, 'So many at most. Default: all.')
+const LIMIT = query('limit', COUNT, 'The maximum number of results. Default: all.')
 const CONSUMER = inPath('name', nameOf(256), 'The name of the consumer.')
-const NO_CONSUMER = { 404: 'No consumer is called so.' }
-const KEYS = json('The number of keys that go on.', objectOf({ keys: COUNT }))
+const NO_CONSUMER = { 404: 'No consumer has this name.' }
+const KEYS = json('The number of keys that resume.', objectOf({ keys: COUNT }))
 const HEALTHY = json('It is.', objectOf({ status: TEXT }))
 
 export const LINK: Route = {
@@ -77,7 +77,7 @@ export const ROUTES: readonly Route[] = [
         { type: 'string', pattern: '^(-?[0-9]+|any|none|exists)$' },
         'The version that the entity must have, or any, none or exists.',
       ),
-      header('Idempotency-Key', nameOf(MAX_KEY_LENGTH), 'Makes a repetition harmless.'),
+      header('Idempotency-Key', nameOf(MAX_KEY_LENGTH), 'Makes retries safe: appends with the same key are stored once.'),
     ],
     body: {
       required: true,
@@ -110,14 +110,14 @@ export const ROUTES: readonly Route[] = [
     parameters: [
       query('entity', listOf(TEXT), 'One of these entities. Each may end in a star.'),
       query('fact', listOf(TEXT), 'One of these facts.'),
-      query('scope', listOf(TEXT), "One of these scopes. 'a/*' takes in what is below 'a'."),
+      query('scope', listOf(TEXT), "One of these scopes. 'a/*' includes the scopes below 'a'."),
       query('tag', listOf(TEXT), 'All of these tags.'),
       query('after', PLACE, 'The last position or checkpoint that was read before, or now.'),
       query('before', COUNT, 'Only smaller positions. Not for streams.'),
       query('asOf', COUNT, 'Up to this position, which the log must have. Not for streams.'),
       LIMIT,
       query('backwards', FLAG, 'The newest first. Not for streams.'),
-      header('Last-Event-ID', TEXT, 'For streams: counts in the place of after.'),
+      header('Last-Event-ID', TEXT, 'For streams: overrides after.'),
     ],
     answers: {
       200: {
@@ -131,7 +131,7 @@ export const ROUTES: readonly Route[] = [
         headers: { 'Tetralog-Head': 'The position up to which the log is read. Not for streams.' },
       },
     },
-    problems: { 409: 'The log does not have the place to go on after.' },
+    problems: { 409: 'The log does not have the position or checkpoint to resume from.' },
     isStream: wantsStream,
     answer: (call) => (wantsStream(call.exchange) ? followEvents(call) : readEvents(call)),
   },
@@ -205,7 +205,7 @@ export const ROUTES: readonly Route[] = [
     path: '/consumers/{name}/skip',
     right: 'admin',
     id: 'skip',
-    summary: 'Returns up the parked event of a key',
+    summary: 'Skips the parked event of a key',
     parameters: [CONSUMER],
     body: { required: true, content: { [JSON_TYPE]: onlyOf({ key: TEXT }) } },
     answers: { 200: KEYS },
@@ -217,8 +217,8 @@ export const ROUTES: readonly Route[] = [
     path: '/session',
     right: null,
     id: 'session',
-    summary: 'Tells the right of the caller',
-    answers: { 200: json('The right, or null.', ref('Session')) },
+    summary: 'Returns the permission of the caller',
+    answers: { 200: json('The permission, or null.', ref('Session')) },
     answer: showSession,
   },
   {
@@ -229,7 +229,7 @@ export const ROUTES: readonly Route[] = [
     summary: 'Exchanges a token for a cookie',
     body: { required: true, content: { [JSON_TYPE]: onlyOf({ token: TEXT }) } },
     answers: {
-      200: { ...json('The right.', ref('Session')), headers: { 'Set-Cookie': 'The cookie.' } },
+      200: { ...json('The permission.', ref('Session')), headers: { 'Set-Cookie': 'The cookie.' } },
     },
     problems: { 401: 'The token is not known.' },
     answer: beginSession,
@@ -240,7 +240,7 @@ export const ROUTES: readonly Route[] = [
     right: null,
     id: 'endSession',
     summary: 'Removes the cookie',
-    answers: { 204: { description: 'The browser forgets it.' } },
+    answers: { 204: { description: 'The browser deletes the cookie.' } },
     answer: endSession,
   },
   {
@@ -248,7 +248,7 @@ export const ROUTES: readonly Route[] = [
     path: '/metrics',
     right: 'read',
     id: 'metrics',
-    summary: 'Returns figures for Prometheus',
+    summary: 'Returns metrics for Prometheus',
     answers: { 200: { description: 'The figures.', content: { 'text/plain': TEXT } } },
     isProbe: true,
     async answer({ store, exchange, metrics }) {
@@ -260,7 +260,7 @@ export const ROUTES: readonly Route[] = [
     path: '/health/live',
     right: null,
     id: 'live',
-    summary: 'Tells whether the server runs',
+    summary: 'Liveness check: the server is running',
     answers: { 200: HEALTHY },
     isProbe: true,
     answer: ({ exchange }) => exchange.json(200, { status: 'live' }),
@@ -270,7 +270,7 @@ export const ROUTES: readonly Route[] = [
     path: '/health/ready',
     right: null,
     id: 'ready',
-    summary: 'Tells whether the store answers, and is no node that is stuck',
+    summary: 'Readiness check: the store responds, and its node is not stuck',
     answers: {
       200: json(
         'It is.',
@@ -328,7 +328,7 @@ function namesRoute(list: keyof typeof NAMES, row: string): Route {
     id: list,
     summary: `Lists the ${list}, with their numbers of events`,
     parameters: [
-      query('prefix', TEXT, 'Only names that begin so.'),
+      query('prefix', TEXT, 'Only names with this prefix.'),
       query('after', TEXT, 'The last name that was read before.'),
       LIMIT,
     ],

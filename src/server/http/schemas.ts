@@ -49,7 +49,7 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
       'id?': {
         type: ['string', 'integer', 'null'],
         description:
-          'A UUID, or a text of which one is made. The same ids are stored once. The nil UUID is no id.',
+          'A UUID, or a text of which one is made. The same ids are stored once. The nil UUID counts as no id.',
       },
       'occurredAt?': about(orNull(TIME), 'When it happened. Default: now.'),
       'clock?': about(orNull(TEXT), 'The same as a time, or as bytes in hexadecimal.'),
@@ -145,10 +145,10 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
     objectOf({
       node: about(TEXT, 'The id of this node.'),
       journal: TEXT,
-      item: about(COUNT, 'The last item of the journal that it has applied.'),
-      lag: about(COUNT, 'The items that the journal is known to have after that one.'),
-      lagMs: about(COUNT, 'Milliseconds since it was last seen to have all items.'),
-      'writer?': about(TEXT, 'The id of the node that has put the newest events.'),
+      item: about(COUNT, 'The last journal entry that it has applied.'),
+      lag: about(COUNT, 'The number of known journal entries after that one.'),
+      lagMs: about(COUNT, 'Milliseconds since it was last known to be up to date.'),
+      'writer?': about(TEXT, 'The id of the node that wrote the newest events.'),
       nodes: listOf(
         objectOf({
           id: TEXT,
@@ -161,7 +161,7 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
       ),
       'problem?': objectOf({ reason: { type: 'string', enum: NODE_PROBLEMS }, message: TEXT }),
     }),
-    'The place of a node in its cluster.',
+    'The replication status of a node.',
   ),
   Consumer: objectOf({
     name: TEXT,

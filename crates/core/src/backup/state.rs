@@ -40,7 +40,7 @@ impl StateCopy {
             if store.had_state_log()? && fs.kind(&directory).at(&directory)?.is_some() {
                 // The values of the backup before would be taken for those of today.
                 let reason =
-                    "is lost, and the backup before has it: copy that, or call Store.repair()";
+                    "is lost, and the previous backup has it: copy that, or call Store.repair()";
                 return Err(refusal(reason));
             }
             return Ok(None);
@@ -59,7 +59,7 @@ impl StateCopy {
         let before = Current::read(&*fs, &directory, store.id())?;
         if before.is_some() && values.has_unreported_loss()? {
             return Err(refusal(
-                "has lost values with damage, which the backup before may have: copy that, or call Store.repair()",
+                "has lost values to damage, which the previous backup may have: copy that, or call Store.repair()",
             ));
         }
         let is_same = |number: u64| {

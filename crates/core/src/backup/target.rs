@@ -117,7 +117,7 @@ impl Target {
             let Ok(own) = Segment::open(&*self.fs, &path, OpenMode::Read)? else { continue };
             if let Some(position) = first_among(&Arc::new(own), lost)? {
                 let reason = format!(
-                    "it has events that the store has lost with damage, from position {position} on: keep it, and \
+                    "it has events that the store has lost to damage, from position {position} on: keep it, and \
                      choose another directory"
                 );
                 return Err(Error::format(&self.directory, reason));

@@ -34,7 +34,7 @@ pub(super) fn describe_damage(damage: &[Damage]) -> String {
         parts.push(format!("and {} more", damage.len() - 3));
     }
     if let Some(next) = next_readable(damage) {
-        parts.push(format!("reading can go on from position {next}"));
+        parts.push(format!("reading can continue from position {next}"));
     }
     parts.join("; ")
 }

@@ -72,7 +72,7 @@ pub enum JournalFault {
 pub enum Error {
     /// An entity does not have the version that the append expected.
     #[error(
-        "entity '{entity}' was expected to have {expected}, but {}; read it again and decide anew",
+        "entity '{entity}' was expected to have {expected}, but {}; read it again and retry",
         actual.map_or_else(|| "has no events".to_owned(), |version| format!("is at version {version}"))
     )]
     WrongExpectedVersion {
@@ -88,7 +88,7 @@ pub enum Error {
     /// An event matches the append condition.
     #[error(
         "the append condition {index} fails: the event at position {position} matches it; read again \
-         and decide anew"
+         and retry"
     )]
     ConditionFailed {
         /// The first conflicting position.
@@ -162,7 +162,7 @@ pub enum Error {
     /// The log does not have the event that a checkpoint names.
     #[error(
         "the log {}: an older backup was restored, the newest events were lost in a crash, or the checkpoint is \
-         of another store; make anew what was derived from the events up to there, or go on after a checkpoint \
+         of another store; rebuild what was derived from the events up to there, or resume from a checkpoint \
          that the log has",
         match head {
             None => format!("is empty, but the checkpoint is at position {position}"),
@@ -247,7 +247,7 @@ pub enum Error {
     },
     /// A value may have been in a state log that is missing, damaged or of another log.
     #[error(
-        "what the store's state log said of '{name}' may be lost, because the state log is missing, damaged or newer than \
+        "the stored value of '{name}' may be lost, because the state log is missing, damaged or newer than \
          the log: set the value again, or reset the consumer"
     )]
     StateLost {
@@ -272,7 +272,7 @@ pub enum Error {
     #[error("the store is closed")]
     Closed,
     /// The caller gave up the work while it ran.
-    #[error("the work was given up; nothing was changed")]
+    #[error("the operation was aborted; nothing was changed")]
     Cancelled,
     /// An index file does not match its checksums. The error never leaves the engine, which builds
     /// the index again.

@@ -301,7 +301,7 @@ fn check_body(
                     (purge_stubs.count(), purge_stubs.distance) == (header.purged, at as u32)
                 })
             });
-        whole.ok_or("what remains of removed events does not fit its frame")?.len()
+        whole.ok_or("the purge stubs do not fit their frame")?.len()
     } else {
         0
     };

@@ -144,7 +144,7 @@ impl Manifest {
             }
             Err(Unusable::Damaged(reason)) => {
                 let reason =
-                    format!("{reason}, and there are no segments: this is no Tetralog store");
+                    format!("{reason}, and there are no segments: this is not a Tetralog store");
                 Err(Error::format(&path, reason))
             }
         }

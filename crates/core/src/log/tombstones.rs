@@ -280,10 +280,10 @@ pub(super) fn read_tombstone(
     let reason = match scanner.next()? {
         Found::Frame(frame) => match frame.tombstone() {
             Some(block) => return Ok((frame.header, block)),
-            None => "the frame says in no known way what it hides",
+            None => "the frame's tombstone has an unknown format",
         },
         Found::Damaged(reason) => reason,
-        Found::Zeros | Found::Limit => "a frame that hides events is missing",
+        Found::Zeros | Found::Limit => "a frame with a tombstone is missing",
     };
     Err(segment.damaged(offset, 0, reason))
 }

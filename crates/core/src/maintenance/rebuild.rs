@@ -86,7 +86,7 @@ pub(crate) fn index_rewritten(
     let is_whole = |index: &IndexFile| index.summary().next_position() == scanned.next_position;
     let index = index
         .filter(|index| scanned.sealed && is_whole(index))
-        .ok_or_else(|| segment.damaged(0, 0, "the segment that was written again is not whole"))?;
+        .ok_or_else(|| segment.damaged(0, 0, "the rewritten segment is incomplete"))?;
     segment.may_close(&shared.fs, Some(scanned.next_position));
     Ok(index)
 }

@@ -55,6 +55,6 @@ pub(super) fn refuse_changed_case(fs: &dyn Fs, directory: &Path) -> Result<()> {
     if !is_store || wrong.is_empty() {
         return Ok(());
     }
-    let reason = "the names of the store's files have other letters, as some file systems and archives leave them";
+    let reason = "the names of the store's files have a different letter case, as some file systems and archives leave them";
     Err(Error::format(directory, format!("{reason}: rename {}", wrong.join(", "))))
 }

@@ -199,7 +199,7 @@ impl Plan {
             )
         } else {
             let foreign = !manifest.segments.iter().any(is_own);
-            foreign.then_some("the MANIFEST is that of another store")
+            foreign.then_some("the MANIFEST belongs to another store")
         };
         if let Some(reason) = reason {
             self.replace_manifest(Action::Manifest, whole.encode());

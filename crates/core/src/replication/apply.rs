@@ -105,7 +105,7 @@ impl Node<'_> {
             if commit.start != extent {
                 let (theirs, own) = (commit.start.events, extent.events);
                 return Err(changed(format!(
-                    "it is of another log, and begins at position {theirs} instead of {own}"
+                    "it belongs to another log, and begins at position {theirs} instead of {own}"
                 )));
             }
             let own_bytes = bytes_of(own.iter().copied());
@@ -129,7 +129,7 @@ impl Node<'_> {
             let saved = encode_applied_index(extent, applied_index);
             self.write(&[&values[..], &[applied_index_value(extent, &saved)]].concat())?;
             if !self.is_complete()? {
-                let reason = "it is a node that has lost values with damage in state/; open it again, which \
+                let reason = "it is a node that has lost values to damage in state/; open it again, which \
                               gets them back or says how";
                 return Err(Error::ReadOnly { reason: reason.to_owned() });
             }

@@ -48,7 +48,7 @@ pub(crate) fn file_name(number: u64, generation: u64) -> String {
 
 /// Reasons why a segment cannot be read at all.
 pub(crate) const MISSING: &str = "the segment's file is missing";
-pub(crate) const ELSEWHERE: &str = "the file belongs to another store or place";
+pub(crate) const ELSEWHERE: &str = "the file belongs to another store or segment";
 pub(crate) const NO_HEADER: &str = "the header page is empty";
 
 /// Most records have at most this many bytes. A read fetches as many at once, and a longer record
@@ -201,7 +201,7 @@ impl Segment {
     pub(crate) fn record_prefix(&self, offset: u64) -> Result<Cow<'_, [u8]>> {
         let most = self.end().saturating_sub(offset).min(SHORT_RECORD) as usize;
         self.bytes(offset, most.max(LINK_AT))?.ok_or_else(|| {
-            let reason = "a record stands past the end of the segment";
+            let reason = "a record starts past the end of the segment";
             self.damaged(offset, LINK_AT as u64, reason)
         })
     }
@@ -248,12 +248,12 @@ impl Segment {
         let block =
             if length as u64 <= FRAME_MAX_BYTES { self.bytes(offset, length)? } else { None };
         let block = block.filter(|block| block.len() >= purge_stubs::HEAD_LEN);
-        let block = block.ok_or_else(|| damaged("what remains of removed events is missing"))?;
+        let block = block.ok_or_else(|| damaged("the purge stubs are missing"))?;
         if !purge_stubs::matches_crc(&block, &self.checksum, offset) {
-            return Err(damaged("what remains of removed events does not match its CRC"));
+            return Err(damaged("a block of purge stubs does not match its CRC"));
         }
         let found = PurgeStubs::parse(&block, u32::MAX).and_then(|purge_stubs| read(&purge_stubs));
-        found.ok_or_else(|| damaged("what remains of a removed event cannot be found"))
+        found.ok_or_else(|| damaged("the stub of a purged event cannot be found"))
     }
 
     /// Reads the header of the frame that starts `distance` bytes before a record.
@@ -298,7 +298,7 @@ impl Segment {
         let damaged = |reason| self.damaged(offset, DEFINITION_HEADER_LEN as u64, reason);
         let head = self
             .bytes(offset, DEFINITION_HEADER_LEN)?
-            .ok_or_else(|| damaged("a string stands past the end of the segment"))?;
+            .ok_or_else(|| damaged("a string starts past the end of the segment"))?;
         let length = usize::from(
             head.get(4..).and_then(<[u8]>::first_chunk).map_or(0, |b| u16::from_le_bytes(*b)),
         );

@@ -174,7 +174,7 @@ fn check_next(
     let follows = next.header.base_position == at.next_position
         && (!at.intact || next.header.base_log_index == frames);
     if !follows {
-        let reason = "the next segment does not go on where this one ends";
+        let reason = "the next segment does not start where this one ends";
         let mut damage = segment.damage(seal.offset, u64::from(seal.header.length), reason);
         damage.positions = (next.header.base_position > at.next_position)
             .then(|| (at.next_position, next.header.base_position - 1));
@@ -226,7 +226,7 @@ fn check_frame(
         return Ok(());
     }
     if header.has_tombstone() && frame.tombstone().is_none() {
-        let reason = "the frame says in no known way what it hides";
+        let reason = "the frame's tombstone has an unknown format";
         verification.damaged(segment.damage(frame.offset, length, reason));
     }
     if !frame.ends_append() {
