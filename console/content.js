@@ -89,7 +89,8 @@ export function inFull(content) {
   return [h('pre', {}, shown), text.length > first.length && cut()]
 }
 
-const cut = () => h('p', { class: 'card-foot' }, 'Only the beginning is shown. Download it to see the rest.')
+const cut = () =>
+  h('p', { class: 'card-foot' }, 'Only the beginning is shown. Download it to see the rest.')
 
 /** @param {string} json */
 function coloured(json) {

@@ -13,8 +13,10 @@ export const about = (value) => short.format(value)
 /**
  * @param {number} count
  * @param {string} one
+ * @param {string} [many]
  */
-export const counted = (count, one, many = `${one}s`) => `${number(count)} ${count === 1 ? one : many}`
+export const counted = (count, one, many = `${one}s`) =>
+  `${number(count)} ${count === 1 ? one : many}`
 
 /** @param {number} bytes */
 export function size(bytes) {

@@ -63,7 +63,11 @@ export function failure(error) {
   return h(
     'div',
     { class: 'card nothing failure', role: 'alert' },
-    h('p', { class: 'lead' }, isOutage(error) ? 'The server is unavailable' : 'This cannot be shown'),
+    h(
+      'p',
+      { class: 'lead' },
+      isOutage(error) ? 'The server is unavailable' : 'This cannot be shown',
+    ),
     h('p', {}, messageOf(error)),
     error instanceof Problem && error.code !== undefined && h('code', {}, error.code),
     h('button', { type: 'button', click: showAgain }, 'Try again'),

@@ -80,11 +80,13 @@ test('clones of a URL, a directory and a backup become nodes, while the source a
 
 test('a clone needs admin, a node, and an empty directory', async () => {
   const { url, token, path } = await source()
-  expect(await tetralog(['clone', url, path('new')])).toMatchObject(failure("the permission 'admin'"))
+  expect(await tetralog(['clone', url, path('new')])).toMatchObject(
+    failure("the permission 'admin'"),
+  )
   const plain = await served({ store: await openStore(path('plain')) })
   for (const words of [[plain.url, '--token', plain.token], [path('plain')]]) {
     expect(await tetralog(['clone', ...words, path('new')])).toMatchObject(
-      failure('neither a cluster node'),
+      failure('not a cluster node'),
     )
   }
   expect(existsSync(path('new'))).toBe(false)

@@ -49,9 +49,7 @@ test('a repair keeps the intact events, and it and verify() name the lost ones',
   expect(await store.verify({ entity: 'order:2' })).not.toHaveProperty('lost')
   expect(await store.event(4)).toBeUndefined()
   const { broken } = await verifyLinks(await store.stream('order:1').toArray())
-  expect(broken).toMatchObject([
-    { version: 2, reason: expect.stringContaining('lost to damage') },
-  ])
+  expect(broken).toMatchObject([{ version: 2, reason: expect.stringContaining('lost to damage') }])
   expect(await store.append({ entity: 'order:1', fact: 'sent' })).toMatchObject({
     position: 9,
     version: 3,

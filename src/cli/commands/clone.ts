@@ -36,7 +36,7 @@ and becomes a store once the copy is complete and verified. 'tetralog serve' wit
     const fromFiles = async (store: Store) => {
       if ((await savedIndexOf(store)) === undefined) {
         throw new Error(
-          `${source} is neither a cluster node nor a backup of one: serve it with --journal first, or copy it with 'tetralog backup'`,
+          `${source} is not a cluster node or a backup of one: serve it with --journal first, or copy it with 'tetralog backup'`,
         )
       }
       return cloneInto(directory, async (folder) => void (await store.backup(folder, watch)), watch)
