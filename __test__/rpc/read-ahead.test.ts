@@ -20,7 +20,7 @@ async function clientOfServer() {
 }
 
 describe('the batches that are read ahead', () => {
-  const session = { native: { catchUpNow: () => true, forgettings: 0, expiries: 0 } } as Session
+  const session = { native: { catchUpNow: () => true, deletionEpoch: 0, expiries: 0 } } as Session
 
   /** Connections whose clients never ask. */
   function stalled(connections: number, batchBytes: number) {

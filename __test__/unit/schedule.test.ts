@@ -45,7 +45,7 @@ describe('the schedule of a consumer', () => {
       [c, 7],
     ] as const) {
       schedule.done(key as Key<Positioned>)
-      expect(schedule.place).toBe(place)
+      expect(schedule.checkpoint).toBe(place)
     }
   })
 
@@ -55,15 +55,15 @@ describe('the schedule of a consumer', () => {
     const [a, b, , d] = takeAll(before) as Key<Positioned>[]
     before.done(b as Key<Positioned>)
     before.done(d as Key<Positioned>)
-    expect([before.place, before.ahead]).toEqual([-1, [1, 3]])
-    const after = new Schedule<Positioned>(9, false, before.place, before.ahead)
+    expect([before.checkpoint, before.ahead]).toEqual([-1, [1, 3]])
+    const after = new Schedule<Positioned>(9, false, before.checkpoint, before.ahead)
     add(after, 'abcd')
     const left = takeAll(after)
     expect(left.map(next)).toEqual([0, 2])
     for (const key of left) after.done(key)
-    expect([after.place, after.ahead]).toEqual([3, []])
+    expect([after.checkpoint, after.ahead]).toEqual([3, []])
     before.done(a as Key<Positioned>)
-    expect([before.place, before.ahead]).toEqual([1, [3]])
+    expect([before.checkpoint, before.ahead]).toEqual([1, [3]])
   })
 
   test('goes on without a key that takes long', () => {
@@ -71,12 +71,12 @@ describe('the schedule of a consumer', () => {
     add(schedule, 'aaba')
     const [a] = takeAll(schedule)
     expect(schedule.setAside(-1)).toBe(0)
-    expect(schedule.place).toBe(-1)
+    expect(schedule.checkpoint).toBe(-1)
     expect(schedule.setAside(0)).toBe(undefined)
-    expect(schedule.place).toBe(1)
+    expect(schedule.checkpoint).toBe(1)
     const [b] = takeAll(schedule)
     schedule.done(b as Key<Positioned>)
-    expect(schedule.place).toBe(3)
+    expect(schedule.checkpoint).toBe(3)
     expect(schedule.isDone(3)).toBe(false)
     const key = a as Key<Positioned>
     expect(schedule.takeChanged()).toEqual([key])
@@ -117,7 +117,7 @@ describe('the schedule of a consumer', () => {
     schedule.passed(99)
     expect(takeAll(schedule)).toHaveLength(70)
     expect(schedule.setAside(0)).toBe(0)
-    expect(schedule.place).toBe(63)
+    expect(schedule.checkpoint).toBe(63)
     expect(takeAll(schedule)).toHaveLength(30)
   })
 
@@ -137,7 +137,7 @@ describe('the schedule of a consumer', () => {
     const [a] = takeAll(schedule) as [Key<Positioned>]
     schedule.park(a, 5)
     expect(names(takeAll(schedule))).toBe('b')
-    expect([schedule.get('a')?.state, schedule.place]).toEqual(['parked', 1])
+    expect([schedule.get('a')?.state, schedule.checkpoint]).toEqual(['parked', 1])
     expect(a.record).toMatchObject({ position: 0, parkedAt: 5 })
     schedule.resume(a)
     expect(takeAll(schedule)).toEqual([a])
@@ -172,7 +172,7 @@ describe('the schedule of a consumer', () => {
     const [a, b] = takeAll(before) as [Key<Positioned>, Key<Positioned>]
     before.setAside(0)
     before.park(b, 1)
-    const after = new Schedule<Positioned>(2, false, before.place)
+    const after = new Schedule<Positioned>(2, false, before.checkpoint)
     for (const { name, record } of [a, b]) after.restore(name, record)
     expect([after.get('b')?.state, after.isDone(0), after.isDone(1)]).toEqual([
       'parked',

@@ -41,7 +41,7 @@ export const packageMutants = [
       'store/fold-snapshots',
       'asOf a position before the snapshot, the events are applied again',
     ),
-    edits: [['src/features/folds/snapshots.ts', '!(await input.isWithin(place, asOf))', 'false']],
+    edits: [['src/features/folds/snapshots.ts', '!(await input.isWithin(offset, asOf))', 'false']],
   },
   {
     name: 'a decision over a query is appended although another event matches by then',

@@ -209,11 +209,11 @@ export function importRefused(
   { line, column, message }: { line: number; column: number; message: string },
   isFirst: boolean,
 ): TetralogError {
-  const place =
+  const location =
     column === 0 ? `Event ${line}` : `${path ?? 'The stream'}, line ${line}, column ${column}`
   return coded(
     'ERR_IMPORT',
-    `${place}: ${message}. ${isFirst ? 'Correct' : 'The events before it are stored: correct'} it, and import again.`,
+    `${location}: ${message}. ${isFirst ? 'Correct' : 'The events before it are stored: correct'} it, and import again.`,
     { path, line, column },
   )
 }
@@ -247,8 +247,7 @@ export function forbidden(
   needed: ErrorDetails['ERR_FORBIDDEN']['needed'],
   has: string | undefined,
 ): TetralogError {
-  const given =
-    has === undefined ? 'no known token was sent' : `the caller has '${has}'`
+  const given = has === undefined ? 'no known token was sent' : `the caller has '${has}'`
   const message = `${call} needs the permission '${needed}', but ${given}: use a token that has it.`
   return coded('ERR_FORBIDDEN', message, { needed })
 }
@@ -378,13 +377,13 @@ export function snapshotNeeded(entity: string, version: number, name: string): T
 export function consumerRunning(
   name: string,
   pid: number | undefined,
-  place: 'here' | 'elsewhere' | 'node',
+  location: 'here' | 'elsewhere' | 'node',
 ): TetralogError {
   const where =
-    place === 'elsewhere' && pid !== undefined
+    location === 'elsewhere' && pid !== undefined
       ? `process ${pid}`
       : { here: 'this process', elsewhere: 'another process', node: 'a process of another node' }[
-          place
+          location
         ]
   return coded(
     'ERR_CONSUMER_RUNNING',
@@ -493,7 +492,7 @@ function panicked(cause: Error): unknown {
 export function toDamage(raw: Damage): Damage {
   const { file, segment, offset, length, reason, positions, entities } = raw
   const names = Object.freeze([...(entities ?? [])])
-  const place = file === undefined ? { segment } : { file, segment }
-  const base = { ...place, offset, length, reason, entities: names }
+  const location = file === undefined ? { segment } : { file, segment }
+  const base = { ...location, offset, length, reason, entities: names }
   return Object.freeze(positions == null ? base : { ...base, positions: Object.freeze(positions) })
 }

@@ -99,14 +99,14 @@ export function countOf(text: string | undefined, option: string): number | unde
   return Number(text)
 }
 
-export const PLACE = {
+export const AFTER = {
   type: 'string',
   value: 'POSITION',
   help: "events after a position, a checkpoint or 'start'",
 } as const
 
 /** Returns a position or checkpoint for the option `after`. */
-export function placeOf(text: string): number | string {
+export function resumePointOf(text: string): number | string {
   if (text === 'start') return -1
   return /^\d+$/.test(text) ? Number(text) : text
 }

@@ -114,12 +114,14 @@ export function check(call: Checking, words: readonly string[]): Promise<number 
       if (fault !== undefined)
         await terminal.say(`${fault.kind === 'newer' ? 'unread' : 'damaged'}: ${fault.message}`)
       for (const copy of copies) {
-        const place = `${copy.running ? 'runs' : 'is'} at entry ${copy.item}, with ${counted(copy.events, 'event', 'events')}${copy.forgettings > 0 ? ` and ${counted(copy.forgettings, 'deletion', 'deletions')}` : ''}`
+        const status = `${copy.running ? 'runs' : 'is'} at entry ${copy.item}, with ${counted(copy.events, 'event', 'events')}${copy.forgettings > 0 ? ` and ${counted(copy.forgettings, 'deletion', 'deletions')}` : ''}`
         const mark =
           copy === furthest && copies.length > 1
             ? `. No ${copies.every(isIntact) ? '' : 'better '}copy is further ahead`
             : ''
-        await terminal.say(`${copy.name} ${place}: ${VERDICTS[copy.verdict]}${flawOf(copy)}${mark}`)
+        await terminal.say(
+          `${copy.name} ${status}: ${VERDICTS[copy.verdict]}${flawOf(copy)}${mark}`,
+        )
       }
       for (const { name, error } of unread) await terminal.say(`${name} cannot be read: ${error}`)
       for (const { step, command } of next) {
@@ -152,8 +154,8 @@ export function check(call: Checking, words: readonly string[]): Promise<number 
 function readCopy(call: Checking, name: string): Promise<Found> {
   const own = { ...call, words: [name], values: isServerUrl(name) ? call.values : {} }
   return withReader(own, async (store) => {
-    const place = await savedIndexOf(store)
-    if (place === undefined) throw new Error('it is neither a cluster node nor a backup of one')
+    const appliedIndex = await savedIndexOf(store)
+    if (appliedIndex === undefined) throw new Error('it is not a cluster node or a backup of one')
     const node = await runningNode(store)
     const { ok, damage } = await store.verify({
       signal: call.signal,
@@ -164,9 +166,9 @@ function readCopy(call: Checking, name: string): Promise<Found> {
       position: event.position,
       link: Buffer.from(event.link).toString('hex', 0, 8),
     }
-    const [item, events] = [Math.max(place.n, node?.item ?? 0), (await store.head()) + 1]
+    const [item, events] = [Math.max(appliedIndex.n, node?.item ?? 0), (await store.head()) + 1]
     const { native } = contextOf(store, 'stats').session
-    const extent = { events, forgettings: native.forgettings + native.expiries }
+    const extent = { events, forgettings: native.deletionEpoch + native.expiries }
     const health = {
       running: node !== undefined,
       isBackup: !isServerUrl(name) && !existsSync(join(name, NODE_FILE)),
@@ -174,7 +176,7 @@ function readCopy(call: Checking, name: string): Promise<Found> {
         damage[0] && `${damage[0].file ?? `segment ${damage[0].segment}`}: ${damage[0].reason}`,
       hasLosses: !(await isComplete(store)),
     }
-    return { name, store: store.id, place, item, newest, ...extent, ...health }
+    return { name, store: store.id, appliedIndex, item, newest, ...extent, ...health }
   })
 }
 
@@ -278,7 +280,7 @@ function stepsOf(
       !copy.isBackup &&
       isIntact(copy) &&
       isIntact(furthest) &&
-      copy.place.chain === furthest.place.chain &&
+      copy.appliedIndex.chain === furthest.appliedIndex.chain &&
       copy.item === furthest.item &&
       isSameExtent(copy, furthest)
     steps.push(

@@ -121,8 +121,8 @@ async function runCommand(
   }
   const { words, values } = readWords(command, given)
   // Elsewhere the later words are names and payloads.
-  const places = command.needsFiles || 'journal' in command.options ? words : words.slice(0, 1)
-  if (places.some(isJournalUrl)) {
+  const locations = command.needsFiles || 'journal' in command.options ? words : words.slice(0, 1)
+  if (locations.some(isJournalUrl)) {
     throw new UsageError('the address of a journal is not a directory: put it after --journal')
   }
   const { signal } = stop

@@ -62,13 +62,13 @@ async function withStore<T>(
   open: (directory: string) => Promise<Store>,
   work: Work<T>,
 ): Promise<T> {
-  const place = call.words[0] as string
-  const isServer = isServerUrl(place)
+  const location = call.words[0] as string
+  const isServer = isServerUrl(location)
   if (!isServer) refuseServerOptions(call)
   const store = isServer
     ? await connect(call)
-    : await open(place).catch(async (error: unknown) => {
-        throw new Error(await problemOf(place, error), { cause: error })
+    : await open(location).catch(async (error: unknown) => {
+        throw new Error(await problemOf(location, error), { cause: error })
       })
   call.terminal.clearProgress()
   // Not every call takes a signal, and closing ends the wait for a writer that does not answer.
@@ -83,7 +83,7 @@ async function withStore<T>(
     // An error of closing only follows from this one.
     await close()
     if (!(error instanceof TetralogError)) throw error
-    const here = isWithoutJournal(error) ? stoppedNode(place) : error.message
+    const here = isWithoutJournal(error) ? stoppedNode(location) : error.message
     const problem = isServer ? problemOfServer(call, error) : here
     const isLost = ['ERR_LOCKED', 'ERR_UNREACHABLE'].includes(error.code)
     const doubt = isLost && error.written === 'unknown' ? ` ${DOUBT}` : ''

@@ -116,7 +116,7 @@ export async function findAppliedIndex(own: Joining): Promise<AppliedIndex> {
   const { journal, native, store, id } = own
   const log = await describe(native)
   const first = await readFirst(journal)
-  const { beginning, author, place } = first ?? (await begin(own, log, undefined))
+  const { beginning, author, appliedIndex } = first ?? (await begin(own, log, undefined))
   const isSame = beginning.events === log.events && beginning.forgettings === log.forgettings
   // A node whose applied index was lost has a part of what a journal has, if that began with nothing.
   const fits =
@@ -140,10 +140,10 @@ export async function findAppliedIndex(own: Joining): Promise<AppliedIndex> {
   await native.begin(
     beginning.events,
     beginning.forgettings,
-    stringifyJson(place),
+    stringifyJson(appliedIndex),
     beginning.isEmpty,
   )
-  return place
+  return appliedIndex
 }
 
 /** Begins a journal that is empty with a store as it is. `before` is its applied index in the journal that it had. */
@@ -160,8 +160,8 @@ export async function beginAnew(
       `is not empty. ${nameOf(journal)} stays as it is: give the new one a name that was never used`,
     )
   }
-  await native.begin(log.events, log.forgettings, stringifyJson(first.place), false)
-  return first.place
+  await native.begin(log.events, log.forgettings, stringifyJson(first.appliedIndex), false)
+  return first.appliedIndex
 }
 
 async function begin(
@@ -183,8 +183,8 @@ export async function restoredAppliedIndex(
 ): Promise<AppliedIndex | undefined> {
   const [item] = await journal.read(0, FIRST_ITEM)
   if (item?.n !== 1) return undefined
-  const { beginning, place } = bootstrapEntryOf(journal, item.item)
-  if (place.journal === own.journal) return undefined
+  const { beginning, appliedIndex } = bootstrapEntryOf(journal, item.item)
+  if (appliedIndex.journal === own.journal) return undefined
   if (beginning.store !== store)
     throw ofAnother(
       journal,
@@ -201,6 +201,6 @@ export async function restoredAppliedIndex(
       `was restored from a copy with ${beginning.events} ${beginning.events === 1 ? 'event' : 'events'}, whose state differs from this one with ${events}`,
     )
   }
-  await native.begin(events, forgettings, stringifyJson(place), false)
-  return place
+  await native.begin(events, forgettings, stringifyJson(appliedIndex), false)
+  return appliedIndex
 }

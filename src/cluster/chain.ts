@@ -15,7 +15,7 @@ export interface AppliedIndex {
 }
 
 export interface Chain {
-  readonly place: AppliedIndex
+  readonly appliedIndex: AppliedIndex
   /** The parts of a change that is not whole yet, and the applied index before them, from which a node goes on after a restart. */
   readonly parts: readonly Uint8Array[]
   readonly settled: AppliedIndex
@@ -40,29 +40,36 @@ export interface BootstrapEntry {
   readonly from?: string | undefined
 }
 
-export const chainAt = (place: AppliedIndex): Chain => ({ place, parts: [], settled: place })
+export const chainAt = (appliedIndex: AppliedIndex): Chain => ({
+  appliedIndex,
+  parts: [],
+  settled: appliedIndex,
+})
 
 /** Returns the chain after the next item, and the change that this ends. Throws if it is not the next one. */
 export function follow(
   journal: Journal,
-  { place, parts, settled }: Chain,
+  { appliedIndex, parts, settled }: Chain,
   { n, item: bytes }: JournalItem,
 ): { readonly chain: Chain; readonly change?: Change } {
-  if (n !== place.n + 1) throw pruned(journal, place.n + 1, n)
+  if (n !== appliedIndex.n + 1) throw pruned(journal, appliedIndex.n + 1, n)
   const [item, hash] = [decodeItem(bytes), hashOf(bytes)]
-  if (item === 'stray') return { chain: chainAt({ ...place, n, hash }) }
+  if (item === 'stray') return { chain: chainAt({ ...appliedIndex, n, hash }) }
   if (item === 'newer') throw newer(journal, n)
   if (item === 'damaged') throw changed(journal, n, 'that entry is cut off or damaged')
-  if (item.journal !== place.journal) throw changed(journal, n, 'that entry belongs to another journal')
+  if (item.journal !== appliedIndex.journal)
+    throw changed(journal, n, 'that entry belongs to another journal')
   const isInOrder =
     item.n === n && item.kind !== 'beginning' && (item.part === 0 || item.part === parts.length)
-  if (!isInOrder || item.chain !== place.chain) {
+  if (!isInOrder || item.chain !== appliedIndex.chain) {
     throw changed(journal, n - 1, `entry ${n} does not follow the one that this node has applied`)
   }
-  const next = { journal: place.journal, n, hash, chain: hash }
+  const next = { journal: appliedIndex.journal, n, hash, chain: hash }
   const all = item.part === 0 ? [item.body] : [...parts, item.body]
   if (item.kind === 'part') {
-    return { chain: { place: next, parts: all, settled: item.part === 0 ? place : settled } }
+    return {
+      chain: { appliedIndex: next, parts: all, settled: item.part === 0 ? appliedIndex : settled },
+    }
   }
   const { author, hasAppends, expires } = item
   const whole = all.length === 1 ? item.body : Buffer.concat(all)
@@ -73,17 +80,22 @@ export function follow(
 export function bootstrapEntryOf(
   journal: Journal,
   bytes: Uint8Array,
-): { readonly beginning: BootstrapEntry; readonly author: string; readonly place: AppliedIndex } {
+): {
+  readonly beginning: BootstrapEntry
+  readonly author: string
+  readonly appliedIndex: AppliedIndex
+} {
   const [item, hash] = [decodeItem(bytes), hashOf(bytes)]
   if (item === 'newer') throw newer(journal, 1)
-  if (item === 'stray') throw ofAnother(journal, 'begins with a message that Tetralog did not write')
+  if (item === 'stray')
+    throw ofAnother(journal, 'begins with a message that Tetralog did not write')
   try {
     if (item === 'damaged' || item.kind !== 'beginning') throw new Error('no beginning')
     const beginning = parseJson(Buffer.from(item.body).toString()) as BootstrapEntry
     return {
       beginning,
       author: item.author,
-      place: { journal: item.journal, n: 1, hash, chain: hash },
+      appliedIndex: { journal: item.journal, n: 1, hash, chain: hash },
     }
   } catch {
     throw changed(journal, 1, 'that entry is not a bootstrap entry')

@@ -153,7 +153,7 @@ export class Cluster {
 
   /** The applied index up to which this node's disk has everything. */
   get savedIndex(): Pick<AppliedIndex, 'journal' | 'n'> {
-    return { journal: this.replica.place.journal, n: this.replica.saved }
+    return { journal: this.replica.appliedIndex.journal, n: this.replica.saved }
   }
 
   /** Clients leave a node that has a problem, if they find another. */
@@ -170,8 +170,8 @@ export class Cluster {
     const everyMs = this.leases.hasAny ? REPORT_MS.claiming : REPORT_MS.usual
     if (this.node.failure !== undefined || now() - this.#reportedAt < everyMs - TICK_MS / 2) return
     // The time in a report would be old when the node has caught up.
-    const { known, place, progress } = this.replica
-    if (known > place.n && now() - progress.readAt < TICK_MS) return
+    const { known, appliedIndex, progress } = this.replica
+    if (known > appliedIndex.n && now() - progress.readAt < TICK_MS) return
     // A task that fails is done again with the next tick.
     this.report().then(
       () => this.#maintain(),
@@ -198,12 +198,18 @@ export class Cluster {
   }
 
   prune(time: number): Promise<void> {
-    return prune(this.#journal, this.#open.state, this.members.reports, this.replica.place, time)
+    return prune(
+      this.#journal,
+      this.#open.state,
+      this.members.reports,
+      this.replica.appliedIndex,
+      time,
+    )
   }
 
-  noteBackup(place: Pick<AppliedIndex, 'journal' | 'n'>): Promise<void> {
-    return place.journal === this.replica.place.journal
-      ? noteBackup(this.#open.state, place)
+  noteBackup(appliedIndex: Pick<AppliedIndex, 'journal' | 'n'>): Promise<void> {
+    return appliedIndex.journal === this.replica.appliedIndex.journal
+      ? noteBackup(this.#open.state, appliedIndex)
       : Promise.resolve()
   }
 
@@ -237,7 +243,7 @@ export class Cluster {
 
   /** Validates the appends of another node. */
   async validate({ to, journal, submission }: Forwarded): Promise<ForwardedOutcomes> {
-    if (to !== this.members.id || journal !== this.replica.place.journal) {
+    if (to !== this.members.id || journal !== this.replica.appliedIndex.journal) {
       throw invalidArgument(
         'options.link.url',
         'leads to a different node than the one that advertises it: give each node its own address',
@@ -248,13 +254,13 @@ export class Cluster {
   }
 
   stats(): ClusterStats {
-    const { place, known, currentAt, writer } = this.replica
+    const { appliedIndex, known, currentAt, writer } = this.replica
     const { failure } = this.node
     return {
       node: this.members.id,
-      journal: this.#journal.label ?? place.journal,
-      item: place.n,
-      lag: Math.max(known - place.n, 0),
+      journal: this.#journal.label ?? appliedIndex.journal,
+      item: appliedIndex.n,
+      lag: Math.max(known - appliedIndex.n, 0),
       lagMs: Math.round(now() - currentAt),
       writer: writer?.id,
       nodes: this.members.list(),

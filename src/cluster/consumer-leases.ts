@@ -11,7 +11,7 @@ import type {
   OwnerCall,
   OwnerReply,
 } from '../features/consumers/owners.js'
-import type { Guard } from '../log/writer.js'
+import type { FencingToken } from '../log/writer.js'
 import type { Cluster } from './cluster.js'
 import type { Lease } from './leases.js'
 
@@ -48,8 +48,8 @@ export class NodeConsumerLeases implements ConsumerLeases {
     }
   }
 
-  guardOf(name: string): Guard | undefined {
-    return this.#cluster.leases.guardOf(PREFIX + name)
+  fencingTokenOf(name: string): FencingToken | undefined {
+    return this.#cluster.leases.fencingTokenOf(PREFIX + name)
   }
 
   async runsElsewhere(name: string): Promise<boolean> {

@@ -158,7 +158,10 @@ export class GuardedJournal implements Journal {
         if (isAnswer(value)) resolve(value)
         else
           reject(
-            unavailable(this, `its ${name}() returned a value that does not match the type Journal`),
+            unavailable(
+              this,
+              `its ${name}() returned a value that does not match the type Journal`,
+            ),
           )
         clearTimeout(timer)
         this.#calls.delete(fail)

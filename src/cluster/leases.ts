@@ -7,7 +7,7 @@ import { Locks } from '../base/loop/locks.js'
 import { within } from '../base/loop/time.js'
 import { decodeRecord, encodeRecord } from '../log/state/records.js'
 import type { StateLog } from '../log/state/state-log.js'
-import type { Guard } from '../log/writer.js'
+import type { FencingToken } from '../log/writer.js'
 import { randomId } from './items.js'
 import type { Members } from './members.js'
 
@@ -24,7 +24,7 @@ interface Stored {
 
 /** A name that this node has. */
 export interface Lease {
-  readonly guard: Guard
+  readonly fencingToken: FencingToken
   /** Aborted when another node has taken it. */
   readonly lost: AbortSignal
   /** Releases the lease, if nobody else here uses it. Never rejects. */
@@ -32,7 +32,7 @@ export interface Lease {
 }
 
 interface Held {
-  readonly guard: Guard
+  readonly fencingToken: FencingToken
   readonly lost: AbortController
   users: number
 }
@@ -48,13 +48,13 @@ export interface LeasesOptions {
 }
 
 export class Leases {
-  readonly #parts: LeasesOptions
+  readonly #options: LeasesOptions
   readonly #held = new Map<string, Held>()
   readonly #locks = new Locks()
   readonly #listeners = new Set<(name: string) => void>()
 
-  constructor(parts: LeasesOptions) {
-    this.#parts = parts
+  constructor(options: LeasesOptions) {
+    this.#options = options
   }
 
   get hasAny(): boolean {
@@ -62,18 +62,18 @@ export class Leases {
   }
 
   /** Returns the fencing token of a lease that this node holds. */
-  guardOf(name: string): Guard | undefined {
-    return this.#held.get(name)?.guard
+  fencingTokenOf(name: string): FencingToken | undefined {
+    return this.#held.get(name)?.fencingToken
   }
 
   /** Returns an identifier of the lease, if another running node holds the name. */
   async elsewhere(name: string): Promise<string | undefined> {
-    return this.#liveLease(await this.#parts.state.get('node', LEASES + name))
+    return this.#liveLease(await this.#options.state.get('node', LEASES + name))
   }
 
   #liveLease(value: Uint8Array | undefined): string | undefined {
     if (value === undefined) return undefined
-    const { members, currentAt } = this.#parts
+    const { members, currentAt } = this.#options
     const { node, run, lease } = decodeRecord(value) as Stored
     return run === members.run || members.isGone(node, run, currentAt()) ? undefined : lease
   }
@@ -85,22 +85,22 @@ export class Leases {
       if (held === undefined) return undefined
       held.users++
       const release = (): Promise<void> => this.#locks.run(name, () => this.#release(name, held))
-      return { guard: held.guard, lost: held.lost.signal, release }
+      return { fencingToken: held.fencingToken, lost: held.lost.signal, release }
     })
   }
 
   /** Does some work with a name, when that is free. It begins again if the name is lost meanwhile. */
-  async during(name: string, work: (guard: Guard) => Promise<void>): Promise<void> {
+  async during(name: string, work: (fencingToken: FencingToken) => Promise<void>): Promise<void> {
     for (;;) {
       const lease = await this.take(name)
       if (lease === undefined) {
         await this.change(name, undefined)
         // Fails when the journal is unavailable, so that this does not wait for ever.
-        await this.#parts.catchUp()
+        await this.#options.catchUp()
         continue
       }
       try {
-        return await work(lease.guard)
+        return await work(lease.fencingToken)
       } catch (error) {
         if (!isOutdatedDecision(error)) throw error
       } finally {
@@ -110,7 +110,7 @@ export class Leases {
   }
 
   async #lease(name: string): Promise<Held | undefined> {
-    const { state, members, reported } = this.#parts
+    const { state, members, reported } = this.#options
     const value = encodeRecord({
       node: members.id,
       run: members.run,
@@ -123,7 +123,7 @@ export class Leases {
     )
     if (stored !== value) return undefined
     const held = {
-      guard: { kind: 'node', name: LEASES + name, value } as const,
+      fencingToken: { kind: 'node', name: LEASES + name, value } as const,
       lost: new AbortController(),
       users: 0,
     }
@@ -135,13 +135,13 @@ export class Leases {
     if (--held.users > 0 || this.#held.get(name) !== held) return
     this.#held.delete(name)
     // A failure here is left to `sweep()`.
-    await this.#remove(held.guard).catch(() => {})
+    await this.#remove(held.fencingToken).catch(() => {})
   }
 
-  async #remove(guard: Guard): Promise<void> {
-    await this.#parts.state
-      .guarded(guard)
-      .set('node', guard.name, undefined, -1)
+  async #remove(fencingToken: FencingToken): Promise<void> {
+    await this.#options.state
+      .fenced(fencingToken)
+      .set('node', fencingToken.name, undefined, -1)
       .catch((error: unknown) => {
         if (!isOutdatedDecision(error)) throw error
       })
@@ -164,10 +164,11 @@ export class Leases {
   async changed(valueName: string): Promise<void> {
     const name = valueName.slice(LEASES.length)
     const held = this.#held.get(name)
-    const present = held && (await this.#parts.state.get('node', valueName))
+    const present = held && (await this.#options.state.get('node', valueName))
     const isLost =
       held &&
-      (present === undefined || Buffer.compare(present, held.guard.value as Uint8Array) !== 0)
+      (present === undefined ||
+        Buffer.compare(present, held.fencingToken.value as Uint8Array) !== 0)
     if (isLost && this.#held.get(name) === held) {
       this.#held.delete(name)
       held.lost.abort()
@@ -177,7 +178,7 @@ export class Leases {
 
   /** Removes the leases of this node that nobody here uses, as after a call whose outcome was unknown. */
   async sweep(): Promise<void> {
-    const { state, members } = this.#parts
+    const { state, members } = this.#options
     for await (const page of state.list('node', LEASES)) {
       for (const { name, value } of page) {
         const own = name.slice(LEASES.length)

@@ -60,7 +60,7 @@ interface Waiter {
 export class Node {
   /** The error that keeps it from following the journal. */
   failure: Error | undefined
-  readonly #parts: NodeDependencies
+  readonly #dependencies: NodeDependencies
   readonly #native: NativeNode
   readonly #replica: Replica
   readonly #proposer: Proposer
@@ -82,12 +82,12 @@ export class Node {
   #isStopped = false
   #warned: string | undefined
 
-  constructor(parts: NodeDependencies, replica: Replica) {
-    const { native, link, journal } = parts
-    this.#parts = parts
+  constructor(dependencies: NodeDependencies, replica: Replica) {
+    const { native, link, journal } = dependencies
+    this.#dependencies = dependencies
     this.#native = native
     this.#replica = replica
-    this.#proposer = new Proposer(parts, replica, replica.progress)
+    this.#proposer = new Proposer(dependencies, replica, replica.progress)
     journal.onReading = replica.progress.read
     this.#forwarding = link && new Forwarding(native, link, (item) => this.catchUp(item))
     this.#unwatch = journal.tryWatch(() => {
@@ -113,7 +113,7 @@ export class Node {
   catchUp(item?: number): Promise<void> {
     return new Promise((resolve, reject) => {
       if (this.#isStopped) throw closed()
-      if (item !== undefined && item <= this.#replica.place.n) return resolve()
+      if (item !== undefined && item <= this.#replica.appliedIndex.n) return resolve()
       this.#waiters.add({ item, since: now(), resolve, reject })
       this.#hasNews = true
       this.notify()
@@ -153,12 +153,12 @@ export class Node {
     if (
       (withAppends || decisions > 0 || this.#proposer.isBusy) &&
       !isHeld &&
-      replica.known <= replica.place.n
+      replica.known <= replica.appliedIndex.n
     ) {
       return this.#put(withAppends)
     }
     if (now() >= this.#checkAt) return this.#check()
-    if (this.#hasNews || replica.known > replica.place.n) return this.#read()
+    if (this.#hasNews || replica.known > replica.appliedIndex.n) return this.#read()
     const pollMs = this.#emptyReads < POLLS ? POLL_MS : 5 * POLL_MS
     const idleAt = now()
     await this.#sleep(
@@ -179,7 +179,7 @@ export class Node {
     const since = Math.max(this.#proposer.unsettledSince ?? 0, progress.forWriters)
     if (
       this.failure !== undefined &&
-      !(isUnavailable(this.failure) && now() - since < this.#parts.timeoutMs)
+      !(isUnavailable(this.failure) && now() - since < this.#dependencies.timeoutMs)
     ) {
       this.#giveUp()
       return this.#proposer.drop()
@@ -215,7 +215,7 @@ export class Node {
   }
 
   async #read(): Promise<void> {
-    const { n } = this.#replica.place
+    const { n } = this.#replica.appliedIndex
     this.#hasNews = false
     const hasRead = await this.#replica.readOn()
     this.#emptyReads = hasRead ? 0 : this.#emptyReads + 1
@@ -246,13 +246,13 @@ export class Node {
   #forwards(): boolean {
     const forwarding = this.#forwarding
     if (forwarding === undefined || forwarding.isBusy) return forwarding !== undefined
-    const { writer, place } = this.#replica
+    const { writer, appliedIndex } = this.#replica
     const isOther =
-      writer !== undefined && writer.id !== this.#parts.id && now() - writer.at < WRITER_MS
-    const url = isOther && !this.#proposer.isBusy ? this.#parts.urlOf(writer.id) : undefined
+      writer !== undefined && writer.id !== this.#dependencies.id && now() - writer.at < WRITER_MS
+    const url = isOther && !this.#proposer.isBusy ? this.#dependencies.urlOf(writer.id) : undefined
     if (writer === undefined || url === undefined || !forwarding.mayTry(url)) return false
     void forwarding
-      .forward(url, writer.id, place.journal)
+      .forward(url, writer.id, appliedIndex.journal)
       .then(() => setImmediate(() => this.#wake()))
     return true
   }
@@ -271,7 +271,7 @@ export class Node {
     for (const waiter of this.#waiters) {
       if (
         waiter.item !== undefined &&
-        waiter.item <= this.#replica.place.n &&
+        waiter.item <= this.#replica.appliedIndex.n &&
         this.#waiters.delete(waiter)
       )
         waiter.resolve()
@@ -296,10 +296,10 @@ export class Node {
     if (this.failure === undefined) return
     this.failure = undefined
     this.#warned = undefined
-    this.#parts.onRecovery()
+    this.#dependencies.onRecovery()
     publishNodeChange({
-      path: this.#parts.directory,
-      item: this.#replica.place.n,
+      path: this.#dependencies.directory,
+      item: this.#replica.appliedIndex.n,
       problem: undefined,
     })
   }
@@ -314,23 +314,28 @@ export class Node {
     this.#checkAt = 0
     this.#giveUp()
     if (!stays && problem.reason !== before) {
-      publishNodeChange({ path: this.#parts.directory, item: this.#replica.place.n, problem })
+      publishNodeChange({
+        path: this.#dependencies.directory,
+        item: this.#replica.appliedIndex.n,
+        problem,
+      })
       // Whoever recovers the journal compares the applied indexes of the nodes.
       if (problem.reason !== 'away') await this.#replica.save().catch(() => {})
     }
-    const isLasting = problem.reason !== 'away' || now() - this.#progressAt >= this.#parts.timeoutMs
+    const isLasting =
+      problem.reason !== 'away' || now() - this.#progressAt >= this.#dependencies.timeoutMs
     if (stays || !isLasting || this.#warned === problem.reason) return
     this.#warned = problem.reason
     warn(
       'TETRALOG_JOURNAL',
-      `The node in ${this.#parts.directory} does not follow its journal. ${problem.message}`,
+      `The node in ${this.#dependencies.directory} does not follow its journal. ${problem.message}`,
     )
   }
 
   /** Fails the work and the callers that have waited too long without progress, and all of them if waiting is of no use. */
   #giveUp(): void {
     if (this.#isStopped) return
-    const { journal, timeoutMs } = this.#parts
+    const { journal, timeoutMs } = this.#dependencies
     const { failure } = this
     const { progress } = this.#replica
     const isOverdue = now() - Math.max(this.#closingAt, this.#progressAt) >= timeoutMs
@@ -345,7 +350,7 @@ export class Node {
       progress.reset()
       return
     }
-    const lag = this.#replica.known - this.#replica.place.n
+    const lag = this.#replica.known - this.#replica.appliedIndex.n
     const why =
       lag > 0
         ? `this node has ${lag} of its entries still to apply`
@@ -387,7 +392,7 @@ export class Node {
     try {
       this.#unwatch?.()
     } finally {
-      await Promise.all([this.#parts.journal.close(), this.#running])
+      await Promise.all([this.#dependencies.journal.close(), this.#running])
       // The next start rereads what came after the saved applied index.
       await this.#replica.save().catch(() => {})
       this.#native.stop()

@@ -93,7 +93,7 @@ export class Proposer {
         return false
       }
       await this.#replica.takeOwn(item, found)
-      if (found) this.#confirmed = this.#replica.place.hash
+      if (found) this.#confirmed = this.#replica.appliedIndex.hash
       if (end === underWay.proposal.change.length) {
         this.#isOwing = !found
         this.#underWay = undefined
@@ -131,7 +131,9 @@ export class Proposer {
   /** A receipt of events that were found in the log depends on items that may not be safe yet. A later put confirms them. */
   #needsItem({ isEmpty, hasReceipts }: NativeProposal): boolean {
     return (
-      !isEmpty || this.#isOwing || (hasReceipts && this.#confirmed !== this.#replica.place.hash)
+      !isEmpty ||
+      this.#isOwing ||
+      (hasReceipts && this.#confirmed !== this.#replica.appliedIndex.hash)
     )
   }
 
@@ -141,12 +143,12 @@ export class Proposer {
     } catch (thrown) {
       const error = fromNative(thrown) as Error
       if (!hasCode(error, 'ERR_JOURNAL')) throw error
-      throw shorterThanLog(this.#journal, this.#replica.place.n, error.message)
+      throw shorterThanLog(this.#journal, this.#replica.appliedIndex.n, error.message)
     }
   }
 
   #encode({ proposal: { change, hasAppends, expires }, part, offset }: UnderWay) {
-    const { journal, chain, n: before } = this.#replica.place
+    const { journal, chain, n: before } = this.#replica.appliedIndex
     const body = bodyAt(change, offset, this.#itemSize.bytes)
     const [n, author, end] = [before + 1, this.#own.id, offset + body.length]
     const kind = end === change.length ? 'change' : 'part'
@@ -176,7 +178,9 @@ export class Proposer {
 
   async #put(n: number, item: Uint8Array, onProgress: (() => void) | undefined): Promise<boolean> {
     const put = (): Promise<boolean> =>
-      this.#journal.put(n, item, Buffer.from(this.#replica.place.hash, 'hex'), { onProgress })
+      this.#journal.put(n, item, Buffer.from(this.#replica.appliedIndex.hash, 'hex'), {
+        onProgress,
+      })
     const beganAt = now()
     const trace = { path: this.#own.directory, item: n, bytes: item.length }
     const isStored = await (channels.journal.hasSubscribers

@@ -48,20 +48,20 @@ export async function prune(
   journal: Journal,
   state: StateLog,
   reports: ReadonlyMap<string, Report>,
-  place: AppliedIndex,
+  appliedIndex: AppliedIndex,
   now: number,
 ): Promise<void> {
   const isOld = ([at]: Notes['ends'][number]): boolean => now - at >= KEPT_MS
-  const noted = await changeNotes(state, place.journal, (notes) => {
+  const noted = await changeNotes(state, appliedIndex.journal, (notes) => {
     if (now - (notes.ends.at(-1)?.[0] ?? 0) < NOTE_MS) return notes
     const needed = notes.ends.slice(Math.max(notes.ends.findLastIndex(isOld), 0))
-    return { ...notes, ends: [...needed, [now, place.n]] }
+    return { ...notes, ends: [...needed, [now, appliedIndex.n]] }
   })
   const { ends, backup = 0 } = decodeRecord(noted as Uint8Array) as Notes
   const copies: number[] = []
   for (const [id, report] of reports) {
     if (now - report.at >= WAITING_MS) await state.set('node', REPORTS + id, undefined, -1)
-    else copies.push(report.journal === place.journal ? report.item : 0)
+    else copies.push(report.journal === appliedIndex.journal ? report.item : 0)
   }
   if (copies.length < 2) copies.push(backup)
   // The item at which a node stands stays, so that it can compare it.

@@ -15,11 +15,14 @@ export async function canRefill(engine: NativeStore, journal: Journal): Promise<
   if (complete || !saved) return false
   const [first] = await journal.read(0)
   if (first?.n !== 1) return false
-  const [own, { beginning, place }] = [appliedIndexIn(saved), bootstrapEntryOf(journal, first.item)]
+  const [own, { beginning, appliedIndex }] = [
+    appliedIndexIn(saved),
+    bootstrapEntryOf(journal, first.item),
+  ]
   return (
     beginning.isEmpty &&
     beginning.store === (parseJson(engine.info()) as Info).id &&
-    place.journal === own.journal &&
+    appliedIndex.journal === own.journal &&
     (await journal.last()) >= own.n
   )
 }

@@ -61,19 +61,19 @@ export class Replica {
   readonly #native: NativeNode
   readonly #hearing: Hearing
 
-  constructor(own: Joining, { compacted, ...place }: Saved, hearing: Hearing) {
+  constructor(own: Joining, { compacted, ...appliedIndex }: Saved, hearing: Hearing) {
     this.#own = own
     this.#journal = own.journal
     this.#native = own.native
     this.#hearing = hearing
-    this.#chain = chainAt(place)
+    this.#chain = chainAt(appliedIndex)
     this.compacted = compacted
-    this.known = place.n
-    this.saved = place.n
+    this.known = appliedIndex.n
+    this.saved = appliedIndex.n
   }
 
-  get place(): AppliedIndex {
-    return this.#chain.place
+  get appliedIndex(): AppliedIndex {
+    return this.#chain.appliedIndex
   }
 
   /** Whether the last item is a part of a change that is not whole. */
@@ -84,9 +84,9 @@ export class Replica {
   /** Applies what the journal has next. Returns whether there was something. */
   async readOn(): Promise<boolean> {
     const askedAt = now()
-    const items = await this.#journal.read(this.place.n)
+    const items = await this.#journal.read(this.appliedIndex.n)
     await this.take(items)
-    if (items.length === 0 && this.place.n >= this.known) this.currentAt = askedAt
+    if (items.length === 0 && this.appliedIndex.n >= this.known) this.currentAt = askedAt
     return items.length > 0
   }
 
@@ -94,8 +94,8 @@ export class Replica {
   async lastOfJournal(): Promise<number> {
     let last = await this.#journal.last()
     // A server that has just been replaced may answer once more.
-    if (last < this.place.n) last = await wait(AGAIN_MS).then(() => this.#journal.last())
-    if (last < this.place.n) throw shortened(this.#journal, last, this.place.n)
+    if (last < this.appliedIndex.n) last = await wait(AGAIN_MS).then(() => this.#journal.last())
+    if (last < this.appliedIndex.n) throw shortened(this.#journal, last, this.appliedIndex.n)
     return last
   }
 
@@ -104,7 +104,7 @@ export class Replica {
     const askedAt = now()
     const last = await this.lastOfJournal()
     this.known = last
-    for (let empty = 0; this.place.n < last; ) {
+    for (let empty = 0; this.appliedIndex.n < last; ) {
       if (await this.readOn()) {
         empty = 0
         onStep?.()
@@ -112,7 +112,7 @@ export class Replica {
       else
         throw unavailable(
           this.#journal,
-          `it has ${last} entries, but does not return entry ${this.place.n + 1}`,
+          `it has ${last} entries, but does not return entry ${this.appliedIndex.n + 1}`,
         )
     }
     this.currentAt = Math.max(this.currentAt, askedAt)
@@ -123,12 +123,16 @@ export class Replica {
    * Returns false if the journal has given nothing.
    */
   async compare(isDue: boolean): Promise<boolean> {
-    const { n, hash } = this.place
+    const { n, hash } = this.appliedIndex
     if (!isDue && this.#compared.n === n && now() - this.#compared.at < COMPARE_MS) return true
     const [first] = await this.#journal.read(n - 1, FIRST_ITEM)
     if (first !== undefined && first.n > n + 1) throw pruned(this.#journal, n + 1, first.n)
     if (first?.n === n && hashOf(first.item) !== hash) {
-      throw changed(this.#journal, n, 'its entry there differs from the one that this node has applied')
+      throw changed(
+        this.#journal,
+        n,
+        'its entry there differs from the one that this node has applied',
+      )
     }
     this.#compared = { n, at: now() }
     return first !== undefined
@@ -136,11 +140,13 @@ export class Replica {
 
   /** Goes on in a journal that was restored from a copy like this one, if that is what it has become. */
   async followRestored(): Promise<boolean> {
-    const place = await restoredAppliedIndex(this.#own, this.place).catch((error: unknown) => {
-      if (!isUnavailable(error)) throw error
-    })
-    if (place === undefined) return false
-    this.#chain = chainAt(place)
+    const appliedIndex = await restoredAppliedIndex(this.#own, this.appliedIndex).catch(
+      (error: unknown) => {
+        if (!isUnavailable(error)) throw error
+      },
+    )
+    if (appliedIndex === undefined) return false
+    this.#chain = chainAt(appliedIndex)
     this.known = 1
     this.saved = 1
     return true
@@ -164,14 +170,15 @@ export class Replica {
     } finally {
       await this.#apply(steps)
     }
-    if (items.length > 0 && (this.isWithinChange || this.place.n < this.known)) this.progress.read()
+    if (items.length > 0 && (this.isWithinChange || this.appliedIndex.n < this.known))
+      this.progress.read()
   }
 
   /** A stray message does not say which item it follows, so the last one has to be seen again. */
   async #beforeStray(): Promise<void> {
     for (let empty = 1; !(await this.compare(true)); await wait(empty++)) {
       if (empty === MOST_EMPTY_READS)
-        throw unavailable(this.#journal, `it no longer returns entry ${this.place.n}`)
+        throw unavailable(this.#journal, `it no longer returns entry ${this.appliedIndex.n}`)
     }
   }
 
@@ -197,7 +204,7 @@ export class Replica {
     } catch (thrown) {
       const error = fromNative(thrown) as Error
       if (!hasCode(error, 'ERR_JOURNAL')) throw error
-      if (steps.length === 1) throw changed(this.#journal, chain.place.n, error.message)
+      if (steps.length === 1) throw changed(this.#journal, chain.appliedIndex.n, error.message)
       // One of them fails again, and is named.
       for (const step of steps) await this.#apply([step])
       return

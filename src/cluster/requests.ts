@@ -70,7 +70,7 @@ export class NodeRequests {
     if (
       stored === undefined ||
       !('name' in stored) ||
-      this.#leases.guardOf(stored.name) === undefined
+      this.#leases.fencingTokenOf(stored.name) === undefined
     )
       return
     // Not awaited, because the node has to go on with the journal for it.
@@ -81,7 +81,7 @@ export class NodeRequests {
       )
       .then((answer) =>
         this.#state
-          .guarded({ kind: 'node', name, value })
+          .fenced({ kind: 'node', name, value })
           .set('node', name, encodeRecord(answer), -1),
       )
       .catch(() => {})

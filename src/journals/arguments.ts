@@ -71,5 +71,4 @@ export function addressOf(text: string): Address | undefined {
   return { scheme, credentials, hosts, rest }
 }
 
-export const ESCAPING =
-  'special characters of a password must be escaped with encodeURIComponent()'
+export const ESCAPING = 'special characters of a password must be escaped with encodeURIComponent()'

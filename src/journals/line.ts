@@ -35,7 +35,7 @@ interface Call<C> {
 const noAnswer = (ms: number) => new Error(`no answer within ${Math.round(ms / 100) / 10} seconds`)
 
 export class Line<C> {
-  readonly #parts: LineOptions<C>
+  readonly #options: LineOptions<C>
   readonly #calls = new Set<Call<C>>()
   #open: { readonly session: Session; readonly connection: C } | undefined
   /** Attempts to connect, oldest first. */
@@ -47,8 +47,8 @@ export class Line<C> {
   #silentMs = 0
   #isReceiving = false
 
-  constructor(parts: LineOptions<C>) {
-    this.#parts = parts
+  constructor(options: LineOptions<C>) {
+    this.#options = options
   }
 
   get isBusy(): boolean {
@@ -87,13 +87,13 @@ export class Line<C> {
   /** Starts to connect, unless there is a connection or an attempt. */
   connect(): void {
     if (this.#open !== undefined || this.#attempts.length > 0) return
-    const tickMs = tickOf(this.#parts.timeoutMs())
+    const tickMs = tickOf(this.#options.timeoutMs())
     let [totalMs, newestMs] = [0, 0]
     this.#timer = setInterval(() => {
       totalMs += tickMs
       newestMs += tickMs
-      if (totalMs >= this.#parts.connectMs()) return this.end(noAnswer(totalMs))
-      if (totalMs === 2 * tickMs) this.#parts.onSlowConnect()
+      if (totalMs >= this.#options.connectMs()) return this.end(noAnswer(totalMs))
+      if (totalMs === 2 * tickMs) this.#options.onSlowConnect()
       if (newestMs < this.#limitMs) return
       // The first attempt may be slow or lost, so it goes on beside a new one.
       const replaced = this.#attempts[1]
@@ -121,13 +121,13 @@ export class Line<C> {
     }
     for (const earlier of this.#retired.keys()) earlier.end(reason)
     this.#retired.set(session, now() - this.#silentMs)
-    const leftMs = Math.max(this.#parts.timeoutMs() - this.#silentMs, 1)
+    const leftMs = Math.max(this.#options.timeoutMs() - this.#silentMs, 1)
     const timer = setTimeout(() => session.end(reason), leftMs)
     session.signal.addEventListener('abort', () => clearTimeout(timer))
   }
 
   get #limitMs(): number {
-    const usualMs = silenceLimitOf(this.#parts.timeoutMs())
+    const usualMs = silenceLimitOf(this.#options.timeoutMs())
     return now() < this.#slow.until ? Math.max(usualMs, this.#slow.limitMs) : usualMs
   }
 
@@ -154,7 +154,7 @@ export class Line<C> {
     }
     const session = { signal: ending.signal, end, traffic: () => ({ received: 0, sent: 0 }) }
     this.#attempts.push(session)
-    this.#parts.open(session).then((connection) => {
+    this.#options.open(session).then((connection) => {
       if (ending.signal.aborted) return
       this.#open = { session, connection }
       for (const other of this.#attempts.splice(0))
@@ -166,7 +166,7 @@ export class Line<C> {
   }
 
   #watch(session: Session): void {
-    const tickMs = tickOf(this.#parts.timeoutMs())
+    const tickMs = tickOf(this.#options.timeoutMs())
     const [liveness, first] = [new Liveness(), session.traffic()]
     let before = first.received
     this.#silentMs = 0
@@ -181,13 +181,13 @@ export class Line<C> {
         return
       }
       this.#silentMs += tickMs
-      if (this.#silentMs >= this.#limitMs) this.#parts.onSilence(noAnswer(this.#silentMs))
+      if (this.#silentMs >= this.#limitMs) this.#options.onSilence(noAnswer(this.#silentMs))
     }, tickMs)
   }
 
   #answered(session: Session): void {
     const since = this.#retired.get(session)
-    const timeoutMs = this.#parts.timeoutMs()
+    const timeoutMs = this.#options.timeoutMs()
     const silentMs = since === undefined ? this.#silentMs : now() - since
     if (silentMs >= silenceLimitOf(timeoutMs))
       this.#slow = { limitMs: Math.min(1.5 * silentMs, timeoutMs), until: now() + SLOW_MS }

@@ -9,8 +9,8 @@ const closing = new Set<string>()
 export function noteClosing(directory: string, closed: Promise<void>): void {
   const path = resolve(directory)
   closing.add(path)
-  const forget = (): void => void closing.delete(path)
-  closed.then(forget, forget)
+  const unregister = (): void => void closing.delete(path)
+  closed.then(unregister, unregister)
 }
 
 /** Opens a directory. The error says so if its lock belongs to a store that is being closed here. */

@@ -3,14 +3,14 @@
 // The state log has a record of each client's newest call. It is written in the same commit as the effect, so it is replicated
 // with it. A client has one such call in flight at a time, so one record is enough.
 //
-// Invariant: a retry first writes its attempt into the record, and every effect is guarded by the record as its attempt has read
+// Invariant: a retry first writes its attempt into the record, and every effect is fenced by the record as its attempt has read
 // it. So once a retry runs, no earlier attempt can take effect, on any node, however far it had come.
 import { afterAppend, callExpired, invalidArgument, isOutdatedDecision } from '../base/errors.js'
 import { Locks } from '../base/loop/locks.js'
 import { dateNow, now } from '../base/platform.js'
 import { decodeRecord, encodeRecord } from './state/records.js'
 import { COMMIT_VALUES, type StateLog } from './state/state-log.js'
-import type { Effect, Guard, NewValue, RetryHeader } from './writer.js'
+import type { Effect, FencingToken, NewValue, RetryHeader } from './writer.js'
 
 const CLIENTS = 'client/'
 /** The newest `time` of all records that were pruned. A call up to this time may have lost its record. */
@@ -30,7 +30,7 @@ interface ClientRecord extends Omit<RetryHeader, 'client'> {
 
 /** The effect of one attempt of a call. Without a header the call cannot be repeated, and needs no record. */
 class Attempt implements Effect {
-  guards: readonly Guard[] = []
+  fencingTokens: readonly FencingToken[] = []
   isCommitted = false
   readonly #state: StateLog
   readonly #header: RetryHeader | undefined
@@ -39,25 +39,25 @@ class Attempt implements Effect {
   constructor(
     state: StateLog,
     header?: RetryHeader,
-    guards: readonly Guard[] = [],
+    fencingTokens: readonly FencingToken[] = [],
     plan?: unknown,
   ) {
     this.#state = state
     this.#header = header
-    this.guards = guards
+    this.fencingTokens = fencingTokens
     this.#plan = plan
   }
 
   async commit(
     values: readonly NewValue[],
     result?: unknown,
-    own: readonly Guard[] = [],
+    own: readonly FencingToken[] = [],
   ): Promise<void> {
-    const guards = [...this.guards, ...own]
+    const fencingTokens = [...this.fencingTokens, ...own]
     let at = 0
     for (; values.length - at > COMMIT_VALUES; at += COMMIT_VALUES)
-      await this.#state.commit(values.slice(at, at + COMMIT_VALUES), guards)
-    await this.#record({ done: { result } }, values.slice(at), guards)
+      await this.#state.commit(values.slice(at, at + COMMIT_VALUES), fencingTokens)
+    await this.#record({ done: { result } }, values.slice(at), fencingTokens)
     this.isCommitted = true
   }
 
@@ -71,15 +71,15 @@ class Attempt implements Effect {
 
   /** Records this attempt, which keeps all earlier ones from taking effect. */
   fence(): Promise<void> {
-    return this.#record({ plan: this.#plan }, [], this.guards)
+    return this.#record({ plan: this.#plan }, [], this.fencingTokens)
   }
 
   async #record(
     progress: Pick<ClientRecord, 'plan' | 'done'>,
     values: readonly NewValue[],
-    guards: readonly Guard[],
+    fencingTokens: readonly FencingToken[],
   ): Promise<void> {
-    if (this.#header === undefined) return this.#state.commit(values, guards)
+    if (this.#header === undefined) return this.#state.commit(values, fencingTokens)
     const { client, ...call } = this.#header
     const value = encodeRecord({
       ...call,
@@ -87,8 +87,8 @@ class Attempt implements Effect {
       writtenAt: dateNow(),
     } satisfies ClientRecord)
     const record = { kind: 'node', name: CLIENTS + client, value } as const
-    await this.#state.commit([...values, { ...record, restsOn: -1 }], guards)
-    this.guards = [record]
+    await this.#state.commit([...values, { ...record, restsOn: -1 }], fencingTokens)
+    this.fencingTokens = [record]
   }
 }
 
@@ -117,23 +117,23 @@ export class Deduplication {
   async #judge<T>(header: RetryHeader, work: (effect: Effect) => Promise<T>): Promise<T> {
     const stored = await this.#read(CLIENTS + header.client)
     const record = stored.value && (decodeRecord(stored.value) as ClientRecord)
-    const guards = [stored]
+    const fencingTokens = [stored]
     if (record === undefined) {
       const horizon = await this.#read(HORIZON)
       if (header.time <= timeOf(horizon.value)) throw callExpired(timeOf(horizon.value))
-      guards.push(horizon)
+      fencingTokens.push(horizon)
     }
     const same = record?.sequence === header.sequence ? record : undefined
     if (same?.done !== undefined) return same.done.result as T
     // Its client has given this attempt up, and nobody waits for the error.
     if (header.sequence < (record?.sequence ?? 0) || header.attempt < (same?.attempt ?? 0))
       throw callExpired(undefined)
-    const attempt = new Attempt(this.#state, header, guards, same?.plan)
+    const attempt = new Attempt(this.#state, header, fencingTokens, same?.plan)
     if (header.attempt > (same?.attempt ?? 0)) await attempt.fence()
     return perform(attempt, work)
   }
 
-  async #read(name: string): Promise<Guard> {
+  async #read(name: string): Promise<FencingToken> {
     return { kind: 'node', name, value: await this.#state.get('node', name) }
   }
 

@@ -4,7 +4,7 @@ import type { WriterContext } from './context.js'
 import type { SentValue } from './state/calls.js'
 import { hasHigherVersion, isKeyOfNewest } from './state/saved-states.js'
 import type { StateLog } from './state/state-log.js'
-import type { Call, Effect, Guard, NewValue } from './writer.js'
+import type { Call, Effect, FencingToken, NewValue } from './writer.js'
 
 export async function setValues(
   { state, snapshotLocks }: WriterContext,
@@ -20,8 +20,8 @@ export async function setValues(
   await snapshotLocks.runAll(
     due.filter(isNewestSnapshot).map(({ name }) => name),
     async () => {
-      const { kept, guards } = await withoutOlderSnapshots(state, due)
-      await effect.commit(kept, undefined, guards)
+      const { kept, fencingTokens } = await withoutOlderSnapshots(state, due)
+      await effect.commit(kept, undefined, fencingTokens)
     },
   )
 }
@@ -31,16 +31,16 @@ const isNewestSnapshot = ({ kind, name }: NewValue): boolean =>
 
 /** The newest snapshot of an entity stays, also if another client has saved it since this one has checked. */
 async function withoutOlderSnapshots(state: StateLog, values: readonly NewValue[]) {
-  const [kept, guards] = [[] as NewValue[], [] as Guard[]]
+  const [kept, fencingTokens] = [[] as NewValue[], [] as FencingToken[]]
   for (const { kind, name, value, restsOn } of values) {
     if (value !== undefined && isNewestSnapshot({ kind, name, value, restsOn })) {
       const present = await state.get(kind, name)
-      guards.push({ kind, name, value: present })
+      fencingTokens.push({ kind, name, value: present })
       if (present !== undefined && hasHigherVersion(present, value)) continue
     }
     kept.push({ kind, name, value, restsOn })
   }
-  return { kept, guards }
+  return { kept, fencingTokens }
 }
 
 /** A client of protocol version 1 has no retry header. Its retry is left out if the name has another value than before the call. */

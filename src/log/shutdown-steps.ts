@@ -40,9 +40,9 @@ export class ShutdownSteps {
     const ended = new Promise<void>((resolve) => {
       end = resolve
     })
-    const forget = this.add(stage, () => ended)
+    const unregister = this.add(stage, () => ended)
     return () => {
-      forget()
+      unregister()
       end()
     }
   }

@@ -21,8 +21,8 @@ export interface NewValue {
   readonly restsOn: number
 }
 
-/** A fencing token: a value that must still be as it was read when a set runs on a node. Elsewhere nobody else sets values. */
-export interface Guard {
+/** A value that must still be as it was read when a set runs on a node. Elsewhere nobody else sets values. */
+export interface FencingToken {
   readonly kind: StateKind
   readonly name: string
   readonly value: Uint8Array | undefined
@@ -42,13 +42,17 @@ export interface RetryHeader {
 
 /** How the handler of a `once` call changes the store. */
 export interface Effect {
-  /** They fail once a later attempt has begun. A change that does not go through `commit()` has to be guarded by them. */
-  readonly guards: readonly Guard[]
+  /** They fail once a later attempt has begun. A change that does not go through `commit()` has to be fenced by them. */
+  readonly fencingTokens: readonly FencingToken[]
   /**
    * Sets values, and records the result for retries, in one commit. Values beyond `COMMIT_VALUES` go in commits before it. The
    * result must not have data of the application.
    */
-  commit(values: readonly NewValue[], result?: unknown, guards?: readonly Guard[]): Promise<void>
+  commit(
+    values: readonly NewValue[],
+    result?: unknown,
+    fencingTokens?: readonly FencingToken[],
+  ): Promise<void>
   /**
    * For an effect that takes place elsewhere: records what `decide` returns, and returns the same to every retry. The effect has
    * to be idempotent for that plan.

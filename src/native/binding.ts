@@ -113,22 +113,22 @@ export interface NativeStore {
    * Hides the events of a read that has not begun, in the same commit as one packed append. With `members` it redacts these
    * members, or everything if there are none. Without an append it only reports what that would do. Returns the result as JSON.
    */
-  forget(
+  delete(
     read: NativeRead,
     members: string[] | null,
     append: Uint8Array | null,
     id: Uint8Array,
-    guards: readonly NativeGuard[],
+    fencingTokens: readonly NativeFencingToken[],
   ): Promise<string>
   /** Returns the result of the deletion with an id, or of taking it back, as JSON; null if that is not stored. */
   decision(id: Uint8Array, isUndone: boolean): Promise<string | null>
   /** Reads what another process has published, if that needs no waiting. Returns whether the numbers below are up to date. */
   catchUpNow(): boolean
   /** The deletion epoch: the number of commits so far that hid events or showed them again. */
-  readonly forgettings: number
+  readonly deletionEpoch: number
   /** Whether any commit since that number concerns the events of a packed read; of an entity, those of `facts`. */
   isChangedSince(spec: Uint8Array, since: number, facts?: string[]): Promise<boolean>
-  /** Returns for each packed query whether `forget` would change events that it may match. */
+  /** Returns for each packed query whether `delete` would change events that it may match. */
   wouldChange(read: NativeRead, members: string[] | null, queries: Uint8Array[]): Promise<boolean[]>
   /** Begins to apply a retention rule: finds those events of a packed query that the rule does not keep. */
   expire(query: Uint8Array, rule: NativeRule): Promise<NativeExpiry>
@@ -167,7 +167,7 @@ export interface NativeStore {
    */
   mayHaveExpired(query: Uint8Array): Promise<boolean>
   /** Takes the deletion or redaction with an id of 16 bytes back. Returns the result as JSON. */
-  unforget(id: Uint8Array, guards: readonly NativeGuard[]): Promise<string>
+  undelete(id: Uint8Array, fencingTokens: readonly NativeFencingToken[]): Promise<string>
   statsNow(): string | null
   stats(): Promise<string>
   sync(): Promise<void>
@@ -180,7 +180,7 @@ export interface NativeStore {
     names: string[],
     values: (Uint8Array | undefined)[],
     restsOn: number[],
-    guards: readonly NativeGuard[],
+    fencingTokens: readonly NativeFencingToken[],
   ): Promise<void>
   stateList(kind: string, prefix: string, after: string | undefined): Promise<NativeStatePage>
   /**
@@ -208,7 +208,7 @@ export interface NativeStore {
 }
 
 /** A value that has to be as it was read. It counts only on a node. */
-export interface NativeGuard {
+export interface NativeFencingToken {
   readonly kind: string
   readonly name: string
   readonly value: Uint8Array | undefined
@@ -231,13 +231,18 @@ export interface NativeNode {
   describe(): Promise<string>
   resume(): Promise<Uint8Array | null>
   mark(isNode: boolean): Promise<void>
-  begin(events: number, forgettings: number, place: string, wasEmpty: boolean): Promise<void>
+  begin(
+    events: number,
+    deletionEpoch: number,
+    appliedIndex: string,
+    wasEmpty: boolean,
+  ): Promise<void>
   leave(): Promise<void>
   propose(appends: number, decisions: number): Promise<NativeProposal>
   /** Returns the kinds and names of changed values as JSON. With `isConfirmed` it is the node's proposal, which is kept. */
   apply(
     changes: Uint8Array[],
-    place: string,
+    appliedIndex: string,
     isDue: boolean,
     isConfirmed: boolean | undefined,
   ): Promise<string>

@@ -22,7 +22,7 @@ export type EngineCall =
 type Known =
   | 'info'
   | 'newest'
-  | 'forgettings'
+  | 'deletionEpoch'
   | 'expiries'
   | 'hasExpired'
   | 'hasLost'

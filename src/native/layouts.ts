@@ -1,12 +1,12 @@
 // Made from crates/core/src/layouts.rs, which says how to read this file and how to make it again.
 
-/** The version of the link in which a layout has changed last. */
+/** The version of the RPC protocol in which a layout has changed last. */
 export const LAYOUTS_VERSION = 1
 
 /**
  * The header of an append. A submission is appends one after another. The header is followed by expected versions
  * by entity (a text, a kind as u8, a version), by conditions (the position after which events count, a number of
- * filters, the filters), by the events, and perhaps by a stamp.
+ * filters, the filters), by the events, and perhaps by a retry header.
  */
 export const APPEND = {
   /** Bytes of the whole append. */
@@ -28,10 +28,10 @@ export const APPEND = {
 
 /** Flags of an append. */
 export const APPEND_FLAG = {
-  /** It is made once for its purpose. */
+  /** It has an idempotency key, so it is stored once. */
   once: 1,
-  /** It ends with a stamp. */
-  stamped: 2,
+  /** It ends with a retry header. */
+  hasRetryHeader: 2,
   /** It was sent before. */
   repeated: 4,
 } as const
@@ -99,10 +99,10 @@ export const METADATA_KIND = {
   json: 2,
 } as const
 
-/** The stamp that ends an append on its way over the link. */
-export const STAMP = {
+/** The retry header that ends an append on its way over RPC. */
+export const RETRY_HEADER = {
   /** An f64. */
-  mark: 0,
+  token: 0,
   /** A position. */
   from: 8,
   /** 0 leaves it to the writer. */
@@ -177,7 +177,7 @@ export const SPEC_FLAG = {
   byClock: 2,
   afterCheckpoint: 4,
   follows: 8,
-  whole: 16,
+  selfContained: 16,
 } as const
 
 /** Coordinates whose names can be listed. */
@@ -221,7 +221,7 @@ export const PATTERN_KIND = {
 
 /**
  * The header of a batch of events. It is followed by the records as they stand in the log, padded to a multiple
- * of 8, by a row for each, by their previous links, by parts and gaps for a follower, and by a supplement.
+ * of 8, by a row for each, by their previous links, by parts and gaps for a follower, and by a string table.
  */
 export const BATCH = {
   count: 0,
@@ -240,8 +240,8 @@ export const BATCH_FLAG = {
   previousLinks: 1,
   /** The read ends with this batch. */
   last: 2,
-  /** The batch ends with a supplement. */
-  whole: 4,
+  /** The batch ends with a string table. */
+  selfContained: 4,
 } as const
 
 /** The row of an event in a batch. Its first three fields are f64, its last four u8. */
@@ -293,17 +293,17 @@ export const PART = {
 } as const
 
 /**
- * The end of a supplement. Before it stand, for a follower, the first 8 bytes of the link of the event up to which
+ * The end of a string table. Before it stand, for a follower, the first 8 bytes of the link of the event up to which
  * each part goes; then the bytes of the strings; then a row for each string.
  */
-export const SUPPLEMENT = {
+export const STRING_TABLE = {
   stringCount: 0,
-  /** Offset of the supplement in the batch. */
+  /** Offset of the string table in the batch. */
   start: 4,
   bytes: 8,
 } as const
 
-/** The row of a string in a supplement. Rows are in the order of their first two fields. */
+/** The row of a string in a string table. Rows are in the order of their first two fields. */
 export const STRING_ROW = {
   serial: 0,
   reference: 4,

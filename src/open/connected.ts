@@ -20,7 +20,7 @@ export async function connectTo(to: Connecting): Promise<StoreContext> {
   const dialer = new NetworkDialer(to)
   const rpc = new RpcClient(dialer, await dialer.tryEach(to.signal))
   const session = new Session(remoteEngine(rpc), to.upcast, undefined, new RemoteWakeUps(rpc))
-  const parts = remoteContext(
+  const context = remoteContext(
     session,
     new AppendQueue(Number.NaN, undefined, to.schemas),
     remoteWriter(rpc),
@@ -47,7 +47,7 @@ export async function connectTo(to: Connecting): Promise<StoreContext> {
     // What the listener throws is an unhandled rejection, and not the connection's failure.
     queueMicrotask(() => notify(changed))
   })
-  return { ...parts, connection }
+  return { ...context, connection }
 }
 
 /** Returns a listener that warns once of each long outage during which something waits. */

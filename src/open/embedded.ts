@@ -135,7 +135,7 @@ export async function openOwn(
   const retention = new RetentionRules(session, state, info, time, models)
   // A store in memory begins without rules.
   if (path !== undefined) retention.begin()
-  const parts: EmbeddedContext = {
+  const context: EmbeddedContext = {
     session,
     queue,
     info,
@@ -150,9 +150,9 @@ export async function openOwn(
     submissions: new Submissions(() => native.key()),
     snapshotLocks: new Locks(),
     deduplication: new Deduplication(state),
-    writer: ownWriter(() => parts),
+    writer: ownWriter(() => context),
     ...newContext(session, queue),
   }
-  if (info.isNode) session.catchUp = () => parts.writer.call(CATCH_UP, undefined)
-  return parts
+  if (info.isNode) session.catchUp = () => context.writer.call(CATCH_UP, undefined)
+  return context
 }

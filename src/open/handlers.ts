@@ -73,7 +73,7 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
     async ({ cluster, damagedNode }) => cluster?.stats() ?? damagedNode,
   ),
   handle(logCalls.SAVED_INDEX, async ({ cluster }) => cluster?.savedIndex),
-  handle(logCalls.NOTE_BACKUP, (open, place) => clusterOf(open).noteBackup(place)),
+  handle(logCalls.NOTE_BACKUP, (open, appliedIndex) => clusterOf(open).noteBackup(appliedIndex)),
   handle(logCalls.UNSYNCED, async ({ addon }) => {
     const { syncedPosition, pendingBytes } = parseJson(await addon.stats()) as StoreStats
     return { syncedPosition, pendingBytes }
@@ -85,7 +85,7 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
 
   handleOnce(deletionCalls.DELETE, deleteHere),
   handle(deletionCalls.DELETE_DRY_RUN, (open, removal, call) =>
-    deleteHere(open, { ...removal, append: null }, { guards: [] }, call),
+    deleteHere(open, { ...removal, append: null }, { fencingTokens: [] }, call),
   ),
   handleOnce(deletionCalls.UNDELETE, undeleteHere),
   handleOnce(deletionCalls.COMPACT, async (open, dryRun, effect, call) => {

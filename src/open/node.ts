@@ -159,7 +159,7 @@ async function caughtUp(
   { signal, onProgress }: ProgressOptions,
 ): Promise<void> {
   const { node, replica } = cluster
-  const [first, head] = [replica.place.n, engine.newest()]
+  const [first, head] = [replica.appliedIndex.n, engine.newest()]
   let [item, movedAt, toldAt, hasReported] = [first, now(), now(), false]
   let reporting: Promise<void> | undefined
   // One that fails is made again by the node.
@@ -182,8 +182,8 @@ async function caughtUp(
   for (; !hasReported && isWorthWaiting(); await wait(POLL_MS)) {
     signal?.throwIfAborted()
     if (node.hasCaughtUp && reporting === undefined) [reporting, movedAt] = [report(), now()]
-    if (replica.place.n === item) continue
-    item = replica.place.n
+    if (replica.appliedIndex.n === item) continue
+    item = replica.appliedIndex.n
     // A writer that is busy moves the end too.
     if (!node.hasCaughtUp) movedAt = now()
     if (now() - toldAt < PROGRESS_MS) continue

@@ -43,9 +43,9 @@ export function remoteContext(
   const onOutcomes = (outcomes: Uint8Array): void => queue.receive(outcomes)
   const remote = new RemoteAppends({ ...appends, newest: () => native.newest(), onOutcomes })
   queue.attach(remote, session.wakeUps)
-  const parts = newContext(session, queue)
+  const context = newContext(session, queue)
   rpc.onDiverged = () => {
-    parts.recentStates.clear()
+    context.recentStates.clear()
     remote.clearReceipts()
   }
   const info = session.isRemote ? new StoreInfo(session) : new StoreInfo(session, ofWriter(rpc))
@@ -60,7 +60,7 @@ export function remoteContext(
     rpc.watch(update)
   }
   return {
-    ...{ session, queue, writer, path, info, time: systemTime, ...parts },
+    ...{ session, queue, writer, path, info, time: systemTime, ...context },
     state: new StateLog(session, overRpc(writer)),
     mayAppend: rpc.peer.right !== 'read',
   }

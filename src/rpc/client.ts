@@ -5,7 +5,7 @@ import { appendAborted, closed, hasCode, limitExceeded } from '../base/errors.js
 import { offAbort, onAbort } from '../base/loop/abort.js'
 import { silenceLimitOf, tickOf } from '../base/loop/liveness.js'
 import { clearInterval, pause, setInterval } from '../base/platform.js'
-import { restamp } from '../log/append/packed.js'
+import { updateRetryHeaders } from '../log/append/packed.js'
 import { hasError } from '../log/append/receipt.js'
 import { Submissions } from '../log/append/submissions.js'
 import { APPEND_CALL } from '../log/calls.js'
@@ -307,7 +307,7 @@ export class RpcClient {
       established.channel.send(bytes as Buffer)
       return
     }
-    if (isRepeated) restamp(bytes, true)
+    if (isRepeated) updateRetryHeaders(bytes, true)
     const answer = (kind: number, value: unknown): void =>
       this.#receive({ kind, id: pending.id, value }, established)
     direct.append(bytes).then(

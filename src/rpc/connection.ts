@@ -13,7 +13,7 @@ import { type MemoryBudget, Reservation } from '../base/loop/memory-budget.js'
 import { within } from '../base/loop/time.js'
 import { demand, type Permission } from '../base/permissions.js'
 import { clearTimeout, setTimeout, stringifyJson } from '../base/platform.js'
-import { type AppendSettings, restamp } from '../log/append/packed.js'
+import { type AppendSettings, updateRetryHeaders } from '../log/append/packed.js'
 import { APPENDING_RESERVED, hasReserved } from '../log/append/reserved.js'
 import { APPEND_CALL } from '../log/calls.js'
 import type { StoreContext } from '../log/context.js'
@@ -212,7 +212,7 @@ export class Connection implements Receiver {
     const { session, info: known } = this.#options.open
     const { native } = session
     native.catchUpNow()
-    const { forgettings, expiries, hasExpired } = native
+    const { deletionEpoch, expiries, hasExpired } = native
     const { problem } = session.health
     const info = known.text
     const isNews = info !== this.#info
@@ -221,7 +221,7 @@ export class Connection implements Receiver {
     if (newest !== this.#newest.newest) this.#newest = { newest, hash: hashAt(session, newest) }
     return {
       ...this.#newest,
-      forgettings,
+      forgettings: deletionEpoch,
       expiries,
       hasExpired,
       hasLost: hasExpired && native.hasLost,
@@ -321,7 +321,7 @@ export class Connection implements Receiver {
     if (declared.appendsOf !== undefined) {
       const appends = declared.appendsOf(given as never)
       if (!(appends instanceof Uint8Array)) throw invalidArgument('submission', 'is missing')
-      restamp(appends, call.isRepeated, settings)
+      updateRetryHeaders(appends, call.isRepeated, settings)
     }
     if (declared !== APPEND_CALL) return open.writer.call(declared, given as never, call as never)
     const { right } = this.#options

@@ -78,7 +78,7 @@ export class ReadAhead {
   /** Returns NaN, which equals nothing, if the changes of another process cannot be read at once. */
   #hidings(): number {
     const { native } = this.#session
-    return native.catchUpNow() ? native.forgettings + native.expiries : Number.NaN
+    return native.catchUpNow() ? native.deletionEpoch + native.expiries : Number.NaN
   }
 }
 

@@ -46,6 +46,7 @@ function whole(step: 'count' | 'explain') {
 /** A follower that waits, as its client describes it. */
 export interface Followed extends Pick<Waiting, 'position' | 'isUrgent'> {
   readonly spec: Uint8Array
+  /** The follower's `notifyAt`, under its name on the wire. */
   readonly tellAt: number
 }
 
@@ -58,7 +59,7 @@ async function follow(
   const { session } = reads
   const { wakeUps } = session
   await new Promise<void>((resolve, reject) => {
-    let place = position
+    let reached = position
     const end = (): void => {
       offAbort(signal, waiting.fail)
       session.done(waiting)
@@ -68,10 +69,10 @@ async function follow(
     }
     const waiting = {
       id: wakeUps.newId(),
-      tellAt,
+      notifyAt: tellAt,
       isUrgent,
       get position() {
-        return Math.max(place, wakeUps.upTo)
+        return Math.max(reached, wakeUps.upTo)
       },
       wake() {
         end()
@@ -83,8 +84,8 @@ async function follow(
       },
     }
     // A position that the log lacks is refused by the read.
-    place = position > session.native.newest() ? Number.NaN : wakeUps.wait(waiting, spec)
-    if (Number.isNaN(place)) return resolve()
+    reached = position > session.native.newest() ? Number.NaN : wakeUps.wait(waiting, spec)
+    if (Number.isNaN(reached)) return resolve()
     session.wait(waiting)
     onAbort(signal, waiting.fail)
     wakeUps.updatePosition(waiting)

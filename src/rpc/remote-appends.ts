@@ -9,8 +9,8 @@ import {
   countWanted,
   joinStaged,
   sequencesOf,
-  stamped,
   withdrawFrom,
+  withRetryHeaders,
 } from '../log/append/packed.js'
 import { failedOutcomes, Outcomes } from '../log/append/receipt.js'
 import { APPEND_CALL } from '../log/calls.js'
@@ -42,7 +42,7 @@ interface Submitted {
 }
 
 export class RemoteAppends implements Appending {
-  readonly #parts: RemoteAppendsOptions
+  readonly #options: RemoteAppendsOptions
   /** The submissions whose outcomes were not handed on, in order. */
   readonly #sent: Submitted[] = []
   #bytes = 0
@@ -56,26 +56,26 @@ export class RemoteAppends implements Appending {
   #gathered: Uint8Array[] = []
   #gatheredBytes = 0
 
-  constructor(parts: RemoteAppendsOptions) {
-    this.#parts = parts
+  constructor(options: RemoteAppendsOptions) {
+    this.#options = options
   }
 
   clearReceipts(): void {
     this.#stored = -1
   }
 
-  stamp(submission: Uint8Array): Uint8Array {
-    return stamped(
+  addRetryHeaders(submission: Uint8Array): Uint8Array {
+    return withRetryHeaders(
       submission,
-      Math.max(this.#parts.newest(), this.#stored) + 1,
-      this.#parts.settings,
+      Math.max(this.#options.newest(), this.#stored) + 1,
+      this.#options.settings,
     )
   }
 
   submit(packed: Uint8Array, more: boolean): void {
     if (this.#gatheredBytes + packed.length > GATHERED_BYTES) this.#sendGathered()
     if (packed.length > 0) {
-      this.#gathered.push(this.stamp(packed))
+      this.#gathered.push(this.addRetryHeaders(packed))
       this.#gatheredBytes += packed.length
     }
     if (!more || this.#gatheredBytes > GATHERED_BYTES) this.#sendGathered()
@@ -88,7 +88,7 @@ export class RemoteAppends implements Appending {
     const length = this.#gatheredBytes
     this.#gathered = []
     this.#gatheredBytes = 0
-    const { rpc, maxInFlightBytes, onOutcomes } = this.#parts
+    const { rpc, maxInFlightBytes, onOutcomes } = this.#options
     const sequences = sequencesOf(packed)
     const own: Submitted = { packed, sequences, isSent: false, aborted: 0, outcomes: undefined }
     const onSend = (): void => {
@@ -126,7 +126,7 @@ export class RemoteAppends implements Appending {
 
   /** A call for which nobody waits must not keep the process alive, or hold up `close()`. */
   #dropUnwanted({ packed, aborted }: Submitted): void {
-    if (countWanted(packed) === aborted) this.#parts.rpc.drop(packed)
+    if (countWanted(packed) === aborted) this.#options.rpc.drop(packed)
   }
 
   stage(part: Uint8Array): void {
@@ -145,7 +145,7 @@ export class RemoteAppends implements Appending {
 
   appendSync(submission: Uint8Array): Uint8Array {
     this.#sendGathered()
-    return this.#parts.appendSync(this.stamp(submission))
+    return this.#options.appendSync(this.addRetryHeaders(submission))
   }
 
   /** The RPC client keeps the process alive while it has calls. */

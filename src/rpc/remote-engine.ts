@@ -42,7 +42,7 @@ export function remoteEngine(rpc: RpcClient): Engine {
     info: () => rpc.info,
     newest: () => rpc.status.newest,
     catchUpNow: () => false,
-    get forgettings() {
+    get deletionEpoch() {
       return rpc.status.forgettings
     },
     get expiries() {
@@ -93,7 +93,7 @@ export class RemoteWakeUps implements WakeUps {
       spec,
       position,
       isUrgent,
-      tellAt: Math.min(one.tellAt, position + MOST_PASSED),
+      tellAt: Math.min(one.notifyAt, position + MOST_PASSED),
     }
     const stop = new AbortController()
     this.#waits.set(id, stop)

@@ -22,7 +22,7 @@ export async function reachSeen(session: Session, seen: Seen): Promise<boolean> 
   await native.head()
   const isBehind =
     seen.newest > native.newest() ||
-    (seen.forgettings ?? 0) > native.forgettings ||
+    (seen.forgettings ?? 0) > native.deletionEpoch ||
     (seen.expiries ?? 0) > native.expiries
   const isOtherNode = seen.node !== health.node
   if (catchUp !== undefined && health.problem === undefined && (isBehind || isOtherNode)) {

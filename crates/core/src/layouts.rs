@@ -1,4 +1,4 @@
-//! The layouts of the bytes that pass between the engine and a binding, and so over the link.
+//! The layouts of the bytes that pass between the engine and a binding, and so over RPC.
 //!
 //! Numbers are little-endian. A position or a version is an f64, and -1 stands for none. A text of its own is its
 //! length (u32) and its UTF-8. `BYTES` is the size of a part, and the other constants of that part are offsets
@@ -7,7 +7,7 @@
 //! `src/native/layouts.ts` is made from this file: `TETRALOG_WRITE_LAYOUTS=1 cargo test -p tetralog-core --lib layouts`.
 #![expect(missing_docs, reason = "the name and the comment of its layout explain most fields")]
 
-/// The version of the link in which a layout has changed last. Raise both with every change.
+/// The version of the RPC protocol in which a layout has changed last. Raise both with every change.
 pub const VERSION: u32 = 1;
 
 /// Makes a module of constants for each layout, and a list of them all.
@@ -31,7 +31,7 @@ macro_rules! layouts {
 layouts! {
     /// The header of an append. A submission is appends one after another. The header is followed by expected versions
     /// by entity (a text, a kind as u8, a version), by conditions (the position after which events count, a number of
-    /// filters, the filters), by the events, and perhaps by a stamp.
+    /// filters, the filters), by the events, and perhaps by a retry header.
     append: usize {
         /// Bytes of the whole append.
         LENGTH = 0,
@@ -51,10 +51,10 @@ layouts! {
     }
     /// Flags of an append.
     append_flag: u16 {
-        /// It is made once for its purpose.
+        /// It has an idempotency key, so it is stored once.
         ONCE = 1,
-        /// It ends with a stamp.
-        STAMPED = 2,
+        /// It ends with a retry header.
+        HAS_RETRY_HEADER = 2,
         /// It was sent before.
         REPEATED = 4,
     }
@@ -113,10 +113,10 @@ layouts! {
         BYTES = 1,
         JSON = 2,
     }
-    /// The stamp that ends an append on its way over the link.
-    stamp: usize {
+    /// The retry header that ends an append on its way over RPC.
+    retry_header: usize {
         /// An f64.
-        MARK = 0,
+        TOKEN = 0,
         /// A position.
         FROM = 8,
         /// 0 leaves it to the writer.
@@ -184,7 +184,7 @@ layouts! {
         BY_CLOCK = 2,
         AFTER_CHECKPOINT = 4,
         FOLLOWS = 8,
-        WHOLE = 16,
+        SELF_CONTAINED = 16,
     }
     /// Coordinates whose names can be listed.
     coordinate: u8 {
@@ -220,7 +220,7 @@ layouts! {
         BELOW = 3,
     }
     /// The header of a batch of events. It is followed by the records as they stand in the log, padded to a multiple
-    /// of 8, by a row for each, by their previous links, by parts and gaps for a follower, and by a supplement.
+    /// of 8, by a row for each, by their previous links, by parts and gaps for a follower, and by a string table.
     batch: usize {
         COUNT = 0,
         FLAGS = 4,
@@ -237,8 +237,8 @@ layouts! {
         PREVIOUS_LINKS = 1,
         /// The read ends with this batch.
         LAST = 2,
-        /// The batch ends with a supplement.
-        WHOLE = 4,
+        /// The batch ends with a string table.
+        SELF_CONTAINED = 4,
     }
     /// The row of an event in a batch. Its first three fields are f64, its last four u8.
     row: usize {
@@ -284,15 +284,15 @@ layouts! {
         MISSED = 12,
         BYTES = 16,
     }
-    /// The end of a supplement. Before it stand, for a follower, the first 8 bytes of the link of the event up to which
+    /// The end of a string table. Before it stand, for a follower, the first 8 bytes of the link of the event up to which
     /// each part goes; then the bytes of the strings; then a row for each string.
-    supplement: usize {
+    string_table: usize {
         STRING_COUNT = 0,
-        /// Offset of the supplement in the batch.
+        /// Offset of the string table in the batch.
         START = 4,
         BYTES = 8,
     }
-    /// The row of a string in a supplement. Rows are in the order of their first two fields.
+    /// The row of a string in a string table. Rows are in the order of their first two fields.
     string_row: usize {
         SERIAL = 0,
         REFERENCE = 4,
@@ -371,7 +371,7 @@ mod tests {
     fn typescript() -> String {
         let mut lines = vec![
             "// Made from crates/core/src/layouts.rs, which says how to read this file and how to make it again.\n".to_owned(),
-            "/** The version of the link in which a layout has changed last. */".to_owned(),
+            "/** The version of the RPC protocol in which a layout has changed last. */".to_owned(),
             format!("export const LAYOUTS_VERSION = {VERSION}\n"),
         ];
         for (about, layout, constants) in ALL {

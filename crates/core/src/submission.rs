@@ -14,7 +14,7 @@ use crate::error::{Argument, Error, EventField, Expected, Result, too_many};
 use crate::event::NewEvent;
 use crate::filter::Filter;
 use crate::layouts::{
-    append, append_flag, durability, event, event_flag, expect, payload_kind, stamp,
+    append, append_flag, durability, event, event_flag, expect, payload_kind, retry_header,
 };
 use crate::limits::{APPEND_MAX_EVENTS, FILTER_MAX_ITEMS, PAYLOAD_HARD_MAX_BYTES, POSITION_MAX};
 use crate::options::Durability;
@@ -74,12 +74,12 @@ pub(crate) struct RetryHeader {
 
 impl RetryHeader {
     fn read(reader: &mut Reader<'_>, is_repeated: bool) -> Option<Self> {
-        let bytes = reader.take(stamp::BYTES)?;
-        let token = position(f64_at(bytes, stamp::MARK))?;
-        let from = position(f64_at(bytes, stamp::FROM))?;
+        let bytes = reader.take(retry_header::BYTES)?;
+        let token = position(f64_at(bytes, retry_header::TOKEN))?;
+        let from = position(f64_at(bytes, retry_header::FROM))?;
         let payload_max =
-            u64::from(u32_at(bytes, stamp::MAX_PAYLOAD_BYTES)).min(PAYLOAD_HARD_MAX_BYTES);
-        let durability = durability_from(u8_at(bytes, stamp::DURABILITY));
+            u64::from(u32_at(bytes, retry_header::MAX_PAYLOAD_BYTES)).min(PAYLOAD_HARD_MAX_BYTES);
+        let durability = durability_from(u8_at(bytes, retry_header::DURABILITY));
         let payload_max = Some(payload_max).filter(|max| *max > 0);
         (token <= TOKEN_MASK).then_some(Self { token, from, is_repeated, payload_max, durability })
     }
@@ -184,7 +184,7 @@ impl<'a> Append<'a> {
             };
             list.push(event);
         }
-        let has_retry_header = flags & append_flag::STAMPED != 0;
+        let has_retry_header = flags & append_flag::HAS_RETRY_HEADER != 0;
         let retry_header = has_retry_header
             .then(|| RetryHeader::read(&mut reader, flags & append_flag::REPEATED != 0))
             .flatten();

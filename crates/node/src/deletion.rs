@@ -15,7 +15,7 @@ use tetralog_core::{
 use crate::convert::to_js;
 use crate::lent::Lent;
 use crate::read::NativeRead;
-use crate::state::{NativeGuard, fencing_tokens_of};
+use crate::state::{NativeFencingToken, fencing_tokens_of};
 use crate::store::{NativeStore, to_u64};
 use crate::work::{Work, Writing, writing};
 
@@ -231,14 +231,14 @@ impl NativeStore {
     /// `members` it redacts these members, or everything if there are none. Without an append it only
     /// tells what that would do. Returns the result as JSON.
     #[napi(catch_unwind)]
-    pub fn forget<'env>(
+    pub fn delete<'env>(
         &self,
         env: &'env Env,
         read: &NativeRead,
         members: Option<Vec<String>>,
         append: Option<&[u8]>,
         id: &[u8],
-        fencing_tokens: Vec<NativeGuard>,
+        fencing_tokens: Vec<NativeFencingToken>,
     ) -> Writing<'env, String, String> {
         let (store, read, fencing_tokens) =
             (self.engine(), read.engine(), fencing_tokens_of(fencing_tokens));
@@ -257,7 +257,7 @@ impl NativeStore {
 
     /// Number of commits so far that hid events or showed them again.
     #[napi(catch_unwind, getter)]
-    pub fn forgettings(&self) -> f64 {
+    pub fn deletion_epoch(&self) -> f64 {
         self.engine().map_or(0.0, |store| store.deletion_epoch() as f64)
     }
 
@@ -323,11 +323,11 @@ impl NativeStore {
 
     /// Takes the deletion or redaction with an id of 16 bytes back.
     #[napi(catch_unwind)]
-    pub fn unforget<'env>(
+    pub fn undelete<'env>(
         &self,
         env: &'env Env,
         id: &[u8],
-        fencing_tokens: Vec<NativeGuard>,
+        fencing_tokens: Vec<NativeFencingToken>,
     ) -> Writing<'env, String, String> {
         let (store, fencing_tokens) = (self.engine(), fencing_tokens_of(fencing_tokens));
         let id = id.first_chunk().copied().unwrap_or_default();

@@ -22,7 +22,7 @@ pub struct NativeStatePage {
 
 /// A value that has to be as it was read.
 #[napi(object)]
-pub struct NativeGuard {
+pub struct NativeFencingToken {
     pub kind: String,
     pub name: String,
     pub value: Option<Uint8Array>,
@@ -36,12 +36,12 @@ fn kind_of(name: &str) -> tetralog_core::Result<StateKind> {
 }
 
 pub(crate) fn fencing_tokens_of(
-    fencing_tokens: Vec<NativeGuard>,
+    fencing_tokens: Vec<NativeFencingToken>,
 ) -> tetralog_core::Result<Vec<FencingToken>> {
-    let guard = |NativeGuard { kind, name, value }| {
+    let convert = |NativeFencingToken { kind, name, value }| {
         Ok(FencingToken { kind: kind_of(&kind)?, name, value: value.map(|value| value.to_vec()) })
     };
-    fencing_tokens.into_iter().map(guard).collect()
+    fencing_tokens.into_iter().map(convert).collect()
 }
 
 fn page(page: StatePage) -> NativeStatePage {
@@ -82,7 +82,7 @@ impl NativeStore {
         names: Vec<String>,
         values: Vec<Option<Uint8Array>>,
         depends_on: Vec<f64>,
-        fencing_tokens: Vec<NativeGuard>,
+        fencing_tokens: Vec<NativeFencingToken>,
     ) -> Writing<'env, (), ()> {
         let fencing_tokens = fencing_tokens_of(fencing_tokens);
         let kinds =

@@ -10,10 +10,7 @@ export function isUint8(value: unknown): value is Uint8Array {
 /** Rejects bytes whose buffer was detached, which would pass for an empty value. */
 export function refuseDetached(value: Uint8Array, argument: string): void {
   if (value.length === 0 && isDetached(value)) {
-    throw invalidArgument(
-      argument,
-      'has lost its bytes: its buffer was transferred, or has shrunk',
-    )
+    throw invalidArgument(argument, 'has lost its bytes: its buffer was transferred, or has shrunk')
   }
 }
 

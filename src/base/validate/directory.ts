@@ -61,6 +61,7 @@ function mistakenPath(path: string): string | undefined {
   if (/^(\$\w+|\$\{\w+\}|%\w+%)$/.test(first)) {
     return `but only a shell expands variables: use process.env.${first.replaceAll(/\W/g, '')}`
   }
-  if (/^(undefined|null|\[object \w+\])$/.test(first)) return 'made from a value that is not a string'
+  if (/^(undefined|null|\[object \w+\])$/.test(first))
+    return 'made from a value that is not a string'
   return undefined
 }

@@ -8,7 +8,8 @@ const entities = (quoted: string): string =>
 
 /** Says for each call that takes a name which one to use for all entities that begin so. */
 const ADVICE = {
-  stream: (quoted: string) => `use store.query({ entity: ${quoted} }) for all entities with this prefix`,
+  stream: (quoted: string) =>
+    `use store.query({ entity: ${quoted} }) for all entities with this prefix`,
   latest: (quoted: string) =>
     `use store.query({ entity: ${quoted} }).backwards().first() for all entities with this prefix`,
   version: entities,
@@ -16,8 +17,10 @@ const ADVICE = {
   verify: () => 'leave it out to verify all',
   expect: (quoted: string) =>
     `use { unless: { match: { entity: ${quoted} } } } if no entity may have this prefix`,
-  delete: (quoted: string) => `use store.delete({ entity: ${quoted} }) for all entities with this prefix`,
-  redact: (quoted: string) => `use store.redact({ entity: ${quoted} }) for all entities with this prefix`,
+  delete: (quoted: string) =>
+    `use store.delete({ entity: ${quoted} }) for all entities with this prefix`,
+  redact: (quoted: string) =>
+    `use store.redact({ entity: ${quoted} }) for all entities with this prefix`,
   load: (quoted: string) =>
     `use store.load(fold, [{ entity: ${quoted} }]) for one state of all entities with this prefix`,
   execute: (quoted: string) =>

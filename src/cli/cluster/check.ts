@@ -17,7 +17,7 @@ import type { Journal, JournalItem, Progress } from '../../types/index.js'
 /** Reads in a row that may bring nothing although the journal has more, as those of a replica that lags. */
 const MOST_EMPTY_READS = 20
 /** Offsets in a change; docs/format.md has its layout. */
-const [FORGETTINGS_AT, LAST_LINK_AT, STRINGS_AT] = [8, 56, 64]
+const [DELETION_EPOCH_AT, LAST_LINK_AT, STRINGS_AT] = [8, 56, 64]
 const ID_BYTES = 16
 
 /**
@@ -32,7 +32,7 @@ export interface Extent {
 /** The facts about a copy. They are read before the journal, so that a node that runs cannot seem to be ahead. */
 export interface Copy extends Extent {
   readonly store: string
-  readonly place: AppliedIndex
+  readonly appliedIndex: AppliedIndex
   /** The last item that it is known to have applied, which a node that runs may not have saved. */
   readonly item: number
   /** Its newest event that is not hidden, with the first 8 bytes of its link in hex. */
@@ -149,10 +149,10 @@ class Walk {
   #follow(one: JournalItem): Fault | undefined {
     const { n } = one
     if (n === 1) {
-      const { beginning, place } = bootstrapEntryOf(this.#journal, one.item)
+      const { beginning, appliedIndex } = bootstrapEntryOf(this.#journal, one.item)
       this.beginning = beginning
       this.#extent = beginning
-      this.#chain = chainAt(place)
+      this.#chain = chainAt(appliedIndex)
     } else {
       const item = decodeItem(one.item)
       if (this.#chain === undefined && item === 'stray') return undefined
@@ -176,7 +176,8 @@ class Walk {
       this.#chain = chain
     }
     for (const copy of this.#copies) {
-      if (copy.place.n === n && copy.place.hash !== hashOf(one.item)) this.#differ(copy, n)
+      if (copy.appliedIndex.n === n && copy.appliedIndex.hash !== hashOf(one.item))
+        this.#differ(copy, n)
     }
     return undefined
   }
@@ -186,7 +187,8 @@ class Walk {
     const { journal = '', chain = '', part = 0 } = typeof item === 'string' ? {} : item
     this.#isCut = part > 0
     for (const copy of this.#copies) {
-      if (copy.place.n === n - 1 && copy.place.chain !== chain) this.#differ(copy, n - 1)
+      if (copy.appliedIndex.n === n - 1 && copy.appliedIndex.chain !== chain)
+        this.#differ(copy, n - 1)
     }
     const parts = Array.from({ length: part }, () => new Uint8Array())
     return { ...chainAt({ journal, n: n - 1, hash: chain, chain }), parts }
@@ -198,14 +200,18 @@ class Walk {
 
   verdictOf(copy: Copy): Verdict {
     const { beginning } = this
-    const { place, events, forgettings } = copy
+    const { appliedIndex, events, forgettings } = copy
     if (beginning !== undefined && beginning.store !== copy.store) return 'foreign'
-    if (this.#chain !== undefined && this.#chain.place.journal !== place.journal) {
-      const ofJournal = this.#copies.find((one) => one.place.journal === this.#chain?.place.journal)
+    if (this.#chain !== undefined && this.#chain.appliedIndex.journal !== appliedIndex.journal) {
+      const ofJournal = this.#copies.find(
+        (one) => one.appliedIndex.journal === this.#chain?.appliedIndex.journal,
+      )
       if (ofJournal !== undefined && ofJournal.store !== copy.store) return 'foreign'
-      return beginning?.from === place.chain && isSameExtent(beginning, copy) ? 'fits' : 'elsewhere'
+      return beginning?.from === appliedIndex.chain && isSameExtent(beginning, copy)
+        ? 'fits'
+        : 'elsewhere'
     }
-    if (place.n + 1 < this.first) return 'behind'
+    if (appliedIndex.n + 1 < this.first) return 'behind'
     if (this.#differences.has(copy)) return 'differs'
     const own = this.#extent ?? copy
     return copy.item > this.n || events > own.events || forgettings > own.forgettings
@@ -292,12 +298,12 @@ function endOf(change: Uint8Array): End | undefined {
     at += ID_BYTES
     for (let fields = 3; fields > 0; fields--) skipBytes()
   }
-  const forgets = varint() > 0
+  const hasTombstone = varint() > 0
   const firstPosition = Number(bytes.readBigUInt64LE(0))
   return {
     firstPosition,
     events: firstPosition + count,
-    forgettings: Number(bytes.readBigUInt64LE(FORGETTINGS_AT)) + Number(forgets),
+    forgettings: Number(bytes.readBigUInt64LE(DELETION_EPOCH_AT)) + Number(hasTombstone),
     link: count === 0 ? undefined : bytes.toString('hex', LAST_LINK_AT, STRINGS_AT),
   }
 }

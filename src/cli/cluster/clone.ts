@@ -105,8 +105,8 @@ async function verified(folder: string, watch: Watch): Promise<Cloned> {
         `the copy is damaged (${damage[0]?.reason}): run 'tetralog verify' on the source, and clone another node or backup`,
       )
     }
-    const place = await savedIndexOf(store)
-    if (place === undefined)
+    const appliedIndex = await savedIndexOf(store)
+    if (appliedIndex === undefined)
       throw new Error('the copy has no applied index in a journal: clone another node or backup')
     if (!(await isComplete(store))) {
       throw new Error(
@@ -114,7 +114,7 @@ async function verified(folder: string, watch: Watch): Promise<Cloned> {
       )
     }
     const { events, head, bytes } = await store.stats()
-    return { id: store.id, events, head, bytes, item: place.n }
+    return { id: store.id, events, head, bytes, item: appliedIndex.n }
   } finally {
     await store.close()
   }

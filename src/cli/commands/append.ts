@@ -45,8 +45,8 @@ export const append = command({
     const expect = expectationOf(values.expect)
     await withWriter(call, false, async (store) => {
       const { position, version, duplicate, deleted } = await store.append(event, { expect })
-      const place = `position ${position}, version ${version} of ${entity}`
-      const text = `${duplicate ? 'Stored before' : 'Stored'} at ${place}`
+      const location = `position ${position}, version ${version} of ${entity}`
+      const text = `${duplicate ? 'Stored before' : 'Stored'} at ${location}`
       const since = deleted ? ', and deleted since: nothing is stored, because the id is taken' : ''
       await terminal.tell(text + since, { position, version, duplicate, deleted })
     })

@@ -18,11 +18,11 @@ backup. A backup opens as a store.`,
     await withReader({ ...call, values: {} }, async (store) => {
       const directory = words[0] as string
       const isNode = (await savedIndexOf(store).catch(() => undefined)) !== undefined
-      const place =
+      const appliedIndex =
         isNode && (await askWriter(directory, (node) => node.call(SAVED_INDEX, undefined)))
       const result = await store.backup(target, { signal, onProgress: terminal.progress })
       // Without this note, a single node prunes nothing of its journal.
-      if (place) await askWriter(directory, (node) => node.call(NOTE_BACKUP, place))
+      if (appliedIndex) await askWriter(directory, (node) => node.call(NOTE_BACKUP, appliedIndex))
       const { position, bytes, copied } = result
       const sizes = `${size(copied)} of ${size(bytes)} were new`
       await terminal.tell(`${target} has everything up to position ${position}; ${sizes}`, result)

@@ -36,7 +36,8 @@ export const consumers = command({
     const { words, values, terminal } = call
     const [, name] = words
     if (Object.keys(CHANGES).some((option) => option in values)) {
-      if (name === undefined) throw new UsageError('NAME is missing: a change applies to one consumer')
+      if (name === undefined)
+        throw new UsageError('NAME is missing: a change applies to one consumer')
       await withWriter(call, false, (store) => change(store, name, values).catch(explainRunning))
       if (values.delete) return undefined
     }

@@ -1,6 +1,6 @@
 import { command, OUTPUT } from '../command.js'
 import { EventWriter } from '../events.js'
-import { FILTERS, filterOf, PLACE, placeOf } from '../filters.js'
+import { AFTER, FILTERS, filterOf, resumePointOf } from '../filters.js'
 import { SERVER } from '../servers.js'
 import { withReader } from '../stores.js'
 
@@ -9,7 +9,7 @@ export const follow = command({
   words: 'DIR',
   options: {
     ...FILTERS,
-    after: PLACE,
+    after: AFTER,
     ...OUTPUT,
     ...SERVER,
   },
@@ -20,7 +20,7 @@ export const follow = command({
   async run(call) {
     const { values, terminal, signal } = call
     const start =
-      values.after === undefined ? { from: 'now' as const } : { after: placeOf(values.after) }
+      values.after === undefined ? { from: 'now' as const } : { after: resumePointOf(values.after) }
     const filter = filterOf(values)
     terminal.endWithReader()
     await withReader(call, async (store) => {

@@ -27,8 +27,8 @@ export const info = command({
       const { events, entities, head, bytes, segments } = await store.stats()
       // The event at the head may be deleted.
       const [newest] = await store.all({ backwards: true, limit: 1 }).toArray()
-      const place = words[0] as string
-      const path = isServerUrl(place) ? place : resolve(place)
+      const location = words[0] as string
+      const path = isServerUrl(location) ? location : resolve(location)
       const { id, damage } = store
       const cluster = await clusterOf(store)
       if (!terminal.isTable) {
@@ -66,11 +66,11 @@ type Cluster =
 /** Returns undefined if the store is no node. */
 async function clusterOf(store: Store): Promise<Cluster | undefined> {
   // The state log may be damaged, which must not hide the rest.
-  const place = await savedIndexOf(store).catch(() => undefined)
-  if (place === undefined) return undefined
+  const appliedIndex = await savedIndexOf(store).catch(() => undefined)
+  if (appliedIndex === undefined) return undefined
   const stats = await runningNode(store)
   if (stats !== undefined) return { running: true, ...stats }
-  return { running: false, item: place.n, nodes: await reportedNodes(store) }
+  return { running: false, item: appliedIndex.n, nodes: await reportedNodes(store) }
 }
 
 function linesOf(cluster: Cluster): (readonly [name: string, value: string])[] {

@@ -1,7 +1,7 @@
 import type { Query } from '../../types/index.js'
 import { command, OUTPUT } from '../command.js'
 import { EventWriter } from '../events.js'
-import { countOf, FILTERS, filterOf, PLACE, placeOf } from '../filters.js'
+import { AFTER, countOf, FILTERS, filterOf, resumePointOf } from '../filters.js'
 import { SERVER } from '../servers.js'
 import { withReader } from '../stores.js'
 
@@ -10,7 +10,7 @@ export const read = command({
   words: 'DIR',
   options: {
     ...FILTERS,
-    after: PLACE,
+    after: AFTER,
     limit: { type: 'string', short: 'n', value: 'COUNT', help: 'the first COUNT of these events' },
     last: { type: 'string', short: 'l', value: 'COUNT', help: 'the newest COUNT of these events' },
     ...OUTPUT,
@@ -28,7 +28,7 @@ export const read = command({
     terminal.endWithReader()
     await withReader(call, async (store) => {
       let events: Query = store.query(filter, { signal })
-      if (values.after !== undefined) events = events.after(placeOf(values.after))
+      if (values.after !== undefined) events = events.after(resumePointOf(values.after))
       if (limit !== undefined) events = events.limit(limit)
       const writer = new EventWriter(terminal)
       if (last === undefined) for await (const event of events) await writer.add(event)

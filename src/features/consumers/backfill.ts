@@ -3,7 +3,7 @@
 import { warn } from '../../base/warnings.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import { LogQuery } from '../../log/read/query.js'
-import { placeBefore } from '../../log/subscribe/follower.js'
+import { checkpointBefore } from '../../log/subscribe/follower.js'
 import type { RecordedEvent } from '../../types/index.js'
 import { type Handover, idOf, type Period, sendNote } from './handover.js'
 import { Key, type KeyRecord, keyOf, triedAnew } from './key.js'
@@ -26,7 +26,8 @@ export interface Standby {
 export async function beginStandby(job: Job, position: number | undefined): Promise<Standby> {
   const { open, name, filters, holder } = job
   const record = await readRecord(open.state, name).catch(() => undefined)
-  if (record === undefined) return { since: undefined, after: positionOf(placeBefore(job.start)) }
+  if (record === undefined)
+    return { since: undefined, after: positionOf(checkpointBefore(job.start)) }
   const { since, holder: owner } = record
   const isOwnProcess = owner?.startedAt === holder.startedAt && owner?.pid === holder.pid
   if (isOwnProcess && owner.holding !== holder.holding) warnOfOwnProcess(name)
@@ -60,16 +61,19 @@ export async function backfilledKeys(
   standby: Standby | undefined,
 ): Promise<Map<string, KeyRecord>> {
   const id = idOf(job.filters)
-  const place = positionOf(record.after)
+  const checkpoint = positionOf(record.after)
   const isOfRecord = standby !== undefined && (standby.since ?? record.since) === record.since
-  const waitsAfter = waiting.find(([other]) => other === id)?.[1] ?? place
+  const waitsAfter = waiting.find(([other]) => other === id)?.[1] ?? checkpoint
   let after = Math.max(
-    Math.min(waitsAfter, isOfRecord ? standby.after : place),
+    Math.min(waitsAfter, isOfRecord ? standby.after : checkpoint),
     periods.findLast(({ filters }) => idOf(filters) === id)?.upTo ?? -1,
   )
   const passed = new Map<string, number[]>()
-  for (const { filters, upTo } of [...periods, { filters: record.filters, upTo: place }]) {
-    for await (const event of passedEvents(job, after, { filters, upTo: Math.min(upTo, place) })) {
+  for (const { filters, upTo } of [...periods, { filters: record.filters, upTo: checkpoint }]) {
+    for await (const event of passedEvents(job, after, {
+      filters,
+      upTo: Math.min(upTo, checkpoint),
+    })) {
       const key = keyOf(job.options.order, event)
       if (passed.get(key)?.push(event.position) === undefined) passed.set(key, [event.position])
     }
@@ -77,7 +81,7 @@ export async function backfilledKeys(
   }
   const changed = new Map<string, KeyRecord>()
   for (const [name, found] of passed) {
-    const key = keys.get(name) ?? { ...new Key(name).record, position: place + 1 }
+    const key = keys.get(name) ?? { ...new Key(name).record, position: checkpoint + 1 }
     const { before = key.position, positions: earlier = [] } = key.backfill ?? {}
     const positions = [...new Set([...earlier, ...found])]
       .filter((position) => position < before)

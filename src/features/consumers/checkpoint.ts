@@ -76,8 +76,8 @@ export class ConsumerCheckpoint<E extends Positioned> {
     this.#schedule = schedule
     this.#missed = missed
     this.#missedBefore = record.missed ?? 0
-    this.#position = schedule.place
-    this.#readTo = schedule.place
+    this.#position = schedule.checkpoint
+    this.#readTo = schedule.checkpoint
     this.#hasCaughtUp = record.hasCaughtUp === true
     this.#fail = fail
   }
@@ -144,13 +144,13 @@ export class ConsumerCheckpoint<E extends Positioned> {
   async #save(): Promise<void> {
     const { session, queue } = this.#open
     // Taken together, before anything is awaited, because the records of keys have to fit the checkpoint.
-    const place = this.#schedule.place
+    const checkpoint = this.#schedule.checkpoint
     const { ahead, doneCount } = this.#schedule
-    const missed = this.#missedBefore + this.#missed.upTo(place)
+    const missed = this.#missedBefore + this.#missed.upTo(checkpoint)
     const hasCaughtUp = this.#hasCaughtUp
     const keys = this.#schedule.takeChanged()
     const isNews = doneCount !== this.#doneCount
-    const hasMoved = place - this.#position >= (isNews || this.#isClosed ? 1 : PASSED_EVENTS)
+    const hasMoved = checkpoint - this.#position >= (isNews || this.#isClosed ? 1 : PASSED_EVENTS)
     const run = this.#isClosed ? undefined : this.#marker()
     const hasOtherMarker = stringifyJson(run) !== stringifyJson(this.#record.run)
     const isOutdated = hasMoved || hasOtherMarker || (isNews && ahead.length > 0)
@@ -170,11 +170,12 @@ export class ConsumerCheckpoint<E extends Positioned> {
     if (!isOutdated) return
     let { after } = this.#record
     // A deleted event has no checkpoint.
-    if (place > this.#position) after = (await readEvent(session, place))?.checkpoint ?? place
+    if (checkpoint > this.#position)
+      after = (await readEvent(session, checkpoint))?.checkpoint ?? checkpoint
     const record = { ...this.#record, after, ahead, missed, hasCaughtUp, run }
     await this.#write({ record: encodeRecord(record), restsOn })
     this.#record = record
-    this.#position = place
+    this.#position = checkpoint
     this.#doneCount = doneCount
   }
 

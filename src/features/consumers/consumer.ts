@@ -39,7 +39,7 @@ interface Waiter {
 
 export class LogConsumer implements Running {
   readonly stopped: Promise<void>
-  readonly #parts: ConsumerDependencies
+  readonly #dependencies: ConsumerDependencies
   readonly #timers: Timers
   readonly #checkpoint: ConsumerCheckpoint<RecordedEvent>
   readonly #handling: Handling
@@ -52,7 +52,7 @@ export class LogConsumer implements Running {
   #settle!: { resolve(): void; reject(error: unknown): void }
 
   readonly #onChange = (): void => {
-    const { schedule } = this.#parts
+    const { schedule } = this.#dependencies
     this.#handling.run()
     this.#checkpoint.changed()
     if (this.#waiters.length > 0) this.#settleWaiters()
@@ -65,10 +65,10 @@ export class LogConsumer implements Running {
     this.#ending ??= this.#end(CLOSING_MS, { error })
   }
 
-  constructor(parts: ConsumerDependencies) {
-    const { origin, filters, record, schedule, save } = parts
+  constructor(dependencies: ConsumerDependencies) {
+    const { origin, filters, record, schedule, save } = dependencies
     const { session, time } = origin.open
-    this.#parts = parts
+    this.#dependencies = dependencies
     this.#timers = new Timers(time)
     this.#follower = new Follower(session, filters, record.after)
     this.#checkpoint = new ConsumerCheckpoint({
@@ -77,12 +77,12 @@ export class LogConsumer implements Running {
       record,
       schedule,
       save,
-      marker: () => parts.crashes.marker,
+      marker: () => dependencies.crashes.marker,
       missed: this.#follower.missed,
       fail: this.#onFailure,
     })
     this.#handling = new Handling({
-      ...parts,
+      ...dependencies,
       timers: this.#timers,
       saveNow: () => this.#checkpoint.save(),
       onChange: this.#onChange,
@@ -101,23 +101,23 @@ export class LogConsumer implements Running {
   }
 
   get name(): string {
-    return this.#parts.origin.name
+    return this.#dependencies.origin.name
   }
 
   get position(): number {
-    const { schedule } = this.#parts
+    const { schedule } = this.#dependencies
     // A follower that waits reports other events only some time after it has passed them.
     schedule.passed(this.#follower.position)
-    return schedule.place
+    return schedule.checkpoint
   }
 
   get live(): boolean {
-    return this.#isLive && this.#parts.schedule.isIdle && this.#follower.isConnected
+    return this.#isLive && this.#dependencies.schedule.isIdle && this.#follower.isConnected
   }
 
   progress(): Progress {
     const open = new OpenKeys()
-    for (const key of this.#parts.schedule.keys) {
+    for (const key of this.#dependencies.schedule.keys) {
       const position = key.events[0]?.event.position ?? key.position
       if (key.isAside || key.begunAt !== undefined) open.add({ ...key.record, position })
     }
@@ -136,7 +136,7 @@ export class LogConsumer implements Running {
   }
 
   async upTo(upTo: number): Promise<void> {
-    const { origin, schedule } = this.#parts
+    const { origin, schedule } = this.#dependencies
     if (this.#ending !== undefined) throw consumerClosed(this.name)
     if (schedule.isDone(upTo)) return
     const warning = warnOfLongWait(this.name, upTo, this.#handling, origin.open.time)
@@ -153,7 +153,7 @@ export class LogConsumer implements Running {
 
   #settleWaiters(): void {
     this.#waiters = this.#waiters.filter((waiter) => {
-      const isDone = this.#parts.schedule.isDone(waiter.position)
+      const isDone = this.#dependencies.schedule.isDone(waiter.position)
       if (isDone) waiter.resolve()
       return !isDone
     })
@@ -169,7 +169,7 @@ export class LogConsumer implements Running {
 
   /** Takes up parked keys again, one or all. Returns their number. */
   async retry(name?: string, only?: ParkedSelection): Promise<number> {
-    const { schedule } = this.#parts
+    const { schedule } = this.#dependencies
     const isMeant = (key: Key<RecordedEvent>): boolean =>
       (name === undefined || key.name === name) && isSelected(key, only)
     const keys = [...schedule.keys].filter((key) => key.state === 'parked' && isMeant(key))
@@ -181,7 +181,7 @@ export class LogConsumer implements Running {
 
   /** Saves a key anew, because its events were deleted or redacted. A parked one goes on if its event is gone. */
   async passDeleted(name: string): Promise<void> {
-    const { schedule, origin, record } = this.#parts
+    const { schedule, origin, record } = this.#dependencies
     const key = schedule.get(name)
     const left = key && (await withoutDeleted(origin.open, record, name, key.record))
     if (key?.state === 'parked' && left?.position !== key.position) schedule.resume(key)
@@ -192,7 +192,7 @@ export class LogConsumer implements Running {
 
   /** Gives up the event that a parked key has failed with. Returns whether there is one. */
   async skip(name: string, only?: ParkedSelection): Promise<boolean> {
-    const { schedule } = this.#parts
+    const { schedule } = this.#dependencies
     const key = schedule.get(name)
     const isDue = key?.state === 'parked' && isSelected(key, only)
     if (isDue) schedule.resume(key, true)
@@ -224,11 +224,11 @@ export class LogConsumer implements Running {
   /** Returns what a handler of this consumer got, if it has made the present call before its first `await`. */
   #callingHandler(): EventDelivery | undefined {
     const within = presentDelivery()
-    return within?.isFor(this.#parts.origin) ? within : undefined
+    return within?.isFor(this.#dependencies.origin) ? within : undefined
   }
 
   async #takeEvents(): Promise<void> {
-    const { schedule, options } = this.#parts
+    const { schedule, options } = this.#dependencies
     // The caller of consume() has the consumer before its handler is called.
     await new Promise<void>(nextTick)
     try {
@@ -260,7 +260,7 @@ export class LogConsumer implements Running {
     const {
       origin: { open, name },
       record,
-    } = this.#parts
+    } = this.#dependencies
     const finished = this.#handling.slowEvents
     if (finished.length === 0) return
     const isSynced = await syncStore(open).then(
@@ -284,7 +284,7 @@ export class LogConsumer implements Running {
         return failure ?? { error }
       },
     )
-    const { path } = this.#parts.origin.open
+    const { path } = this.#dependencies.origin.open
     const { name, position } = this
     publishChange({ path, name, change: 'end', position, ...end })
     for (const { resolve } of this.#waiters) {

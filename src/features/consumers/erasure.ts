@@ -18,7 +18,7 @@ export async function withoutDeleted(
   key: string,
   record: KeyRecord,
 ): Promise<KeyRecord | undefined> {
-  if (session.native.forgettings === 0) return record
+  if (session.native.deletionEpoch === 0) return record
   const { position } = record
   const window = { after: position - 1, limit: 1 }
   const [next] = await new LogQuery(session, filtersOf(filters, order, key), window).toArray()

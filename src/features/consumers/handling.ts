@@ -69,7 +69,7 @@ export class Handling {
   readonly slowEvents: Checkpoint[] = []
   /** The save that the next event waits for. */
   saving: Promise<void> | undefined
-  readonly #parts: HandlingDependencies
+  readonly #dependencies: HandlingDependencies
   readonly #outage = new Outage()
   /** Undefined while there is no outage. */
   #probe: Probe | undefined
@@ -89,10 +89,10 @@ export class Handling {
   #hasWarned = false
   #onIdle: (() => void) | undefined
 
-  constructor(parts: HandlingDependencies) {
-    const { origin, crashes, timers } = parts
-    this.#parts = parts
-    this.#finished = new Set(parts.finished)
+  constructor(dependencies: HandlingDependencies) {
+    const { origin, crashes, timers } = dependencies
+    this.#dependencies = dependencies
+    this.#finished = new Set(dependencies.finished)
     // In a shared directory, a process keeps its consumers however long it blocks.
     const { info, writer, path } = origin.open
     this.#hasRivals = info.isNode || (writer.isOverRpc && path === undefined)
@@ -101,11 +101,11 @@ export class Handling {
       this.#crashes = crashes
       timers.after(crashes.searchMs, () => this.#endSearch())
     }
-    const [, longest] = parts.options.retryDelayMs
-    for (const key of parts.schedule.keys) {
+    const [, longest] = dependencies.options.retryDelayMs
+    for (const key of dependencies.schedule.keys) {
       if (key.failedInOutage) this.#alone.add(key)
       if (key.state !== 'resting') continue
-      this.#wakeLater(key, Math.min(Math.max(key.dueAt - parts.timers.now(), 0), longest))
+      this.#wakeLater(key, Math.min(Math.max(key.dueAt - dependencies.timers.now(), 0), longest))
     }
   }
 
@@ -116,7 +116,7 @@ export class Handling {
 
   /** Says that no event is in memory, so that later ones have all deletions so far. */
   noteEpoch(): void {
-    this.#epoch = this.#parts.origin.open.session.native.forgettings
+    this.#epoch = this.#dependencies.origin.open.session.native.deletionEpoch
   }
 
   /** Delivers the events that are due, as long as this turn of the event loop has time. */
@@ -127,9 +127,9 @@ export class Handling {
         this.#waitsForTurn = true
         const goOn = (): void => {
           this.#waitsForTurn = false
-          this.#parts.onChange()
+          this.#dependencies.onChange()
         }
-        this.#parts.timers.during(answering.nextTurn().then(goOn))
+        this.#dependencies.timers.during(answering.nextTurn().then(goOn))
         return
       }
       const key = this.#next()
@@ -148,7 +148,7 @@ export class Handling {
     this.#running.clear()
     for (const delivery of left) {
       delivery.abort(reason)
-      if (delivery.hasClosed) warnOfOwnClose(this.#parts.origin.name, delivery.position)
+      if (delivery.hasClosed) warnOfOwnClose(this.#dependencies.origin.name, delivery.position)
     }
   }
 
@@ -181,7 +181,7 @@ export class Handling {
 
   /** A save that fails is repeated with the next change, and stops the consumer then if it has to. */
   #afterSaving(next: () => void): void {
-    const { saveNow, timers, onChange } = this.#parts
+    const { saveNow, timers, onChange } = this.#dependencies
     const goOn = (): void => {
       if (this.saving === saving) this.saving = undefined
       if (this.#isStopped) return
@@ -194,7 +194,7 @@ export class Handling {
   }
 
   #next(): EventKey | undefined {
-    const { schedule, timers } = this.#parts
+    const { schedule, timers } = this.#dependencies
     const probe = this.#probe
     if (probe === undefined) return schedule.take()
     const isBusy = probe.key?.state === 'running' && timers.now() - probe.begunAt < SLOW_MS
@@ -206,7 +206,7 @@ export class Handling {
   }
 
   #handle(key: EventKey): void {
-    const { timers } = this.#parts
+    const { timers } = this.#dependencies
     const event = key.events[0]?.event
     if (event === undefined) {
       timers.during(this.#readAgain(key))
@@ -220,7 +220,7 @@ export class Handling {
   }
 
   #handleAfterCrash(crashes: Crashes<RecordedEvent>, key: EventKey, event: RecordedEvent): void {
-    const { options } = this.#parts
+    const { options } = this.#dependencies
     const { position } = event
     const count = crashes.countOf(position)
     if (!crashes.isExhausted(position, options.attempts - key.countedAttempts)) {
@@ -239,7 +239,7 @@ export class Handling {
   }
 
   #deliver(key: EventKey, event: RecordedEvent, attempt: number): void {
-    const { origin, handler } = this.#parts
+    const { origin, handler } = this.#dependencies
     const delivery = new EventDelivery(origin, event, attempt)
     let result: unknown
     try {
@@ -260,14 +260,14 @@ export class Handling {
   ): void {
     this.#running.set(key, delivery)
     // It may end in this turn. Nobody knows how long others take.
-    this.#parts.timers.during(Promise.resolve())
+    this.#dependencies.timers.during(Promise.resolve())
     this.#watch(SLOW_MS)
     const end = (settle: () => void): void => {
       // Once nobody waits for it any longer, its event comes again.
       if (!this.#running.delete(key)) return
       settle()
       if (this.#running.size === 0) this.#onIdle?.()
-      this.#parts.onChange()
+      this.#dependencies.onChange()
     }
     Promise.resolve(result).then(
       () => end(() => this.#succeeded(key, event)),
@@ -277,10 +277,10 @@ export class Handling {
 
   /** Reads the next events of a key that was set aside. */
   async #readAgain(key: EventKey): Promise<void> {
-    const { origin, filters, options, schedule, onChange, onFailure } = this.#parts
+    const { origin, filters, options, schedule, onChange, onFailure } = this.#dependencies
     const { seen } = key
     try {
-      key.readEpoch = origin.open.session.native.forgettings
+      key.readEpoch = origin.open.session.native.deletionEpoch
       const own = filtersOf(filters, options.order, key.name)
       const window = { after: key.position - 1, limit: READ_AGAIN }
       const found = await new LogQuery(origin.open.session, own, window).toArray()
@@ -300,7 +300,7 @@ export class Handling {
   #watch(afterMs: number): void {
     if (this.#isWatching) return
     this.#isWatching = true
-    const { schedule, timers, onChange } = this.#parts
+    const { schedule, timers, onChange } = this.#dependencies
     timers.after(afterMs, () => {
       this.#isWatching = false
       const now = timers.now()
@@ -311,20 +311,20 @@ export class Handling {
   }
 
   #succeeded(key: EventKey, event: RecordedEvent): void {
-    const { schedule, timers } = this.#parts
+    const { schedule, timers } = this.#dependencies
     if (this.#hasRivals && timers.now() - (key.begunAt ?? 0) >= SLOW_MS) {
       if (this.slowEvents.push(event.checkpoint) > MOST_SLOW_EVENTS) this.slowEvents.shift()
     }
     this.#crashes?.end()
     schedule.done(key)
     this.#outage.succeeded()
-    if (this.#probe !== undefined) this.#publish('resume', { position: schedule.place })
+    if (this.#probe !== undefined) this.#publish('resume', { position: schedule.checkpoint })
     this.#probe = undefined
     if (this.#alone.size === 0) return
     for (const other of this.#alone) {
       other.failedInOutage = false
       if (other.state !== 'parked') continue
-      this.#parts.schedule.resume(other)
+      this.#dependencies.schedule.resume(other)
       other.retriedAfterOutage = true
     }
     this.#alone.clear()
@@ -334,7 +334,7 @@ export class Handling {
     key.attempts++
     key.error = textOf(error)
     key.errorEpoch = key.readEpoch ?? this.#epoch
-    key.failedAt = this.#parts.timers.now()
+    key.failedAt = this.#dependencies.timers.now()
     const failure: Failure = { event, attempt: key.attempts, error }
     this.#warn(failure, key.error)
     return failure
@@ -355,7 +355,7 @@ export class Handling {
 
   /** Warns once of a handler that fails, if the program does not listen. */
   #warn({ event, error }: Failure, text: string): void {
-    const { origin, options } = this.#parts
+    const { origin, options } = this.#dependencies
     if (this.#hasWarned || options.onRetry !== undefined) return
     this.#hasWarned = true
     warn(
@@ -368,7 +368,7 @@ export class Handling {
 
   /** Makes the key ready again. The attempt does not count. */
   #failedInOutage(key: EventKey, failure: Failure): void {
-    const { schedule, options } = this.#parts
+    const { schedule, options } = this.#dependencies
     schedule.rest(key)
     schedule.wake(key)
     if (this.#probe === undefined) {
@@ -380,7 +380,7 @@ export class Handling {
   }
 
   #failedAlone(key: EventKey, failure: Failure): void {
-    const { schedule, options, timers, onFailure } = this.#parts
+    const { schedule, options, timers, onFailure } = this.#dependencies
     key.countedAttempts++
     if (key.countedAttempts < options.attempts) {
       const pauseMs = pauseAfter(key.countedAttempts, options.retryDelayMs)
@@ -406,20 +406,20 @@ export class Handling {
     change: ConsumerChange['change'],
     more: Pick<ConsumerChange, 'position' | 'key' | 'error'>,
   ): void {
-    const { open, name } = this.#parts.origin
+    const { open, name } = this.#dependencies.origin
     publishChange({ path: open.path, name, change, ...more })
   }
 
   #wakeLater(key: EventKey, afterMs: number): void {
-    this.#parts.timers.after(afterMs, () => {
-      this.#parts.schedule.wake(key)
-      this.#parts.onChange()
+    this.#dependencies.timers.after(afterMs, () => {
+      this.#dependencies.schedule.wake(key)
+      this.#dependencies.onChange()
     })
   }
 
   /** Lets the next single attempt come after a pause. `key` is the one that is tried now. */
   #probeLater(key: EventKey | undefined, count: number): void {
-    const { timers, options, onChange } = this.#parts
+    const { timers, options, onChange } = this.#dependencies
     const probe: Probe = { key, begunAt: timers.now(), count, isDue: false }
     this.#probe = probe
     timers.after(pauseAfter(count, options.retryDelayMs), () => {

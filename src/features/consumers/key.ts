@@ -127,14 +127,18 @@ export class Key<E extends Positioned> {
     this.name = name
   }
 
-  /** Makes a key that was set aside before the consumer has started. `place` is the consumer's checkpoint. */
-  static restored<E extends Positioned>(name: string, record: KeyRecord, place: number): Key<E> {
+  /** Makes a key that was set aside before the consumer has started. `checkpoint` is the consumer's. */
+  static restored<E extends Positioned>(
+    name: string,
+    record: KeyRecord,
+    checkpoint: number,
+  ): Key<E> {
     const key = new Key<E>(name)
     Object.assign(key, record)
     key.state = record.parkedAt === undefined ? 'resting' : 'parked'
     key.isAside = true
     key.isSaved = true
-    key.seen = Math.max(place, record.position)
+    key.seen = Math.max(checkpoint, record.position)
     key.readTo = record.position - 1
     return key
   }

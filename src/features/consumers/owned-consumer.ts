@@ -52,7 +52,7 @@ export class OwnedConsumer implements Consumer {
   #settle!: { resolve(): void; reject(error: unknown): void }
   /** Settles the call of `consume()`, until it is known whether this one runs. */
   #begun: { resolve(): void; reject(error: unknown): void } | undefined
-  #forget: (() => void) | undefined
+  #unregister: (() => void) | undefined
 
   readonly #onAbort = (): void => void this.close()
 
@@ -145,13 +145,13 @@ export class OwnedConsumer implements Consumer {
 
   async #run(): Promise<void> {
     if (this.#running !== undefined || this.#ending !== undefined) return
-    const parts = await prepare(this.#job, this.#standby)
+    const dependencies = await prepare(this.#job, this.#standby)
     this.#standby = undefined
     if (this.#ending !== undefined) return
     this.#noteBegun()
     const running = new LogConsumer({
-      ...parts,
-      save: (saved) => (this.#loss ? Promise.reject(this.#loss.error) : parts.save(saved)),
+      ...dependencies,
+      save: (saved) => (this.#loss ? Promise.reject(this.#loss.error) : dependencies.save(saved)),
     })
     this.#running = running
     this.#applyKeepsAlive()
@@ -184,7 +184,7 @@ export class OwnedConsumer implements Consumer {
     const { open, options } = this.#job
     if (open.shutdown.isClosing) throw closed()
     options.signal?.throwIfAborted()
-    this.#forget = open.shutdown.add('consumers', () => this.end())
+    this.#unregister = open.shutdown.add('consumers', () => this.end())
     onAbort(options.signal, this.#onAbort)
     this.#begun.resolve()
     this.#begun = undefined
@@ -269,7 +269,7 @@ export class OwnedConsumer implements Consumer {
     )
     this.#hold.abort()
     this.#alive.set(false)
-    this.#forget?.()
+    this.#unregister?.()
     this.#onEnd()
     const end = failure ?? ended
     if (this.#begun !== undefined) this.#begun.reject(end?.error)

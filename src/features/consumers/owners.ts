@@ -7,7 +7,7 @@ import { Mutex } from '../../base/loop/mutex.js'
 import { within } from '../../base/loop/time.js'
 import { isAlive, now, setTimeout } from '../../base/platform.js'
 import type { Setting, StateLog } from '../../log/state/state-log.js'
-import type { Call, Guard } from '../../log/writer.js'
+import type { Call, FencingToken } from '../../log/writer.js'
 import type { ParkedSelection } from './key.js'
 import { type Owner, readRecord } from './records.js'
 
@@ -57,7 +57,7 @@ export type OwnerCall = Call<OwnerRequest, OwnerReply>
 /** The leases of consumers among the nodes of a cluster. A consumer runs only on the node that has its lease. */
 export interface ConsumerLeases {
   /** Returns the fencing token for what a consumer saves, if this node has its lease. */
-  guardOf(name: string): Guard | undefined
+  fencingTokenOf(name: string): FencingToken | undefined
   runsElsewhere(name: string): Promise<boolean>
   /** Lets an owner run whenever this node has the lease, and keeps it on standby otherwise, until the call is stopped. */
   run(name: string, holding: string, call: OwnerCall, begin: () => Promise<void>): Promise<void>
@@ -187,7 +187,7 @@ export class ConsumerOwners {
     const recorded = this.#last.has(name) ? undefined : await readRecord(this.#state, name)
     if ((this.#last.get(name) ?? recorded?.holder?.holding) !== holding) throw this.#running(name)
     if (!this.#isHere(name)) throw consumerRunning(name, undefined, 'node')
-    await save(this.#state.guarded(this.#nodes?.guardOf(name))).catch((error: unknown) => {
+    await save(this.#state.fenced(this.#nodes?.fencingTokenOf(name))).catch((error: unknown) => {
       throw isOutdatedDecision(error) ? consumerRunning(name, undefined, 'node') : error
     })
   }
@@ -232,7 +232,7 @@ export class ConsumerOwners {
   }
 
   #isHere(name: string): boolean {
-    return this.#nodes === undefined || this.#nodes.guardOf(name) !== undefined
+    return this.#nodes === undefined || this.#nodes.fencingTokenOf(name) !== undefined
   }
 
   async #askHere(name: string, request: ConsumerRequest): Promise<OwnerReply> {

@@ -34,16 +34,16 @@ export class Schedule<E extends Positioned> {
   #parked = 0
   #doneCount = 0
 
-  /** `place` and `ahead` are those that the last consumer of the name has left. */
+  /** `checkpoint` and `ahead` are those that the last consumer of the name has left. */
   constructor(
     concurrency: number,
     isOneKey: boolean,
-    place: number,
+    checkpoint: number,
     ahead: readonly number[] = [],
   ) {
     this.#concurrency = concurrency
     this.#isOneKey = isOneKey
-    this.#upTo = place
+    this.#upTo = checkpoint
     this.#doneAhead = new Set(ahead)
   }
 
@@ -60,7 +60,7 @@ export class Schedule<E extends Positioned> {
   }
 
   /** Everything up to here is done, but for keys that are aside. */
-  get place(): number {
+  get checkpoint(): number {
     this.#dropDone()
     const next = this.#held[this.#first]
     return next === undefined ? this.#upTo : next.event.position - 1
@@ -68,7 +68,7 @@ export class Schedule<E extends Positioned> {
 
   /** No event before this position is open, but for those of parked keys. */
   get firstOpen(): number {
-    let first = this.place + 1
+    let first = this.checkpoint + 1
     if (this.#keysSetAside === 0) return first
     for (const key of this.#keys.values())
       if (key.isAside && key.state !== 'parked') first = Math.min(first, key.position)
@@ -87,8 +87,9 @@ export class Schedule<E extends Positioned> {
 
   /** Positions after the checkpoint that are done. */
   get ahead(): readonly number[] {
-    const { place } = this
-    for (const position of this.#doneAhead) if (position <= place) this.#doneAhead.delete(position)
+    const { checkpoint } = this
+    for (const position of this.#doneAhead)
+      if (position <= checkpoint) this.#doneAhead.delete(position)
     return [...this.#doneAhead]
   }
 
@@ -115,7 +116,7 @@ export class Schedule<E extends Positioned> {
   /** Whether everything up to a position is done or parked. */
   isDone(position: number): boolean {
     if (this.#isOneKey && this.#parked > 0) return true
-    if (this.place < position) return false
+    if (this.checkpoint < position) return false
     if (this.#keysSetAside === 0) return true
     for (const key of this.#keys.values()) {
       if (key.isAside && key.state !== 'parked' && key.position <= position) return false
@@ -222,7 +223,8 @@ export class Schedule<E extends Positioned> {
 
   #pass(position: number): void {
     this.#doneCount++
-    if (position > this.place && this.#doneAhead.size < MOST_AHEAD) this.#doneAhead.add(position)
+    if (position > this.checkpoint && this.#doneAhead.size < MOST_AHEAD)
+      this.#doneAhead.add(position)
   }
 
   #goOnAside(key: Key<E>): void {

@@ -7,7 +7,7 @@ import type { StoreContext } from '../../log/context.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { readEvent, readHead, readVersion } from '../../log/read/single-events.js'
 import { encodeRecord } from '../../log/state/records.js'
-import { Follower, type FollowStart, placeBefore } from '../../log/subscribe/follower.js'
+import { checkpointBefore, Follower, type FollowStart } from '../../log/subscribe/follower.js'
 import type { Checkpoint, RecordedEvent } from '../../types/index.js'
 import { backfilledKeys, periodOf, type Standby } from './backfill.js'
 import type { Saved } from './calls.js'
@@ -50,9 +50,9 @@ export async function prepare(
   const after = stored?.after ?? (await checkpointOf(open, start))
   const since = stored?.since ?? crypto.randomUUID()
   const ahead = stored?.ahead
-  const place = positionOf(after)
+  const checkpoint = positionOf(after)
   // A record of an older version does not say it.
-  const hasCaughtUp = stored ? stored.hasCaughtUp !== false : place >= session.native.newest()
+  const hasCaughtUp = stored ? stored.hasCaughtUp !== false : checkpoint >= session.native.newest()
   const missed = stored?.missed
   const progress = { after, ahead, missed, hasCaughtUp }
   const keys = new Map<string, KeyRecord>()
@@ -72,7 +72,12 @@ export async function prepare(
   const backfilled = other ? [...(await backfilledKeys(job, other, keys, handover, standby))] : []
 
   const { concurrency } = options
-  const schedule = new Schedule<RecordedEvent>(concurrency, options.order === 'log', place, ahead)
+  const schedule = new Schedule<RecordedEvent>(
+    concurrency,
+    options.order === 'log',
+    checkpoint,
+    ahead,
+  )
   const oldestFirst = [...new Map([...keys, ...backfilled])].sort(
     ([, a], [, b]) => a.position - b.position,
   )
@@ -97,12 +102,12 @@ export async function prepare(
   await save({
     keys: backfilled.map(([key, waiting]) => [key, encodeKey(waiting, since)]),
     record: encodeRecord(record),
-    restsOn: place,
+    restsOn: checkpoint,
   })
   if (other)
     await sendNote(open, name, since, { begins: idOf(filters), ended: periodOf(other, keys) })
   const { firstOpen } = schedule
-  const finished = handover.finished.filter((checkpoint) => positionOf(checkpoint) >= firstOpen)
+  const finished = handover.finished.filter((one) => positionOf(one) >= firstOpen)
   const origin = { open, name, generation }
   return { origin, filters, handler, options, record, schedule, crashes, finished, save }
 }
@@ -120,7 +125,7 @@ export async function checkpointOf(
   { session }: StoreContext,
   start: FollowStart,
 ): Promise<number | Checkpoint> {
-  const place = placeBefore(start)
-  if (typeof place === 'string' || place < 0) return place
-  return (await readEvent(session, place))?.checkpoint ?? place
+  const checkpoint = checkpointBefore(start)
+  if (typeof checkpoint === 'string' || checkpoint < 0) return checkpoint
+  return (await readEvent(session, checkpoint))?.checkpoint ?? checkpoint
 }

@@ -91,7 +91,7 @@ export async function compactHere(
     return { ...compacted, bytes: compacted.bytes + bytes }
   }
   if (!info.readOnly) {
-    if (session.native.forgettings > 0) await passDeletedEvents(open)
+    if (session.native.deletionEpoch > 0) await passDeletedEvents(open)
     await Promise.all([renewStates(session, state, STATES_OF_ENTITIES), models.renew()])
     await models.removeExcess()
   }
@@ -158,8 +158,8 @@ async function removeOutdatedStates(
   // Folds save theirs in the background.
   await state.settled()
   let bytes = 0
-  const { forgettings } = session.native
-  if (forgettings === 0) return bytes
+  const { deletionEpoch } = session.native
+  if (deletionEpoch === 0) return bytes
   for await (const page of state.list('snapshot', '')) {
     signal?.throwIfAborted()
     await Promise.all(
@@ -178,8 +178,8 @@ async function removeOutdatedStates(
           // A newer one may have been saved meanwhile.
           const isRemoved = await state.replace('snapshot', name, value, undefined)
           if (isRemoved) await removeParts(state, name as StateKey, head.parts)
-        } else if (!dryRun && entity === undefined && head.forgettings !== forgettings) {
-          await state.replace('snapshot', name, value, renewedState(value, head, forgettings))
+        } else if (!dryRun && entity === undefined && head.forgettings !== deletionEpoch) {
+          await state.replace('snapshot', name, value, renewedState(value, head, deletionEpoch))
         }
       }),
     )

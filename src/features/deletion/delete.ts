@@ -132,7 +132,7 @@ async function hide(
 export async function deleteHere(
   open: DeletionContext,
   { spec, members, append, id }: Removal,
-  { guards }: Pick<Effect, 'guards'>,
+  { fencingTokens }: Pick<Effect, 'fencingTokens'>,
   { signal, isRepeated = false }: Call,
 ): Promise<Deleted> {
   const { addon, wakeUps } = open.session
@@ -146,7 +146,9 @@ export async function deleteHere(
     const models = addon.hasExpired ? await modelsAtRisk(open) : []
     const told =
       stored ??
-      (await addon.forget(read, members, append, id, guards).finally(() => wakeUps.notify(false)))
+      (await addon
+        .delete(read, members, append, id, fencingTokens)
+        .finally(() => wakeUps.notify(false)))
     const wouldChange = (queries: Uint8Array[]) => {
       signal?.throwIfAborted()
       read = addon.read(spec)
@@ -172,13 +174,13 @@ export async function undeleteEvents(
 export async function undeleteHere(
   open: DeletionContext,
   id: Uint8Array,
-  { guards }: Effect,
+  { fencingTokens }: Effect,
   { isRepeated }: Call,
 ): Promise<Deleted> {
   const { addon } = open.session
   const models = addon.hasExpired ? await modelsAtRisk(open) : []
   const told =
-    (isRepeated && (await addon.decision(id, true))) || (await addon.unforget(id, guards))
+    (isRepeated && (await addon.decision(id, true))) || (await addon.undelete(id, fencingTokens))
   return resultOf(open, told, models)
 }
 

@@ -41,10 +41,10 @@ export class ExpiredSpace {
     const startedAt = now()
     this.#isCompact = true
     try {
-      const { hasExpired, forgettings } = this.#session.native
+      const { hasExpired, deletionEpoch } = this.#session.native
       if (!hasExpired) return
-      if (forgettings > this.#renewed) await renewStates(this.#session, this.#state, '')
-      this.#renewed = forgettings
+      if (deletionEpoch > this.#renewed) await renewStates(this.#session, this.#state, '')
+      this.#renewed = deletionEpoch
       await compactExpired(this.#session)
     } catch (error) {
       this.#isCompact = false

@@ -1,11 +1,11 @@
 import type { WriterContext } from '../../log/context.js'
-import type { Guard } from '../../log/writer.js'
+import type { FencingToken } from '../../log/writer.js'
 import type { ReadModels } from './read-models.js'
 
 /** Leases among the nodes of a cluster. */
 export interface ModelLeases {
   /** Runs work while this node has the lease of a name. What it saves has to carry the fencing token. */
-  during(name: string, work: (guard: Guard) => Promise<void>): Promise<void>
+  during(name: string, work: (fencingToken: FencingToken) => Promise<void>): Promise<void>
 }
 
 /** What the handlers of the calls about folds and read models need. */

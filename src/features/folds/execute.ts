@@ -21,13 +21,13 @@ import type {
   Receipt,
 } from '../../types/index.js'
 import { checkFold, checkFunction } from './fold.js'
-import { EntityInput, type FoldInput, inputOf, type Placed } from './input.js'
+import { EntityInput, type FoldInput, inputOf, type StateAtOffset } from './input.js'
 import { goOn, loadState } from './load.js'
 import { decideAs, presentDecision, refuseNested } from './nesting.js'
 
 const ATTEMPTS = 10
 
-type Decide<S> = (state: S, place: number) => unknown
+type Decide<S> = (state: S, offset: number) => unknown
 
 /** Names what an append is made once for, by the option `id` and the entity, if there is one. */
 export type IdempotencyKeyOf = (id: unknown, entity: string | undefined) => Uint8Array | undefined
@@ -86,7 +86,7 @@ async function execute<S, E extends EventType>(
       lock = await SharedLock.begin(open.writer, input.key, given.signal)
     let isAgain = false
     const decideInContext = inPresentContext(decide)
-    const decideOnce: Decide<S> = (state, place) => {
+    const decideOnce: Decide<S> = (state, offset) => {
       const one = {
         decisionLocks: open.decisionLocks,
         key: input.key,
@@ -95,9 +95,9 @@ async function execute<S, E extends EventType>(
         isDone: false,
       }
       isAgain = true
-      return decideAs(one, () => decideInContext(state, place))
+      return decideAs(one, () => decideInContext(state, offset))
     }
-    const { state, place, receipt } = await decideUntilStored(
+    const { state, offset, receipt } = await decideUntilStored(
       open,
       checked,
       input,
@@ -106,8 +106,8 @@ async function execute<S, E extends EventType>(
       open.info.isNode ? lock : undefined,
     )
     return entity !== undefined
-      ? { state, version: place, receipt }
-      : { state, head: place, receipt }
+      ? { state, version: offset, receipt }
+      : { state, head: offset, receipt }
   } finally {
     lock?.end()
     endTurn()
@@ -121,7 +121,7 @@ async function decideUntilStored<S, E extends EventType>(
   decide: Decide<S>,
   { idempotencyKey, attempts, signal, partial, append }: CheckedOptions,
   amongNodes: SharedLock | undefined,
-): Promise<Placed<S> & { readonly receipt: Receipt | undefined }> {
+): Promise<StateAtOffset<S> & { readonly receipt: Receipt | undefined }> {
   const bounds = signal === undefined ? {} : { signal }
   const entity = input instanceof EntityInput ? input.entity : undefined
   const load = () => loadState(open, fold, input, bounds, partial)
@@ -132,12 +132,12 @@ async function decideUntilStored<S, E extends EventType>(
   // Nothing validates a decision that appends nothing. On a node it counts only if the copy had all that was stored before the
   // call.
   let catchUp = open.session.catchUp
-  const isStale = async ({ place }: Placed<S>): Promise<boolean> => {
+  const isStale = async ({ offset }: StateAtOffset<S>): Promise<boolean> => {
     const once = catchUp
     catchUp = undefined
     if (once === undefined || signal?.aborted) return false
     await unlessAborted(once(), signal)
-    return (await load()).place !== place || Boolean(await earlier())
+    return (await load()).offset !== offset || Boolean(await earlier())
   }
   for (let attempt = 1, isAgain = false; ; attempt += isAgain ? 0 : 1) {
     const done = isAgain ? await earlier() : undefined
@@ -145,7 +145,7 @@ async function decideUntilStored<S, E extends EventType>(
     if (done) return { ...loaded, receipt: done }
     let events: readonly unknown[]
     try {
-      events = decided(await unlessAborted(decide(loaded.state, loaded.place), signal), entity)
+      events = decided(await unlessAborted(decide(loaded.state, loaded.offset), signal), entity)
     } catch (error) {
       isAgain = catchUp !== undefined && (await isStale(loaded))
       if (isAgain) continue
@@ -159,7 +159,7 @@ async function decideUntilStored<S, E extends EventType>(
     // A store that closes waits for the answer, or refuses the events.
     const end = open.shutdown.begin('commands')
     try {
-      const conditions = { ...append, ...input.condition(loaded.place) }
+      const conditions = { ...append, ...input.condition(loaded.offset) }
       const receipt = await (idempotencyKey === undefined
         ? open.queue.append(events, conditions)
         : appendOnce(open, idempotencyKey, events, conditions))

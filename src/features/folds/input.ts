@@ -21,14 +21,14 @@ import { REFUSE_LOST_STATE } from './calls.js'
 export type Bounds = Pick<Window, 'asOf' | 'limit' | 'signal'>
 
 /** A state, and the offset of its input up to which it goes. */
-export interface Placed<S> {
+export interface StateAtOffset<S> {
   readonly state: S
-  readonly place: number
+  readonly offset: number
 }
 
 /** The offset that a read has reached, and the position of the newest event up to there. */
 export interface Reached {
-  readonly place: number
+  readonly offset: number
   readonly position: number
 }
 
@@ -38,25 +38,25 @@ export interface FoldInput<E extends EventType> {
   /** The facts that the state is about, if these are not all. */
   readonly facts: readonly string[] | undefined
   /** Reads the events after an offset. -1 is the offset before all events. */
-  read(place: number, bounds: Bounds): Cursor<RecordedEvent<E>> | Promise<Cursor<RecordedEvent<E>>>
+  read(offset: number, bounds: Bounds): Cursor<RecordedEvent<E>> | Promise<Cursor<RecordedEvent<E>>>
   /** Returns the offset after a read that has ended. */
-  placeAfter(
-    place: number,
+  offsetAfter(
+    offset: number,
     cursor: Cursor<RecordedEvent<E>>,
     last: RecordedEvent<E> | undefined,
   ): Reached | Promise<Reached>
   /** Whether the log had reached an offset when it ended with a position. */
-  isWithin(place: number, asOf: number): boolean | Promise<boolean>
+  isWithin(offset: number, asOf: number): boolean | Promise<boolean>
   /** Returns the error for events after an offset that a state needs and that only retention rules hide, or that are lost. */
   hiddenAfter(
-    place: number,
+    offset: number,
     bounds: Bounds,
     fold: string | undefined,
   ): Promise<TetralogError | undefined>
   /** Names the snapshots of a fold. */
   stateKey(fold: string): StateKey
   /** Makes an append fail if there are events after an offset. */
-  condition(place: number): Pick<AppendOptions, 'expect' | 'unless'>
+  condition(offset: number): Pick<AppendOptions, 'expect' | 'unless'>
   /** Whether an append has failed because of that condition. */
   isConflict(error: TetralogError): boolean
 }
@@ -89,12 +89,12 @@ export class EntityInput<E extends EventType> implements FoldInput<E> {
     })
   }
 
-  placeAfter(
+  offsetAfter(
     version: number,
     cursor: Cursor<RecordedEvent<E>>,
     last: RecordedEvent<E> | undefined,
   ): Reached | Promise<Reached> {
-    const reached = { place: last?.version ?? version, position: last?.position ?? -1 }
+    const reached = { offset: last?.version ?? version, position: last?.position ?? -1 }
     return this.facts === undefined ? reached : this.#newest(reached, cursor.head)
   }
 
@@ -148,13 +148,13 @@ export class EntityInput<E extends EventType> implements FoldInput<E> {
   /** Returns the offset after the newest event of any fact, because the expected version covers all of them. */
   async #newest(reached: Reached, asOf: number): Promise<Reached> {
     const newest = await this.#stream({ asOf, backwards: true, limit: 1 }).pull()
-    const { version: place = -1, position = -1 } = newest?.[0] ?? {}
-    if (place > reached.place) return { place, position }
+    const { version: offset = -1, position = -1 } = newest?.[0] ?? {}
+    if (offset > reached.offset) return { offset, position }
     const { session } = this.#open
-    if (place === reached.place || session.native.forgettings === 0) return reached
+    if (offset === reached.offset || session.native.deletionEpoch === 0) return reached
     // A snapshot outlives deletions of other facts, which may have taken the event of its version.
-    const expired = await newestExpired(session, this.entity, place, asOf)
-    return { place: Math.max(place, expired), position: Math.max(position, reached.position) }
+    const expired = await newestExpired(session, this.entity, offset, asOf)
+    return { offset: Math.max(offset, expired), position: Math.max(position, reached.position) }
   }
 }
 
@@ -186,8 +186,8 @@ export class MatchInput<E extends EventType> implements FoldInput<E> {
     return readMatching(this.#open, this.filters, { ...bounds, after: position })
   }
 
-  placeAfter(_: number, cursor: Cursor<RecordedEvent<E>>): Reached {
-    return { place: cursor.head, position: cursor.head }
+  offsetAfter(_: number, cursor: Cursor<RecordedEvent<E>>): Reached {
+    return { offset: cursor.head, position: cursor.head }
   }
 
   isWithin(position: number, asOf: number): boolean {

@@ -5,7 +5,7 @@ import { boolean, integer, readFields } from '../../base/validate/options.js'
 import type { StoreContext } from '../../log/context.js'
 import type { EventType, Fold, Loaded, LoadedOver } from '../../types/index.js'
 import { applyRead, checkFold } from './fold.js'
-import { type Bounds, EntityInput, type FoldInput, inputOf, type Placed } from './input.js'
+import { type Bounds, EntityInput, type FoldInput, inputOf, type StateAtOffset } from './input.js'
 import { keepState, type Made, newestSnapshot, savedSnapshot } from './snapshots.js'
 
 export async function load<S, E extends EventType>(
@@ -17,9 +17,9 @@ export async function load<S, E extends EventType>(
   const checked = checkFold(fold)
   const input = inputOf<E>(open, over, checked.facts, 'load')
   const { partial, ...bounds } = loadOptions(options)
-  const { state, place } = await loadState(open, checked, input, bounds, partial)
-  if (input instanceof EntityInput) return { state, version: place }
-  return { state, head: place, ...input.condition(place) }
+  const { state, offset } = await loadState(open, checked, input, bounds, partial)
+  if (input instanceof EntityInput) return { state, version: offset }
+  return { state, head: offset, ...input.condition(offset) }
 }
 
 /**
@@ -32,25 +32,25 @@ export async function loadState<S, E extends EventType>(
   input: FoldInput<E>,
   bounds: Bounds,
   partial: boolean,
-): Promise<Placed<S>> {
+): Promise<StateAtOffset<S>> {
   const { native } = open.session
-  const { forgettings, expiries } = native
+  const { deletionEpoch, expiries } = native
   const snapshot = await newestSnapshot(open, fold, input, bounds)
-  const place = snapshot?.place ?? -1
-  const next = await goOn(fold, input, snapshot ?? { state: fold.initial(), place }, bounds)
+  const offset = snapshot?.offset ?? -1
+  const next = await goOn(fold, input, snapshot ?? { state: fold.initial(), offset }, bounds)
   // Looked up last, because events may have been hidden while others were read.
-  const hidden = await input.hiddenAfter(place, bounds, fold.name)
+  const hidden = await input.hiddenAfter(offset, bounds, fold.name)
   if (hidden !== undefined || native.expiries !== expiries) {
     // A snapshot that was saved since, perhaps by another process, may contain them.
     const newer = await savedSnapshot(open, fold, input, bounds)
-    if (newer !== undefined && newer.place > place) {
+    if (newer !== undefined && newer.offset > offset) {
       return loadState(open, fold, input, bounds, partial)
     }
     if (hidden !== undefined && !partial) throw hidden
   }
   // An older state must not replace a newer one, nor a partial one a complete one.
   if (bounds.asOf === undefined && hidden === undefined) {
-    keepState(open, fold, input, next, snapshot?.unsaved ?? 0, { forgettings, expiries })
+    keepState(open, fold, input, next, snapshot?.unsaved ?? 0, { deletionEpoch, expiries })
   }
   return next
 }
@@ -59,16 +59,16 @@ export async function loadState<S, E extends EventType>(
 export async function goOn<S, E extends EventType>(
   fold: Fold<S, E>,
   input: FoldInput<E>,
-  { state, place }: Placed<S>,
+  { state, offset }: StateAtOffset<S>,
   bounds: Bounds,
 ): Promise<Made<S>> {
-  const reading = input.read(place, bounds)
+  const reading = input.read(offset, bounds)
   // Awaiting what is there already would take time in each call.
   const cursor = isThenable(reading) ? await reading : reading
   const { last, state: next, count } = await applyRead(fold, state, cursor)
-  const after = input.placeAfter(place, cursor, last)
+  const after = input.offsetAfter(offset, cursor, last)
   const reached = isThenable(after) ? await after : after
-  return { state: next, count, place: reached.place, position: reached.position }
+  return { state: next, count, offset: reached.offset, position: reached.position }
 }
 
 function loadOptions(options: unknown): Bounds & { readonly partial: boolean } {

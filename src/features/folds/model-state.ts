@@ -15,7 +15,7 @@ import { lossAmong } from '../snapshots/expired.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import { BEGIN_MODEL, REFUSE_LOST_STATE, RUN_MODEL, SAVE_MODEL, TOUCH_MODEL } from './calls.js'
 import { fingerprintOf, OTHER_FUNCTIONS } from './fingerprint.js'
-import type { MatchInput, Placed } from './input.js'
+import type { MatchInput, StateAtOffset } from './input.js'
 import { loadState } from './load.js'
 import type { ModelReply, ModelRequest } from './running-model.js'
 import { copyState, isDue, newestSnapshot, warnOfDoubt, warnUnsaved } from './snapshots.js'
@@ -32,7 +32,7 @@ const MAX_BYTES = 512 << 20
 export interface Progressing<S> {
   position(): number
   /** The present state. Throws if an event was applied in part. */
-  present(): Placed<S>
+  present(): StateAtOffset<S>
   /** Resolves when the state has everything up to a position. */
   reach(position: number): Promise<unknown>
 }
@@ -41,7 +41,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
   readonly key: StateKey | undefined
   readonly fold: string
   readonly functions: string
-  readonly begun: Promise<Placed<S> | undefined>
+  readonly begun: Promise<StateAtOffset<S> | undefined>
   #hasBegun = false
   /** Whether another node's rule has hidden events while it began, so that there may be a newer saved state. */
   #isOvertaken = false
@@ -59,7 +59,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
   /** Until then the state is not copied again, unless it is the last time. */
   #restsUntil = Number.NEGATIVE_INFINITY
   /** Number of deletions after which readers saw the events as the state has them. Those that are deleted later stay. */
-  #forgettings: number
+  #deletionEpoch: number
   /** Loads a state in the async context in which the projection was made. */
   readonly #load = inPresentContext(loadState<S, E>)
   /** One state is saved after the other. */
@@ -77,7 +77,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
     this.#input = input
     this.#projection = projection
     this.#savedAt = open.time.now()
-    this.#forgettings = open.session.native.forgettings
+    this.#deletionEpoch = open.session.native.deletionEpoch
     this.key = fold.name === undefined ? undefined : input.stateKey(fold.name)
     this.fold = fold.name ?? ''
     this.functions = fingerprintOf(fold, open.session.hasUpcast).functions
@@ -158,14 +158,14 @@ export class ModelState<S, E extends EventType> implements OwnModel {
   }
 
   /** Takes the saved state, if there is one. */
-  async #begin(partial: boolean): Promise<Placed<S> | undefined> {
+  async #begin(partial: boolean): Promise<StateAtOffset<S> | undefined> {
     const { key } = this
     refuseInvalid(this.#open.session, this.filters)
-    let snapshot: Placed<S> | undefined
+    let snapshot: StateAtOffset<S> | undefined
     do {
       this.#isOvertaken = false
       snapshot = await newestSnapshot(this.#open, this.#fold, this.#input, {})
-      const after = snapshot?.place ?? -1
+      const after = snapshot?.offset ?? -1
       const loss = partial
         ? undefined
         : await lossAmong(this.#open.session, this.filters, { after })
@@ -216,10 +216,10 @@ export class ModelState<S, E extends EventType> implements OwnModel {
   /** Passes the deletions so far, if they concern no event that was read or may have been. */
   async #renew(): Promise<void> {
     const { session } = this.#open
-    const { forgettings } = session.native
+    const { deletionEpoch } = session.native
     const version = session.native.newest()
-    const read = { forgettings: this.#forgettings, version, filters: this.filters }
-    if (!(await isOutdated(session, read, undefined))) this.#forgettings = forgettings
+    const read = { forgettings: this.#deletionEpoch, version, filters: this.filters }
+    if (!(await isOutdated(session, read, undefined))) this.#deletionEpoch = deletionEpoch
   }
 
   /** Rejects with what keeps the state from being saved. */
@@ -232,27 +232,27 @@ export class ModelState<S, E extends EventType> implements OwnModel {
     const count = this.#unsaved
     if (this.key === undefined || count === 0 || !this.#maySave || info.readOnly) return
     const { filters } = this
-    const placed = this.#projection.present()
-    const made = { forgettings: this.#forgettings, version: placed.place, filters }
+    const current = this.#projection.present()
+    const made = { forgettings: this.#deletionEpoch, version: current.offset, filters }
     // Copied before anything is awaited, because the projection goes on.
-    const write = this.#copy(this.key, placed, this.#forgettings)
+    const write = this.#copy(this.key, current, this.#deletionEpoch)
     if (!(await isOutdated(session, made, undefined))) {
       await write()
       this.#unsaved -= count
     } else if (isNeeded) {
       // What was deleted stays in the state of the projection, but never in a saved one.
-      const { forgettings } = session.native
+      const { deletionEpoch } = session.native
       const state = await this.#load(this.#open, this.#fold, this.#input, {}, false)
-      await this.#copy(this.key, state, forgettings)()
+      await this.#copy(this.key, state, deletionEpoch)()
     }
   }
 
   /** Copies a state, and returns a function that saves the copy. */
-  #copy(key: StateKey, placed: Placed<S>, forgettings: number): () => Promise<void> {
+  #copy(key: StateKey, current: StateAtOffset<S>, deletionEpoch: number): () => Promise<void> {
     const startedAt = now()
     let copy: CopiedState
     try {
-      copy = copyState(this.#open, this.#fold, this.#input, placed, forgettings)
+      copy = copyState(this.#open, this.#fold, this.#input, current, deletionEpoch)
       if (copy.state.length > MAX_BYTES) throw new Error('one has more than 512 MiB')
     } catch (error) {
       warnUnsaved(this.fold, error as Error)

@@ -18,7 +18,7 @@ import { type FollowedBatch, Follower } from '../../log/subscribe/follower.js'
 import { followedFilters } from '../../log/subscribe/options.js'
 import type { EventType, Fold, Projection, ProjectOptions } from '../../types/index.js'
 import { applyEvents, checkFold } from './fold.js'
-import { MatchInput, type Placed } from './input.js'
+import { MatchInput, type StateAtOffset } from './input.js'
 import { ModelState } from './model-state.js'
 import { CatchingUp, type OnProgress } from './progress.js'
 
@@ -67,7 +67,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
   #isClosed = false
   #end: End | undefined
   readonly #waiting = new Set<Waiter<S>>()
-  readonly #forget: () => void
+  readonly #unregister: () => void
   /** Applies events in the async context in which the projection was made. */
   readonly #apply = inPresentContext(applyEvents<S, E>)
 
@@ -76,7 +76,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
     this.#fold = fold
     this.#input = input
     this.#state = fold.initial()
-    this.#forget = open.shutdown.add('projections', () => this.close())
+    this.#unregister = open.shutdown.add('projections', () => this.close())
     const progressing = {
       position: () => this.#position,
       present: () => this.#present(),
@@ -127,9 +127,9 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
     })
   }
 
-  #present(): Placed<S> {
+  #present(): StateAtOffset<S> {
     if (!this.#isWhole) throw new Error('apply() has failed')
-    return { state: this.#state, place: this.#position }
+    return { state: this.#state, offset: this.#position }
   }
 
   async close(): Promise<void> {
@@ -188,7 +188,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
     const saved = await this.#saved.begun
     if (saved !== undefined) {
       this.#state = saved.state
-      this.#position = saved.place
+      this.#position = saved.offset
     }
     const { session } = this.#open
     const follower = new Follower<E>(session, this.#input.filters, this.#position, signal)
@@ -218,7 +218,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
   }
 
   #stop(end: End): void {
-    this.#forget()
+    this.#unregister()
     this.#end = end
     this.#isLive = false
     this.#follower?.close()

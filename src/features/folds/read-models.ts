@@ -185,7 +185,9 @@ export class ReadModels {
     // One that runs on another node says so once a day.
     const quietMs = this.#info.isNode ? 2 * DAY_MS : RESTART_MS
     const isStarting = this.#time.now() - Math.max(usedAt, this.#openedAt) < quietMs
-    return isStarting ? '' : `it does not run. After ${WAITING_MS / DAY_MS} days the rule stops waiting`
+    return isStarting
+      ? ''
+      : `it does not run. After ${WAITING_MS / DAY_MS} days the rule stops waiting`
   }
 
   #isAbandoned(key: StateKey, { usedAt }: StateRecord): boolean {

@@ -63,8 +63,8 @@ export async function runModel(
   described: ModelDescription,
   call: Call<ModelRequest, ModelReply>,
 ): Promise<void> {
-  const forget = models.add(new RunningModel(described, call))
+  const unregister = models.add(new RunningModel(described, call))
   await aborted(call.signal)
   const reason: unknown = call.signal?.reason
-  forget(typeof reason === 'string' ? reason : undefined)
+  unregister(typeof reason === 'string' ? reason : undefined)
 }

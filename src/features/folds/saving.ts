@@ -41,8 +41,8 @@ export function saveModel(open: FoldContext, given: ModelCopy, { isOverRpc }: Ca
   return models.whileSaving(async () => {
     if (cluster === undefined) return saveUnlessAhead(open, state, given, isOverRpc === true)
     // The parts of a state, and its record, are several values.
-    await cluster.leases.during(`model/${given.key}`, (guard) =>
-      saveUnlessAhead(open, state.guarded(guard), given, true),
+    await cluster.leases.during(`model/${given.key}`, (fencingToken) =>
+      saveUnlessAhead(open, state.fenced(fencingToken), given, true),
     )
   })
 }

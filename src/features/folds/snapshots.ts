@@ -17,7 +17,13 @@ import { isOutdated } from '../snapshots/outdated.js'
 import { SAVE_STATE } from './calls.js'
 import { copied } from './copying.js'
 import { doubtAbout, fingerprintOf, OTHER_FUNCTIONS } from './fingerprint.js'
-import { type Bounds, EntityInput, type FoldInput, MatchInput, type Placed } from './input.js'
+import {
+  type Bounds,
+  EntityInput,
+  type FoldInput,
+  MatchInput,
+  type StateAtOffset,
+} from './input.js'
 
 const REVISION = 1
 const EVERY_EVENTS = 200
@@ -31,7 +37,7 @@ const MAX_UNSAVABLE = 1000
 const unsavable = new Set<StateKey>()
 const warned = new Set<string>()
 
-export interface Snapshot<S> extends Placed<S> {
+export interface Snapshot<S> extends StateAtOffset<S> {
   /** Number of events in it that no saved state has. */
   readonly unsaved: number
 }
@@ -59,12 +65,12 @@ export async function newestSnapshot<S, E extends EventType>(
   if (saved === undefined) return undefined
   const entity = input instanceof EntityInput ? input.entity : undefined
   if (await isOutdated(open.session, saved, entity)) return undefined
-  const { version: place } = saved
-  if (asOf !== undefined && !(await input.isWithin(place, asOf))) return undefined
+  const { version: offset } = saved
+  if (asOf !== undefined && !(await input.isWithin(offset, asOf))) return undefined
   const state = isOwn(open, fold, input, saved)
     ? (saved.state as S)
     : await stateOfToday(open, fold, input, saved)
-  return state === undefined ? undefined : { state, place, unsaved }
+  return state === undefined ? undefined : { state, offset, unsaved }
 }
 
 /** Returns the newest snapshot of a fold in the state log, whatever was made in this process. */
@@ -120,7 +126,7 @@ export function isDue<S, E extends EventType>(fold: Fold<S, E>, events: number):
 }
 
 /** A state that was made from a snapshot and some events. */
-export interface Made<S> extends Placed<S> {
+export interface Made<S> extends StateAtOffset<S> {
   /** Number of these events. */
   readonly count: number
   /** The position of the newest event that it depends on. */
@@ -128,7 +134,7 @@ export interface Made<S> extends Placed<S> {
 }
 
 /** How often events were hidden by people and by rules when a state was made. */
-export type Seen = Pick<NativeStore, 'forgettings' | 'expiries'>
+export type Seen = Pick<NativeStore, 'deletionEpoch' | 'expiries'>
 
 /** Keeps a state, if it was made of enough events. Nobody has changed it yet. */
 export function keepState<S, E extends EventType>(
@@ -139,18 +145,18 @@ export function keepState<S, E extends EventType>(
   unsavedBefore: number,
   seen: Seen,
 ): void {
-  const { forgettings, expiries } = seen
+  const { deletionEpoch, expiries } = seen
   const unsaved = unsavedBefore + made.count
   const isSaved = isDue(fold, unsaved)
   if (fold.name === undefined || made.count === 0) return
   if (!isSaved && made.count < RECENT_EVENTS) return
   const { native } = open.session
   // Events that were deleted since must not come back to the files, and what a rule has hidden may be missing.
-  if (native.forgettings !== forgettings || native.expiries !== expiries) return
+  if (native.deletionEpoch !== deletionEpoch || native.expiries !== expiries) return
   const key = input.stateKey(fold.name)
   if (unsavable.has(key)) return
   try {
-    const copy = copyState(open, fold, input, made, forgettings)
+    const copy = copyState(open, fold, input, made, deletionEpoch)
     if (copy.state.length > MAX_BYTES) throw new Error('one has more than 8 MiB')
     open.recentStates.set(key, { ...copy, unsaved: isSaved ? 0 : unsaved, expiries })
     if (!isSaved || !open.mayAppend || open.info.readOnly) return
@@ -179,8 +185,8 @@ function save(
   restsOn: number,
 ): void {
   const saved = open.writer.call(SAVE_STATE, { key, fold, bytes, restsOn })
-  const forget = open.shutdown.add('projections', () => saved)
-  saved.then(forget, forget)
+  const unregister = open.shutdown.add('projections', () => saved)
+  saved.then(unregister, unregister)
 }
 
 /** Copies a state as it is saved. Throws an error that says why it cannot be, or would come back as another one. */
@@ -188,16 +194,16 @@ export function copyState<S, E extends EventType>(
   { time, session }: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
-  { state, place }: Placed<S>,
-  forgettings: number,
+  { state, offset }: StateAtOffset<S>,
+  deletionEpoch: number,
 ): CopiedState {
   const { name = '', revision = REVISION } = fold
   const head = {
     name,
     revision,
-    version: place,
+    version: offset,
     savedAt: time.now(),
-    forgettings,
+    forgettings: deletionEpoch,
     madeBy: fingerprintOf(fold, session.hasUpcast),
     ...(input.facts && { facts: input.facts }),
     ...(input instanceof MatchInput && { filters: input.filters }),

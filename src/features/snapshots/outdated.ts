@@ -18,7 +18,7 @@ export async function isOutdated(
     // Another process may have deleted events a moment ago.
     if (!native.catchUpNow()) await native.head()
     // Most stores have no deletions, or none since.
-    if (native.forgettings === forgettings) return false
+    if (native.deletionEpoch === forgettings) return false
     const events =
       entity === undefined
         ? querySpec(filters, { asOf: version }, undefined)

@@ -11,14 +11,14 @@ export async function renewStates(
   state: StateLog,
   prefix: string,
 ): Promise<void> {
-  const { forgettings } = session.native
-  if (forgettings === 0) return
+  const { deletionEpoch } = session.native
+  if (deletionEpoch === 0) return
   // Folds save theirs in the background.
   await state.settled()
   for await (const page of state.list('snapshot', prefix)) {
     for (const { name, value } of page) {
       const head = decodeHead(value)
-      if (head === undefined || (head.forgettings ?? 0) >= forgettings) continue
+      if (head === undefined || (head.forgettings ?? 0) >= deletionEpoch) continue
       const entity = entityOfState(name)
       // The entity of a removed event stays known, so only its fact can be missed.
       const isAtRisk =
@@ -26,7 +26,7 @@ export async function renewStates(
         (head.facts !== undefined &&
           (await isOutdated(session, { ...head, facts: undefined }, entity)))
       if (!isAtRisk || (await isOutdated(session, head, entity))) continue
-      await state.replace('snapshot', name, value, renewedState(value, head, forgettings))
+      await state.replace('snapshot', name, value, renewedState(value, head, deletionEpoch))
     }
   }
 }

@@ -24,7 +24,7 @@ import {
   statesOf,
 } from '../../log/state/saved-states.js'
 import type { StateEntry, StateLog } from '../../log/state/state-log.js'
-import type { Effect, Guard } from '../../log/writer.js'
+import type { Effect, FencingToken } from '../../log/writer.js'
 import type { NewSnapshot, Snapshot, Snapshots } from '../../types/index.js'
 import { newestNeeded } from './expired.js'
 import { isOutdated } from './outdated.js'
@@ -43,10 +43,9 @@ export function snapshotsOf(open: StoreContext): Snapshots {
   return {
     async save(entity, snapshot) {
       const of = entityName(entity, 'snapshots')
-      const { forgettings } = session.native
       const saved = {
         ...checkSnapshot(snapshot, time.now()),
-        forgettings,
+        forgettings: session.native.deletionEpoch,
         madeBy: 'program' as const,
       }
       const bytes = encodeSnapshot(saved)
@@ -160,7 +159,7 @@ async function deleteUnlessNeeded(
   const keys: string[] = []
   // Folds save theirs in the background.
   await log.settled()
-  const guards: Guard[] = log.hasRivals
+  const fencingTokens: FencingToken[] = log.hasRivals
     ? [{ kind: 'node', name: EXPIRY, value: await log.get('node', EXPIRY) }]
     : []
   const removeLost = (key: string): void => {
@@ -181,7 +180,7 @@ async function deleteUnlessNeeded(
   const removals = keys.map(
     (name) => ({ kind: 'snapshot', name, value: undefined, restsOn: -1 }) as const,
   )
-  if (removals.length > 0) await effect.commit(removals, deleted.size, guards)
+  if (removals.length > 0) await effect.commit(removals, deleted.size, fencingTokens)
   return deleted.size
 }
 

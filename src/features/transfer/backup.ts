@@ -35,7 +35,7 @@ async function copy(
   const earlier = order.settled()
   await writer.call(SAVE_CONSUMERS, undefined)
   await Promise.all([earlier, queue.handedOver()])
-  const place = info.isNode ? await writer.call(SAVED_INDEX, undefined) : undefined
+  const appliedIndex = info.isNode ? await writer.call(SAVED_INDEX, undefined) : undefined
   // Nothing is undone after an abort. The next backup uses what was copied.
   const text = await watched(
     { signal, onProgress: onProgress && (({ bytes, share }) => onProgress({ bytes, share })) },
@@ -43,6 +43,6 @@ async function copy(
     async () => {},
   )
   // A backup needs no journal. Without this note, more of that is kept.
-  if (place !== undefined) writer.call(NOTE_BACKUP, place).catch(() => {})
+  if (appliedIndex !== undefined) writer.call(NOTE_BACKUP, appliedIndex).catch(() => {})
   return parseJson(text) as Backup
 }

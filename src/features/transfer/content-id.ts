@@ -31,9 +31,9 @@ export function contentIds(): (
   clock: Bytes | undefined,
 ) => Pick<Incoming, 'secondId'> & { readonly id: string } {
   const repeats = new Repeats()
-  let place = -1
+  let index = -1
   return (content, clock) => {
-    const own = ++place
+    const own = ++index
     if (hasId(content)) return { id: givenId(content.id) }
     const { entity, fact, scope, tags, contentType, payload, metadata } = content
     const time = clock === undefined ? '' : Buffer.from(clock).toString('hex')

@@ -165,10 +165,7 @@ function clockOf(line: Line): Bytes | undefined {
   const isHex = typeof clock === 'string' && clock.length % 2 === 0 && /^[\da-f]*$/i.test(clock)
   const bytes = isHex ? Uint8Array.from(Buffer.from(clock, 'hex')) : clockOfTime(clock, 'clock')
   if (time !== undefined && !isSameTime(bytes, time)) {
-    throw new Mistake(
-      'occurredAt differs from clock: leave out the wrong one',
-      'occurredAt',
-    )
+    throw new Mistake('occurredAt differs from clock: leave out the wrong one', 'occurredAt')
   }
   // Digits alone may be a number of seconds. Exported events have bytes there for certain.
   const isCertain =

@@ -104,7 +104,7 @@ class Cutter {
   #last = 0
 
   /** The location that was reached. */
-  get place(): readonly [line: number, column: number] {
+  get location(): readonly [line: number, column: number] {
     return [this.#line, this.#column]
   }
 
@@ -264,7 +264,7 @@ export async function* piecesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerat
   try {
     for await (const chunk of textOf(chunks)) yield cutter.push(chunk)
   } catch (error) {
-    throw error instanceof Unreadable ? new Misplaced(error.message, ...cutter.place) : error
+    throw error instanceof Unreadable ? new Misplaced(error.message, ...cutter.location) : error
   }
   yield cutter.end()
 }

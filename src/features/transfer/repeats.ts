@@ -3,7 +3,7 @@ const NEAR = 65_536
 
 interface Last {
   readonly count: number
-  readonly place: number
+  readonly index: number
 }
 
 /** Counts how often something has come in a file, within some 65,536 events, so that large files take no more memory. */
@@ -11,18 +11,18 @@ export class Repeats {
   /** The last time of each, in the present row of 65,536 events and in the one before. */
   #recent = new Map<string, Last>()
   #older = new Map<string, Last>()
-  #place = 0
+  #index = 0
 
   /** Returns 1 for the first one, 2 for the second, and so on. */
   count(text: string): number {
-    const place = this.#place++
-    if (place % NEAR === 0) {
+    const index = this.#index++
+    if (index % NEAR === 0) {
       this.#older = this.#recent
       this.#recent = new Map()
     }
     const last = this.#recent.get(text) ?? this.#older.get(text)
-    const count = last !== undefined && place - last.place <= NEAR ? last.count + 1 : 1
-    this.#recent.set(text, { count, place })
+    const count = last !== undefined && index - last.index <= NEAR ? last.count + 1 : 1
+    this.#recent.set(text, { count, index })
     return count
   }
 }

@@ -15,10 +15,7 @@ const KINDS: readonly [start: string, problem: string][] = [
   ['04224d18', 'this is compressed with lz4: decompress it with unlz4'],
   ['377abcaf271c', 'this is a .7z archive: unpack it'],
   ['526172211a07', 'this is a .rar archive: unpack it'],
-  [
-    '53514c69746520666f726d617420',
-    'this is a SQLite database: export its rows as JSON',
-  ],
+  ['53514c69746520666f726d617420', 'this is a SQLite database: export its rows as JSON'],
   ['50415231', 'this is a Parquet file: convert it to JSON'],
   ['4f626a01', 'this is an Avro file: convert it to JSON'],
   ['fffe0000', 'this is UTF-32: save the file as UTF-8'],

@@ -14,11 +14,11 @@ export async function untilStopped<T>(
   const stop = new AbortController()
   const abort = (): void => stop.abort(given?.reason)
   onAbort(given, abort)
-  const forget = shutdown.add('consumers', async () => stop.abort(closed()))
+  const unregister = shutdown.add('consumers', async () => stop.abort(closed()))
   try {
     return await work(stop.signal)
   } finally {
     offAbort(given, abort)
-    forget()
+    unregister()
   }
 }

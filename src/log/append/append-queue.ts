@@ -44,7 +44,7 @@ export interface Appending
     'submit' | 'stage' | 'submitStaged' | 'unstage' | 'appendSync' | 'ref' | 'unref'
   > {
   /** Prepares a submission for RPC. */
-  stamp?(submission: Uint8Array): Uint8Array
+  addRetryHeaders?(submission: Uint8Array): Uint8Array
   /** Keeps an append from being stored if it has not been sent, and returns whether it has not. */
   withdraw?(sequence: number): boolean
 }
@@ -292,7 +292,7 @@ export class AppendQueue {
     const submission = this.#newSubmission()
     submission.append({ entities: '' }, 0, events, options)
     const packed = submission.packer.written()
-    return this.#native?.stamp(packed) ?? packed
+    return this.#native?.addRetryHeaders(packed) ?? packed
   }
 
   /** Number of appends that have not settled. */

@@ -134,8 +134,8 @@ export class HeldAppends implements Appending {
     return this.#barriers.some(isHeld) || this.#next.withdraw?.(sequence) === true
   }
 
-  stamp(submission: Uint8Array): Uint8Array {
-    return this.#next.stamp?.(submission) ?? submission
+  addRetryHeaders(submission: Uint8Array): Uint8Array {
+    return this.#next.addRetryHeaders?.(submission) ?? submission
   }
 
   ref(): void {

@@ -2,7 +2,7 @@
 //
 // Each append that is sent over RPC ends with a retry header. crates/core/src/submission.rs reads it.
 import { invalidArgument } from '../../base/errors.js'
-import { APPEND, APPEND_FLAG, STAMP } from '../../native/layouts.js'
+import { APPEND, APPEND_FLAG, RETRY_HEADER } from '../../native/layouts.js'
 
 /** The options of an open store that apply to its appends. 0 leaves one to the writer. */
 export interface AppendSettings {
@@ -18,7 +18,7 @@ const MARKS = 2 ** 48
 const MARK_STEP = 2 ** 20
 let lastMark: number | undefined
 
-function nextMark(): number {
+function nextToken(): number {
   lastMark ??= Buffer.from(crypto.getRandomValues(new Uint8Array(6))).readUIntLE(0, 6)
   lastMark = (lastMark + MARK_STEP) % MARKS
   return lastMark
@@ -43,36 +43,36 @@ export function endsOf(submission: Uint8Array): number[] {
 }
 
 /** Copies a submission, with a retry header on each append. None of them is stored before the position `from`. */
-export function stamped(
+export function withRetryHeaders(
   submission: Uint8Array,
   from: number,
   settings: AppendSettings,
 ): Uint8Array {
   const ends = endsOf(submission)
-  const out = Buffer.allocUnsafe(submission.length + ends.length * STAMP.bytes)
+  const out = Buffer.allocUnsafe(submission.length + ends.length * RETRY_HEADER.bytes)
   const view = viewOf(out)
   let [start, at] = [0, 0]
   for (const end of ends) {
-    const stamp = at + end - start
+    const headerAt = at + end - start
     out.set(submission.subarray(start, end), at)
-    view.setUint32(at + APPEND.length, end - start + STAMP.bytes, true)
-    out[at + APPEND.flags] = (out[at + APPEND.flags] as number) | APPEND_FLAG.stamped
-    view.setFloat64(stamp + STAMP.mark, nextMark(), true)
-    view.setFloat64(stamp + STAMP.from, from, true)
-    writeSettings(view, stamp, settings)
+    view.setUint32(at + APPEND.length, end - start + RETRY_HEADER.bytes, true)
+    out[at + APPEND.flags] = (out[at + APPEND.flags] as number) | APPEND_FLAG.hasRetryHeader
+    view.setFloat64(headerAt + RETRY_HEADER.token, nextToken(), true)
+    view.setFloat64(headerAt + RETRY_HEADER.from, from, true)
+    writeSettings(view, headerAt, settings)
     start = end
-    at = stamp + STAMP.bytes
+    at = headerAt + RETRY_HEADER.bytes
   }
   return out
 }
 
-function writeSettings(view: DataView, stamp: number, settings: AppendSettings): void {
-  view.setUint32(stamp + STAMP.maxPayloadBytes, settings.maxPayloadBytes, true)
-  view.setUint32(stamp + STAMP.durability, settings.durability, true)
+function writeSettings(view: DataView, headerAt: number, settings: AppendSettings): void {
+  view.setUint32(headerAt + RETRY_HEADER.maxPayloadBytes, settings.maxPayloadBytes, true)
+  view.setUint32(headerAt + RETRY_HEADER.durability, settings.durability, true)
 }
 
 /** Flags the retry headers of a submission as sent before, or writes a server's settings into them. */
-export function restamp(
+export function updateRetryHeaders(
   submission: Uint8Array,
   isRepeated: boolean,
   settings?: AppendSettings,
@@ -81,11 +81,14 @@ export function restamp(
   let start = 0
   for (const end of endsOf(submission)) {
     const flags = view.getUint8(start + APPEND.flags)
-    if ((flags & APPEND_FLAG.stamped) === 0 || end - start < APPEND.bytes + STAMP.bytes) {
+    if (
+      (flags & APPEND_FLAG.hasRetryHeader) === 0 ||
+      end - start < APPEND.bytes + RETRY_HEADER.bytes
+    ) {
       throw invalidArgument('submission', 'has an append without a retry header')
     }
     if (isRepeated) view.setUint8(start + APPEND.flags, flags | APPEND_FLAG.repeated)
-    if (settings !== undefined) writeSettings(view, end - STAMP.bytes, settings)
+    if (settings !== undefined) writeSettings(view, end - RETRY_HEADER.bytes, settings)
     start = end
   }
 }

@@ -1,5 +1,5 @@
 // Entities that the store writes itself. Their events change how it works, so a caller of a server needs `admin` for them.
-import { APPEND, EVENT, STAMP } from '../../native/layouts.js'
+import { APPEND, EVENT, RETRY_HEADER } from '../../native/layouts.js'
 import { endsOf, viewOf } from './packed.js'
 
 /** The events of these entities count the resets of a consumer. */
@@ -46,7 +46,7 @@ export function hasReserved(submission: Uint8Array): boolean {
   for (const end of endsOf(submission)) {
     for (; found >= 0 && found < end; found = bytes.indexOf(PREFIX_BYTES, found + 1)) {
       const header = found - EVENT.bytes
-      if (header >= start + APPEND.bytes && leadsTo(end - STAMP.bytes, header)) return true
+      if (header >= start + APPEND.bytes && leadsTo(end - RETRY_HEADER.bytes, header)) return true
     }
     start = end
   }

@@ -12,8 +12,8 @@ export function checkpointOf(position: number, link: Uint8Array): Checkpoint {
 }
 
 /** Returns the position of a checkpoint; -1 is the start. */
-export function positionOf(place: number | Checkpoint): number {
-  return typeof place === 'number' ? place : Number(place.slice(0, POSITION_DIGITS))
+export function positionOf(checkpoint: number | Checkpoint): number {
+  return typeof checkpoint === 'number' ? checkpoint : Number(checkpoint.slice(0, POSITION_DIGITS))
 }
 
 /** Returns the first bytes of the chain hash in a checkpoint. */

@@ -30,7 +30,7 @@ export function isLast(bytes: Uint8Array): boolean {
 }
 
 function isSelfContained(bytes: Uint8Array): boolean {
-  return ((bytes[BATCH.flags] as number) & BATCH_FLAG.whole) !== 0
+  return ((bytes[BATCH.flags] as number) & BATCH_FLAG.selfContained) !== 0
 }
 
 /**
@@ -90,7 +90,7 @@ export class EventBatch {
     this.#buffer = bytes.buffer as ArrayBuffer
     this.#byteOffset = bytes.byteOffset
     this.#source = source
-    this.#texts = (flags & BATCH_FLAG.whole) === 0 ? source.texts : new StringTable(view)
+    this.#texts = (flags & BATCH_FLAG.selfContained) === 0 ? source.texts : new StringTable(view)
     this.#hasPreviousLinks = (flags & BATCH_FLAG.previousLinks) !== 0
     this.#rowsAt = view.getUint32(BATCH.rowsAt, true)
   }
@@ -391,13 +391,13 @@ export function decodeParts(bytes: Uint8Array): {
 /** Returns how far a batch that is not the last one has brought its read: by its last event, or by its follower's position. */
 export function readUpTo(
   bytes: Uint8Array,
-  order: 'position' | 'version' | 'place',
+  order: 'position' | 'version' | 'checkpoint',
 ): { readonly after: number; readonly head: number; readonly count: number } {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const count = view.getUint32(BATCH.count, true)
   const lastRow = view.getUint32(BATCH.rowsAt, true) + (count - 1) * ROW.bytes
   const after =
-    order === 'place'
+    order === 'checkpoint'
       ? (decodeParts(bytes).parts.at(-1)?.upTo ?? -1)
       : view.getFloat64(lastRow + ROW[order], true)
   return { after, head: view.getFloat64(BATCH.head, true), count }

@@ -17,8 +17,8 @@ export class Missed {
   }
 
   /** Returns the number of those up to a position, which never goes back. */
-  upTo(place: number): number {
-    const left = this.#ahead.findIndex(({ last }) => last > place)
+  upTo(position: number): number {
+    const left = this.#ahead.findIndex(({ last }) => last > position)
     for (const { events } of this.#ahead.splice(0, left < 0 ? this.#ahead.length : left)) {
       this.#passed += events
     }

@@ -35,7 +35,7 @@ function writeHeader(kind: number, window: Window, limit: number | undefined): v
 
 /** Lets a read ask for self-contained batches. */
 export function asSelfContained(spec: Uint8Array): Uint8Array {
-  spec[SPEC.flags] = (spec[SPEC.flags] as number) | SPEC_FLAG.whole
+  spec[SPEC.flags] = (spec[SPEC.flags] as number) | SPEC_FLAG.selfContained
   return spec
 }
 
@@ -46,8 +46,8 @@ export const isStream = (spec: Uint8Array): boolean =>
   spec[SPEC.kind] === SPEC_KIND.stream && !isFollowing(spec)
 
 /** Returns the number by which a read can go on after a batch, if there is one. */
-export function orderOf(spec: Uint8Array): 'position' | 'version' | 'place' | undefined {
-  if (isFollowing(spec)) return 'place'
+export function orderOf(spec: Uint8Array): 'position' | 'version' | 'checkpoint' | undefined {
+  if (isFollowing(spec)) return 'checkpoint'
   if (spec[SPEC.kind] === SPEC_KIND.stream) return 'version'
   const isByClock = ((spec[SPEC.flags] as number) & SPEC_FLAG.byClock) !== 0
   return (spec[SPEC.kind] as number) <= SPEC_KIND.query && !isByClock ? 'position' : undefined

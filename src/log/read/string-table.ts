@@ -1,12 +1,12 @@
 // The string table at the end of a self-contained batch, which makes its events independent of their store.
-import { STRING_ROW, SUPPLEMENT } from '../../native/layouts.js'
+import { STRING_ROW, STRING_TABLE } from '../../native/layouts.js'
 import type { Texts } from './texts.js'
 
 const PART_LINK_BYTES = 8
 
 /** Returns the offset at which the string table of a self-contained batch begins. */
 export function stringTableAt(view: DataView): number {
-  return view.getUint32(view.byteLength - SUPPLEMENT.bytes + SUPPLEMENT.start, true)
+  return view.getUint32(view.byteLength - STRING_TABLE.bytes + STRING_TABLE.start, true)
 }
 
 /** Returns the first bytes of the link of the event up to which a part goes. */
@@ -25,8 +25,11 @@ export class StringTable implements Texts {
 
   constructor(view: DataView) {
     this.#view = view
-    this.#count = view.getUint32(view.byteLength - SUPPLEMENT.bytes + SUPPLEMENT.stringCount, true)
-    this.#rowsAt = view.byteLength - SUPPLEMENT.bytes - this.#count * STRING_ROW.bytes
+    this.#count = view.getUint32(
+      view.byteLength - STRING_TABLE.bytes + STRING_TABLE.stringCount,
+      true,
+    )
+    this.#rowsAt = view.byteLength - STRING_TABLE.bytes - this.#count * STRING_ROW.bytes
     this.#decoded = new Array(this.#count)
   }
 

@@ -12,7 +12,7 @@ export interface Waiting {
   /** Nothing is there for it up to this position. */
   readonly position: number
   /** The position from which on it is woken although nothing is there for it. */
-  readonly tellAt: number
+  readonly notifyAt: number
   /** Whether it has to be woken at once then. */
   readonly isUrgent: boolean
   /**
@@ -55,8 +55,8 @@ export class AddonWakeUps implements WakeUps {
   // Node.js holds its timers, so a follower that waits is not collected although the program may hold nothing of it.
   #timer: NodeJS.Timeout | undefined
   #upTo = -1
-  /** The lowest `tellAt` of those who wait. */
-  #tellAt = Number.POSITIVE_INFINITY
+  /** The lowest `notifyAt` of those who wait. */
+  #notifyAt = Number.POSITIVE_INFINITY
   #isWakingSoon = false
   /** Whether the engine will say when another process has published. It needs to be asked each time. */
   #isWatching = false
@@ -84,7 +84,7 @@ export class AddonWakeUps implements WakeUps {
       this.#timer = setInterval(() => this.#watch(), FOREVER_MS).unref()
     }
     this.#waiting.set(one.id, one)
-    this.#tellAt = Math.min(this.#tellAt, one.tellAt)
+    this.#notifyAt = Math.min(this.#notifyAt, one.notifyAt)
     this.#watch()
     return upTo
   }
@@ -131,7 +131,7 @@ export class AddonWakeUps implements WakeUps {
     const [upTo = before, ...ids] = typeof woken === 'number' ? [woken] : woken
     this.#upTo = upTo
     for (const id of ids) this.#remove(id)?.wake(before, true)
-    if (upTo >= this.#tellAt) {
+    if (upTo >= this.#notifyAt) {
       for (const one of this.#urgent) this.#wakeIfDue(one)
       this.#wakeSoon()
     }
@@ -144,13 +144,13 @@ export class AddonWakeUps implements WakeUps {
       this.#wakeIfDue(one)
     } else {
       this.#urgent.delete(one)
-      if (one.position >= one.tellAt) this.#wakeSoon()
+      if (one.position >= one.notifyAt) this.#wakeSoon()
     }
   }
 
   #wakeIfDue(one: Waiting): void {
     const { position } = one
-    if (position < one.tellAt || !this.#waiting.has(one.id)) return
+    if (position < one.notifyAt || !this.#waiting.has(one.id)) return
     this.stop(one)
     one.wake(position, false)
   }
@@ -160,10 +160,10 @@ export class AddonWakeUps implements WakeUps {
     this.#isWakingSoon = true
     setTimeout(() => {
       this.#isWakingSoon = false
-      this.#tellAt = Number.POSITIVE_INFINITY
+      this.#notifyAt = Number.POSITIVE_INFINITY
       for (const one of [...this.#waiting.values()]) {
         this.#wakeIfDue(one)
-        if (this.#waiting.has(one.id)) this.#tellAt = Math.min(this.#tellAt, one.tellAt)
+        if (this.#waiting.has(one.id)) this.#notifyAt = Math.min(this.#notifyAt, one.notifyAt)
       }
     }, IDLE_MS).unref()
   }

@@ -188,8 +188,12 @@ export function encodeState({ state, ...head }: SavedState): Uint8Array {
 }
 
 /** Returns a saved state as if its events had been read after this number of deletions. */
-export function renewedState(bytes: Uint8Array, head: SavedHead, forgettings: number): Uint8Array {
-  return withHead({ ...head, forgettings }, bytes.subarray(4 + lengthOf(bytes)))
+export function renewedState(
+  bytes: Uint8Array,
+  head: SavedHead,
+  deletionEpoch: number,
+): Uint8Array {
+  return withHead({ ...head, forgettings: deletionEpoch }, bytes.subarray(4 + lengthOf(bytes)))
 }
 
 /** Puts what is known of a state before its bytes. */

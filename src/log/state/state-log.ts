@@ -12,7 +12,7 @@ import {
 import { rejectTraced } from '../../base/rejection.js'
 import type { Engine } from '../../native/engine.js'
 import type { Session } from '../read/session.js'
-import type { Guard, NewValue, StateKind } from '../writer.js'
+import type { FencingToken, NewValue, StateKind } from '../writer.js'
 
 export interface StateEntry {
   readonly name: string
@@ -29,7 +29,10 @@ export interface FoundEntry {
 export type Setting = Pick<StateLog, 'set'>
 
 /** Sets values, all or none. */
-export type SetValues = (values: readonly NewValue[], guards: readonly Guard[]) => Promise<void>
+export type SetValues = (
+  values: readonly NewValue[],
+  fencingTokens: readonly FencingToken[],
+) => Promise<void>
 
 /** Decides, when a set is about to run, whether the existing value stays. */
 export type Unless = (present: Uint8Array) => Promise<boolean>
@@ -37,7 +40,7 @@ export type Unless = (present: Uint8Array) => Promise<boolean>
 /** Values that are set together, and wait for the ones before them. */
 interface Write {
   readonly values: readonly NewValue[]
-  readonly guards: readonly Guard[]
+  readonly fencingTokens: readonly FencingToken[]
   /** Only for a single value. */
   readonly unless?: Unless | undefined
   resolve(value?: PromiseLike<never>): void
@@ -94,25 +97,26 @@ export class StateLog {
     restsOn: number,
     unless?: Unless,
   ): Promise<void> {
-    return this.#queue({ values: [{ kind, name, value, restsOn }], guards: [], unless })
+    return this.#queue({ values: [{ kind, name, value, restsOn }], fencingTokens: [], unless })
   }
 
   /** Like `set`, for a call that was made before the store began to close. */
   setAccepted(value: NewValue): Promise<void> {
-    return this.#queue({ values: [value], guards: [] }, true)
+    return this.#queue({ values: [value], fencingTokens: [] }, true)
   }
 
   /** Sets values like `set`, all or none. A node rejects with an outdated decision if one of the fencing tokens does not hold. */
-  commit(values: readonly NewValue[], guards: readonly Guard[]): Promise<void> {
+  commit(values: readonly NewValue[], fencingTokens: readonly FencingToken[]): Promise<void> {
     if (values.length === 0) return Promise.resolve()
-    return this.#queue({ values, guards: this.hasRivals ? guards : [] })
+    return this.#queue({ values, fencingTokens: this.hasRivals ? fencingTokens : [] })
   }
 
   /** Returns a `set` that rejects with an outdated decision if another node has changed a value. */
-  guarded(guard: Guard | undefined): Setting {
-    if (guard === undefined || !this.hasRivals) return this
+  fenced(fencingToken: FencingToken | undefined): Setting {
+    if (fencingToken === undefined || !this.hasRivals) return this
     return {
-      set: (kind, name, value, restsOn) => this.commit([{ kind, name, value, restsOn }], [guard]),
+      set: (kind, name, value, restsOn) =>
+        this.commit([{ kind, name, value, restsOn }], [fencingToken]),
     }
   }
 
@@ -143,7 +147,7 @@ export class StateLog {
     { kind, name, value, restsOn }: NewValue,
   ): Promise<boolean> {
     try {
-      await this.guarded({ kind, name, value: present }).set(kind, name, value, restsOn)
+      await this.fenced({ kind, name, value: present }).set(kind, name, value, restsOn)
       return true
     } catch (error) {
       if (isOutdatedDecision(error)) return false
@@ -259,7 +263,7 @@ export class StateLog {
       const value = before ? before.value : ((await this.#native.stateGet(kind, name)) ?? undefined)
       if (value !== undefined && (await unless(value))) return undefined
       return this.hasRivals && before === undefined
-        ? { ...write, guards: [{ kind, name, value }] }
+        ? { ...write, fencingTokens: [{ kind, name, value }] }
         : write
     }
     for (const write of writes) {
@@ -278,7 +282,7 @@ export class StateLog {
     try {
       await this.#setValues(
         writes.flatMap(({ values }) => values),
-        writes.flatMap(({ guards }) => guards),
+        writes.flatMap(({ fencingTokens }) => fencingTokens),
       )
       for (const { resolve } of writes) resolve()
     } catch (thrown) {

@@ -6,13 +6,13 @@ import { SET_VALUES } from './calls.js'
 import type { SetValues } from './state-log.js'
 
 export function intoEngine(native: NativeStore): SetValues {
-  return (values, guards) =>
+  return (values, fencingTokens) =>
     native.stateSet(
       values.map(({ kind }) => kind),
       values.map(({ name }) => name),
       values.map(({ value }) => value),
       values.map(({ restsOn }) => restsOn),
-      guards,
+      fencingTokens,
     )
 }
 

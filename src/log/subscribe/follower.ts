@@ -48,7 +48,7 @@ export function presentStart(
 }
 
 /** Returns the position before everything that may come. */
-export function placeBefore(start: FollowStart): number | Checkpoint {
+export function checkpointBefore(start: FollowStart): number | Checkpoint {
   return typeof start === 'object' ? start.from - 1 : start
 }
 
@@ -67,7 +67,7 @@ export class Follower<E extends EventType> implements Waiting {
   readonly #request: ReadRequest<RecordedEvent<E>>
   readonly #signal: AbortSignal | undefined
   /** The position. A checkpoint to begin after is compared with the log by the first read. */
-  #place: number | Checkpoint
+  #checkpoint: number | Checkpoint
   /** Where to begin, if it was given by the first event. The first read compares it with the log. */
   #first: First | undefined
   /** Where to begin, until a server has said it. */
@@ -76,7 +76,7 @@ export class Follower<E extends EventType> implements Waiting {
    * The position after the batch that was given last, until the next one is asked for. From a server it is a checkpoint,
    * because the next answer may come from a store that was restored.
    */
-  #placeAfter: number | Checkpoint | undefined
+  #nextCheckpoint: number | Checkpoint | undefined
   #cursor: Cursor<RecordedEvent<E>> | undefined
   /** The parts of the batch that the cursor gives out, and the number of those that were given. */
   #parts: readonly BatchPart[] = []
@@ -85,7 +85,7 @@ export class Follower<E extends EventType> implements Waiting {
   #isLive = false
   #isClosed = false
   #keepsAlive = true
-  #tellAt = -1
+  #notifyAt = -1
   #isUrgent = false
   /** Ends the wait. */
   #endWait: ((hasEvents: boolean) => void) | undefined
@@ -103,10 +103,10 @@ export class Follower<E extends EventType> implements Waiting {
     const start = isThenable(given) ? session.native.newest() : given
     this.#starting = isThenable(given) ? given : undefined
     this.#first = typeof start === 'object' ? start : undefined
-    this.#place = placeBefore(start)
+    this.#checkpoint = checkpointBefore(start)
     const isEverything = filters.some((filter) => Object.keys(filter).length === 0)
     const request = eventRequest<E>(session, signal === undefined ? {} : { signal }, () => {
-      const window = { ...(this.#first ?? { after: this.#place }), follows: true }
+      const window = { ...(this.#first ?? { after: this.#checkpoint }), follows: true }
       return isEverything ? allSpec(window, undefined) : querySpec(filters, window, undefined)
     })
     this.#request = {
@@ -123,8 +123,8 @@ export class Follower<E extends EventType> implements Waiting {
 
   /** Everything that matches up to here was taken by the caller, or lies before the start. */
   get position(): number {
-    const place = positionOf(this.#place)
-    return this.#endWait === undefined ? place : Math.max(place, this.#session.wakeUps.upTo)
+    const position = positionOf(this.#checkpoint)
+    return this.#endWait === undefined ? position : Math.max(position, this.#session.wakeUps.upTo)
   }
 
   /** Whether the store receives what others write. */
@@ -137,8 +137,8 @@ export class Follower<E extends EventType> implements Waiting {
     return this.#isClosed || this.#session.closed || this.#signal?.aborted === true
   }
 
-  get tellAt(): number {
-    return this.#tellAt
+  get notifyAt(): number {
+    return this.#notifyAt
   }
 
   get isUrgent(): boolean {
@@ -158,19 +158,19 @@ export class Follower<E extends EventType> implements Waiting {
    */
   async next(idleEvents = 1): Promise<FollowedBatch<E> | undefined> {
     try {
-      if (this.#starting !== undefined) this.#place = await this.#starting
+      if (this.#starting !== undefined) this.#checkpoint = await this.#starting
       this.#starting = undefined
       while (!this.#isClosed && !this.#session.closed) {
         this.#signal?.throwIfAborted()
-        this.#place = this.#placeAfter ?? this.#place
-        this.#placeAfter = undefined
-        this.#tellAt = this.#isLive ? positionOf(this.#place) + idleEvents : -1
+        this.#checkpoint = this.#nextCheckpoint ?? this.#checkpoint
+        this.#nextCheckpoint = undefined
+        this.#notifyAt = this.#isLive ? positionOf(this.#checkpoint) + idleEvents : -1
         const hasEvents = !this.#isLive || (await this.#wait())
         const batch = hasEvents
           ? await this.#read()
           : { events: [], upTo: this.position, live: true }
         if (batch === undefined || this.isStopped) continue
-        if (batch.events.length > 0 || !batch.live || batch.upTo >= this.#tellAt) return batch
+        if (batch.events.length > 0 || !batch.live || batch.upTo >= this.#notifyAt) return batch
       }
       return undefined
     } catch (error) {
@@ -214,7 +214,7 @@ export class Follower<E extends EventType> implements Waiting {
   }
 
   #passTo(position: number): void {
-    if (position > positionOf(this.#place)) this.#place = position
+    if (position > positionOf(this.#checkpoint)) this.#checkpoint = position
   }
 
   wake(upTo: number, hasEvents: boolean, read?: NativeRead): void {
@@ -250,7 +250,7 @@ export class Follower<E extends EventType> implements Waiting {
     if (this.isStopped) return undefined
     this.#first = undefined
     const { upTo = this.position, checkpoint } = this.#parts[this.#given++] ?? {}
-    this.#placeAfter = (this.#session.isRemote && checkpoint) || upTo
+    this.#nextCheckpoint = (this.#session.isRemote && checkpoint) || upTo
     if (this.#gaps.length > 0) {
       this.missed.add(this.#gaps.filter(({ last }) => last <= upTo))
       this.#gaps = this.#gaps.filter(({ last }) => last > upTo)

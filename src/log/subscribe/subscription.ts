@@ -15,7 +15,7 @@ import type {
 } from '../../types/index.js'
 import { type Inspecting, shown, shownFilters } from '../read/inspection.js'
 import type { Session } from '../read/session.js'
-import { type FollowedBatch, Follower, placeBefore, presentStart } from './follower.js'
+import { checkpointBefore, type FollowedBatch, Follower, presentStart } from './follower.js'
 import { followedFilters, subscribeOptions } from './options.js'
 
 type Happening = 'caughtUp' | 'fellBehind'
@@ -40,7 +40,7 @@ export function subscribe<E extends EventType>(
   return new LogSubscription(
     follower,
     session,
-    isThenable(present) ? undefined : placeBefore(present),
+    isThenable(present) ? undefined : checkpointBefore(present),
   )
 }
 

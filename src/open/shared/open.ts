@@ -70,13 +70,13 @@ export async function openShared(
       },
       close: () => rpc.close().finally(() => blocking.close()),
     }
-    const parts = remoteContext(new Session(reader, upcast, path), queue, writer, {
+    const context = remoteContext(new Session(reader, upcast, path), queue, writer, {
       rpc,
       settings: appendSettingsOf(options),
       maxInFlightBytes: options.maxInFlightBytes || DEFAULT_IN_FLIGHT_BYTES,
       appendSync: (submission) => blocking.append(submission),
     })
-    return { ...parts, shared: { ...options, ...waiting, directory, node } }
+    return { ...context, shared: { ...options, ...waiting, directory, node } }
   } catch (error) {
     await rpc.close().catch(() => {})
     throw error

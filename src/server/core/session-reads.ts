@@ -62,7 +62,7 @@ export class SessionReads {
     const { session } = this.#open
     if (session.closed) return { events: 0, deletions: 0 }
     const { native } = session
-    return { events: native.newest() + 1, deletions: native.forgettings + native.expiries }
+    return { events: native.newest() + 1, deletions: native.deletionEpoch + native.expiries }
   }
 
   get isFollowing(): boolean {

@@ -79,17 +79,17 @@ export function entriesOf(text: string): {
     const [word = '', gap = '', token = '', name] = line.trim().split(/(\s+)/)
     if (word === '' || word.startsWith('#')) continue
     const right = PERMISSIONS.find((right) => right === word)
-    const place = `line ${index + 1}`
+    const location = `line ${index + 1}`
     // `echo "admin $TOKEN deployment-pipeline"` with an empty variable leaves a name alone, after two spaces.
     const isNameAlone = name === undefined && looksLikeName(token)
-    const noToken = `${place} seems to have a name but no token, as after an empty variable: put a token from 'openssl rand -hex 24' before the name`
+    const noToken = `${location} seems to have a name but no token, as after an empty variable: put a token from 'openssl rand -hex 24' before the name`
     if (right === undefined) {
-      mistakes.push(`${place} must begin with read, append or admin, as in 'append TOKEN shop'`)
+      mistakes.push(`${location} must begin with read, append or admin, as in 'append TOKEN shop'`)
     } else if (!TOKEN.test(token)) {
       mistakes.push(
-        `${place} must have a token of 16 to 512 letters, digits or ._~+/=- after the permission: 'openssl rand -hex 24' makes one`,
+        `${location} must have a token of 16 to 512 letters, digits or ._~+/=- after the permission: 'openssl rand -hex 24' makes one`,
       )
-    } else if (entries.has(token)) mistakes.push(`${place} has the token of an earlier line`)
+    } else if (entries.has(token)) mistakes.push(`${location} has the token of an earlier line`)
     else if (isNameAlone && gap.length > 1) mistakes.push(noToken)
     else {
       entries.set(token, right)

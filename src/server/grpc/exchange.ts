@@ -93,7 +93,8 @@ export class Exchange {
   /** Says how many bytes the call holds now. Throws if all calls together would hold too many. */
   hold(bytes: number): void {
     if (this.isOver || this.#reservation.growTo(bytes)) return
-    const problem = 'Too many large requests and responses are in progress: call again after a pause.'
+    const problem =
+      'Too many large requests and responses are in progress: call again after a pause.'
     throw overloaded(problem, this.shared.memory.used)
   }
 

@@ -74,8 +74,9 @@ export async function readPosted(body: Buffer): Promise<Posted> {
     }
   } catch (error) {
     if (!(error instanceof Mistake)) throw error
-    const place = error instanceof Misplaced ? ` in line ${error.line}, column ${error.column}` : ''
-    throw invalidArgument('body', `has a mistake${place}: ${error.message}`)
+    const location =
+      error instanceof Misplaced ? ` in line ${error.line}, column ${error.column}` : ''
+    throw invalidArgument('body', `has a mistake${location}: ${error.message}`)
   }
 }
 

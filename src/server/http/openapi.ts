@@ -7,7 +7,8 @@ import { ref, SCHEMAS, TEXT } from './schemas.js'
 const SESSION: Parameter = {
   name: 'Tetralog-Session',
   in: 'header',
-  description: "The value of this header in the last response. With it, no node responds with older state.",
+  description:
+    'The value of this header in the last response. With it, no node responds with older state.',
   schema: { type: 'string', pattern: '^[0-9]{1,16}\\.[0-9]{1,16}$' },
 }
 

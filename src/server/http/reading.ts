@@ -16,7 +16,7 @@ export const NDJSON = 'application/x-ndjson'
 export const JSON_TYPE = 'application/json'
 export const EVENT_STREAM = 'text/event-stream'
 
-type Place = number | Checkpoint
+type ResumePoint = number | Checkpoint
 
 export function wantsStream({ headers }: Exchange): boolean {
   return headers.accept?.toLowerCase().includes(EVENT_STREAM) ?? false
@@ -48,17 +48,17 @@ function filterOf(parameters: URLSearchParams): Filter {
   }
 }
 
-function placeOf(text: string | null, argument: string): Place | 'now' | undefined {
+function resumePointOf(text: string | null, argument: string): ResumePoint | 'now' | undefined {
   if (text === null) return undefined
   return text === 'now' ? text : checkWindow.after(numberOrText(text), argument)
 }
 
-const seenAt = (place: Place | 'now' | undefined): number =>
-  place === undefined || place === 'now' || place === '' ? -1 : positionOf(place)
+const seenAt = (point: ResumePoint | 'now' | undefined): number =>
+  point === undefined || point === 'now' || point === '' ? -1 : positionOf(point)
 
 export async function readEvents({ store, exchange, parameters }: Call): Promise<void> {
   const filter = filterOf(parameters)
-  const start = placeOf(parameters.get('after'), 'after')
+  const start = resumePointOf(parameters.get('after'), 'after')
   const before = countOf(parameters, 'before') ?? Number.POSITIVE_INFINITY
   const backwards = flagOf(parameters, 'backwards')
   let limit = countOf(parameters, 'limit')
@@ -87,8 +87,11 @@ export async function followEvents(call: Call): Promise<void> {
   }
   const filter = filterOf(parameters)
   // A browser that comes back asks for the same address, so the header has to win.
-  const resumed = placeOf(String(exchange.headers['last-event-id'] ?? '') || null, 'Last-Event-ID')
-  let after = resumed ?? placeOf(parameters.get('after'), 'after') ?? -1
+  const resumed = resumePointOf(
+    String(exchange.headers['last-event-id'] ?? '') || null,
+    'Last-Event-ID',
+  )
+  let after = resumed ?? resumePointOf(parameters.get('after'), 'after') ?? -1
   let left = countOf(parameters, 'limit') ?? Number.POSITIVE_INFINITY
   await exchange.session?.beforeRead(seenAt(after))
   if (call.stopping.aborted) throw stopping()

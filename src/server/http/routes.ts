@@ -34,16 +34,16 @@ const json = (description: string, schema: Schema): Answer => ({
 })
 
 const parameter =
-  (place: Parameter['in']) =>
+  (location: Parameter['in']) =>
   (name: string, schema: Schema, description: string): Parameter => ({
     name,
-    in: place,
+    in: location,
     description,
     schema,
   })
 const [query, inPath, header] = [parameter('query'), parameter('path'), parameter('header')]
 
-const PLACE: Schema = { type: 'string', pattern: '^(-?[0-9]+|[0-9]{16}:[0-9a-f]{16}|now)?$' }
+const AFTER: Schema = { type: 'string', pattern: '^(-?[0-9]+|[0-9]{16}:[0-9a-f]{16}|now)?$' }
 const LIMIT = query('limit', COUNT, 'The maximum number of results. Default: all.')
 const CONSUMER = inPath('name', nameOf(256), 'The name of the consumer.')
 const NO_CONSUMER = { 404: 'No consumer has this name.' }
@@ -77,7 +77,11 @@ export const ROUTES: readonly Route[] = [
         { type: 'string', pattern: '^(-?[0-9]+|any|none|exists)$' },
         'The version that the entity must have, or any, none or exists.',
       ),
-      header('Idempotency-Key', nameOf(MAX_KEY_LENGTH), 'Makes retries safe: appends with the same key are stored once.'),
+      header(
+        'Idempotency-Key',
+        nameOf(MAX_KEY_LENGTH),
+        'Makes retries safe: appends with the same key are stored once.',
+      ),
     ],
     body: {
       required: true,
@@ -112,7 +116,7 @@ export const ROUTES: readonly Route[] = [
       query('fact', listOf(TEXT), 'One of these facts.'),
       query('scope', listOf(TEXT), "One of these scopes. 'a/*' includes the scopes below 'a'."),
       query('tag', listOf(TEXT), 'All of these tags.'),
-      query('after', PLACE, 'The last position or checkpoint that was read before, or now.'),
+      query('after', AFTER, 'The last position or checkpoint that was read before, or now.'),
       query('before', COUNT, 'Only smaller positions. Not for streams.'),
       query('asOf', COUNT, 'Up to this position, which the log must have. Not for streams.'),
       LIMIT,

@@ -20,7 +20,7 @@ use crate::segment::SegmentHeader;
 const PIECE: usize = 1 << 20;
 /// Bytes after which the file is synced. One large sync would hold up those of appends.
 const SYNC_BYTES: u64 = 4 << 20;
-/// Removed events after which a frame of their own ends. The stub of one is read together with those of the
+/// Purged events after which a frame of their own ends. The stub of one is read together with those of the
 /// others.
 const TOGETHER: usize = 1024;
 

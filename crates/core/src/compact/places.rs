@@ -1,4 +1,4 @@
-//! Chooses the removed events of which a record stays, because something depends on it. From these few one
+//! Chooses the purged events of which a record stays, because something depends on it. From these few one
 //! can tell of each entity what was hidden, and by whom.
 //!
 //! - The first and the newest event of an entity: its states and its next event depend on them.
@@ -118,7 +118,7 @@ pub(super) fn places(
     Ok(places)
 }
 
-/// The removed events of a segment that have a record, in groups by who has hidden them.
+/// The purged events of a segment that have a record, in groups by who has hidden them.
 struct Groups<'a> {
     index: &'a IndexFile,
     /// The group of each record.

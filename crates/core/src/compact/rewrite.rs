@@ -31,7 +31,7 @@ pub(crate) struct RemovalPlan {
     pub(crate) index: Arc<IndexFile>,
     /// Events that are removed, with those that were removed earlier.
     pub(crate) removed: RoaringBitmap,
-    /// Removed events of which a record stays.
+    /// Purged events of which a record stays.
     pub(crate) places: RoaringBitmap,
     /// Events that lose payload and metadata, or a part of these.
     pub(crate) redacted: RoaringBitmap,
@@ -40,7 +40,7 @@ pub(crate) struct RemovalPlan {
 }
 
 /// Writes neighbouring segments again, as one segment with the number of the last, in its next generation,
-/// and opens it. `unlinked` are the positions of removed events whose links no event needs any more.
+/// and opens it. `unlinked` are the positions of purged events whose links no event needs any more.
 pub(super) fn rewrite(
     shared: &Shared,
     view: &View,
@@ -98,7 +98,7 @@ struct Body {
     definitions: Vec<u8>,
     records: Vec<u8>,
     links: Vec<(usize, Hash)>,
-    /// Removed events without a record, counted from the first one that waits for the frame.
+    /// Purged events without a record, counted from the first one that waits for the frame.
     purged: Vec<PurgeStub>,
 }
 
@@ -258,7 +258,7 @@ impl<'a> Rewrite<'a> {
         Ok(())
     }
 
-    /// Adds the place of a removed event. If only a retention rule hides it, states may need to know its
+    /// Adds the place of a purged event. If only a retention rule hides it, states may need to know its
     /// fact.
     fn place(
         &mut self,
@@ -314,7 +314,7 @@ impl<'a> Rewrite<'a> {
         })
     }
 
-    /// The link of a removed event, or its beginning if no event needs the rest.
+    /// The link of a purged event, or its beginning if no event needs the rest.
     fn link_left(&self, position: u64, link: &Hash) -> Hash {
         let mut link = *link;
         if self.unlinked.contains(position) {
@@ -324,7 +324,7 @@ impl<'a> Rewrite<'a> {
     }
 }
 
-/// What remains of the id of a removed event. Zeros if the store made it.
+/// What remains of the id of a purged event. Zeros if the store made it.
 fn removed_id(old: &Segment, record: &Record<'_>) -> Result<[u8; 16]> {
     Ok(if record.kept == Kept::Place {
         *record.id

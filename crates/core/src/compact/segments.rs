@@ -24,7 +24,7 @@ use crate::progress::WorkCounter;
 use crate::query::redaction_saves;
 use crate::raw::RawStore;
 
-/// A segment with removed events of an older version is written again if at least one in so many of its events
+/// A segment with purged events of an older version is written again if at least one in so many of its events
 /// is one. They take more space than they need.
 const OLD_PLACES: u64 = 8;
 
@@ -94,10 +94,10 @@ pub(super) fn positions_of(index: &IndexFile) -> Positions {
     Positions::from_sorted(index.base()..index.base() + u64::from(index.count()))
 }
 
-/// What is known of the removed events of later segments.
+/// What is known of the purged events of later segments.
 #[derive(Debug, Default)]
 pub(super) struct After {
-    /// Removed events whose links no event needs any more.
+    /// Purged events whose links no event needs any more.
     unlinked: RoaringTreemap,
     places: Later,
 }
@@ -117,7 +117,7 @@ impl After {
         &self.unlinked
     }
 
-    /// The removed events without links, when these are removed from the segment before.
+    /// The purged events without links, when these are removed from the segment before.
     fn with(&self, index: &Arc<IndexFile>, removed: &RoaringBitmap) -> Result<RoaringTreemap> {
         let mut unlinked = self.unlinked.clone();
         add_unlinked(&mut unlinked, index, removed)?;
@@ -174,7 +174,7 @@ fn find(view: &View, part: &Part, task: Task<'_>) -> Result<Found> {
     Ok(Found { removed, redacted, rests })
 }
 
-/// Removed events that somebody has deleted since, and that still name their facts, or are stubs with all their names.
+/// Purged events that somebody has deleted since, and that still name their facts, or are stubs with all their names.
 fn telling_too_much(view: &View, part: &Part) -> Result<RoaringBitmap> {
     let erased =
         view.tombstones().erased.locals(&(part.base()..part.base() + u64::from(part.count())));

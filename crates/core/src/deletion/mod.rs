@@ -193,8 +193,9 @@ pub(crate) fn undo(view: &View, id: [u8; 16], finals: usize, pace: Pace<'_>) -> 
             undone.insert(block.id);
         } else if let (true, Removal::Expire(rule)) = (block.id == id, &block.removal) {
             let rule = Hider::parse(rule).name;
-            let reason =
-                format!("is what the retention rule '{rule}' has hidden, and that cannot be undone");
+            let reason = format!(
+                "is what the retention rule '{rule}' has hidden, and that cannot be undone"
+            );
             return Err(Error::invalid(Argument::DeletionId, reason));
         } else if block.id == id && !undone.contains(&id) {
             if nth < finals {

@@ -54,11 +54,11 @@ pub(crate) struct PurgeStubs<'a> {
     /// Number of frames that the frame stands for, itself included.
     pub(crate) frames: u64,
     purged: Places<'a>,
-    /// Removed events that end an append.
+    /// Purged events that end an append.
     ends: Places<'a>,
-    /// Removed events with a whole link.
+    /// Purged events with a whole link.
     linked: Places<'a>,
-    /// Removed events whose caller gave an id, and those whose id is a derived one.
+    /// Purged events whose caller gave an id, and those whose id is a derived one.
     named: Places<'a>,
     derived: Places<'a>,
     links: &'a [u8],

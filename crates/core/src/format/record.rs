@@ -24,7 +24,7 @@ const DISTANCE_AT: usize = LINK_AT + 32;
 const FLAGS_AT: usize = DISTANCE_AT + 4;
 const FIXED_LEN: usize = FLAGS_AT + 1;
 
-/// Bytes that remain of the link of a removed event, for checkpoints, where no event follows it.
+/// Bytes that remain of the link of a purged event, for checkpoints, where no event follows it.
 pub(crate) const LINK_REMAINS: usize = 8;
 
 /// Whether only the first bytes of a link remain, because its event was removed.
@@ -338,7 +338,7 @@ pub(crate) fn mark_redacted(record: &mut [u8]) {
     mark(record, FLAG_REDACTED);
 }
 
-/// Marks an encoded record as what remains of a removed event.
+/// Marks an encoded record as the stub of a purged event.
 pub(crate) fn mark_removed(record: &mut [u8]) {
     mark(record, FLAG_REMOVED);
 }

@@ -303,7 +303,7 @@ impl Part {
         Ok(self.places()? | self.purged()?)
     }
 
-    /// Removed events of which a record is left. They are indexed without a fact, and no other event is.
+    /// Purged events of which a record is left. They are indexed without a fact, and no other event is.
     pub(crate) fn places(&self) -> Result<RoaringBitmap> {
         if !self.segment().header.is_compacted {
             return Ok(RoaringBitmap::new());
@@ -312,7 +312,7 @@ impl Part {
         Ok(intersect::intersection(&[self.with(&Criterion::Fact(&nothing))?], 0..self.count()))
     }
 
-    /// Removed events without a record.
+    /// Purged events without a record.
     pub(crate) fn purged(&self) -> Result<RoaringBitmap> {
         if !self.segment().header.is_thinned {
             return Ok(RoaringBitmap::new());
@@ -337,7 +337,7 @@ impl Part {
         }
     }
 
-    /// Numbers of removed events in a thinned segment.
+    /// Numbers of purged events in a thinned segment.
     pub(crate) fn removed_count(&self) -> RemovedCount {
         match self {
             Self::Tail(tail) => tail.removed_count(),

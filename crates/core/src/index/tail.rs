@@ -56,7 +56,7 @@ pub(crate) fn keys_of(
 ) -> Result<()> {
     let tags = record.tags().map(|tag| segment.string(tag)).collect::<Result<Vec<_>>>()?;
     let tags: Vec<&str> = tags.iter().map(AsRef::as_ref).collect();
-    // Removed events are indexed without a fact, and no other event is.
+    // Purged events are indexed without a fact, and no other event is.
     let is_removed = record.kept == Kept::Place;
     let fact = if is_removed { Cow::default() } else { segment.string(record.fact)? };
     use_keys(&EventKeys {
@@ -121,7 +121,7 @@ impl TailEntity {
     }
 }
 
-/// The length of a removed event's clock, which has none.
+/// The length of a purged event's clock, which has none.
 const NO_CLOCK: u8 = u8::MAX;
 
 /// Clocks, one after the other.
@@ -137,7 +137,7 @@ impl Clocks {
         self.lengths.push(clock.len() as u8);
     }
 
-    /// Adds removed events.
+    /// Adds purged events.
     fn push_none(&mut self, count: u32) {
         self.lengths.resize(self.lengths.len() + count as usize, NO_CLOCK);
     }

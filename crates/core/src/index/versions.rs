@@ -1,5 +1,5 @@
 //! The versions of an entity's events in a part. They have gaps where a compaction has left no record of
-//! removed events.
+//! purged events.
 
 use crate::codec::{Reader, put_varint};
 

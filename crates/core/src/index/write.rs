@@ -71,7 +71,7 @@ pub(super) fn put_tombstone_offsets(
     Ok(start..out.position())
 }
 
-/// The clocks of a zone. A removed event gets that of a neighbour, so that it widens no zone. Empty if all
+/// The clocks of a zone. A purged event gets that of a neighbour, so that it widens no zone. Empty if all
 /// events were removed; then the zone before goes on.
 fn without_gaps<'c>(clocks: &[Option<&'c [u8]>]) -> Vec<&'c [u8]> {
     let Some(mut last) = clocks.iter().flatten().copied().next() else { return Vec::new() };

@@ -62,7 +62,7 @@ pub(super) fn pack(
 ) -> Result<()> {
     let (position, segment) = (stamp.position, stored.0);
     if stored.2.kept == Kept::Place {
-        // A removed event is hidden, unless the frame that hides it was lost.
+        // A purged event is hidden, unless the frame that hides it was lost.
         return Ok(());
     }
     as_seen(view, position, stored, |bytes, record, is_redacted| {

@@ -171,7 +171,7 @@ impl ReadSpec {
         let (backwards, follows, self_contained) = (
             flags & spec_flag::BACKWARDS != 0,
             flags & spec_flag::FOLLOWS != 0,
-            flags & spec_flag::WHOLE != 0,
+            flags & spec_flag::SELF_CONTAINED != 0,
         );
         Ok(Self {
             subject,

@@ -3,7 +3,7 @@
 use hashbrown::HashSet;
 
 use crate::error::Result;
-use crate::layouts::{packed, string_row, supplement};
+use crate::layouts::{packed, string_row, string_table};
 use crate::segment::Segment;
 
 /// Collects what the events of a batch refer to.
@@ -61,9 +61,9 @@ impl StringTable {
                 (string_row::LENGTH, &length.to_le_bytes()),
             ]));
         }
-        out.extend_from_slice(&packed::<{ supplement::BYTES }>(&[
-            (supplement::STRING_COUNT, &(self.rows.len() as u32).to_le_bytes()),
-            (supplement::START, &start.to_le_bytes()),
+        out.extend_from_slice(&packed::<{ string_table::BYTES }>(&[
+            (string_table::STRING_COUNT, &(self.rows.len() as u32).to_le_bytes()),
+            (string_table::START, &start.to_le_bytes()),
         ]));
     }
 }

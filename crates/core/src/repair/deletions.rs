@@ -254,7 +254,7 @@ impl Plan {
         Ok(true)
     }
 
-    /// A deletion of removed events whose own one is lost.
+    /// A deletion of purged events whose own one is lost.
     fn deletion_of(&self, positions: &Positions) -> Result<Tombstone> {
         let store = self.open_changed(&Unobserved)?;
         let emptied = store.with_view(|view| {

@@ -10,9 +10,9 @@ use crate::host::Host;
 pub(crate) const HEADER_PAGE: u64 = 4096;
 /// First bytes of every segment.
 const MAGIC: [u8; 8] = *b"TETRALOG";
-/// Feature: content was removed from the file, and some records are what remains of removed events.
+/// Feature: content was removed from the file, and some records are purge stubs.
 const COMPACTED: u64 = 1;
-/// Feature: removed events may have no record, or one that names their facts, and the file may stand for
+/// Feature: purged events may have no record, or one that names their facts, and the file may stand for
 /// several segments.
 const THINNED: u64 = 2;
 /// Feature: a repair has written the file, which may have stubs of lost events.
@@ -41,7 +41,7 @@ pub(crate) struct SegmentHeader {
     pub(crate) created_us: u64,
     /// Whether content of events was removed from the file.
     pub(crate) is_compacted: bool,
-    /// Whether removed events may have no record, or one that names their facts.
+    /// Whether purged events may have no record, or one that names their facts.
     pub(crate) is_thinned: bool,
     /// Whether the file may have stubs of lost events, and frames whose time is an estimate.
     pub(crate) is_salvaged: bool,

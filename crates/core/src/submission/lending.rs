@@ -3,7 +3,7 @@
 use super::{Durability, TOKEN_MASK, set_length};
 use crate::codec::{patch, u16_at};
 use crate::host::Host;
-use crate::layouts::{append, append_flag, durability, packed, stamp};
+use crate::layouts::{append, append_flag, durability, packed, retry_header};
 use crate::options::StoreOptions;
 
 /// The inputs of a retry header.
@@ -16,7 +16,7 @@ pub(crate) struct RetryContext<'a> {
 }
 
 impl RetryContext<'_> {
-    fn retry_header(&self) -> [u8; stamp::BYTES] {
+    fn retry_header(&self) -> [u8; retry_header::BYTES] {
         let mut random = [0; 8];
         self.host.random(&mut random);
         let token = u64::from_le_bytes(random) & TOKEN_MASK;
@@ -26,10 +26,13 @@ impl RetryContext<'_> {
             Durability::None => durability::NONE,
         };
         packed(&[
-            (stamp::MARK, &(token as f64).to_le_bytes()),
-            (stamp::FROM, &(self.from as f64).to_le_bytes()),
-            (stamp::MAX_PAYLOAD_BYTES, &(self.options.max_payload_bytes as u32).to_le_bytes()),
-            (stamp::DURABILITY, &[durability]),
+            (retry_header::TOKEN, &(token as f64).to_le_bytes()),
+            (retry_header::FROM, &(self.from as f64).to_le_bytes()),
+            (
+                retry_header::MAX_PAYLOAD_BYTES,
+                &(self.options.max_payload_bytes as u32).to_le_bytes(),
+            ),
+            (retry_header::DURABILITY, &[durability]),
         ])
     }
 }
@@ -42,13 +45,13 @@ pub(crate) fn is_repeated(bytes: &[u8]) -> bool {
 /// Copies a packed append with another sequence number, and with a retry header if it has none.
 pub(crate) fn lend(bytes: &[u8], sequence: u32, retry_context: &RetryContext<'_>) -> Vec<u8> {
     let flags = u16_at(bytes, append::FLAGS);
-    let has_retry_header = flags & append_flag::STAMPED != 0;
+    let has_retry_header = flags & append_flag::HAS_RETRY_HEADER != 0;
     let mut lent = if has_retry_header {
         bytes.to_vec()
     } else {
         [bytes, &retry_context.retry_header()].concat()
     };
-    patch(&mut lent, append::FLAGS, &(flags | append_flag::STAMPED).to_le_bytes());
+    patch(&mut lent, append::FLAGS, &(flags | append_flag::HAS_RETRY_HEADER).to_le_bytes());
     patch(&mut lent, append::SEQUENCE, &sequence.to_le_bytes());
     set_length(&mut lent);
     lent

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 
-use tetralog_core::layouts::{self, append_flag, stamp};
+use tetralog_core::layouts::{self, append_flag, retry_header};
 use tetralog_core::{AppendOptions, Expected, Outcome, OutcomeSink, Receipt, Store, set_length};
 
 use crate::common::{append, event, packed, small};
@@ -12,10 +12,10 @@ use crate::common::{append, event, packed, small};
 fn with_retry_header(entity: &str, token: u32, is_repeated: bool) -> Vec<u8> {
     let options = AppendOptions { expected: Some(Expected::None), ..AppendOptions::default() };
     let mut bytes = packed(&[event(entity, "made", b""), event(entity, "paid", b"")], &options);
-    let flags = append_flag::STAMPED | if is_repeated { append_flag::REPEATED } else { 0 };
+    let flags = append_flag::HAS_RETRY_HEADER | if is_repeated { append_flag::REPEATED } else { 0 };
     bytes[layouts::append::FLAGS] |= flags as u8;
     let token = f64::from(token).to_le_bytes();
-    bytes.extend(layouts::packed::<{ stamp::BYTES }>(&[(stamp::MARK, &token)]));
+    bytes.extend(layouts::packed::<{ retry_header::BYTES }>(&[(retry_header::TOKEN, &token)]));
     set_length(&mut bytes);
     bytes
 }

@@ -86,7 +86,7 @@ pub(crate) fn from_part(
     Ok(KeyFile::open(fs, &path, header.store_id, family, positions))
 }
 
-/// Calls `each` with the hashes of the ids of removed events, which only the log has, and the events' local
+/// Calls `each` with the hashes of the ids of purged events, which only the log has, and the events' local
 /// numbers.
 fn each_removed_id(part: &IndexFile, mut each: impl FnMut(u64, u32) -> Result<()>) -> Result<()> {
     for (first, offset) in part.blocks()? {

@@ -36,7 +36,7 @@ pub(super) fn describe(survey: &mut Survey, indexes: &[Arc<IndexFile>]) {
     let mut lacking = HashMap::new();
     for position in survey.positions() {
         let Some(record) = survey.record(position) else { continue };
-        // The index has no fact for a removed event.
+        // The index has no fact for a purged event.
         for reference in references(&record).filter(|one| survey.source.text(*one).is_none()) {
             let known = lacking.entry(reference).or_insert(position);
             if !record.is_removed() && survey.record(*known).is_some_and(|one| one.is_removed()) {
