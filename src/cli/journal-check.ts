@@ -48,11 +48,11 @@ interface Step {
 
 const VERDICTS: Readonly<Record<Verdict, string>> = {
   fits: 'it fits',
-  ahead: 'it has what the journal has lost',
-  differs: 'it has applied other items than the journal has',
-  behind: 'the items that it needs are pruned',
-  elsewhere: 'its place is in another journal of this store',
-  foreign: 'it is of another store',
+  ahead: 'it has entries that the journal has lost',
+  differs: 'it has applied entries that differ from the journal',
+  behind: 'the entries that it needs are pruned',
+  elsewhere: 'it follows another journal of this store',
+  foreign: 'it belongs to another store',
 }
 
 /** Returns the journal for a command, with calls that end in time or with a signal. */
@@ -95,7 +95,7 @@ export function check(call: Checking, words: readonly string[]): Promise<number 
       ...(unread.length > 0
         ? [
             {
-              step: 'Check again with the copies that could not be read: one of them may be further',
+              step: 'Check again with the copies that could not be read: one of them may be further ahead',
             },
           ]
         : []),
@@ -105,21 +105,23 @@ export function check(call: Checking, words: readonly string[]): Promise<number 
     if (terminal.isTable) {
       const name = journal.label === undefined ? 'The journal' : `The journal ${journal.label}`
       const pruned = first > 1 ? '; those before are pruned' : ''
-      const whole = fault === undefined && last > 0 ? ', and is whole' : ''
+      const whole = fault === undefined && last > 0 ? ', and is intact' : ''
       await terminal.say(
         last === 0
           ? `${name} is empty`
-          : `${name} has ${first === last ? `item ${last}` : `the items ${first} to ${last}`}${whole}${pruned}`,
+          : `${name} has ${first === last ? `entry ${last}` : `entries ${first} to ${last}`}${whole}${pruned}`,
       )
       if (fault !== undefined)
         await terminal.say(`${fault.kind === 'newer' ? 'unread' : 'damaged'}: ${fault.message}`)
       for (const copy of copies) {
-        const place = `${copy.running ? 'runs' : 'stands'} at item ${copy.item}, with ${counted(copy.events, 'event', 'events')}${copy.forgettings > 0 ? ` and ${counted(copy.forgettings, 'deletion', 'deletions')}` : ''}`
+        const status = `${copy.running ? 'runs' : 'is'} at entry ${copy.item}, with ${counted(copy.events, 'event', 'events')}${copy.forgettings > 0 ? ` and ${counted(copy.forgettings, 'deletion', 'deletions')}` : ''}`
         const mark =
           copy === furthest && copies.length > 1
-            ? `. No ${copies.every(isIntact) ? '' : 'better '}copy is further`
+            ? `. No ${copies.every(isIntact) ? '' : 'better '}copy is further ahead`
             : ''
-        await terminal.say(`${copy.name} ${place}: ${VERDICTS[copy.verdict]}${flawOf(copy)}${mark}`)
+        await terminal.say(
+          `${copy.name} ${status}: ${VERDICTS[copy.verdict]}${flawOf(copy)}${mark}`,
+        )
       }
       for (const { name, error } of unread) await terminal.say(`${name} cannot be read: ${error}`)
       for (const { step, command } of next) {
@@ -152,8 +154,8 @@ export function check(call: Checking, words: readonly string[]): Promise<number 
 function readCopy(call: Checking, name: string): Promise<Found> {
   const own = { ...call, words: [name], values: isServerUrl(name) ? call.values : {} }
   return withReader(own, async (store) => {
-    const place = await savedIndexOf(store)
-    if (place === undefined) throw new Error('it is no node of a cluster, and no backup of one')
+    const appliedIndex = await savedIndexOf(store)
+    if (appliedIndex === undefined) throw new Error('it is not a cluster node or a backup of one')
     const node = await runningNode(store)
     const { ok, damage } = await store.verify({
       signal: call.signal,
@@ -164,9 +166,9 @@ function readCopy(call: Checking, name: string): Promise<Found> {
       position: event.position,
       link: Buffer.from(event.link).toString('hex', 0, 8),
     }
-    const [item, events] = [Math.max(place.n, node?.item ?? 0), (await store.head()) + 1]
+    const [item, events] = [Math.max(appliedIndex.n, node?.item ?? 0), (await store.head()) + 1]
     const { native } = contextOf(store, 'stats').session
-    const extent = { events, forgettings: native.forgettings + native.expiries }
+    const extent = { events, forgettings: native.deletionEpoch + native.expiries }
     const health = {
       running: node !== undefined,
       isBackup: !isServerUrl(name) && !existsSync(join(name, NODE_FILE)),
@@ -174,7 +176,7 @@ function readCopy(call: Checking, name: string): Promise<Found> {
         damage[0] && `${damage[0].file ?? `segment ${damage[0].segment}`}: ${damage[0].reason}`,
       hasLosses: !(await isComplete(store)),
     }
-    return { name, store: store.id, place, item, newest, ...extent, ...health }
+    return { name, store: store.id, appliedIndex, item, newest, ...extent, ...health }
   })
 }
 
@@ -184,7 +186,7 @@ const isFit = (copy: Assessed): boolean => copy.verdict === 'fits' && isIntact(c
 
 function flawOf({ damage, hasLosses }: Found): string {
   if (damage !== undefined) return `, but it is damaged (${damage})`
-  return hasLosses ? ', but it has lost values or events with damage' : ''
+  return hasLosses ? ', but it has lost values or events to damage' : ''
 }
 
 /**
@@ -211,7 +213,7 @@ function replacing(copy: Assessed, source: string): Step {
     }
   }
   return {
-    step: `${running ? `Stop ${name}, move its directory` : `Move ${name}`} away, and make it anew${isServerUrl(name) ? ', on its machine' : ''}`,
+    step: `${running ? `Stop ${name}, move its directory` : `Move ${name}`} away, and clone it again${isServerUrl(name) ? ', on its machine' : ''}`,
     command: `tetralog clone ${source} ${directoryOf(copy)}`,
   }
 }
@@ -278,12 +280,12 @@ function stepsOf(
       !copy.isBackup &&
       isIntact(copy) &&
       isIntact(furthest) &&
-      copy.place.chain === furthest.place.chain &&
+      copy.appliedIndex.chain === furthest.appliedIndex.chain &&
       copy.item === furthest.item &&
       isSameExtent(copy, furthest)
     steps.push(
       isSame
-        ? { step: `Start ${copy.name} with the new journal: it stands at the same item` }
+        ? { step: `Start ${copy.name} with the new journal: it is at the same entry` }
         : replacing(copy, furthest.isBackup ? 'URL_OF_A_NODE' : shellWord(furthest.name)),
     )
   }

@@ -91,7 +91,7 @@ async function putFirst(
   if (first === undefined)
     throw unavailable(
       journal,
-      'it has no items, but refuses the first one. If it was emptied, use a new name',
+      'it has no entries, but refuses the first one. If it was emptied, use a new name',
     )
   return first
 }
@@ -116,7 +116,7 @@ export async function findAppliedIndex(own: Joining): Promise<AppliedIndex> {
   const { journal, native, store, id } = own
   const log = await describe(native)
   const first = await readFirst(journal)
-  const { beginning, author, place } = first ?? (await begin(own, log, undefined))
+  const { beginning, author, appliedIndex } = first ?? (await begin(own, log, undefined))
   const isSame = beginning.events === log.events && beginning.forgettings === log.forgettings
   // A node whose applied index was lost has a part of what a journal has, if that began with nothing.
   const fits =
@@ -129,21 +129,21 @@ export async function findAppliedIndex(own: Joining): Promise<AppliedIndex> {
     if (beginning.store !== store)
       throw ofAnother(
         journal,
-        `is that of the store ${beginning.store}, and ${own.directory} has the store ${store}`,
+        `belongs to the store ${beginning.store}, and ${own.directory} has the store ${store}`,
       )
     throw behind(
       journal,
       1,
-      `has no place for the copy in ${own.directory}, which is no node of it, or has lost its place with damage`,
+      `does not match the copy in ${own.directory}, which is not one of its nodes, or has lost its applied index to damage`,
     )
   }
   await native.begin(
     beginning.events,
     beginning.forgettings,
-    stringifyJson(place),
+    stringifyJson(appliedIndex),
     beginning.isEmpty,
   )
-  return place
+  return appliedIndex
 }
 
 /** Begins a journal that is empty with a store as it is. `before` is its applied index in the journal that it had. */
@@ -160,8 +160,8 @@ export async function beginAnew(
       `is not empty. ${nameOf(journal)} stays as it is: give the new one a name that was never used`,
     )
   }
-  await native.begin(log.events, log.forgettings, stringifyJson(first.place), false)
-  return first.place
+  await native.begin(log.events, log.forgettings, stringifyJson(first.appliedIndex), false)
+  return first.appliedIndex
 }
 
 async function begin(
@@ -183,12 +183,12 @@ export async function restoredAppliedIndex(
 ): Promise<AppliedIndex | undefined> {
   const [item] = await journal.read(0, FIRST_ITEM)
   if (item?.n !== 1) return undefined
-  const { beginning, place } = bootstrapEntryOf(journal, item.item)
-  if (place.journal === own.journal) return undefined
+  const { beginning, appliedIndex } = bootstrapEntryOf(journal, item.item)
+  if (appliedIndex.journal === own.journal) return undefined
   if (beginning.store !== store)
     throw ofAnother(
       journal,
-      `is that of the store ${beginning.store}, and this node has the store ${store}`,
+      `belongs to the store ${beginning.store}, and this node has the store ${store}`,
     )
   const { events, forgettings } = await describe(native)
   if (
@@ -198,9 +198,9 @@ export async function restoredAppliedIndex(
   ) {
     throw ofAnother(
       journal,
-      `was begun anew from a copy with ${beginning.events} ${beginning.events === 1 ? 'event' : 'events'}, which stood elsewhere than this one with ${events}`,
+      `was restored from a copy with ${beginning.events} ${beginning.events === 1 ? 'event' : 'events'}, whose state differs from this one with ${events}`,
     )
   }
-  await native.begin(events, forgettings, stringifyJson(place), false)
-  return place
+  await native.begin(events, forgettings, stringifyJson(appliedIndex), false)
+  return appliedIndex
 }

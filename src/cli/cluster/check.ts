@@ -17,7 +17,7 @@ import type { Journal, JournalItem, Progress } from '../../types/index.js'
 /** Reads in a row that may bring nothing although the journal has more, as those of a replica that lags. */
 const MOST_EMPTY_READS = 20
 /** Offsets in a change; docs/format.md has its layout. */
-const [FORGETTINGS_AT, LAST_LINK_AT, STRINGS_AT] = [8, 56, 64]
+const [DELETION_EPOCH_AT, LAST_LINK_AT, STRINGS_AT] = [8, 56, 64]
 const ID_BYTES = 16
 
 /**
@@ -32,7 +32,7 @@ export interface Extent {
 /** The facts about a copy. They are read before the journal, so that a node that runs cannot seem to be ahead. */
 export interface Copy extends Extent {
   readonly store: string
-  readonly place: AppliedIndex
+  readonly appliedIndex: AppliedIndex
   /** The last item that it is known to have applied, which a node that runs may not have saved. */
   readonly item: number
   /** Its newest event that is not hidden, with the first 8 bytes of its link in hex. */
@@ -79,7 +79,7 @@ export async function checkJournal(
     if (empty >= MOST_EMPTY_READS)
       throw unavailable(
         journal,
-        `its last item is ${last}, but it does not give item ${walk.n + 1}`,
+        `its last entry is ${last}, but it does not return entry ${walk.n + 1}`,
       )
     if (empty > 0) await wait(empty)
     if (await isOvertaken(journal, walk.n, items)) {
@@ -134,7 +134,7 @@ class Walk {
   take(one: JournalItem): void {
     this.first ||= one.n
     if (this.n > 0 && one.n !== this.n + 1) {
-      const message = `item ${this.n + 1} is missing: the next one is ${one.n}`
+      const message = `entry ${this.n + 1} is missing: the next one is ${one.n}`
       this.fault = { kind: 'missing', item: this.n + 1, message }
       return
     }
@@ -149,10 +149,10 @@ class Walk {
   #follow(one: JournalItem): Fault | undefined {
     const { n } = one
     if (n === 1) {
-      const { beginning, place } = bootstrapEntryOf(this.#journal, one.item)
+      const { beginning, appliedIndex } = bootstrapEntryOf(this.#journal, one.item)
       this.beginning = beginning
       this.#extent = beginning
-      this.#chain = chainAt(place)
+      this.#chain = chainAt(appliedIndex)
     } else {
       const item = decodeItem(one.item)
       if (this.#chain === undefined && item === 'stray') return undefined
@@ -163,7 +163,7 @@ class Walk {
         const end = endOf(change.bytes)
         if (end === undefined) {
           const from = typeof item === 'string' ? n : n - item.part
-          const what = from === n ? `item ${n}` : `one of the items ${from} to ${n}`
+          const what = from === n ? `entry ${n}` : `one of the entries ${from} to ${n}`
           return {
             kind: 'changed',
             item: from,
@@ -176,7 +176,8 @@ class Walk {
       this.#chain = chain
     }
     for (const copy of this.#copies) {
-      if (copy.place.n === n && copy.place.hash !== hashOf(one.item)) this.#differ(copy, n)
+      if (copy.appliedIndex.n === n && copy.appliedIndex.hash !== hashOf(one.item))
+        this.#differ(copy, n)
     }
     return undefined
   }
@@ -186,7 +187,8 @@ class Walk {
     const { journal = '', chain = '', part = 0 } = typeof item === 'string' ? {} : item
     this.#isCut = part > 0
     for (const copy of this.#copies) {
-      if (copy.place.n === n - 1 && copy.place.chain !== chain) this.#differ(copy, n - 1)
+      if (copy.appliedIndex.n === n - 1 && copy.appliedIndex.chain !== chain)
+        this.#differ(copy, n - 1)
     }
     const parts = Array.from({ length: part }, () => new Uint8Array())
     return { ...chainAt({ journal, n: n - 1, hash: chain, chain }), parts }
@@ -198,14 +200,18 @@ class Walk {
 
   verdictOf(copy: Copy): Verdict {
     const { beginning } = this
-    const { place, events, forgettings } = copy
+    const { appliedIndex, events, forgettings } = copy
     if (beginning !== undefined && beginning.store !== copy.store) return 'foreign'
-    if (this.#chain !== undefined && this.#chain.place.journal !== place.journal) {
-      const ofJournal = this.#copies.find((one) => one.place.journal === this.#chain?.place.journal)
+    if (this.#chain !== undefined && this.#chain.appliedIndex.journal !== appliedIndex.journal) {
+      const ofJournal = this.#copies.find(
+        (one) => one.appliedIndex.journal === this.#chain?.appliedIndex.journal,
+      )
       if (ofJournal !== undefined && ofJournal.store !== copy.store) return 'foreign'
-      return beginning?.from === place.chain && isSameExtent(beginning, copy) ? 'fits' : 'elsewhere'
+      return beginning?.from === appliedIndex.chain && isSameExtent(beginning, copy)
+        ? 'fits'
+        : 'elsewhere'
     }
-    if (place.n + 1 < this.first) return 'behind'
+    if (appliedIndex.n + 1 < this.first) return 'behind'
     if (this.#differences.has(copy)) return 'differs'
     const own = this.#extent ?? copy
     return copy.item > this.n || events > own.events || forgettings > own.forgettings
@@ -221,7 +227,7 @@ class Walk {
       return {
         kind: 'changed',
         item,
-        message: `item ${item} or one before it has changed: a copy has applied another one`,
+        message: `entry ${item} or one before it has changed: a copy has applied a different one`,
       }
     }
     if (!verdicts.includes('ahead')) return undefined
@@ -229,7 +235,7 @@ class Walk {
     return {
       kind: 'missing',
       item,
-      message: `item ${item} is missing, with all after it: a copy has come further`,
+      message: `entry ${item} is missing, with all after it: a copy is further ahead`,
     }
   }
 }
@@ -248,14 +254,14 @@ function faultOf({ n }: JournalItem, { reason, item = n }: JournalError): Fault 
     return {
       kind: 'newer',
       item,
-      message: `item ${item} has a format that this version cannot read`,
+      message: `entry ${item} has a format that this version cannot read`,
     }
   }
   const why =
     item < n
-      ? `item ${n} does not follow it, so one of the two is another one`
-      : 'it is damaged, or of another journal'
-  return { kind: 'changed', item, message: `item ${item} has changed: ${why}` }
+      ? `entry ${n} does not follow it, so one of the two was replaced`
+      : 'it is damaged, or belongs to another journal'
+  return { kind: 'changed', item, message: `entry ${item} has changed: ${why}` }
 }
 
 /** The log after a change, with the position of the change's first event, and the link of its last one if it has any. */
@@ -292,12 +298,12 @@ function endOf(change: Uint8Array): End | undefined {
     at += ID_BYTES
     for (let fields = 3; fields > 0; fields--) skipBytes()
   }
-  const forgets = varint() > 0
+  const hasTombstone = varint() > 0
   const firstPosition = Number(bytes.readBigUInt64LE(0))
   return {
     firstPosition,
     events: firstPosition + count,
-    forgettings: Number(bytes.readBigUInt64LE(FORGETTINGS_AT)) + Number(forgets),
+    forgettings: Number(bytes.readBigUInt64LE(DELETION_EPOCH_AT)) + Number(hasTombstone),
     link: count === 0 ? undefined : bytes.toString('hex', LAST_LINK_AT, STRINGS_AT),
   }
 }

@@ -10,19 +10,19 @@ export const backup = command({
   needsFiles: true,
   options: OUTPUT,
   examples: ['tetralog backup data /mnt/backup/data', 'tetralog info /mnt/backup/data'],
-  notes: `A later backup to the same place copies only what is new. Until it is done, the place has the backup
-before. A backup opens as a store.`,
+  notes: `A later backup to the same directory copies only what is new. Until it is done, the directory keeps the previous
+backup. A backup opens as a store.`,
   async run(call) {
     const { words, terminal, signal } = call
     const target = words[1] as string
     await withReader({ ...call, values: {} }, async (store) => {
       const directory = words[0] as string
       const isNode = (await savedIndexOf(store).catch(() => undefined)) !== undefined
-      const place =
+      const appliedIndex =
         isNode && (await askWriter(directory, (node) => node.call(SAVED_INDEX, undefined)))
       const result = await store.backup(target, { signal, onProgress: terminal.progress })
       // Without this note, a single node prunes nothing of its journal.
-      if (place) await askWriter(directory, (node) => node.call(NOTE_BACKUP, place))
+      if (appliedIndex) await askWriter(directory, (node) => node.call(NOTE_BACKUP, appliedIndex))
       const { position, bytes, copied } = result
       const sizes = `${size(copied)} of ${size(bytes)} were new`
       await terminal.tell(`${target} has everything up to position ${position}; ${sizes}`, result)

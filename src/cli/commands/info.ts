@@ -12,7 +12,7 @@ import { textOf } from '../table.js'
 import { counted, grouped, size } from '../terminal.js'
 
 export const info = command({
-  summary: 'show what a store holds, and how it is',
+  summary: 'show what a store holds, and its status',
   words: 'DIR',
   options: { ...OUTPUT, ...SERVER },
   examples: [
@@ -27,8 +27,8 @@ export const info = command({
       const { events, entities, head, bytes, segments } = await store.stats()
       // The event at the head may be deleted.
       const [newest] = await store.all({ backwards: true, limit: 1 }).toArray()
-      const place = words[0] as string
-      const path = isServerUrl(place) ? place : resolve(place)
+      const location = words[0] as string
+      const path = isServerUrl(location) ? location : resolve(location)
       const { id, damage } = store
       const cluster = await clusterOf(store)
       if (!terminal.isTable) {
@@ -66,11 +66,11 @@ type Cluster =
 /** Returns undefined if the store is no node. */
 async function clusterOf(store: Store): Promise<Cluster | undefined> {
   // The state log may be damaged, which must not hide the rest.
-  const place = await savedIndexOf(store).catch(() => undefined)
-  if (place === undefined) return undefined
+  const appliedIndex = await savedIndexOf(store).catch(() => undefined)
+  if (appliedIndex === undefined) return undefined
   const stats = await runningNode(store)
   if (stats !== undefined) return { running: true, ...stats }
-  return { running: false, item: place.n, nodes: await reportedNodes(store) }
+  return { running: false, item: appliedIndex.n, nodes: await reportedNodes(store) }
 }
 
 function linesOf(cluster: Cluster): (readonly [name: string, value: string])[] {
@@ -79,9 +79,9 @@ function linesOf(cluster: Cluster): (readonly [name: string, value: string])[] {
     .filter(({ id }) => id !== live?.node)
     .map(({ id, host, url, item, reportedAt, away }) => {
       // Reports come through the journal.
-      const state = live === undefined || live.problem ? '' : away ? 'away, ' : 'up, '
+      const state = live === undefined || live.problem ? '' : away ? 'unavailable, ' : 'up, '
       const wrote = id === live?.writer ? 'wrote last, ' : ''
-      return `${id.slice(0, 8)} ${url ?? `on ${host}`}: ${state}${wrote}had item ${item} at ${textOf(new Date(reportedAt))}`
+      return `${id.slice(0, 8)} ${url ?? `on ${host}`}: ${state}${wrote}had entry ${item} at ${textOf(new Date(reportedAt))}`
     })
   const list = (name: string) =>
     (others.length === 0 ? ['none'] : others).map(
@@ -89,8 +89,8 @@ function linesOf(cluster: Cluster): (readonly [name: string, value: string])[] {
     )
   if (live === undefined) {
     return [
-      ['node', 'stopped, a backup, or out of reach; this is what its files say'],
-      ['place', `item ${cluster.item}, or later`],
+      ['node', 'stopped, unreachable or a backup; this status is from its files'],
+      ['applied', `entry ${cluster.item}, or later`],
       ...list('nodes'),
     ]
   }
@@ -98,8 +98,8 @@ function linesOf(cluster: Cluster): (readonly [name: string, value: string])[] {
   return [
     ['node', `${node}${writer === node ? ', wrote last' : ''}`],
     ['journal', journal],
-    ['place', `item ${item}`],
-    ['lag', `${counted(lag, 'item', 'items')}; had all ${(lagMs / 1000).toFixed(1)} s ago`],
+    ['applied', `entry ${item}`],
+    ['lag', `${counted(lag, 'entry', 'entries')}; up to date ${(lagMs / 1000).toFixed(1)} s ago`],
     ...list('others'),
     ['problem', problem === undefined ? 'none' : `${problem.reason}: ${problem.message}`],
   ]
