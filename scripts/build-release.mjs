@@ -33,7 +33,10 @@ export async function buildRelease(commit) {
   symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'), 'junction')
   const target = join(folder, 'target')
   const env = { CARGO_TARGET_DIR: target, CARGO_PROFILE_QUICK_OPT_LEVEL: '0' }
-  const code = await run(process.execPath, [join(folder, 'scripts/build.mjs')], { env, showsOnlyFailure: true })
+  const code = await run(process.execPath, [join(folder, 'scripts/build.mjs')], {
+    env,
+    showsOnlyFailure: true,
+  })
   rmSync(target, { recursive: true, force: true })
   return code === 0
 }

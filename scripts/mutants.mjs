@@ -75,7 +75,14 @@ function cargoTest({ crate, target, test }) {
 
 function vitest({ target, test }) {
   const pattern = `^${test.replace(/[.*+?^${}()|[\]\\]/g, '\\$&')}$`
-  const args = ['run', `__test__/${target}.test.ts`, '-t', pattern, '--project=default', '--reporter=json']
+  const args = [
+    'run',
+    `__test__/${target}.test.ts`,
+    '-t',
+    pattern,
+    '--project=default',
+    '--reporter=json',
+  ]
   const child = spawnSync(localCommand('vitest'), args, { cwd: copy, ...TIME_LIMIT })
   if (child.error) return 'hangs'
   const start = child.stdout.indexOf('{')
