@@ -30,7 +30,7 @@ import type { StoreContext } from './log/context.js'
 import { readStats } from './log/info.js'
 import { metaOf } from './log/meta.js'
 import { checkFilters, EVERYTHING } from './log/read/filter.js'
-import { type Inspecting, shown } from './log/read/inspection.js'
+import { type InspectArguments, shown } from './log/read/inspection.js'
 import { nameOptions, verifyOptions } from './log/read/options.js'
 import { allReading, nameReading, streamReading } from './log/read/plain-readings.js'
 import { LogQuery } from './log/read/query.js'
@@ -1121,7 +1121,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /** Shows the store as `console.log` does. */
-  [inspect.custom](...inspecting: Inspecting): string {
+  [inspect.custom](...inspecting: InspectArguments): string {
     const fieldsOf = (): object => {
       const { session, info, path } = Store.#of(this, 'inspect')
       const { id, readOnly, damage } = info

@@ -15,7 +15,7 @@ type Flag = { readonly type: 'boolean'; readonly help: string }
 type HidingOptions = typeof FILTERS &
   typeof SERVER & { archive: Text; undo: Text; yes: Flag; list: Flag }
 
-export interface Hiding {
+export interface DeletionCommand {
   hide(store: Store, match: Filter, options: DeleteOptions): Promise<Deleted>
   /** The heading of the ids in the list. */
   readonly noun: string
@@ -32,7 +32,10 @@ type Predicate = readonly [one: string, several: string]
 const about = ({ events }: { readonly events: number }, [one, several]: Predicate): string =>
   events === 1 ? one : several
 
-export async function runHiding(call: Call<HidingOptions>, hiding: Hiding): Promise<undefined> {
+export async function runHiding(
+  call: Call<HidingOptions>,
+  hiding: DeletionCommand,
+): Promise<undefined> {
   const { values, terminal, signal } = call
   const { archive, list, undo, yes } = values
   const isLook = undo === undefined && !yes
@@ -77,7 +80,7 @@ function lostStates({ lostStates = [], lostReadModels = [] }: Omit<Deleted, 'id'
   return `. This loses states, because a retention rule has hidden what they were made from: ${lost.join(', ')}`
 }
 
-function listDeletions(store: Store, terminal: Terminal, hiding: Hiding): Promise<void> {
+function listDeletions(store: Store, terminal: Terminal, hiding: DeletionCommand): Promise<void> {
   async function* listed(): AsyncGenerator<Deletion> {
     for await (const deletion of store.deletions()) if (hiding.isListed(deletion)) yield deletion
   }

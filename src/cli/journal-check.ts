@@ -4,14 +4,14 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { offAbort, onAbort } from '../base/loop/abort.js'
 import { stringifyJson } from '../base/platform.js'
-import { GuardedJournal } from '../cluster/guarded-journal.js'
 import { NODE_FILE } from '../cluster/node-id.js'
 import { JOURNAL_TIMEOUT_MS } from '../cluster/options.js'
+import { TimeoutJournal } from '../cluster/timeout-journal.js'
 import { isServerUrl } from '../rpc/address.js'
 import { contextOf } from '../store.js'
 import type { Journal } from '../types/index.js'
 import {
-  type Checked,
+  type CheckResult,
   type Copy,
   checkJournal,
   isSameExtent,
@@ -25,7 +25,7 @@ import { withReader } from './stores.js'
 import { counted } from './terminal.js'
 import { shellWord } from './text.js'
 
-type Checking = Call<typeof JOURNAL & typeof SERVER>
+type CheckCall = Call<typeof JOURNAL & typeof SERVER>
 
 interface Found extends Copy {
   readonly name: string
@@ -38,7 +38,7 @@ interface Found extends Copy {
   readonly hasLosses: boolean
 }
 
-type Assessed = Found & { readonly verdict: Verdict }
+type Assessment = Found & { readonly verdict: Verdict }
 
 /** A thing to do, and the command that does it. */
 interface Step {
@@ -60,7 +60,7 @@ export async function withJournal<T>(
   { values, signal }: Call<typeof JOURNAL>,
   work: (journal: Journal) => Promise<T>,
 ): Promise<T> {
-  const journal = new GuardedJournal(await neededJournal(values), JOURNAL_TIMEOUT_MS)
+  const journal = new TimeoutJournal(await neededJournal(values), JOURNAL_TIMEOUT_MS)
   const close = (): Promise<void> => journal.close()
   onAbort(signal, close)
   try {
@@ -73,7 +73,7 @@ export async function withJournal<T>(
   }
 }
 
-export function check(call: Checking, words: readonly string[]): Promise<number | undefined> {
+export function check(call: CheckCall, words: readonly string[]): Promise<number | undefined> {
   const { terminal, signal, values } = call
   terminal.endWithReader()
   return withJournal(call, async (journal) => {
@@ -151,7 +151,7 @@ export function check(call: Checking, words: readonly string[]): Promise<number 
   })
 }
 
-function readCopy(call: Checking, name: string): Promise<Found> {
+function readCopy(call: CheckCall, name: string): Promise<Found> {
   const own = { ...call, words: [name], values: isServerUrl(name) ? call.values : {} }
   return withReader(own, async (store) => {
     const appliedIndex = await savedIndexOf(store)
@@ -182,7 +182,7 @@ function readCopy(call: Checking, name: string): Promise<Found> {
 
 const isIntact = ({ damage, hasLosses }: Found): boolean => damage === undefined && !hasLosses
 
-const isFit = (copy: Assessed): boolean => copy.verdict === 'fits' && isIntact(copy)
+const isFit = (copy: Assessment): boolean => copy.verdict === 'fits' && isIntact(copy)
 
 function flawOf({ damage, hasLosses }: Found): string {
   if (damage !== undefined) return `, but it is damaged (${damage})`
@@ -193,7 +193,7 @@ function flawOf({ damage, hasLosses }: Found): string {
  * A saved applied index may lag behind the log, so the log counts first. Of copies with the same log an intact one comes first,
  * although it may lack a few newer values. A journal that was replaced has no say.
  */
-function furthestOf(copies: readonly Assessed[]): Assessed | undefined {
+function furthestOf(copies: readonly Assessment[]): Assessment | undefined {
   const own = copies.filter(({ verdict }) => verdict !== 'foreign' && verdict !== 'elsewhere')
   return own.sort(
     (one, other) =>
@@ -205,7 +205,7 @@ function furthestOf(copies: readonly Assessed[]): Assessed | undefined {
 }
 
 /** Returns the step that replaces a copy which cannot go on. A backup is never replaced: it may be the last good copy. */
-function replacing(copy: Assessed, source: string): Step {
+function replacing(copy: Assessment, source: string): Step {
   const { name, running, isBackup } = copy
   if (isBackup) {
     return {
@@ -219,10 +219,10 @@ function replacing(copy: Assessed, source: string): Step {
 }
 
 function stepsOf(
-  { fault, last }: Checked,
-  copies: readonly Assessed[],
-  furthest: Assessed | undefined,
-  values: Checking['values'],
+  { fault, last }: CheckResult,
+  copies: readonly Assessment[],
+  furthest: Assessment | undefined,
+  values: CheckCall['values'],
 ): Step[] {
   if (fault?.kind === 'newer') return [{ step: 'Upgrade Tetralog, and check again' }]
   const steps: Step[] = copies

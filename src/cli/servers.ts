@@ -20,9 +20,9 @@ export const SERVER = {
   },
 } as const satisfies Options
 
-type Connecting = Call<typeof SERVER>
+type ServerCall = Call<typeof SERVER>
 
-export function refuseServerOptions({ values }: Connecting): void {
+export function refuseServerOptions({ values }: ServerCall): void {
   const given = Object.keys(SERVER).find((name) => name in values)
   if (given === undefined) return
   throw new UsageError(
@@ -37,7 +37,7 @@ export interface Servers {
   readonly ca: string | undefined
 }
 
-export async function serversOf(call: Connecting): Promise<Servers> {
+export async function serversOf(call: ServerCall): Promise<Servers> {
   const { words, values } = call
   const urls = (words[0] as string).split(',').map(urlOf)
   const { token, source } = tokenOf(call)
@@ -50,7 +50,7 @@ export async function serversOf(call: Connecting): Promise<Servers> {
   return { urls, token, ca: values.ca === undefined ? undefined : await certificateIn(values.ca) }
 }
 
-export async function connect(call: Connecting): Promise<Store> {
+export async function connect(call: ServerCall): Promise<Store> {
   const { urls, token, ca } = await serversOf(call)
   return Store.connect(urls, { token, ca, signal: call.signal }).catch((error: unknown) => {
     if (!(error instanceof TetralogError)) throw error
@@ -72,7 +72,7 @@ function urlOf(part: string): URL {
   )
 }
 
-function tokenOf({ values }: Connecting): { token: string | undefined; source: string } {
+function tokenOf({ values }: ServerCall): { token: string | undefined; source: string } {
   return values.token === undefined
     ? { token: env.TETRALOG_TOKEN || undefined, source: 'TETRALOG_TOKEN' }
     : { token: values.token, source: '--token' }
@@ -87,7 +87,7 @@ async function certificateIn(file: string): Promise<string> {
 }
 
 /** Says an error of a connection in the words of this command. */
-export function problemOfServer(call: Connecting, error: TetralogError): string {
+export function problemOfServer(call: ServerCall, error: TetralogError): string {
   const url = call.words[0] as string
   if (error.code === 'ERR_FORBIDDEN') {
     const { token, source } = tokenOf(call)

@@ -14,20 +14,20 @@ import type { Call } from './command.js'
 import { makeStore } from './new-store.js'
 import { connect, problemOfServer, refuseServerOptions, type SERVER } from './servers.js'
 
-type Opening = Call<typeof SERVER>
+type StoreCall = Call<typeof SERVER>
 type Work<T> = (store: Store) => Promise<T>
 
 export const MAX_PAYLOAD_BYTES = 48 * 1024 * 1024
 
 /** Opens the store that the first word names beside its writer, if it has one. */
-export function withReader<T>(call: Opening, work: Work<T>): Promise<T> {
+export function withReader<T>(call: StoreCall, work: Work<T>): Promise<T> {
   const { signal, terminal } = call
   const options = { readOnly: true, signal, onProgress: terminal.progress }
   return withStore(call, (directory) => Store.open(directory, options), work)
 }
 
 /** Opens a store for changing it, through its writer if it has one. It must be there, unless `create` is set. */
-export function withWriter<T>(call: Opening, create: boolean, work: Work<T>): Promise<T> {
+export function withWriter<T>(call: StoreCall, create: boolean, work: Work<T>): Promise<T> {
   const { signal, terminal } = call
   const onProgress = terminal.progress
   const options = storeOptions({ create, maxPayloadBytes: MAX_PAYLOAD_BYTES, signal, onProgress })
@@ -58,7 +58,7 @@ export function isWithoutJournal(error: unknown): boolean {
 }
 
 async function withStore<T>(
-  call: Opening,
+  call: StoreCall,
   open: (directory: string) => Promise<Store>,
   work: Work<T>,
 ): Promise<T> {

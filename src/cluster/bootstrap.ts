@@ -16,20 +16,21 @@ import {
   unavailable,
   withAdvice,
 } from './errors.js'
-import { FIRST_ITEM } from './guarded-journal.js'
 import { encodeItem, randomId } from './items.js'
+import { FIRST_ITEM } from './timeout-journal.js'
 
 const PAUSE_MS = 100
 
 /** The engine's description of its log. */
-export interface Described extends Pick<BootstrapEntry, 'events' | 'forgettings' | 'recordedUs'> {
+export interface LogDescription
+  extends Pick<BootstrapEntry, 'events' | 'forgettings' | 'recordedUs'> {
   readonly isMarked: boolean
   /** Number of events that repairs have replaced by stubs. */
   readonly stubs: number
 }
 
 /** A store that is open as a node. */
-export interface Joining {
+export interface NodeContext {
   readonly journal: Journal
   readonly native: NativeNode
   readonly directory: string
@@ -40,8 +41,8 @@ export interface Joining {
 
 type First = ReturnType<typeof bootstrapEntryOf>
 
-export const describe = async (native: NativeNode): Promise<Described> =>
-  parseJson(await native.describe()) as Described
+export const describe = async (native: NativeNode): Promise<LogDescription> =>
+  parseJson(await native.describe()) as LogDescription
 
 /** Retries a step for some time while the journal is unavailable. */
 export async function retryWhileUnavailable<T>(
@@ -112,7 +113,7 @@ export async function originOf(journal: Journal): Promise<NativeOrigin> {
 }
 
 /** Finds the applied index of a store that has none. It begins the journal if that is empty. */
-export async function findAppliedIndex(own: Joining): Promise<AppliedIndex> {
+export async function findAppliedIndex(own: NodeContext): Promise<AppliedIndex> {
   const { journal, native, store, id } = own
   const log = await describe(native)
   const first = await readFirst(journal)
@@ -148,7 +149,7 @@ export async function findAppliedIndex(own: Joining): Promise<AppliedIndex> {
 
 /** Begins a journal that is empty with a store as it is. `before` is its applied index in the journal that it had. */
 export async function beginAnew(
-  own: Joining,
+  own: NodeContext,
   before: AppliedIndex | undefined,
 ): Promise<AppliedIndex> {
   const { journal, native } = own
@@ -165,8 +166,8 @@ export async function beginAnew(
 }
 
 async function begin(
-  { journal, native, directory, store, id }: Joining,
-  log: Described,
+  { journal, native, directory, store, id }: NodeContext,
+  log: LogDescription,
   from: string | undefined,
 ): Promise<First> {
   const { events, forgettings, recordedUs } = log
@@ -178,7 +179,7 @@ async function begin(
 
 /** Returns the applied index in a journal that was restored from a copy like this one. Throws if it was from another copy. */
 export async function restoredAppliedIndex(
-  { journal, native, store }: Joining,
+  { journal, native, store }: NodeContext,
   own: AppliedIndex,
 ): Promise<AppliedIndex | undefined> {
   const [item] = await journal.read(0, FIRST_ITEM)

@@ -9,11 +9,10 @@ import type { DeletionContext } from '../features/deletion/context.js'
 import { DecisionLocks } from '../log/decision-locks.js'
 import type { NodeSettings } from '../log/node-settings.js'
 import type { ClusterStats } from '../types/index.js'
-import type { Joining } from './bootstrap.js'
+import type { NodeContext } from './bootstrap.js'
 import type { Forwarded, ForwardedOutcomes } from './calls.js'
 import type { AppliedIndex, Change } from './chain.js'
 import { problemOf } from './errors.js'
-import type { GuardedJournal } from './guarded-journal.js'
 import { LEASES, Leases } from './leases.js'
 import { type Members, REPORTS } from './members.js'
 import { Node } from './node.js'
@@ -21,6 +20,7 @@ import { noteBackup, prune } from './pruning.js'
 import { type ChangedValues, Replica, type Saved } from './replica.js'
 import { NodeRequests, REQUESTS } from './requests.js'
 import { TICKETS, Tickets } from './tickets.js'
+import type { TimeoutJournal } from './timeout-journal.js'
 
 const TICK_MS = 1000
 /** A node reports this often, and more often while others wait for it to fall silent. */
@@ -43,7 +43,7 @@ export class Cluster {
   /** The locks of all callers of this node. Those of its own program have already taken one in their store. */
   readonly decisionLocks = new DecisionLocks()
   readonly #open: DeletionContext
-  readonly #journal: GuardedJournal
+  readonly #journal: TimeoutJournal
   /** The lag from which on the node counts as not following its journal, even without an error. */
   readonly #stalledMs: number
   #ticker: NodeJS.Timeout | undefined
@@ -56,7 +56,7 @@ export class Cluster {
 
   constructor(
     open: DeletionContext,
-    own: Joining & { readonly journal: GuardedJournal },
+    own: NodeContext & { readonly journal: TimeoutJournal },
     saved: Saved,
     members: Members,
     { link, timeoutMs }: NodeSettings,

@@ -4,7 +4,7 @@ import { MessageChannel, type MessagePort } from 'node:worker_threads'
 import { messageOf } from '../base/describe.js'
 import type { NodeSettings } from '../log/node-settings.js'
 import type { Journal, JournalCallOptions, JournalItem } from '../types/index.js'
-import { tryWatch } from './guarded-journal.js'
+import { tryWatch } from './timeout-journal.js'
 
 type Method = 'put' | 'read' | 'last' | 'prune' | 'close'
 type Limits = Omit<JournalCallOptions, 'onProgress'>

@@ -31,7 +31,7 @@ export interface Lease {
   release(): Promise<void>
 }
 
-interface Held {
+interface HeldLease {
   readonly fencingToken: FencingToken
   readonly lost: AbortController
   users: number
@@ -49,7 +49,7 @@ export interface LeasesOptions {
 
 export class Leases {
   readonly #options: LeasesOptions
-  readonly #held = new Map<string, Held>()
+  readonly #held = new Map<string, HeldLease>()
   readonly #locks = new Locks()
   readonly #listeners = new Set<(name: string) => void>()
 
@@ -109,7 +109,7 @@ export class Leases {
     }
   }
 
-  async #lease(name: string): Promise<Held | undefined> {
+  async #lease(name: string): Promise<HeldLease | undefined> {
     const { state, members, reported } = this.#options
     const value = encodeRecord({
       node: members.id,
@@ -131,7 +131,7 @@ export class Leases {
     return held
   }
 
-  async #release(name: string, held: Held): Promise<void> {
+  async #release(name: string, held: HeldLease): Promise<void> {
     if (--held.users > 0 || this.#held.get(name) !== held) return
     this.#held.delete(name)
     // A failure here is left to `sweep()`.

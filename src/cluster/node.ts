@@ -18,12 +18,12 @@ import { warn } from '../base/warnings.js'
 import type { PeerAddress } from '../log/node-settings.js'
 import type { NativeNode } from '../native/binding.js'
 import { Backoff } from './backoff.js'
-import type { Joining } from './bootstrap.js'
+import type { NodeContext } from './bootstrap.js'
 import { isUnavailable, problemOf, unavailable } from './errors.js'
 import { Forwarding } from './forwarding.js'
-import type { GuardedJournal } from './guarded-journal.js'
 import { Proposer } from './proposer.js'
 import type { Replica } from './replica.js'
+import type { TimeoutJournal } from './timeout-journal.js'
 
 /** An idle node makes sure this often that the journal is as it was. */
 const CHECK_MS = 1000
@@ -39,8 +39,8 @@ const PART_MS = 2000
 const TICK_MS = 50
 const NEVER_MS = 2 ** 32 - 1
 
-export interface NodeDependencies extends Joining {
-  readonly journal: GuardedJournal
+export interface NodeDependencies extends NodeContext {
+  readonly journal: TimeoutJournal
   readonly timeoutMs: number
   readonly link: PeerAddress | undefined
   /** Returns the address of another node. */
@@ -186,7 +186,7 @@ export class Node {
     }
     progress.setBack('reads')
     // The put cannot distinguish a journal that has lost the node's applied index from one that is slow.
-    await this.#replica.lastOfJournal()
+    await this.#replica.lastIndex()
     await this.#replica.compare(true)
     await this.#proposer.putNext(false)
   }
@@ -217,7 +217,7 @@ export class Node {
   async #read(): Promise<void> {
     const { n } = this.#replica.appliedIndex
     this.#hasNews = false
-    const hasRead = await this.#replica.readOn()
+    const hasRead = await this.#replica.applyNext()
     this.#emptyReads = hasRead ? 0 : this.#emptyReads + 1
     if (hasRead) this.#backoff.used()
     // A read may give a part of what is there. A journal that has more, and returns nothing, is asked in earnest.

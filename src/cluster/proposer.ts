@@ -6,7 +6,7 @@ import { channels, traced } from '../base/telemetry.js'
 import type { NativeNode, NativeProposal } from '../native/binding.js'
 import type { Journal, JournalItem } from '../types/index.js'
 import { BatchSize } from './batch-size.js'
-import type { Joining } from './bootstrap.js'
+import type { NodeContext } from './bootstrap.js'
 import { shorterThanLog, unavailable } from './errors.js'
 import { bodyAt, encodeItem, ITEM_MAX_BYTES } from './items.js'
 import type { Progress } from './progress.js'
@@ -35,7 +35,7 @@ interface UnderWay {
 export class Proposer {
   /** Milliseconds that the last put has taken. */
   putMs = 0
-  readonly #own: Joining
+  readonly #own: NodeContext
   readonly #journal: Journal
   readonly #native: NativeNode
   readonly #replica: Replica
@@ -47,7 +47,7 @@ export class Proposer {
   /** Whether outcomes wait for that, because their item was only found by reading. */
   #isOwing = false
 
-  constructor(own: Joining, replica: Replica, progress: Progress) {
+  constructor(own: NodeContext, replica: Replica, progress: Progress) {
     this.#progress = progress
     this.#itemSize = new BatchSize(FIRST_ITEM_BYTES, own.journal.maxItemBytes ?? ITEM_MAX_BYTES)
     this.#own = own
@@ -92,7 +92,7 @@ export class Proposer {
         await this.#replica.take(found)
         return false
       }
-      await this.#replica.takeOwn(item, found)
+      await this.#replica.applyOwn(item, found)
       if (found) this.#confirmed = this.#replica.appliedIndex.hash
       if (end === underWay.proposal.change.length) {
         this.#isOwing = !found

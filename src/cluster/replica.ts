@@ -5,12 +5,12 @@ import { now, parseJson, stringifyJson, wait } from '../base/platform.js'
 import type { StateKind } from '../log/writer.js'
 import type { NativeNode } from '../native/binding.js'
 import type { Journal, JournalItem } from '../types/index.js'
-import { type Joining, restoredAppliedIndex } from './bootstrap.js'
+import { type NodeContext, restoredAppliedIndex } from './bootstrap.js'
 import { type AppliedIndex, type Chain, type Change, chainAt, follow } from './chain.js'
 import { changed, isUnavailable, pruned, shortened, unavailable } from './errors.js'
-import { FIRST_ITEM } from './guarded-journal.js'
 import { decodeItem, hashOf } from './items.js'
 import { Progress } from './progress.js'
+import { FIRST_ITEM } from './timeout-journal.js'
 
 /** Reads in a row that may bring nothing although the journal has more, as those of a replica that lags. */
 const MOST_EMPTY_READS = 20
@@ -21,7 +21,7 @@ const COMPARE_MS = 10_000
 export type ChangedValues = readonly (readonly [kind: StateKind, name: string])[]
 
 /** Those who have to know what is applied. */
-export interface Hearing {
+export interface ReplicaListener {
   /** Resolves when what reads the log has had the events that another node's rule is about to hide. */
   beforeExpiry(): Promise<void>
   applied(changes: readonly Change[], values: ChangedValues): Promise<void>
@@ -56,16 +56,16 @@ export class Replica {
   readonly progress = new Progress()
   #chain: Chain
   #compared = { n: 0, at: 0 }
-  readonly #own: Joining
+  readonly #own: NodeContext
   readonly #journal: Journal
   readonly #native: NativeNode
-  readonly #hearing: Hearing
+  readonly #listener: ReplicaListener
 
-  constructor(own: Joining, { compacted, ...appliedIndex }: Saved, hearing: Hearing) {
+  constructor(own: NodeContext, { compacted, ...appliedIndex }: Saved, listener: ReplicaListener) {
     this.#own = own
     this.#journal = own.journal
     this.#native = own.native
-    this.#hearing = hearing
+    this.#listener = listener
     this.#chain = chainAt(appliedIndex)
     this.compacted = compacted
     this.known = appliedIndex.n
@@ -82,7 +82,7 @@ export class Replica {
   }
 
   /** Applies what the journal has next. Returns whether there was something. */
-  async readOn(): Promise<boolean> {
+  async applyNext(): Promise<boolean> {
     const askedAt = now()
     const items = await this.#journal.read(this.appliedIndex.n)
     await this.take(items)
@@ -91,7 +91,7 @@ export class Replica {
   }
 
   /** Returns the number of the journal's last item. Throws if this copy has more. */
-  async lastOfJournal(): Promise<number> {
+  async lastIndex(): Promise<number> {
     let last = await this.#journal.last()
     // A server that has just been replaced may answer once more.
     if (last < this.appliedIndex.n) last = await wait(AGAIN_MS).then(() => this.#journal.last())
@@ -102,10 +102,10 @@ export class Replica {
   /** Applies all that the journal has at this call. `onStep` is called whenever the copy has come further. */
   async catchUp(onStep?: () => void): Promise<void> {
     const askedAt = now()
-    const last = await this.lastOfJournal()
+    const last = await this.lastIndex()
     this.known = last
     for (let empty = 0; this.appliedIndex.n < last; ) {
-      if (await this.readOn()) {
+      if (await this.applyNext()) {
         empty = 0
         onStep?.()
       } else if (++empty < MOST_EMPTY_READS) await wait(empty)
@@ -162,7 +162,7 @@ export class Replica {
         const step = follow(this.#journal, steps.at(-1)?.chain ?? this.#chain, item)
         if (step.change?.expires) {
           await this.#apply(steps.splice(0))
-          await this.#hearing.beforeExpiry()
+          await this.#listener.beforeExpiry()
         }
         if (step.chain.parts.length > 0) this.partAt = now()
         steps.push(step)
@@ -183,7 +183,7 @@ export class Replica {
   }
 
   /** Applies the item that this node has just put. If it ends the engine's proposal, that is kept. */
-  async takeOwn(item: JournalItem, isConfirmed: boolean): Promise<void> {
+  async applyOwn(item: JournalItem, isConfirmed: boolean): Promise<void> {
     this.known = Math.max(this.known, item.n)
     await this.#apply([follow(this.#journal, this.#chain, item)], isConfirmed)
     if (isConfirmed) this.currentAt = now()
@@ -210,12 +210,12 @@ export class Replica {
       return
     }
     this.#chain = chain
-    if (this.isWithinChange) this.#hearing.part()
+    if (this.isWithinChange) this.#listener.part()
     for (const change of changes) this.bytes += change.bytes.length
     if (values.length > 0) this.saved = chain.settled.n
     const author = changes.findLast(({ hasAppends }) => hasAppends)?.author
     if (author !== undefined) this.writer = { id: author, at: now() }
-    await this.#hearing.applied(changes, values)
+    await this.#listener.applied(changes, values)
   }
 
   /** Saves the applied index, which is otherwise saved with values. */

@@ -21,12 +21,12 @@ import {
   plainObject,
 } from './arguments.js'
 import {
+  type ConnectContext,
   type Connection,
-  Gone,
   hashOf,
   ITEM_MAX_BYTES,
+  JournalGoneError,
   journalOver,
-  type Opening,
   READ_MAX_BYTES,
   reasonOf,
 } from './journal.js'
@@ -219,7 +219,7 @@ interface Got {
 async function connectionOf(
   client: NatsConnection,
   name: string,
-  { session, wake, warn }: Opening,
+  { session, wake, warn }: ConnectContext,
 ): Promise<Connection> {
   const { stream, subject, hint } = namesOf(name)
   // The client's own figures count whole messages only, so they stand still during a large one.
@@ -337,7 +337,7 @@ async function connectionOf(
     <A extends unknown[], T>(call: (...args: A) => Promise<T>) =>
     (...args: A) =>
       call(...args).catch((error) => {
-        session.end(codeOf(error) === NO_STREAM ? new Gone(reasonOf(error)) : error)
+        session.end(codeOf(error) === NO_STREAM ? new JournalGoneError(reasonOf(error)) : error)
         throw error
       })
   return {
@@ -417,7 +417,7 @@ export function natsJournal(...args: [NatsJournalSettings]): Journal {
   })
   const label = `'${name}' at nats://${servers.map(({ host }) => host).join(',')}`
   let order = servers
-  const open = async (opening: Opening) => {
+  const open = async (opening: ConnectContext) => {
     const { signal } = opening.session
     const [server, client] = await dial(order, signal)
     signal.throwIfAborted()

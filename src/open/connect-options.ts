@@ -8,7 +8,7 @@ import type { Servers } from '../rpc/network-dialer.js'
 import type { ConnectOptions } from '../types/index.js'
 import { type EngineOptions, settings } from './options.js'
 
-export interface Connecting
+export interface CheckedConnectOptions
   extends Pick<EngineOptions, 'upcast' | 'schemas'>,
     Servers,
     Pick<ConnectOptions, 'onConnectionChange'> {
@@ -39,7 +39,7 @@ const KEYS = [
 const optionalTimeout = (value: unknown, argument: string): number | undefined =>
   value === undefined ? undefined : integer(value, argument, 1, 2 ** 31 - 1)
 
-export function connectOptions(address: unknown, options: unknown): Connecting {
+export function connectOptions(address: unknown, options: unknown): CheckedConnectOptions {
   const urls = checkedAddresses(address)
   if (urls.length === 0) throw invalidArgument('url', 'is an empty list: name at least one server')
   const { token, ca, signal, timeoutMs, connectTimeoutMs, onConnectionChange, ...own } = readFields(
@@ -61,6 +61,6 @@ export function connectOptions(address: unknown, options: unknown): Connecting {
     ...(isAsked && { token: token as () => string }),
     timeoutMs: optionalTimeout(timeoutMs, 'options.timeoutMs'),
     connectTimeoutMs: optionalTimeout(connectTimeoutMs, 'options.connectTimeoutMs'),
-    onConnectionChange: onConnectionChange as Connecting['onConnectionChange'],
+    onConnectionChange: onConnectionChange as CheckedConnectOptions['onConnectionChange'],
   }
 }

@@ -10,13 +10,13 @@ import { RpcClient } from '../rpc/client.js'
 import { NetworkDialer } from '../rpc/network-dialer.js'
 import { RemoteWakeUps, remoteEngine } from '../rpc/remote-engine.js'
 import type { Connection } from '../types/index.js'
-import type { Connecting } from './connect-options.js'
+import type { CheckedConnectOptions } from './connect-options.js'
 import { DEFAULT_IN_FLIGHT_BYTES, remoteContext, remoteWriter } from './remote.js'
 
 /** The length of an outage from which on a warning names it, unless calls time out sooner. */
 const WARN_MS = 10_000
 
-export async function connectTo(to: Connecting): Promise<StoreContext> {
+export async function connectTo(to: CheckedConnectOptions): Promise<StoreContext> {
   const dialer = new NetworkDialer(to)
   const rpc = new RpcClient(dialer, await dialer.tryEach(to.signal))
   const session = new Session(remoteEngine(rpc), to.upcast, undefined, new RemoteWakeUps(rpc))

@@ -10,18 +10,18 @@ import {
   beginAnew,
   describe,
   findAppliedIndex,
-  type Joining,
+  type NodeContext,
   originOf,
   retryWhileUnavailable,
 } from '../cluster/bootstrap.js'
 import { Cluster } from '../cluster/cluster.js'
 import { NodeConsumerLeases } from '../cluster/consumer-leases.js'
 import { isUnavailable } from '../cluster/errors.js'
-import { GuardedJournal } from '../cluster/guarded-journal.js'
 import { Members } from '../cluster/members.js'
 import { NODE_FILE, nodeIdOf } from '../cluster/node-id.js'
 import { canRefill, prepareRefill } from '../cluster/refill.js'
 import type { Saved } from '../cluster/replica.js'
+import { TimeoutJournal } from '../cluster/timeout-journal.js'
 import type { Info } from '../log/info.js'
 import type { NodeSettings } from '../log/node-settings.js'
 import {
@@ -58,7 +58,7 @@ export async function openNodeEngine(
   onOutcomes: OnOutcomes,
 ): Promise<NativeStore> {
   const isNew = options.create && hasNoStore(path)
-  const guarded = new GuardedJournal(journal, timeoutMs)
+  const guarded = new TimeoutJournal(journal, timeoutMs)
   // A call of a silent journal would hold the opening for seconds.
   const abort = (): void => void guarded.close()
   if (isNew) signal?.addEventListener('abort', abort)
@@ -98,7 +98,7 @@ export async function joinCluster(
   progressOptions: ProgressOptions,
 ): Promise<void> {
   const directory = resolve(open.path as string)
-  const journal = new GuardedJournal(given.journal, given.timeoutMs)
+  const journal = new TimeoutJournal(given.journal, given.timeoutMs)
   let cluster: Cluster | undefined
   let native: NativeNode | undefined
   const abort = (): void => void journal.close()
@@ -153,7 +153,7 @@ function leaveDamaged(open: EmbeddedContext, directory: string, { label = '' }: 
 /** Waits for the node's first report, which it puts when it has all items, as long as it comes further. */
 async function caughtUp(
   cluster: Cluster,
-  journal: GuardedJournal,
+  journal: TimeoutJournal,
   timeoutMs: number,
   engine: NativeStore,
   { signal, onProgress }: ProgressOptions,
@@ -221,10 +221,10 @@ async function withNode<T>(
 
 /** Begins an empty journal with the store in a directory, which may be a backup. Returns the number of its events. */
 export function restoreJournal(path: string, given: Journal, timeoutMs: number): Promise<number> {
-  const journal = new GuardedJournal(given, timeoutMs)
+  const journal = new TimeoutJournal(given, timeoutMs)
   return withNode(path, async (native, store) => {
     const directory = resolve(path)
-    const own: Joining = { journal, native, directory, store, id: await nodeIdOf(directory) }
+    const own: NodeContext = { journal, native, directory, store, id: await nodeIdOf(directory) }
     await beginAnew(own, savedOf(await native.resume()))
     return (await describe(native)).events
   }).finally(() => journal.close())

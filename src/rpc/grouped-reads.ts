@@ -25,7 +25,7 @@ const budget = new TurnBudget(0.75)
 /** The reads, and their specs one after the other. */
 export type Group = readonly [sizes: readonly [id: number, specBytes: number][], specs: Uint8Array]
 
-interface Waiting {
+interface PendingRead {
   readonly id: number
   readonly spec: Uint8Array
   resolve(batch: Uint8Array | undefined): void
@@ -34,7 +34,7 @@ interface Waiting {
 
 export class GroupedReads {
   readonly #rpc: RpcClient
-  readonly #groups = new TickGroups<Waiting>(MOST_READS, (group) => this.#send(group))
+  readonly #groups = new TickGroups<PendingRead>(MOST_READS, (group) => this.#send(group))
 
   constructor(rpc: RpcClient) {
     this.#rpc = rpc
@@ -46,7 +46,7 @@ export class GroupedReads {
     return new Promise((resolve, reject) => this.#groups.add({ id, spec, resolve, reject }))
   }
 
-  #send(group: readonly Waiting[]): void {
+  #send(group: readonly PendingRead[]): void {
     const given: Group = [
       group.map(({ id, spec }) => [id, spec.length]),
       Buffer.concat(group.map(({ spec }) => spec)),

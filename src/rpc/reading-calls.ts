@@ -2,7 +2,7 @@
 
 import { closed } from '../base/errors.js'
 import { offAbort, onAbort } from '../base/loop/abort.js'
-import type { Waiting } from '../log/read/wake-ups.js'
+import type { Waiter } from '../log/read/wake-ups.js'
 import type { Call, CallDeclaration } from '../log/writer.js'
 import type { Engine, EngineCall } from '../native/engine.js'
 import { answerGroup, type Group } from './grouped-reads.js'
@@ -44,7 +44,7 @@ function whole(step: 'count' | 'explain') {
 }
 
 /** A follower that waits, as its client describes it. */
-export interface Followed extends Pick<Waiting, 'position' | 'isUrgent'> {
+export interface RemoteWaiter extends Pick<Waiter, 'position' | 'isUrgent'> {
   readonly spec: Uint8Array
   /** The follower's `notifyAt`, under its name on the wire. */
   readonly tellAt: number
@@ -53,7 +53,7 @@ export interface Followed extends Pick<Waiting, 'position' | 'isUrgent'> {
 /** Waits until there are events for a follower, or its position has moved as far as it wants to know. Returns the next batch. */
 async function follow(
   reads: Reads,
-  { spec, position, tellAt, isUrgent }: Followed,
+  { spec, position, tellAt, isUrgent }: RemoteWaiter,
   { signal }: Call,
 ): Promise<SentBatch> {
   const { session } = reads

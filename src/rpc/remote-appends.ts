@@ -2,7 +2,7 @@
 
 import { toData } from '../base/error-data.js'
 import { overloaded } from '../base/errors.js'
-import type { Appending } from '../log/append/append-queue.js'
+import type { AppendTarget } from '../log/append/append-queue.js'
 import {
   type AppendSettings,
   beginsWithdrawn,
@@ -41,7 +41,7 @@ interface Submitted {
   outcomes: Uint8Array | undefined
 }
 
-export class RemoteAppends implements Appending {
+export class RemoteAppends implements AppendTarget {
   readonly #options: RemoteAppendsOptions
   /** The submissions whose outcomes were not handed on, in order. */
   readonly #sent: Submitted[] = []

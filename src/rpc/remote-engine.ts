@@ -2,11 +2,11 @@
 
 import { KeepAlive } from '../base/loop/alive.js'
 import { isStream } from '../log/read/spec.js'
-import type { Waiting, WakeUps } from '../log/read/wake-ups.js'
+import type { Waiter, WakeUps } from '../log/read/wake-ups.js'
 import type { Engine } from '../native/engine.js'
 import type { RpcClient } from './client.js'
 import { GroupedReads } from './grouped-reads.js'
-import type { Followed, ReadingCall } from './reading-calls.js'
+import type { ReadingCall, RemoteWaiter } from './reading-calls.js'
 import { newReadId, RemoteRead } from './remote-read.js'
 
 export function remoteEngine(rpc: RpcClient): Engine {
@@ -86,10 +86,10 @@ export class RemoteWakeUps implements WakeUps {
     return ++this.#lastId
   }
 
-  wait(one: Waiting, packed: Uint8Array): number {
+  wait(one: Waiter, packed: Uint8Array): number {
     const { id, position, isUrgent } = one
     const spec = new Uint8Array(packed)
-    const followed: Followed = {
+    const followed: RemoteWaiter = {
       spec,
       position,
       isUrgent,
@@ -111,7 +111,7 @@ export class RemoteWakeUps implements WakeUps {
     return position
   }
 
-  stop({ id }: Waiting): void {
+  stop({ id }: Waiter): void {
     this.#waits.get(id)?.abort()
     this.#waits.delete(id)
   }

@@ -17,7 +17,7 @@ let lastId = 0
 export const newReadId = (): number => ++lastId
 
 /** The first batch of a read, if it came with a wake-up; or the way to ask for it in a group. */
-type Beginning = Uint8Array | GroupedReads
+type FirstBatch = Uint8Array | GroupedReads
 
 export class RemoteRead implements NativeRead {
   readonly #rpc: RpcClient
@@ -25,12 +25,12 @@ export class RemoteRead implements NativeRead {
   readonly #refuseOtherLog: () => void
   /** Describes what is left to be read; undefined if that cannot be said. */
   #rest: Uint8Array | undefined
-  #first: Beginning | undefined
+  #first: FirstBatch | undefined
   #isOpen = false
   #isCancelled = false
   #stop: AbortController | undefined
 
-  constructor(rpc: RpcClient, spec: Uint8Array, first?: Beginning) {
+  constructor(rpc: RpcClient, spec: Uint8Array, first?: FirstBatch) {
     this.#rpc = rpc
     this.#refuseOtherLog = rpc.guardLog()
     this.#rest = new Uint8Array(spec)

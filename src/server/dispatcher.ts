@@ -13,7 +13,7 @@ import { MemoryBudget } from '../base/loop/memory-budget.js'
 import { demand, PERMISSIONS, type Permission } from '../base/permissions.js'
 import { now } from '../base/platform.js'
 import type { Store } from '../store.js'
-import type { Access, Asking, Caller } from './core/access.js'
+import type { Access, Caller, Credentials } from './core/access.js'
 import type { Connection } from './core/connection.js'
 import type { Limits } from './core/limits.js'
 import type { Responder } from './core/port.js'
@@ -35,8 +35,8 @@ const GRPC_UNAVAILABLE = 14
 const ignore = (): void => {}
 
 /** A call under way that has a permission. */
-interface Granted {
-  readonly asking: Asking
+interface AuthorizedCall {
+  readonly asking: Credentials
   /** The caller's permission. */
   readonly right: Permission
   cut(): void
@@ -48,7 +48,7 @@ export class Dispatcher implements Responder {
   readonly #link: RpcService
   readonly #gate: AcceptGate
   readonly #sessions: SessionReads | undefined
-  readonly #granted = new Set<Granted>()
+  readonly #granted = new Set<AuthorizedCall>()
   readonly #stop = new AbortController()
 
   constructor(
@@ -219,7 +219,7 @@ export class Dispatcher implements Responder {
   #admit(
     connection: Connection,
     kind: 'requests' | 'streams',
-    asking: Asking,
+    asking: Credentials,
     right: Permission | undefined,
     cut: () => void,
   ): () => void {

@@ -15,7 +15,7 @@ const MOST_SILENT = 2
 /** The least progress between two pings of a client whose large upload takes memory. */
 const UPLOAD_BYTES = 16 << 10
 
-interface Served {
+interface RpcSocket {
   readonly client: WebSocket
   readonly socket: Socket
   readonly channel: Channel
@@ -31,9 +31,9 @@ interface Served {
 
 export class ServedSockets {
   readonly #memory: MemoryBudget
-  readonly #all = new Set<Served>()
+  readonly #all = new Set<RpcSocket>()
   /** Those in the middle of a large message, the oldest first. */
-  readonly #uploading = new Set<Served>()
+  readonly #uploading = new Set<RpcSocket>()
   #ticker: NodeJS.Timeout | undefined
 
   constructor(memory: MemoryBudget) {
@@ -42,7 +42,7 @@ export class ServedSockets {
 
   add(client: WebSocket, socket: Socket, channel: Channel, connection: Connection): void {
     const { bytesRead } = socket
-    const served: Served = {
+    const served: RpcSocket = {
       ...{ client, socket, channel, connection, reservation: new Reservation(this.#memory) },
       ...{ framedBytes: bytesRead, receivedAtPing: bytesRead, ticks: 0, silentPings: 0 },
       atTick: { received: bytesRead, sent: 0 },
@@ -56,7 +56,7 @@ export class ServedSockets {
     void connection.done.then(() => this.#remove(served))
   }
 
-  #remove(served: Served): void {
+  #remove(served: RpcSocket): void {
     this.#all.delete(served)
     this.#uploading.delete(served)
     served.reservation.release()
@@ -69,7 +69,7 @@ export class ServedSockets {
    * Stops reading from a client that holds much while memory is short. The oldest upload goes on, because parts of messages
    * free nothing, unless whole calls have taken the memory.
    */
-  #account(served: Served): void {
+  #account(served: RpcSocket): void {
     const { socket, channel, connection, reservation } = served
     if (!this.#all.has(served)) return
     const partial = channel.isOpen
@@ -83,7 +83,7 @@ export class ServedSockets {
     channel.pause('memory', isShort && !this.#hasPriority(served))
   }
 
-  #hasPriority(served: Served): boolean {
+  #hasPriority(served: RpcSocket): boolean {
     if (this.#uploading.values().next().value !== served) return false
     let callBytes = 0
     for (const { connection } of this.#all) callBytes += connection.callBytes
@@ -106,11 +106,11 @@ export class ServedSockets {
     }
   }
 
-  #pong({ channel, connection }: Served): void {
+  #pong({ channel, connection }: RpcSocket): void {
     if (connection.isEstablished) channel.send(encode(KIND.pong, 0, null))
   }
 
-  #ping(served: Served): void {
+  #ping(served: RpcSocket): void {
     const { client, socket, channel } = served
     const leastBytes = this.#uploading.has(served) ? UPLOAD_BYTES : 1
     const hasProgressed = socket.bytesRead - served.receivedAtPing >= leastBytes

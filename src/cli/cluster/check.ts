@@ -10,8 +10,8 @@ import {
   follow,
 } from '../../cluster/chain.js'
 import { type JournalError, unavailable } from '../../cluster/errors.js'
-import { FIRST_ITEM } from '../../cluster/guarded-journal.js'
 import { decodeItem, hashOf } from '../../cluster/items.js'
+import { FIRST_ITEM } from '../../cluster/timeout-journal.js'
 import type { Journal, JournalItem, Progress } from '../../types/index.js'
 
 /** Reads in a row that may bring nothing although the journal has more, as those of a replica that lags. */
@@ -53,7 +53,7 @@ export interface Fault {
  */
 export type Verdict = 'fits' | 'ahead' | 'differs' | 'behind' | 'elsewhere' | 'foreign'
 
-export interface Checked {
+export interface CheckResult {
   /** The numbers of the first and the last item; 0 if there are none. */
   readonly first: number
   readonly last: number
@@ -69,7 +69,7 @@ export async function checkJournal(
   copies: readonly Copy[],
   signal: AbortSignal,
   onProgress: (progress: Progress) => void,
-): Promise<Checked> {
+): Promise<CheckResult> {
   const last = await journal.last()
   let walk = new Walk(journal, copies)
   for (let empty = 0, bytes = 0; walk.n < last && walk.fault === undefined; ) {

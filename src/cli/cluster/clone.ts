@@ -14,7 +14,7 @@ const STAGE = '.clone'
 /** A new volume has it. */
 const OF_THE_SYSTEM = 'lost+found'
 
-export interface Cloned {
+export interface CloneResult {
   readonly id: string
   readonly events: number
   readonly head: number
@@ -36,7 +36,7 @@ export async function cloneInto(
   directory: string,
   fill: (folder: string) => Promise<void>,
   watch: Watch,
-): Promise<Cloned> {
+): Promise<CloneResult> {
   const isNew = (await mkdir(directory, { recursive: true })) !== undefined
   await claim(directory)
   const stage = join(directory, STAGE)
@@ -96,7 +96,7 @@ async function claim(directory: string): Promise<void> {
   }
 }
 
-async function verified(folder: string, watch: Watch): Promise<Cloned> {
+async function verified(folder: string, watch: Watch): Promise<CloneResult> {
   const store = await Store.open(folder, { readOnly: true, ...watch })
   try {
     const { ok, damage } = await store.verify(watch)

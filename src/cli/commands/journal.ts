@@ -22,7 +22,7 @@ const OPTIONS = {
   ...SERVER,
 } as const satisfies Options
 
-type Changing = Call<typeof OPTIONS>
+type JournalCall = Call<typeof OPTIONS>
 
 export const journal = command({
   summary: "check a cluster's journal, begin a new one, or leave it",
@@ -71,7 +71,7 @@ leave DIR       makes a stopped node or a backup an ordinary store, for good.`,
 
 /** Returns what the files of a copy say. `item` is undefined if it is no node. */
 function look(
-  call: Changing,
+  call: JournalCall,
 ): Promise<{ events: number; item: number | undefined; running: boolean }> {
   return withReader(call, async (store) => ({
     events: (await store.head()) + 1,
@@ -89,7 +89,7 @@ const confirming = (isRunning: boolean): string =>
   `${isRunning ? 'Stop the node, and run' : 'Run'} this with '--yes' to do it`
 
 /** Every node of a new journal is made from this copy, so all its bytes are verified. */
-async function refuseDamaged(call: Changing, directory: string): Promise<void> {
+async function refuseDamaged(call: JournalCall, directory: string): Promise<void> {
   const { signal, terminal } = call
   const { ok, damage } = await withReader(call, (store) =>
     store.verify({ signal, onProgress: terminal.progress }),
@@ -100,7 +100,7 @@ async function refuseDamaged(call: Changing, directory: string): Promise<void> {
   )
 }
 
-function restore(call: Changing, directory: string): Promise<void> {
+function restore(call: JournalCall, directory: string): Promise<void> {
   const { values, terminal } = call
   const dryRun = values.yes !== true
   return withJournal(call, async (journal) => {
@@ -126,7 +126,7 @@ function restore(call: Changing, directory: string): Promise<void> {
   })
 }
 
-async function leave(call: Changing, directory: string): Promise<void> {
+async function leave(call: JournalCall, directory: string): Promise<void> {
   const { values, terminal } = call
   const dryRun = values.yes !== true
   const { events, item, running } = await look(call)

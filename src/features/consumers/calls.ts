@@ -2,7 +2,7 @@
 import type { FollowStart } from '../../log/subscribe/follower.js'
 import type { CallDeclaration } from '../../log/writer.js'
 import type { ConsumerInfo, Parked } from '../../types/index.js'
-import type { Noted } from './handover.js'
+import type { NamedNote } from './handover.js'
 import type { OwnerCall } from './owners.js'
 import type { Owner } from './records.js'
 
@@ -44,7 +44,7 @@ export const SAVE_CONSUMER: CallDeclaration<SavedBy, void> = {
 }
 
 /** Leaves a note for the next owner of a consumer. */
-export const NOTE_HANDOVER: CallDeclaration<Noted, void> = {
+export const NOTE_HANDOVER: CallDeclaration<NamedNote, void> = {
   name: 'noteHandover',
   action: 'consume()',
   right: 'append',

@@ -15,7 +15,7 @@ import { Handling, type HandlingDependencies } from './handling.js'
 import { sendNote } from './handover.js'
 import { isSelected, type Key, keyOf, OpenKeys, type ParkedSelection } from './key.js'
 import { warnOfLongWait } from './long-wait.js'
-import type { Progress, Running } from './owners.js'
+import type { Progress, RunningConsumerCalls } from './owners.js'
 import type { ConsumerRecord } from './records.js'
 import { Timers } from './timers.js'
 
@@ -37,7 +37,7 @@ interface Waiter {
   resolve(value?: PromiseLike<never>): void
 }
 
-export class LogConsumer implements Running {
+export class LogConsumer implements RunningConsumerCalls {
   readonly stopped: Promise<void>
   readonly #dependencies: ConsumerDependencies
   readonly #timers: Timers

@@ -9,7 +9,7 @@ import { APPEND_OPTIONS } from '../../log/append/append-options.js'
 import { appendOnce } from '../../log/append/idempotency.js'
 import type { StoreContext } from '../../log/context.js'
 import { asStored } from '../../log/read/event.js'
-import { type Inspecting, shown } from '../../log/read/inspection.js'
+import { type InspectArguments, shown } from '../../log/read/inspection.js'
 import type { Delivery, Execute, Fold, RecordedEvent } from '../../types/index.js'
 import { executeOn } from '../folds/execute.js'
 
@@ -51,7 +51,7 @@ export class EventDelivery implements Delivery {
     return this.#event.position
   }
 
-  [inspect.custom](...inspecting: Inspecting): string {
+  [inspect.custom](...inspecting: InspectArguments): string {
     const fieldsOf = (): object => {
       return { consumer: this.#origin.name, position: this.position, attempt: this.attempt }
     }

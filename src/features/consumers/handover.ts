@@ -88,7 +88,7 @@ function withNote(handover: Handover, note: HandoverNote): Handover {
   return { ...handover, waiting: [...others, [id, after] as const].slice(-MOST_RELEASES) }
 }
 
-export interface Noted {
+export interface NamedNote {
   readonly name: string
   readonly since: string
   readonly note: HandoverNote
@@ -97,7 +97,7 @@ export interface Noted {
 /** The writer's side. A note that comes twice changes nothing. */
 export function noteHandover(
   { state, owners }: ConsumerContext,
-  { name, since, note }: Noted,
+  { name, since, note }: NamedNote,
 ): Promise<void> {
   return owners.inOrder(async () => {
     const record = await readRecord(state, name)

@@ -10,7 +10,7 @@ import { pause, wait } from '../../base/platform.js'
 import { withCallerStack } from '../../base/rejection.js'
 import { strictMethods } from '../../base/validate/arity.js'
 import { integer, readFields } from '../../base/validate/options.js'
-import { type Inspecting, shown, shownFilters } from '../../log/read/inspection.js'
+import { type InspectArguments, shown, shownFilters } from '../../log/read/inspection.js'
 import { readHead } from '../../log/read/single-events.js'
 import type { Consumer } from '../../types/index.js'
 import { beginStandby, type Standby } from './backfill.js'
@@ -281,7 +281,7 @@ export class OwnedConsumer implements Consumer {
     return this.close()
   }
 
-  [inspect.custom](...inspecting: Inspecting): string {
+  [inspect.custom](...inspecting: InspectArguments): string {
     const fieldsOf = (): object => {
       const { name, position, live } = this
       const filters = shownFilters(this.#job.filters)

@@ -6,7 +6,7 @@ import { aborted, offAbort, onAbort } from '../../base/loop/abort.js'
 import { Mutex } from '../../base/loop/mutex.js'
 import { within } from '../../base/loop/time.js'
 import { isAlive, now, setTimeout } from '../../base/platform.js'
-import type { Setting, StateLog } from '../../log/state/state-log.js'
+import type { StateLog, ValueSetter } from '../../log/state/state-log.js'
 import type { Call, FencingToken } from '../../log/writer.js'
 import type { ParkedSelection } from './key.js'
 import { type Owner, readRecord } from './records.js'
@@ -31,7 +31,7 @@ export interface Progress {
 }
 
 /** What the writer asks of a consumer that runs, by name. */
-export interface Running {
+export interface RunningConsumerCalls {
   progress(): Progress
   /** Saves everything that has changed by now. Returns the time of the call on the consumer's clock; an owner of version 1 does not. */
   saved(): Promise<number | undefined>
@@ -44,7 +44,7 @@ export interface Running {
 export type OwnerRequest = { readonly to: 'standBy' | 'run' } | ConsumerRequest
 
 export interface ConsumerRequest {
-  readonly to: keyof Running
+  readonly to: keyof RunningConsumerCalls
   readonly given: unknown
   readonly only?: ParkedSelection | undefined
 }
@@ -71,7 +71,7 @@ export interface ConsumerLeases {
 export type AskHere = (name: string, request: ConsumerRequest) => Promise<OwnerReply>
 
 /** A name that is taken: by an owner, or for a change. */
-interface Taken {
+interface NameLease {
   /** Its owner. */
   readonly holder?: Owner
   readonly call?: OwnerCall
@@ -79,7 +79,7 @@ interface Taken {
 
 export class ConsumerOwners {
   readonly #state: StateLog
-  readonly #taken = new Map<string, Taken>()
+  readonly #taken = new Map<string, NameLease>()
   /** The last holding of each name that this writer has given; '' after a change. */
   readonly #last = new Map<string, string>()
   /** When names were given up. Before that it is the time at which this writer began. */
@@ -130,7 +130,7 @@ export class ConsumerOwners {
     }
   }
 
-  async #run(name: string, own: Required<Taken>): Promise<void> {
+  async #run(name: string, own: Required<NameLease>): Promise<void> {
     const { holder, call } = own
     this.#taken.set(name, own)
     this.#last.set(name, holder.holding)
@@ -171,7 +171,7 @@ export class ConsumerOwners {
     })
   }
 
-  #release(name: string, own: Taken): void {
+  #release(name: string, own: NameLease): void {
     if (this.#taken.get(name) !== own) return
     this.#taken.delete(name)
     this.#freeSince.set(name, now())
@@ -182,7 +182,7 @@ export class ConsumerOwners {
   async whileHeld(
     name: string,
     holding: string,
-    save: (state: Setting) => Promise<unknown>,
+    save: (state: ValueSetter) => Promise<unknown>,
   ): Promise<void> {
     const recorded = this.#last.has(name) ? undefined : await readRecord(this.#state, name)
     if ((this.#last.get(name) ?? recorded?.holder?.holding) !== holding) throw this.#running(name)
@@ -218,12 +218,12 @@ export class ConsumerOwners {
    * Calls a consumer where it runs. Returns undefined if it does not, or does not answer for some seconds; `upTo` may take any
    * time.
    */
-  async ask<N extends keyof Running>(
+  async ask<N extends keyof RunningConsumerCalls>(
     name: string,
     to: N,
-    given?: Parameters<Running[N]>[0],
+    given?: Parameters<RunningConsumerCalls[N]>[0],
     only?: ParkedSelection,
-  ): Promise<{ readonly value: Awaited<ReturnType<Running[N]>> } | undefined> {
+  ): Promise<{ readonly value: Awaited<ReturnType<RunningConsumerCalls[N]>> } | undefined> {
     const request = { to, given, only }
     if (this.#isHere(name)) return (await this.#askHere(name, request)) as never
     // Figures are asked for often, and the saved ones are at most a second old.

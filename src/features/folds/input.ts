@@ -27,7 +27,7 @@ export interface StateAtOffset<S> {
 }
 
 /** The offset that a read has reached, and the position of the newest event up to there. */
-export interface Reached {
+export interface ReadOffset {
   readonly offset: number
   readonly position: number
 }
@@ -44,7 +44,7 @@ export interface FoldInput<E extends EventType> {
     offset: number,
     cursor: Cursor<RecordedEvent<E>>,
     last: RecordedEvent<E> | undefined,
-  ): Reached | Promise<Reached>
+  ): ReadOffset | Promise<ReadOffset>
   /** Whether the log had reached an offset when it ended with a position. */
   isWithin(offset: number, asOf: number): boolean | Promise<boolean>
   /** Returns the error for events after an offset that a state needs and that only retention rules hide, or that are lost. */
@@ -93,7 +93,7 @@ export class EntityInput<E extends EventType> implements FoldInput<E> {
     version: number,
     cursor: Cursor<RecordedEvent<E>>,
     last: RecordedEvent<E> | undefined,
-  ): Reached | Promise<Reached> {
+  ): ReadOffset | Promise<ReadOffset> {
     const reached = { offset: last?.version ?? version, position: last?.position ?? -1 }
     return this.facts === undefined ? reached : this.#newest(reached, cursor.head)
   }
@@ -146,7 +146,7 @@ export class EntityInput<E extends EventType> implements FoldInput<E> {
   }
 
   /** Returns the offset after the newest event of any fact, because the expected version covers all of them. */
-  async #newest(reached: Reached, asOf: number): Promise<Reached> {
+  async #newest(reached: ReadOffset, asOf: number): Promise<ReadOffset> {
     const newest = await this.#stream({ asOf, backwards: true, limit: 1 }).pull()
     const { version: offset = -1, position = -1 } = newest?.[0] ?? {}
     if (offset > reached.offset) return { offset, position }
@@ -186,7 +186,7 @@ export class MatchInput<E extends EventType> implements FoldInput<E> {
     return readMatching(this.#open, this.filters, { ...bounds, after: position })
   }
 
-  offsetAfter(_: number, cursor: Cursor<RecordedEvent<E>>): Reached {
+  offsetAfter(_: number, cursor: Cursor<RecordedEvent<E>>): ReadOffset {
     return { offset: cursor.head, position: cursor.head }
   }
 

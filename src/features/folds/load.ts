@@ -6,7 +6,7 @@ import type { StoreContext } from '../../log/context.js'
 import type { EventType, Fold, Loaded, LoadedOver } from '../../types/index.js'
 import { applyRead, checkFold } from './fold.js'
 import { type Bounds, EntityInput, type FoldInput, inputOf, type StateAtOffset } from './input.js'
-import { keepState, type Made, newestSnapshot, savedSnapshot } from './snapshots.js'
+import { type FoldedState, keepState, newestSnapshot, savedSnapshot } from './snapshots.js'
 
 export async function load<S, E extends EventType>(
   open: StoreContext,
@@ -61,7 +61,7 @@ export async function goOn<S, E extends EventType>(
   input: FoldInput<E>,
   { state, offset }: StateAtOffset<S>,
   bounds: Bounds,
-): Promise<Made<S>> {
+): Promise<FoldedState<S>> {
   const reading = input.read(offset, bounds)
   // Awaiting what is there already would take time in each call.
   const cursor = isThenable(reading) ? await reading : reading

@@ -29,7 +29,7 @@ const REST = 100
 const MAX_BYTES = 512 << 20
 
 /** The projection whose state it is. */
-export interface Progressing<S> {
+export interface ProjectionProgress<S> {
   position(): number
   /** The present state. Throws if an event was applied in part. */
   present(): StateAtOffset<S>
@@ -50,7 +50,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
   readonly #open: StoreContext
   readonly #fold: Fold<S, E>
   readonly #input: MatchInput<E>
-  readonly #projection: Progressing<S>
+  readonly #projection: ProjectionProgress<S>
   readonly #end: (error?: unknown) => void
   #alive: Timer | undefined
   /** Number of events since the last saved state, and the time of that or of the beginning. */
@@ -69,7 +69,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
     open: StoreContext,
     fold: Fold<S, E>,
     input: MatchInput<E>,
-    projection: Progressing<S>,
+    projection: ProjectionProgress<S>,
     partial: boolean,
   ) {
     this.#open = open

@@ -4,24 +4,24 @@ import { invalidArgument } from '../../base/errors.js'
 import type { DecisionLocks } from '../../log/decision-locks.js'
 
 /** A decision that is being made. */
-export interface Deciding {
+export interface PendingDecision {
   readonly decisionLocks: DecisionLocks
   readonly key: string
   /** The decision that asked for this one. */
-  readonly within: Deciding | undefined
+  readonly within: PendingDecision | undefined
   /** Whether it is made again, because its state was outdated. */
   readonly isAgain: boolean
   isDone: boolean
 }
 
 /** Set only while a decision runs without a pause, so whoever sees it was called by this decision. */
-let present: Deciding | undefined
+let present: PendingDecision | undefined
 
-export function presentDecision(): Deciding | undefined {
+export function presentDecision(): PendingDecision | undefined {
   return present
 }
 
-export async function decideAs<T>(one: Deciding, decide: () => T | Promise<T>): Promise<T> {
+export async function decideAs<T>(one: PendingDecision, decide: () => T | Promise<T>): Promise<T> {
   const before = present
   try {
     present = one
@@ -42,7 +42,7 @@ export async function decideAs<T>(one: Deciding, decide: () => T | Promise<T>): 
  * before.
  */
 export function refuseNested(
-  within: Deciding | undefined,
+  within: PendingDecision | undefined,
   decisionLocks: DecisionLocks,
   key: string,
 ): void {

@@ -12,7 +12,7 @@ import {
   readFields,
 } from '../../base/validate/options.js'
 import type { StoreContext } from '../../log/context.js'
-import { type Inspecting, shown, shownFilters } from '../../log/read/inspection.js'
+import { type InspectArguments, shown, shownFilters } from '../../log/read/inspection.js'
 import { readHead } from '../../log/read/single-events.js'
 import { type FollowedBatch, Follower } from '../../log/subscribe/follower.js'
 import { followedFilters } from '../../log/subscribe/options.js'
@@ -142,7 +142,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
     return this.close()
   }
 
-  [inspect.custom](...inspecting: Inspecting): string {
+  [inspect.custom](...inspecting: InspectArguments): string {
     const fieldsOf = (): object => {
       const { position, live } = this
       const filters = shownFilters(this.#input.filters)

@@ -9,7 +9,7 @@ import {
   saveEncoded,
   saveLarge,
 } from '../../log/state/saved-states.js'
-import type { Setting } from '../../log/state/state-log.js'
+import type { ValueSetter } from '../../log/state/state-log.js'
 import type { Call } from '../../log/writer.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import type { EncodedState, ModelCopy } from './calls.js'
@@ -49,7 +49,7 @@ export function saveModel(open: FoldContext, given: ModelCopy, { isOverRpc }: Ca
 
 async function saveUnlessAhead(
   open: FoldContext,
-  state: Setting,
+  state: ValueSetter,
   { key, copy }: ModelCopy,
   hasOthers: boolean,
 ): Promise<void> {

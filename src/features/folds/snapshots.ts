@@ -126,7 +126,7 @@ export function isDue<S, E extends EventType>(fold: Fold<S, E>, events: number):
 }
 
 /** A state that was made from a snapshot and some events. */
-export interface Made<S> extends StateAtOffset<S> {
+export interface FoldedState<S> extends StateAtOffset<S> {
   /** Number of these events. */
   readonly count: number
   /** The position of the newest event that it depends on. */
@@ -141,7 +141,7 @@ export function keepState<S, E extends EventType>(
   open: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
-  made: Made<S>,
+  made: FoldedState<S>,
   unsavedBefore: number,
   seen: Seen,
 ): void {

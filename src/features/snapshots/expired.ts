@@ -6,7 +6,7 @@ import type { CheckedFilter } from '../../log/read/filter.js'
 import type { Session } from '../../log/read/session.js'
 import { querySpec } from '../../log/read/spec.js'
 import type { Window } from '../../log/read/window.js'
-import { type Needing, ruleRecords } from '../../log/state/rule-records.js'
+import { ruleRecords, type StateDependencies } from '../../log/state/rule-records.js'
 import type { NativeNeeds } from '../../native/binding.js'
 
 /**
@@ -33,7 +33,7 @@ export async function newestExpired(
 export async function newestNeeded(
   open: Pick<StoreContext, 'session' | 'state'>,
   entity: string,
-  state: Needing,
+  state: StateDependencies,
   after = -1,
   asOf?: number,
 ): Promise<number> {

@@ -6,12 +6,12 @@ import type { Session } from '../../log/read/session.js'
 import { querySpec, streamSpec } from '../../log/read/spec.js'
 import type { SavedHead } from '../../log/state/saved-states.js'
 
-type Made = Pick<SavedHead, 'forgettings' | 'version' | 'filters' | 'facts'>
+type SnapshotOrigin = Pick<SavedHead, 'forgettings' | 'version' | 'filters' | 'facts'>
 
 /** `entity` is undefined for a state over filters. Deletions outdate it if its filters or facts may match their events. */
 export async function isOutdated(
   { native }: Session,
-  { forgettings = 0, version, filters = EVERYTHING, facts }: Made,
+  { forgettings = 0, version, filters = EVERYTHING, facts }: SnapshotOrigin,
   entity: string | undefined,
 ): Promise<boolean> {
   try {

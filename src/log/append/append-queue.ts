@@ -31,14 +31,14 @@ const DEFAULT_MAX_PAYLOAD_BYTES = 16 * 1024 * 1024
 const OUTCOME_BYTES = 64
 
 /** An append that is packed over several turns. The appends after it wait. */
-interface Paused {
+interface PausedAppend {
   readonly large: LargeAppend
   readonly pending: PendingAppend
   isWithdrawn?: true
 }
 
 /** Where packed appends go: to the addon, or over RPC. */
-export interface Appending
+export interface AppendTarget
   extends Pick<
     NativeStore,
     'submit' | 'stage' | 'submitStaged' | 'unstage' | 'appendSync' | 'ref' | 'unref'
@@ -68,7 +68,7 @@ export class AppendQueue {
   // Sequence number of the first append that the engine does not have yet.
   #unsent = 0
   // Appends that have paused. The first one is being packed. The others wait for it, and so do those in #submission.
-  #paused: Paused[] = []
+  #paused: PausedAppend[] = []
   #scheduled = false
   // Whether the engine waits for a submission that ends a series, because it was told that more follows, or has given
   // outcomes.
@@ -159,7 +159,7 @@ export class AppendQueue {
   }
 
   /** `wakeUps` is notified whenever events may have been published. */
-  attach(native: Appending, wakeUps?: WakeUps): void {
+  attach(native: AppendTarget, wakeUps?: WakeUps): void {
     this.#native = new HeldAppends(native)
     this.#wakeUps = wakeUps
     if (wakeUps !== undefined) this.#followers.wakeUps = new WeakRef(wakeUps)

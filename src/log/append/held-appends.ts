@@ -1,7 +1,7 @@
 // Holds packed appends back while a call that was made before them, such as a deletion, has not taken effect.
 import { type CodedError, isUnreachable, overloaded } from '../../base/errors.js'
 import { APPEND } from '../../native/layouts.js'
-import type { Appending } from './append-queue.js'
+import type { AppendTarget } from './append-queue.js'
 import { endsOf, isAtOrAfter, joinStaged, viewOf, withdrawFrom } from './packed.js'
 import type { Outcomes } from './receipt.js'
 
@@ -23,14 +23,14 @@ export interface Barrier {
   outage?: CodedError | undefined
 }
 
-export class HeldAppends implements Appending {
-  readonly #next: Appending
+export class HeldAppends implements AppendTarget {
+  readonly #next: AppendTarget
   readonly #barriers: Barrier[] = []
   #bytes = 0
   /** Set from the first part of a large append to its end: its parts if they are held, and null if they are passed on. */
   #staged: Uint8Array[] | null | undefined
 
-  constructor(next: Appending) {
+  constructor(next: AppendTarget) {
     this.#next = next
   }
 

@@ -13,7 +13,7 @@ const COPIED_BYTES = 1024 * 1024
 // buffer takes long.
 const RESERVE = 1.125
 
-export type Staging = Pick<NativeStore, 'submit' | 'stage' | 'submitStaged' | 'unstage'>
+export type StagingTarget = Pick<NativeStore, 'submit' | 'stage' | 'submitStaged' | 'unstage'>
 
 export class LargeAppend {
   /** Holds this append alone from its first pause on, until it is handed over. */
@@ -33,13 +33,13 @@ export class LargeAppend {
   }
 
   /** Hands over the appends that stand before it. */
-  precede(native: Staging): void {
+  precede(native: StagingTarget): void {
     const { packer } = this.submission
     if (this.#before > 0) native.submit(packer.bytes.subarray(0, this.#before), false)
   }
 
   /** Stages the events that were packed before the pause. */
-  begin(native: Staging): void {
+  begin(native: StagingTarget): void {
     const { packer } = this.submission
     const totalBytes = this.submission.estimatedBytes * RESERVE
     native.stage(packer.bytes.subarray(this.#before, packer.at), totalBytes)
@@ -51,7 +51,7 @@ export class LargeAppend {
    * Packs and stages until its time in this turn is used up. Returns whether the append is complete and handed over. `more`
    * says that other appends follow.
    */
-  proceed(native: Staging, more: boolean, budget: TurnBudget | undefined): boolean {
+  proceed(native: StagingTarget, more: boolean, budget: TurnBudget | undefined): boolean {
     do {
       if (this.#uncopied !== undefined) this.#copySome(native, this.#uncopied)
       else if (this.#isPacked) {
@@ -62,7 +62,7 @@ export class LargeAppend {
     return false
   }
 
-  #packSome(native: Staging, budget: TurnBudget | undefined): void {
+  #packSome(native: StagingTarget, budget: TurnBudget | undefined): void {
     const { submission } = this
     this.#isPacked = this.#context.runInAsyncScope(submission.resume, submission, budget)
     native.stage(submission.packer.written(), 0)
@@ -75,7 +75,7 @@ export class LargeAppend {
     this.#copiedBytes = 0
   }
 
-  #copySome(native: Staging, { bytes, length, argument }: UncopiedPayload): void {
+  #copySome(native: StagingTarget, { bytes, length, argument }: UncopiedPayload): void {
     if (bytes.length !== length) {
       throw invalidArgument(argument, 'was changed before its append had settled')
     }

@@ -9,16 +9,16 @@ import type { CheckedFilter } from './filter.js'
 const FILTER_DEPTH = 6
 
 /** Written out, since versions of @types/node have different names for it. */
-type Stylizing = InspectOptions & { stylize(text: string, style: 'special'): string }
+type StylizeOptions = InspectOptions & { stylize(text: string, style: 'special'): string }
 
 /** What util.inspect() passes to a method `[inspect.custom]`. */
-export type Inspecting = [depth: number, options: Stylizing, inner: typeof inspect]
+export type InspectArguments = [depth: number, options: StylizeOptions, inner: typeof inspect]
 
 /** Shows an object as the name of its type and some fields. Those that are undefined are left out. */
 export function shown(
   name: string,
   fieldsOf: () => object,
-  [left, options, inner]: Inspecting,
+  [left, options, inner]: InspectArguments,
 ): string {
   if (left < 0) return options.stylize(`[${name}]`, 'special')
   try {

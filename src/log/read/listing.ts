@@ -3,7 +3,7 @@ import { inspect } from 'node:util'
 import { NotAwaited } from '../../base/not-awaited.js'
 import { strictMethods } from '../../base/validate/arity.js'
 import type { Apply, Reading } from '../../types/index.js'
-import { type Inspecting, shown } from './inspection.js'
+import { type InspectArguments, shown } from './inspection.js'
 import { reduceBatches } from './reduce.js'
 
 /** A reading of pages that a function makes anew for each use. */
@@ -18,7 +18,7 @@ export class Listing<T> extends NotAwaited implements Reading<T> {
     this.#pages = pages
   }
 
-  [inspect.custom](...inspecting: Inspecting): string {
+  [inspect.custom](...inspecting: InspectArguments): string {
     return shown('Reading', () => ({ of: this.#of }), inspecting)
   }
 

@@ -22,7 +22,7 @@ import {
   checkScopes,
   checkTagList,
 } from './filter.js'
-import { type Inspecting, shown, shownFilters } from './inspection.js'
+import { type InspectArguments, shown, shownFilters } from './inspection.js'
 import { BaseReading, Cursor, type ReadRequest, readAll } from './reading.js'
 import type { Session } from './session.js'
 import { querySpec } from './spec.js'
@@ -67,7 +67,7 @@ export class LogQuery<E extends EventType = EventType>
     return this.#filters
   }
 
-  [inspect.custom](...inspecting: Inspecting): string {
+  [inspect.custom](...inspecting: InspectArguments): string {
     const fieldsOf = (): object => {
       const { signal: _, ...window } = this.#window
       return { filters: shownFilters(this.#filters), ...window }

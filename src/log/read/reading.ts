@@ -11,7 +11,7 @@ import { strictMethods } from '../../base/validate/arity.js'
 import type { NativeRead } from '../../native/binding.js'
 import type { Apply, Reading } from '../../types/index.js'
 import { type BatchSource, type Decoded, isLast } from './batch.js'
-import { type Inspecting, shown } from './inspection.js'
+import { type InspectArguments, shown } from './inspection.js'
 import { reduceBatches } from './reduce.js'
 import { mayComeYet, type Session, type WaitingRead } from './session.js'
 import { asSelfContained } from './spec.js'
@@ -520,7 +520,7 @@ export class PlainReading<T> extends BaseReading<T> {
     this.#about = about
   }
 
-  [inspect.custom](...inspecting: Inspecting): string {
+  [inspect.custom](...inspecting: InspectArguments): string {
     return shown('Reading', () => this.#about(), inspecting)
   }
 

@@ -6,7 +6,7 @@ import { clearInterval, setInterval, setTimeout } from '../../base/platform.js'
 import type { NativeRead, NativeStore } from '../../native/binding.js'
 
 /** A follower that waits. */
-export interface Waiting {
+export interface Waiter {
   /** Its own number, from `newId`. */
   readonly id: number
   /** Nothing is there for it up to this position. */
@@ -30,16 +30,16 @@ export interface WakeUps {
    * Lets a follower wait for what a packed read describes. Returns the position up to which nothing is there for it, or NaN if
    * it has to read, and does not wait.
    */
-  wait(one: Waiting, spec: Uint8Array): number
+  wait(one: Waiter, spec: Uint8Array): number
   /** Ends a follower's wait without a word. */
-  stop(one: Waiting): void
+  stop(one: Waiter): void
   /** Keeps the process alive until `release`, for one of those who wait. */
   keepProcessAlive(): void
   release(): void
   /** Says that events may have been published. `isElsewhere` says that another process or thread did it. */
   notify(isElsewhere: boolean): void
   /** Wakes a follower that waits, if its position has moved as far as it wants to know: at once, or soon. */
-  updatePosition(one: Waiting): void
+  updatePosition(one: Waiter): void
 }
 
 /** Time within which followers learn that nothing but their position has moved. To wake them for each append costs more. */
@@ -47,8 +47,8 @@ const IDLE_MS = 10
 
 export class AddonWakeUps implements WakeUps {
   readonly #native: NativeStore
-  readonly #waiting = new Map<number, Waiting>()
-  readonly #urgent = new Set<Waiting>()
+  readonly #waiting = new Map<number, Waiter>()
+  readonly #urgent = new Set<Waiter>()
   #lastId = 0
   /** Number of those who wait and keep the process alive. */
   #alive = 0
@@ -76,7 +76,7 @@ export class AddonWakeUps implements WakeUps {
     return this.#upTo
   }
 
-  wait(one: Waiting, spec: Uint8Array): number {
+  wait(one: Waiter, spec: Uint8Array): number {
     const upTo = this.#native.waitForEvents(one.id, spec)
     if (Number.isNaN(upTo)) return upTo
     if (this.#waiting.size === 0) {
@@ -89,7 +89,7 @@ export class AddonWakeUps implements WakeUps {
     return upTo
   }
 
-  stop({ id }: Waiting): void {
+  stop({ id }: Waiter): void {
     if (this.#waiting.has(id)) this.#native.stopWaiting(id)
     this.#remove(id)
   }
@@ -138,7 +138,7 @@ export class AddonWakeUps implements WakeUps {
     this.#watch()
   }
 
-  updatePosition(one: Waiting): void {
+  updatePosition(one: Waiter): void {
     if (one.isUrgent) {
       this.#urgent.add(one)
       this.#wakeIfDue(one)
@@ -148,7 +148,7 @@ export class AddonWakeUps implements WakeUps {
     }
   }
 
-  #wakeIfDue(one: Waiting): void {
+  #wakeIfDue(one: Waiter): void {
     const { position } = one
     if (position < one.notifyAt || !this.#waiting.has(one.id)) return
     this.stop(one)
@@ -168,7 +168,7 @@ export class AddonWakeUps implements WakeUps {
     }, IDLE_MS).unref()
   }
 
-  #remove(id: number): Waiting | undefined {
+  #remove(id: number): Waiter | undefined {
     const one = this.#waiting.get(id)
     this.#waiting.delete(id)
     if (this.#waiting.size === 0) {

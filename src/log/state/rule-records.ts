@@ -15,28 +15,28 @@ export interface CheckedRule extends RetentionRule {
 }
 
 /** A state of an entity, as far as that decides which hidden events it needs. */
-export interface Needing {
+export interface StateDependencies {
   /** The name of its snapshots. */
   readonly name?: string | undefined
   /** The facts that it is about, if these are not all. */
   readonly facts?: readonly string[] | undefined
 }
 
-type Committing = Pick<Effect, 'commit'>
-type Taking = Pick<CheckedRule, 'match' | 'behindSnapshot'>
+type Committer = Pick<Effect, 'commit'>
+type RuleScope = Pick<CheckedRule, 'match' | 'behindSnapshot'>
 
 interface SavedRule extends CheckedRule {
   /** Set by older versions if no rule of this name had hidden events with another `match`. */
   readonly isOnly?: true
   /** What the rule was when older versions had hidden events by it, if it was changed since. */
-  readonly taking?: Taking
+  readonly taking?: RuleScope
   readonly isDeleted?: true
 }
 
 const decode = (bytes: Uint8Array): SavedRule => decodeRecord(bytes) as SavedRule
 
 /** What rules of a name took in older versions; undefined if nobody knows. */
-const takingOf = (rule: SavedRule): Taking | undefined =>
+const takingOf = (rule: SavedRule): RuleScope | undefined =>
   rule.taking ?? (rule.isOnly ? rule : undefined)
 
 const withoutNotes = ({ isOnly: _, taking: __, ...rule }: SavedRule): CheckedRule => rule
@@ -68,7 +68,7 @@ export class RuleRecords {
   }
 
   /** Saves a rule. Returns false if it is there as it is. */
-  async set(rule: CheckedRule, effect: Committing): Promise<boolean> {
+  async set(rule: CheckedRule, effect: Committer): Promise<boolean> {
     const before = (await this.#get(rule.name)) ?? undefined
     const record = encodeRecord({ ...rule, ...(await this.#notes(before)) })
     const isSame = before !== undefined && Buffer.compare(encodeRecord(before), record) === 0
@@ -79,7 +79,7 @@ export class RuleRecords {
   }
 
   /** Removes a rule, and returns whether it was there, or may have been. */
-  async delete(name: string, effect: Committing): Promise<boolean> {
+  async delete(name: string, effect: Committer): Promise<boolean> {
     const before = await this.#get(name)
     if (before === undefined || before?.isDeleted) return false
     const notes = await this.#notes(before ?? undefined)
@@ -89,7 +89,7 @@ export class RuleRecords {
   }
 
   /** Returns the names of rules by which older versions have hidden nothing that a state needs. */
-  async unrelatedTo({ name: snapshot, facts }: Needing): Promise<string[]> {
+  async unrelatedTo({ name: snapshot, facts }: StateDependencies): Promise<string[]> {
     const unrelated: string[] = []
     const isElsewhere = ({ fact }: CheckedFilter): boolean =>
       fact !== undefined && !fact.some((one) => facts?.includes(one))

@@ -3,7 +3,7 @@
 import { deserialize, serialize } from 'node:v8'
 import { channels, traced } from '../../base/telemetry.js'
 import type { CheckedFilter } from '../read/filter.js'
-import type { Setting, StateLog, Unless } from './state-log.js'
+import type { StateLog, Unless, ValueSetter } from './state-log.js'
 
 export interface SavedHead {
   /** The name of the fold. */
@@ -113,14 +113,14 @@ export async function newestState(log: StateLog, key: StateKey): Promise<SavedSt
 }
 
 /** Where states are saved. */
-interface Saving {
+interface StateStorage {
   readonly path: string | undefined
-  readonly state: Setting
+  readonly state: ValueSetter
 }
 
 /** Saves an encoded state that depends on the events up to a position. */
 export function saveEncoded(
-  { state, path }: Saving,
+  { state, path }: StateStorage,
   key: string,
   bytes: Uint8Array,
   restsOn: number,
@@ -139,7 +139,7 @@ const PART_MARK = new Uint8Array(4)
 
 /** Saves a copied state of any size instead of one that had the parts `before`. Returns its own parts. */
 export async function saveLarge(
-  open: Saving,
+  open: StateStorage,
   key: StateKey,
   { head, state }: CopiedState,
   restsOn: number,
@@ -162,7 +162,7 @@ export async function saveLarge(
 
 /** Removes the parts of a state that was replaced. */
 export async function removeParts(
-  log: Setting,
+  log: ValueSetter,
   key: StateKey,
   parts: Parts | undefined,
 ): Promise<void> {

@@ -26,7 +26,7 @@ export interface FoundEntry {
 }
 
 /** Sets values, perhaps under a fencing token. */
-export type Setting = Pick<StateLog, 'set'>
+export type ValueSetter = Pick<StateLog, 'set'>
 
 /** Sets values, all or none. */
 export type SetValues = (
@@ -112,7 +112,7 @@ export class StateLog {
   }
 
   /** Returns a `set` that rejects with an outdated decision if another node has changed a value. */
-  fenced(fencingToken: FencingToken | undefined): Setting {
+  fenced(fencingToken: FencingToken | undefined): ValueSetter {
     if (fencingToken === undefined || !this.hasRivals) return this
     return {
       set: (kind, name, value, restsOn) =>

@@ -14,7 +14,7 @@ import { type Gap, Missed } from '../read/missed.js'
 import { Cursor, type ReadRequest } from '../read/reading.js'
 import type { Session } from '../read/session.js'
 import { allSpec, querySpec } from '../read/spec.js'
-import type { Waiting } from '../read/wake-ups.js'
+import type { Waiter } from '../read/wake-ups.js'
 
 /** The first event that may come, by its position. */
 export interface First {
@@ -58,7 +58,7 @@ export function checkpointBefore(start: FollowStart): number | Checkpoint {
  * A batch ends where an append ends, unless that append alone is larger than a batch. Its position moves past a batch when the
  * next one is asked for. A batch that is read when the follower ends is given to nobody.
  */
-export class Follower<E extends EventType> implements Waiting {
+export class Follower<E extends EventType> implements Waiter {
   readonly id: number
   readonly filters: readonly CheckedFilter[]
   /** The events that it never gives, because retention rules had hidden them. */

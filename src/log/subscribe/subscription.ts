@@ -13,12 +13,12 @@ import type {
   Subscription,
   SubscriptionTrace,
 } from '../../types/index.js'
-import { type Inspecting, shown, shownFilters } from '../read/inspection.js'
+import { type InspectArguments, shown, shownFilters } from '../read/inspection.js'
 import type { Session } from '../read/session.js'
 import { checkpointBefore, type FollowedBatch, Follower, presentStart } from './follower.js'
 import { followedFilters, subscribeOptions } from './options.js'
 
-type Happening = 'caughtUp' | 'fellBehind'
+type SubscriptionEvent = 'caughtUp' | 'fellBehind'
 type Listener = (position: number) => void
 type Result<T> = IteratorResult<T, undefined>
 
@@ -219,13 +219,13 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     )
   }
 
-  on(event: Happening, listener: Listener): this {
+  on(event: SubscriptionEvent, listener: Listener): this {
     // Node.js finds the listener by this member when it is removed.
     this.#emitter.on(event, Object.assign(inPresentContext(listener), { listener }))
     return this
   }
 
-  off(event: Happening, listener: Listener): this {
+  off(event: SubscriptionEvent, listener: Listener): this {
     this.#emitter.off(event, listener)
     return this
   }
@@ -249,7 +249,7 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     return this.close()
   }
 
-  [inspect.custom](...inspecting: Inspecting): string {
+  [inspect.custom](...inspecting: InspectArguments): string {
     const fieldsOf = (): object => {
       const { position, live } = this
       const { filters, isStopped: closed } = this.#follower

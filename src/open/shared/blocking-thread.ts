@@ -5,10 +5,10 @@ import { toData } from '../../base/error-data.js'
 import { APPEND_CALL } from '../../log/calls.js'
 import type { RpcClient } from '../../rpc/client.js'
 import { end, toldToEnd } from '../parent-thread.js'
-import type { Blocking, BlockingCall, BlockingReply } from './blocking.js'
+import type { BlockingCall, BlockingReply, BlockingThreadData } from './blocking.js'
 import { joinDirectory } from './joining.js'
 
-const { directory, options, timeoutMs, port, answered } = workerData as Blocking
+const { directory, options, timeoutMs, port, answered } = workerData as BlockingThreadData
 let rpc: RpcClient | undefined
 
 async function append({ id, earlier, submission }: BlockingCall): Promise<BlockingReply> {

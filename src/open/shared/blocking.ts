@@ -11,7 +11,7 @@ import type { NativeOptions } from '../../native/binding.js'
 import type { RpcClient } from '../../rpc/client.js'
 import { startThread } from '../threads.js'
 
-export interface Blocking {
+export interface BlockingThreadData {
   readonly directory: string
   readonly options: NativeOptions
   readonly timeoutMs: number
@@ -37,14 +37,14 @@ const MARGIN_MS = 30_000
 
 export class BlockingAppends {
   readonly #link: RpcClient
-  readonly #where: Omit<Blocking, 'port' | 'answered'>
+  readonly #where: Omit<BlockingThreadData, 'port' | 'answered'>
   readonly #answered = new Int32Array(new SharedArrayBuffer(4))
   #thread:
     | { readonly worker: Worker; readonly port: MessagePort; readonly ended: Promise<unknown> }
     | undefined
   #lastId = 0
 
-  constructor(link: RpcClient, where: Omit<Blocking, 'port' | 'answered'>) {
+  constructor(link: RpcClient, where: Omit<BlockingThreadData, 'port' | 'answered'>) {
     this.#link = link
     this.#where = where
   }
@@ -75,7 +75,7 @@ export class BlockingAppends {
     const { port1, port2: port } = new MessageChannel()
     const worker = startThread(
       'blocking',
-      { ...this.#where, port, answered: this.#answered } satisfies Blocking,
+      { ...this.#where, port, answered: this.#answered } satisfies BlockingThreadData,
       [port],
     )
     const ended = new Promise((resolve) => worker.on('error', () => {}).on('exit', resolve))

@@ -2,7 +2,7 @@
 
 import { clearTimeout, setTimeout } from '../../base/platform.js'
 import type { EmbeddedContext } from '../context.js'
-import { type Invitation, type Listening, listenLocally } from './listener.js'
+import { type Invitation, listenLocally, type RpcListener } from './listener.js'
 
 /** Time from the opening to the listening, so that neither the opening nor a short program waits for it. */
 const DELAY_MS = 200
@@ -25,9 +25,9 @@ export function inviteCommands(
 const weakly = (open: WeakRef<EmbeddedContext>) => (): EmbeddedContext | undefined => open.deref()
 
 function listenSoon(invitation: Invitation): () => Promise<void> {
-  let listening: Promise<Listening | undefined> | undefined
+  let listening: Promise<RpcListener | undefined> | undefined
   let closing: Promise<void> | undefined
-  const listen = async (): Promise<Listening | undefined> => {
+  const listen = async (): Promise<RpcListener | undefined> => {
     return closing === undefined && invitation.open()?.addon.isInPlace()
       ? listenLocally(invitation)
       : undefined

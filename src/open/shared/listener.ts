@@ -29,7 +29,7 @@ const MOST_COMMANDS = 64
 const MOST_OPENINGS = 4096
 const SOCKET = /^\.link-[\da-f-]+$/
 
-export interface Listening {
+export interface RpcListener {
   /** Lets the calls under way finish. The lock must be held until this resolves. */
   close(): Promise<void>
 }
@@ -85,7 +85,7 @@ export async function listenLocally({
   open,
   isShared,
   resign,
-}: Invitation): Promise<Listening> {
+}: Invitation): Promise<RpcListener> {
   const own = {
     ...newSocket(resign !== undefined),
     pid,

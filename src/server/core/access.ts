@@ -6,7 +6,7 @@ import { isLoopback, type ServeSettings } from '../../open/serve-options.js'
 import { cookieValueOf, type Tokens } from './tokens.js'
 
 /** What identifies a caller. */
-export interface Asking {
+export interface Credentials {
   readonly method: string
   readonly headers: IncomingHttpHeaders
   readonly isHttp2: boolean
@@ -38,7 +38,7 @@ export class Access {
     this.#cookieName = `tetralog-${storeId.slice(-12)}`
   }
 
-  callerOf(asking: Asking): Caller {
+  callerOf(asking: Credentials): Caller {
     const { headers } = asking
     // No page can send this header to another site, because the server allows nothing by CORS.
     const token = /^bearer(?: +|$)(.*)/i.exec(headers.authorization ?? '')?.[1]
@@ -56,7 +56,7 @@ export class Access {
   }
 
   /** Returns the header that sets the cookie for a token, or removes it. */
-  cookie(token: string | undefined, { headers }: Asking): string {
+  cookie(token: string | undefined, { headers }: Credentials): string {
     const isSecure = this.#settings.tls !== undefined || headers['x-forwarded-proto'] === 'https'
     const value = token === undefined ? '; Max-Age=0' : cookieValueOf(token)
     return `${this.#cookieName}=${value}; Path=/; HttpOnly; SameSite=Strict${isSecure ? '; Secure' : ''}`
@@ -68,7 +68,7 @@ export class Access {
     return pair === undefined ? undefined : this.tokens.ofCookie(pair.slice(start.length))
   }
 
-  #withoutToken({ headers, isHttp2 }: Asking): Caller {
+  #withoutToken({ headers, isHttp2 }: Credentials): Caller {
     const { tokens, insecure, host: own } = this.#settings
     if (tokens !== undefined) return nobody(`This server needs a token: ${SEND}`)
     if (Object.keys(headers).some((name) => OF_PROXY.test(name))) {
@@ -97,7 +97,7 @@ function nameOf(host: string): string {
 }
 
 /** `SameSite` is not enough: other ports of a host, and its neighbours in a domain, are the same site. */
-function isForeign({ method, headers }: Asking): boolean {
+function isForeign({ method, headers }: Credentials): boolean {
   const site = headers['sec-fetch-site']
   if (site === 'same-origin' || site === 'none') return false
   // A link that somebody follows shows its answer to that person only.

@@ -19,7 +19,7 @@ const MAX_EVENTS = 65_536
 const SCALAR_MEMBERS = ['entity', 'fact', 'scope', 'contentType', 'occurredAt', 'clock', 'expect']
 const MEMBERS = [...SCALAR_MEMBERS, 'payload', 'metadata', 'tags', 'id']
 
-export interface Posted {
+export interface AppendBody {
   readonly events: readonly NewEvent[]
   readonly expect?: unknown
   readonly unless?: unknown
@@ -41,7 +41,7 @@ export async function readObject<K extends string>(
 }
 
 /** Reads one event, a list, lines, or `{ events, expect, unless }`. Payloads and metadata stay as they are written. */
-export async function readPosted(body: Buffer): Promise<Posted> {
+export async function readPosted(body: Buffer): Promise<AppendBody> {
   if (!isUtf8(body)) throw invalidArgument('body', 'must be text in UTF-8')
   const first = body.toString('utf8', 0, SLICE_BYTES).trimStart()[0]
   if (first !== '{' && first !== '[') {

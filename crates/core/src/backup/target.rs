@@ -316,11 +316,13 @@ fn last_event(
 fn make_directory(shared: &Shared, fs: &Arc<dyn Fs>, directory: &Path) -> Result<Arc<dyn Fs>> {
     let is_new = fs.kind(directory).at(directory)?.is_none();
     recovery::make_directory(&**fs, directory)?;
-    let Some(rights) = shared.fs.rights(&shared.directory) else { return Ok(Arc::clone(fs)) };
+    let Some(permissions) = shared.fs.permissions(&shared.directory) else {
+        return Ok(Arc::clone(fs));
+    };
     if is_new {
-        fs.give_rights(directory, &rights);
+        fs.set_permissions(directory, &permissions);
     }
-    let held = fs.hold_copy(directory, rights).at(directory)?;
+    let held = fs.hold_copy(directory, permissions).at(directory)?;
     Ok(held.unwrap_or_else(|| Arc::clone(fs)))
 }
 

@@ -2,7 +2,7 @@
 
 use std::io;
 
-/// Errors whose cause may pass: shortages, interruptions, and rights, directories or volumes that
+/// Errors whose cause may pass: shortages, interruptions, and permissions, directories or volumes that
 /// somebody can restore.
 pub(super) const PASSING: [&str; 12] = [
     "EACCES",

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 
 use super::disk::{DiskFile, FileLocation, lock_file, lock_holder, open_file};
+use super::permissions::FilePermissions;
 use super::removals::{self, KEEPS_USED_FILES};
-use super::rights::Rights;
 use super::store_directory::StoreDirectory;
 use super::system::{Folder, WORKING_DIRECTORY};
 use super::{File, Fs, Kind, OpenMode};
@@ -28,9 +28,9 @@ impl HeldFs {
     pub(super) fn new(
         directory: &Path,
         kept: &'static [&'static str],
-        rights: Option<Rights>,
+        permissions: Option<FilePermissions>,
     ) -> io::Result<Self> {
-        let store = Arc::new(StoreDirectory::new(directory, kept, rights)?);
+        let store = Arc::new(StoreDirectory::new(directory, kept, permissions)?);
         Ok(Self { directory: directory.to_owned(), store, folders: RwLock::default() })
     }
 
@@ -84,8 +84,8 @@ impl HeldFs {
 }
 
 impl Fs for HeldFs {
-    fn rights(&self, _directory: &Path) -> Option<Rights> {
-        self.store.rights().copied()
+    fn permissions(&self, _directory: &Path) -> Option<FilePermissions> {
+        self.store.permissions().copied()
     }
 
     fn foreign_file(&self) -> Option<PathBuf> {
@@ -97,7 +97,7 @@ impl Fs for HeldFs {
             self.store.look()?;
         }
         let (folder, name) = self.locate(path)?;
-        self.opened(path, open_file(&folder, name, mode, self.store.rights())?)
+        self.opened(path, open_file(&folder, name, mode, self.store.permissions())?)
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -108,8 +108,8 @@ impl Fs for HeldFs {
         folders.pop();
         for name in folders.into_iter().rev() {
             if self.store.folder().create_folder(name)? {
-                if let Some(rights) = self.store.rights() {
-                    let is_usable = rights.give_folder(&self.store.folder().folder(name)?);
+                if let Some(permissions) = self.store.permissions() {
+                    let is_usable = permissions.give_folder(&self.store.folder().folder(name)?);
                     self.store.note_made(name, is_usable);
                 }
                 // The directory that had this name was removed, so its handle is of no use.
@@ -169,7 +169,7 @@ impl Fs for HeldFs {
 
     fn lock(&self, path: &Path) -> io::Result<Option<Arc<dyn File>>> {
         let (folder, name) = self.locate(path)?;
-        let locked = lock_file(&folder, name, self.store.rights())?;
+        let locked = lock_file(&folder, name, self.store.permissions())?;
         locked.map(|file| self.opened(path, file)).transpose()
     }
 

@@ -9,9 +9,9 @@ mod memory;
 #[cfg(unix)]
 mod memory_budget;
 mod on_demand;
+mod permissions;
 mod removals;
 pub(crate) mod residency;
-mod rights;
 mod store_directory;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[path = "linux.rs"]
@@ -35,9 +35,9 @@ pub(crate) use first_touch::FirstTouch;
 pub use map::Map;
 pub use memory::MemoryFs;
 pub(crate) use on_demand::{OnDemand, Resource, borrowing};
+pub use permissions::FilePermissions;
 pub use removals::KEEPS_USED_FILES;
 pub(crate) use residency::Moment;
-pub use rights::Rights;
 pub(crate) use system::ALLOCATES_HOLES;
 
 /// Bytes that differ after every start of the system, where it tells.
@@ -85,17 +85,21 @@ pub trait Fs: Send + Sync + Debug {
     ) -> io::Result<Option<Arc<dyn Fs>>> {
         Ok(None)
     }
-    /// Like [`Fs::hold`], for a copy of a store: new files get these rights.
-    fn hold_copy(&self, _directory: &Path, _rights: Rights) -> io::Result<Option<Arc<dyn Fs>>> {
+    /// Like [`Fs::hold`], for a copy of a store: new files get these permissions.
+    fn hold_copy(
+        &self,
+        _directory: &Path,
+        _rights: FilePermissions,
+    ) -> io::Result<Option<Arc<dyn Fs>>> {
         Ok(None)
     }
-    /// The rights that new files of the store in a directory get; `None` where there are none, as in
+    /// The permissions that new files of the store in a directory get; `None` where there are none, as in
     /// memory.
-    fn rights(&self, _directory: &Path) -> Option<Rights> {
+    fn permissions(&self, _directory: &Path) -> Option<FilePermissions> {
         None
     }
-    /// Gives a new directory the rights of a store's.
-    fn give_rights(&self, _directory: &Path, _rights: &Rights) {}
+    /// Gives a new directory the permissions of a store's.
+    fn set_permissions(&self, _directory: &Path, _rights: &FilePermissions) {}
     /// A file that was made through this file system, and that the store's owner cannot write to,
     /// because this process may not give it away.
     fn foreign_file(&self) -> Option<PathBuf> {

@@ -12,8 +12,8 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
+use super::permissions::FilePermissions;
 use super::removals::{self, KEEPS_USED_FILES};
-use super::rights::Rights;
 use super::system::{Folder, Identity, WORKING_DIRECTORY};
 
 /// The directory of an open store.
@@ -29,23 +29,24 @@ pub(super) struct StoreDirectory {
     held: Mutex<Vec<(PathBuf, Identity)>>,
     /// Whether the last check found the directory or a file of it gone.
     lost: AtomicBool,
-    /// The rights that new files get. Those who only read need not know them.
-    rights: OnceLock<Option<Rights>>,
+    /// The permissions that new files get. Those who only read need not know them.
+    permissions: OnceLock<Option<FilePermissions>>,
     /// The first new file that the store's owner cannot use.
     foreign: Mutex<Option<PathBuf>>,
 }
 
 impl StoreDirectory {
-    /// Holds a directory. New files get these rights, or else those of the files that are there.
+    /// Holds a directory. New files get these permissions, or else those of the files that are there.
     pub(super) fn new(
         path: &Path,
         kept: &'static [&'static str],
-        rights: Option<Rights>,
+        permissions: Option<FilePermissions>,
     ) -> io::Result<Self> {
         let path = std::path::absolute(path)?;
         let folder = WORKING_DIRECTORY.folder(&path)?;
         Ok(Self {
-            rights: rights.map_or_else(OnceLock::new, |rights| Some(rights).into()),
+            permissions: permissions
+                .map_or_else(OnceLock::new, |permissions| Some(permissions).into()),
             foreign: Mutex::default(),
             identity: folder.identity(Path::new("."))?,
             folder: Arc::new(folder),
@@ -61,8 +62,8 @@ impl StoreDirectory {
         &self.folder
     }
 
-    pub(super) fn rights(&self) -> Option<&Rights> {
-        self.rights.get_or_init(|| Rights::of_store(&self.folder)).as_ref()
+    pub(super) fn permissions(&self) -> Option<&FilePermissions> {
+        self.permissions.get_or_init(|| FilePermissions::of_store(&self.folder)).as_ref()
     }
 
     /// Notes whether the store's owner can use a new file.

@@ -1,7 +1,7 @@
 //! Turns a record into an event of a batch, with the link that it follows if the caller wants
 //! links.
 
-use super::batch::{BatchBuilder, Stamp};
+use super::batch::{BatchBuilder, RecordContext};
 use super::checked_frames::CheckedFrames;
 use super::definition_cache::{DefinitionCache, FrameInfo};
 use super::recent::RecentLinks;
@@ -44,8 +44,8 @@ impl FoundEvent<'_> {
     ) -> Result<()> {
         let Self { found, position, frame } = self;
         let record = found.parse()?;
-        let stamp = Stamp::new(*position, frame.recorded_us);
-        pack(view, builder, recent, (found.segment, found.bytes(), &record), stamp, checked)
+        let context = RecordContext::new(*position, frame.recorded_us);
+        pack(view, builder, recent, (found.segment, found.bytes(), &record), context, checked)
     }
 }
 
@@ -57,18 +57,18 @@ pub(super) fn pack(
     builder: &mut BatchBuilder,
     recent: Option<&mut RecentLinks>,
     stored: (&Segment, &[u8], &Record<'_>),
-    stamp: Stamp,
+    context: RecordContext,
     checked: &CheckedFrames,
 ) -> Result<()> {
-    let (position, segment) = (stamp.position, stored.0);
+    let (position, segment) = (context.position, stored.0);
     if stored.2.kept == Kept::Place {
         // A purged event is hidden, unless the frame that hides it was lost.
         return Ok(());
     }
     as_seen(view, position, stored, |bytes, record, is_redacted| {
         let push = |builder: &mut BatchBuilder| {
-            let stamp = Stamp { is_redacted, ..stamp };
-            let pushed = builder.push(segment, bytes, record, stamp, checked);
+            let context = RecordContext { is_redacted, ..context };
+            let pushed = builder.push(segment, bytes, record, context, checked);
             pushed.map_err(|error| with_lost_position(error, position))
         };
         let Some(recent) = recent else { return push(builder) };

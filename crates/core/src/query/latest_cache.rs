@@ -6,7 +6,7 @@
 
 use std::cell::RefCell;
 
-use super::batch::{Put, Stamp, put_record};
+use super::batch::{Put, RecordContext, put_record};
 use super::single::{Location, put_located};
 use crate::error::Result;
 use crate::format::record::{Kept, Record};
@@ -117,7 +117,13 @@ fn put_cached(
     if let Ok(bytes) = segment.record(offset.into())
         && let Some(record) = Record::parse(&bytes).filter(|record| record.kept == Kept::All)
     {
-        return Ok(put_record(segment, &bytes, &record, Stamp::new(position, recorded_us), target));
+        return Ok(put_record(
+            segment,
+            &bytes,
+            &record,
+            RecordContext::new(position, recorded_us),
+            target,
+        ));
     }
     // The uncached read handles damaged and redacted records.
     put_located(view, position, target).map(|(put, _)| put)

@@ -1,7 +1,7 @@
 //! Scans the log: reads its records one after another. Records of the same frame are read in one
 //! piece.
 
-use super::batch::{BatchBuilder, Stamp};
+use super::batch::{BatchBuilder, RecordContext};
 use super::checked_frames::CheckedFrames;
 use super::definition_cache::FrameInfo;
 use super::found_event::{FoundEvent, find_event, pack};
@@ -129,9 +129,10 @@ impl Scan {
             else {
                 break;
             };
-            let stamp = Stamp::new(*position, frame.recorded_us);
+            let context = RecordContext::new(*position, frame.recorded_us);
             let recent = recent.as_deref_mut();
-            if pack(view, builder, recent, (segment, bytes, &record), stamp, &self.checked).is_err()
+            if pack(view, builder, recent, (segment, bytes, &record), context, &self.checked)
+                .is_err()
             {
                 break;
             }

@@ -70,7 +70,7 @@ fn run(
     if fs.kind(directory).at(directory)?.is_none() {
         return Err(Error::no_directory(directory));
     }
-    // New files get the rights of those that are there.
+    // New files get the permissions of those that are there.
     let held = fs.hold(directory, &[]).at(directory)?;
     let fs = &held.unwrap_or_else(|| Arc::clone(fs));
     let lock = Lock::take_for_repair(&**fs, directory)?;

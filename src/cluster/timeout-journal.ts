@@ -37,7 +37,7 @@ export function tryWatch(journal: Journal, wake: () => void): (() => void) | und
   return undefined
 }
 
-export class GuardedJournal implements Journal {
+export class TimeoutJournal implements Journal {
   readonly label: string | undefined
   readonly maxItemBytes: number | undefined
   /** Whether a call has succeeded or made progress. */

@@ -15,7 +15,7 @@ const FILES: [&str; 3] = ["MANIFEST", "HEAD", "LOCK"];
 
 /// Owner, group and modes of a store's files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Rights {
+pub struct FilePermissions {
     owner: u32,
     group: u32,
     /// Mode of files and directories; `None` leaves it to the process.
@@ -23,19 +23,19 @@ pub struct Rights {
     folders: Option<u32>,
 }
 
-impl Rights {
-    /// Mode with which a file is created. Nobody else may open it before it has its rights.
+impl FilePermissions {
+    /// Mode with which a file is created. Nobody else may open it before it has its permissions.
     pub(super) fn first_mode(&self) -> u32 {
         self.files.map_or(0o666, |mode| mode & 0o600)
     }
 
-    /// Gives a new file its rights, as far as this process may. Returns whether the store's owner can
+    /// Gives a new file its permissions, as far as this process may. Returns whether the store's owner can
     /// write to it.
     pub(super) fn give_file(&self, file: &fs::File) -> bool {
         self.give(file, self.files).unwrap_or(true)
     }
 
-    /// Like [`Rights::give_file`], for a new directory.
+    /// Like [`FilePermissions::give_file`], for a new directory.
     pub(super) fn give_folder(&self, folder: &Folder) -> bool {
         let given = folder.handle().and_then(|handle| self.give(&handle, self.folders));
         given.unwrap_or(true)
@@ -59,8 +59,8 @@ pub(super) fn inherit_owner(path: &Path) {
 pub(super) fn inherit_owner(_path: &Path) {}
 
 #[cfg(unix)]
-impl Rights {
-    /// The rights of the store in a directory, or of one that is going to be made there.
+impl FilePermissions {
+    /// The permissions of the store in a directory, or of one that is going to be made there.
     pub(super) fn of_store(folder: &Folder) -> Option<Self> {
         use std::os::unix::fs::MetadataExt;
         let of = |folder: &Folder| folder.handle()?.metadata();
@@ -105,8 +105,8 @@ impl Rights {
 }
 
 #[cfg(not(unix))]
-#[expect(clippy::unnecessary_wraps, clippy::unused_self, reason = "other systems have rights")]
-impl Rights {
+#[expect(clippy::unnecessary_wraps, clippy::unused_self, reason = "other systems have permissions")]
+impl FilePermissions {
     pub(super) fn of_store(_folder: &Folder) -> Option<Self> {
         None
     }
