@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, test } from 'vitest'
 import { eventsOf, memoryStore, temporaryFolder } from '../helpers/stores.js'
-import { warningsOf } from '../helpers/warnings.js'
+import { allowWarnings, OUTAGE_WARNINGS, warningsOf } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
 import { childNode, clockAhead, IS_LINUX } from './children.js'
 import { MemoryJournal } from './memory-journal.js'
@@ -19,6 +19,8 @@ import {
   nodeOf,
   twoNodes,
 } from './nodes.js'
+
+allowWarnings(...OUTAGE_WARNINGS)
 
 const count = { name: 'count', initial: () => 0, apply: (n: number) => n + 1 }
 const DAY_S = 24 * 3600
@@ -312,6 +314,7 @@ describe('a rule of one node', () => {
 
 describe.runIf(IS_LINUX)('clocks', () => {
   test('a node whose clock is ahead hides nothing by age, from its opening on, and warns', async () => {
+    allowWarnings('TETRALOG_CLOCK_OFF')
     const { journal, a, b } = await twoNodes()
     const folder = temporaryFolder()
     await a.store.append(eventsOf('e', 3))
@@ -342,6 +345,7 @@ describe.runIf(IS_LINUX)('clocks', () => {
   })
 
   test('recorded times never go back, whichever node writes', async () => {
+    allowWarnings('TETRALOG_CLOCK_OFF')
     const journal = new MemoryJournal()
     const { store } = await nodeOf(journal)
     const child = await childNode(journal.way(), { env: clockAhead(-3600) })

@@ -5,6 +5,7 @@ import { expect, test } from 'vitest'
 import { Store, type StoreOptions } from '../../index.js'
 import { leaveCluster, restoreJournal } from '../../src/open/node.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
 import { childNode } from './children.js'
 import { MemoryJournal } from './memory-journal.js'
@@ -20,6 +21,8 @@ import {
   problemOf,
   twoNodes,
 } from './nodes.js'
+
+allowWarnings(...OUTAGE_WARNINGS)
 
 const DAY_MS = 24 * 3_600_000
 const BEHIND = {

@@ -3,10 +3,13 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import type { Consumer, RecordedEvent, Store } from '../../index.js'
 import { embeddedContextOf, eventsOf, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
 import { childNode } from './children.js'
 import { MemoryJournal } from './memory-journal.js'
 import { EVENT, filesWith, gate, hold, nodeOf, twoNodes } from './nodes.js'
+
+allowWarnings(...OUTAGE_WARNINGS)
 
 const active = (consumer: Consumer) => eventually(() => expect(consumer.active).toBe(true))
 

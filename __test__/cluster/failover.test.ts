@@ -1,10 +1,13 @@
 // Clients of several nodes: they never read older state, leave a node that falls behind, and all get their turn.
 import { describe, expect, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
+import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { connected } from '../rpc/processes.js'
 import { eventually, TOKENS } from '../server/servers.js'
 import { MemoryJournal } from './memory-journal.js'
 import { clusterOf, EVENT, expectEqual, linkedNode, nodeOf, servedNode, twoNodes } from './nodes.js'
+
+allowWarnings(...OUTAGE_WARNINGS)
 
 vi.setConfig({ testTimeout: 120_000 })
 

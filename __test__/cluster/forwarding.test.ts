@@ -3,11 +3,13 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, onTestFinished, test } from 'vitest'
 import type { Store } from '../../index.js'
 import type { Passage } from '../helpers/relay.js'
-import { warningsOf } from '../helpers/warnings.js'
+import { allowWarnings, OUTAGE_WARNINGS, warningsOf } from '../helpers/warnings.js'
 import { connected } from '../rpc/processes.js'
 import { eventually, TOKENS } from '../server/servers.js'
 import { MemoryJournal } from './memory-journal.js'
 import { EVENT, expectEqual, failureOf, linkedNode, type NodeOptions, nodeOf } from './nodes.js'
+
+allowWarnings(...OUTAGE_WARNINGS)
 
 const numbered = (count: number) =>
   Array.from({ length: count }, (_, payload) => ({ entity: 'own', fact: 'f', payload }))

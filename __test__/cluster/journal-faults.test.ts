@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import type { JournalItem, Store } from '../../index.js'
 import { temporaryFolder } from '../helpers/stores.js'
-import { warningsOf } from '../helpers/warnings.js'
+import { allowWarnings, OUTAGE_WARNINGS, warningsOf } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
 import { childNode, IS_LINUX } from './children.js'
 import { MemoryJournal } from './memory-journal.js'
@@ -21,6 +21,8 @@ import {
   problemOf,
   twoNodes,
 } from './nodes.js'
+
+allowWarnings(...OUTAGE_WARNINGS)
 
 const AWAY = { code: 'ERR_JOURNAL', reason: 'away', retryable: true }
 const SHORT = { journalTimeoutMs: 500 }

@@ -3,8 +3,11 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { MemoryJournal } from './memory-journal.js'
 import { EVENT, expectEqual, nodeOf } from './nodes.js'
+
+allowWarnings(...OUTAGE_WARNINGS)
 
 test('a directory whose first opening was cut short becomes the store of the journal', async () => {
   const [journal, folder] = [new MemoryJournal(), temporaryFolder()]

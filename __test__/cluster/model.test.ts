@@ -9,6 +9,7 @@ import type { Store } from '../../index.js'
 import { SCALE, SEED } from '../helpers/seeded.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
+import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { stop } from '../rpc/processes.js'
 import { randomOf } from '../rpc/random.mjs'
 import { TOKENS, tokensFile } from '../server/servers.js'
@@ -17,6 +18,8 @@ import { faultyWay, type Random } from './faulty-way.js'
 import { MemoryJournal, type Way } from './memory-journal.js'
 import { checkEqual, checkNotes, type Note } from './model-check.js'
 import { copyOf, EVENT, logOf, nodeOf, problemOf } from './nodes.js'
+
+allowWarnings(...OUTAGE_WARNINGS)
 
 const IS_FULL = process.env.TETRALOG_PROOF === 'full'
 const RUN_MS = IS_FULL ? Number(process.env.TETRALOG_PROOF_SECONDS ?? 120) * 1000 : 12_000 * SCALE

@@ -2,8 +2,11 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import type { Journal } from '../../index.js'
+import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { MemoryJournal } from './memory-journal.js'
 import { EVENT, nodeOf } from './nodes.js'
+
+allowWarnings(...OUTAGE_WARNINGS)
 
 test('a put that makes progress for longer than the timeout, and then loses its answer, is stored once', async () => {
   const journal = new MemoryJournal()

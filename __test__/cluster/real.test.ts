@@ -9,10 +9,13 @@ import {
   startNats,
   startPostgres,
 } from '../helpers/journal-servers.js'
+import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { Cluster } from './real/cluster.js'
 import { deleteRows, deleteStream, replaceRow } from './real/damage.js'
 import { judgeEnd, judgeStop } from './real/judge.js'
 import type { Address } from './real/program.js'
+
+allowWarnings(...OUTAGE_WARNINGS)
 
 const timeout = 240_000
 const SOUND = { lost: 0, doubled: 0, violations: [] }

@@ -4,6 +4,15 @@ import { afterAll, beforeAll, beforeEach, TestRunner } from 'vitest'
 
 type Warning = Error & { code?: string }
 
+/** What a store may warn of while its server, its journal or another node is unavailable. */
+export const OUTAGE_WARNINGS = [
+  'TETRALOG_JOURNAL',
+  'TETRALOG_CONNECTION',
+  'TETRALOG_NODE_UPKEEP',
+  'TETRALOG_RETENTION_FAILED',
+  'TETRALOG_HANDLER_FAILED',
+]
+
 const allowedInSuites = new Set<readonly string[]>()
 const allowedInTest = new Set<string>()
 const unexpected: Warning[] = []

@@ -10,7 +10,7 @@ import {
   USER,
 } from '../helpers/journal-servers.js'
 import { temporaryFolder } from '../helpers/stores.js'
-import { warningsOf } from '../helpers/warnings.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 import { certificateFor, hasOpenssl } from './certificate.js'
 import {
   contract,
@@ -24,6 +24,8 @@ import {
   numbers,
   putNext,
 } from './contract.js'
+
+allowWarnings('TETRALOG_JOURNAL_UNSAFE')
 
 test.each<[unknown, string]>([
   ['nats://u:secret@h', 'settings'],

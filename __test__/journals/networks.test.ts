@@ -13,7 +13,10 @@ import {
 } from '../helpers/journal-servers.js'
 import { type Passage, Relay } from '../helpers/relay.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { fill, HASTY, hash, itemOf, kept, newName, numbers, putNext } from './contract.js'
+
+allowWarnings(...OUTAGE_WARNINGS, 'TETRALOG_JOURNAL_UNSAFE')
 
 interface Started {
   readonly port: number

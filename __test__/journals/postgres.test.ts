@@ -13,7 +13,7 @@ import {
   startPostgres,
   USER,
 } from '../helpers/journal-servers.js'
-import { warningsOf } from '../helpers/warnings.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 import { certificateFor, hasOpenssl } from './certificate.js'
 import {
   contract,
@@ -26,6 +26,8 @@ import {
   numbers,
   putNext,
 } from './contract.js'
+
+allowWarnings('TETRALOG_JOURNAL_UNSAFE')
 
 test.each<[unknown, string]>([
   [undefined, 'settings'],

@@ -16,6 +16,7 @@ import { run } from '../../src/cli/run.js'
 import { type Streams, Terminal } from '../../src/cli/terminal.js'
 import { startCommand, tetralog } from '../helpers/command.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
 
 let folder: string
 let data: string
@@ -267,6 +268,7 @@ test('info, entities and verify report on a store that is in use', async () => {
 })
 
 test('consumers shows what they have parked, and takes it up again', async () => {
+  allowWarnings('TETRALOG_HANDLER_FAILED')
   const store = await openStore(data)
   const consumer = await store.consume(
     'mails',

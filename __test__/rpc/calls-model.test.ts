@@ -16,10 +16,13 @@ import type { Passage, Relay } from '../helpers/relay.js'
 import { SCALE, SEED } from '../helpers/seeded.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
+import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { served, TOKENS, tokensFile } from '../server/servers.js'
 import { Lane, type Random } from './calls-model.js'
 import { connected } from './processes.js'
 import { randomOf } from './random.mjs'
+
+allowWarnings(...OUTAGE_WARNINGS, 'TETRALOG_JOURNAL_UNSAFE')
 
 vi.setConfig({ testTimeout: 240_000 * SCALE })
 

@@ -12,7 +12,7 @@ import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import type { Passage } from '../helpers/relay.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
-import { warningsOf } from '../helpers/warnings.js'
+import { allowWarnings, OUTAGE_WARNINGS, warningsOf } from '../helpers/warnings.js'
 import {
   certificate,
   eventually,
@@ -23,6 +23,8 @@ import {
   tokensFile,
 } from '../server/servers.js'
 import { connected } from './processes.js'
+
+allowWarnings(...OUTAGE_WARNINGS)
 
 vi.setConfig({ testTimeout: 90_000 })
 

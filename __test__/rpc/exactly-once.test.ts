@@ -9,9 +9,12 @@ import { failureOf, gate, servedNode } from '../cluster/nodes.js'
 import type { Passage, Relay } from '../helpers/relay.js'
 import { embeddedContextOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
+import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { eventually, served, TOKENS, tokensFile } from '../server/servers.js'
 import { connected } from './processes.js'
 import { rawClient } from './raw-client.js'
+
+allowWarnings(...OUTAGE_WARNINGS)
 
 vi.setConfig({ testTimeout: 90_000 })
 

@@ -3,10 +3,13 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest'
 import { temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
+import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { TOKENS, tokensFile } from '../server/servers.js'
 import { IS_FULL, Model, TIMEOUT_MS } from './model.js'
 import { check } from './model-check.js'
 import { finish, kill, olderPackage, server, writerOf } from './processes.js'
+
+allowWarnings(...OUTAGE_WARNINGS)
 
 vi.setConfig({ testTimeout: TIMEOUT_MS })
 

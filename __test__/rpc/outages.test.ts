@@ -7,8 +7,11 @@ import { run } from '../helpers/child.js'
 import { rejected } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
+import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { PLACED, TOKENS, tokensFile } from '../server/servers.js'
 import { connected, finish, server } from './processes.js'
+
+allowWarnings(...OUTAGE_WARNINGS)
 
 vi.setConfig({ testTimeout: 90_000 })
 

@@ -8,8 +8,11 @@ import { refused, rejected } from '../helpers/refusals.js'
 import type { Passage } from '../helpers/relay.js'
 import { eventsOf, facts, positions, temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
+import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { certificate, eventually, PLACED, served, TOKENS, tokensFile } from '../server/servers.js'
 import { connected, finish, kill, server } from './processes.js'
+
+allowWarnings(...OUTAGE_WARNINGS)
 
 vi.setConfig({ testTimeout: 90_000 })
 

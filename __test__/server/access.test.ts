@@ -6,7 +6,7 @@ import { PERMISSIONS } from '../../src/base/permissions.js'
 import { serveOptions } from '../../src/open/serve-options.js'
 import { ROUTES } from '../../src/server/http/routes.js'
 import { temporaryFolder } from '../helpers/stores.js'
-import { warningsOf } from '../helpers/warnings.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 import {
   bearer,
   collected,
@@ -164,6 +164,7 @@ describe('the file of tokens', () => {
   })
 
   test('is read again, and a token that is taken out loses its streams', async () => {
+    allowWarnings('TETRALOG_SERVER_FILE')
     const warnings = vi.fn()
     process.on('warning', warnings)
     onTestFinished(() => void process.off('warning', warnings))

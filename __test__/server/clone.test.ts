@@ -111,7 +111,10 @@ test('a copy that is cut, changed or damaged leaves nothing', async () => {
     [(out) => out.write(half, () => out.destroy()), 'the connection was cut'],
     [(out) => out.end(half), 'ended before the copy was complete'],
     [(out) => out.end(changed), 'was corrupted in transit'],
-    [(out) => out.end('{"files":1,"total":1}\n{"file":"NODE","bytes":1}\n'), 'something else'],
+    [
+      (out) => out.end('{"files":1,"total":1}\n{"file":"NODE","bytes":1}\n'),
+      'not a copy of a node',
+    ],
   ] as [(out: ServerResponse) => void, string][]) {
     expect(await tetralog(['clone', await mock(answer), path('new')])).toMatchObject(
       failure(problem),

@@ -3,6 +3,7 @@ import { text } from 'node:stream/consumers'
 import { gzipSync } from 'node:zlib'
 import { describe, expect, test } from 'vitest'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
 import {
   bearer,
   collected,
@@ -320,6 +321,7 @@ test('streams share their messages, but none that was redacted since', async () 
 })
 
 test('parked events are listed, tried again and skipped', async () => {
+  allowWarnings('TETRALOG_HANDLER_FAILED')
   const { call, store, token, metric } = await served()
   await store.append([PLACED, { ...PLACED, entity: 'order:2' }])
   const consumer = await store.consume(

@@ -5,9 +5,12 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { startCommand, tetralog } from '../helpers/command.js'
 import { temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { appending, proposed, served as servedGrpc } from './grpc-clients.js'
 import { journalOnFiles } from './journal-on-files.js'
 import { bearer, eventually, PLACED, served, TOKENS } from './servers.js'
+
+allowWarnings(...OUTAGE_WARNINGS)
 
 vi.setConfig({ testTimeout: 60_000 })
 

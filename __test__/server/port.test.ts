@@ -6,7 +6,7 @@ import { networkInterfaces } from 'node:os'
 import { text } from 'node:stream/consumers'
 import { describe, expect, test, vi } from 'vitest'
 import { dateNow } from '../../src/base/platform.js'
-import { warningsOf } from '../helpers/warnings.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 import { certificate, eventually, isInstalled, PLACED, replaceFile, served } from './servers.js'
 
 vi.mock('../../src/base/platform.js', async (original) => {
@@ -94,6 +94,7 @@ describe.skipIf(!isInstalled('openssl'))('TLS, with certificates that openssl ma
   })
 
   test('takes a new certificate, and keeps the old one while the key does not fit', async () => {
+    allowWarnings('TETRALOG_SERVER_FILE')
     const [tls, next] = [certificate(), certificate()]
     const [old, renewed] = [readFileSync(tls.cert), readFileSync(next.cert)]
     const { url } = await served({ tls })
@@ -106,6 +107,7 @@ describe.skipIf(!isInstalled('openssl'))('TLS, with certificates that openssl ma
   })
 
   test('does not take a key of another type than the certificate', async () => {
+    allowWarnings('TETRALOG_SERVER_FILE')
     const tls = certificate()
     const { url } = await served({ tls })
     const warned = once(process, 'warning')
@@ -115,6 +117,7 @@ describe.skipIf(!isInstalled('openssl'))('TLS, with certificates that openssl ma
   })
 
   test('warns of a certificate that has expired, at the start or later', async () => {
+    allowWarnings('TETRALOG_SERVER_FILE')
     const tls = certificate()
     const running = await served({ tls })
     const warned = once(process, 'warning')

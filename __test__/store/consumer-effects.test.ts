@@ -5,6 +5,7 @@ import { expect, test } from 'vitest'
 import type { Delivery, Fold, Receipt, RecordedEvent, Store } from '../../index.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { eventsOf, memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
 
 const AT_ONCE = { retryDelayMs: [1, 1] } as const
 
@@ -13,6 +14,7 @@ type Handler = (event: RecordedEvent, delivery: Delivery) => unknown
 const effects = (store: Store) => store.query({ fact: 'effect' }).count()
 
 test('an append of a handler that runs again is made once, whatever it wants then', async () => {
+  allowWarnings('TETRALOG_HANDLER_FAILED')
   const store = await memoryStore()
   await store.append(eventsOf('a', 1))
   const receipts: Receipt[] = []
@@ -37,6 +39,7 @@ test('an append of a handler that runs again is made once, whatever it wants the
 })
 
 test('steps are appended once each, and a second append needs one', async () => {
+  allowWarnings('TETRALOG_HANDLER_FAILED')
   const store = await memoryStore()
   await store.append(eventsOf('a', 1))
   const effect = { entity: 'b', fact: 'effect' }
@@ -65,6 +68,7 @@ test('steps are appended once each, and a second append needs one', async () => 
 })
 
 test('a decision of a handler that runs again is made once for each entity', async () => {
+  allowWarnings('TETRALOG_HANDLER_FAILED')
   const store = await memoryStore()
   await store.append(eventsOf('a', 1))
   const count: Fold<number> = { initial: () => 0, apply: (sum) => sum + 1 }

@@ -4,6 +4,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type Consumer, manualTime, type RecordedEvent, Store } from '../../index.js'
 import { cases, SCALE } from '../helpers/seeded.js'
+import { allowWarnings } from '../helpers/warnings.js'
 
 const ORDERS = ['entity', 'scope', 'log'] as const
 
@@ -151,6 +152,7 @@ class Run {
 test(
   'whatever handlers do, every event is handled in order, and its effect is stored once',
   async () => {
+    allowWarnings('TETRALOG_HANDLER_FAILED')
     const property = fc.asyncProperty(fc.integer(), (seed) => new Run(seed).all())
     await fc.assert(property, cases(40))
   },

@@ -2,8 +2,10 @@
 import { expect, test } from 'vitest'
 import type { ConsumerOptions, RecordedEvent, Store } from '../../index.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { warningsOf } from '../helpers/warnings.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
+
+allowWarnings('TETRALOG_CONSUMER_TWICE')
 
 const [OLD, NEW] = [
   ['placed', 'dropped'],

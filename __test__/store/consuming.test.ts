@@ -10,6 +10,9 @@ import {
   openStore,
   temporaryFolder,
 } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
+
+allowWarnings('TETRALOG_HANDLER_FAILED')
 
 /** Retries at once, so that no test waits. */
 const AT_ONCE = { retryDelayMs: [1, 1] } as const

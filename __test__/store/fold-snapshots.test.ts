@@ -5,7 +5,7 @@ import type { Fold, RecordedEvent, Store } from '../../index.js'
 import { rejectedArgument } from '../helpers/refusals.js'
 import { cases } from '../helpers/seeded.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
-import { warningsOf } from '../helpers/warnings.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 
 let applied = 0
 beforeEach(() => {
@@ -309,6 +309,7 @@ describe('a state that a copy would change', () => {
   })
 
   test('is made anew, also if the instance of a class is deep in a later one', async () => {
+    allowWarnings('TETRALOG_NO_SNAPSHOT')
     const carts: Fold<{ lines: unknown[] }> = {
       name: 'carts',
       initial: () => ({ lines: [] }),
@@ -323,6 +324,7 @@ describe('a state that a copy would change', () => {
   })
 
   test('is never saved, and a warning says so once', async () => {
+    allowWarnings('TETRALOG_NO_SNAPSHOT')
     const warnings: string[] = []
     const listen = (warning: Error & { code?: string }) => {
       if (warning.code === 'TETRALOG_NO_SNAPSHOT') warnings.push(warning.message)

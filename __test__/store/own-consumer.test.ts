@@ -3,8 +3,10 @@ import { setImmediate } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { type Consumer, type Fold, manualTime, Store } from '../../index.js'
 import { eventsOf, memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
 
 test('a warning tells of a handler that awaits upTo() of its own consumer', async () => {
+  allowWarnings('TETRALOG_LONG_WAIT')
   const time = manualTime()
   const store = await Store.memory({ time })
   await store.append(eventsOf('a', 1))

@@ -2,6 +2,9 @@ import { beforeEach, describe, expect, test } from 'vitest'
 import { clock, type Filter, type QueryOptions, type Store } from '../../index.js'
 import { refusedArgument } from '../helpers/refusals.js'
 import { onEachBackend, positions } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
+
+allowWarnings('TETRALOG_NO_PATTERN')
 
 const at = (ms: number) => clock.fromMs(ms)
 

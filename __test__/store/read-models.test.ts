@@ -10,7 +10,7 @@ import {
   testOfWriter,
   testWithFiles,
 } from '../helpers/stores.js'
-import { warningsOf } from '../helpers/warnings.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 
 const DAY_MS = 24 * 3_600_000
 const WAITS = 'TETRALOG_RETENTION_WAITS'
@@ -113,6 +113,7 @@ describe('a rule waits, and a warning says why,', () => {
   const set = () => store.retention.set(last)
 
   test('while a state cannot be saved', async () => {
+    allowWarnings('TETRALOG_NO_SNAPSHOT')
     class Money {
       cents = 1
     }

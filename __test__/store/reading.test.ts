@@ -3,6 +3,9 @@ import { beforeEach, describe, expect, test } from 'vitest'
 import type { RecordedEvent, Store } from '../../index.js'
 import { refusedArgument, rejected, rejectedArgument } from '../helpers/refusals.js'
 import { eventsOf, onEachBackend, positions, versions } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
+
+allowWarnings('TETRALOG_NO_PATTERN')
 
 const MIB = 1024 * 1024
 

@@ -9,6 +9,7 @@ import * as z from 'zod'
 import { type Schemas, Store } from '../../index.js'
 import { refusedArgument, rejected, rejectedArgument } from '../helpers/refusals.js'
 import { temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
 
 const placed = { entity: 'order:1', fact: 'placed' }
 const lines = (count: unknown) => ({ ...placed, payload: { lines: [{ sku: 'a', count }] } })
@@ -165,6 +166,7 @@ describe.each(['ndjson', 'cloudevents'] as const)('an export in %s', (format) =>
 })
 
 test('what a handler, a command and a deletion append is checked', async () => {
+  allowWarnings('TETRALOG_HANDLER_FAILED')
   await using store: Store = await Store.memory({ schemas })
   await store.append({ ...placed, payload: { total: 1 } })
   const wrong = { fact: 'placed', payload: { total: 'x' } }

@@ -5,6 +5,7 @@ import { afterEach, describe, expect, test, vi } from 'vitest'
 import { type ConsumerChange, Store } from '../../index.js'
 import { rejected } from '../helpers/refusals.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
 
 type Heard = [happened: string, trace: Record<string, unknown>]
 const stops: (() => void)[] = []
@@ -102,6 +103,7 @@ describe('a trace', () => {
   })
 
   test('of a consumer tells each attempt, and what it failed with', async () => {
+    allowWarnings('TETRALOG_HANDLER_FAILED')
     const store = await memoryStore()
     await store.append(event)
     const heard = listen('consumer')
@@ -197,6 +199,7 @@ describe('a trace', () => {
 })
 
 test('what happens to a consumer is told: its begin and end, pauses, and what it parks', async () => {
+  allowWarnings('TETRALOG_HANDLER_FAILED')
   const store = await memoryStore()
   const changes: ConsumerChange[] = []
   const note = (change: unknown) => void changes.push(change as ConsumerChange)

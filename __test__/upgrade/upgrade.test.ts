@@ -27,7 +27,9 @@ type Release = keyof typeof RELEASES
 
 /** Starts a process of a release. Returns the function that runs a command of member.mjs there. */
 function member(release: Release) {
-  const child = fork(new URL('member.mjs', import.meta.url), [RELEASES[release]], { execArgv: [] })
+  const child = fork(new URL('member.mjs', import.meta.url), [RELEASES[release]], {
+    execArgv: ['--disable-warning=TETRALOG_JOURNAL_UNSAFE'],
+  })
   const exited = once(child, 'exit')
   atEnd(() => (child.kill('SIGKILL') ? exited : Promise.resolve()))
   return async (...command: unknown[]): Promise<string> => {
