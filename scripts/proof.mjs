@@ -22,6 +22,7 @@ const longTest = (about, path) => ({
 /** @type {(about: string, path: string) => Task} */
 const script = (about, path) => ({ about, needs: 'quick', command: [process.execPath, path] })
 
+/** @type {Record<string, Task>} */
 const PROOFS = {
   'power-cut': ofEngine('every state in which a power cut can leave a store', 'power-cut'),
   disk: ofEngine('power cuts, failing and full disks on a real ext4', 'disk', '--rounds', '150'),
