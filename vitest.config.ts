@@ -21,6 +21,9 @@ const OVER_RPC = {
 const filesOf = (names: string): string[] =>
   names.split(/\s+/).map((name) => `__test__/store/${name}.test.ts`)
 
+/** Set for emulated systems, in milliseconds. The flag --hookTimeout does not reach projects. */
+const timeout = Number(process.env.TETRALOG_TEST_TIMEOUT) || undefined
+
 export default defineConfig({
   test: {
     projects: [
@@ -37,7 +40,7 @@ export default defineConfig({
     pool: 'forks',
     // Many tests wait for timers and other processes, so two cores take three files at a time.
     maxWorkers: availableParallelism() + 1,
-    testTimeout: 30_000 * SCALE,
-    hookTimeout: 10_000 * SCALE,
+    testTimeout: timeout ?? 30_000 * SCALE,
+    hookTimeout: timeout ?? 10_000 * SCALE,
   },
 })

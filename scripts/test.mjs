@@ -21,7 +21,11 @@ async function compileTests() {
 async function testRust() {
   const totals = new Totals()
   const code = await run('cargo', [...CARGO_TEST, '--no-fail-fast'], {
-    onLine: (line) => totals.addCargoLine(line),
+    onLine(line) {
+      totals.addCargoLine(line)
+      // This names a test that hangs.
+      if (line.includes('has been running for over')) console.log(line)
+    },
     showsOnlyFailure,
   })
   return totals.settle('cargo test', code)

@@ -197,7 +197,7 @@ test.each([
   ['2026-02-30', 'there is no day 2026-02-30'],
   ['1704164645', "if these are seconds since 1970, it is '2024-01-02"],
   ['', 'it is empty'],
-  ['2026-02-03T08:00 CET', "'CET' is not a standard time zone"],
+  ['2026-02-03T08:00 CET', "'CET' is not a supported time zone"],
 ])('delete takes %j for no time', async (time, problem) => {
   const { code, stderr } = await tetralog(['delete', data, '--until', time, '--yes'])
   expect(code).toBe(2)

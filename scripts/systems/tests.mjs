@@ -37,10 +37,13 @@ export async function runTests(system, node, files) {
   const args = [
     ...['node_modules/vitest/vitest.mjs', 'run', '--project=default', ...files],
     ...['--reporter=default', '--reporter=json', `--outputFile.json=${report}`],
-    ...[`--testTimeout=${timeout}`, `--hookTimeout=${timeout}`],
     ...(names.length > 0 ? [`--testNamePattern=^(?!.*(${names.join('|')}))`] : []),
   ]
-  const env = { ...node.env, NAPI_RS_NATIVE_LIBRARY_PATH: compilerFor(system.platform) }
+  const env = {
+    ...node.env,
+    TETRALOG_TEST_TIMEOUT: `${timeout}`,
+    NAPI_RS_NATIVE_LIBRARY_PATH: compilerFor(system.platform),
+  }
   const { code } = await start({ ...node, env }, args, root)
   const totals = new Totals()
   if (existsSync(report)) totals.addVitestReport(JSON.parse(readFileSync(report, 'utf8')))

@@ -10,7 +10,7 @@ export interface ErrorDetails {
     actual: number
     index: number | undefined
   }
-  /** An event matches `unless[index]`. The first one is at `position`. Read again and retry. */
+  /** An event matches `unless[index]`. The first one is at `position`. Read and decide again. */
   ERR_CONDITION_FAILED: { position: number; index: number }
   /**
    * Some of the append's ids are stored already, but not all of them in this order. `stored` says for each event

@@ -63,7 +63,7 @@ function otherForm(text: string): string {
     return `if these are ${unit} since 1970, it is '${time}'`
   }
   const zone = OTHER_ZONE.exec(text)?.[1]
-  return zone === undefined ? '' : `'${zone}' is not a standard time zone: write one like '+01:00'`
+  return zone === undefined ? '' : `'${zone}' is not a supported time zone: write one like '+01:00'`
 }
 
 /** Writes a time of nanoseconds since 1970 in ISO 8601, with 6 or 9 digits after the second. */

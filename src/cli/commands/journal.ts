@@ -115,7 +115,7 @@ function restore(call: JournalCall, directory: string): Promise<void> {
     if (!dryRun) await restoreJournal(directory, journal, JOURNAL_TIMEOUT_MS)
     const stood = item === undefined ? '' : `, as of entry ${item} of the old one`
     const lines = [
-      `${directory} ${dryRun ? 'would begin' : 'has begun'} ${name} with ${counted(events, 'event', 'events')}${stood}. Events that only other copies have are not included`,
+      `${directory} ${dryRun ? 'would begin' : 'has begun'} ${name} with ${counted(events, 'event', 'events')}${stood}. Events, deletions and values that only other copies have are not included`,
       "Nodes at the same entry continue when they are started with the new journal. All others refuse to write until they are replaced with 'tetralog clone'",
       'A node that still runs with the old journal does not learn of the new one: stop them all',
       dryRun

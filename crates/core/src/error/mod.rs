@@ -72,7 +72,7 @@ pub enum JournalFault {
 pub enum Error {
     /// An entity does not have the version that the append expected.
     #[error(
-        "entity '{entity}' was expected to have {expected}, but {}; read it again and retry",
+        "entity '{entity}' was expected to have {expected}, but {}; read it and decide again",
         actual.map_or_else(|| "has no events".to_owned(), |version| format!("is at version {version}"))
     )]
     WrongExpectedVersion {
@@ -87,8 +87,8 @@ pub enum Error {
     },
     /// An event matches the append condition.
     #[error(
-        "the append condition {index} fails: the event at position {position} matches it; read again \
-         and retry"
+        "the append condition {index} fails: the event at position {position} matches it; read and \
+         decide again"
     )]
     ConditionFailed {
         /// The first conflicting position.
