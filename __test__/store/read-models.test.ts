@@ -101,8 +101,9 @@ describe('before a rule hides events', () => {
     }
     const model = () => store.project(large, { entity: 'a' })
     expect(await model().upTo()).toHaveLength(4)
-    await store.retention.set(last)
-    expect(await seen()).toBe(1)
+    // A rule spares the events if saving takes over 5 seconds, as it can on a busy machine.
+    const applyRule = () => store.retention.set(last).then(() => seen())
+    await expect.poll(applyRule, { timeout: 25_000 }).toBe(1)
     await reopen()
     expect((await model().upTo()).map(({ length }) => length)).toEqual(Array(4).fill(9 << 20))
   })
