@@ -21,7 +21,7 @@ const OVER_RPC = {
 const filesOf = (names: string): string[] =>
   names.split(/\s+/).map((name) => `__test__/store/${name}.test.ts`)
 
-/** Set for emulated systems, in milliseconds. The flag --hookTimeout does not reach projects. */
+/** Set by `npm run test:systems`, in milliseconds. The flag --hookTimeout does not reach projects. */
 const timeout = Number(process.env.TETRALOG_TEST_TIMEOUT) || undefined
 
 export default defineConfig({
