@@ -71,9 +71,9 @@ function keep(store: Store): Store {
 }
 
 /** Runs the same tests for a store on disk and for one in memory. */
-export function onEachBackend(leases: (make: () => Promise<Store>) => void): void {
-  describe('on disk', () => leases(() => openStore(temporaryFolder(), { durability: 'none' })))
-  if (WAY === undefined) describe('in memory', () => leases(() => memoryStore()))
+export function onEachBackend(tests: (make: () => Promise<Store>) => void): void {
+  describe('on disk', () => tests(() => openStore(temporaryFolder(), { durability: 'none' })))
+  if (WAY === undefined) describe('in memory', () => tests(() => memoryStore()))
 }
 
 export const positions = (events: readonly { position: number }[]): number[] =>

@@ -58,9 +58,10 @@ test('what a fold throws stops the projection, and nobody gets a state that is h
     },
   })
   expect(await projection.upTo()).toBe(3)
-  const waiting = projection.upTo(1e6)
-  await store.append({ entity: 'a', fact: 'bad' })
-  await expect(waiting).rejects.toBe(failed)
+  await Promise.all([
+    expect(projection.upTo(1e6)).rejects.toBe(failed),
+    store.append({ entity: 'a', fact: 'bad' }),
+  ])
   await expect(projection.stopped).rejects.toBe(failed)
   await expect(projection.upTo()).rejects.toBe(failed)
   await expect(projection.upTo(0)).rejects.toBe(failed)
