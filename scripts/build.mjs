@@ -5,7 +5,7 @@
 // and `--symbols` does that with the names of functions, for a profiler.
 //
 // `npm ci` and an install from git run this as `postprepare`. With `prepare`, npm would ask users of a package file to approve it.
-import { copyFileSync, existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { copyFileSync, existsSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { addonOf, libraryOf, ownPlatform } from './platforms/list.mjs'
@@ -55,34 +55,9 @@ async function buildAddonIfOutdated(profile) {
   return true
 }
 
-/**
- * Puts all that dist/index.js imports into it, because Node.js loads one file three times as fast as some two hundred. The
- * command and the threads use the single files.
- *
- * V8 keeps the text of a module in memory, with two bytes for every character if one of them needs two. So the file gets no
- * comments, and only ASCII.
- */
-async function joinEntry() {
-  const options = [
-    '--platform',
-    'node',
-    '--external',
-    '#binding',
-    '--keep-names',
-    '--no-comments',
-    '--log-level',
-    'warn',
-  ]
-  const entry = 'dist/index.js'
-  const quietly = { isQuiet: true, onLine() {} }
-  if ((await run(localCommand('rolldown'), [entry, '--file', entry, ...options], quietly)) !== 0)
-    return false
-  const text = readFileSync(`${root}${entry}`, 'utf8').replace(
-    /[\u0080-\uffff]/g,
-    (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`,
-  )
-  writeFileSync(`${root}${entry}`, text)
-  return true
+async function bundle() {
+  const args = ['--config', 'scripts/rolldown.config.mjs']
+  return (await run(localCommand('rolldown'), args, { showsOnlyFailure: true })) === 0
 }
 
 /** Resolves with whether dist/ is compiled. */
@@ -91,7 +66,7 @@ export async function compileIfOutdated() {
   const compiler = localCommand('tsc')
   // The compiler would leave what sources have become that are gone.
   rmSync(`${root}dist`, { recursive: true, force: true })
-  if ((await run(compiler, ['-p', 'tsconfig.json'])) === 0 && (await joinEntry())) {
+  if ((await run(compiler, ['-p', 'tsconfig.json'])) === 0 && (await bundle())) {
     markDist()
     return true
   }

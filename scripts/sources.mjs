@@ -11,6 +11,7 @@ const ADDON = [
 ]
 const DIST = [
   'tsconfig.json',
+  'scripts/rolldown.config.mjs',
   'index.ts',
   'src',
   'examples',

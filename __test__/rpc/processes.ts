@@ -91,10 +91,10 @@ export function writerOf(folder: string): number | undefined {
   }
 }
 
-/** Copies the built package, as one of version 0 of the link whose writer lacks a call. Gives the URL to import. */
+/** Copies the built package, as one of RPC version 0 whose writer lacks a call. Gives the URL to import. */
 export function olderPackage(lacks: string): string {
   const folder = temporaryFolder()
-  for (const name of ['package.json', 'binding.mjs', 'dist/src']) {
+  for (const name of ['package.json', 'binding.mjs', 'dist/src', 'dist/chunks']) {
     const filter = (path: string): boolean => !/\.(d\.ts|map)$/.test(path)
     cpSync(join(root, name), join(folder, name), { recursive: true, filter })
   }
@@ -102,18 +102,18 @@ export function olderPackage(lacks: string): string {
   for (const name of ['node_modules', 'console', ...addons]) {
     symlinkSync(join(root, name), join(folder, name))
   }
-  const change = (name: string, from: RegExp, to: string): void => {
-    const path = join(folder, 'dist/src/rpc', name)
-    const text = readFileSync(path, 'utf8')
-    if (!from.test(text)) throw new Error(`${name} has no ${from}`)
-    writeFileSync(path, text.replace(from, to))
-  }
-  change('messages.js', /const VERSION = \d+/, 'const VERSION = 0')
-  change(
-    'connection.js',
-    /options\.calls\.get\(name\)/,
-    `options.calls.get(name === '${lacks}' ? '' : name)`,
+  const paths = ['dist/src/rpc', 'dist/chunks'].flatMap((part) =>
+    readdirSync(join(folder, part)).map((name) => join(folder, part, name)),
   )
+  const change = (from: RegExp, to: string): void => {
+    const found = paths.filter((path) => from.test(readFileSync(path, 'utf8')))
+    // One is the module, and one the chunk that the threads load.
+    expect(found, String(from)).toHaveLength(2)
+    for (const path of found) writeFileSync(path, readFileSync(path, 'utf8').replace(from, to))
+  }
+  change(/(?<=\.\.\.handshakeRequest,\s+version: )\w+/, '0')
+  change(/(?<=Math\.min\(handshakeRequest\.version, )\w+/, '0')
+  change(/options\.calls\.get\(name\)/, `options.calls.get(name === '${lacks}' ? '' : name)`)
   return pathToFileURL(join(folder, 'dist/src/store.js')).href
 }
 
