@@ -9,6 +9,9 @@ const ALL = [
   'scripts/**/*.test.mjs',
 ]
 
+/** These files run one after the other in the same process, because loading the package takes longer than most of them. */
+const OF_STORE = '__test__/store/*.test.ts'
+
 /** The tests of the store that run again over RPC. The others are about files, opening, or parts of one process. */
 const OF_WRITING = `call-order checkpoints compacting consumer-effects consumer-restarts consumer-signs consuming executing deleting
   loading meta missed own-consumer projecting read-models retention snapshots subscribing decision-locks`
@@ -27,10 +30,11 @@ const timeout = Number(process.env.TETRALOG_TEST_TIMEOUT) || undefined
 export default defineConfig({
   test: {
     projects: [
-      { extends: true, test: { name: 'default', include: ALL } },
+      { extends: true, test: { name: 'default', include: ALL, exclude: [OF_STORE] } },
+      { extends: true, test: { name: 'store', include: [OF_STORE], isolate: false } },
       ...Object.entries(OVER_RPC).map(([name, files]) => ({
         extends: true as const,
-        test: { name, include: filesOf(files), env: { TETRALOG_WAY: name } },
+        test: { name, include: filesOf(files), isolate: false, env: { TETRALOG_WAY: name } },
       })),
     ],
     setupFiles: ['__test__/helpers/setup.ts'],

@@ -57,18 +57,14 @@ async function testAddon() {
   if ((await run('cargo', args, { env })) !== 0) return false
   const addon = `${folder}/tetralog.asan.node`
   copyFileSync(`${folder}/${target}/debug/libtetralog_node.so`, addon)
-  const code = await run(
-    process.execPath,
-    [localCommand('vitest'), 'run', '--project=default', '__test__/store'],
-    {
-      env: {
-        LD_PRELOAD: preloaded,
-        // Node frees little of its own when it ends.
-        ASAN_OPTIONS: 'detect_leaks=0:abort_on_error=1',
-        TETRALOG_ADDON: addon,
-      },
+  const code = await run(process.execPath, [localCommand('vitest'), 'run', '--project=store'], {
+    env: {
+      LD_PRELOAD: preloaded,
+      // Node frees little of its own when it ends.
+      ASAN_OPTIONS: 'detect_leaks=0:abort_on_error=1',
+      TETRALOG_ADDON: addon,
     },
-  )
+  })
   return code === 0
 }
 

@@ -1,25 +1,13 @@
 // Stores for tests, which are closed and removed when the test ends.
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterEach, describe, test } from 'vitest'
+import { describe, test } from 'vitest'
 import { type RecordedEvent, Store, type StoreOptions } from '../../index.js'
 import type { EmbeddedContext } from '../../src/open/context.js'
 import { serveOptions } from '../../src/open/serve-options.js'
 import { contextOf } from '../../src/store.js'
-
-const stores = new Set<Store>()
-const folders = new Set<string>()
-
-afterEach(async () => {
-  // A client goes before its server.
-  if (WAY === 'connected')
-    for (const store of [...stores].reverse()) await store.close().catch(() => {})
-  await Promise.allSettled([...stores].map((store) => store.close()))
-  stores.clear()
-  for (const folder of folders) rmSync(folder, { recursive: true, force: true })
-  folders.clear()
-})
+import { folders, stores } from './cleanup.js'
 
 export function temporaryFolder(): string {
   const folder = mkdtempSync(join(tmpdir(), 'tetralog-test-'))

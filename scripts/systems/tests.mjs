@@ -35,7 +35,7 @@ export async function runTests(system, node, files) {
   rmSync(report, { force: true })
   const timeout = system.isEmulated ? 600_000 : 120_000
   const args = [
-    ...['node_modules/vitest/vitest.mjs', 'run', '--project=default', ...files],
+    ...['node_modules/vitest/vitest.mjs', 'run', '--project=default', '--project=store', ...files],
     ...['--reporter=default', '--reporter=json', `--outputFile.json=${report}`],
     ...(names.length > 0 ? [`--testNamePattern=^(?!.*(${names.join('|')}))`] : []),
   ]

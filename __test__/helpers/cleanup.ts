@@ -1,0 +1,15 @@
+// What a test has opened or created. It is released when the test ends.
+import { rmSync } from 'node:fs'
+
+export const stores = new Set<{ close(): Promise<void> }>()
+export const folders = new Set<string>()
+
+export async function cleanUp(): Promise<void> {
+  // A client goes before its server.
+  if (process.env.TETRALOG_WAY === 'connected')
+    for (const store of [...stores].reverse()) await store.close().catch(() => {})
+  await Promise.allSettled([...stores].map((store) => store.close()))
+  stores.clear()
+  for (const folder of folders) rmSync(folder, { recursive: true, force: true })
+  folders.clear()
+}
