@@ -1,4 +1,8 @@
-import { type ExecFileSyncOptionsWithStringEncoding, execFileSync } from 'node:child_process'
+import {
+  type ExecFileSyncOptionsWithStringEncoding,
+  execFileSync,
+  spawnSync,
+} from 'node:child_process'
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
@@ -66,9 +70,15 @@ describe('the examples of the documentation', () => {
 
   test.each(examples)('$name prints what its comments say', (example) => {
     const program = join(folder, `${example.name}.js`)
-    const lines = execFileSync(process.execPath, [program], { ...options, cwd: empty })
+    const { status, stdout, stderr } = spawnSync(process.execPath, [program], {
+      encoding: 'utf8',
+      cwd: empty,
+    })
+    expect(status, stderr).toBe(0)
+    const warning = /(?<=warns with )TETRALOG_\w+/.exec(example.source)?.[0]
+    expect(stderr).toEqual(warning === undefined ? '' : expect.stringContaining(warning))
     const words = (text: string) => text.replaceAll(',', '').split(/\s+/).filter(Boolean)
-    expect(words(lines)).toEqual(words(promised(example)))
+    expect(words(stdout)).toEqual(words(promised(example)))
   })
 
   test.each(commands.filter(([, source]) => source !== ''))(
