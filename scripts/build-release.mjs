@@ -1,8 +1,8 @@
 // @ts-check
-// Builds an earlier release from the history of this clone, for the tests of upgrades. It is built once, without optimisation.
+// Builds an earlier release from the history of this clone, for the tests of upgrades. It is built once.
 import { execFileSync, spawnSync } from 'node:child_process'
-import { existsSync, mkdirSync, rmSync, symlinkSync } from 'node:fs'
-import { join } from 'node:path'
+import { cpSync, existsSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { basename, join } from 'node:path'
 import { isMain, root, run, targetFolder } from './run.mjs'
 
 /** The release whose clients, processes and nodes have to work beside this one's. */
@@ -13,6 +13,28 @@ export const folderOf = (commit) => join(targetFolder, 'releases', commit)
 
 /** @param {string} commit */
 export const isBuilt = (commit) => existsSync(join(folderOf(commit), 'dist/built-from'))
+
+/**
+ * Gives a release the dependencies that this clone has compiled, and leaves its own crates unoptimised.
+ *
+ * @param {string} folder
+ * @param {string} target
+ */
+function shortenBuild(folder, target) {
+  const compiled = join(targetFolder, 'quick')
+  if (existsSync(compiled)) {
+    cpSync(compiled, join(target, 'quick'), {
+      recursive: true,
+      preserveTimestamps: true,
+      filter: (path) => !basename(path).includes('tetralog'),
+    })
+  }
+  mkdirSync(join(folder, '.cargo'))
+  writeFileSync(
+    join(folder, '.cargo/config.toml'),
+    '[profile.quick.package]\ntetralog-core.opt-level = 0\ntetralog-node.opt-level = 0\n',
+  )
+}
 
 /**
  * Resolves with false if the build fails. A clone without the commit builds nothing, and the tests are skipped.
@@ -32,9 +54,9 @@ export async function buildRelease(commit) {
   execFileSync('tar', ['-x', '-C', folder], { input: files })
   symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'), 'junction')
   const target = join(folder, 'target')
-  const env = { CARGO_TARGET_DIR: target, CARGO_PROFILE_QUICK_OPT_LEVEL: '0' }
+  shortenBuild(folder, target)
   const code = await run(process.execPath, [join(folder, 'scripts/build.mjs')], {
-    env,
+    env: { CARGO_TARGET_DIR: target },
     showsOnlyFailure: true,
   })
   rmSync(target, { recursive: true, force: true })

@@ -1,34 +1,55 @@
 // Builds, runs every test of the project and ends with the line "N passed, N failed". A suite that passes prints one line.
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { availableParallelism, tmpdir } from 'node:os'
 import { delimiter, dirname, join } from 'node:path'
 import { build } from './build.mjs'
 import { buildRelease, UPGRADED_FROM } from './build-release.mjs'
 import { localCommand, root, run } from './run.mjs'
 import { Totals } from './totals.mjs'
 
-const CARGO_TEST = ['test', '--workspace']
+const ENGINE = ['test', '-p', 'tetralog-core']
+/** Together these are `cargo test --workspace`. The bindings have their tests in TypeScript. */
+const RUST_TESTS = [
+  [...ENGINE, '--test', '*'],
+  ['test', '--workspace', '--exclude', 'tetralog-core', '--exclude', 'tetralog-node'],
+  // The unit tests compile the engine a second time, and run for seconds. Optimising them would take minutes.
+  [...ENGINE, '--lib', '--config', 'profile.dev.package.tetralog-core.opt-level=0'],
+]
+const DOC_TESTS = [...ENGINE, '--doc']
 const showsOnlyFailure = true
 
-/** Compiles the Rust tests, and the addon with faults, which shares their build of the engine. */
-async function compileTests() {
+async function compileRustTests() {
+  for (const args of RUST_TESTS) {
+    if ((await run('cargo', [...args, '--no-run'], { showsOnlyFailure })) !== 0) return false
+  }
+  return true
+}
+
+/** Builds the last release and the addon with faults, one after the other, because both start from the clone's build. */
+async function buildAddons() {
   return (
-    (await run('cargo', [...CARGO_TEST, '--no-run'], { showsOnlyFailure })) === 0 &&
+    (await buildRelease(UPGRADED_FROM)) &&
     (await run(process.execPath, ['scripts/build-faults.mjs'], { showsOnlyFailure })) === 0
   )
 }
 
 async function testRust() {
   const totals = new Totals()
-  const code = await run('cargo', [...CARGO_TEST, '--no-fail-fast'], {
-    onLine(line) {
-      totals.addCargoLine(line)
-      // This names a test that hangs.
-      if (line.includes('has been running for over')) console.log(line)
-    },
-    showsOnlyFailure,
-  })
-  return totals.settle('cargo test', code)
+  for (const args of [...RUST_TESTS, DOC_TESTS]) {
+    const part = new Totals()
+    const code = await run('cargo', [...args, '--no-fail-fast'], {
+      onLine(line) {
+        part.addCargoLine(line)
+        // This names a test that hangs.
+        if (line.includes('has been running for over')) console.log(line)
+      },
+      showsOnlyFailure,
+      // Many tests wait for the disk or for other threads.
+      env: { RUST_TEST_THREADS: process.env.RUST_TEST_THREADS ?? `${availableParallelism() + 1}` },
+    })
+    totals.add(part.settle('cargo test', code))
+  }
+  return totals
 }
 
 async function testTypeScript(node, args = []) {
@@ -85,7 +106,7 @@ async function timed(title, work) {
 async function buildAll() {
   if (!(await build())) return false
   console.log('Compiling the tests and the last release. The first time takes some minutes.')
-  return (await Promise.all([buildRelease(UPGRADED_FROM), compileTests()])).every(Boolean)
+  return (await Promise.all([buildAddons(), compileRustTests()])).every(Boolean)
 }
 
 const suites = {
