@@ -9,8 +9,10 @@ const ALL = [
   'scripts/**/*.test.mjs',
 ]
 
-/** These files run one after the other in the same process, because loading the package takes longer than most of them. */
-const OF_STORE = '__test__/store/*.test.ts'
+/** These cause warnings that come once per process, and would hide them from the files that run after them. */
+const WARN_ONCE = ['fold-snapshots', 'own-consumer', 'places', 'query', 'reading']
+/** The other tests of the store share processes, because loading the package takes longer than most of them. */
+const OF_STORE = `__test__/store/!(${WARN_ONCE.join('|')}).test.ts`
 
 /** The tests of the store that run again over RPC. The others are about files, opening, or parts of one process. */
 const OF_WRITING = `call-order checkpoints compacting consumer-effects consumer-restarts consumer-signs consuming executing deleting

@@ -16,6 +16,7 @@ const env = {
   CARGO_TARGET_DIR: folder,
   // Without it the checks make some tests miss the time that they allow.
   CARGO_PROFILE_DEV_OPT_LEVEL: '1',
+  CARGO_PROFILE_DEV_DEBUG: 'line-tables-only',
 }
 /** Has a millisecond for what takes the checks longer. */
 const tooSlow = 'a_long_answer_begins_at_once_and_goes_on'
@@ -57,14 +58,18 @@ async function testAddon() {
   if ((await run('cargo', args, { env })) !== 0) return false
   const addon = `${folder}/tetralog.asan.node`
   copyFileSync(`${folder}/${target}/debug/libtetralog_node.so`, addon)
-  const code = await run(process.execPath, [localCommand('vitest'), 'run', '--project=store'], {
-    env: {
-      LD_PRELOAD: preloaded,
-      // Node frees little of its own when it ends.
-      ASAN_OPTIONS: 'detect_leaks=0:abort_on_error=1',
-      TETRALOG_ADDON: addon,
+  const code = await run(
+    process.execPath,
+    [localCommand('vitest'), 'run', '--project=default', '--project=store', '__test__/store'],
+    {
+      env: {
+        LD_PRELOAD: preloaded,
+        // Node frees little of its own when it ends.
+        ASAN_OPTIONS: 'detect_leaks=0:abort_on_error=1',
+        TETRALOG_ADDON: addon,
+      },
     },
-  })
+  )
   return code === 0
 }
 

@@ -7,6 +7,8 @@ import { fail, run, targetFolder } from './run.mjs'
 const addon = `${targetFolder}/quick/tetralog.faults.node`
 
 const args = ['build', '-q', '-p', 'tetralog-node', '--profile', 'quick', '--features', 'faults']
+for (const check of ['debug-assertions', 'overflow-checks'])
+  args.push('--config', `profile.quick.package.tetralog-node.${check}=true`)
 if ((await run('cargo', args)) !== 0) fail('The addon with faults was not built.')
 installAddon(`${targetFolder}/quick/${libraryOf(process.platform)}`, addon)
 console.log(addon)

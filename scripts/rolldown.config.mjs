@@ -26,7 +26,7 @@ const bundleOf = (entries) => ({
   platform: 'node',
   external: ['#binding', 'ws'],
   logLevel: 'warn',
-  output: { dir: 'dist', chunkFileNames: 'chunks/[name].js', keepNames: true, comments: false },
+  output: { dir: 'dist', chunkFileNames: 'chunks/[hash].js', keepNames: true, comments: false },
   plugins: [
     {
       // The command loads a journal when it needs one, as any program would.
