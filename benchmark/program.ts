@@ -13,7 +13,7 @@ export interface Measured extends Header {
 }
 
 /** Takes a measurement, prints its results, and keeps them. */
-export type Measure = (one: Measurement) => Promise<Result[]>
+export type Measure = (one: Measurement) => Promise<void>
 
 export interface Program {
   /** Names the data. */
@@ -61,11 +61,10 @@ export function runProgram({ name, events: meaning, usual, work }: Program): Pro
       const header = describeRun(folder)
       const all: Result[] = []
       await work({ events, rounds, folder }, async (one) => {
-        if (!one.name.includes(values.only ?? '')) return []
+        if (!one.name.includes(values.only ?? '')) return
         const taken = await take(one, rounds)
         printResults(taken)
         all.push(...taken)
-        return taken
       })
       if (values.only !== undefined) return
       mkdirSync(results, { recursive: true })

@@ -5,11 +5,8 @@ import {
   startNats,
   startPostgres,
 } from '../../__test__/helpers/journal-servers.js'
-import { printVerdicts } from '../compare/results.js'
-import type { Result } from '../measurement.js'
-import { type Measure, runProgram } from '../program.js'
+import { runProgram } from '../program.js'
 import { reading } from './reading.js'
-import { judgeCluster } from './targets.js'
 import { writing } from './writing.js'
 
 const usual = { events: 60_000, rounds: 5, smoke: 2000 }
@@ -18,17 +15,11 @@ await runProgram({
   name: 'cluster',
   events: 'a round of appends lasts 1 ms for 40 of them; other sizes follow it',
   usual,
-  work: async (settings, take) => {
+  work: async (settings, measure) => {
     if (!hasPostgres || !hasNats) {
       const sentence = 'Nothing is measured: install PostgreSQL and nats-server, on Linux.'
       if (settings.events > usual.smoke) throw new Error(sentence)
       return console.log(sentence)
-    }
-    const results: Result[] = []
-    const measure: Measure = async (one) => {
-      const taken = await take(one)
-      results.push(...taken)
-      return taken
     }
     const [postgres, nats] = await Promise.all([startPostgres(), startNats()])
     try {
@@ -37,6 +28,5 @@ await runProgram({
     } finally {
       await Promise.all([postgres.stop(), nats.stop()])
     }
-    printVerdicts(judgeCluster(results))
   },
 })

@@ -10,8 +10,6 @@ import { inBatches, nameOfTwo, touchTwo } from '../measurements/scan.js'
 import type { Measure } from '../program.js'
 import { EventSource, randomEntities } from '../workload.js'
 
-export const namesOfReads = [nameOfLatest, nameOfStream, nameOfTwo]
-
 /** The sizes, in times the number of events in the settings. */
 const times = { stored: 5, latest: 1, streams: 0.1 }
 /** One scan is too short to tell a difference of some percent. */

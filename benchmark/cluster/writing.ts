@@ -16,10 +16,9 @@ import type { Measure } from '../program.js'
 import { entityCount } from '../workload.js'
 import type { Orders } from './member.js'
 
-export const nameOfMany = 'append, 64 callers'
-export const nameOfLone = 'append, 1 caller'
-export const wayOfOneNode = 'one node, PostgreSQL'
-export const wayOfLinked = 'three linked nodes, PostgreSQL'
+const nameOfMany = 'append, 64 callers'
+const nameOfLone = 'append, 1 caller'
+const wayOfLinked = 'three linked nodes, PostgreSQL'
 const nameOfNats = `NATS ${natsVersion}${isNatsRecent ? '' : ' without syncs'}`
 const pools = [8, 24, 64]
 

@@ -36,10 +36,8 @@ import {
   describePeers,
   printHeader,
   printResults,
-  printVerdicts,
   writeComparison,
 } from './results.js'
-import { judge, type Verdict } from './targets.js'
 
 /** The measurements that need filled stores. */
 const readings = [
@@ -106,7 +104,6 @@ async function compare(options: Options, folder: string): Promise<void> {
     settings: { events: count, entities, rounds },
     ...describePeers(installed),
     results: [],
-    verdicts: [],
   }
   printHeader(comparison)
   const settings = { events: count, rounds, folder }
@@ -117,7 +114,7 @@ async function compare(options: Options, folder: string): Promise<void> {
       const taken = await take(measurement, rounds)
       printResults(taken)
       const results: Result[] = [...comparison.results, ...taken]
-      comparison = { ...comparison, results, verdicts: judge(results) }
+      comparison = { ...comparison, results }
       writeComparison(options.results, options.name, comparison) // an interrupted run leaves some
     }
   }
@@ -127,8 +124,6 @@ async function compare(options: Options, folder: string): Promise<void> {
   }
   if (isAsked(nameOfLatestOfMany)) await latestOfMany(settings, (one) => takeAll([one]))
   if (isAsked(nameOfManyEntities)) await takeAll([await manyEntities(settings, entities)])
-  const isTold = ({ met }: Verdict) => options.only === '' || met !== 'not measured'
-  printVerdicts(comparison.verdicts.filter(isTold))
   console.log(`\nWritten to ${join(options.results, options.name)}.json`)
 }
 

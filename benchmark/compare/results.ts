@@ -6,7 +6,6 @@ import { formatValue, formatWhole } from '../format.js'
 import type { Header } from '../machine.js'
 import type { Parts, Result, Unit } from '../measurement.js'
 import type { Options } from './options.js'
-import type { Verdict } from './targets.js'
 
 export interface Comparison extends Header {
   readonly settings: Pick<Options, 'events' | 'entities' | 'rounds'>
@@ -18,7 +17,6 @@ export interface Comparison extends Header {
   /** The reasons why some peers are missing. */
   readonly missing: readonly string[]
   readonly results: readonly Result[]
-  readonly verdicts: readonly Verdict[]
 }
 
 export function describePeers({ peers, missing }: Peers): Pick<Comparison, 'peers' | 'missing'> {
@@ -50,13 +48,6 @@ export function printResults(results: readonly Result[]): void {
     const value = `${formatValue(median, unit).padStart(12)} ${unit.padEnd(11)}`
     const ratios = [ratio(ratioToRaw, 'raw'), ratio(ratioToBestPeer, 'best')].join('')
     console.log(`  ${contender.padEnd(32)} ${value} ${ratios} [${spread}] ${written(parts, unit)}`)
-  }
-}
-
-export function printVerdicts(verdicts: readonly Verdict[]): void {
-  console.log('\nTargets')
-  for (const { target, asked, measured, met } of verdicts) {
-    console.log(`  ${met.padEnd(12)} ${target.padEnd(40)} ${measured.padEnd(36)} asked: ${asked}`)
   }
 }
 

@@ -1,12 +1,9 @@
 // The program behind `npm run bench link`. It measures processes that share a directory, and clients of a server.
 import { takesTurns } from '../beside/turns.js'
-import { printVerdicts } from '../compare/results.js'
 import { installedPeers } from '../contenders/install.js'
-import type { Result } from '../measurement.js'
-import { type Measure, runProgram } from '../program.js'
+import { runProgram } from '../program.js'
 import { grpcAppends, remoteAppends, remoteReads } from './serving.js'
 import { sharing, takeover } from './sharing.js'
-import { judgeLink } from './targets.js'
 
 const usual = { events: 50_000, rounds: 5, smoke: 2000 }
 
@@ -14,13 +11,7 @@ await runProgram({
   name: 'link',
   events: 'events of a round of appends; other sizes follow it',
   usual,
-  work: async (settings, take) => {
-    const results: Result[] = []
-    const measure: Measure = async (one) => {
-      const taken = await take(one)
-      results.push(...taken)
-      return taken
-    }
+  work: async (settings, measure) => {
     // A smoke run and a comparison of two builds need no other store.
     const peers = settings.events > usual.smoke && !takesTurns ? installedPeers().peers : []
     const sqlite = peers.filter(({ name }) => name.startsWith('better-sqlite3'))
@@ -29,6 +20,5 @@ await runProgram({
     await remoteAppends(settings, measure)
     await remoteReads(settings, measure)
     await grpcAppends(settings, measure)
-    printVerdicts(judgeLink(results))
   },
 })

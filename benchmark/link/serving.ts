@@ -11,10 +11,10 @@ import type { Measure } from '../program.js'
 import { EventSource, randomEntities, type WorkloadEvent } from '../workload.js'
 import { Member, Server } from './processes.js'
 
-export const nameOfCallers = `append, ${callers} callers on one connection`
-export const nameOfScan = 'scan, position and payload'
-export const nameOfGrpc = `EventfoldDB's Append, ${callers} callers`
-export const wayOfCommand = 'tetralog serve'
+const nameOfCallers = `append, ${callers} callers on one connection`
+const nameOfScan = 'scan, position and payload'
+const nameOfGrpc = `EventfoldDB's Append, ${callers} callers`
+const wayOfCommand = 'tetralog serve'
 
 /** The events of a scan, and the calls of gRPC, in times the events of a round of appends. */
 const times = { scan: 10, grpc: 0.2 }

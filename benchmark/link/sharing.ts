@@ -11,9 +11,9 @@ import { Member } from './processes.js'
 
 const processes = 4
 export const callersOfEach = [1, 16] as const
-export const nameOfSharing = (callers: number) =>
+const nameOfSharing = (callers: number) =>
   `append, ${processes} processes with ${callers} ${callers === 1 ? 'caller' : 'callers'} each`
-export const nameOfTakeover = 'from a kill of the writer to the next append'
+const nameOfTakeover = 'from a kill of the writer to the next append'
 
 /** A round lasts for a time, because SQLite lets one process wait while another goes on. */
 const eventsForOneMs = 40

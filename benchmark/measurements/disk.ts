@@ -8,8 +8,8 @@ import type { Contender, Kind, Measurement, Settings } from '../measurement.js'
 import { type Events, groupsOf, type WorkloadEvent } from '../workload.js'
 
 export const name = 'disk, all files, closed'
-export const wayBatches = 'batches of 1000'
-export const waySingle = 'frames of one event'
+const wayBatches = 'batches of 1000'
+const waySingle = 'frames of one event'
 const blockBytes = 512
 
 export function disk(settings: Settings, events: Events, peers: readonly Peer[]): Measurement {

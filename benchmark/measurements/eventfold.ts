@@ -6,9 +6,6 @@ import { type ClientHttp2Session, connect, type IncomingHttpHeaders } from 'node
 import { rate } from '../measurement.js'
 import { callers } from './append-callers.js'
 
-/** The least calls a second that `appendCalls` is to give. */
-export const targetCalls = 4000
-
 const metadata = field(3, '{"aggregate_type":"order","instance_id":"order-1234"}')
 const payload = field(4, JSON.stringify({ customer: 'ada', cents: 1250, note: 'x'.repeat(150) }))
 const typeAndData = Buffer.concat([field(2, 'OrderPlaced'), metadata, payload])

@@ -7,8 +7,8 @@ import { type Contender, type Measurement, rate, type Settings } from '../measur
 import { EventSource, entityCount } from '../workload.js'
 
 export const name = 'append batches of 1000, no sync, by entities'
-export const wayFew = 'few entities'
-export const wayMany = 'many entities'
+const wayFew = 'few entities'
+const wayMany = 'many entities'
 
 export async function manyEntities(settings: Settings, entities: number): Promise<Measurement> {
   const filled = async (contender: string, count: number): Promise<Contender> => {

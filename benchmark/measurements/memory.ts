@@ -3,7 +3,7 @@ import type { Contender, Measurement } from '../measurement.js'
 import { bareMemory, runTask } from '../tasks/run.js'
 
 export const name = 'anonymous memory after opening'
-export const wayBare = 'bare Node'
+const wayBare = 'bare Node'
 export const way = 'opened'
 export const wayTenfold = 'opened, 10 × the events'
 

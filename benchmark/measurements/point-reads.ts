@@ -15,7 +15,7 @@ const manyEntities = 300_000
 const mostStreams = 5000
 const mostLatest = 50_000
 const page = 50
-export const waysOfLatest = ['latest()', `latest() of ${page} at once`] as const
+const waysOfLatest = ['latest()', `latest() of ${page} at once`] as const
 
 export function streams({ store, peers, events }: Filled): Measurement {
   const entities = randomEntities(Math.min(mostStreams, events), events)
