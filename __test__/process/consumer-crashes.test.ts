@@ -5,11 +5,18 @@ import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 
 const KILL = "process.kill(process.pid, 'SIGKILL')"
 
-/** Starts the consumer again until it gets through. Returns the number of its deaths, and what it has parked. */
+/**
+ * Starts the consumer again until it gets through. Returns the number of its deaths, and what it has parked. The store's timers
+ * never fire, because periodic saves and the timeout of the search would make that number depend on the machine's speed.
+ */
 async function supervised(folder: string, handler: string, options: object, most: number) {
   const program = `
+    import { systemTime } from './dist/src/base/loop/time.js'
+    import { Store as Unbundled } from './dist/src/store.js'
+    const { after } = systemTime
+    systemTime.after = (ms, callback) => after(ms > 0 ? Infinity : 0, callback)
     const [folder, deaths] = [process.argv[1], Number(process.argv[2])]
-    const store = await Store.open(folder)
+    const store = await Unbundled.open(folder)
     const consumer = await store.consume('work', {}, ${handler}, { ...${JSON.stringify(options)}, onRetry() {} })
     await consumer.upTo()
     await store.close()`
