@@ -8,7 +8,7 @@ import { localCommand, root, run } from './run.mjs'
 import { Totals } from './totals.mjs'
 
 const ENGINE = ['test', '-p', 'tetralog-core']
-/** Together these are `cargo test --workspace`. The bindings have their tests in TypeScript. */
+/** With `DOC_TESTS` these are `cargo test --workspace`. The bindings have their tests in TypeScript. */
 const RUST_TESTS = [
   [...ENGINE, '--test', '*'],
   ['test', '--workspace', '--exclude', 'tetralog-core', '--exclude', 'tetralog-node'],

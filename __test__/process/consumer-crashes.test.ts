@@ -5,18 +5,26 @@ import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 
 const KILL = "process.kill(process.pid, 'SIGKILL')"
 
-/**
- * Starts the consumer again until it gets through. Returns the number of its deaths, and what it has parked. The store's timers
- * never fire, because periodic saves and the timeout of the search would make that number depend on the machine's speed.
- */
-async function supervised(folder: string, handler: string, options: object, most: number) {
-  const program = `
+const OPEN = 'const store = await Store.open(folder)'
+/** Its timers never fire. Periodic saves and the timeout of the search make the number of deaths depend on the machine's speed. */
+const OPEN_WITHOUT_TIMERS = `
     import { systemTime } from './dist/src/base/loop/time.js'
     import { Store as Unbundled } from './dist/src/store.js'
     const { after } = systemTime
     systemTime.after = (ms, callback) => after(ms > 0 ? Infinity : 0, callback)
+    const store = await Unbundled.open(folder)`
+
+/** Starts the consumer again until it gets through. Returns the number of its deaths, and what it has parked. */
+async function supervised(
+  folder: string,
+  handler: string,
+  options: object,
+  most: number,
+  open = OPEN,
+) {
+  const program = `
     const [folder, deaths] = [process.argv[1], Number(process.argv[2])]
-    const store = await Unbundled.open(folder)
+    ${open}
     const consumer = await store.consume('work', {}, ${handler}, { ...${JSON.stringify(options)}, onRetry() {} })
     await consumer.upTo()
     await store.close()`
@@ -58,7 +66,8 @@ describe.skipIf(process.platform === 'win32')('a consumer whose process is kille
 
   test('finds it among thousands that are handled between two saves', async () => {
     const handler = `({ entity }) => { if (entity === 'e4000') ${KILL} }`
-    const { parked } = await supervised(await folderWith(5000), handler, { attempts: 1 }, 8)
+    const folder = await folderWith(5000)
+    const { parked } = await supervised(folder, handler, { attempts: 1 }, 8, OPEN_WITHOUT_TIMERS)
     expect(parked.map(({ key }) => key)).toEqual(['e4000'])
   }, 120_000)
 
