@@ -1,4 +1,5 @@
 export { type ErrorCode, type ErrorDetails, TetralogError } from './src/base/errors.js'
+export { generateKey } from './src/base/secrets.js'
 export { clock } from './src/log/codec/clock.js'
 export { uuidFrom } from './src/log/codec/uuid.js'
 export { verifyLinks } from './src/log/read/links.js'
@@ -37,9 +38,12 @@ export type {
   DeletionTrace,
   Delivery,
   Durability,
+  Encrypt,
+  EncryptionOptions,
   EntityInfo,
   EntityOptions,
   Envelope,
+  Erased,
   EventJson,
   EventsOf,
   EventType,
@@ -61,6 +65,7 @@ export type {
   JournalReason,
   JournalTrace,
   JsonMatch,
+  KeyReason,
   LinkReport,
   Loaded,
   LoadedOver,
@@ -101,6 +106,7 @@ export type {
   RetentionTrace,
   Schemas,
   ScopeInfo,
+  Secret,
   ServeOptions,
   Serving,
   Snapshot,

@@ -3,7 +3,7 @@ import process from 'node:process'
 import { inspect } from 'node:util'
 import { isNativeError } from 'node:util/types'
 import type { ErrorDetails } from '../types/errors.js'
-import type { Damage, PayloadIssue } from '../types/index.js'
+import type { Damage, KeyReason, PayloadIssue } from '../types/index.js'
 import { parseJson } from './platform.js'
 
 export type { ErrorDetails }
@@ -256,6 +256,10 @@ export function forbidden(
 export function overloaded(problem: string, pendingBytes = 0): TetralogError {
   const fields = { code: 'ERR_OVERLOADED', message: problem, retryable: true }
   return new CodedError(fields, { pendingBytes }) as unknown as TetralogError
+}
+
+export function keyError(reason: KeyReason, message: string, subject?: string): TetralogError {
+  return coded('ERR_KEY', message, { reason, ...(subject !== undefined && { subject }) })
 }
 
 export function closed(): TetralogError {

@@ -1,0 +1,45 @@
+// Keys, and the encryption of payloads.
+
+/**
+ * A secret text, or where to get it: an environment variable, a file, or a function. The function is called once per opening,
+ * and may ask a key management service.
+ */
+export type Secret =
+  | string
+  | { readonly env: string }
+  | { readonly file: string }
+  | (() => string | PromiseLike<string>)
+
+/**
+ * - `missing`: an option with keys is needed, and was not given.
+ * - `unknown`: the key ring lacks the key, or the vault lacks the subject.
+ * - `unprotected`: the option `integrity` was given for a store, or a part of one, that has no MACs.
+ * - `erased`: the subject of an append was erased.
+ */
+export type KeyReason = 'missing' | 'unknown' | 'unprotected' | 'erased'
+
+/** A `Store`, of any event types. */
+export interface VaultStore extends AsyncDisposable {
+  readonly id: string
+  close(): Promise<void>
+}
+
+export interface EncryptionOptions {
+  /** The master keys, from `generateKey()` and separated by white space. The first one wraps new data keys; all unwrap. */
+  readonly keys: Secret
+  /** Another store, which keeps a data key for each subject. Close it after this one. */
+  readonly vault: VaultStore
+}
+
+/** How the payload of an event is encrypted. */
+export interface Encrypt {
+  /** An opaque id of the person whom the payload is about, of up to 255 bytes. It follows the rules for entities, and stays clear. */
+  readonly subject: string
+  /** Top-level fields of a JSON object that stay clear, and outlive an erasure. */
+  readonly except?: readonly string[] | undefined
+}
+
+export interface Erased {
+  /** Number of subjects whose keys this call has destroyed. */
+  readonly keys: number
+}
