@@ -38,6 +38,7 @@ mod format;
 pub mod fs;
 mod host;
 mod index;
+mod integrity;
 mod json;
 pub mod layouts;
 pub mod limits;
@@ -71,8 +72,8 @@ pub use compact::{Compacted, Compaction};
 pub use deletion::{Age, AtRisk, Expiry, Found, Retention, StateNeeds};
 pub use derived_id::derive_ids;
 pub use error::{
-    Argument, Damage, Error, EventField, Expected, FilterField, JournalFault, Remedy, Result,
-    Setting, Written, format_uuid,
+    Argument, Damage, Error, EventField, Expected, FilterField, JournalFault, KeyFault, Remedy,
+    Result, Setting, Written, format_uuid,
 };
 pub use event::NewEvent;
 pub use filter::{ClockRange, Filter, Pattern};
@@ -81,6 +82,7 @@ pub use format::state::{StateKind, StateValue};
 pub use format::tombstone::Removal;
 pub use host::{Host, ManualHost, SystemHost};
 pub use index::Coordinate;
+pub use integrity::{Integrity, Key, KeyId, KeyRing};
 pub use json::JsonMatch;
 pub use log::{Appended, Identity, Known, Losses};
 pub use options::{Durability, StoreOptions};
@@ -95,6 +97,9 @@ pub use recovery::Recovery;
 pub use repair::{Action, LostValue, RepairReport, RepairStep, StateDamage, StateReport};
 pub use replication::{ChangedValue, Node, Proposal};
 pub use state::{StateLog, StatePage};
-pub use store::{Deleted, RepairOptions, Store, empty_log, repair, repair_with};
+pub use store::{
+    Deleted, Protection, RepairOptions, Store, empty_log, protect, protect_with, repair,
+    repair_with,
+};
 pub use submission::{AppendOptions, Condition, SubmissionBuilder, set_length};
 pub use writer::Lanes;

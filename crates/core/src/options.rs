@@ -1,6 +1,7 @@
 //! Options of opening a store.
 
 use crate::error::{Argument, Error, Result, Setting};
+use crate::integrity::Integrity;
 use crate::limits;
 
 /// The moment at which an append counts as done.
@@ -49,6 +50,9 @@ pub struct StoreOptions {
     pub is_node: bool,
     /// The id and the time of creation for a store that is made as a copy of another one. Default: `None`.
     pub origin: Option<([u8; 16], u64)>,
+    /// Protects a new store with MACs, and demands them of an existing one. Without it, a protected store
+    /// can only be read, and only its CRCs are checked. Default: `None`.
+    pub integrity: Option<Integrity>,
 }
 
 impl Default for StoreOptions {
@@ -67,6 +71,7 @@ impl Default for StoreOptions {
             network_file_system: false,
             is_node: false,
             origin: None,
+            integrity: None,
         }
     }
 }

@@ -113,6 +113,7 @@ impl Tailer {
             let reason = "the store has been repaired since it was opened: open it again";
             return Err(Error::format(&shared.directory, reason));
         }
+        state.check_not_stopped(shared)?;
         if state.check_location_if_due(shared)? {
             published = state.published(shared);
         }
@@ -141,6 +142,7 @@ impl Tailer {
             }
             state.manifest_generation = published.manifest_generation;
         }
+        state.check_not_stopped(shared)?;
         let lost = if state.is_stopped { published.next_position.min(POSITION_MAX) } else { 0 };
         let next = state.end.next_position().max(lost);
         state.publish(shared, next)?;
@@ -222,6 +224,22 @@ impl TailerState {
         self.page.as_ref()?.read()
     }
 
+    /// Fails in a protected store once damage has stopped the reading, because reads would miss what came later.
+    fn check_not_stopped(&self, shared: &Shared) -> Result<()> {
+        if self.is_stopped && shared.fails_closed() {
+            Err(Error::Corrupt { damage: shared.damage() })
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Reports damage that a store without keys reads around.
+    fn report(&mut self, shared: &Shared, damage: &[Damage]) -> Result<()> {
+        shared.report(damage);
+        self.is_stopped |= shared.fails_closed() && !damage.is_empty();
+        self.check_not_stopped(shared)
+    }
+
     /// Lets reads see all events below `next`, but for those that frames up to there hide.
     fn publish(&mut self, shared: &Shared, next: u64) -> Result<()> {
         let upto = self.end.next_frame();
@@ -261,7 +279,7 @@ impl TailerState {
             if failed && (take_rewritten(shared)? || !layout.has_segments_of(&shared.layout())) {
                 continue;
             }
-            shared.report(&damage);
+            self.report(shared, &damage)?;
             if let Some(tombstones) = tombstones? {
                 shared.publish_tombstones(Arc::new(tombstones), 0);
             }
@@ -301,7 +319,7 @@ impl TailerState {
         let is_later = generation > own.generation && generation >> 32 == own.generation >> 32;
         let joined = || {
             let path = shared.segments_directory().join(file_name(number, generation));
-            let opened = Segment::open(&*shared.fs, &path, OpenMode::Read);
+            let opened = shared.open_segment(&path, OpenMode::Read);
             opened.is_ok_and(|page| page.is_ok_and(|new| new.header.stands_for(own.number)))
         };
         if number == own.number { is_later } else { joined() }
@@ -359,7 +377,7 @@ impl TailerState {
             }
             self.end.segment().look_for_copy(&shared.fs, self.end.offset())?;
             let scanned = self.index_up_to(limit)?;
-            shared.report(&scanned.damage);
+            self.report(shared, &scanned.damage)?;
             if let Some(reason) = scanned.stop {
                 self.is_stopped = true;
                 let mut damage =
@@ -425,7 +443,7 @@ impl TailerState {
         let (path, opened) = loop {
             let path = shared.segments_directory().join(file_name(number, generation));
             let there = shared.fs.kind(&path).at(&path)?.is_some();
-            let opened = there.then(|| Segment::open(&*shared.fs, &path, OpenMode::Read));
+            let opened = there.then(|| shared.open_segment(&path, OpenMode::Read));
             let listed = listed_after(shared, own)?;
             if listed == (number, generation) {
                 break (path, opened.transpose()?);

@@ -41,6 +41,7 @@ pub fn name_of(argument: &Argument) -> String {
         Argument::Hidden => "match",
         Argument::DeletionAppend => "options.append",
         Argument::DeletionId => "id",
+        Argument::Store => "path",
         Argument::Target => "target",
         Argument::Value => "value",
         Argument::ValueKind => "kind",

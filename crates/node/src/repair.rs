@@ -20,7 +20,11 @@ pub fn repair(
 ) -> AsyncTask<Work<String, String>> {
     let watched = opening.watched();
     let repair = move || {
-        let report = tetralog_core::repair(path, RepairOptions { dry_run, cut }, &*watched)?;
+        let report = tetralog_core::repair(
+            path,
+            RepairOptions { dry_run, cut, integrity: None },
+            &*watched,
+        )?;
         Ok(report_json(&report, dry_run))
     };
     Work::start(repair, |text| text)
@@ -31,7 +35,7 @@ pub fn repair(
 pub fn empty_log(path: String, opening: &NativeOpening) -> AsyncTask<Work<String, String>> {
     let watched = opening.watched();
     let empty = move || {
-        let kept = tetralog_core::empty_log(path, &*watched)?.kept.unwrap_or_default();
+        let kept = tetralog_core::empty_log(path, None, &*watched)?.kept.unwrap_or_default();
         Ok(kept.to_string_lossy().into_owned())
     };
     Work::start(empty, |kept| kept)

@@ -9,7 +9,7 @@ use std::sync::mpsc;
 use super::Part;
 use crate::codec::u32_at;
 use crate::error::{AtPath, Error, Result};
-use crate::format::frame::{CheckedFrame, HEADER_LEN, SEAL_LEN};
+use crate::format::frame::{CheckedFrame, HEADER_LEN};
 use crate::fs::{File, Fs, OpenMode, UNREADABLE, is_unreadable, read_exact_at};
 use crate::limits::FRAME_MAX_BYTES;
 use crate::progress::WorkCounter;
@@ -23,8 +23,9 @@ const BUFFERS: usize = 3;
 /// over all frames, and the last frame of another one its place in this file.
 pub(super) fn is_copy(fs: &dyn Fs, path: &Path, part: &Part) -> bool {
     let last = |file: &dyn File| {
-        let mut last = [0; SEAL_LEN as usize];
-        read_exact_at(file, &mut last, part.end.checked_sub(SEAL_LEN)?).ok()?;
+        let length = part.source.checksum.seal_len();
+        let mut last = vec![0; length as usize];
+        read_exact_at(file, &mut last, part.end.checked_sub(length)?).ok()?;
         Some(last)
     };
     let is_same = || {
@@ -57,6 +58,7 @@ pub(super) fn copy_segment(
         } else {
             first_page(&*from)
                 .filter(|page| SegmentHeader::decode_whole(page).as_ref() == Some(&part.header))
+                .filter(|page| SegmentHeader::is_authentic(page, &part.source.checksum))
         };
         let reason = "the header page does not match its CRC";
         let page = page.ok_or_else(|| part.source.damaged(0, HEADER_PAGE, reason))?;

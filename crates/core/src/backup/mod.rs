@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::error::{Error, Result};
-use crate::format::frame::{FrameKind, SEAL_LEN};
+use crate::format::frame::FrameKind;
 use crate::format::manifest::Manifest;
 use crate::fs::Fs;
 use crate::log::{Reached, Shared, back_up_deletions};
@@ -59,7 +59,7 @@ impl Part {
     /// Length of the copy. A writer that goes on after its end needs room for a seal.
     fn length(&self) -> u64 {
         if self.is_partial() {
-            (self.end + SEAL_LEN).next_multiple_of(HEADER_PAGE)
+            (self.end + self.source.checksum.seal_len()).next_multiple_of(HEADER_PAGE)
         } else {
             self.end
         }
@@ -174,7 +174,7 @@ fn parts(shared: &Shared, end: &Reached, target: &Target) -> Result<Vec<Part>> {
 /// The newest segment up to a point of the log.
 fn newest(end: &Reached, target: &Target) -> Result<Part> {
     // The seal covers the header page, which changes, and without a successor it says nothing.
-    let seal = end.offset.saturating_sub(SEAL_LEN);
+    let seal = end.offset.saturating_sub(end.segment.checksum.seal_len());
     let is_sealed = seal >= HEADER_PAGE && is_seal(&end.segment, seal)?;
     let part = |generation: u64| Part {
         source: Arc::clone(&end.segment),
@@ -193,15 +193,15 @@ fn newest(end: &Reached, target: &Target) -> Result<Part> {
 fn end_of_sealed(segment: &Arc<Segment>) -> Result<u64> {
     let end = segment.end();
     if is_seal(segment, end)? {
-        return Ok(end + SEAL_LEN);
+        return Ok(end + segment.checksum.seal_len());
     }
-    match end.checked_sub(SEAL_LEN) {
+    match end.checked_sub(segment.checksum.seal_len()) {
         Some(seal) if seal >= HEADER_PAGE && is_seal(segment, seal)? => Ok(end),
         _ => Err(segment.damaged(end, 0, "the segment has a successor but no seal")),
     }
 }
 
 fn is_seal(segment: &Arc<Segment>, offset: u64) -> Result<bool> {
-    let mut scanner = Scanner::new(segment, offset, offset + SEAL_LEN);
+    let mut scanner = Scanner::new(segment, offset, offset + segment.checksum.seal_len());
     Ok(matches!(scanner.next()?, Found::Frame(frame) if frame.header.kind == FrameKind::SEAL))
 }

@@ -89,7 +89,7 @@ impl Target {
             if self.fs.kind(&path).at(&path)?.is_none() {
                 continue;
             }
-            let Ok(own) = Segment::open(&*self.fs, &path, OpenMode::Read)? else { continue };
+            let Ok(own) = Segment::open(&*self.fs, &path, OpenMode::Read, None)? else { continue };
             let part = parts.iter().find(|part| part.header.stands_for(*number));
             if let Some(part) = part
                 && self.is_beginning(&Arc::new(own), part)?
@@ -114,7 +114,7 @@ impl Target {
             {
                 continue;
             }
-            let Ok(own) = Segment::open(&*self.fs, &path, OpenMode::Read)? else { continue };
+            let Ok(own) = Segment::open(&*self.fs, &path, OpenMode::Read, None)? else { continue };
             if let Some(position) = first_among(&Arc::new(own), lost)? {
                 let reason = format!(
                     "it has events that the store has lost to damage, from position {position} on: keep it, and \

@@ -24,8 +24,11 @@ pub(super) fn next(layout: &Layout, options: &StoreOptions) -> Option<Range<usiz
     let sealed = layout.segments.iter().take_while(|segment| segment.is_sealed());
     let sizes: Vec<_> =
         sealed.map(|segment| (segment.end(), segment.header.is_compacted)).collect();
+    let legacy = layout.segments.partition_point(|segment| segment.header.protected.is_none());
     (1..=sizes.len()).rev().find_map(|end| {
-        let count = to_join(sizes.get(..end)?, options.segment_max_bytes / 2)?;
+        // Legacy segments stay so, and none is joined with a protected one.
+        let start = if end > legacy { legacy } else { 0 };
+        let count = to_join(sizes.get(start..end)?, options.segment_max_bytes / 2)?;
         Some(end - count..end)
     })
 }

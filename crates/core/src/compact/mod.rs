@@ -9,6 +9,7 @@ mod rewrite;
 mod segments;
 
 use crate::error::Result;
+use crate::integrity::KeyId;
 use crate::log::TombstoneSet;
 use crate::maintenance::remove_replaced;
 use crate::progress::WorkCounter;
@@ -22,6 +23,8 @@ pub enum Compaction {
     /// All that is hidden or outdated, and what recovery and repair have set aside, where that can hold
     /// something hidden.
     All,
+    /// The same, and all files of older keys are written again under the first key of the ring.
+    Rekey,
     /// The same on a node, after another one has compacted. Later tombstones can still be taken back.
     Final,
     /// Events that retention rules have hidden, in segments of which these are half or more.
@@ -34,6 +37,25 @@ pub(crate) struct Task<'a> {
     pub(crate) what: Compaction,
     /// On a node, what is hidden for good. Other nodes may still show the rest again.
     pub(crate) finals: Option<&'a TombstoneSet>,
+    /// The segments that are written again although nothing is removed from them.
+    pub(crate) renewed: Renewed,
+}
+
+/// Segments that are to get MACs under the first key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Renewed {
+    None,
+    /// Protected segments with another key than this one.
+    OtherThan(KeyId),
+    /// Segments without MACs. Nothing is removed meanwhile.
+    Legacy,
+}
+
+/// Writes the legacy segments again with MACs, the newest first.
+pub(crate) fn protect_history(store: &RawStore, watch: &WorkCounter<'_>) -> Result<()> {
+    let task = Task { what: Compaction::All, finals: None, renewed: Renewed::Legacy };
+    segments::compact(store, task, false, watch)?;
+    remove_replaced(store.shared()).map(drop)
 }
 
 /// The result of a compaction.
@@ -59,7 +81,9 @@ pub(crate) fn run(
 ) -> Result<Compacted> {
     let mut compacted = match task.what {
         Compaction::Expired => segments::compact(store, task, dry_run, watch)?,
-        Compaction::All | Compaction::Final => compact_all(store, state, task, dry_run, watch)?,
+        Compaction::All | Compaction::Rekey | Compaction::Final => {
+            compact_all(store, state, task, dry_run, watch)?
+        }
     };
     if !dry_run {
         compacted.files_left = remove_replaced(store.shared())? + store.fs().finish_removals();
@@ -77,6 +101,9 @@ fn compact_all(
     watch.add_total(state.bytes()?);
     let mut compacted = segments::compact(store, task, dry_run, watch)?;
     compacted.bytes += state.compact(dry_run, watch)?;
+    if task.what == Compaction::Rekey && !dry_run {
+        state.rekey(watch)?;
+    }
     // A log from which nothing was ever hidden leaves it to people. It may be all that is left of events.
     if store.shared().layout().features() != 0 {
         compacted.bytes += remove_aside(store.fs(), store.directory(), dry_run)?;

@@ -117,7 +117,7 @@ impl Names {
         if let Some(known) = self.known.get(&hash).filter(|_| is_plain) {
             return *known;
         }
-        let offset = frame + FrameParts::next_definition(definitions);
+        let offset = frame + FrameParts::next_definition(definitions, self.checksum.mac_len());
         put_definition(definitions, text, &self.checksum, offset);
         if is_plain && self.known.len() < KNOWN_MAX {
             self.known.insert(hash, offset as u32);

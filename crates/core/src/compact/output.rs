@@ -8,9 +8,7 @@ use crate::codec::u32_at;
 use crate::error::{Argument, AtPath, Error, Result};
 use crate::format::checksum::Checksum;
 use crate::format::events::FrameParts;
-use crate::format::frame::{
-    FrameHeader, HEADER_LEN, RunningHash, SEAL_LEN, Seal, TRAILER_LEN, build_plain,
-};
+use crate::format::frame::{FrameHeader, HEADER_LEN, RunningHash, Seal, TRAILER_LEN, build_plain};
 use crate::format::purge_stubs::{self, PurgeStub};
 use crate::fs::{File, Fs, OpenMode};
 use crate::limits::{FRAME_MAX_BYTES, SEGMENT_MAX_BYTES};
@@ -73,14 +71,19 @@ pub(super) struct Output {
 }
 
 impl Output {
-    pub(super) fn create(fs: &dyn Fs, path: &Path, header: &SegmentHeader) -> Result<Self> {
+    pub(super) fn create(
+        fs: &dyn Fs,
+        path: &Path,
+        header: &SegmentHeader,
+        checksum: Checksum,
+    ) -> Result<Self> {
         let file = fs.open(path, OpenMode::Create).at(path)?;
         let page = header.encode();
         Ok(Self {
             file,
             path: path.to_owned(),
             number: header.number,
-            checksum: Checksum::new(header.salt),
+            checksum,
             running: RunningHash::start(&page),
             frames: 0,
             waiting: Waiting::default(),
@@ -156,7 +159,7 @@ impl Output {
             tombstone: kept.map_or(&[], |kept| kept.tombstone),
         };
         // References, and names that stand in for others, can be longer than before.
-        let length = parts.length();
+        let length = parts.length(self.checksum.mac_len());
         self.check_length(length, FRAME_MAX_BYTES)?;
         self.check_room(length)?;
         let links = kept.map_or(&[][..], |kept| kept.links);
@@ -203,7 +206,7 @@ impl Output {
 
     /// Fails if the segment has no room for a frame and a seal.
     fn check_room(&self, length: u64) -> Result<()> {
-        self.check_length(self.end + length + SEAL_LEN, SEGMENT_MAX_BYTES)
+        self.check_length(self.end + length + self.checksum.seal_len(), SEGMENT_MAX_BYTES)
     }
 
     /// Counts a frame of this length that was put after the waiting bytes.

@@ -13,7 +13,7 @@ use crate::error::{AtPath, Error, Result};
 use crate::format::frame::{Frame, FrameKind};
 use crate::format::purge_stubs::{PurgeStub, RemovedId};
 use crate::format::record::{self, Kept, LINK_REMAINS, NewRecord, Record};
-use crate::fs::{Fs, OpenMode};
+use crate::fs::OpenMode;
 use crate::index::{IndexFile, id_remains};
 use crate::limits::FRAME_MAX_BYTES;
 use crate::log::{Shared, View};
@@ -63,9 +63,17 @@ pub(super) fn rewrite(
         is_salvaged: headers().any(|header| header.is_salvaged),
         ..first.clone()
     };
+    // Only the work that protects a store gives MACs to what has none.
+    let integrity = shared
+        .integrity()
+        .filter(|integrity| integrity.adopts || headers().all(|header| header.protected.is_some()));
+    let header = header.protected_by(integrity, view.protected_from().unwrap_or(0));
+    // The tree of a protected store is made of whole links.
+    let nothing = RoaringTreemap::new();
+    let unlinked = if shared.integrity().is_some() { &nothing } else { unlinked };
     let path = shared.segments_directory().join(file_name(header.number, header.generation));
     let temporary = path.with_extension("tmp");
-    let written = Rewrite::begin(&*shared.fs, &temporary, &header, view, sources, unlinked)
+    let written = Rewrite::begin(shared, &temporary, &header, view, sources, unlinked)
         .and_then(|rewrite| rewrite.run(sources, watch))
         .and_then(|()| shared.fs.rename(&temporary, &path).at(&path));
     if let Err(error) = written {
@@ -74,7 +82,8 @@ pub(super) fn rewrite(
     }
     let folder = shared.segments_directory();
     shared.fs.sync_dir(&folder).at(&folder)?;
-    let segment = Segment::open(&*shared.fs, &path, OpenMode::Read)?
+    let segment = shared
+        .open_segment(&path, OpenMode::Read)?
         .map_err(|page| Error::format(&path, page.reason()))?;
     segment.set_sealed();
     Ok(Arc::new(segment))
@@ -113,14 +122,14 @@ impl Body {
 
 impl<'a> Rewrite<'a> {
     fn begin(
-        fs: &dyn Fs,
+        shared: &Shared,
         path: &Path,
         header: &SegmentHeader,
         view: &'a View,
         sources: &[RemovalPlan],
         unlinked: &'a RoaringTreemap,
     ) -> Result<Self> {
-        let out = Output::create(fs, path, header)?;
+        let out = Output::create(&*shared.fs, path, header, header.checksum(shared.integrity()))?;
         let names = Names::new(out.checksum.clone(), sources)?;
         let (base, body) = (header.base_position, Body::default());
         Ok(Self { view, unlinked, names, base, body, out })

@@ -12,7 +12,8 @@ use super::exchange;
 use super::join;
 use super::places::{Later, places};
 use super::rewrite::{RemovalPlan, rewrite};
-use super::{Compacted, Compaction, Task};
+use super::{Compacted, Compaction, Renewed, Task};
+use crate::chain::Hash;
 use crate::error::{Error, Result};
 use crate::format::purge_stubs::PURGE_STUB_BYTES;
 use crate::format::record::is_stub;
@@ -132,19 +133,28 @@ struct Found {
     redacted: RoaringBitmap,
     /// Events that were removed, and of which the file has more than it needs.
     rests: RoaringBitmap,
+    /// Whether the segment is to get other MACs.
+    is_renewed: bool,
 }
-
 impl Found {
     fn count(&self) -> u64 {
         self.removed.len() + self.redacted.len()
     }
 
     fn is_due(&self) -> bool {
-        self.count() > 0 || !self.rests.is_empty()
+        self.count() > 0 || !self.rests.is_empty() || self.is_renewed
     }
 }
 
 fn find(view: &View, part: &Part, task: Task<'_>) -> Result<Found> {
+    let protected = part.segment().header.protected;
+    let is_renewed = match task.renewed {
+        Renewed::None => false,
+        Renewed::OtherThan(first) => protected.is_some_and(|own| own.key_id != first),
+        Renewed::Legacy => {
+            return Ok(Found { is_renewed: protected.is_none(), ..Found::default() });
+        }
+    };
     let all = 0..part.count();
     let before = part.removed()?;
     let left = u64::from(all.end) - before.len();
@@ -171,7 +181,7 @@ fn find(view: &View, part: &Part, task: Task<'_>) -> Result<Found> {
             redacted.insert(local);
         }
     }
-    Ok(Found { removed, redacted, rests })
+    Ok(Found { removed, redacted, rests, is_renewed })
 }
 
 /// Purged events that somebody has deleted since, and that still name their facts, or are stubs with all their names.
@@ -223,12 +233,17 @@ fn estimate(view: &View, task: Task<'_>) -> Result<Compacted> {
         // compaction.
         let Extent { start, end, .. } = part.extent();
         let records = u64::from(part.count()) - part.purged()?.len();
+        let stays = if view.protected_from().is_some() {
+            size_of::<Hash>() as u64 + 1
+        } else {
+            PURGE_STUB_BYTES
+        };
         let usual = (end - start) / records.max(1);
         for local in &(&found.removed | &found.rests) {
             let start = part.offset(local)?;
             let length =
                 start.zip(part.offset(local + 1)?).map_or(usual, |(at, end)| (end - at).into());
-            sum.bytes += length.saturating_sub(PURGE_STUB_BYTES);
+            sum.bytes += length.saturating_sub(stays);
         }
         for local in &found.redacted {
             sum.bytes += redaction_bytes(view, part, local)?.unwrap_or(0);

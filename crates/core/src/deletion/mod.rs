@@ -330,7 +330,7 @@ fn each_name(
             pace()?;
         }
         borrowing(|| {
-            let prefix = RecordPrefix::of(part, local, part.offset(local)?)?;
+            let prefix = RecordPrefix::of(part, local, part.offset(local)?)?.reliable()?;
             if !definitions.insert(prefix.preview().entity) {
                 return Ok(());
             }

@@ -64,6 +64,8 @@ pub enum Argument {
     DeletionAppend,
     /// The id of a deletion.
     DeletionId,
+    /// The directory of a store.
+    Store,
     /// The directory of a backup.
     Target,
     /// A value of the state log.

@@ -21,6 +21,11 @@ pub struct Damage {
 }
 
 impl Damage {
+    /// Whether the bytes match their CRC but not their MAC, which no accident brings about.
+    pub fn is_tampered(&self) -> bool {
+        self.reason.contains("its CRC but not its MAC")
+    }
+
     /// Whether it is of an intact record that refers to a damaged string. The string's frame is reported too.
     pub(crate) fn is_of_string(&self) -> bool {
         self.positions.is_some() && self.reason.starts_with("a string")

@@ -66,6 +66,31 @@ pub enum JournalFault {
     Changed,
 }
 
+/// The way in which keys and data do not fit together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KeyFault {
+    /// The call needs keys, and has none.
+    Missing,
+    /// The ring lacks a key.
+    Unknown,
+    /// Keys were given for data without MACs.
+    Unprotected,
+    /// The key was destroyed.
+    Erased,
+}
+
+impl KeyFault {
+    /// Its stable name.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Missing => "missing",
+            Self::Unknown => "unknown",
+            Self::Unprotected => "unprotected",
+            Self::Erased => "erased",
+        }
+    }
+}
+
 /// An error of the engine.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
@@ -183,6 +208,14 @@ pub enum Error {
     Corrupt {
         /// The damaged stretches, at least one.
         damage: Vec<Damage>,
+    },
+    /// The keys do not fit the store.
+    #[error("{detail}")]
+    Key {
+        /// In which way.
+        reason: KeyFault,
+        /// What was found, and what to do.
+        detail: String,
     },
     /// A writer has the store open.
     #[error("the store at {} is open {}", path.display(), describe_holder(*pid, *repairing))]
@@ -302,6 +335,7 @@ impl Error {
             Self::PositionAhead { .. } => "ERR_POSITION_AHEAD",
             Self::CheckpointDiverged { .. } => "ERR_CHECKPOINT_DIVERGED",
             Self::Corrupt { .. } => "ERR_CORRUPT",
+            Self::Key { .. } => "ERR_KEY",
             Self::Locked { .. } => "ERR_LOCKED",
             Self::Format { .. } => "ERR_FORMAT",
             Self::Overloaded { .. } => "ERR_OVERLOADED",
@@ -363,6 +397,16 @@ impl Error {
 
     pub(crate) fn invalid(argument: Argument, reason: impl Into<String>) -> Self {
         Self::InvalidArgument { argument, reason: reason.into() }
+    }
+
+    pub(crate) fn key(reason: KeyFault, path: &Path, detail: &str) -> Self {
+        Self::Key { reason, detail: format!("{}: {detail}", path.display()) }
+    }
+
+    /// The error of a writer or a repair without keys that meets a protected store.
+    pub(crate) fn no_keys(directory: &Path) -> Self {
+        let detail = "the store is protected: give its keys to change it; without them it can only be opened for reading";
+        Self::key(KeyFault::Missing, directory, detail)
     }
 
     /// The error of a reader or a repair whose directory does not exist.

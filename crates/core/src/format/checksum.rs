@@ -1,17 +1,101 @@
 //! CRC-32 (IEEE 802.3, reflected, as in zlib), salted with the segment and the offset. Whole bytes
 //! that stand in another file, at another offset or inside a payload never match.
+//!
+//! In a protected segment a MAC stands beside each CRC. A *piece* is a definition, a record or a block of
+//! purge stubs as it is stored: its CRC, its other bytes, and there its MAC, which the CRC covers.
+
+use std::sync::Arc;
+
+use super::mac::{MAC_LEN, Mac, Of};
+use crate::codec::{patch, u32_at};
+use crate::integrity::FileKey;
+
+/// Bytes of a CRC.
+pub(crate) const CRC_LEN: usize = 4;
 
 /// Computes the checksums of one segment.
 #[derive(Debug, Clone)]
 pub(crate) struct Checksum {
     salted: crc32fast::Hasher,
+    /// Bytes of each MAC; 0 in a segment without any.
+    mac_len: usize,
+    /// `None` if there are no MACs, or no key to check them with.
+    keyed: Option<Arc<(FileKey, Mac)>>,
 }
 
 impl Checksum {
     pub(crate) fn new(salt: [u8; 8]) -> Self {
         let mut salted = crc32fast::Hasher::new();
         salted.update(&salt);
-        Self { salted }
+        Self { salted, mac_len: 0, keyed: None }
+    }
+
+    /// For a protected segment. Without its key, MACs are passed over.
+    pub(crate) fn protected(salt: [u8; 8], key: Option<FileKey>) -> Self {
+        let keyed = key.map(|key| {
+            let mac = Mac::new(&key, salt);
+            Arc::new((key, mac))
+        });
+        Self { mac_len: MAC_LEN, keyed, ..Self::new(salt) }
+    }
+
+    /// The same without the key, to find out what the CRCs alone say.
+    pub(crate) fn without_key(&self) -> Self {
+        Self { keyed: None, ..self.clone() }
+    }
+
+    /// Bytes of each MAC; 0 in a segment without any.
+    #[inline]
+    pub(crate) fn mac_len(&self) -> usize {
+        self.mac_len
+    }
+
+    /// Computes the segment's MACs, if they are checked.
+    #[inline]
+    pub(crate) fn mac(&self) -> Option<&Mac> {
+        self.keyed.as_deref().map(|(_, mac)| mac)
+    }
+
+    /// The key of the segment and its indexes, if MACs are checked.
+    pub(crate) fn keys(&self) -> &[FileKey] {
+        self.keyed.as_deref().map_or(&[], |(key, _)| std::slice::from_ref(key))
+    }
+
+    /// Fills in the MAC and the CRC of a piece that has its final offset. Returns the CRC.
+    #[inline]
+    pub(crate) fn finish(&self, of: Of, offset: u64, piece: &mut [u8]) -> u32 {
+        if let Some(mac) = self.mac()
+            && let Some((rest, tag)) = piece.split_last_chunk_mut()
+        {
+            *tag = mac.of(of, offset, rest.get(CRC_LEN..).unwrap_or_default());
+        }
+        let crc = self.of(offset, piece.get(CRC_LEN..).unwrap_or_default());
+        patch(piece, 0, &crc.to_le_bytes());
+        crc
+    }
+
+    /// Whether a piece is as it was written. Where MACs are checked, its MAC alone decides.
+    #[inline]
+    pub(crate) fn holds(&self, of: Of, offset: u64, piece: &[u8]) -> bool {
+        let Some(mac) = self.mac() else { return self.matches_crc(offset, piece) };
+        let parts = piece.get(CRC_LEN..).and_then(<[u8]>::split_last_chunk::<MAC_LEN>);
+        parts.is_some_and(|(bytes, tag)| mac.holds(of, offset, bytes, tag))
+    }
+
+    /// Whether a piece matches its CRC.
+    #[inline]
+    pub(crate) fn matches_crc(&self, offset: u64, piece: &[u8]) -> bool {
+        piece.get(CRC_LEN..).is_some_and(|rest| u32_at(piece, 0) == self.of(offset, rest))
+    }
+
+    /// The reason for the damage of a piece that does not hold. `what` names the piece.
+    #[cold]
+    pub(crate) fn fault(&self, what: &str, offset: u64, piece: &[u8]) -> String {
+        if self.matches_crc(offset, piece) {
+            format!("{what} matches its CRC but not its MAC")
+        } else {
+            format!("{what} does not match its CRC")
+        }
     }
 
     /// Starts a checksum of the bytes at `offset` of the segment. It covers the salt, the offset as

@@ -1,4 +1,4 @@
-//! Corrects changed bytes where checksums prove the right value. The result matches every CRC in
+//! Corrects changed bytes where checksums prove the right value. The result matches every CRC and MAC in
 //! it; the caller finds out by verifying whether the links of its events hold.
 
 use super::syndrome::{Flip, changed_bytes, changed_in_crc};
@@ -56,7 +56,7 @@ fn collect_ways(
     let header = bytes.first_chunk().and_then(|head| FrameHeader::decode(head, checksum, offset));
     let own = header.and_then(|header| bytes.get(..header.length as usize));
     let bytes = own.unwrap_or(bytes);
-    for flip in first_fault(bytes, checksum, offset) {
+    for flip in first_fault(bytes, &checksum.without_key(), offset) {
         collect_ways(&flipped(bytes, flip), checksum, offset, flips_left - 1, ways);
     }
 }
@@ -71,7 +71,7 @@ fn first_fault(bytes: &[u8], checksum: &Checksum, offset: u64) -> Vec<Flip> {
         return flips(syndrome, 0..fields, fields);
     };
     let Some(bytes) = bytes.get(..header.length as usize) else { return Vec::new() };
-    let start = header.body_start();
+    let start = header.body_start(checksum);
     let definitions = if header.flags & FLAG_DEFINITIONS == 0 {
         0
     } else {
@@ -114,10 +114,10 @@ fn first_fault(bytes: &[u8], checksum: &Checksum, offset: u64) -> Vec<Flip> {
     own.into_iter().chain(covered).collect()
 }
 
-/// The record at an offset in a frame, if it is whole.
+/// The record at an offset in a frame, with its MAC, if it matches its CRC.
 fn record_at<'a>(bytes: &'a [u8], at: usize, checksum: &Checksum, offset: u64) -> Option<&'a [u8]> {
     let rest = bytes.get(at..bytes.len() - TRAILER_LEN)?;
-    record::bounded(rest).filter(|record| record::matches_crc(record, checksum, offset + at as u64))
+    record::piece(rest, checksum).filter(|piece| checksum.matches_crc(offset + at as u64, piece))
 }
 
 /// Finds changes of the definitions' length after which a record follows the definitions.
@@ -140,7 +140,9 @@ fn changed_u32(bytes: &[u8], at: usize, flip: Flip) -> u32 {
 /// `offset` of the segment. `rest` may go on after the record.
 fn record_flips(rest: &[u8], checksum: &Checksum, offset: u64, at: usize) -> Vec<Flip> {
     let mut found = Vec::new();
-    if let Some((crc, body)) = record::bounded(rest).and_then(<[u8]>::split_first_chunk::<4>) {
+    if let Some((crc, body)) =
+        record::piece(rest, checksum).and_then(<[u8]>::split_first_chunk::<4>)
+    {
         let syndrome = checksum.of(offset, body) ^ u32::from_le_bytes(*crc);
         let own = changed_in_crc(syndrome).map(|flip| Flip { at: at + flip.at, ..flip });
         // A change in the length is tried below, because another length means other bytes.
@@ -149,10 +151,11 @@ fn record_flips(rest: &[u8], checksum: &Checksum, offset: u64, at: usize) -> Vec
         found.extend(inside.map(|flip| Flip { at: at + 4 + flip.at, ..flip }));
     }
     let holds = |flip: &Flip| {
-        let length = changed_u32(rest, 4, Flip { at: flip.at - at, ..*flip }) as usize;
+        let length =
+            changed_u32(rest, 4, Flip { at: flip.at - at, ..*flip }) as usize + checksum.mac_len();
         rest.get(..length).filter(|record| record.len() >= record::MIN_LEN).is_some_and(|record| {
             let changed = flipped(record, Flip { at: flip.at - at, bits: flip.bits });
-            record::matches_crc(&changed, checksum, offset)
+            checksum.matches_crc(offset, &changed)
         })
     };
     if rest.len() >= record::MIN_LEN {

@@ -5,11 +5,11 @@ use crate::codec::{put_bytes32, put_u32, u32_at};
 use crate::format::checksum::Checksum;
 use crate::format::frame::{
     ALIGNMENT, DEFINITIONS_LENGTH_LEN, FLAG_DEFINITIONS, FLAG_ESTIMATED, FLAG_PURGE_STUBS,
-    FLAG_TOMBSTONE, FrameHeader, FrameKind, HEADER_LEN, TOMBSTONE_LENGTH_LEN, TRAILER_LEN,
+    FLAG_TOMBSTONE, FrameHeader, FrameKind, HEADER_LEN, TOMBSTONE_LENGTH_LEN, TRAILER_LEN, mac_of,
 };
 use crate::format::{purge_stubs, record};
 
-/// The parts of a frame of events. Its records lack link, distance and CRC.
+/// The parts of a frame of events. Its records lack link, distance, CRC and room for a MAC.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct FrameParts<'a> {
     /// Position of the first event.
@@ -29,18 +29,21 @@ pub(crate) struct FrameParts<'a> {
 
 impl FrameParts<'_> {
     /// Offset of the next definition within the frame.
-    pub(crate) fn next_definition(definitions: &[u8]) -> u64 {
-        (HEADER_LEN + DEFINITIONS_LENGTH_LEN + definitions.len()) as u64
+    pub(crate) fn next_definition(definitions: &[u8], mac_len: usize) -> u64 {
+        (HEADER_LEN + mac_len + DEFINITIONS_LENGTH_LEN + definitions.len()) as u64
     }
 
-    /// Bytes of the whole frame.
-    pub(crate) fn length(&self) -> u64 {
+    /// Bytes of the whole frame, in a segment with MACs of this length.
+    pub(crate) fn length(&self, mac_len: usize) -> u64 {
         let with_length =
             |part: &[u8], length| if part.is_empty() { 0 } else { length + part.len() };
         let definitions = with_length(self.definitions, DEFINITIONS_LENGTH_LEN);
         let tombstone = with_length(self.tombstone, TOMBSTONE_LENGTH_LEN);
         let body = definitions + self.records.len() + self.purge_stubs.len() + tombstone;
-        ((HEADER_LEN + body + TRAILER_LEN) as u64).next_multiple_of(ALIGNMENT)
+        let pieces =
+            (self.count - self.purged) as usize + usize::from(!self.purge_stubs.is_empty());
+        ((HEADER_LEN + body + (pieces + 2) * mac_len + TRAILER_LEN) as u64)
+            .next_multiple_of(ALIGNMENT)
     }
 
     /// Appends the frame for an offset in its segment. `links` has, for each event, the offset of its
@@ -53,7 +56,7 @@ impl FrameParts<'_> {
         (offset, durable_upto): (u64, u64),
         mut each: impl FnMut(u32),
     ) {
-        let length = self.length() as usize;
+        let length = self.length(checksum.mac_len()) as usize;
         let start = frame.len();
         let header = FrameHeader {
             length: length as u32,
@@ -69,19 +72,19 @@ impl FrameParts<'_> {
             recorded_us: self.recorded_us,
         };
         frame.reserve(length);
-        frame.extend_from_slice(&header.encode(checksum, offset));
+        header.put(frame, checksum, offset);
         if !self.definitions.is_empty() {
             put_bytes32(frame, self.definitions);
         }
         let mut crc = checksum.at(offset);
         crc.update(frame.get(start..).unwrap_or_default());
         let records_start = frame.len();
-        frame.extend_from_slice(self.records);
         for (at, link) in links {
-            let own = records_start + at;
-            let end = own + u32_at(frame, own + 4) as usize;
+            let (own, end) = (frame.len(), at + u32_at(self.records, at + 4) as usize);
+            frame.extend_from_slice(self.records.get(at..end).unwrap_or_default());
+            frame.resize(frame.len() + checksum.mac_len(), 0);
             let record_offset = offset + (own - start) as u64;
-            let bytes = frame.get_mut(own..end).unwrap_or_default();
+            let bytes = frame.get_mut(own..).unwrap_or_default();
             let record_crc = record::finish(bytes, link, checksum, offset, record_offset);
             crc.update(&record_crc.to_le_bytes());
             each(record_offset as u32);
@@ -89,12 +92,19 @@ impl FrameParts<'_> {
         let records_end = frame.len();
         if !self.purge_stubs.is_empty() {
             frame.extend_from_slice(self.purge_stubs);
+            frame.resize(frame.len() + checksum.mac_len(), 0);
             let own = offset + (records_end - start) as u64;
             let block = frame.get_mut(records_end..).unwrap_or_default();
             purge_stubs::finish(block, checksum, offset, own);
         }
         if !self.tombstone.is_empty() {
             put_bytes32(frame, self.tombstone);
+        }
+        if let Some(mac) = checksum.mac() {
+            frame.resize(start + length - checksum.trailer_len(), 0);
+            let records = records_start - start..records_end - start;
+            let tag = mac_of(frame.get(start..).unwrap_or_default(), records, mac, offset);
+            frame.extend_from_slice(&tag);
         }
         frame.resize(start + length - TRAILER_LEN, 0);
         crc.update(frame.get(records_end..).unwrap_or_default());

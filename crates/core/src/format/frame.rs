@@ -2,10 +2,13 @@
 //! `docs/format.md` describes it to the byte.
 //!
 //! Nothing of a frame is used before the CRC of its header has matched, and nothing of its body is
-//! published before every CRC in it has.
+//! published before every CRC and MAC in it has.
 
-use crate::codec::{Reader, patch, put_u32, put_u64, u16_at, u32_at};
-use crate::format::checksum::Checksum;
+use std::ops::Range;
+
+use crate::codec::{Reader, put_u32, put_u64, u16_at, u32_at};
+use crate::format::checksum::{CRC_LEN, Checksum};
+use crate::format::mac::{MAC_LEN, Mac, Of, Tag};
 use crate::format::purge_stubs::{self, PurgeStubs};
 use crate::format::record::{self, Record};
 use crate::format::tombstone::Tombstone;
@@ -15,8 +18,7 @@ use crate::limits::FRAME_MAX_BYTES;
 pub(crate) const HEADER_LEN: usize = 36;
 /// Offset in the header of two bytes that are always zero.
 const ZEROS_AT: usize = 6;
-/// Bytes of a CRC.
-const CRC_LEN: usize = 4;
+
 /// Bytes of the CRC at a frame's end.
 pub(crate) const TRAILER_LEN: usize = CRC_LEN;
 /// Bytes of the consensus block after the header, if [`FLAG_CONSENSUS`] is set.
@@ -49,6 +51,28 @@ const FLAGS_KNOWN: u8 =
 
 /// A bit of the kind. A version that does not know a kind with this bit must refuse the store.
 pub(crate) const KIND_CRITICAL: u8 = 0x80;
+
+/// The reason for damage of a frame whose every CRC matches.
+pub(crate) const TAMPERED: &str = "the frame matches its CRC but not its MAC";
+
+/// The lengths that depend on whether a segment has MACs.
+impl Checksum {
+    /// Bytes of a frame's header and its MAC.
+    pub(crate) fn header_len(&self) -> usize {
+        HEADER_LEN + self.mac_len()
+    }
+
+    /// Bytes of the MAC and the CRC at a frame's end.
+    pub(crate) fn trailer_len(&self) -> usize {
+        self.mac_len() + TRAILER_LEN
+    }
+
+    /// Bytes of a whole seal frame, with padding.
+    pub(crate) fn seal_len(&self) -> u64 {
+        ((self.header_len() + SEAL_BODY_LEN + self.trailer_len()) as u64)
+            .next_multiple_of(ALIGNMENT)
+    }
+}
 
 /// The kind of a frame's contents.
 ///
@@ -97,19 +121,27 @@ impl FrameHeader {
         Self { length: 0, kind, flags: 0, base, count: 0, durable_upto: 0, purged: 0, recorded_us }
     }
 
-    pub(crate) fn encode(&self, checksum: &Checksum, offset: u64) -> [u8; HEADER_LEN] {
-        let mut out = Vec::with_capacity(HEADER_LEN);
-        put_u32(&mut out, self.length);
+    /// Appends the header, with its CRC and its MAC.
+    pub(crate) fn put(&self, out: &mut Vec<u8>, checksum: &Checksum, offset: u64) {
+        let start = out.len();
+        put_u32(out, self.length);
         out.extend_from_slice(&[self.kind.0, self.flags, 0, 0]);
-        put_u64(&mut out, self.base);
-        put_u32(&mut out, self.count);
-        put_u32(&mut out, if self.has_purge_stubs() { self.purged } else { self.durable_upto });
-        put_u64(&mut out, self.recorded_us);
-        let crc = checksum.of(offset, &out);
-        put_u32(&mut out, crc);
-        let mut header = [0; HEADER_LEN];
-        patch(&mut header, 0, &out);
-        header
+        put_u64(out, self.base);
+        put_u32(out, self.count);
+        put_u32(out, if self.has_purge_stubs() { self.purged } else { self.durable_upto });
+        put_u64(out, self.recorded_us);
+        let fields = out.get(start..).unwrap_or_default();
+        let tag = checksum.mac().map(|mac| mac.of(Of::FrameHeader, offset, fields));
+        let crc = checksum.of(offset, fields);
+        put_u32(out, crc);
+        out.extend(tag.iter().flatten());
+        out.resize(start + checksum.header_len(), 0);
+    }
+
+    /// Decodes the header at the start of `bytes`, if its CRC and its MAC match.
+    pub(crate) fn checked(bytes: &[u8], checksum: &Checksum, offset: u64) -> Option<Self> {
+        let header = Self::decode(bytes.first_chunk()?, checksum, offset)?;
+        checksum.mac().is_none_or(|mac| has_header_mac(bytes, mac, offset)).then_some(header)
     }
 
     /// Whether bytes can be a header at all, which is checked before the more expensive CRC.
@@ -123,7 +155,7 @@ impl FrameHeader {
     }
 
     /// Decodes a header. Returns `None` if its CRC does not match or a field has an impossible
-    /// value.
+    /// value. Its MAC is not checked.
     pub(crate) fn decode(
         bytes: &[u8; HEADER_LEN],
         checksum: &Checksum,
@@ -152,7 +184,7 @@ impl FrameHeader {
             && u64::from(header.durable_upto) <= offset
             && u64::from(length).is_multiple_of(ALIGNMENT)
             && u64::from(length) <= FRAME_MAX_BYTES
-            && length as usize >= header.body_start() + TRAILER_LEN;
+            && length as usize >= header.body_start(checksum) + checksum.trailer_len();
         possible.then_some(header)
     }
 
@@ -193,11 +225,18 @@ impl FrameHeader {
     }
 
     /// Offset within the frame of the definitions, or of the records if there are none.
-    pub(crate) fn body_start(&self) -> usize {
+    pub(crate) fn body_start(&self, checksum: &Checksum) -> usize {
         let consensus = if self.flags & FLAG_CONSENSUS == 0 { 0 } else { CONSENSUS_LEN };
         let length = if self.flags & FLAG_DEFINITIONS == 0 { 0 } else { DEFINITIONS_LENGTH_LEN };
-        HEADER_LEN + consensus + length
+        checksum.header_len() + consensus + length
     }
+}
+
+/// Whether the header at the start of `bytes` is followed by its MAC.
+fn has_header_mac(bytes: &[u8], mac: &Mac, offset: u64) -> bool {
+    let fields = bytes.get(..HEADER_LEN - CRC_LEN).unwrap_or_default();
+    let tag = bytes.get(HEADER_LEN..HEADER_LEN + MAC_LEN).unwrap_or_default();
+    mac.holds(Of::FrameHeader, offset, fields, tag)
 }
 
 /// The parts of a frame whose every CRC has matched.
@@ -207,8 +246,9 @@ pub(crate) struct CheckedFrame {
     offset: u64,
     records_start: usize,
     records_end: usize,
-    /// End of the purge stubs, or of the records if there are none.
+    /// End of the purge stubs with their MAC, or of the records if there are none.
     purge_stubs_end: usize,
+    mac_len: usize,
 }
 
 /// A frame whose every CRC has matched, with its bytes.
@@ -221,6 +261,7 @@ pub(crate) struct Frame<'a> {
     records_start: usize,
     records_end: usize,
     purge_stubs_end: usize,
+    mac_len: usize,
 }
 
 impl CheckedFrame {
@@ -235,10 +276,31 @@ impl CheckedFrame {
         let header = FrameHeader::decode(header, checksum, offset)
             .ok_or("the frame's header does not match its CRC")?;
         let bytes = bytes.get(..header.length as usize).ok_or("the frame is cut off")?;
-        let start =
-            records_start(&header, bytes).ok_or("the frame's definitions do not fit into it")?;
+        let start = records_start(&header, bytes, checksum)
+            .ok_or("the frame's definitions do not fit into it")?;
         let (records_end, purge_stubs_end) = check_body(&header, bytes, start, checksum, offset)?;
-        Ok(Self { header, offset, records_start: start, records_end, purge_stubs_end })
+        let mac_len = checksum.mac_len();
+        let checked =
+            Self { header, offset, records_start: start, records_end, purge_stubs_end, mac_len };
+        // MACs come last, so that no torn write passes for tampering.
+        if checksum.mac().is_some_and(|mac| !checked.has_macs(bytes, mac, checksum)) {
+            return Err(TAMPERED);
+        }
+        Ok(checked)
+    }
+
+    /// Whether the MACs of the header, of each record and of the frame match. The last one covers all others.
+    fn has_macs(&self, bytes: &[u8], mac: &Mac, checksum: &Checksum) -> bool {
+        let covered = bytes.split_at_checked(bytes.len() - checksum.trailer_len());
+        let Some((covered, trailer)) = covered else { return false };
+        let covered = mac_input(covered, self.records_start..self.records_end);
+        let is_authentic = |(offset, _): (u64, &[u8])| {
+            let rest = bytes.get((offset - self.offset) as usize..).unwrap_or_default();
+            record::checked(rest, checksum, offset).is_some()
+        };
+        mac.holds(Of::Frame, self.offset, &covered, trailer.get(..MAC_LEN).unwrap_or_default())
+            && has_header_mac(bytes, mac, self.offset)
+            && self.over(bytes).records().all(is_authentic)
     }
 
     /// Joins the result with the bytes that were checked.
@@ -250,18 +312,37 @@ impl CheckedFrame {
             records_start: self.records_start,
             records_end: self.records_end,
             purge_stubs_end: self.purge_stubs_end,
+            mac_len: self.mac_len,
         }
     }
 }
 
+/// What the MAC of a frame covers, from the bytes before it: all of them, but of each record only its MAC.
+fn mac_input(frame: &[u8], records: Range<usize>) -> Vec<u8> {
+    let mut covered = Vec::with_capacity(frame.len() - records.len() + records.len() / 4);
+    covered.extend_from_slice(frame.get(..records.start).unwrap_or_default());
+    let mut at = records.start;
+    while let Some(record) = frame.get(at..records.end).and_then(record::bounded) {
+        at += record.len() + MAC_LEN;
+        covered.extend_from_slice(frame.get(at - MAC_LEN..at).unwrap_or_default());
+    }
+    covered.extend_from_slice(frame.get(records.end..).unwrap_or_default());
+    covered
+}
+
+/// The MAC of a frame, from the bytes before it. `records` are the offsets of its records in them.
+pub(super) fn mac_of(frame: &[u8], records: Range<usize>, mac: &Mac, offset: u64) -> Tag {
+    mac.of(Of::Frame, offset, &mac_input(frame, records))
+}
+
 /// Offset of the records, if they can fit into the frame.
-fn records_start(header: &FrameHeader, bytes: &[u8]) -> Option<usize> {
-    let mut start = header.body_start();
+fn records_start(header: &FrameHeader, bytes: &[u8], checksum: &Checksum) -> Option<usize> {
+    let mut start = header.body_start(checksum);
     if header.flags & FLAG_DEFINITIONS != 0 {
         let length = Reader::new(bytes.get(start - DEFINITIONS_LENGTH_LEN..)?).u32()?;
         start = start.checked_add(length as usize)?;
     }
-    (start + TRAILER_LEN <= bytes.len()).then_some(start)
+    (start + checksum.trailer_len() <= bytes.len()).then_some(start)
 }
 
 /// Checks every CRC of the body, and returns where the records end, and the purge stubs.
@@ -277,9 +358,9 @@ fn check_body(
     crc.update(bytes.get(..start).unwrap_or_default());
     let mut at = start;
     for _ in 0..header.records() {
-        let rest = bytes.get(at..end).unwrap_or_default();
-        let record = record::bounded(rest).ok_or("a record does not fit its frame")?;
-        if !record::matches_crc(record, checksum, offset + at as u64) {
+        let rest = bytes.get(at..end - checksum.mac_len()).unwrap_or_default();
+        let record = record::piece(rest, checksum).ok_or("a record does not fit its frame")?;
+        if !checksum.matches_crc(offset + at as u64, record) {
             return Err("a record does not match its CRC");
         }
         crc.update(record.first_chunk::<4>().map_or(&[][..], |crc| &crc[..]));
@@ -293,15 +374,15 @@ fn check_body(
         return Err("the frame does not match its CRC");
     }
     let purge_stubs = if header.has_purge_stubs() && header.kind == FrameKind::EVENTS {
-        let whole = purge_stubs::bounded(rest)
-            .filter(|block| purge_stubs::matches_crc(block, checksum, offset + at as u64))
-            .filter(|block| {
+        let whole = purge_stubs::checked(rest, &checksum.without_key(), offset + at as u64).filter(
+            |block| {
                 let parsed = PurgeStubs::parse(block, header.count);
                 parsed.is_some_and(|purge_stubs| {
                     (purge_stubs.count(), purge_stubs.distance) == (header.purged, at as u32)
                 })
-            });
-        whole.ok_or("the purge stubs do not fit their frame")?.len()
+            },
+        );
+        whole.ok_or("the purge stubs do not fit their frame")?.len() + checksum.mac_len()
     } else {
         0
     };
@@ -326,7 +407,9 @@ impl<'a> Frame<'a> {
 
     /// The body of a frame without events.
     pub(crate) fn body(&self) -> &'a [u8] {
-        self.bytes.get(self.records_start..self.bytes.len() - TRAILER_LEN).unwrap_or_default()
+        self.bytes
+            .get(self.records_start..self.bytes.len() - TRAILER_LEN - self.mac_len)
+            .unwrap_or_default()
     }
 
     /// The events that the frame hides or shows again. `None` if its block is malformed.
@@ -342,7 +425,7 @@ impl<'a> Frame<'a> {
 
     /// The frame's purge stubs, and their offset within the segment.
     pub(crate) fn purge_stubs(&self) -> Option<(u64, PurgeStubs<'a>)> {
-        let block = self.bytes.get(self.records_end..self.purge_stubs_end)?;
+        let block = self.bytes.get(self.records_end..self.purge_stubs_end - self.mac_len)?;
         let purge_stubs = PurgeStubs::parse(block, self.header.count)?;
         self.header
             .has_purge_stubs()
@@ -387,12 +470,12 @@ impl<'a> Frame<'a> {
     /// Iterates over the records, each with its offset within the segment.
     pub(crate) fn records(&self) -> impl Iterator<Item = (u64, &'a [u8])> + use<'a> {
         let bytes = self.bytes.get(..self.records_end).unwrap_or_default();
-        let base = self.offset;
+        let (base, mac_len) = (self.offset, self.mac_len);
         let mut at = self.records_start;
         std::iter::from_fn(move || {
             let record = record::bounded(bytes.get(at..)?)?;
             let offset = base + at as u64;
-            at += record.len();
+            at += record.len() + mac_len;
             Some((offset, record))
         })
     }
@@ -431,9 +514,6 @@ pub(crate) struct Seal {
 
 /// Bytes of a seal's body: three u64 and the hash.
 const SEAL_BODY_LEN: usize = 3 * 8 + 32;
-/// Bytes of a whole seal frame, with padding.
-pub(crate) const SEAL_LEN: u64 =
-    ((HEADER_LEN + SEAL_BODY_LEN + TRAILER_LEN) as u64).next_multiple_of(ALIGNMENT);
 
 impl Seal {
     pub(crate) fn encode_body(&self) -> Vec<u8> {
@@ -464,12 +544,17 @@ pub(crate) fn build_plain(
     checksum: &Checksum,
     offset: u64,
 ) -> Vec<u8> {
-    let length =
-        (HEADER_LEN as u64 + body.len() as u64 + TRAILER_LEN as u64).next_multiple_of(ALIGNMENT);
+    let length = ((checksum.header_len() + body.len() + checksum.trailer_len()) as u64)
+        .next_multiple_of(ALIGNMENT);
     header.length = length as u32;
     let mut out = Vec::with_capacity(length as usize);
-    out.extend_from_slice(&header.encode(checksum, offset));
+    header.put(&mut out, checksum, offset);
     out.extend_from_slice(body);
+    if let Some(mac) = checksum.mac() {
+        out.resize(length as usize - checksum.trailer_len(), 0);
+        let tag = mac.of(Of::Frame, offset, &out);
+        out.extend_from_slice(&tag);
+    }
     out.resize(length as usize - TRAILER_LEN, 0);
     let crc = checksum.of(offset, &out);
     put_u32(&mut out, crc);
@@ -483,8 +568,8 @@ pub(crate) fn put_definition(out: &mut Vec<u8>, text: &str, checksum: &Checksum,
     put_u32(out, 0);
     out.extend_from_slice(&(text.len() as u16).to_le_bytes());
     out.extend_from_slice(text.as_bytes());
-    let crc = checksum.of(offset, out.get(start + CRC_LEN..).unwrap_or_default());
-    patch(out, start, &crc.to_le_bytes());
+    out.resize(out.len() + checksum.mac_len(), 0);
+    checksum.finish(Of::Definition, offset, out.get_mut(start..).unwrap_or_default());
 }
 
 #[cfg(test)]
@@ -534,7 +619,7 @@ mod tests {
         };
         let checksum = Checksum::new([0; 8]);
         let bytes = build_plain(header, &seal.encode_body(), &checksum, 4096);
-        assert_eq!(bytes.len() as u64, SEAL_LEN);
+        assert_eq!(bytes.len() as u64, checksum.seal_len());
         let frame = CheckedFrame::check(&bytes, &checksum, 4096).unwrap().over(&bytes);
         assert_eq!(Seal::decode(&frame), Some(seal));
     }

@@ -27,8 +27,10 @@ pub(crate) const COMPACTED: u64 = 4;
 pub(crate) const THINNED: u64 = 8;
 /// Feature: a repair has written segments again, which may have stubs of lost events.
 pub(crate) const SALVAGED: u64 = 16;
+/// Feature: segments may have MACs.
+pub(crate) const PROTECTED: u64 = 32;
 /// Features that a version must know to read the store.
-const KNOWN: u64 = TOMBSTONE | EXPIRY | COMPACTED | THINNED | SALVAGED;
+const KNOWN: u64 = TOMBSTONE | EXPIRY | COMPACTED | THINNED | SALVAGED | PROTECTED;
 /// The most segments in a manifest, more than any store can fill.
 pub(crate) const SEGMENTS_MAX: u64 = 1 << 24;
 /// Compatible feature: the store has a state log. Versions that do not know it clear the bit.
@@ -70,7 +72,7 @@ pub(crate) fn damaged(length: u64, reason: &str) -> Error {
     Error::Corrupt { damage: vec![damage(length, reason)] }
 }
 
-fn damage(length: u64, reason: &str) -> Damage {
+pub(crate) fn damage(length: u64, reason: &str) -> Damage {
     let (reason, entities) = (reason.to_owned(), Vec::new());
     Damage { segment: MANIFEST, offset: 0, length, reason, positions: None, entities }
 }

@@ -4,6 +4,7 @@ pub(crate) mod checksum;
 pub(crate) mod correction;
 pub(crate) mod events;
 pub(crate) mod frame;
+pub(crate) mod mac;
 pub(crate) mod manifest;
 pub(crate) mod published;
 pub(crate) mod purge_stubs;

@@ -6,6 +6,7 @@ use std::ops::Range;
 use crate::chain::{GENESIS, Hash};
 use crate::codec::{Reader, patch, put_varint, u32_at};
 use crate::format::checksum::Checksum;
+use crate::format::mac::Of;
 use crate::format::record::{LINK_REMAINS, is_cut};
 
 /// Offset of the length of the whole block, which follows a CRC of everything after it.
@@ -96,11 +97,10 @@ pub(crate) fn encode(frames: u64, events: &[PurgeStub]) -> Vec<u8> {
     out
 }
 
-/// Fills in distance and CRC of a block that has its final offset.
+/// Fills in distance, MAC and CRC of a block that has its final offset, and room for its MAC after it.
 pub(crate) fn finish(block: &mut [u8], checksum: &Checksum, frame_offset: u64, offset: u64) {
     patch(block, DISTANCE_AT, &((offset - frame_offset) as u32).to_le_bytes());
-    let crc = checksum.of(offset, block.get(4..).unwrap_or_default());
-    patch(block, 0, &crc.to_le_bytes());
+    checksum.finish(Of::PurgeStubs, offset, block);
 }
 
 /// Cuts the block at the start of `bytes` to its own length. `None` if it does not fit.
@@ -119,9 +119,11 @@ pub(crate) fn distance(bytes: &[u8]) -> u32 {
     u32_at(bytes, DISTANCE_AT)
 }
 
-/// Whether a whole block matches its CRC.
-pub(crate) fn matches_crc(block: &[u8], checksum: &Checksum, offset: u64) -> bool {
-    u32_at(block, 0) == checksum.of(offset, block.get(4..).unwrap_or_default())
+/// The block at the start of `bytes`, without its MAC, if it is as it was written at an offset.
+pub(crate) fn checked<'a>(bytes: &'a [u8], checksum: &Checksum, offset: u64) -> Option<&'a [u8]> {
+    let block = bounded(bytes)?;
+    let piece = bytes.get(..block.len() + checksum.mac_len())?;
+    checksum.holds(Of::PurgeStubs, offset, piece).then_some(block)
 }
 
 impl<'a> PurgeStubs<'a> {
@@ -363,8 +365,8 @@ mod tests {
             let mut block = encode(3, &events);
             let checksum = Checksum::new([1; 8]);
             finish(&mut block, &checksum, 4000, 4096);
-            prop_assert!(matches_crc(&block, &checksum, 4096));
-            prop_assert!(!matches_crc(&block, &checksum, 4104));
+            prop_assert!(checked(&block, &checksum, 4096).is_some());
+            prop_assert!(checked(&block, &checksum, 4104).is_none());
             prop_assert_eq!(bounded(&block), Some(&block[..]));
             let end = events.last().map_or(0, |last| last.place + 1);
             let purge_stubs = PurgeStubs::parse(&block, end).unwrap();

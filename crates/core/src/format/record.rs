@@ -4,6 +4,7 @@
 use crate::chain::{Hash, MetadataKind};
 use crate::codec::{Reader, patch, put_varint, u32_at};
 use crate::format::checksum::Checksum;
+use crate::format::mac::Of;
 use crate::limits::CLOCK_MAX_BYTES;
 
 // The layout of a record's fixed part:
@@ -152,13 +153,18 @@ pub(crate) fn preview_back(bytes: &[u8]) -> Option<u64> {
     reader.varint()
 }
 
-/// Whether a whole record matches its CRC.
+/// Cuts the piece at the start of `bytes` to its length: the record, and the MAC after it. Returns `None` if it
+/// does not fit.
 #[inline]
-pub(crate) fn matches_crc(record: &[u8], checksum: &Checksum, offset: u64) -> bool {
-    match record.split_first_chunk::<4>() {
-        Some((crc, rest)) => u32::from_le_bytes(*crc) == checksum.of(offset, rest),
-        None => false,
-    }
+pub(crate) fn piece<'a>(bytes: &'a [u8], checksum: &Checksum) -> Option<&'a [u8]> {
+    bytes.get(..bounded(bytes)?.len() + checksum.mac_len())
+}
+
+/// The record at the start of `bytes`, without its MAC, if it is as it was written at an offset.
+#[inline]
+pub(crate) fn checked<'a>(bytes: &'a [u8], checksum: &Checksum, offset: u64) -> Option<&'a [u8]> {
+    let piece = piece(bytes, checksum).filter(|piece| checksum.holds(Of::Record, offset, piece))?;
+    piece.get(..piece.len() - checksum.mac_len())
 }
 
 impl<'a> Record<'a> {
@@ -374,7 +380,8 @@ pub(crate) fn copy_place(record: &mut [u8], original: &[u8]) {
     }
 }
 
-/// Fills in link, distance and CRC of an encoded record that has its final offset. Returns the CRC.
+/// Fills in link, distance, MAC and CRC of an encoded record that has its final offset, and room for its MAC
+/// after it. Returns the CRC.
 pub(crate) fn finish(
     record: &mut [u8],
     link: &Hash,
@@ -384,9 +391,7 @@ pub(crate) fn finish(
 ) -> u32 {
     patch(record, LINK_AT, link);
     patch(record, DISTANCE_AT, &((offset - frame_offset) as u32).to_le_bytes());
-    let crc = checksum.of(offset, record.get(LENGTH_AT..).unwrap_or_default());
-    patch(record, 0, &crc.to_le_bytes());
-    crc
+    checksum.finish(Of::Record, offset, record)
 }
 
 #[cfg(test)]
@@ -437,8 +442,8 @@ mod tests {
             }
             let checksum = Checksum::new([9; 8]);
             finish(&mut out, &[5; 32], &checksum, 4096, 5000);
-            prop_assert!(matches_crc(&out, &checksum, 5000));
-            prop_assert!(!matches_crc(&out, &checksum, 5008));
+            prop_assert!(checked(&out, &checksum, 5000).is_some());
+            prop_assert!(checked(&out, &checksum, 5008).is_none());
             prop_assert_eq!(bounded(&out).map(<[u8]>::len), Some(out.len()));
             let record = Record::parse(&out).unwrap();
             prop_assert_eq!(

@@ -6,6 +6,10 @@
 //!
 //! A file is written once, front to back, and never synced. After a power cut, the CRCs tell which
 //! of its blocks are whole.
+//!
+//! In a protected store MACs follow the table: one for each block of the body, then a random salt for these, and
+//! the MAC of the header page and that salt. A file may replace another one of the same stretch, and the salt
+//! keeps their blocks apart. A reader without keys passes over all this.
 
 use std::cell::Cell;
 use std::ops::{Range, RangeInclusive};
@@ -16,7 +20,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::codec::{Reader, put_u32, put_u64, u32_at, u64_at};
 use crate::error::{AtPath, Error, Result};
 use crate::format::checksum::Checksum;
+use crate::format::mac::{MAC_LEN, Mac, Of, Tag};
 use crate::fs::{File, Fs, Map, Moment, OpenMode, read_all, read_exact_at, wait_policy};
+use crate::integrity::FileKey;
+use crate::random;
 
 /// Bytes with one CRC. A block is a page, so that checking touches only pages that were asked for.
 pub(super) const BLOCK: usize = 4096;
@@ -32,6 +39,18 @@ const FIELDS_MAX: usize = BLOCK - FIELDS_AT - 4;
 const WRITE_BYTES: usize = 256 << 10;
 /// Most bytes of a derived file that are read into memory where files cannot be mapped.
 const COPY_MAX_BYTES: u64 = 16 << 30;
+
+/// Bytes of the salt for the MACs of the body.
+const SALT_LEN: usize = 8;
+
+/// Whose a file is.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Salt<'a> {
+    /// Names the file within its store.
+    pub(super) bytes: [u8; 8],
+    /// The keys that may protect it, of which the first one writes. Empty if MACs are not checked.
+    pub(super) keys: &'a [FileKey],
+}
 
 /// The bytes of a file, mapped or copied.
 #[derive(Debug)]
@@ -72,6 +91,8 @@ pub(super) struct Blocks {
     path: PathBuf,
     bytes: Bytes,
     checksum: Checksum,
+    /// Checks the blocks of the body in the place of their CRCs. Their MACs begin at the offset.
+    mac: Option<(Box<Mac>, usize)>,
     /// Bytes of the body.
     length: usize,
     /// A bit for each block, first of the body, then of the table, whose CRC has matched.
@@ -88,7 +109,7 @@ impl Blocks {
         fs: &dyn Fs,
         path: &Path,
         magic: [u8; 8],
-        salt: [u8; 8],
+        salt: Salt<'_>,
     ) -> Result<Option<(Self, Vec<u8>)>> {
         let opened = fs.open(path, OpenMode::Read).and_then(|file| {
             // The page is read by a call, not through the map: a map of a page that the device
@@ -116,9 +137,9 @@ impl Blocks {
         page: &[u8],
         bytes: Bytes,
         magic: [u8; 8],
-        salt: [u8; 8],
+        salt: Salt<'_>,
     ) -> Option<(Self, Vec<u8>)> {
-        let checksum = Checksum::new(salt);
+        let checksum = Checksum::new(salt.bytes);
         let (content, crc) = page.split_last_chunk::<4>()?;
         if checksum.of(0, content) != u32::from_le_bytes(*crc) {
             return None;
@@ -134,8 +155,20 @@ impl Blocks {
         let tables = blocks.div_ceil(TABLE_ROWS);
         let end = blocks.checked_add(tables)?.checked_add(1)?.checked_mul(BLOCK)?;
         bytes.get(0..end)?;
+        let mac = if salt.keys.is_empty() {
+            None
+        } else {
+            let at = end + blocks * MAC_LEN;
+            let (own, tag) = bytes.get(at..at + SALT_LEN + MAC_LEN)?.split_first_chunk()?;
+            let own: [u8; SALT_LEN] = *own;
+            let covered = [page, &own].concat();
+            let holds =
+                |key: &&FileKey| Mac::new(key, salt.bytes).holds(Of::Derived, 0, &covered, tag);
+            let key = salt.keys.iter().find(holds)?;
+            Some((Box::new(Mac::new(key, own)), end))
+        };
         let checked = (0..(blocks + tables).div_ceil(64)).map(|_| AtomicU64::new(0)).collect();
-        Some((Self { path: path.to_owned(), bytes, checksum, length, checked }, fields))
+        Some((Self { path: path.to_owned(), bytes, checksum, mac, length, checked }, fields))
     }
 
     /// Bytes of the body.
@@ -203,8 +236,15 @@ impl Blocks {
     }
 
     fn check(&self, block: usize) -> Result<()> {
-        let stored = self.stored_crc(block)?;
-        if stored != self.crc_of(1 + block, self.block(1 + block)?) {
+        let holds = if let Some((mac, start)) = &self.mac {
+            let range = start + block * MAC_LEN..start + (block + 1) * MAC_LEN;
+            self.bytes.at_hand(&range)?;
+            let tag = self.bytes.get(range).unwrap_or_default();
+            mac.holds(Of::Derived, ((1 + block) * BLOCK) as u64, self.block(1 + block)?, tag)
+        } else {
+            self.stored_crc(block)? == self.crc_of(1 + block, self.block(1 + block)?)
+        };
+        if !holds {
             return Err(self.damaged());
         }
         self.set_checked(block);
@@ -271,8 +311,8 @@ impl WordReader<'_> {
     }
 }
 
-/// Writes a file of blocks, front to back. It needs memory for a buffer, and four bytes for each
-/// block.
+/// Writes a file of blocks, front to back. It needs memory for a buffer, and the CRC and the MAC of
+/// each block.
 #[derive(Debug)]
 pub(super) struct BlockWriter<'a> {
     fs: &'a dyn Fs,
@@ -284,7 +324,30 @@ pub(super) struct BlockWriter<'a> {
     /// Bytes of the body in the file, always whole blocks.
     written: usize,
     crcs: Vec<u32>,
+    macs: Option<Macs>,
     finished: bool,
+}
+
+/// The MACs of a file that is being written.
+#[derive(Debug)]
+struct Macs {
+    of_header: Mac,
+    of_body: Mac,
+    salt: [u8; SALT_LEN],
+    tags: Vec<Tag>,
+}
+
+impl Macs {
+    fn new(key: &FileKey, of_header: [u8; 8]) -> Self {
+        let mut salt = [0; SALT_LEN];
+        random::fill(&mut salt);
+        Self {
+            of_header: Mac::new(key, of_header),
+            of_body: Mac::new(key, salt),
+            salt,
+            tags: Vec::new(),
+        }
+    }
 }
 
 /// A unique name beside `path`, for a file that is needed while another one is made. It has to be
@@ -296,7 +359,7 @@ pub(super) fn beside(path: &Path, ending: &str) -> PathBuf {
 
 impl<'a> BlockWriter<'a> {
     /// Begins a file under a temporary name. It gets its name when it is finished.
-    pub(super) fn create(fs: &'a dyn Fs, path: &Path, salt: [u8; 8]) -> Result<Self> {
+    pub(super) fn create(fs: &'a dyn Fs, path: &Path, salt: Salt<'_>) -> Result<Self> {
         let temporary = beside(path, "tmp");
         let file = fs.open(&temporary, OpenMode::Create).at(&temporary)?;
         Ok(Self {
@@ -304,7 +367,8 @@ impl<'a> BlockWriter<'a> {
             path: path.to_owned(),
             temporary,
             file,
-            checksum: Checksum::new(salt),
+            checksum: Checksum::new(salt.bytes),
+            macs: salt.keys.first().map(|key| Macs::new(key, salt.bytes)),
             buffer: Vec::with_capacity(WRITE_BYTES + BLOCK),
             written: 0,
             crcs: Vec::new(),
@@ -339,10 +403,21 @@ impl<'a> BlockWriter<'a> {
         if self.buffer.len() >= WRITE_BYTES { self.flush() } else { Ok(()) }
     }
 
-    /// Reads back bytes that were pushed before. Only whole blocks can be read.
+    /// Reads back whole blocks that were pushed before. Whoever writes the directory may have changed them.
     pub(super) fn read_back(&mut self, buffer: &mut [u8], at: usize) -> Result<()> {
         self.flush()?;
-        read_exact_at(&*self.file, buffer, (BLOCK + at) as u64).at(&self.temporary)
+        read_exact_at(&*self.file, buffer, (BLOCK + at) as u64).at(&self.temporary)?;
+        let Some(Macs { of_body, tags, .. }) = &self.macs else { return Ok(()) };
+        let holds = |(block, nth): (&[u8], usize)| {
+            tags.get(nth).is_some_and(|tag| {
+                of_body.holds(Of::Derived, ((1 + nth) * BLOCK) as u64, block, tag)
+            })
+        };
+        if buffer.chunks(BLOCK).zip(at / BLOCK..).all(holds) {
+            Ok(())
+        } else {
+            Err(Error::StaleIndex { path: self.path.clone() })
+        }
     }
 
     /// Writes the whole blocks of the buffer.
@@ -351,7 +426,11 @@ impl<'a> BlockWriter<'a> {
         let at = BLOCK + self.written;
         let ready = self.buffer.get(..whole).unwrap_or_default();
         for (nth, block) in ready.chunks_exact(BLOCK).enumerate() {
-            self.crcs.push(self.checksum.of((at + nth * BLOCK) as u64, block));
+            let offset = (at + nth * BLOCK) as u64;
+            self.crcs.push(self.checksum.of(offset, block));
+            if let Some(Macs { of_body, tags, .. }) = &mut self.macs {
+                tags.push(of_body.of(Of::Derived, offset, block));
+            }
         }
         self.file.write_at(ready, at as u64).at(&self.temporary)?;
         self.buffer.drain(..whole);
@@ -380,18 +459,23 @@ impl<'a> BlockWriter<'a> {
         put_u64(&mut header, length as u64);
         put_u32(&mut header, fields.len() as u32);
         header.extend_from_slice(fields);
-        self.put_sealed(header, 0)?;
+        let header = self.put_sealed(header, 0)?;
+        if let Some(Macs { of_header, salt, tags, .. }) = &self.macs {
+            let tag = of_header.of(Of::Derived, 0, &[&header[..], salt].concat());
+            let macs = [tags.as_flattened(), salt, &tag].concat();
+            self.file.write_at(&macs, at as u64).at(&self.temporary)?;
+        }
         self.fs.rename(&self.temporary, &self.path).at(&self.path)?;
         self.finished = true;
         Ok(())
     }
 
-    /// Writes a block that ends with its own CRC.
-    fn put_sealed(&self, mut block: Vec<u8>, at: usize) -> Result<()> {
+    /// Writes a block that ends with its own CRC, and returns it.
+    fn put_sealed(&self, mut block: Vec<u8>, at: usize) -> Result<Vec<u8>> {
         block.resize(BLOCK - 4, 0);
         let crc = self.checksum.of(at as u64, &block);
         put_u32(&mut block, crc);
-        self.file.write_at(&block, at as u64).at(&self.temporary)
+        self.file.write_at(&block, at as u64).at(&self.temporary).map(|()| block)
     }
 }
 
@@ -410,7 +494,7 @@ mod tests {
     use crate::fs::MemoryFs;
 
     const MAGIC: [u8; 8] = *b"TESTFILE";
-    const SALT: [u8; 8] = [7; 8];
+    const SALT: Salt<'_> = Salt { bytes: [7; 8], keys: &[] };
 
     fn written(fs: &dyn Fs, path: &Path, body: &[u8]) {
         let mut writer = BlockWriter::create(fs, path, SALT).unwrap();
@@ -463,7 +547,7 @@ mod tests {
         let fs = MemoryFs::default();
         let path = Path::new("/file");
         written(&fs, path, &body(2 * BLOCK));
-        assert!(Blocks::open(&fs, path, MAGIC, [8; 8]).unwrap().is_none());
+        assert!(Blocks::open(&fs, path, MAGIC, Salt { bytes: [8; 8], ..SALT }).unwrap().is_none());
         assert!(Blocks::open(&fs, path, *b"OTHERONE", SALT).unwrap().is_none());
         let file = fs.open(path, OpenMode::Write).unwrap();
         file.release((3 * BLOCK) as u64..(4 * BLOCK) as u64).unwrap();

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::blocks::BlockWriter;
+use super::blocks::{BlockWriter, Salt};
 use super::{EntityEntry, hash, offsets, purged, table, zones};
 use crate::codec::{Reader, put_u32, put_u64, put_varint};
 use crate::error::Result;
@@ -241,10 +241,11 @@ fn read_range(reader: &mut Reader<'_>, length: usize) -> Option<Range<usize>> {
     (range.start <= range.end && range.end <= length).then_some(range)
 }
 
-/// The salt for the CRCs of the index of a stretch.
-pub(super) fn salt(segment: &Segment, start: u64) -> [u8; 8] {
+/// The salt of the index of a stretch. It is protected like its segment.
+pub(super) fn salt(segment: &Segment, start: u64) -> Salt<'_> {
     let own = u64::from_le_bytes(segment.header.salt);
-    hash::salt(segment.header.store_id, &[segment.header.number, own, start])
+    let bytes = hash::salt(segment.header.store_id, &[segment.header.number, own, start]);
+    Salt { bytes, keys: segment.checksum.keys() }
 }
 
 /// Bytes of a local number in a part with this number of events.

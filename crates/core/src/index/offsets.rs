@@ -114,14 +114,15 @@ mod tests {
                 widest.see(*offset);
             }
             assert_eq!(widest.bytes(), width);
-            let mut out = BlockWriter::create(&fs, path, [1; 8]).unwrap();
+            let salt = crate::index::blocks::Salt { bytes: [1; 8], keys: &[] };
+            let mut out = BlockWriter::create(&fs, path, salt).unwrap();
             let mut writer = OffsetWriter::new(&out, width);
             for offset in &offsets {
                 writer.push(&mut out, *offset).unwrap();
             }
             let ranges = writer.finish(&out);
             out.finish(*b"OFFSETS!", &[]).unwrap();
-            let (blocks, _) = Blocks::open(&fs, path, *b"OFFSETS!", [1; 8]).unwrap().unwrap();
+            let (blocks, _) = Blocks::open(&fs, path, *b"OFFSETS!", salt).unwrap().unwrap();
             for (local, offset) in (0..).zip(&offsets) {
                 assert_eq!(ranges.offset(&blocks, local).unwrap(), *offset);
             }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::codec::u64_at;
-use crate::error::{AtPath, Result};
+use crate::error::{AtPath, Error, Result};
 use crate::fs::{File, Fs, OpenMode, read_exact_at};
 
 /// Bytes of rows in memory, both while rows are collected and while chunks are merged.
@@ -22,13 +22,22 @@ pub(super) struct Sorter<'a, const W: usize> {
     spill: Option<Arc<dyn File>>,
     /// End of each chunk in the temporary file.
     ends: Vec<u64>,
+    /// The hash of each chunk. Rows that somebody has changed in the file must not get MACs.
+    hashes: Vec<blake3::Hash>,
 }
 
 impl<'a, const W: usize> Sorter<'a, W> {
     /// Creates an empty sorter. `path` names the temporary file, which is created only if it is
     /// needed.
     pub(super) fn new(fs: &'a dyn Fs, path: &Path) -> Self {
-        Self { fs, path: path.to_owned(), rows: Vec::new(), spill: None, ends: Vec::new() }
+        Self {
+            fs,
+            path: path.to_owned(),
+            rows: Vec::new(),
+            spill: None,
+            ends: Vec::new(),
+            hashes: Vec::new(),
+        }
     }
 
     pub(super) fn push(&mut self, row: [u64; W]) -> Result<()> {
@@ -50,6 +59,7 @@ impl<'a, const W: usize> Sorter<'a, W> {
             self.rows.iter().flatten().flat_map(|word| word.to_le_bytes()).collect();
         file.write_at(&bytes, start).at(&self.path)?;
         self.ends.push(start + bytes.len() as u64);
+        self.hashes.push(blake3::hash(&bytes));
         self.rows.clear();
         Ok(())
     }
@@ -67,7 +77,12 @@ impl<'a, const W: usize> Sorter<'a, W> {
         let starts = [0].into_iter().chain(self.ends.iter().copied());
         let mut chunks: Vec<Chunk<W>> = starts
             .zip(&self.ends)
-            .map(|(at, end)| Chunk { rows: Vec::new().into_iter(), at, end: *end })
+            .map(|(at, end)| Chunk {
+                rows: Vec::new().into_iter(),
+                at,
+                end: *end,
+                read: blake3::Hasher::new(),
+            })
             .collect();
         let mut heap = BinaryHeap::new();
         for (nth, chunk) in chunks.iter_mut().enumerate() {
@@ -79,7 +94,9 @@ impl<'a, const W: usize> Sorter<'a, W> {
                 heap.extend(chunk.next(&*file, buffer, &self.path)?.map(|row| Reverse((row, nth))));
             }
         }
-        Ok(())
+        let is_unchanged =
+            chunks.iter().map(|chunk| chunk.read.finalize()).eq(self.hashes.iter().copied());
+        if is_unchanged { Ok(()) } else { Err(Error::StaleIndex { path: self.path.clone() }) }
     }
 }
 
@@ -96,6 +113,8 @@ struct Chunk<const W: usize> {
     rows: std::vec::IntoIter<[u64; W]>,
     at: u64,
     end: u64,
+    /// Hashes what was read of it.
+    read: blake3::Hasher,
 }
 
 impl<const W: usize> Chunk<W> {
@@ -104,6 +123,7 @@ impl<const W: usize> Chunk<W> {
             let mut bytes = vec![0; buffer.min((self.end - self.at) as usize)];
             read_exact_at(file, &mut bytes, self.at).at(path)?;
             self.at += bytes.len() as u64;
+            self.read.update(&bytes);
             let row = |bytes: &[u8]| std::array::from_fn(|n| u64_at(bytes, n * 8));
             self.rows = bytes.chunks_exact(W * 8).map(row).collect::<Vec<_>>().into_iter();
         }

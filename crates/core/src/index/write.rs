@@ -207,8 +207,9 @@ mod tests {
             is_thinned: false,
             is_salvaged: false,
             read_only: false,
+            protected: None,
         };
-        Arc::new(Segment::lazy(fs, PathBuf::from("/none.seg"), header, 1000, 1 << 20))
+        Arc::new(Segment::lazy(fs, PathBuf::from("/none.seg"), header, 1000, 1 << 20, None))
     }
 
     #[test]

@@ -14,18 +14,22 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::layout::Layout;
-use crate::codec::{Reader, put_u32, put_u64};
+use super::shared::Shared;
+use crate::codec::{Reader, put_u32, put_u64, u32_at};
 use crate::error::{AtPath, Result};
+use crate::format::mac::{DerivedMacs, MAC_LEN};
 use crate::format::manifest::Manifest;
 use crate::fs::{Fs, OpenMode, read_all};
 use crate::index::keys::{Coverage, Family, KeyFile};
 use crate::index::{IndexFile, Part, RemovedCount, Summary};
-use crate::segment::{HEADER_PAGE, Segment, SegmentHeader, file_name};
+use crate::segment::{FIELDS_LEN, HEADER_PAGE, HeaderPage, Segment, SegmentHeader, file_name};
 
 /// Name of the catalog in the directory of runs.
 const NAME: &str = "catalog";
 const MAGIC: [u8; 8] = *b"TETRACAT";
 const VERSION: u32 = 3;
+/// The version in a protected store. It has the headers of protected segments too, and a MAC before its CRC.
+const PROTECTED_VERSION: u32 = 4;
 /// Upper limit of a catalog's bytes: more than any store needs.
 const MAX_BYTES: u64 = 1 << 30;
 
@@ -52,6 +56,9 @@ pub(crate) struct Catalog {
     sealed: Vec<Sealed>,
     /// Salt of the segment after the sealed ones.
     next_salt: [u8; 8],
+    /// The headers of all these segments that are protected. A repair cannot make a lost one again, because
+    /// nothing else has all of its salt.
+    protected: Vec<SegmentHeader>,
     /// Runs of that segment, from its first frame on.
     runs: Vec<Summary>,
     /// Files of the key index that were found to belong to this log.
@@ -86,27 +93,31 @@ impl Catalog {
             };
             files.map(listed).collect::<Vec<_>>()
         });
+        let headers = sealed.iter().map(|sealed| &sealed.header).chain([&next.header]);
+        let protected = headers.filter(|header| header.protected.is_some()).cloned().collect();
         let catalog = Self {
             store_id: next.header.store_id,
+            protected,
             sealed,
             next_salt: next.header.salt,
             runs: runs.collect(),
             key_files: key_files.collect(),
         };
-        let Self { sealed, runs, key_files, .. } = &catalog;
-        let is_empty = sealed.is_empty() && runs.is_empty() && key_files.is_empty();
+        let Self { sealed, protected, runs, key_files, .. } = &catalog;
+        let is_empty =
+            sealed.is_empty() && protected.is_empty() && runs.is_empty() && key_files.is_empty();
         if is_empty { None } else { Some(catalog) }
     }
 
     /// Reads the catalog of a store. `None` if none fits the manifest and the names of the store's
     /// files.
     pub(crate) fn read(
-        fs: &dyn Fs,
-        runs: &Path,
+        shared: &Shared,
         manifest: &Manifest,
         names: &HashSet<&str>,
     ) -> Option<Self> {
-        let catalog = Self::load(fs, runs)?;
+        let macs = shared.derived_macs(MAGIC);
+        let catalog = Self::load(&*shared.fs, &shared.runs_directory(), macs.as_ref())?;
         let listed = |(sealed, listed): (&Sealed, &(u64, u64))| {
             let (number, generation) = *listed;
             let name = file_name(number, generation);
@@ -121,19 +132,21 @@ impl Catalog {
         fits.then_some(catalog)
     }
 
-    fn load(fs: &dyn Fs, runs: &Path) -> Option<Self> {
+    fn load(fs: &dyn Fs, runs: &Path, macs: Option<&DerivedMacs>) -> Option<Self> {
         let file = fs.open(&path(runs), OpenMode::Read).ok()?;
-        Self::decode(&read_all(&*file, MAX_BYTES).ok()?)
+        Self::decode(&read_all(&*file, MAX_BYTES).ok()?, macs)
     }
 
-    /// The headers in the catalog of a store, whether it fits the store's files or not.
+    /// The headers in the catalog of a store, whether it fits the store's files or not. Nothing is
+    /// authenticated, but a protected header has its own MAC.
     pub(crate) fn headers(fs: &dyn Fs, runs: &Path) -> impl Iterator<Item = SegmentHeader> + use<> {
-        Self::load(fs, runs).unwrap_or_default().sealed.into_iter().map(|sealed| sealed.header)
+        let Self { sealed, protected, .. } = Self::load(fs, runs, None).unwrap_or_default();
+        protected.into_iter().chain(sealed.into_iter().map(|sealed| sealed.header))
     }
 
     /// The salt of the segment after those in the catalog of a store.
     pub(crate) fn next_salt(fs: &dyn Fs, runs: &Path) -> Option<[u8; 8]> {
-        Self::load(fs, runs).map(|catalog| catalog.next_salt)
+        Self::load(fs, runs, None).map(|catalog| catalog.next_salt)
     }
 
     /// Number of segments in the catalog.
@@ -152,12 +165,21 @@ impl Catalog {
         next.header.salt == self.next_salt && next.header.base_position == base
     }
 
+    /// Whether the file of each segment has the header page that the catalog says, undamaged.
+    pub(crate) fn has_header_pages(&self, shared: &Shared) -> bool {
+        let is_whole =
+            |segment: &Segment| segment.file().is_ok() && segment.header_damage().is_none();
+        self.segments(shared).iter().all(|(segment, _)| is_whole(segment))
+    }
+
     /// Returns the segments and their indexes, without opening any file.
-    pub(crate) fn segments(&self, fs: &Arc<dyn Fs>, folder: &Path) -> Vec<(Arc<Segment>, Part)> {
+    pub(crate) fn segments(&self, shared: &Shared) -> Vec<(Arc<Segment>, Part)> {
+        let (fs, folder) = (&shared.fs, shared.segments_directory());
         let segment = |Sealed { header, summary }: &Sealed| {
             let path = folder.join(file_name(header.number, header.generation));
             let (next, end) = (summary.next_position(), summary.extent.end);
-            let segment = Arc::new(Segment::lazy(fs, path, header.clone(), next, end));
+            let segment =
+                Arc::new(Segment::lazy(fs, path, header.clone(), next, end, shared.integrity()));
             let index = IndexFile::lazy(fs, &segment, segment.index_path(), summary.clone());
             (segment, Part::File(Arc::new(index)))
         };
@@ -183,11 +205,16 @@ impl Catalog {
     }
 
     /// Writes the catalog over the old one. It is not synced: its CRC shows whether it is whole.
-    pub(crate) fn write(&self, fs: &dyn Fs, runs: &Path) -> Result<()> {
-        let path = path(runs);
+    pub(crate) fn write(&self, shared: &Shared) -> Result<()> {
+        let (fs, runs) = (&*shared.fs, shared.runs_directory());
+        if !self.protected.is_empty() {
+            // It may be the first file there.
+            fs.create_dir_all(&runs).at(&runs)?;
+        }
+        let path = path(&runs);
         let temporary = path.with_extension("tmp");
         let file = fs.open(&temporary, OpenMode::Create).at(&temporary)?;
-        file.write_at(&self.encode(), 0).at(&temporary)?;
+        file.write_at(&self.encode(shared.derived_macs(MAGIC).as_ref()), 0).at(&temporary)?;
         fs.rename(&temporary, &path).at(&path)
     }
 
@@ -200,12 +227,18 @@ impl Catalog {
         self.sealed.iter().map(|sealed| &sealed.summary).chain(&self.runs)
     }
 
-    fn encode(&self) -> Vec<u8> {
+    fn encode(&self, macs: Option<&DerivedMacs>) -> Vec<u8> {
         let mut out = Vec::new();
         out.extend_from_slice(&MAGIC);
-        put_u32(&mut out, VERSION);
+        put_u32(&mut out, if macs.is_some() { PROTECTED_VERSION } else { VERSION });
         out.extend_from_slice(&self.store_id);
         out.extend_from_slice(&self.next_salt);
+        if macs.is_some() {
+            put_u32(&mut out, self.protected.len() as u32);
+            self.protected
+                .iter()
+                .for_each(|header| out.extend(header.encode().iter().take(FIELDS_LEN)));
+        }
         put_u32(&mut out, self.sealed.len() as u32);
         for Sealed { header, summary } in &self.sealed {
             put_u64(&mut out, header.number);
@@ -244,21 +277,33 @@ impl Catalog {
                 summary.removed.put(&mut out);
             }
         }
+        let tag = macs.map(|macs| macs.of(0, &out));
+        out.extend(tag.iter().flatten());
         let crc = crate::format::checksum::plain(&out);
         put_u32(&mut out, crc);
         out
     }
 
-    fn decode(bytes: &[u8]) -> Option<Self> {
+    fn decode(bytes: &[u8], macs: Option<&DerivedMacs>) -> Option<Self> {
         let (fields, crc) = bytes.split_last_chunk::<4>()?;
         if crate::format::checksum::plain(fields) != u32::from_le_bytes(*crc) {
             return None;
         }
+        let is_protected = u32_at(fields, MAGIC.len()) == PROTECTED_VERSION;
+        let mac_len = if is_protected { MAC_LEN } else { 0 };
+        let (fields, tag) = fields.split_at_checked(fields.len().checked_sub(mac_len)?)?;
         let mut reader = Reader::new(fields);
-        if reader.array()? != MAGIC || reader.u32()? != VERSION {
+        let is_known = reader.array()? == MAGIC && (reader.u32()? == VERSION || is_protected);
+        if !is_known || macs.is_some_and(|macs| !macs.holds(0, fields, tag)) {
             return None;
         }
         let (store_id, next_salt) = (reader.array()?, reader.array()?);
+        let protected: Vec<SegmentHeader> = (0..if is_protected { reader.u32()? } else { 0 })
+            .map(|_| match SegmentHeader::fields(reader.take(FIELDS_LEN)?)? {
+                HeaderPage::Whole(header) => Some(header),
+                _ => None,
+            })
+            .collect::<Option<_>>()?;
         let mut next_position = 0;
         let mut sealed: Vec<Sealed> = (0..reader.u32()?)
             .map(|_| {
@@ -298,7 +343,11 @@ impl Catalog {
                 sealed.summary.removed = RemovedCount::read(&mut reader)?;
             }
         }
-        Some(Self { store_id, sealed, next_salt, runs, key_files })
+        for Sealed { header, .. } in &mut sealed {
+            let nth = protected.binary_search_by_key(&header.number, |own| own.number).ok();
+            header.protected = nth.and_then(|nth| protected.get(nth)?.protected);
+        }
+        Some(Self { store_id, sealed, next_salt, protected, runs, key_files })
     }
 }
 
@@ -320,6 +369,7 @@ impl Sealed {
             is_thinned: false,
             is_salvaged: false,
             read_only: false,
+            protected: None,
         };
         (summary.extent.start == HEADER_PAGE).then_some(Self { header, summary })
     }

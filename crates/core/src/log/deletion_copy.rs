@@ -10,9 +10,10 @@ use super::purged::hide_removed;
 use super::shared::Shared;
 use super::tombstones::TombstoneSet;
 use super::view::View;
-use crate::codec::{Reader, put_bytes32, put_u32, put_u64};
+use crate::codec::{Reader, put_bytes32, put_u32, put_u64, u32_at};
 use crate::error::{AtPath, Error, Result};
 use crate::format::checksum::Checksum;
+use crate::format::mac::{DerivedMacs, MAC_LEN};
 use crate::format::manifest::{Manifest, TOMBSTONE};
 use crate::format::record::LOST_LINK;
 use crate::format::tombstone::Tombstone;
@@ -22,6 +23,8 @@ use crate::fs::{Fs, OpenMode, borrowing, read_all, replace};
 pub(crate) const NAME: &str = "deletions";
 const MAGIC: [u8; 8] = *b"TETRADEL";
 const VERSION: u32 = 1;
+/// The version in a protected store, where each block has a MAC before its CRC.
+const PROTECTED_VERSION: u32 = 2;
 /// Upper limit of the file's bytes.
 const MAX_BYTES: u64 = 4 << 30;
 
@@ -71,7 +74,9 @@ struct Contents {
     blocks: Vec<CopiedBlock>,
     /// Whether nothing follows the blocks that cannot be read.
     is_whole: bool,
-    length: u64,
+    /// Whether a writer would give each block the MAC that it has.
+    is_current: bool,
+    bytes: Vec<u8>,
     has_other_name: bool,
 }
 
@@ -83,49 +88,57 @@ fn checksum(store_id: &[u8; 16]) -> Checksum {
     Checksum::new(store_id.first_chunk().copied().unwrap_or_default())
 }
 
-fn header(store_id: &[u8; 16]) -> Vec<u8> {
+fn header(store_id: &[u8; 16], is_protected: bool) -> Vec<u8> {
     let mut out = MAGIC.to_vec();
-    put_u32(&mut out, VERSION);
+    put_u32(&mut out, if is_protected { PROTECTED_VERSION } else { VERSION });
     put_u32(&mut out, 0);
     out.extend_from_slice(store_id);
     out
 }
 
-/// Appends blocks, each with a CRC. `out` begins at `start` of the file.
-fn put_blocks(out: &mut Vec<u8>, start: u64, store_id: &[u8; 16], blocks: &[CopiedBlock]) {
-    let checksum = checksum(store_id);
+/// Encodes blocks for an offset of the file, after its header if that is 0.
+fn encode(shared: &Shared, start: u64, blocks: &[CopiedBlock]) -> Vec<u8> {
+    let (checksum, macs) = (checksum(&shared.store_id), shared.derived_macs(MAGIC));
+    let mut out = if start == 0 { header(&shared.store_id, macs.is_some()) } else { Vec::new() };
     for block in blocks {
-        let own = out.len();
-        block.put(out);
-        let crc = checksum.of(start + own as u64, out.get(own..).unwrap_or_default());
-        put_u32(out, crc);
+        let (own, offset) = (out.len(), start + out.len() as u64);
+        block.put(&mut out);
+        let tag = macs.as_ref().map(|macs| macs.of(offset, out.get(own..).unwrap_or_default()));
+        out.extend(tag.iter().flatten());
+        let crc = checksum.of(offset, out.get(own..).unwrap_or_default());
+        put_u32(&mut out, crc);
     }
+    out
 }
 
 /// Reads the file; `None` if there is none of this store.
-fn read(fs: &dyn Fs, path: &Path, store_id: &[u8; 16]) -> Option<Contents> {
-    let file = fs.open(path, OpenMode::Read).ok()?;
+fn read(shared: &Shared) -> Option<Contents> {
+    let file = shared.fs.open(&path(shared), OpenMode::Read).ok()?;
     let bytes = read_all(&*file, MAX_BYTES).ok()?;
-    let header = header(store_id);
-    let mut rest = bytes.strip_prefix(header.as_slice())?;
-    let checksum = checksum(store_id);
-    let mut blocks = Vec::new();
+    let (checksum, macs) = (checksum(&shared.store_id), shared.derived_macs(MAGIC));
+    let is_protected = macs.is_some() || u32_at(&bytes, MAGIC.len()) == PROTECTED_VERSION;
+    let mut rest = bytes.strip_prefix(header(&shared.store_id, is_protected).as_slice())?;
+    let (mut blocks, mut is_current) = (Vec::new(), true);
     while !rest.is_empty() {
         let mut reader = Reader::new(rest);
         let Some(block) = CopiedBlock::read(&mut reader) else { break };
-        let length = rest.len() - reader.remaining();
+        let own = rest.get(..rest.len() - reader.remaining()).unwrap_or_default();
+        let Some(tag) = reader.take(if is_protected { MAC_LEN } else { 0 }) else { break };
         let offset = (bytes.len() - rest.len()) as u64;
-        let own = checksum.of(offset, rest.get(..length).unwrap_or_default());
-        if reader.u32() != Some(own) {
+        let crc = checksum.of(offset, rest.get(..own.len() + tag.len()).unwrap_or_default());
+        let holds = |macs: &DerivedMacs| macs.holds(offset, own, tag);
+        if reader.u32() != Some(crc) || !macs.iter().all(holds) {
             break;
         }
+        is_current &= macs.iter().all(|macs| macs.of(offset, own) == tag);
         blocks.push(block);
-        rest = rest.get(length + 4..).unwrap_or_default();
+        rest = reader.rest();
     }
     Some(Contents {
         blocks,
         is_whole: rest.is_empty(),
-        length: bytes.len() as u64,
+        is_current,
+        bytes,
         has_other_name: file.links().is_some_and(|links| links > 1),
     })
 }
@@ -141,16 +154,17 @@ impl DeletionCopy {
     pub(crate) fn open(shared: &Shared) -> Self {
         let view = shared.view();
         let Some(last) = view.tombstone_frames().last() else { return Self(None) };
-        let found = read(&*shared.fs, &path(shared), &shared.store_id).filter(|found| {
+        let found = read(shared).filter(|found| {
             let is_last = |block: &CopiedBlock| {
                 borrowing(|| view.copied_block(*last)).is_ok_and(|last| last == *block)
             };
             found.is_whole
+                && found.is_current
                 && !found.has_other_name
                 && found.blocks.len() == view.tombstone_frames().len()
                 && found.blocks.last().is_some_and(is_last)
         });
-        let mut copy = Self(found.map(|found| (found.blocks.len(), found.length)));
+        let mut copy = Self(found.map(|found| (found.blocks.len(), found.bytes.len() as u64)));
         copy.update(shared);
         copy
     }
@@ -176,9 +190,7 @@ impl DeletionCopy {
 
 /// Appends blocks to the file, or makes it if it has no length. Returns its new length.
 fn add(shared: &Shared, length: u64, blocks: &[CopiedBlock]) -> io::Result<u64> {
-    let (fs, path, store_id) = (&*shared.fs, path(shared), &shared.store_id);
-    let mut bytes = if length == 0 { header(store_id) } else { Vec::new() };
-    put_blocks(&mut bytes, length, store_id, blocks);
+    let (fs, path, bytes) = (&*shared.fs, path(shared), encode(shared, length, blocks));
     if length == 0 {
         replace(fs, &path, &bytes)?;
     } else {
@@ -190,18 +202,19 @@ fn add(shared: &Shared, length: u64, blocks: &[CopiedBlock]) -> io::Result<u64> 
 /// Copies the file to the segments of a backup, or makes it from the log if it is damaged or missing. A log that
 /// never hid anything has none.
 pub(crate) fn back_up(shared: &Shared, fs: &dyn Fs, segments: &Path) -> Result<()> {
-    let (view, copy, store_id) = (shared.view(), segments.join(NAME), &shared.store_id);
+    let (view, copy) = (shared.view(), segments.join(NAME));
     let frames = view.tombstone_frames();
-    let own = read(&*shared.fs, &path(shared), store_id);
-    let blocks = match own.filter(|own| own.is_whole && own.blocks.len() >= frames.len()) {
-        Some(own) => own.blocks,
-        None => borrowing(|| {
-            frames.iter().map(|place| view.copied_block(*place)).collect::<Result<_>>()
-        })?,
+    let (count, bytes) = if let Some(own) =
+        read(shared).filter(|own| own.is_whole && own.blocks.len() >= frames.len())
+    {
+        (own.blocks.len(), own.bytes)
+    } else {
+        let blocks = borrowing(|| {
+            frames.iter().map(|place| view.copied_block(*place)).collect::<Result<Vec<_>>>()
+        })?;
+        (blocks.len(), encode(shared, 0, &blocks))
     };
-    if !blocks.is_empty() {
-        let mut bytes = header(store_id);
-        put_blocks(&mut bytes, 0, store_id, &blocks);
+    if count > 0 {
         return replace(fs, &copy, &bytes).at(&copy);
     }
     if fs.kind(&copy).at(&copy)?.is_some() { fs.remove(&copy).at(&copy) } else { Ok(()) }
@@ -217,7 +230,7 @@ pub(crate) fn restore(shared: &Shared) -> Result<()> {
         block => Some(block.map(|block| (*place, block))),
     });
     let own = own.collect::<Result<Vec<_>>>()?;
-    let found = read(&*shared.fs, &path(shared), &shared.store_id);
+    let found = read(shared);
     let manifest = Manifest::read(&*shared.fs, &shared.directory).ok().flatten();
     let has_hidden = !own.is_empty()
         || found.is_some()

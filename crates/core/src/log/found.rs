@@ -71,6 +71,14 @@ impl<'a> RecordPrefix<'a> {
         Ok(Self { segment, offset, position, bytes })
     }
 
+    /// The prefix for a caller who decides by it. Where MACs are checked, it is the whole, authentic record.
+    pub(crate) fn reliable(self) -> Result<Self> {
+        if self.segment.checksum.mac().is_none() {
+            return Ok(self);
+        }
+        Ok(Self { bytes: self.whole()?.bytes, ..self })
+    }
+
     pub(crate) fn first_byte(&self) -> u8 {
         self.bytes.first().copied().unwrap_or_default()
     }

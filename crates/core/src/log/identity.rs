@@ -112,7 +112,7 @@ impl View {
 /// The millisecond in which the event with a local number was recorded.
 fn recorded_ms(part: &Part, local: u32) -> Result<u64> {
     borrowing(|| {
-        let record = RecordPrefix::of(part, local, part.offset(local)?)?;
+        let record = RecordPrefix::of(part, local, part.offset(local)?)?.reliable()?;
         let frame = record.segment.frame_of(record.offset, record.preview().distance)?;
         Ok(frame.recorded_us / 1000)
     })

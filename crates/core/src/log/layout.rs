@@ -40,6 +40,11 @@ impl Layout {
         both.all(|(own, other)| own.serial == other.serial)
     }
 
+    /// The watermark, from which on every event has a MAC. `None` if no segment is protected.
+    pub(crate) fn protected_from(&self) -> Option<u64> {
+        self.segments.iter().filter_map(|segment| Some(segment.header.protected?.from)).min()
+    }
+
     /// Features that a reader must know to read the log.
     pub(crate) fn features(&self) -> u64 {
         let of = |is_any: fn(&SegmentHeader) -> bool, feature| {

@@ -1,5 +1,7 @@
 //! Reads the purge stubs of events that have no record any more.
 
+use std::ops::Range;
+
 use roaring::RoaringBitmap;
 
 use super::found::{FoundRecord, record_of};
@@ -159,6 +161,33 @@ impl View {
             let (part, local) = self.part_at(position)?;
             purge_stub_of(part, local)
         })
+    }
+
+    /// The links of a range of events, hidden, purged and lost ones included, as [`View::link_at`] has them.
+    pub(crate) fn links(&self, positions: Range<u64>) -> Result<Vec<Hash>> {
+        if positions.end > self.end() {
+            let (position, head) = (positions.end - 1, self.end().checked_sub(1));
+            return Err(Error::PositionAhead { position, head, condition: None });
+        }
+        // The purged events that follow in the frame that was read last, the next one last.
+        let mut purged: Vec<(u64, Hash)> = Vec::new();
+        let link = |position| {
+            if let Some((_, link)) = purged.pop_if(|(own, _)| *own == position) {
+                return Ok(link);
+            }
+            let (part, local) = self.part_at(position)?;
+            let Some((first, offset)) = part.block_of(local)? else {
+                return Ok(*record_of(part, local)?.parse()?.link);
+            };
+            let base = part.base() + u64::from(first);
+            part.segment().with_purge_stubs(offset, |purge_stubs| {
+                purge_stubs.each(|event| purged.push((base + u64::from(event.place), event.link)));
+                purged.retain(|(own, _)| *own >= position);
+                purged.reverse();
+                purged.pop_if(|(own, _)| *own == position).map(|(_, link)| link)
+            })
+        };
+        borrowing(|| positions.map(link).collect())
     }
 
     /// The link of the event at a position. Of an event that a compaction has removed, only the beginning is

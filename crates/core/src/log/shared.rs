@@ -1,11 +1,15 @@
 //! The state that the writer, the readers and the maintenance thread of a store share: the layout of the
 //! log, and the watermark, below which readers see events.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
+
+use crate::format::mac::DerivedMacs;
+use crate::index::keys::Owner;
+use crate::integrity::Integrity;
 
 use super::catalog::Catalog;
 use super::damage::FoundDamage;
@@ -15,12 +19,12 @@ use super::replaced::Replaced;
 use super::tombstones::TombstoneSet;
 use super::view::View;
 use crate::error::{AtPath, Damage, Error, MANIFEST, OPENED_FOR_READING, Result};
-use crate::fs::Fs;
+use crate::fs::{Fs, OpenMode};
 use crate::host::Host;
 use crate::index::IndexFile;
 use crate::options::StoreOptions;
 use crate::progress::VisibleProgress;
-use crate::segment::{HEADER_PAGE, Segment, file_name};
+use crate::segment::{HEADER_PAGE, HeaderPage, Segment, file_name};
 
 /// Brings a read-only store up to date with a writer in another process.
 pub(crate) trait Refresh: Send + Sync + std::fmt::Debug {
@@ -36,6 +40,8 @@ pub(crate) struct Shared {
     pub(crate) directory: PathBuf,
     pub(crate) options: StoreOptions,
     pub(crate) store_id: [u8; 16],
+    /// The store as the owner of files that are derived from the whole log.
+    pub(crate) owner: Owner,
     /// Position of the first event that readers may not see yet.
     watermark: AtomicU64,
     synced: AtomicU64,
@@ -64,12 +70,14 @@ impl Shared {
         options: StoreOptions,
         store_id: [u8; 16],
     ) -> Self {
+        let keys = options.integrity.as_ref().map(|integrity| integrity.derived_keys(store_id));
         Self {
             fs,
             host,
             directory,
             options,
             store_id,
+            owner: Owner { store_id, keys: keys.unwrap_or_default().into() },
             watermark: AtomicU64::new(0),
             synced: AtomicU64::new(0),
             layout: RwLock::default(),
@@ -83,6 +91,30 @@ impl Shared {
             catalog: Mutex::default(),
             tailer: OnceLock::new(),
         }
+    }
+
+    pub(crate) fn integrity(&self) -> Option<&Integrity> {
+        self.options.integrity.as_ref()
+    }
+
+    /// Whether damage makes every read fail that could miss an event because of it.
+    pub(crate) fn fails_closed(&self) -> bool {
+        self.integrity().is_some_and(|integrity| !integrity.is_lenient)
+    }
+
+    /// Computes the MACs of a file that is derived from the whole log. Each kind of file has a salt of its
+    /// own. `None` without keys.
+    pub(crate) fn derived_macs(&self, salt: [u8; 8]) -> Option<DerivedMacs> {
+        DerivedMacs::new(&self.owner.keys, salt)
+    }
+
+    /// Opens a segment of this log, as [`Segment::open`] does.
+    pub(crate) fn open_segment(
+        &self,
+        path: &Path,
+        mode: OpenMode,
+    ) -> Result<std::result::Result<Segment, HeaderPage>> {
+        Segment::open(&*self.fs, path, mode, self.integrity())
     }
 
     pub(crate) fn watermark(&self) -> u64 {

@@ -278,6 +278,9 @@ pub(super) fn read_tombstone(
     let offset = u64::from(offset);
     let mut scanner = Scanner::new(segment, offset, segment.end());
     let reason = match scanner.next()? {
+        Found::Frame(frame) if frame.header.base > segment.position_limit => {
+            "a legacy segment has a tombstone for protected events"
+        }
         Found::Frame(frame) => match frame.tombstone() {
             Some(block) => return Ok((frame.header, block)),
             None => "the frame's tombstone has an unknown format",

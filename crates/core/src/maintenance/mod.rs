@@ -75,11 +75,11 @@ pub(crate) fn is_due(shared: &Shared) -> bool {
 pub(crate) fn update_catalog(shared: &Shared) -> Result<()> {
     let catalog = Catalog::of(&shared.layout());
     let mut kept = shared.catalog.lock();
-    let (fs, runs) = (&*shared.fs, shared.runs_directory());
+
     if *kept != catalog {
         match &catalog {
-            Some(catalog) => catalog.write(fs, &runs)?,
-            None => Catalog::remove(fs, &runs)?,
+            Some(catalog) => catalog.write(shared)?,
+            None => Catalog::remove(&*shared.fs, &shared.runs_directory())?,
         }
         *kept = catalog;
     }
@@ -218,7 +218,9 @@ pub(crate) fn extend_key_index(shared: &Shared, pace: Pace<'_>) -> Result<()> {
         while let Some(part) = first_uncovered(&shared.layout(), family, done) {
             done = part.base() + u64::from(part.count());
             let runs = shared.runs_directory();
-            let made = borrowing(|| keys::from_part(&*shared.fs, &runs, family, &part, pace));
+            let made = borrowing(|| {
+                keys::from_part(&*shared.fs, &runs, &shared.owner, family, &part, pace)
+            });
             match made {
                 Ok(Some(file)) => adopt(shared, family, file),
                 Ok(None) => {}
@@ -258,8 +260,8 @@ fn merge_from(shared: &Shared, family: Family, from: u64, pace: Pace<'_>) -> Res
             pace()?;
             merge_from(shared, family, end, pace)
         };
-        let (runs, id) = (shared.runs_directory(), shared.store_id);
-        match keys::merge(&*shared.fs, &runs, id, family, &files, &mut between) {
+        let (runs, owner) = (shared.runs_directory(), &shared.owner);
+        match keys::merge(&*shared.fs, &runs, owner, family, &files, &mut between) {
             Ok(Some(file)) => adopt(shared, family, file),
             // A damaged file is no longer used, and a new one is made for its stretch.
             Ok(None) | Err(Error::StaleIndex { .. }) => break,
@@ -272,7 +274,7 @@ fn merge_from(shared: &Shared, family: Family, from: u64, pace: Pace<'_>) -> Res
 /// Renews the files of the key index that cover some of these events, because their segments were written
 /// again: frames stand elsewhere, and purged events may have lost their links.
 pub(crate) fn renew_key_index(shared: &Shared, positions: &Positions) -> Result<()> {
-    let (view, id) = (shared.view(), shared.store_id);
+    let (view, owner) = (shared.view(), &shared.owner);
     let link_of = |position| {
         let may_differ = positions.contains(position) && view.hides(position);
         may_differ.then(|| view.link_at(position)).transpose()
@@ -283,7 +285,7 @@ pub(crate) fn renew_key_index(shared: &Shared, positions: &Positions) -> Result<
                 continue;
             }
             let coverage = coverage_of(&view, file.positions())?;
-            match keys::renew(&*shared.fs, id, family, file, &coverage, link_of) {
+            match keys::renew(&*shared.fs, owner, family, file, &coverage, link_of) {
                 Ok(Some(file)) => adopt(shared, family, file),
                 // Parts answer until the file is made from them.
                 Ok(None) | Err(Error::StaleIndex { .. }) => file.give_up(),
@@ -354,14 +356,14 @@ fn load_key_file(
     family: Family,
     positions: Range<u64>,
 ) -> Option<KeyFile> {
-    let (fs, id) = (&shared.fs, shared.store_id);
+    let (fs, owner) = (&shared.fs, &shared.owner);
     let catalog = shared.catalog.lock();
     let known = catalog.as_ref().and_then(|one| one.key_file(family, &positions));
     drop(catalog);
     match known.filter(|(coverage, _)| coverage.positions.end <= shared.watermark()) {
-        Some(known) if !shared.options.read_only => KeyFile::lazy(fs, path, id, family, known),
+        Some(known) if !shared.options.read_only => KeyFile::lazy(fs, path, owner, family, known),
         known => {
-            let file = KeyFile::open(&**fs, path, id, family, positions)?;
+            let file = KeyFile::open(&**fs, path, owner, family, positions)?;
             let is_known = known.is_some_and(|(coverage, _)| coverage == *file.coverage());
             (is_known || is_of_this_log(shared, file.coverage())).then_some(file)
         }

@@ -61,6 +61,10 @@ pub(crate) fn rebuild(
         rebuilt.tail.add_hole(lost);
     }
     shared.report(&damage);
+    if shared.fails_closed() && !damage.is_empty() {
+        // An index without the damaged events would answer with older ones.
+        return Err(Error::Corrupt { damage });
+    }
     rebuilt.tail.finish(file.totals());
     if rebuilt.tail.is_worth_keeping() {
         parts.push(part_from(shared, rebuilt.tail));

@@ -87,7 +87,7 @@ fn open_rewritten(
     (number, generation): (u64, u64),
 ) -> Result<Option<Arc<IndexFile>>> {
     let path = shared.segments_directory().join(file_name(number, generation));
-    let opened = match Segment::open(&*shared.fs, &path, OpenMode::Read) {
+    let opened = match shared.open_segment(&path, OpenMode::Read) {
         // The segment was written once more meanwhile.
         Err(Error::Io { errno, .. }) if errno == "ENOENT" => return Ok(None),
         opened => opened?,

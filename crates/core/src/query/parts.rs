@@ -80,7 +80,7 @@ fn ends_append(view: &View, position: u64) -> Result<bool> {
     let Some(part) = view.parts().get(part) else { return Ok(true) };
     let prefix = match part.offset(local)? {
         None => return view.ends_append(position).or_else(ends_if_lost),
-        offset => RecordPrefix::of(part, local, offset),
+        offset => RecordPrefix::of(part, local, offset).and_then(RecordPrefix::reliable),
     };
     prefix.map(|prefix| prefix.ends_append()).or_else(ends_if_lost)
 }

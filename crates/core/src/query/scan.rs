@@ -81,7 +81,7 @@ impl Scan {
         let FoundEvent { found, frame, .. } = &event;
         let start = found.offset.saturating_sub(found.distance().into());
         event.pack(view, builder, recent, &self.checked)?;
-        let length = found.bytes().len() as u64;
+        let length = (found.bytes().len() + segment.checksum.mac_len()) as u64;
         let (part, position, frame) = (hit.part, position + 1, *frame);
         let offset = found.offset + length;
         self.following = Some(Following { part, position, offset, start, frame, length });
@@ -115,14 +115,13 @@ impl Scan {
         }
         let most = most.min(frame.end.saturating_sub(*position));
         let length = most.saturating_mul(SHORT_RECORD).min(RUN).min(segment.end() - *offset);
-        let Ok(Some(bytes)) = segment.bytes(*offset, length as usize) else {
+        let Ok(Some(bytes)) = segment.bytes_to_check(*offset, length as usize) else {
             return 0;
         };
         let mut rest = &*bytes;
         let mut packed = 0;
         while packed < most && builder.length() < limit {
-            let whole = record::bounded(rest)
-                .filter(|bytes| record::matches_crc(bytes, &segment.checksum, *offset))
+            let whole = record::checked(rest, &segment.checksum, *offset)
                 .and_then(|bytes| Record::parse(bytes).map(|record| (bytes, record)));
             let Some((bytes, record)) =
                 whole.filter(|(_, record)| u64::from(record.distance) == *offset - *start)
@@ -138,8 +137,9 @@ impl Scan {
             }
             packed += 1;
             *position += 1;
-            *offset += bytes.len() as u64;
-            rest = rest.get(bytes.len()..).unwrap_or_default();
+            let length = bytes.len() + segment.checksum.mac_len();
+            *offset += length as u64;
+            rest = rest.get(length..).unwrap_or_default();
         }
         packed
     }

@@ -201,7 +201,11 @@ impl RawStore {
             check_entity(entity)?;
         }
         if let Some(tailer) = &self.tailer {
-            tailer.refresh(&self.shared)?;
+            match tailer.refresh(&self.shared) {
+                // The report has that damage.
+                Err(Error::Corrupt { .. }) if self.shared.fails_closed() => {}
+                refreshed => refreshed?,
+            }
         }
         Verification::new(Arc::clone(&self.shared), entity)
     }

@@ -44,7 +44,15 @@ impl RawStore {
         if options.read_only {
             return Self::open_reader(&fs, &host, &directory, &options, &watch);
         }
-        if recovery::survey(&*fs, &directory)?.is_none() && !options.create {
+        let manifest = recovery::survey(&*fs, &directory)?;
+        // Keys that do not fit change no file, not even the lock. Other errors come again under the lock.
+        if let Some(manifest) = &manifest
+            && let Err(error @ Error::Key { .. }) =
+                recovery::admit(&*fs, &directory, manifest, &options)
+        {
+            return Err(error);
+        }
+        if manifest.is_none() && !options.create {
             fs.kind(&directory).at(&directory)?.ok_or_else(|| Error::no_directory(&directory))?;
             return Err(Error::format(&directory, NO_STORE));
         }
@@ -84,6 +92,10 @@ impl RawStore {
         watch: &WorkCounter<'_>,
     ) -> Result<Self> {
         let manifest = recovery::survey(&*fs, &directory)?;
+        let options = match &manifest {
+            Some(manifest) => recovery::admit(&*fs, &directory, manifest, &options)?,
+            None => options,
+        };
         let own_id = manifest.as_ref().map(|manifest| manifest.store_id);
         let given_id = options.origin.map(|(id, _)| id);
         let store_id = own_id.or(given_id).unwrap_or_else(|| random_uuid(&*host));
@@ -101,7 +113,7 @@ impl RawStore {
         let recovered = recovery::recover(&shared, &manifest, published, watch)?;
         let store = Self::without_writer(shared, None, Some(lock), recovered.recovery);
         if store.shared.is_damaged() {
-            return Ok(store);
+            return store.unless_closed_by_damage();
         }
         store.with_writer(manifest, recovered, prepare)
     }
@@ -158,11 +170,19 @@ impl RawStore {
                 Ok(store) if store.shared.is_damaged() && tries < OPEN_TRIES => {}
                 Err(Error::Corrupt { .. }) if tries < OPEN_TRIES => {}
                 Err(Error::Io { errno, .. }) if errno == "ENOENT" && tries < OPEN_TRIES => {}
-                result => return result,
+                result => return result?.unless_closed_by_damage(),
             }
             // A writer may have rotated while its files were read. Real damage stays.
             std::thread::sleep(std::time::Duration::from_millis(5));
         }
+    }
+
+    /// Fails for a damaged store that was opened with keys. Reads could miss what the damage has taken.
+    fn unless_closed_by_damage(self) -> Result<Self> {
+        if self.shared.is_damaged() && self.shared.fails_closed() {
+            return Err(Error::Corrupt { damage: self.damage() });
+        }
+        Ok(self)
     }
 
     /// Opens a store for reading as it is now, damaged or not.
@@ -173,7 +193,9 @@ impl RawStore {
         options: &StoreOptions,
         progress: &dyn Progress,
     ) -> Result<Self> {
-        Self::try_open_reader(fs, host, directory, options, &WorkCounter::new(progress))
+        let mut options = options.clone();
+        options.integrity.iter_mut().for_each(|integrity| integrity.is_lenient = true);
+        Self::try_open_reader(fs, host, directory, &options, &WorkCounter::new(progress))
     }
 
     fn try_open_reader(
@@ -191,11 +213,12 @@ impl RawStore {
         let Some(manifest) = recovery::survey(&*fs, directory)? else {
             return Err(Error::format(directory, NO_STORE));
         };
+        let options = recovery::admit(&*fs, directory, &manifest, options)?;
         let shared = Arc::new(Shared::new(
             fs,
             Arc::clone(host),
             directory.to_owned(),
-            options.clone(),
+            options,
             manifest.store_id,
         ));
         let page = PublishedPage::open(&*shared.fs, &shared.directory);

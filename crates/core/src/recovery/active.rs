@@ -7,7 +7,7 @@ use super::sealed::load_runs;
 use super::torn::{cut_torn_bytes, rewrite_zeros, settle, settle_names};
 use super::{Recovered, Recovery};
 use crate::error::Result;
-use crate::format::frame::HEADER_LEN;
+use crate::format::frame::{HEADER_LEN, TAMPERED};
 use crate::format::published::Published;
 use crate::fs::UNREADABLE;
 use crate::index::{
@@ -153,6 +153,10 @@ fn proven(
     if let Some(published) = exact.filter(|published| published.offset > proven.offset) {
         proven.offset = published.offset;
         proven.next_position = Some(published.next_position);
+    }
+    if scanned.stop == Some(TAMPERED) {
+        // No crash leaves a frame with right CRCs and a wrong MAC.
+        proven.offset = proven.offset.max(scanned.end + HEADER_LEN as u64);
     }
     let closed_here =
         own.is_some_and(|published| published.clean && published.offset == scanned.end);

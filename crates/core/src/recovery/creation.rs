@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::names::{UNFINISHED, find_foreign, refuse_changed_case};
 use super::torn::settle_names_above;
 use crate::error::{AtPath, Error, ON_NETWORK, Result};
-use crate::format::manifest::{self, Manifest};
+use crate::format::manifest::{self, Manifest, PROTECTED};
 use crate::format::published::{Published, PublishedPage};
 use crate::fs::{Fs, Kind, OpenMode};
 use crate::log::Shared;
@@ -90,6 +90,7 @@ pub(crate) fn create(shared: &Shared) -> Result<Manifest> {
     let path = shared.segment_path(1);
     let mut header = SegmentHeader::first(shared.store_id, &*shared.host);
     header.created_us = shared.options.origin.map_or(header.created_us, |(_, time)| time);
+    let header = header.protected_by(shared.integrity(), 0);
     let size = shared.options.first_segment_bytes.min(shared.options.segment_max_bytes);
     let file = shared.fs.open(&path, OpenMode::Create).at(&path)?;
     file.allocate(size).at(&path)?;
@@ -101,7 +102,7 @@ pub(crate) fn create(shared: &Shared) -> Result<Manifest> {
         store_id: shared.store_id,
         generation: 1,
         created_us: header.created_us,
-        incompatible: 0,
+        incompatible: header.protected.map_or(0, |_| PROTECTED),
         segments: vec![(1, 1)],
         read_only: false,
         is_node: shared.options.origin.is_some(),
@@ -174,7 +175,7 @@ fn refuse_lost_log(fs: &dyn Fs, directory: &Path) -> Result<()> {
 /// Whether a file holds no frames. It is zeros, or, where a first segment may be, has a header
 /// alone, which a power cut may have torn.
 fn is_empty_segment(fs: &dyn Fs, path: &Path, first: bool) -> Result<bool> {
-    match Segment::open(fs, path, OpenMode::Read)? {
+    match Segment::open(fs, path, OpenMode::Read, None)? {
         Ok(segment) if first => {
             let segment = Arc::new(segment);
             let mut scanner = Scanner::new(&segment, HEADER_PAGE, segment.file_length()?);

@@ -61,7 +61,7 @@ pub(super) fn find(
         if is_spare_of_log || shared.fs.kind(&path).at(&path)? != Some(Kind::File) {
             continue;
         }
-        let is_own = match Segment::open(&*shared.fs, &path, OpenMode::Read)? {
+        let is_own = match Segment::open(&*shared.fs, &path, OpenMode::Read, None)? {
             Ok(segment) => segment.header.store_id == manifest.store_id,
             Err(_) if is_spare(&*shared.fs, &path)? => continue,
             Err(_) => true,

@@ -44,8 +44,10 @@ pub(super) fn open_segments(
             .is_none_or(|published| !published.clean || catalog.last_number() < published.segment)
     };
     let names = names.iter().map(String::as_str).collect();
-    let catalog = Catalog::read(&*shared.fs, &shared.runs_directory(), manifest, &names);
-    if let Some(catalog) = catalog.filter(is_timely) {
+    let catalog = Catalog::read(shared, manifest, &names);
+    let is_authentic =
+        |catalog: &Catalog| shared.integrity().is_none() || catalog.has_header_pages(shared);
+    if let Some(catalog) = catalog.filter(is_timely).filter(is_authentic) {
         let opened = open_listed(shared, manifest, mode, is_published, catalog.len())?;
         let next = manifest.segments.get(catalog.len()).map(|(number, _)| *number);
         let first = opened.segments.first().filter(|first| Some(first.header.number) == next);
@@ -83,7 +85,7 @@ fn open_listed(
             }
             continue;
         }
-        match Segment::open(&*shared.fs, &path, mode)? {
+        match shared.open_segment(&path, mode)? {
             Ok(segment)
                 if segment.header.belongs_to(&manifest.store_id, (*number, *generation)) =>
             {

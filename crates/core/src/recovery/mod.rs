@@ -16,6 +16,7 @@ mod linked;
 mod listed;
 mod lock;
 mod names;
+mod protection;
 mod sealed;
 mod torn;
 mod unreadable;
@@ -42,6 +43,7 @@ pub(crate) use names::{NODE, UNFINISHED, find_foreign};
 
 use active::recover_active;
 use listed::open_segments;
+pub(crate) use protection::{admit, listed_headers};
 use sealed::load_sealed;
 
 /// Name of the directory for torn bytes.
@@ -83,7 +85,7 @@ pub(crate) fn recover(
     let mut found = open_segments(shared, manifest, mode, published, &names.segments)?;
     if leftover::drop_segment_after_close(&mut found.segments, manifest, published)?
         && let Some(last) = found.segments.last_mut()
-        && let Ok(opened) = Segment::open(&*shared.fs, &last.path, mode)?
+        && let Ok(opened) = shared.open_segment(&last.path, mode)?
     {
         // The segment was not kept open for writing while another one stood after it.
         *last = Arc::new(opened);
@@ -92,6 +94,10 @@ pub(crate) fn recover(
         found.unreadable.locate(&shared.layout(), published);
         return Err(found.unreadable.as_error());
     };
+    if mode == OpenMode::Write && active.header.protected.is_some() && shared.integrity().is_none()
+    {
+        return Err(Error::no_keys(&shared.directory));
+    }
     let is_whole = !shared.options.read_only
         && found.unreadable.damage().is_empty()
         && found.corrected.is_empty()
@@ -99,7 +105,7 @@ pub(crate) fn recover(
     if is_whole {
         if is_linked(&*active.file()?) {
             separate(&*shared.fs, &active.path)?;
-            if let Ok(own) = Segment::open(&*shared.fs, &active.path, mode)? {
+            if let Ok(own) = shared.open_segment(&active.path, mode)? {
                 active = Arc::new(own);
             }
         }
@@ -117,7 +123,7 @@ pub(crate) fn recover(
     shared.report(&found.corrected);
     shared.report(manifest.damage.as_slice());
     if let Some(catalog) = found.catalog.take() {
-        let lazy = catalog.segments(&shared.fs, &shared.segments_directory());
+        let lazy = catalog.segments(shared);
         shared.change_layout(|layout| (layout.segments, layout.parts) = lazy.into_iter().unzip());
         *shared.catalog.lock() = Some(catalog);
     }
@@ -139,6 +145,9 @@ pub(crate) fn recover(
         unreadable.end_after(shared, published, number, recovered.end.next_position())
     {
         shared.publish(end);
+    }
+    if shared.integrity().is_some() && !shared.is_damaged() {
+        protection::check_continuity(shared);
     }
     load_tombstones(shared)?;
     load_key_index(shared, &names.runs);

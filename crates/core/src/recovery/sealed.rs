@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::error::Result;
-use crate::format::frame::{FrameKind, SEAL_LEN};
+use crate::format::frame::FrameKind;
 use crate::index::{FrameScan, FrameTotals, IndexFile, Part, Summary, index_runs};
 use crate::log::Shared;
 use crate::maintenance;
@@ -110,7 +110,8 @@ pub(super) fn load_runs(
         segment.advance(start);
         shared.change_layout(|layout| layout.parts.push(Part::File(Arc::new(run))));
     }
-    if let Some(seal) = start.checked_sub(SEAL_LEN).filter(|seal| *seal >= HEADER_PAGE)
+    if let Some(seal) =
+        start.checked_sub(segment.checksum.seal_len()).filter(|seal| *seal >= HEADER_PAGE)
         && let Found::Frame(frame) = Scanner::new(segment, seal, start).next()?
         && frame.header.kind == FrameKind::SEAL
     {

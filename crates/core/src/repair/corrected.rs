@@ -9,6 +9,7 @@ use super::report::RepairStep;
 use crate::error::{Damage, Error, Result};
 use crate::fs::Fs;
 use crate::host::Host;
+use crate::integrity::Integrity;
 use crate::progress::{OpenProgress, Progress, Unobserved};
 use crate::query::VerifyReport;
 use crate::raw::RawStore;
@@ -27,8 +28,9 @@ pub(crate) fn correct(
     fs: &Arc<dyn Fs>,
     host: &Arc<dyn Host>,
     directory: &Path,
+    integrity: Option<Integrity>,
 ) -> Result<Corrected> {
-    let mut plan = Plan::new(fs, host, directory);
+    let mut plan = Plan::new(fs, host, directory, integrity);
     plan.correct_all(&Unobserved)?;
     let fs = plan.changed() as Arc<dyn Fs>;
     let first = plan.first.map(|first| first.damage).unwrap_or_default();

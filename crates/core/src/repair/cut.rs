@@ -9,10 +9,10 @@ use super::report::{Action, RepairStep};
 use crate::error::{Damage, Error, MANIFEST, Result};
 use crate::format::manifest::{Manifest, SALVAGED};
 use crate::format::published;
-use crate::fs::{Kind, OpenMode};
+use crate::fs::Kind;
 use crate::limits::SEGMENT_MIN_BYTES;
 use crate::progress::Progress;
-use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader, file_name};
+use crate::segment::{Found, HEADER_PAGE, Scanner, SegmentHeader, file_name};
 
 impl Plan {
     /// Plans to end the log before its first event.
@@ -111,7 +111,7 @@ impl Plan {
     fn time_before(&self, damage: (u64, u64)) -> Result<u64> {
         for number in (1..=damage.0).rev() {
             let Some((_, path)) = self.file_of(number)? else { continue };
-            let Ok(segment) = Segment::open(&*self.changed(), &path, OpenMode::Read)? else {
+            let Ok(segment) = self.open_file(&path)? else {
                 continue;
             };
             let segment = Arc::new(segment);
@@ -132,7 +132,7 @@ impl Plan {
         // A node applies the events of its journal again, and their times must not be before this one.
         let first = SegmentHeader::first(manifest.store_id, &*self.host);
         let header = SegmentHeader { created_us: manifest.created_us, ..first };
-        let mut bytes = header.encode();
+        let mut bytes = header.protected_by(self.integrity.as_ref(), 0).encode();
         bytes.resize(SEGMENT_MIN_BYTES as usize, 0);
         self.changes.insert(self.segments().join(file_name(1, 1)), Change::Replace(bytes.into()));
         manifest.segments = vec![(1, 1)];
@@ -146,7 +146,7 @@ impl Plan {
             return Ok(nothing);
         }
         let Some((_, path)) = self.file_of(damage.segment)? else { return Ok(nothing) };
-        let Ok(segment) = Segment::open(&*self.changed(), &path, OpenMode::Read)? else {
+        let Ok(segment) = self.open_file(&path)? else {
             return Ok(nothing);
         };
         let segment = Arc::new(segment);

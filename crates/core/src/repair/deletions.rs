@@ -14,7 +14,7 @@ use super::report::{Action, RepairStep};
 use crate::error::Result;
 use crate::format::checksum::Checksum;
 use crate::format::events::FrameParts;
-use crate::format::frame::{FrameHeader, FrameKind, HEADER_LEN, TRAILER_LEN, build_plain};
+use crate::format::frame::{FrameHeader, FrameKind, build_plain};
 use crate::format::published;
 use crate::format::tombstone::{Removal, Tombstone};
 use crate::host::random_uuid;
@@ -24,9 +24,6 @@ use crate::positions::Positions;
 use crate::progress::Unobserved;
 use crate::raw::RawStore;
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader, file_name};
-
-/// Bytes of the shortest frame.
-const SHORTEST: u64 = (HEADER_LEN + TRAILER_LEN) as u64;
 
 /// All blocks of a log, and its end.
 #[derive(Debug)]
@@ -57,7 +54,9 @@ impl Blocks {
             found.hidden.remove(&found.stubs);
             Ok(found.hidden)
         })?;
-        Ok(Some(Self { all, lost, unexplained, end, may_lack: store.shared().loses_deletions() }))
+        // No MAC shows that the copy is complete, so a forger may have shortened it.
+        let may_lack = store.shared().loses_deletions() || store.shared().integrity().is_some();
+        Ok(Some(Self { all, lost, unexplained, end, may_lack }))
     }
 
     /// Blocks that make a log of `end` events hide what these do, if it has the blocks `own`.
@@ -157,12 +156,13 @@ impl Gap {
 
     /// As many frames that do nothing as stood here.
     fn filled_with_nothing(&self, frames: u64, checksum: &Checksum) -> Option<Vec<u8>> {
+        let shortest = (checksum.header_len() + checksum.trailer_len()) as u64;
         let mut left = self.length();
         let mut out = Vec::new();
         for nth in (0..frames).rev() {
-            let length = if nth == 0 { left } else { SHORTEST };
+            let length = if nth == 0 { left } else { shortest };
             left = left.checked_sub(length)?;
-            let body = vec![0; length.checked_sub(SHORTEST)? as usize];
+            let body = vec![0; length.checked_sub(shortest)? as usize];
             let header =
                 FrameHeader::without_events(FrameKind::NOTHING, self.base, self.recorded_us);
             let offset = self.offsets.start + out.len() as u64;
@@ -289,8 +289,9 @@ impl Plan {
             created_us,
             ..SegmentHeader::first(before.store_id, &*self.host)
         };
+        let header = self.protect(header);
         let mut bytes = header.encode();
-        bytes.extend(frames(&Checksum::new(header.salt)));
+        bytes.extend(frames(&header.checksum(self.integrity.as_ref())));
         bytes.resize(bytes.len().max(SEGMENT_MIN_BYTES as usize), 0);
         let path = self.segments().join(file_name(number, 1));
         self.changes.insert(path.clone(), Change::Replace(bytes.into()));

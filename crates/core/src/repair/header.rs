@@ -38,7 +38,23 @@ impl Plan {
         };
         let mut ways: Vec<_> =
             correction::correct_bytes(&page).into_iter().filter(is_own).collect();
-        if ways.is_empty()
+        let is_protected =
+            self.integrity.as_ref().is_some_and(|own| number > own.legacy.last_segment);
+        if is_protected {
+            // The MACs of the frames need the whole salt, which no CRC gives. And only an authentic header proves
+            // that they belong to this segment.
+            ways.extend(
+                self.catalogued(&manifest, (number, generation)).map(|header| header.encode()),
+            );
+            ways.retain(|way| {
+                let header =
+                    SegmentHeader::decode_whole(way).filter(|header| header.protected.is_some());
+                *way != page
+                    && header.is_some_and(|header| {
+                        SegmentHeader::is_authentic(way, &header.checksum(self.integrity.as_ref()))
+                    })
+            });
+        } else if ways.is_empty()
             && matches!(SegmentHeader::decode(&page), HeaderPage::Zero | HeaderPage::Damaged(_))
         {
             let bytes = read(&*file, &path, 0, usize::MAX)?;
@@ -172,7 +188,7 @@ fn count_records(bytes: &[u8], end: u64, checksum: &Checksum) -> u64 {
         found.is_some_and(|found| {
             found.len() >= record::MIN_LEN
                 && frame_before(*offset, record::distance(found), HEADER_PAGE).is_some()
-                && record::matches_crc(found, checksum, *offset)
+                && checksum.matches_crc(*offset, found)
         })
     };
     (HEADER_PAGE..end).filter(is_record).count() as u64
@@ -199,7 +215,7 @@ fn find_salt(bytes: &[u8]) -> Option<[u8; 8]> {
         let after = offset + first.len() as u64;
         let (_, next) = record_at(after).filter(|(other, _)| *other == frame)?;
         let salt = salt_of(offset, first.get(4..)?, u32_at(first, 0));
-        record::matches_crc(next, &Checksum::new(salt), after).then_some(salt)
+        Checksum::new(salt).matches_crc(after, next).then_some(salt)
     };
     let offsets = HEADER_PAGE..bytes.len() as u64;
     offsets

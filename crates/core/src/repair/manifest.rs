@@ -4,12 +4,14 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::error::{AtPath, Result};
+use crate::error::{AtPath, Error, Result};
 use crate::format::correction;
-use crate::format::manifest::{Manifest, NAME, SEGMENTS_MAX};
+use crate::format::manifest::{Manifest, NAME, PROTECTED, SEGMENTS_MAX};
 use crate::format::published::PublishedPage;
 use crate::fs::{Fs, OpenMode, read_all};
-use crate::recovery::NODE;
+use crate::integrity::Integrity;
+use crate::options::StoreOptions;
+use crate::recovery::{NODE, admit};
 use crate::segment::{Segment, SegmentHeader, parse_file_name};
 
 /// Most bytes of a manifest that are searched for a changed one.
@@ -42,7 +44,7 @@ pub(super) fn from_segments(fs: &dyn Fs, directory: &Path) -> Result<Option<Mani
         else {
             continue;
         };
-        let header = Segment::open(fs, &folder.join(&name), OpenMode::Read)?.ok();
+        let header = Segment::open(fs, &folder.join(&name), OpenMode::Read, None)?.ok();
         let header = header.map(|segment| segment.header);
         let own =
             |header: &SegmentHeader| (header.number, header.generation) == (number, generation);
@@ -66,13 +68,15 @@ pub(super) fn from_segments(fs: &dyn Fs, directory: &Path) -> Result<Option<Mani
     let listed = std::iter::successors(Some(newest), |number| before(*number));
     let mut segments: Vec<_> = listed.map(|number| (number, generation(number))).collect();
     segments.reverse();
+    let is_protected =
+        found.values().flat_map(|(_, header)| header).any(|header| header.protected.is_some());
     let published = PublishedPage::open(fs, directory).and_then(|page| page.read());
     Ok(Some(Manifest {
         store_id: first.store_id,
         generation: published.map_or(last, |published| published.manifest_generation) + 1,
         created_us: first.created_us,
-        // The next writer sets what the log needs.
-        incompatible: 0,
+        // The next writer sets what else the log needs.
+        incompatible: if is_protected { PROTECTED } else { 0 },
         segments,
         read_only: found.values().flat_map(|(_, header)| header).any(|header| header.read_only),
         is_node: fs.kind(&directory.join(NODE)).at(directory)?.is_some(),
@@ -80,4 +84,25 @@ pub(super) fn from_segments(fs: &dyn Fs, directory: &Path) -> Result<Option<Mani
         has_state_log: false,
         damage: None,
     }))
+}
+
+/// Fails unless the keys fit the store, whatever has become of its manifest. What else is wrong is left to the
+/// repair.
+pub(crate) fn check_keys(
+    fs: &dyn Fs,
+    directory: &Path,
+    integrity: Option<Integrity>,
+) -> Result<()> {
+    let (stored, made) =
+        (Manifest::read(fs, directory).ok().flatten(), from_segments(fs, directory).ok().flatten());
+    if integrity.is_none()
+        && stored.iter().chain(&made).any(|one| one.incompatible & PROTECTED != 0)
+    {
+        return Err(Error::no_keys(directory));
+    }
+    let options = StoreOptions { integrity, ..StoreOptions::default() };
+    match stored.or(made).map(|manifest| admit(fs, directory, &manifest, &options)) {
+        Some(Err(error @ Error::Key { .. })) => Err(error),
+        _ => Ok(()),
+    }
 }

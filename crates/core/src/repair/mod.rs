@@ -23,11 +23,13 @@ use std::sync::Arc;
 use crate::error::{Damage, Result};
 use crate::fs::Fs;
 use crate::host::Host;
+use crate::integrity::Integrity;
 use crate::progress::{Progress, Unobserved};
 use crate::raw::RawStore;
 
 use apply::apply;
 pub(crate) use corrected::{Corrected, correct, verify};
+pub(crate) use manifest::check_keys;
 use plan::Plan;
 pub use report::{Action, LostValue, RepairReport, RepairStep, StateDamage, StateReport};
 
@@ -51,9 +53,10 @@ impl Repair {
         host: &Arc<dyn Host>,
         directory: &Path,
         goal: Goal,
+        integrity: Option<Integrity>,
         progress: &dyn Progress,
     ) -> Result<Self> {
-        let mut plan = Plan::new(fs, host, directory);
+        let mut plan = Plan::new(fs, host, directory, integrity);
         match goal {
             Goal::Repair { cut } => plan.make(cut, progress)?,
             Goal::Empty => plan.empty(progress)?,

@@ -35,7 +35,7 @@ impl SegmentNames {
             if OTHERS.contains(&ending) || fs.kind(&path).at(&path)? != Some(Kind::File) {
                 continue;
             }
-            match Segment::open(fs, &path, OpenMode::Read)? {
+            match Segment::open(fs, &path, OpenMode::Read, None)? {
                 Ok(segment) => headers.push((path, segment.header)),
                 Err(HeaderPage::Zero) => empty.push(path),
                 Err(_) => {}
@@ -128,7 +128,7 @@ fn longest(fs: &dyn Fs, mut copies: Vec<PathBuf>) -> Result<Option<PathBuf>> {
     }
     let mut best = None;
     for path in copies {
-        let Ok(segment) = Segment::open(fs, &path, OpenMode::Read)? else { continue };
+        let Ok(segment) = Segment::open(fs, &path, OpenMode::Read, None)? else { continue };
         let segment = Arc::new(segment);
         let mut scanner = Scanner::new(&segment, HEADER_PAGE, segment.file_length()?);
         while matches!(scanner.next()?, Found::Frame(_)) {}

@@ -18,14 +18,15 @@ use crate::format::manifest::{self, Manifest};
 use crate::format::published::{self, PublishedPage};
 use crate::fs::{Fs, Kind, OpenMode, read_around};
 use crate::host::Host;
+use crate::integrity::Integrity;
 use crate::limits::FRAME_MAX_BYTES;
 use crate::options::StoreOptions;
 use crate::positions::Positions;
 use crate::progress::Progress;
 use crate::query::VerifyReport;
 use crate::raw::RawStore;
-use crate::recovery::goes_on_after;
-use crate::segment::{HEADER_PAGE, Segment, SegmentHeader, file_name, parse_file_name};
+use crate::recovery::{admit, goes_on_after};
+use crate::segment::{HEADER_PAGE, HeaderPage, Segment, SegmentHeader, file_name, parse_file_name};
 
 /// Most rounds of verifying and changing. Each corrects all that it can, salvages segments, or cuts the log.
 const ROUNDS_MAX: usize = 64;
@@ -37,6 +38,8 @@ pub(super) struct Plan {
     pub(super) fs: Arc<dyn Fs>,
     pub(super) host: Arc<dyn Host>,
     pub(super) directory: PathBuf,
+    /// The keys, with the legacy segments that the last verification has accepted.
+    pub(super) integrity: Option<Integrity>,
     pub(super) names: SegmentNames,
     pub(super) changes: Changes,
     pub(super) steps: Vec<RepairStep>,
@@ -76,8 +79,14 @@ struct Correction {
 }
 
 impl Plan {
-    pub(super) fn new(fs: &Arc<dyn Fs>, host: &Arc<dyn Host>, directory: &Path) -> Self {
+    pub(super) fn new(
+        fs: &Arc<dyn Fs>,
+        host: &Arc<dyn Host>,
+        directory: &Path,
+        integrity: Option<Integrity>,
+    ) -> Self {
         Self {
+            integrity,
             fs: Arc::clone(fs),
             host: Arc::clone(host),
             directory: directory.to_owned(),
@@ -189,7 +198,7 @@ impl Plan {
         let next = manifest.segments.last().map_or(1, |(number, _)| number + 1);
         let is_own = |(number, generation): &(u64, u64)| {
             let path = self.segments().join(file_name(*number, *generation));
-            let opened = Segment::open(&*self.fs, &path, OpenMode::Read);
+            let opened = Segment::open(&*self.fs, &path, OpenMode::Read, None);
             opened.is_ok_and(|page| page.is_ok_and(|own| own.header.store_id == manifest.store_id))
         };
         let reason = if whole.store_id == manifest.store_id {
@@ -217,7 +226,7 @@ impl Plan {
         for (number, generation) in manifest.segments.iter().rev() {
             let path = self.segments().join(file_name(*number, *generation));
             if let Some(Kind::File) = self.fs.kind(&path).at(&path)?
-                && let Ok(segment) = Segment::open(&*self.fs, &path, OpenMode::Read)?
+                && let Ok(segment) = Segment::open(&*self.fs, &path, OpenMode::Read, None)?
             {
                 last.insert(0, Arc::new(segment));
             }
@@ -258,14 +267,40 @@ impl Plan {
 
     /// Opens the store with the planned changes.
     pub(super) fn open_changed(&self, progress: &dyn Progress) -> Result<RawStore> {
-        let options = StoreOptions { read_only: true, ..StoreOptions::default() };
         let fs = self.changed() as Arc<dyn Fs>;
-        RawStore::open_as_is(&fs, &self.host, &self.directory, &options, progress)
+        RawStore::open_as_is(&fs, &self.host, &self.directory, &self.options(), progress)
+    }
+
+    fn options(&self) -> StoreOptions {
+        StoreOptions {
+            read_only: true,
+            integrity: self.integrity.clone(),
+            ..StoreOptions::default()
+        }
+    }
+
+    /// Opens the file of a segment with the planned changes.
+    pub(super) fn open_file(
+        &self,
+        path: &Path,
+    ) -> Result<std::result::Result<Segment, HeaderPage>> {
+        Segment::open(&*self.changed(), path, OpenMode::Read, self.integrity.as_ref())
+    }
+
+    /// Completes the header of a new file. It is protected, unless it stands for a legacy segment.
+    pub(super) fn protect(&self, header: SegmentHeader) -> SegmentHeader {
+        let integrity =
+            self.integrity.as_ref().filter(|own| header.number > own.legacy.last_segment);
+        header.protected_by(integrity, integrity.map_or(0, |own| own.legacy.from))
     }
 
     /// Verifies the store with the planned changes. Notes how many events the log had and will have, and
     /// what the first verification reports. Returns the damage that is left, if there is some.
     fn verify_changed(&mut self, progress: &dyn Progress) -> Result<Option<Vec<Damage>>> {
+        let fs = self.changed();
+        if let Ok(Some(manifest)) = Manifest::read(&*fs, &self.directory) {
+            self.integrity = admit(&*fs, &self.directory, &manifest, &self.options())?.integrity;
+        }
         let report = match self.open_changed(progress) {
             Err(Error::Corrupt { damage }) => VerifyReport { damage, ..VerifyReport::default() },
             Err(error) => return Err(error),
@@ -314,7 +349,7 @@ impl Plan {
         if damage.offset < HEADER_PAGE {
             return self.correct_header(damage.segment, generation, path);
         }
-        let Ok(segment) = Segment::open(&*self.changed(), &path, OpenMode::Read)? else {
+        let Ok(segment) = self.open_file(&path)? else {
             return Ok(false);
         };
         let segment = Arc::new(segment);
@@ -446,7 +481,7 @@ impl Plan {
         let is_own = |one: &Segment| {
             store_id.is_some_and(|id| one.header.belongs_to(&id, (number, generation)))
         };
-        Ok(Segment::open(&*fs, &path, OpenMode::Read)?.ok().filter(is_own).map(Arc::new))
+        Ok(self.open_file(&path)?.ok().filter(is_own).map(Arc::new))
     }
 
     pub(super) fn segments(&self) -> PathBuf {

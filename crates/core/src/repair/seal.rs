@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::error::Result;
-use crate::format::frame::{FrameHeader, FrameKind, SEAL_LEN, Seal, build_plain};
+use crate::format::frame::{FrameHeader, FrameKind, Seal, build_plain};
 use crate::limits::SEGMENT_MAX_BYTES;
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader};
 
@@ -27,7 +27,7 @@ pub(super) fn from_frames(
         && next.follows(&segment.header)
         && next.base_position == position
         && next.base_log_index == segment.header.base_log_index + frames + 1;
-    if !follows || offset + SEAL_LEN > SEGMENT_MAX_BYTES {
+    if !follows || offset + segment.checksum.seal_len() > SEGMENT_MAX_BYTES {
         return Ok(None);
     }
     let events = position - segment.header.base_position;

@@ -7,13 +7,18 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 
 use super::{HEADER_PAGE, HeaderPage, MISSING, OPENED, Segment, SegmentHeader};
-use crate::error::{AtPath, Damage, Error, Result};
-use crate::format::checksum::Checksum;
+use crate::error::{AtPath, Damage, Error, KeyFault, Result};
+use crate::integrity::{Integrity, format_key_id};
+
 use crate::format::frame::{HEADER_LEN, RunningHash};
 use crate::fs::{
     File, Fs, Map, OnDemand, OpenMode, Resource, UNREADABLE, borrowing, is_unreadable,
     read_exact_at,
 };
+
+/// Reasons why a header page that matches its CRC is not accepted.
+const TAMPERED: &str = "the header page matches its CRC but not its MAC";
+const STRIPPED: &str = "the header page matches its CRC but not its MAC, which was removed";
 
 /// A header page as it was written.
 struct ReadPage {
@@ -80,16 +85,33 @@ impl Opened {
 
 impl Segment {
     /// Opens a segment's file and reads its header page. `Ok(Err(page))` if the page holds no
-    /// usable header.
+    /// usable header. With keys, only an authentic one is usable, or that of a legacy segment.
     pub(crate) fn open(
         fs: &dyn Fs,
         path: &Path,
         mode: OpenMode,
+        integrity: Option<&Integrity>,
     ) -> Result<std::result::Result<Self, HeaderPage>> {
         let file = fs.open(path, mode).at(path)?;
         let page = read_header(&*file, path)?;
         let HeaderPage::Whole(header) = page.header else { return Ok(Err(page.header)) };
-        let segment = Self::new(header, &page.bytes, path, file)?;
+        match (integrity, header.protected) {
+            (Some(integrity), None) if header.number > integrity.legacy.last_segment => {
+                return Ok(Err(HeaderPage::Damaged(STRIPPED)));
+            }
+            (Some(integrity), Some(own)) if integrity.keys().find(own.key_id).is_none() => {
+                let id = format_key_id(own.key_id);
+                let detail = format!(
+                    "it is protected by the key with the id {id}: add that key to the ring"
+                );
+                return Err(Error::key(KeyFault::Unknown, path, &detail));
+            }
+            _ => {}
+        }
+        let segment = Self::new(header, &page.bytes, path, file, integrity)?;
+        if !SegmentHeader::is_authentic(&page.bytes, &segment.checksum) {
+            return Ok(Err(HeaderPage::Damaged(TAMPERED)));
+        }
         segment.note_fault(page.fault);
         Ok(Ok(segment))
     }
@@ -100,9 +122,10 @@ impl Segment {
         page: &[u8],
         path: &Path,
         file: Arc<dyn File>,
+        integrity: Option<&Integrity>,
     ) -> Result<Self> {
         let opened = OnDemand::opened(Opened::new(page, path, file)?);
-        Ok(Self { opened, ..Self::unopened(header, path.to_owned()) })
+        Ok(Self { opened, ..Self::unopened(header, path.to_owned(), integrity) })
     }
 
     /// Creates a sealed segment of which everything but the bytes is known. The first touch opens
@@ -113,20 +136,23 @@ impl Segment {
         header: SegmentHeader,
         next_position: u64,
         end: u64,
+        integrity: Option<&Integrity>,
     ) -> Self {
         let segment = Self {
             end: AtomicU64::new(end),
             sealed: AtomicBool::new(true),
-            ..Self::unopened(header, path)
+            ..Self::unopened(header, path, integrity)
         };
         segment.fs.get_or_init(|| Arc::clone(fs));
         segment.next_position.get_or_init(|| next_position);
         segment
     }
 
-    fn unopened(header: SegmentHeader, path: PathBuf) -> Self {
+    fn unopened(header: SegmentHeader, path: PathBuf, integrity: Option<&Integrity>) -> Self {
+        let legacy = integrity.filter(|_| header.protected.is_none());
         Self {
-            checksum: Checksum::new(header.salt),
+            checksum: header.checksum(integrity),
+            position_limit: legacy.map_or(u64::MAX, |integrity| integrity.legacy.from),
             header,
             serial: OPENED.fetch_add(1, Ordering::Relaxed),
             path,
@@ -212,6 +238,9 @@ impl Segment {
         let page = read_header(&*file, &self.path)?;
         match page.header {
             HeaderPage::Whole(header) if header == self.header => {
+                if !SegmentHeader::is_authentic(&page.bytes, &self.checksum) {
+                    return Err(lost(TAMPERED));
+                }
                 self.note_fault(page.fault);
                 Ok((file, page.bytes))
             }

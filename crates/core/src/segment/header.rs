@@ -3,8 +3,11 @@
 use super::{ELSEWHERE, NO_HEADER};
 use crate::chain;
 use crate::codec::{Reader, patch, put_u32, put_u64};
+use crate::format::checksum::Checksum;
+use crate::format::mac::{MAC_LEN, Of, Tag};
 use crate::format::{FORMAT, correction};
 use crate::host::Host;
+use crate::integrity::{Integrity, KeyId};
 
 /// Bytes of the header page; the first frame starts after it.
 pub(crate) const HEADER_PAGE: u64 = 4096;
@@ -17,10 +20,29 @@ const COMPACTED: u64 = 1;
 const THINNED: u64 = 2;
 /// Feature: a repair has written the file, which may have stubs of lost events.
 const SALVAGED: u64 = 4;
+/// Feature: a MAC stands beside every CRC.
+const PROTECTED: u64 = 8;
 /// Features that this version knows. A reader must know the incompatible ones, and a writer the
 /// read-compatible ones too; the third word of features may be unknown to both.
-const INCOMPATIBLE_KNOWN: u64 = COMPACTED | THINNED | SALVAGED;
+const INCOMPATIBLE_KNOWN: u64 = COMPACTED | THINNED | SALVAGED | PROTECTED;
 const READ_COMPATIBLE_KNOWN: u64 = 0;
+
+/// Offsets in the page of the generation, of the fields of a protected segment, and of its MAC.
+const GENERATION_AT: usize = 72;
+const PROTECTION_AT: usize = 120;
+const MAC_AT: usize = 136;
+/// Bytes of the page that have fields.
+pub(crate) const FIELDS_LEN: usize = MAC_AT + MAC_LEN;
+
+/// The fields of a protected segment's header page.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Protected {
+    pub(crate) key_id: KeyId,
+    /// Every event from this position on had a MAC when the file was begun.
+    pub(crate) from: u64,
+    /// The page's MAC.
+    mac: Tag,
+}
 
 /// The content of a header page.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,6 +69,8 @@ pub(crate) struct SegmentHeader {
     pub(crate) is_salvaged: bool,
     /// Set for a format of a newer version, which older versions may read but not append to.
     pub(crate) read_only: bool,
+    /// `None` in a segment without MACs.
+    pub(crate) protected: Option<Protected>,
 }
 
 /// The first page of a segment's file, as it was found.
@@ -92,7 +116,39 @@ impl SegmentHeader {
             is_thinned: false,
             is_salvaged: false,
             read_only: false,
+            protected: None,
         }
+    }
+
+    /// Completes the header of a new file, whose other fields are final. With keys the file is protected by the
+    /// first one; `from` is the log's watermark.
+    pub(crate) fn protected_by(mut self, integrity: Option<&Integrity>, from: u64) -> Self {
+        let key_id = integrity.map(|integrity| integrity.keys().first().id());
+        let from = from.min(self.base_position);
+        self.protected = key_id.map(|key_id| Protected { key_id, from, mac: Tag::default() });
+        if let Some(mac) = self.checksum(integrity).mac() {
+            let mac = mac.of(Of::HeaderPage, 0, &mac_input(&self.encode()));
+            self.protected = self.protected.map(|protected| Protected { mac, ..protected });
+        }
+        self
+    }
+
+    /// Computes the checksums of the segment. If the ring lacks its key, no MAC matches.
+    pub(crate) fn checksum(&self, integrity: Option<&Integrity>) -> Checksum {
+        let Some(Protected { key_id, .. }) = self.protected else {
+            return Checksum::new(self.salt);
+        };
+        let key = integrity.map(|integrity| {
+            let keys = integrity.keys();
+            integrity.file_key(keys.find(key_id).unwrap_or(keys.first()), self.store_id)
+        });
+        Checksum::protected(self.salt, key)
+    }
+
+    /// Whether the page of a segment with these checksums matches its MAC, if that is checked.
+    pub(crate) fn is_authentic(page: &[u8], checksum: &Checksum) -> bool {
+        let tag = page.get(MAC_AT..FIELDS_LEN).unwrap_or_default();
+        checksum.mac().is_none_or(|mac| mac.holds(Of::HeaderPage, 0, &mac_input(page), tag))
     }
 
     /// Whether this is the header of a store's segment with the number and generation in `name`,
@@ -120,6 +176,7 @@ impl SegmentHeader {
             (self.is_compacted, COMPACTED),
             (self.is_thinned, THINNED),
             (self.is_salvaged, SALVAGED),
+            (self.protected.is_some(), PROTECTED),
         ]
         .into_iter()
         .fold(0, |all, (is_set, feature)| all | if is_set { feature } else { 0 });
@@ -137,6 +194,12 @@ impl SegmentHeader {
         put_u64(&mut out, self.created_us);
         if self.first_number != self.number {
             put_u64(&mut out, self.first_number);
+        }
+        if let Some(Protected { key_id, from, mac }) = self.protected {
+            out.resize(PROTECTION_AT, 0);
+            out.extend_from_slice(&key_id);
+            put_u64(&mut out, from);
+            out.extend_from_slice(&mac);
         }
         out.resize(HEADER_PAGE as usize, 0);
         let end = out.len() - 4;
@@ -177,7 +240,8 @@ impl SegmentHeader {
         }
     }
 
-    fn fields(page: &[u8]) -> Option<HeaderPage> {
+    /// Reads the first [`FIELDS_LEN`] bytes of a page, and checks no CRC.
+    pub(crate) fn fields(page: &[u8]) -> Option<HeaderPage> {
         let mut reader = Reader::new(page.get(8..)?);
         let format = reader.u32()?;
         let page_len = reader.u32()?;
@@ -205,6 +269,8 @@ impl SegmentHeader {
             first if (1..number).contains(&first) && incompatible & THINNED != 0 => first,
             _ => number,
         };
+        let protected =
+            Protected { key_id: reader.array()?, from: reader.u64()?, mac: reader.array()? };
         Some(HeaderPage::Whole(Self {
             store_id,
             number,
@@ -218,6 +284,15 @@ impl SegmentHeader {
             is_thinned: incompatible & THINNED != 0,
             is_salvaged: incompatible & SALVAGED != 0,
             read_only: read_compatible & !READ_COMPATIBLE_KNOWN != 0,
+            protected: (incompatible & PROTECTED != 0).then_some(protected),
         }))
     }
+}
+
+/// What the MAC of a page covers. A backup changes the generation, and needs no key.
+fn mac_input(page: &[u8]) -> Vec<u8> {
+    let mut covered = page.get(..HEADER_PAGE as usize - 4).unwrap_or_default().to_vec();
+    patch(&mut covered, GENERATION_AT, &[0; 8]);
+    patch(&mut covered, MAC_AT, &Tag::default());
+    covered
 }

@@ -1,4 +1,4 @@
-//! One segment of the log, which is a file of frames. Reads by offset check every CRC.
+//! One segment of the log, which is a file of frames. Reads by offset check every CRC, or its MAC.
 
 mod blank;
 mod file;
@@ -14,7 +14,8 @@ use std::sync::{Arc, OnceLock};
 use crate::codec::u32_at;
 use crate::error::{AtPath, Damage, Error, Result};
 use crate::format::checksum::Checksum;
-use crate::format::frame::{DEFINITION_HEADER_LEN, FrameHeader, HEADER_LEN};
+use crate::format::frame::{CheckedFrame, DEFINITION_HEADER_LEN, FrameHeader, HEADER_LEN};
+use crate::format::mac::Of;
 use crate::format::purge_stubs::{self, PurgeStubs};
 use crate::format::record::{self, LINK_AT, RecordPreview};
 use crate::fs::{Fs, Map, Moment, OnDemand, UNREADABLE, is_unreadable, read_exact_at, wait_policy};
@@ -22,7 +23,7 @@ use crate::limits::{ENTITY_MAX_BYTES, FRAME_MAX_BYTES};
 
 pub(crate) use blank::{LOOK_BYTES, holds_bytes, is_spare, is_unallocated};
 use file::Opened;
-pub(crate) use header::{HEADER_PAGE, HeaderPage, SegmentHeader};
+pub(crate) use header::{FIELDS_LEN, HEADER_PAGE, HeaderPage, SegmentHeader};
 pub(crate) use scan::{Found, Scanner};
 
 /// Parses the name of a segment's file into number and generation.
@@ -71,6 +72,8 @@ pub(crate) struct Segment {
     pub(crate) serial: u32,
     pub(crate) path: PathBuf,
     pub(crate) checksum: Checksum,
+    /// Position at which the segment ends at the latest. Nothing in a legacy segment concerns later events.
+    pub(crate) position_limit: u64,
     opened: OnDemand<Opened>,
     /// File system that opens the file when it is touched, set once the file may be closed.
     fs: OnceLock<Arc<dyn Fs>>,
@@ -159,6 +162,49 @@ impl Segment {
         }
     }
 
+    /// Reads like [`Segment::bytes`] what is about to be checked. Where MACs are, that is a copy: whoever writes
+    /// the file could change mapped bytes between their check and their use.
+    #[inline]
+    pub(crate) fn bytes_to_check(
+        &self,
+        offset: u64,
+        length: usize,
+    ) -> Result<Option<Cow<'_, [u8]>>> {
+        Ok(self.bytes(offset, length)?.map(|bytes| self.to_check(bytes)))
+    }
+
+    #[inline]
+    fn to_check<'a>(&self, bytes: Cow<'a, [u8]>) -> Cow<'a, [u8]> {
+        if self.checksum.mac().is_some() { Cow::Owned(bytes.into_owned()) } else { bytes }
+    }
+
+    /// Checks a piece that was read to be checked, and returns it without its MAC. `what` names it, and damage
+    /// is reported for its first `head` bytes.
+    #[inline]
+    fn checked<'a>(
+        &self,
+        of: Of,
+        (what, head): (&str, usize),
+        offset: u64,
+        piece: Cow<'a, [u8]>,
+    ) -> Result<Cow<'a, [u8]>> {
+        if !self.checksum.holds(of, offset, &piece) {
+            return Err(self.damaged(
+                offset,
+                head as u64,
+                &self.checksum.fault(what, offset, &piece),
+            ));
+        }
+        let length = piece.len() - self.checksum.mac_len();
+        Ok(match piece {
+            Cow::Borrowed(piece) => Cow::Borrowed(piece.get(..length).unwrap_or_default()),
+            Cow::Owned(mut piece) => {
+                piece.truncate(length);
+                Cow::Owned(piece)
+            }
+        })
+    }
+
     /// Reads bytes that were written since the map last grew. `None` if the file has grown beyond
     /// the map.
     #[cold]
@@ -218,6 +264,7 @@ impl Segment {
         if length < LINK_AT || length as u64 > FRAME_MAX_BYTES {
             return Err(damaged("a record's length is impossible"));
         }
+        let length = length + self.checksum.mac_len();
         let bytes = match prefix {
             Cow::Borrowed(bytes) if length <= bytes.len() => bytes.get(..length).map(Cow::Borrowed),
             _ => {
@@ -228,11 +275,7 @@ impl Segment {
             }
         }
         .ok_or_else(|| damaged("a record reaches past the end of the segment"))?;
-        if record::matches_crc(&bytes, &self.checksum, offset) {
-            Ok(bytes)
-        } else {
-            Err(damaged("a record does not match its CRC"))
-        }
+        self.checked(Of::Record, ("a record", LINK_AT), offset, self.to_check(bytes))
     }
 
     /// Runs `read` on the purge stubs at an offset. Their CRC is checked.
@@ -245,13 +288,15 @@ impl Segment {
         let damaged = |reason| self.damaged(offset, purge_stubs::HEAD_LEN as u64, reason);
         let head = self.bytes(offset, purge_stubs::HEAD_LEN)?;
         let length = head.map_or(0, |head| purge_stubs::length(&head) as usize);
-        let block =
-            if length as u64 <= FRAME_MAX_BYTES { self.bytes(offset, length)? } else { None };
-        let block = block.filter(|block| block.len() >= purge_stubs::HEAD_LEN);
+        let is_possible = length >= purge_stubs::HEAD_LEN && length as u64 <= FRAME_MAX_BYTES;
+        let block = if is_possible {
+            self.bytes_to_check(offset, length + self.checksum.mac_len())?
+        } else {
+            None
+        };
         let block = block.ok_or_else(|| damaged("the purge stubs are missing"))?;
-        if !purge_stubs::matches_crc(&block, &self.checksum, offset) {
-            return Err(damaged("a block of purge stubs does not match its CRC"));
-        }
+        let what = ("a block of purge stubs", purge_stubs::HEAD_LEN);
+        let block = self.checked(Of::PurgeStubs, what, offset, block)?;
         let found = PurgeStubs::parse(&block, u32::MAX).and_then(|purge_stubs| read(&purge_stubs));
         found.ok_or_else(|| damaged("the stub of a purged event cannot be found"))
     }
@@ -260,11 +305,20 @@ impl Segment {
     pub(crate) fn frame_of(&self, offset: u64, distance: u32) -> Result<FrameHeader> {
         let damaged = || self.damaged(offset, LINK_AT as u64, "a record's frame cannot be found");
         let at = offset.checked_sub(u64::from(distance)).ok_or_else(damaged)?;
-        let bytes = self.bytes(at, HEADER_LEN)?.ok_or_else(damaged)?;
-        let header = bytes.first_chunk().ok_or_else(damaged)?;
-        FrameHeader::decode(header, &self.checksum, at).ok_or_else(|| {
-            self.damaged(at, HEADER_LEN as u64, "a frame's header does not match its CRC")
-        })
+        let bytes = self.bytes_to_check(at, self.checksum.header_len())?.ok_or_else(damaged)?;
+        FrameHeader::checked(&bytes, &self.checksum, at)
+            .ok_or_else(|| self.damaged(at, HEADER_LEN as u64, self.header_fault_at(at, &bytes)))
+    }
+
+    /// The reason why a frame's header is damaged. Only the CRC of the whole frame covers the header's MAC, and so
+    /// tells an accident from tampering.
+    #[cold]
+    fn header_fault_at(&self, offset: u64, bytes: &[u8]) -> &'static str {
+        let header = FrameHeader::checked(bytes, &self.checksum.without_key(), offset);
+        let frame = header.and_then(|header| self.bytes(offset, header.length as usize).ok()?);
+        let fault =
+            frame.and_then(|frame| CheckedFrame::check(&frame, &self.checksum, offset).err());
+        fault.unwrap_or("a frame's header does not match its CRC")
     }
 
     /// Checks the definitions of the frame that starts at an offset and has some. They fill the
@@ -272,12 +326,12 @@ impl Segment {
     pub(crate) fn check_definitions(&self, start: u32) -> Result<()> {
         let damaged = || self.damaged(u64::from(start), 0, "a frame's definitions cannot be found");
         let header = self.frame_of(u64::from(start), 0)?;
-        let mut at = start + header.body_start() as u32;
+        let mut at = start + header.body_start(&self.checksum) as u32;
         let length = self.bytes(u64::from(at) - 4, 4)?.ok_or_else(damaged)?;
         let end = at.checked_add(u32_at(&length, 0)).ok_or_else(damaged)?;
         while at < end {
             let text = self.string(at)?;
-            at += (DEFINITION_HEADER_LEN + text.len()) as u32;
+            at += (DEFINITION_HEADER_LEN + text.len() + self.checksum.mac_len()) as u32;
         }
         // The length has no CRC of its own. The first record proves it, because it holds its
         // distance from the frame's start.
@@ -306,12 +360,10 @@ impl Segment {
             return Err(damaged("a string's length is impossible"));
         }
         let bytes = self
-            .bytes(offset, DEFINITION_HEADER_LEN + length)?
+            .bytes_to_check(offset, DEFINITION_HEADER_LEN + length + self.checksum.mac_len())?
             .ok_or_else(|| damaged("a string reaches past the end of the segment"))?;
-        let stored = u32_at(&bytes, 0);
-        if stored != self.checksum.of(offset, bytes.get(4..).unwrap_or_default()) {
-            return Err(damaged("a string does not match its CRC"));
-        }
+        let bytes =
+            self.checked(Of::Definition, ("a string", DEFINITION_HEADER_LEN), offset, bytes)?;
         let text = match bytes {
             Cow::Borrowed(bytes) => {
                 let text = bytes.get(DEFINITION_HEADER_LEN..).unwrap_or_default();

@@ -7,6 +7,7 @@
 mod check;
 mod compacting;
 mod current;
+mod keys;
 mod loss;
 mod name;
 mod replacement;

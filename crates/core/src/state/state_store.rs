@@ -75,8 +75,11 @@ fn has_segments(outer: &RawStore, directory: &Path) -> Result<bool> {
     Ok(names.iter().any(|name| parse_file_name(name).is_some()))
 }
 
-fn options(outer: &StoreOptions) -> StoreOptions {
+fn options(outer: &RawStore) -> StoreOptions {
+    let integrity = outer.shared().integrity().map(|own| own.of_state_log(outer.id()));
+    let outer = outer.options();
     StoreOptions {
+        integrity,
         durability: Durability::Sync,
         read_only: outer.read_only,
         max_payload_bytes: PAYLOAD_HARD_MAX_BYTES,
@@ -110,7 +113,7 @@ impl StateStore {
         }
         // Opening would make a new store in the place of a missing one.
         let opened = match Manifest::read(outer.fs(), &directory) {
-            Ok(Some(_)) => outer.open_inner(directory, options(outer.options())),
+            Ok(Some(_)) => outer.open_inner(directory, options(outer)),
             Ok(None) => return Self::correct(outer, current),
             Err(error) => Err(error),
         };
@@ -132,13 +135,15 @@ impl StateStore {
             return Ok(None);
         }
         let (fs, host) = (&outer.shared().fs, &outer.shared().host);
-        let opened = repair::correct(fs, host, &directory).and_then(|corrected| {
-            let options = options(outer.options());
-            let options = StoreOptions { read_only: true, isolates_damage: true, ..options };
-            let fs = &corrected.fs;
-            let store = RawStore::open_as_is(fs, host, &directory, &options, &Unobserved)?;
-            Ok(Self { corrected: Some(corrected), ..Self::new(current, store) })
-        });
+        let options = options(outer);
+        let opened = repair::correct(fs, host, &directory, options.integrity.clone()).and_then(
+            |corrected| {
+                let options = StoreOptions { read_only: true, isolates_damage: true, ..options };
+                let fs = &corrected.fs;
+                let store = RawStore::open_as_is(fs, host, &directory, &options, &Unobserved)?;
+                Ok(Self { corrected: Some(corrected), ..Self::new(current, store) })
+            },
+        );
         match opened {
             Ok(open) => {
                 let hides_an_end =
@@ -157,7 +162,7 @@ impl StateStore {
     pub(super) fn create(outer: &RawStore, current: Current) -> Result<Self> {
         let directory = directory_of(outer.directory(), current.number);
         remove_all(outer.fs(), &directory).at(&directory)?;
-        let store = outer.open_inner(directory, options(outer.options()))?;
+        let store = outer.open_inner(directory, options(outer))?;
         Ok(Self::new(current, store))
     }
 

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::Store;
-use crate::compact::{Compacted, Compaction, Task, run};
-use crate::error::{Error, Result};
+use crate::compact::{Compacted, Compaction, Renewed, Task, run};
+use crate::error::{Error, KeyFault, Result};
 use crate::progress::{OpenProgress, Progress, WorkCounter};
 use crate::replication::Node;
 
@@ -90,17 +90,36 @@ impl Store {
         } else if self.raw.shared.is_damaged() {
             return Err(Error::Corrupt { damage: self.damage() });
         }
+        let renewed = match (what, self.raw.shared.integrity()) {
+            (Compaction::Rekey, Some(integrity)) => {
+                Renewed::OtherThan(integrity.keys().first().id())
+            }
+            (Compaction::Rekey, None) => {
+                return Err(Error::key(
+                    KeyFault::Missing,
+                    self.raw.directory(),
+                    "the store was opened without keys, so there is none to change to",
+                ));
+            }
+            _ => Renewed::None,
+        };
         let step = Cell::new((Instant::now(), self.raw.shared.watermark()));
         let observer = Considerate { store: self, observer: progress, step };
         let watch = WorkCounter::new(&observer);
         let turn = self.compacting.turn(&watch);
         let compact = |_one_at_a_time| {
             let node = self.own_node()?.filter(|_| !dry_run && what != Compaction::Expired);
-            if let (Some(node), Compaction::All) = (node, what) {
+            if let (Some(node), Compaction::All | Compaction::Rekey) = (node, what) {
                 node.make_final()?;
             }
             let finals = node.map(Node::final_tombstones).transpose()?;
-            run(&self.raw, self.state(), Task { what, finals: finals.as_ref() }, dry_run, &watch)
+            run(
+                &self.raw,
+                self.state(),
+                Task { what, finals: finals.as_ref(), renewed },
+                dry_run,
+                &watch,
+            )
         };
         match turn.and_then(compact) {
             Err(Error::Cancelled) if self.compacting.is_ending.load(Ordering::Acquire) => {

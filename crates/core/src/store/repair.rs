@@ -7,20 +7,23 @@ use std::sync::Arc;
 use crate::error::{AtPath, Error, Result};
 use crate::fs::{DiskFs, Fs};
 use crate::host::{Host, SystemHost};
+use crate::integrity::Integrity;
 use crate::options::StoreOptions;
 use crate::progress::Progress;
 use crate::raw::RawStore;
 use crate::recovery::Lock;
-use crate::repair::{Goal, Repair, RepairReport, StateReport};
+use crate::repair::{Goal, Repair, RepairReport, StateReport, check_keys};
 use crate::state::{StateLog, StateSlot, note_if_there};
 
 /// Options of a repair.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default)]
 pub struct RepairOptions {
     /// Only reports the steps and the losses.
     pub dry_run: bool,
     /// Ends the log before the first damage that cannot be corrected, and drops the intact events after it.
     pub cut: bool,
+    /// The keys of a protected store. Nothing is kept or corrected unless its MAC matches.
+    pub integrity: Option<Integrity>,
 }
 
 /// Repairs the store in a directory.
@@ -34,9 +37,13 @@ pub fn repair(
 }
 
 /// Empties the log of a node whose journal has all its events. The files are kept aside, as by a repair.
-pub fn empty_log(directory: impl Into<PathBuf>, progress: &dyn Progress) -> Result<RepairReport> {
+pub fn empty_log(
+    directory: impl Into<PathBuf>,
+    integrity: Option<Integrity>,
+    progress: &dyn Progress,
+) -> Result<RepairReport> {
     let ((fs, host), directory) = (system(), absolute(&directory.into())?);
-    run(&fs, &host, &directory, false, Goal::Empty, progress)
+    run(&fs, &host, &directory, false, Goal::Empty, integrity, progress)
 }
 
 fn system() -> (Arc<dyn Fs>, Arc<dyn Host>) {
@@ -55,7 +62,15 @@ pub fn repair_with(
     options: RepairOptions,
     progress: &dyn Progress,
 ) -> Result<RepairReport> {
-    run(fs, host, directory, options.dry_run, Goal::Repair { cut: options.cut }, progress)
+    run(
+        fs,
+        host,
+        directory,
+        options.dry_run,
+        Goal::Repair { cut: options.cut },
+        options.integrity,
+        progress,
+    )
 }
 
 /// Plans a repair under the store's lock, and applies it.
@@ -65,6 +80,7 @@ fn run(
     directory: &Path,
     dry_run: bool,
     goal: Goal,
+    integrity: Option<Integrity>,
     progress: &dyn Progress,
 ) -> Result<RepairReport> {
     if fs.kind(directory).at(directory)?.is_none() {
@@ -73,12 +89,13 @@ fn run(
     // New files get the permissions of those that are there.
     let held = fs.hold(directory, &[]).at(directory)?;
     let fs = &held.unwrap_or_else(|| Arc::clone(fs));
+    check_keys(&**fs, directory, integrity.clone())?;
     let lock = Lock::take_for_repair(&**fs, directory)?;
-    let repair = Repair::plan(fs, host, directory, goal, progress)?;
+    let repair = Repair::plan(fs, host, directory, goal, integrity.clone(), progress)?;
     let report = repair.report(verify_state)?;
     let kept = if dry_run { None } else { repair.apply(fs, directory)? };
     if !dry_run && !report.state.damage.is_empty() {
-        renew_state(fs, host, directory, lock)?;
+        renew_state(fs, host, directory, integrity, lock)?;
     }
     Ok(RepairReport { kept, foreign_file: fs.foreign_file(), ..report })
 }
@@ -89,9 +106,15 @@ fn verify_state(store: &RawStore) -> Result<StateReport> {
 }
 
 /// Writes the state log of a repaired store anew.
-fn renew_state(fs: &Arc<dyn Fs>, host: &Arc<dyn Host>, directory: &Path, lock: Lock) -> Result<()> {
+fn renew_state(
+    fs: &Arc<dyn Fs>,
+    host: &Arc<dyn Host>,
+    directory: &Path,
+    integrity: Option<Integrity>,
+    lock: Lock,
+) -> Result<()> {
     // Nothing is added to the log, so it may be that of a node.
-    let options = StoreOptions { is_node: true, ..StoreOptions::default() };
+    let options = StoreOptions { is_node: true, integrity, ..StoreOptions::default() };
     let (fs, host) = (Arc::clone(fs), Arc::clone(host));
     let store = RawStore::open_locked(
         fs,

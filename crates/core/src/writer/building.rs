@@ -7,7 +7,7 @@ use super::sequencer::Sequencer;
 use crate::chain::{Digestible, GENESIS, MetadataKind, content_hash};
 use crate::error::Result;
 use crate::event::NewEvent;
-use crate::format::frame::SEAL_LEN;
+
 use crate::index::{EventKeys, NameNumbers, Tail};
 use crate::limits::FRAME_MAX_BYTES;
 use crate::log::made_at_ms;
@@ -18,13 +18,13 @@ const INDEXED_AT_ONCE: usize = 256;
 impl Sequencer {
     /// Whether the group fits into a frame, and that into the segment.
     pub(super) fn fits(&self) -> bool {
-        let room = self.appender.size.saturating_sub(SEAL_LEN + self.group.offset);
+        let room = self.appender.size.saturating_sub(self.appender.seal_len() + self.group.offset);
         self.group.length() <= room.min(FRAME_MAX_BYTES)
     }
 
     /// Makes sure that the disk has room for the group.
     pub(super) fn reserve(&mut self) -> Result<()> {
-        self.appender.reserve(self.group.offset + self.group.length() + SEAL_LEN)
+        self.appender.reserve(self.group.offset + self.group.length() + self.appender.seal_len())
     }
 
     /// Removes from the group what was added after a savepoint, and its tombstone.

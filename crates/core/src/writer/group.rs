@@ -67,6 +67,8 @@ pub(super) struct Group {
     /// Position of its first event.
     pub(super) base: u64,
     pub(super) recorded_us: u64,
+    /// Bytes of each MAC in the segment.
+    pub(super) mac_len: usize,
     definitions: Vec<u8>,
     records: Vec<u8>,
     /// Canonical encodings of the events, with zeros for the payloads' hashes until they are
@@ -123,7 +125,7 @@ impl Group {
 
     /// Bytes of the frame if it were finished now.
     pub(super) fn length(&self) -> u64 {
-        self.parts().length()
+        self.parts().length(self.mac_len)
     }
 
     /// The parts of the frame.
@@ -215,7 +217,7 @@ impl Group {
 
     /// Offset of the next definition in the segment.
     fn next_definition(&self) -> u64 {
-        self.offset + FrameParts::next_definition(&self.definitions)
+        self.offset + FrameParts::next_definition(&self.definitions, self.mac_len)
     }
 
     /// Adds an event of the entity in a slot, and advances the entity's head. The payload hash in
@@ -385,11 +387,12 @@ impl Group {
             references += 4 + event.tags.len();
         }
         let definitions: usize =
-            strings.iter().map(|text| DEFINITION_HEADER_LEN + text.len()).sum();
+            strings.iter().map(|text| DEFINITION_HEADER_LEN + text.len() + self.mac_len).sum();
         // A reference may take up to five bytes in another segment where it took one here.
-        let records = self.records.len() + references * 4;
+        let records = self.records.len() + references * 4 + self.planned.len() * self.mac_len;
         let tombstone = TOMBSTONE_LENGTH_LEN + self.tombstone.len();
-        let fixed = HEADER_LEN + DEFINITIONS_LENGTH_LEN + tombstone + TRAILER_LEN;
+        let fixed =
+            HEADER_LEN + DEFINITIONS_LENGTH_LEN + tombstone + 2 * self.mac_len + TRAILER_LEN;
         ((fixed + definitions + records) as u64).next_multiple_of(ALIGNMENT)
     }
 }

@@ -101,6 +101,9 @@ impl Writer {
             clean,
         ));
         let sealed = end.is_sealed();
+        let is_first =
+            |key_id| shared.integrity().is_none_or(|own| own.keys().first().id() == key_id);
+        let has_older_key = end.segment().header.protected.is_some_and(|own| !is_first(own.key_id));
         let appender = Appender::new(
             Arc::clone(shared),
             Arc::clone(&queue),
@@ -114,6 +117,10 @@ impl Writer {
         let mut sequencer = Sequencer::new(Arc::clone(shared), appender, clock);
         if sealed {
             sequencer.complete_rotation(&mut LazyReleaseLock::new(&release))?;
+        } else if has_older_key {
+            let mut release = LazyReleaseLock::new(&release);
+            sequencer.prepare_log(&mut release)?;
+            sequencer.seal(&mut release)?;
         }
         if !clean {
             release.lock().store_published(false);

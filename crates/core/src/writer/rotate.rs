@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::appender::Appender;
 use super::release::Release;
 use crate::error::{AtPath, Error, Result};
-use crate::format::frame::{self, FrameHeader, FrameKind, SEAL_LEN, Seal};
+use crate::format::frame::{self, FrameHeader, FrameKind, Seal};
 use crate::index::Part;
 use crate::limits::SEGMENT_MIN_BYTES;
 use crate::maintenance::thread::{Job, Spare};
@@ -22,6 +22,11 @@ pub(crate) fn size_after(size: u64, max: u64) -> u64 {
 }
 
 impl Appender {
+    /// Bytes that the seal of the active segment takes.
+    pub(super) fn seal_len(&self) -> u64 {
+        self.end.segment().checksum.seal_len()
+    }
+
     pub(super) fn next_size(&self) -> u64 {
         size_after(self.size, self.shared.options.segment_max_bytes)
     }
@@ -54,7 +59,7 @@ impl Appender {
     /// Returns the next segment's file, with room for a frame of `bound` bytes. It is smaller than
     /// usual if the disk has no space for the usual size.
     fn take_spare(&self, bound: u64) -> Result<Spare> {
-        let least = SEGMENT_MIN_BYTES.max(HEADER_PAGE + bound + SEAL_LEN);
+        let least = SEGMENT_MIN_BYTES.max(HEADER_PAGE + bound + self.seal_len());
         // Without a frame that waits, the segment was sealed for a compaction, perhaps early.
         let is_early = bound == 0 && self.end.offset() < self.size / 2;
         let usual = if is_early { self.size } else { self.next_size() };
@@ -126,11 +131,16 @@ impl Appender {
             is_thinned: false,
             is_salvaged: false,
             read_only: false,
+            protected: None,
         };
+        let integrity = self.shared.integrity();
+        let header = header
+            .protected_by(integrity, self.shared.layout().protected_from().unwrap_or(u64::MAX));
         let page = header.encode();
         let written = spare.file.write_at(&page, 0).and_then(|()| spare.file.sync());
         written.at(&spare.path)?;
-        let segment = Arc::new(Segment::new(header, &page, &spare.path, Arc::clone(&spare.file))?);
+        let segment =
+            Arc::new(Segment::new(header, &page, &spare.path, Arc::clone(&spare.file), integrity)?);
         let totals = self.end.frames();
         let sealed = self.end.rotate(Arc::clone(&segment))?;
         let tail = Arc::clone(self.end.tail());

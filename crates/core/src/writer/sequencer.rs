@@ -275,6 +275,7 @@ impl Sequencer {
         let end = &self.appender.end;
         self.times.set(now, end.next_position());
         self.group.start(end.offset(), end.next_position(), self.times.recorded_us());
+        self.group.mac_len = end.segment().checksum.mac_len();
         self.appender.check_location_if_due(now);
     }
 

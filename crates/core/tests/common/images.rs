@@ -60,7 +60,7 @@ pub(crate) fn snapshot(fs: &dyn Fs, directory: &Path, files: &mut Files) {
 
 /// Repairs a copy of the files. Returns the report and the files after it.
 pub(crate) fn repaired(files: &Files, dry_run: bool) -> Result<(RepairReport, Files)> {
-    repaired_with(files, RepairOptions { dry_run, cut: false })
+    repaired_with(files, RepairOptions { dry_run, ..RepairOptions::default() })
 }
 
 pub(crate) fn repaired_with(

@@ -15,8 +15,10 @@ use tetralog_core::{
     SubmissionBuilder, unpack_names,
 };
 
-pub(crate) const REPAIR: RepairOptions = RepairOptions { dry_run: false, cut: false };
-pub(crate) const DRY_RUN: RepairOptions = RepairOptions { dry_run: true, ..REPAIR };
+pub(crate) const REPAIR: RepairOptions =
+    RepairOptions { dry_run: false, cut: false, integrity: None };
+pub(crate) const DRY_RUN: RepairOptions =
+    RepairOptions { dry_run: true, cut: false, integrity: None };
 
 /// Whether the report of a repair names a position as lost.
 pub(crate) fn is_lost(report: &RepairReport, position: u64) -> bool {

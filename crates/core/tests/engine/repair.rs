@@ -181,7 +181,7 @@ fn where_bytes_are_gone_only_their_events_are_lost_and_the_old_file_is_kept_asid
     zeroed.get_mut(&segment(1)).unwrap()[100_000..104_096].fill(0);
     let report = check(&zeroed, &events, "a zeroed page");
     assert_eq!((report.replaced.ranges, report.lost, report.lost_whole), (vec![(1, 1)], None, 0));
-    let cutting = RepairOptions { cut: true, dry_run: false };
+    let cutting = RepairOptions { cut: true, ..RepairOptions::default() };
     let (cut, after_cut) = repaired_with(&zeroed, cutting).unwrap();
     assert_eq!(cut.lost, Some((0, 11)), "it was in the first frame");
     assert_eq!(cut.lost_whole, 10, "all but the frame of two events");
@@ -280,14 +280,15 @@ fn a_repair_that_is_cut_short_anywhere_is_finished_by_the_next() {
         (&sealed, cut, 4),
     ];
     for (damaged, options, count) in cases {
-        let wanted = common::kept(&events, &repaired_with(damaged, options).unwrap().0);
+        let wanted = common::kept(&events, &repaired_with(damaged, options.clone()).unwrap().0);
         assert_eq!(wanted.len(), count);
         let mut rounds = 0;
         for changes in 0.. {
             let fs = Arc::new(restored(damaged));
             let stopping = stopping(&fs, changes);
             let host = Arc::new(SystemHost) as Arc<dyn Host>;
-            let stopped = repair_with(&stopping, &host, &root(), options, &Unobserved).is_err();
+            let stopped =
+                repair_with(&stopping, &host, &root(), options.clone(), &Unobserved).is_err();
             let mut between = Files::new();
             snapshot(&*fs, &root(), &mut between);
             let opened = open(&between).map(|(store, _)| store.damage().is_empty());
@@ -300,7 +301,7 @@ fn a_repair_that_is_cut_short_anywhere_is_finished_by_the_next() {
                 whole || stopped,
                 "after {changes} changes it is repaired, or known to be damaged"
             );
-            let (_, after) = repaired_with(&between, options).unwrap();
+            let (_, after) = repaired_with(&between, options.clone()).unwrap();
             let (store, _) = open(&after).unwrap();
             assert!(verify(&store).ok, "after {changes} changes");
             assert!(common::all(&store).unwrap() == wanted, "after {changes} changes");

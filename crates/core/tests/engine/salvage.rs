@@ -388,7 +388,7 @@ fn on_request_the_log_is_cut_at_the_damage() {
     let example = example(USUAL);
     let damaged = zeroed(&example.files, &segment(1), &[9]);
     let (report, after) =
-        repaired_with(&damaged, RepairOptions { cut: true, dry_run: false }).unwrap();
+        repaired_with(&damaged, RepairOptions { cut: true, ..RepairOptions::default() }).unwrap();
     assert!(report.steps.iter().all(|step| step.action != Action::Salvage));
     assert!(report.events < 60 && report.lost == Some((report.events, 2999)), "{report:?}");
     assert!(

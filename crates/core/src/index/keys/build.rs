@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::file::KeyFileWriter;
-use super::{Coverage, Family, KeyFile, path};
+use super::{Coverage, Family, KeyFile, Owner, path};
 use crate::chain::{GENESIS, Hash};
 use crate::codec::u64_at;
 use crate::error::Result;
@@ -29,6 +29,7 @@ pub(crate) type Pace<'a> = &'a mut dyn FnMut() -> Result<()>;
 pub(crate) fn from_part(
     fs: &dyn Fs,
     runs: &Path,
+    owner: &Owner,
     family: Family,
     part: &IndexFile,
     pace: Pace<'_>,
@@ -36,7 +37,7 @@ pub(crate) fn from_part(
     let header = &part.segment().header;
     let positions = part.base()..part.base() + u64::from(part.count());
     let path = path(runs, family, &positions);
-    let mut writer = KeyFileWriter::create(fs, &path, header.store_id, family, positions.clone())?;
+    let mut writer = KeyFileWriter::create(fs, &path, owner, family, positions.clone())?;
     match family {
         Family::Heads => {
             let mut sorter = Sorter::<4>::new(fs, &beside(&path, "sort"));
@@ -83,7 +84,7 @@ pub(crate) fn from_part(
     }
     let coverage = Coverage::new(positions.clone(), header.number, part.extent());
     writer.finish(&coverage, part.finds_derived()?)?;
-    Ok(KeyFile::open(fs, &path, header.store_id, family, positions))
+    Ok(KeyFile::open(fs, &path, owner, family, positions))
 }
 
 /// Calls `each` with the hashes of the ids of purged events, which only the log has, and the events' local
@@ -144,7 +145,7 @@ fn paced(rows: &mut usize, pace: Pace<'_>) -> Result<()> {
 pub(crate) fn merge(
     fs: &dyn Fs,
     runs: &Path,
-    store_id: [u8; 16],
+    owner: &Owner,
     family: Family,
     files: &[Arc<KeyFile>],
     pace: Pace<'_>,
@@ -152,7 +153,7 @@ pub(crate) fn merge(
     let (Some(first), Some(last)) = (files.first(), files.last()) else { return Ok(None) };
     let positions = first.positions().start..last.positions().end;
     let path = path(runs, family, &positions);
-    let mut writer = KeyFileWriter::create(fs, &path, store_id, family, positions.clone())?;
+    let mut writer = KeyFileWriter::create(fs, &path, owner, family, positions.clone())?;
     let parts: Vec<&KeyFile> = files.iter().map(|file| &**file).collect();
     let merged = match family {
         Family::Heads => merge_rows::<8>(&parts, &mut writer, pace),
@@ -165,21 +166,21 @@ pub(crate) fn merge(
     }
     let coverage = Coverage { positions: positions.clone(), ..last.coverage().clone() };
     writer.finish(&coverage, finds_derived)?;
-    Ok(KeyFile::open(fs, &path, store_id, family, positions))
+    Ok(KeyFile::open(fs, &path, owner, family, positions))
 }
 
 /// Makes a file again for a log of which segments were written again. Its last frame may stand elsewhere
 /// now, and `link_of` gives the links that have changed.
 pub(crate) fn renew(
     fs: &dyn Fs,
-    store_id: [u8; 16],
+    owner: &Owner,
     family: Family,
     file: &KeyFile,
     coverage: &Coverage,
     link_of: impl Fn(u64) -> Result<Option<Hash>>,
 ) -> Result<Option<KeyFile>> {
     let positions = file.positions().clone();
-    let mut writer = KeyFileWriter::create(fs, file.path(), store_id, family, positions.clone())?;
+    let mut writer = KeyFileWriter::create(fs, file.path(), owner, family, positions.clone())?;
     match family {
         Family::Heads => {
             let mut cursor = MergeCursor::<8>::new(file);
@@ -197,7 +198,7 @@ pub(crate) fn renew(
         Family::Ids => merge_rows::<2>(&[file], &mut writer, &mut || Ok(()))?,
     }
     writer.finish(coverage, file.finds_derived()?)?;
-    Ok(KeyFile::open(fs, file.path(), store_id, family, positions))
+    Ok(KeyFile::open(fs, file.path(), owner, family, positions))
 }
 
 /// A position in a file that is being merged.

@@ -15,8 +15,9 @@ use super::bloom::{self, BloomBuilder, LINE};
 use crate::codec::{Reader, put_u32, put_u64, u64_at};
 use crate::error::{Error, Result};
 use crate::fs::{FirstTouch, Fs};
-use crate::index::blocks::{BLOCK, BlockWriter, Blocks};
+use crate::index::blocks::{BLOCK, BlockWriter, Blocks, Salt};
 use crate::index::{Extent, hash};
+use crate::integrity::FileKey;
 
 const MAGIC: [u8; 8] = *b"TETRADIR";
 const VERSION: u32 = 2;
@@ -45,6 +46,14 @@ impl Coverage {
     }
 }
 
+/// The store that files belong to.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Owner {
+    pub(crate) store_id: [u8; 16],
+    /// The keys that may protect them, of which the first one writes. Empty if MACs are not checked.
+    pub(crate) keys: Arc<[FileKey]>,
+}
+
 /// An open file.
 #[derive(Debug)]
 struct Contents {
@@ -57,7 +66,7 @@ struct Contents {
 /// A file of the key index. It may not be open yet.
 #[derive(Debug)]
 pub(crate) struct KeyFile {
-    store_id: [u8; 16],
+    owner: Owner,
     path: PathBuf,
     contents: FirstTouch<Contents>,
     /// Opens the file at the first access.
@@ -75,9 +84,11 @@ pub(crate) struct KeyFile {
     damaged: AtomicBool,
 }
 
-/// The salt for the CRCs of a file.
-fn salt(store_id: [u8; 16], family: Family, positions: &Range<u64>) -> [u8; 8] {
-    hash::salt(store_id, &[family.words() as u64, positions.start, positions.end])
+/// The salt of a file.
+fn salt<'a>(owner: &'a Owner, family: Family, positions: &Range<u64>) -> Salt<'a> {
+    let bytes =
+        hash::salt(owner.store_id, &[family.words() as u64, positions.start, positions.end]);
+    Salt { bytes, keys: &owner.keys }
 }
 
 impl KeyFile {
@@ -86,13 +97,13 @@ impl KeyFile {
     pub(crate) fn open(
         fs: &dyn Fs,
         path: &Path,
-        store_id: [u8; 16],
+        owner: &Owner,
         family: Family,
         positions: Range<u64>,
     ) -> Option<Self> {
-        let opened = open_blocks(fs, path, store_id, family, positions).ok().flatten();
+        let opened = open_blocks(fs, path, owner, family, positions).ok().flatten();
         let (contents, coverage, count) = opened?;
-        let file = Self::unopened(store_id, path, family, coverage, count)?;
+        let file = Self::unopened(owner, path, family, coverage, count)?;
         let fits = file.fits_into(&contents.blocks);
         fits.then(|| Self { contents: FirstTouch::opened(contents), ..file })
     }
@@ -102,16 +113,16 @@ impl KeyFile {
     pub(crate) fn lazy(
         fs: &Arc<dyn Fs>,
         path: &Path,
-        store_id: [u8; 16],
+        owner: &Owner,
         family: Family,
         (coverage, count): (Coverage, usize),
     ) -> Option<Self> {
-        let file = Self::unopened(store_id, path, family, coverage, count)?;
+        let file = Self::unopened(owner, path, family, coverage, count)?;
         Some(Self { fs: Some(Arc::clone(fs)), ..file })
     }
 
     fn unopened(
-        store_id: [u8; 16],
+        owner: &Owner,
         path: &Path,
         family: Family,
         coverage: Coverage,
@@ -121,7 +132,7 @@ impl KeyFile {
         let fences = count.div_ceil(family.rows_per_block());
         let filter_at = fences_at.checked_add(fences * 8)?.checked_next_multiple_of(BLOCK)?;
         Some(Self {
-            store_id,
+            owner: owner.clone(),
             path: path.to_owned(),
             contents: FirstTouch::lazy(),
             fs: None,
@@ -153,7 +164,7 @@ impl KeyFile {
     fn open_now(&self) -> Result<Contents> {
         let opened = self.fs.as_ref().map(|fs| {
             let positions = self.positions().clone();
-            open_blocks(&**fs, &self.path, self.store_id, self.family, positions)
+            open_blocks(&**fs, &self.path, &self.owner, self.family, positions)
         });
         let opened = opened.transpose()?.flatten();
         let same = opened.filter(|(contents, coverage, count)| {
@@ -296,11 +307,11 @@ impl KeyFile {
 fn open_blocks(
     fs: &dyn Fs,
     path: &Path,
-    store_id: [u8; 16],
+    owner: &Owner,
     family: Family,
     positions: Range<u64>,
 ) -> Result<Option<(Contents, Coverage, usize)>> {
-    let salt = salt(store_id, family, &positions);
+    let salt = salt(owner, family, &positions);
     let opened = Blocks::open(fs, path, MAGIC, salt)?;
     Ok(opened.and_then(|(blocks, fields)| {
         let mut reader = Reader::new(&fields);
@@ -331,11 +342,11 @@ impl<'a> KeyFileWriter<'a> {
     pub(super) fn create(
         fs: &'a dyn Fs,
         path: &Path,
-        store_id: [u8; 16],
+        owner: &Owner,
         family: Family,
         positions: Range<u64>,
     ) -> Result<Self> {
-        let out = BlockWriter::create(fs, path, salt(store_id, family, &positions))?;
+        let out = BlockWriter::create(fs, path, salt(owner, family, &positions))?;
         Ok(Self { out, family, positions, count: 0, fences: Vec::new() })
     }
 
@@ -373,12 +384,13 @@ impl<'a> KeyFileWriter<'a> {
         let row_bytes = self.family.row_bytes();
         let end = self.count * row_bytes;
         let mut builder = BloomBuilder::new(bloom::lines(self.count));
-        let mut buffer = vec![0; READ_BACK.min(end)];
+        let whole = end.next_multiple_of(BLOCK);
+        let mut buffer = vec![0; READ_BACK.min(whole)];
         let mut at = 0;
         while at < end && builder.lines() > 0 {
-            let piece = buffer.get_mut(..READ_BACK.min(end - at)).unwrap_or_default();
+            let piece = buffer.get_mut(..READ_BACK.min(whole - at)).unwrap_or_default();
             self.out.read_back(piece, at)?;
-            for row in piece.chunks_exact(row_bytes) {
+            for row in piece.chunks_exact(row_bytes).take((end - at) / row_bytes) {
                 builder.add(u64_at(row, 0), |line| self.out.push(line))?;
             }
             at += piece.len();

@@ -21,7 +21,7 @@ use crate::chain::{GENESIS, Hash};
 use crate::error::{Error, Result};
 use crate::index::EntityHead;
 pub(crate) use build::{Pace, from_part, merge, renew};
-pub(crate) use file::{Coverage, KeyFile};
+pub(crate) use file::{Coverage, KeyFile, Owner};
 
 /// Most rows of a file of the smallest size. Neighbouring files with fewer rows together are merged
 /// at once, so a log with few entities has one file.
@@ -207,7 +207,8 @@ mod tests {
             start = positions.end;
             let coverage = Coverage { positions, segment: 1, end: 0, last_frame_crc: 0 };
             let cataloged = (coverage, *size as usize);
-            let file = KeyFile::lazy(&fs, Path::new("f"), [0; 16], Family::Heads, cataloged);
+            let file =
+                KeyFile::lazy(&fs, Path::new("f"), &Owner::default(), Family::Heads, cataloged);
             index.adopt(Arc::new(file.unwrap()));
         }
         index

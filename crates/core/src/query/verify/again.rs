@@ -1,7 +1,7 @@
 //! Verifies a segment anew that the writer of another process has written again meanwhile.
 
 use super::{Target, Verification, VerifyReport};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::maintenance;
 use crate::query::plan::ReadPlan;
 
@@ -37,7 +37,11 @@ impl Verification {
         if !self.shared.options.read_only {
             return Ok(false);
         }
-        maintenance::catch_up(&self.shared)?;
+        match maintenance::catch_up(&self.shared) {
+            // Damage has stopped the tailer, and the report has it.
+            Err(Error::Corrupt { .. }) if self.shared.fails_closed() => {}
+            caught_up => drop(caught_up?),
+        }
         if self.view.has_segments_of(&self.shared.layout()) {
             return Ok(false);
         }

@@ -13,6 +13,8 @@ use crate::segment::Segment;
 #[derive(Debug)]
 pub(super) struct CheckedEvent {
     pub(super) version: u64,
+    /// Whether its MAC was checked.
+    pub(super) is_authentic: bool,
     /// Position of its previous event if that one is lost, and the entity of both.
     pub(super) lost_previous: Option<(u64, String)>,
 }
@@ -65,6 +67,7 @@ pub(super) fn check_event(
         },
         payload_hash: content_hash(record.payload),
     });
+    let is_authentic = segment.checksum.mac().is_some();
     let previous = match record.back {
         // The events before a lost one may be unknown.
         _ if record.is_lost() => GENESIS,
@@ -75,14 +78,14 @@ pub(super) fn check_event(
             Previous::Removed(hash) => hash,
             Previous::Lost(position) => {
                 let lost_previous = Some((position, entity.into_owned()));
-                return Ok(CheckedEvent { version: record.version, lost_previous });
+                return Ok(CheckedEvent { version: record.version, is_authentic, lost_previous });
             }
             _ => return broken("an event's previous event is not the version before it"),
         },
     };
     let is_given = record.kept != Kept::All || is_cut(&previous) || frame.is_estimated();
     if is_given || link(&previous, &digest) == *record.link {
-        Ok(CheckedEvent { version: record.version, lost_previous: None })
+        Ok(CheckedEvent { version: record.version, is_authentic, lost_previous: None })
     } else {
         broken("an event's link does not match the event and the one before it")
     }

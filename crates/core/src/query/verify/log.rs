@@ -234,7 +234,7 @@ fn check_frame(
         verification.damaged(segment.damage(frame.offset, length, reason));
     }
     if let Some((_, purge_stubs)) = frame.purge_stubs() {
-        verification.count_removed(&purge_stubs);
+        verification.count_removed(segment, &purge_stubs);
     }
     for (position, offset, bytes) in frame.events() {
         if position >= view.end() {

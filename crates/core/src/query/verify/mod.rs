@@ -23,7 +23,7 @@ use crate::format::purge_stubs::PurgeStubs;
 use crate::fs::borrowing;
 use crate::log::{Losses, Shared, View};
 use crate::maintenance;
-use crate::segment::HEADER_PAGE;
+use crate::segment::{HEADER_PAGE, Segment};
 
 use again::Mark;
 use event::CheckedEvent;
@@ -122,7 +122,11 @@ impl Verification {
         self.report.ok = damage.is_empty();
         let lost = self.losses()?;
         let events = self.report.events.saturating_sub(lost.events);
-        Ok(Some(VerifyReport { events, lost, ..self.report.clone() }))
+        let from = self.view.protected_from().unwrap_or(0);
+        let stubs =
+            lost.ranges.iter().map(|(first, last)| (last + 1).saturating_sub(from.max(*first)));
+        let authenticated = self.report.authenticated.saturating_sub(stubs.sum());
+        Ok(Some(VerifyReport { events, authenticated, lost, ..self.report.clone() }))
     }
 
     /// The lost events among those that were verified.
@@ -175,13 +179,16 @@ impl Verification {
     }
 
     /// Counts events without a record. What is left of them is whole.
-    fn count_removed(&mut self, purge_stubs: &PurgeStubs<'_>) {
-        self.report.events += u64::from(purge_stubs.count());
+    fn count_removed(&mut self, segment: &Segment, purge_stubs: &PurgeStubs<'_>) {
+        let count = u64::from(purge_stubs.count());
+        self.report.events += count;
+        self.report.authenticated += if segment.checksum.mac().is_some() { count } else { 0 };
     }
 
     /// Counts an event that is whole.
     fn count_event(&mut self, event: CheckedEvent) {
         self.report.events += 1;
+        self.report.authenticated += u64::from(event.is_authentic);
         self.report.entities += u64::from(event.version == 0);
         let Some((lost, entity)) = event.lost_previous else { return };
         let has_it = |damage: &&mut Damage| {

@@ -21,6 +21,8 @@ pub struct VerifyReport {
     pub ok: bool,
     /// Number of whole events.
     pub events: u64,
+    /// Number of those whose MAC was checked.
+    pub authenticated: u64,
     /// Number of entities whose first event is whole.
     pub entities: u64,
     /// Every damaged stretch.

@@ -10,8 +10,7 @@ use super::source::Source;
 use super::survey::FrameStart;
 use crate::codec::u32_at;
 use crate::format::frame::{
-    ALIGNMENT, DEFINITIONS_LENGTH_LEN, FLAG_DEFINITIONS, FrameHeader, FrameKind, HEADER_LEN,
-    TRAILER_LEN,
+    ALIGNMENT, DEFINITIONS_LENGTH_LEN, FLAG_DEFINITIONS, FrameHeader, FrameKind,
 };
 use crate::format::purge_stubs::PurgeStub;
 use crate::format::record::MIN_LEN;
@@ -155,7 +154,8 @@ impl Fragment {
         let last_end = self.records.last().map_or(self.offset + 1, |last| last.end);
         let next =
             borders.range(last_end..).next().map(|(at, position)| (at - last_end, *position));
-        let ends_frame = next.is_some_and(|(bytes, _)| bytes < TRAILER_LEN as u64 + ALIGNMENT);
+        let ends_frame =
+            next.is_some_and(|(bytes, _)| bytes < source.checksum.trailer_len() as u64 + ALIGNMENT);
         self.is_countable = !source.header.is_thinned
             || ends_frame
             || self.header.is_some_and(|header| !header.has_purge_stubs())
@@ -186,9 +186,13 @@ impl Fragment {
 
     /// Offset of the frame's first record, intact or not, as far as the bytes before it show that.
     fn records_start(&self, source: &Source) -> Option<u64> {
-        let body = self.offset + HEADER_LEN as u64;
-        let definitions = u64::from(u32_at(source.rest(body), 0));
-        let after_definitions = body + DEFINITIONS_LENGTH_LEN as u64 + definitions;
+        let body = self.offset + source.checksum.header_len() as u64;
+        let definitions = body + DEFINITIONS_LENGTH_LEN as u64;
+        // A forged length could make a later record pass for the first.
+        let after_definitions = match source.checksum.mac() {
+            Some(_) => source.end_of_definitions(definitions),
+            None => definitions + u64::from(u32_at(source.rest(body), 0)),
+        };
         let first = self.records.first().map(|piece| u64::from(piece.offset));
         match (first, self.header) {
             (Some(first), _) if first < body + MIN_LEN as u64 || first == after_definitions => {

@@ -88,6 +88,7 @@ impl Plan {
             {
                 header.base_log_index = index;
             }
+            let header = self.protect(header);
             let written =
                 write(&survey, &header, next.map(|next| next.base_log_index), &store, &mut heads)?;
             next_log_index = Some((number, written.next_log_index));
@@ -128,11 +129,17 @@ impl Plan {
             let Some(last_damage) = last_damage.get(number).copied() else { continue };
             let path = self.segments().join(file_name(*number, *generation));
             let source = match self.open_segment(*number)? {
-                Some(segment) => Source::new(segment.header.clone(), read_used(&segment)?),
-                None => Source::new(
-                    self.lost_header(manifest, (*number, *generation), surveys.last())?,
-                    Vec::new(),
+                Some(segment) => Source::new(
+                    segment.header.clone(),
+                    segment.checksum.clone(),
+                    read_used(&segment)?,
                 ),
+                None => {
+                    let header =
+                        self.lost_header(manifest, (*number, *generation), surveys.last())?;
+                    let checksum = header.checksum(self.integrity.as_ref());
+                    Source::new(header, checksum, Vec::new())
+                }
             };
             let indexes = self.indexes_of(&source.header, path);
             let next = self.next_header(*number)?.map(|next| (next.base_position, next.created_us));
@@ -169,13 +176,28 @@ impl Plan {
         if let Some(before) = surveyed.filter(|one| header.follows(&one.source.header)) {
             header.base_position = before.positions().end;
         }
-        let original = self.catalogued(manifest, name);
-        Ok(original.filter(|one| one.base_position == header.base_position).unwrap_or(header))
+        let header = self.protect(header);
+        let is_original = |one: &SegmentHeader| {
+            one.base_position == header.base_position
+                && one.protected.is_some() == header.protected.is_some()
+                && SegmentHeader::is_authentic(
+                    &one.encode(),
+                    &one.checksum(self.integrity.as_ref()),
+                )
+        };
+        Ok(self.catalogued(manifest, name).filter(is_original).unwrap_or(header))
     }
 
     /// The index of a segment, or its runs. They count although the segment's bytes have changed.
     fn indexes_of(&self, header: &SegmentHeader, path: PathBuf) -> Vec<Arc<IndexFile>> {
-        let segment = Arc::new(Segment::lazy(&self.fs, path, header.clone(), 0, HEADER_PAGE));
+        let segment = Arc::new(Segment::lazy(
+            &self.fs,
+            path,
+            header.clone(),
+            0,
+            HEADER_PAGE,
+            self.integrity.as_ref(),
+        ));
         let open =
             |path: &Path, start| IndexFile::open(&self.fs, path, &segment, start).map(Arc::new);
         if let Some(index) = open(&segment.index_path(), HEADER_PAGE) {

@@ -1,14 +1,15 @@
-//! The bytes of a damaged segment, read piece by piece. Each piece counts if its own CRC holds.
+//! The bytes of a damaged segment, read piece by piece. Each piece counts if its own CRC holds, or its MAC.
 
 use std::borrow::Cow;
 
 use hashbrown::HashMap;
 
-use crate::codec::{u16_at, u32_at};
+use crate::codec::u16_at;
 use crate::format::checksum::Checksum;
 use crate::format::frame::{
     ALIGNMENT, CheckedFrame, DEFINITION_HEADER_LEN, Frame, FrameHeader, HEADER_LEN,
 };
+use crate::format::mac::Of;
 use crate::format::purge_stubs::{self, PurgeStubs};
 use crate::format::record::{self, MIN_LEN, Record};
 use crate::limits::ENTITY_MAX_BYTES;
@@ -18,7 +19,7 @@ use crate::segment::SegmentHeader;
 #[derive(Debug)]
 pub(super) struct Source {
     pub(super) header: SegmentHeader,
-    checksum: Checksum,
+    pub(super) checksum: Checksum,
     /// The file, with zeros for what the device cannot read. Empty if the file is missing.
     bytes: Vec<u8>,
     /// Strings whose definitions are damaged, by their references.
@@ -26,8 +27,8 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) fn new(header: SegmentHeader, bytes: Vec<u8>) -> Self {
-        Self { checksum: Checksum::new(header.salt), header, bytes, recovered: HashMap::new() }
+    pub(super) fn new(header: SegmentHeader, checksum: Checksum, bytes: Vec<u8>) -> Self {
+        Self { header, checksum, bytes, recovered: HashMap::new() }
     }
 
     pub(super) fn length(&self) -> u64 {
@@ -40,8 +41,8 @@ impl Source {
     }
 
     pub(super) fn frame_header(&self, offset: u64) -> Option<FrameHeader> {
-        let head = self.rest(offset).first_chunk().filter(|head| FrameHeader::may_be(head))?;
-        FrameHeader::decode(head, &self.checksum, offset)
+        self.rest(offset).first_chunk().filter(|head| FrameHeader::may_be(head))?;
+        FrameHeader::checked(self.rest(offset), &self.checksum, offset)
     }
 
     /// The frame at an offset, if it is whole.
@@ -51,20 +52,19 @@ impl Source {
         Some(CheckedFrame::check(bytes, &self.checksum, offset).ok()?.over(bytes))
     }
 
-    /// The offset of the frame of an intact record, and the record's length. The frame starts at `from` or later.
+    /// The offset of the frame of an intact record, and the record's length with its MAC. The frame starts at `from` or later.
     pub(super) fn find_record(&self, offset: u64, from: u64) -> Option<(u64, u64)> {
         let bytes = record::bounded(self.rest(offset)).filter(|bytes| bytes.len() >= MIN_LEN)?;
         let frame = frame_before(offset, record::distance(bytes), from)?;
-        let is_intact =
-            record::matches_crc(bytes, &self.checksum, offset) && Record::parse(bytes).is_some();
-        is_intact.then_some((frame, bytes.len() as u64))
+        Record::parse(record::checked(self.rest(offset), &self.checksum, offset)?)?;
+        Some((frame, (bytes.len() + self.checksum.mac_len()) as u64))
     }
 
     /// The offset of the frame of intact purge stubs, and the purge stubs. The frame starts at `from` or later.
     pub(super) fn find_purge_stubs(&self, offset: u64, from: u64) -> Option<(u64, PurgeStubs<'_>)> {
         let block = purge_stubs::bounded(self.rest(offset)).filter(|_| self.header.is_thinned)?;
         let frame = frame_before(offset, purge_stubs::distance(block), from)?;
-        purge_stubs::matches_crc(block, &self.checksum, offset).then_some(())?;
+        purge_stubs::checked(self.rest(offset), &self.checksum, offset)?;
         Some((frame, PurgeStubs::parse(block, u32::MAX)?))
     }
 
@@ -88,11 +88,20 @@ impl Source {
     pub(super) fn defined(&self, reference: u32) -> Option<&str> {
         let bytes = self.rest(reference.into());
         let length = usize::from(u16_at(bytes, 4));
-        let covered = bytes.get(4..DEFINITION_HEADER_LEN + length)?;
+        let end = DEFINITION_HEADER_LEN + length;
+        let piece = bytes.get(..end + self.checksum.mac_len())?;
         let is_intact = (1..=ENTITY_MAX_BYTES).contains(&length)
-            && u32_at(bytes, 0) == self.checksum.of(reference.into(), covered);
+            && self.checksum.holds(Of::Definition, reference.into(), piece);
         is_intact.then_some(())?;
-        std::str::from_utf8(covered.get(2..)?).ok()
+        std::str::from_utf8(piece.get(DEFINITION_HEADER_LEN..end)?).ok()
+    }
+
+    /// The end of the intact definitions that follow each other from an offset on.
+    pub(super) fn end_of_definitions(&self, mut offset: u64) -> u64 {
+        while let Some(text) = self.defined(offset as u32) {
+            offset += (DEFINITION_HEADER_LEN + text.len() + self.checksum.mac_len()) as u64;
+        }
+        offset
     }
 
     /// Notes the text of a reference, unless it is known.

@@ -221,7 +221,13 @@ impl Survey {
                 taken.push(*position);
             }
         }
-        for (position, offset) in fragment.damaged_records() {
+        // What a damaged record says of itself must not get a MAC.
+        let damaged = if self.source.checksum.mac().is_some() {
+            Vec::new()
+        } else {
+            fragment.damaged_records()
+        };
+        for (position, offset) in damaged {
             let record = Record::parse(self.source.rest(offset));
             let stub = record.and_then(|record| {
                 let stub = self.stub_of(position, &record)?;

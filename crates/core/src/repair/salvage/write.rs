@@ -9,8 +9,7 @@ use crate::error::{Argument, Error, Result};
 use crate::format::checksum::Checksum;
 use crate::format::events::FrameParts;
 use crate::format::frame::{
-    FrameHeader, FrameKind, HEADER_LEN, RunningHash, SEAL_LEN, Seal, TRAILER_LEN, build_plain,
-    put_definition,
+    FrameHeader, FrameKind, HEADER_LEN, RunningHash, Seal, TRAILER_LEN, build_plain, put_definition,
 };
 use crate::format::purge_stubs::{self, PurgeStub};
 use crate::format::record::{self, LOST_LINK, NewRecord};
@@ -73,7 +72,7 @@ pub(super) fn write(
         survey,
         store,
         heads,
-        checksum: Checksum::new(header.salt),
+        checksum: header.checksum(store.shared().integrity()),
         running: RunningHash::start(&bytes),
         bytes,
         frames: 0,
@@ -245,7 +244,8 @@ impl<'a> Writer<'a> {
         }
         *self.references.entry(text).or_insert_with(|| {
             let definitions = &mut self.body.definitions;
-            let offset = self.bytes.len() as u64 + FrameParts::next_definition(definitions);
+            let offset = self.bytes.len() as u64
+                + FrameParts::next_definition(definitions, self.checksum.mac_len());
             put_definition(definitions, text, &self.checksum, offset);
             offset as u32
         })
@@ -272,9 +272,9 @@ impl<'a> Writer<'a> {
             purge_stubs: &purge_stubs,
             tombstone: &start.tombstone,
         };
-        let offset = self.bytes.len();
-        let total = offset as u64 + parts.length() + SEAL_LEN;
-        for (actual, limit) in [(parts.length(), FRAME_MAX_BYTES), (total, SEGMENT_MAX_BYTES)] {
+        let (offset, length) = (self.bytes.len(), parts.length(self.checksum.mac_len()));
+        let total = offset as u64 + length + self.checksum.seal_len();
+        for (actual, limit) in [(length, FRAME_MAX_BYTES), (total, SEGMENT_MAX_BYTES)] {
             if actual > limit {
                 let argument = Argument::Segment(self.survey.source.header.number);
                 return Err(Error::LimitExceeded { argument, unit: "bytes", limit, actual });

@@ -1,0 +1,178 @@
+//! The MAC of protected stores: the tag of AES-256-GCM-SIV (RFC 8452) without plaintext.
+//!
+//! A file has one nonce, so the RFC's subkeys are derived once for it. That is safe with this mode alone:
+//! GMAC or Poly1305 would give their key away when a crash or a restore reuses an offset.
+
+use std::fmt;
+
+use aes::cipher::{BlockCipherEncrypt, KeyInit};
+use aes::{Aes256Enc, Block};
+use polyval::Polyval;
+use polyval::universal_hash::UniversalHash;
+
+use crate::codec::patch;
+use crate::integrity::FileKey;
+
+/// Bytes of a MAC.
+pub(crate) const MAC_LEN: usize = 16;
+
+pub(crate) type Tag = [u8; MAC_LEN];
+
+/// What a MAC is of. The number enters it, so that no structure passes for another one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Of {
+    HeaderPage = 0,
+    FrameHeader = 1,
+    Definition = 2,
+    Record = 3,
+    PurgeStubs = 4,
+    Frame = 5,
+    /// A part of a file that is derived from the log.
+    Derived = 6,
+}
+
+/// Computes the MACs of one file.
+pub(crate) struct Mac {
+    hash: Polyval,
+    cipher: Aes256Enc,
+    nonce: u128,
+}
+
+impl Mac {
+    pub(crate) fn new(key: &FileKey, salt: [u8; 8]) -> Self {
+        Self::with_nonce(key, u64::from_le_bytes(salt).into())
+    }
+
+    /// `nonce` has the RFC's twelve bytes, little-endian.
+    fn with_nonce(key: &FileKey, nonce: u128) -> Self {
+        let mut blocks =
+            [0, 1, 2, 3, 4, 5].map(|nth| Block::from((nonce << 32 | nth).to_le_bytes()));
+        Aes256Enc::new(&key.0.into()).encrypt_blocks(&mut blocks);
+        let (mut for_hash, mut for_cipher) = ([0; 16], [0; 32]);
+        let halves = blocks.iter().flat_map(|block| block.iter().take(8));
+        for_hash.iter_mut().chain(&mut for_cipher).zip(halves).for_each(|(to, from)| *to = *from);
+        Self {
+            hash: Polyval::new(&for_hash.into()),
+            cipher: Aes256Enc::new(&for_cipher.into()),
+            nonce,
+        }
+    }
+
+    /// The MAC of a structure at an offset of the file.
+    #[inline]
+    pub(crate) fn of(&self, of: Of, offset: u64, bytes: &[u8]) -> Tag {
+        let place = u128::from(offset) | (of as u128) << 64;
+        self.tag(&[place.to_le_bytes().into()], bytes)
+    }
+
+    /// Whether a structure has this MAC. The time does not depend on where the two differ.
+    #[inline]
+    pub(crate) fn holds(&self, of: Of, offset: u64, bytes: &[u8], tag: &[u8]) -> bool {
+        let own = u128::from_le_bytes(self.of(of, offset, bytes));
+        Tag::try_from(tag)
+            .is_ok_and(|tag| std::hint::black_box(own ^ u128::from_le_bytes(tag)) == 0)
+    }
+
+    /// The tag for the associated data `first`, then `rest`.
+    fn tag(&self, first: &[Block], rest: &[u8]) -> Tag {
+        let mut hash = self.hash.clone();
+        let (blocks, partial) = Block::slice_as_chunks(rest);
+        hash.update(first);
+        hash.update(blocks);
+        if !partial.is_empty() {
+            let mut padded = [0; 16];
+            patch(&mut padded, 0, partial);
+            hash.update(&[padded.into()]);
+        }
+        let bits = 8 * (size_of_val(first) + rest.len()) as u128;
+        hash.update(&[bits.to_le_bytes().into()]);
+        let sum = u128::from_le_bytes(hash.finalize().into()) ^ self.nonce;
+        let mut block = Block::from((sum & u128::MAX >> 1).to_le_bytes());
+        self.cipher.encrypt_block(&mut block);
+        block.into()
+    }
+}
+
+impl fmt::Debug for Mac {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Mac")
+    }
+}
+
+/// Computes the MACs of a file that is derived from the whole log. Such a file names no key.
+#[derive(Debug)]
+pub(crate) struct DerivedMacs {
+    first: Mac,
+    older: Vec<Mac>,
+}
+
+impl DerivedMacs {
+    /// `None` if there is no key.
+    pub(crate) fn new(keys: &[FileKey], salt: [u8; 8]) -> Option<Self> {
+        let mut macs = keys.iter().map(|key| Mac::new(key, salt));
+        Some(Self { first: macs.next()?, older: macs.collect() })
+    }
+
+    /// The MAC of bytes at an offset, under the first key.
+    pub(crate) fn of(&self, offset: u64, bytes: &[u8]) -> Tag {
+        self.first.of(Of::Derived, offset, bytes)
+    }
+
+    /// Whether bytes at an offset have this MAC under any key.
+    pub(crate) fn holds(&self, offset: u64, bytes: &[u8], tag: &[u8]) -> bool {
+        let mut macs = std::iter::once(&self.first).chain(&self.older);
+        macs.any(|mac| mac.holds(Of::Derived, offset, bytes, tag))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aes_gcm_siv::{AeadInOut, Aes256GcmSiv};
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// The vectors of RFC 8452, appendix C.2, that have no plaintext.
+    #[test]
+    fn the_tags_of_the_rfc_come_out() {
+        let vectors: [([u128; 2], u128, u128); 2] = [
+            ([1 << 120, 0], 3 << 88, 0x07f5_f416_9bbf_55a8_400c_d47e_a6fd_400f),
+            (
+                [
+                    0xe660_21d5_eb8e_4f40_66d4_adb9_c335_60e4,
+                    0xf46e_44bb_3da0_015c_94f7_0887_3686_4200,
+                ],
+                0xe0ea_f528_4d88_4a0e_77d3_1646,
+                0x169f_bb2f_bf38_9a99_5f63_90af_2222_8a62,
+            ),
+        ];
+        for (key, nonce, tag) in vectors {
+            let key = FileKey(key.map(u128::to_be_bytes).concat().try_into().unwrap());
+            let mac = Mac::with_nonce(&key, (nonce << 32).swap_bytes());
+            assert_eq!(mac.tag(&[], &[]), tag.to_be_bytes());
+        }
+    }
+
+    proptest! {
+        #![proptest_config(crate::seeded::cases(256))]
+
+        #[test]
+        fn another_implementation_makes_the_same_tags(
+            key: [u8; 32],
+            salt: [u8; 8],
+            offset: u64,
+            bytes in prop::collection::vec(any::<u8>(), 0..400),
+        ) {
+            let nonce: [u8; 12] = [&salt[..], &[0; 4]].concat().try_into().unwrap();
+            let data = [&offset.to_le_bytes()[..], &3_u64.to_le_bytes(), &bytes].concat();
+            let theirs = Aes256GcmSiv::new(&key.into())
+                .encrypt_inout_detached(&nonce.into(), &data, (&mut [0_u8; 0][..]).into())
+                .unwrap();
+            let mac = Mac::new(&FileKey(key), salt);
+            prop_assert!(mac.holds(Of::Record, offset, &bytes, &theirs));
+            prop_assert!(!mac.holds(Of::Frame, offset, &bytes, &theirs));
+            prop_assert!(!mac.holds(Of::Record, offset ^ 8, &bytes, &theirs));
+            prop_assert!(!mac.holds(Of::Record, offset, &bytes, &theirs[..15]));
+        }
+    }
+}

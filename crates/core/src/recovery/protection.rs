@@ -1,0 +1,117 @@
+//! Recovery of a protected store: finds out from authentic header pages which segments may lack MACs, and checks
+//! that nothing is missing between the segments. The manifest is not authenticated, and proves nothing.
+
+use std::path::Path;
+
+use crate::error::{AtPath, Error, KeyFault, Result};
+use crate::format::manifest::{self, Manifest, PROTECTED};
+use crate::fs::{Fs, Kind, OpenMode};
+use crate::index::Part;
+use crate::integrity::{Integrity, Legacy};
+use crate::log::Shared;
+use crate::options::StoreOptions;
+use crate::segment::{Segment, SegmentHeader, file_name};
+
+/// Fails unless the options' keys fit the store. Returns the options with the legacy segments that they accept.
+/// Writes nothing.
+pub(crate) fn admit(
+    fs: &dyn Fs,
+    directory: &Path,
+    manifest: &Manifest,
+    options: &StoreOptions,
+) -> Result<StoreOptions> {
+    let Some(integrity) = &options.integrity else {
+        if manifest.incompatible & PROTECTED != 0 && !options.read_only {
+            return Err(Error::no_keys(directory));
+        }
+        return Ok(options.clone());
+    };
+    let headers =
+        listed_headers(fs, directory, manifest, Some(&integrity.with(Legacy::EVERYTHING)))?;
+    let refuse = |detail| Err(Error::key(KeyFault::Unprotected, directory, detail));
+    let legacy = match legacy_of(&headers) {
+        Some(legacy) if legacy == Legacy::NOTHING || integrity.allows_legacy => legacy,
+        None if integrity.adopts => Legacy::EVERYTHING,
+        // Values without MACs are lost, like damaged ones.
+        _ if integrity.is_of_state_log() => Legacy::NOTHING,
+        Some(_) => {
+            return refuse(
+                "the store's oldest events have no MACs: allow legacy segments, or finish protecting it with Store.protect()",
+            );
+        }
+        // No header page can be read, which is damage.
+        None if headers.is_empty() && manifest.incompatible & PROTECTED != 0 => Legacy::NOTHING,
+        None => {
+            return refuse(
+                "the store has no MACs: if it never had any, protect it with Store.protect(); otherwise somebody has removed them",
+            );
+        }
+    };
+    Ok(StoreOptions { integrity: Some(integrity.with(legacy)), ..options.clone() })
+}
+
+/// The usable headers of the segments that a manifest lists.
+pub(crate) fn listed_headers(
+    fs: &dyn Fs,
+    directory: &Path,
+    manifest: &Manifest,
+    integrity: Option<&Integrity>,
+) -> Result<Vec<SegmentHeader>> {
+    let mut headers = Vec::new();
+    for (number, generation) in &manifest.segments {
+        let path = directory.join("segments").join(file_name(*number, *generation));
+        if fs.kind(&path).at(&path)? == Some(Kind::File)
+            && let Ok(segment) = Segment::open(fs, &path, OpenMode::Read, integrity)?
+            && segment.header.belongs_to(&manifest.store_id, (*number, *generation))
+        {
+            headers.push(segment.header);
+        }
+    }
+    Ok(headers)
+}
+
+/// The segments without MACs that stand below the watermark. `None` if no segment is protected.
+fn legacy_of(headers: &[SegmentHeader]) -> Option<Legacy> {
+    let from = headers.iter().filter_map(|header| Some(header.protected?.from)).min()?;
+    let is_legacy = |(own, next): &(&SegmentHeader, &SegmentHeader)| {
+        own.protected.is_none() && (own.base_position < from || next.base_position <= from)
+    };
+    let last = headers.iter().zip(headers.iter().skip(1)).take_while(is_legacy).last();
+    Some(last.map_or(Legacy::NOTHING, |(own, _)| Legacy { last_segment: own.number, from }))
+}
+
+/// Reports damage unless the segments' numbers, positions and log indexes continue each other from the start.
+pub(super) fn check_continuity(shared: &Shared) {
+    let layout = shared.layout();
+    let mut parts = layout.parts.iter().peekable();
+    let (mut number, mut position, mut log_index) = (1, 0, Some(0));
+    for segment in &layout.segments {
+        let header = &segment.header;
+        if header.first_number != number {
+            let reason = format!("the MANIFEST does not list segment {number}");
+            return shared.report(&[manifest::damage(0, &reason)]);
+        }
+        let mut fits = header.base_position == position
+            && log_index.is_none_or(|next| next == header.base_log_index);
+        let mut totals = None;
+        while let Some(part) = parts.next_if(|part| part.segment().serial == segment.serial) {
+            fits &= part.base() == position;
+            position = position.saturating_add(part.count().into());
+            totals = match part {
+                Part::File(file) => Some(file.totals()),
+                Part::Tail(tail) => tail.totals(),
+            };
+        }
+        if !fits || position > segment.position_limit {
+            let reason = if fits {
+                "the segment has no MACs, but events above the watermark"
+            } else {
+                "the segment does not start where the one before it ends"
+            };
+            return shared.report(&[segment.damage(0, 0, reason)]);
+        }
+        number = header.number.saturating_add(1);
+        log_index =
+            totals.map(|totals| header.base_log_index.wrapping_add(totals.frames).wrapping_add(1));
+    }
+}
