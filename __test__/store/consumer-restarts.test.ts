@@ -26,7 +26,7 @@ describe('what is done is not done again because an earlier event is open', () =
 
   async function handledNext(store: Store): Promise<string[]> {
     const handled: string[] = []
-    const consumer = await store.consume('c', {}, (event) => void handled.push(at(event)))
+    await using consumer = await store.consume('c', {}, (event) => void handled.push(at(event)))
     await consumer.upTo()
     return handled
   }
