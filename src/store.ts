@@ -12,6 +12,7 @@ import { compactStore } from './features/deletion/compact.js'
 import { deleteEvents, redactEvents, undeleteEvents } from './features/deletion/delete.js'
 import { deletionReading } from './features/deletion/deletions.js'
 import { retentionOf } from './features/deletion/retention.js'
+import { erase, rewrap } from './features/encryption/erase.js'
 import { executeOn } from './features/folds/execute.js'
 import { load } from './features/folds/load.js'
 import { project } from './features/folds/projection.js'
@@ -47,6 +48,7 @@ import { subscribe } from './log/subscribe/subscription.js'
 import { connectOptions } from './open/connect-options.js'
 import { connectTo } from './open/connected.js'
 import { openMemory } from './open/embedded.js'
+import { openEncrypting } from './open/encryption.js'
 import { memoryOptions, repairOptions, storeOptions } from './open/options.js'
 import { openPath } from './open/path.js'
 import { repair } from './open/repair.js'
@@ -71,6 +73,7 @@ import type {
   Delivery,
   EntityInfo,
   EntityOrMatch,
+  Erased,
   EventsOf,
   EventType,
   Execute,
@@ -201,7 +204,11 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     path: string | URL,
     options?: StoreOptions,
   ): Promise<Store<Events>> {
-    return new Store<Events>(INTERNAL, await openPath(directoryOf(path), storeOptions(options)))
+    const directory = directoryOf(path)
+    const opening = openEncrypting(directory, storeOptions(options), Store.#find, (checked) =>
+      openPath(directory, checked),
+    )
+    return new Store<Events>(INTERNAL, await opening)
   }
 
   /**
@@ -240,7 +247,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     url: OneOrMore<string | URL>,
     options?: ConnectOptions,
   ): Promise<Store<Events>> {
-    return new Store<Events>(INTERNAL, await connectTo(connectOptions(url, options)))
+    const opening = openEncrypting(undefined, connectOptions(url, options), Store.#find, connectTo)
+    return new Store<Events>(INTERNAL, await opening)
   }
 
   /**
@@ -270,7 +278,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     options?: MemoryOptions,
   ): Promise<Store<Events>>
   static async memory<Events extends EventType>(options?: MemoryOptions): Promise<Store<Events>> {
-    return new Store<Events>(INTERNAL, await openMemory(memoryOptions(options)))
+    const opening = openEncrypting(undefined, memoryOptions(options), Store.#find, openMemory)
+    return new Store<Events>(INTERNAL, await opening)
   }
 
   /**
@@ -1058,6 +1067,40 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     return await undeleteEvents(Store.#of(this, 'undelete'), id)
   }
 
+  /**
+   * Erases subjects by destroying their data keys (crypto-shredding). Their encrypted payloads become unreadable for good, also
+   * in backups, exports and journals. The events stay, with `erased: true`. If it fails, call it again.
+   *
+   * @param subjects One subject or an array, as in the `encrypt` of events.
+   *
+   * @example
+   * ```ts
+   * import { generateKey, Store } from 'tetralog'
+   *
+   * await using vault = await Store.memory()
+   * await using store = await Store.memory({ encryption: { keys: generateKey(), vault } })
+   * const encrypt = { subject: 'customer:1' }
+   * await store.append({ entity: 'order:1', fact: 'placed', payload: { name: 'Ada' }, encrypt })
+   * await store.erase('customer:1')
+   * console.log((await store.latest('order:1'))?.payload) // undefined
+   * ```
+   * @throws {TetralogError} ERR_KEY without the option `encryption`; ERR_INVALID_ARGUMENT; what appending to the vault,
+   * deleting there and compacting it throw.
+   */
+  async erase(subjects: OneOrMore<string>): Promise<Erased> {
+    return await erase(Store.#of(this, 'erase'), subjects)
+  }
+
+  /**
+   * Wraps every data key anew with the first master key, and purges the older ones from the vault. Destroying the other master
+   * keys then makes all earlier copies of the vault useless. If it fails, call it again.
+   *
+   * @throws {TetralogError} What {@link Store.erase} throws; ERR_KEY if no master key opens a data key.
+   */
+  async rewrap(): Promise<void> {
+    return await rewrap(Store.#of(this, 'rewrap'))
+  }
+
   /** Lists the deletions and redactions that are in force, newest first. */
   deletions(): Reading<Deletion> {
     return deletionReading(Store.#of(this, 'deletions').session)
@@ -1135,6 +1178,10 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
       }
     }
     return shown('Store', fieldsOf, inspecting)
+  }
+
+  static #find(store: unknown): StoreContext | undefined {
+    return typeof store === 'object' && store !== null && #open in store ? store.#open : undefined
   }
 
   /** Returns the context of a store. Throws if a method was detached from it, as by `const { append } = store`. */

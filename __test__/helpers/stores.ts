@@ -36,11 +36,19 @@ export async function memoryStore(options?: { maxPayloadBytes?: number }): Promi
 }
 
 /** Gives a client of a store, whose `close()` closes both. The server runs in this thread, which saves starting one. */
-async function inWay(store: Store, { upcast, schemas }: StoreOptions = {}): Promise<Store> {
+async function inWay(
+  store: Store,
+  { upcast, schemas, encryption }: StoreOptions = {},
+): Promise<Store> {
   if (WAY !== 'connected') return store
   const { listen } = await import('../../src/server/listen.js')
   const server = await listen(keep(store), serveOptions({ host: '127.0.0.1', port: 0 }))
-  const client = await Store.connect(server.url, { token: server.token, upcast, schemas })
+  const client = await Store.connect(server.url, {
+    token: server.token,
+    upcast,
+    schemas,
+    encryption,
+  })
   const closeClient = client.close.bind(client)
   let closing: Promise<void> | undefined
   client.close = () => {

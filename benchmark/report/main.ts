@@ -39,6 +39,7 @@ function makeReport(): Map<string, string> {
     link: suite('link'),
     cluster: suite('cluster'),
     keep: suite('keep'),
+    trust: suite('trust'),
   }
   const details = {
     alone: comparison && aloneTable(comparison),

@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { setTimeout } from 'node:timers/promises'
+import { generateKey } from 'tetralog'
 import { Customers, check } from './customers.js'
 import type { NodeSettings } from './node.js'
 
@@ -21,6 +22,7 @@ if (address !== undefined && !/^(postgres|postgresql|nats|tls):\/\//.test(addres
 const folder = mkdtempSync(join(tmpdir(), 'shop-'))
 const outbox = join(folder, 'mails')
 const paths = [1, 2, 3].map((number) => join(folder, `node-${number}`))
+const keys = generateKey()
 const nodes: ChildProcess[] = []
 const urls: string[] = []
 let customers: Customers | undefined
@@ -32,10 +34,11 @@ function start(nth: number): Promise<void> {
     path: paths[nth] as string,
     port: firstPort === 0 ? 0 : firstPort + nth,
     outbox,
+    vault: join(folder, 'vault'),
     journal: address ?? join(folder, 'journal'),
     name: basename(folder),
   }
-  const env = { ...process.env, SHOP_NODE: JSON.stringify(settings) }
+  const env = { ...process.env, SHOP_NODE: JSON.stringify(settings), SHOP_KEYS: keys }
   const node = fork(new URL('node.js', import.meta.url), { env })
   nodes[nth] = node
   return new Promise((resolve) => {

@@ -7,7 +7,10 @@ export type ItemEvent =
 
 /** Events of an order. */
 export type OrderEvent =
-  | { fact: 'placed'; payload: { customer: string; item: string; quantity: number } }
+  | {
+      fact: 'placed'
+      payload: { customer: string; item: string; quantity: number; address?: string }
+    }
   | { fact: 'confirmed' }
   | { fact: 'rejected'; payload: { reason: string } }
   | { fact: 'shipped' }

@@ -1,15 +1,28 @@
 // The program behind `npm run shop`. It starts workers that share one port and one store, and replaces those that die.
 import cluster from 'node:cluster'
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { dirname } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { generateKey } from 'tetralog'
 
 const WORKERS = 3
 const here = (name: string): string => fileURLToPath(new URL(name, import.meta.url))
 const path = process.env.SHOP_STORE ?? here('../../../.tetralog/shop')
+const keys = process.env.SHOP_KEYS ?? masterKey(`${path}.key`)
 let isOpen = false
 let isStopping = false
 
+/** A real shop gets its master key from a key management service. This one makes a file at its first start. */
+function masterKey(file: string): string {
+  if (!existsSync(file)) {
+    mkdirSync(dirname(file), { recursive: true })
+    writeFileSync(file, generateKey(), { mode: 0o600, flush: true })
+  }
+  return readFileSync(file, 'utf8')
+}
+
 function startWorker(): void {
-  const worker = cluster.fork({ SHOP_STORE: path })
+  const worker = cluster.fork({ SHOP_STORE: path, SHOP_KEYS: keys })
   let hasListened = false
   worker.once('listening', ({ address, port }) => {
     if (!isOpen)

@@ -9,6 +9,7 @@ export interface NodeSettings {
   readonly path: string
   readonly port: number
   readonly outbox: string
+  readonly vault: string
   /** The address of PostgreSQL or NATS, or a directory. */
   readonly journal: string
   readonly name: string
@@ -28,11 +29,17 @@ process.on('SIGINT', () => {})
 const toStop = new Promise((resolve) => process.on('disconnect', resolve).on('SIGTERM', resolve))
 
 const settings = JSON.parse(process.env.SHOP_NODE as string) as NodeSettings
-const store = await Store.open<ShopEvent>(settings.path, { journal: await journalOf(settings) })
+// On several machines the vault would be a server, or a node of another journal.
+const vault = await Store.open(settings.vault, { shared: true })
+const store = await Store.open<ShopEvent>(settings.path, {
+  journal: await journalOf(settings),
+  encryption: { keys: { env: 'SHOP_KEYS' }, vault },
+})
 await mailAnswers(store, settings.outbox)
 const shop = await openShop(store, settings.port)
 if (process.connected) process.send?.(shop.port)
 
 await toStop
 await shop.close()
+await vault.close()
 if (process.connected) process.disconnect?.()

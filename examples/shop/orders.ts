@@ -6,6 +6,7 @@ export type OrderStatus = 'unknown' | 'placed' | 'confirmed' | 'rejected' | 'shi
 
 const status: Fold<OrderStatus, ShopEvent> = {
   name: 'status',
+  decrypt: false,
   initial: () => 'unknown',
   apply: (before, { fact }) => (fact === 'delivered' || fact === 'reserved' ? before : fact),
 }
@@ -17,11 +18,19 @@ export interface NewOrder {
   readonly customer: string
   readonly item: string
   readonly quantity: number
+  /** Missing if the customer collects the order, or was erased. */
+  readonly address?: string
 }
 
-/** Places an order. Its id is the command's, so a repeated command places one order. */
+/**
+ * Places an order. Its id is the command's, so a repeated command places one order.
+ *
+ * The address is encrypted with the customer's key. The other fields stay clear, so the stock is right after an erasure too. A
+ * real shop would know its customers by opaque ids.
+ */
 export async function place(store: Store<ShopEvent>, id: string, payload: NewOrder): Promise<void> {
-  await store.append({ entity: `order:${id}`, fact: 'placed', payload, id })
+  const encrypt = { subject: payload.customer, except: ['customer', 'item', 'quantity'] }
+  await store.append({ entity: `order:${id}`, fact: 'placed', payload, id, encrypt })
 }
 
 /** Ships an order, if it was confirmed. */

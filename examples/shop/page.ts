@@ -20,13 +20,14 @@ export const page = `<!doctype html>
 </form>
 <form id="order">
   <input name="customer" placeholder="customer" aria-label="customer" required>
+  <input name="address" placeholder="address" aria-label="address">
   <input name="item" placeholder="item" aria-label="item" required>
   <input name="quantity" type="number" min="1" value="1" aria-label="quantity">
   <button>Order</button>
 </form>
 <p id="message" role="status"></p>
 <table><thead><tr><th>item<th>left</thead><tbody id="items"></tbody></table>
-<table><thead><tr><th>customer<th>order<th>status<th></thead><tbody id="orders"></tbody></table>
+<table><thead><tr><th>customer<th>address<th>order<th>status<th></thead><tbody id="orders"></tbody></table>
 <script type="module">
   const at = (id) => document.getElementById(id)
 
@@ -50,12 +51,21 @@ export const page = `<!doctype html>
     return button
   }
 
+  function address({ customer, address }) {
+    if (address === undefined) return ''
+    const button = Object.assign(document.createElement('button'), { textContent: 'Erase' })
+    button.onclick = () => fetch('/customers/' + encodeURIComponent(customer), { method: 'DELETE' }).then(draw)
+    const cell = document.createElement('span')
+    cell.append(address + ' ', button)
+    return cell
+  }
+
   async function draw() {
     const { orders, items } = await (await fetch('/overview')).json()
     at('items').replaceChildren(...Object.entries(items).map(([name, left]) => row(name, left)))
     at('orders').replaceChildren(
       ...Object.entries(orders).map(([id, order]) =>
-        row(order.customer, order.quantity + ' × ' + order.item, order.status, shipment(id, order)),
+        row(order.customer, address(order), order.quantity + ' × ' + order.item, order.status, shipment(id, order)),
       ),
     )
   }

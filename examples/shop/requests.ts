@@ -62,6 +62,9 @@ async function route(shop: Parts, request: IncomingMessage, response: ServerResp
       await deliver(store, name, countOf(quantity), commandOf(request))
       return send(response, 200, { item: name })
     }
+    case 'DELETE customers':
+      await store.erase(name)
+      return send(response, 200, { customer: name })
     default:
       return send(response, 404, { error: 'There is nothing here.' })
   }
@@ -108,11 +111,12 @@ function commandOf(request: IncomingMessage): string {
 }
 
 function newOrder(body: unknown): NewOrder {
-  const { customer, item, quantity } = (body ?? {}) as Record<string, unknown>
+  const { customer, item, quantity, address = '' } = (body ?? {}) as Record<string, unknown>
   if (typeof customer !== 'string' || typeof item !== 'string' || !customer || !item) {
     throw new BadRequest('An order needs a customer and an item.')
   }
-  return { customer, item, quantity: countOf(quantity) }
+  if (typeof address !== 'string') throw new BadRequest('The address must be a text.')
+  return { customer, item, quantity: countOf(quantity), ...(address && { address }) }
 }
 
 function countOf(value: unknown): number {
@@ -124,8 +128,10 @@ function statusOf(error: unknown): number {
   if (error instanceof BadRequest || error instanceof SyntaxError || error instanceof URIError)
     return 400
   if (error instanceof Refused) return 409
-  if (error instanceof TetralogError && error.code === 'ERR_INVALID_ARGUMENT') return 400
-  return error instanceof TetralogError && error.retryable ? 503 : 500
+  if (!(error instanceof TetralogError)) return 500
+  if (error.code === 'ERR_INVALID_ARGUMENT' || error.code === 'ERR_LIMIT_EXCEEDED') return 400
+  if (error.code === 'ERR_KEY' && error.reason === 'erased') return 409
+  return error.retryable ? 503 : 500
 }
 
 function send(response: ServerResponse, status: number, body: unknown): void {

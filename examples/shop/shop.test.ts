@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
@@ -73,6 +73,12 @@ async function answered(count: number): Promise<Overview> {
   }
 }
 
+const filesWith = (path: string, text: string): string[] =>
+  readdirSync(path, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile())
+    .map((entry) => join(entry.parentPath, entry.name))
+    .filter((file) => readFileSync(file).includes(text))
+
 const apples = (quantity: number) => ({ customer: 'ada', item: 'apple', quantity })
 
 test('orders are confirmed while the stock lasts, and a repeated request changes nothing', async () => {
@@ -103,6 +109,32 @@ test('orders are confirmed while the stock lasts, and a repeated request changes
   expect((await post(`/orders/${confirmed}/shipment`)).status).toBe(409)
   expect((await post(`/orders/${rejected}/shipment`)).status).toBe(409)
   expect((await post('/orders', { customer: 'ada' })).status).toBe(400)
+})
+
+test('an address is in no file, and every worker forgets it when its customer is erased', async () => {
+  await started(3)
+  await post('/items/apple/deliveries', { quantity: 5 })
+  await post('/orders', { ...apples(1), address: '12 Harbour Lane' })
+  await post('/orders', { ...apples(1), customer: 'bob', address: '7 Mill Road' })
+  const addresses = async () =>
+    Object.values((await answered(2)).orders).map(
+      (order) => (order as { address?: string }).address,
+    )
+  expect(await addresses()).toEqual(['12 Harbour Lane', '7 Mill Road'])
+
+  expect((await fetch(`${shop.url}/customers/ada`, { method: 'DELETE' })).status).toBe(200)
+  // Requests at the same time take connections of their own, which go to the workers in turn.
+  await vi.waitFor(async () => {
+    const all = await Promise.all(Array.from({ length: 9 }, addresses))
+    expect(all).toEqual(all.map(() => [undefined, '7 Mill Road']))
+  }, LONG_MS)
+  expect((await answered(2)).items).toEqual({ apple: 3 })
+  expect((await post('/orders', apples(1))).status).toBe(409)
+
+  shop.process.kill('SIGTERM')
+  await once(shop.process, 'close')
+  expect(filesWith(folder, 'Mill Road')).toEqual([])
+  expect(filesWith(folder, 'apple')).not.toEqual([])
 })
 
 test('a browser that connects again gets each event once', async () => {

@@ -5,6 +5,7 @@ import type { ShopEvent } from './events.js'
 /** The number of an item that nobody has ordered. */
 const free: Fold<number, ShopEvent> = {
   name: 'free',
+  decrypt: false,
   initial: () => 0,
   apply: (count, event) => {
     if (event.fact === 'delivered') return count + event.payload.quantity

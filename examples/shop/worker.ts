@@ -7,8 +7,12 @@ import { openShop } from './service.js'
 // ^C reaches the workers too, before the SIGTERM of main.ts.
 const toStop = new Promise((resolve) => process.on('SIGINT', resolve).on('SIGTERM', resolve))
 const path = process.env.SHOP_STORE as string
-const store = await Store.open<ShopEvent>(path, { shared: true, lockTimeoutMs: 30_000 })
+const sharing = { shared: true, lockTimeoutMs: 30_000 }
+const vault = await Store.open(`${path}-vault`, sharing)
+const encryption = { keys: { env: 'SHOP_KEYS' }, vault }
+const store = await Store.open<ShopEvent>(path, { ...sharing, encryption })
 const shop = await openShop(store, Number(process.env.PORT ?? 3000))
 await toStop
 await shop.close()
+await vault.close()
 cluster.worker?.disconnect()

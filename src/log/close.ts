@@ -51,6 +51,7 @@ async function closeContext(open: StoreContext): Promise<void> {
     // Every pending append has its outcome by now or gets it, in a poisoned store too.
     await queue.drained()
     queue.detach()
+    session.keys?.close()
   }
 }
 

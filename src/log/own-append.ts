@@ -11,7 +11,7 @@ export async function appendHere(
 ): Promise<void> {
   // Submissions are usually those of other processes, and keep this one alive no more than a socket does.
   const alive = new KeepAlive()
-  const appending = submissions.append(queue.pack(events, {}))
+  const appending = submissions.append(await queue.pack(events, {}))
   alive.set(true)
   const outcomes = new Outcomes(await appending.finally(() => alive.set(false)))
   if (outcomes.failed) throw outcomes.error()

@@ -1,4 +1,5 @@
 // A cache of the most recent states. It spares hot entities a lookup in the state log, and most of their events.
+import type { DataKey } from './codec/envelope.js'
 import type { CopiedState, StateKey } from './state/saved-states.js'
 
 const MAX_STATES = 256
@@ -10,6 +11,8 @@ export interface RecentState extends CopiedState {
   readonly unsaved: number
   /** Number of times that retention rules had hidden events. A state that was saved since may have more of them. */
   readonly expiries: number
+  /** The data keys of its events. */
+  readonly keys: readonly DataKey[] | undefined
 }
 
 export class RecentStates {

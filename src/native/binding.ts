@@ -372,6 +372,10 @@ interface Tools {
   lendSlab(): Uint8Array
   /** Derives the ids of the events of an append from its idempotency key, 16 bytes each. */
   deriveIds(idempotencyKey: Uint8Array, count: number): Uint8Array
+  /** Encrypts in place, as crates/node/src/cipher.rs describes. */
+  encrypt(bytes: Uint8Array, from: number, to: number, work: Uint8Array, end: number): void
+  /** Decrypts into `work`, and returns whether the text is authentic. */
+  decrypt(bytes: Uint8Array, from: number, to: number, work: Uint8Array, end: number): boolean
   /** Returns the version of the addon, which is that of the package. */
   version(): string
   /** Whether nobody reads the standard output any more. */
@@ -405,6 +409,8 @@ export const {
   linkOf,
   lendSlab,
   deriveIds,
+  encrypt,
+  decrypt,
   version,
   outputIsClosed,
 } = native as unknown as Tools

@@ -9,7 +9,7 @@ import type { ConnectOptions } from '../types/index.js'
 import { type EngineOptions, settings } from './options.js'
 
 export interface CheckedConnectOptions
-  extends Pick<EngineOptions, 'upcast' | 'schemas'>,
+  extends Pick<EngineOptions, 'upcast' | 'schemas' | 'encryption'>,
     Servers,
     Pick<ConnectOptions, 'onConnectionChange'> {
   readonly signal: AbortSignal | undefined
@@ -34,6 +34,7 @@ const KEYS = [
   'signal',
   'upcast',
   'schemas',
+  'encryption',
 ] as const
 
 const optionalTimeout = (value: unknown, argument: string): number | undefined =>
@@ -54,9 +55,9 @@ export function connectOptions(address: unknown, options: unknown): CheckedConne
       `must be a function, not ${describe(onConnectionChange)}`,
     )
   }
-  const { upcast, schemas } = settings(own)
+  const { upcast, schemas, encryption } = settings(own)
   return {
-    ...{ urls, upcast, schemas, signal: optionalSignal(signal) },
+    ...{ urls, upcast, schemas, encryption, signal: optionalSignal(signal) },
     ...checkedCredentials({ token: isAsked ? undefined : token, ca }, 'options'),
     ...(isAsked && { token: token as () => string }),
     timeoutMs: optionalTimeout(timeoutMs, 'options.timeoutMs'),

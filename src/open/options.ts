@@ -27,9 +27,17 @@ const MAX_INTEGER = Number.MAX_SAFE_INTEGER
 export interface EngineOptions extends NativeOptions {
   readonly upcast: Upcast | undefined
   readonly schemas: PayloadSchemas | undefined
+  /** Not checked yet: `openEncrypting` takes it out. */
+  readonly encryption?: unknown
 }
 
-const MEMORY_KEYS = ['maxPayloadBytes', 'segmentMaxBytes', 'upcast', 'schemas'] as const
+const MEMORY_KEYS = [
+  'maxPayloadBytes',
+  'segmentMaxBytes',
+  'upcast',
+  'schemas',
+  'encryption',
+] as const
 const STORE_KEYS = [
   ...MEMORY_KEYS,
   'durability',
@@ -110,6 +118,7 @@ export function settings(fields: Fields<(typeof STORE_KEYS)[number]>): EngineOpt
     networkFileSystem: boolean(networkFileSystem, 'options.networkFileSystem'),
     upcast: optionalFunction<Upcast>(upcast, 'options.upcast'),
     schemas: schemas === undefined ? undefined : new PayloadSchemas(schemas),
+    ...(fields.encryption !== undefined && { encryption: fields.encryption }),
   }
 }
 

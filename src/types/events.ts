@@ -1,4 +1,5 @@
 // New and stored events.
+import type { Encrypt } from './keys.js'
 
 export type OneOrMore<T> = T | readonly T[]
 export type Bytes = Uint8Array<ArrayBuffer>
@@ -56,6 +57,8 @@ export interface Envelope {
   readonly contentType?: string | undefined
   /** The version that the entity must have before this event. Earlier events of the batch count. */
   readonly expect?: ExpectedVersion | undefined
+  /** Encrypts the payload with the data key of a subject, which `erase()` destroys. Needs the store's option `encryption`. */
+  readonly encrypt?: Encrypt | undefined
 }
 
 /**
@@ -105,16 +108,20 @@ export interface EventView<F extends string, P, M> {
   readonly recordedAtUs: number
   /**
    * The payload as it was appended. By content type it is a JSON value, a string or bytes; `undefined` if it was left
-   * out. It is decoded when it is first read.
+   * out. It is decoded, and decrypted, when it is first read.
    *
    * @throws {TetralogError} ERR_PAYLOAD_DECODE if the stored bytes do not fit the content type; ERR_UPCAST if the store's
-   * `upcast` fails.
+   * `upcast` fails; ERR_KEY if it is encrypted, and the store has no key for it.
    */
   readonly payload: P
   /** The metadata as it was appended: a JSON value, bytes or `undefined`. */
   readonly metadata: M
   /** Whether payload and metadata, or some of their fields, were removed by `redact()`. */
   readonly redacted: boolean
+  /** The subject whose data key has encrypted the payload; `undefined` if it is not encrypted. */
+  readonly subject: string | undefined
+  /** Whether its subject was erased. `payload` is then `undefined`, or has only the fields that were left clear. */
+  readonly erased: boolean
   /** Returns a copy of the stored bytes of the payload, for any content type. Never fails. */
   bytes(): Bytes
   /**

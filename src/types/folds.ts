@@ -46,6 +46,11 @@ export interface Fold<S, E extends EventType = EventType> {
   readonly upgrade?: ((state: unknown, revision: number) => S | undefined) | undefined
   /** Number of events after which the next snapshot is taken. Default: 200. */
   readonly snapshotEvery?: number | undefined
+  /**
+   * With `false`, encrypted events look erased to `apply`, which gets only their clear fields. The state then outlives erasures,
+   * and retention rules can rely on it. Default: `true`.
+   */
+  readonly decrypt?: boolean | undefined
 }
 
 /** A fold that names its facts inline, so that `apply` gets events of these alone. */

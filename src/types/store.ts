@@ -3,6 +3,7 @@
 import type { Durability } from './appends.js'
 import type { ClusterStats, Journal, NodeLink } from './cluster.js'
 import type { RecordedEvent } from './events.js'
+import type { EncryptionOptions } from './keys.js'
 import type { Schemas } from './schemas.js'
 
 /**
@@ -24,6 +25,8 @@ export interface MemoryOptions {
    * Facts without a schema are rejected. Reads are not validated.
    */
   readonly schemas?: Schemas | undefined
+  /** Lets events be encrypted with `encrypt`, decrypts their payloads, and enables `erase()`. */
+  readonly encryption?: EncryptionOptions | undefined
   /** A fake clock from `manualTime()`, which only the test advances. Default: the system clock. */
   readonly time?: ManualTime | undefined
 }
@@ -105,7 +108,7 @@ export interface Connection {
   readonly problem: string | undefined
 }
 
-export interface ConnectOptions extends Pick<MemoryOptions, 'upcast' | 'schemas'> {
+export interface ConnectOptions extends Pick<MemoryOptions, 'upcast' | 'schemas' | 'encryption'> {
   /**
    * The access token, which grants a permission on the server. On the server's own machine, reading and appending may need
    * none. A function is called for each connection, so it can return a renewed token.

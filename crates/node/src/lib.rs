@@ -7,6 +7,7 @@ mod allocator;
 mod argument;
 pub mod attach;
 pub mod buffers;
+pub mod cipher;
 mod cluster;
 mod compact;
 mod convert;

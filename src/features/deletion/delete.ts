@@ -90,14 +90,17 @@ async function hide(
   }
   const filters =
     entity === undefined ? matchFilters(subject, 'match') : [{ entity: [{ exact: entity }] }]
-  const append = queue.pack(
+  const packing = queue.pack(
     fields.append ?? [],
     entity === undefined || expect === undefined ? {} : { expect: { [entity]: expect } },
   )
+  // It is awaited when the call has its turn.
+  Promise.resolve(packing).catch(() => {})
   signal?.throwIfAborted()
   // The position is fixed before the call is sent, so neither a retry nor a late original hides later events.
   const positionOf = async (slot: Slot): Promise<number> => upTo ?? slot.position()
-  const remove = (asOf: number | undefined): Promise<Deleted> => {
+  const remove = async (asOf: number | undefined): Promise<Deleted> => {
+    const append = await packing
     const window = asOf === undefined ? {} : { asOf }
     const spec =
       entity === undefined

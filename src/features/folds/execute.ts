@@ -71,7 +71,7 @@ async function execute<S, E extends EventType>(
 ): Promise<Executed<S> | ExecutedOver<S>> {
   const within = presentDecision()
   const checked = checkFold(fold)
-  const input = inputOf<E>(open, over, checked.facts, 'execute')
+  const input = inputOf<E>(open, over, checked, 'execute')
   checkFunction(decide, 'decide')
   const entity = input instanceof EntityInput ? input.entity : undefined
   const given = executeOptions(options, entity, idempotencyKeyOf)

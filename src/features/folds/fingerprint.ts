@@ -21,7 +21,12 @@ export function fingerprintOf<S, E extends EventType>(
   const text = `${fold.initial}\n${fold.apply}`
   const number = texts.get(text) ?? texts.size
   if (number < MAX_TEXTS) texts.set(text, number)
-  maker = { shape: shapeOf(fold.initial()), hasUpcast, functions: `${here}/${number}` }
+  maker = {
+    shape: shapeOf(fold.initial()),
+    hasUpcast,
+    functions: `${here}/${number}`,
+    ...(fold.decrypt === false && { decrypt: false }),
+  }
   known.set(fold, maker)
   return maker
 }
@@ -35,6 +40,7 @@ export function doubtAbout(saved: SavedHead['madeBy'], own: FoldFingerprint): st
     return OTHER_FUNCTIONS
   }
   if (saved.shape !== own.shape) return 'initial() returned a state with other members then'
+  if (saved.decrypt === false && own.decrypt !== false) return 'it was made with decrypt: false'
   if (saved.hasUpcast !== own.hasUpcast) {
     return `it was made ${saved.hasUpcast ? 'with' : 'without'} the option upcast of the store`
   }

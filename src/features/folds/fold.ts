@@ -1,13 +1,14 @@
 // Validates and applies folds.
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
-import { integer } from '../../base/validate/options.js'
+import { boolean, integer } from '../../base/validate/options.js'
 import { wellFormed } from '../../base/validate/text.js'
 import { checkFacts } from '../../log/read/filter.js'
 import type { Cursor } from '../../log/read/reading.js'
 import { applyAll } from '../../log/read/reduce.js'
 import type { EventType, Fold, RecordedEvent } from '../../types/index.js'
 import { copied } from './copying.js'
+import { type StateKeys, withKeysOf } from './encrypted-states.js'
 
 const MAX = Number.MAX_SAFE_INTEGER
 
@@ -20,7 +21,7 @@ export function checkFold<S, E extends EventType>(fold: Fold<S, E>): Fold<S, E> 
       `must be an object like { initial, apply }, not ${describe(fold)}`,
     )
   }
-  const { initial, apply, facts, name, revision, upgrade, snapshotEvery } = fold
+  const { initial, apply, facts, name, revision, upgrade, snapshotEvery, decrypt } = fold
   checkFunction(initial, 'fold.initial')
   checkFunction(apply, 'fold.apply')
   if (facts !== undefined) checkFactsOf(facts)
@@ -28,6 +29,7 @@ export function checkFold<S, E extends EventType>(fold: Fold<S, E>): Fold<S, E> 
   if (name !== undefined) checkName(name)
   if (revision !== undefined) integer(revision, 'fold.revision', 0, MAX)
   if (snapshotEvery !== undefined) integer(snapshotEvery, 'fold.snapshotEvery', 1, MAX)
+  if (decrypt !== undefined) boolean(decrypt, 'fold.decrypt')
   if (name !== undefined && !surviving.has(fold)) checkInitial(fold)
   return fold
 }
@@ -76,24 +78,27 @@ export interface Applied<S, E extends EventType> {
   readonly state: S
   readonly count: number
   readonly last: RecordedEvent<E> | undefined
+  readonly keys: StateKeys
 }
 
-/** Applies all events that a cursor gives. */
+/** Applies all events that a cursor gives. With `decrypts`, their data keys are added to those of the state. */
 export async function applyRead<S, E extends EventType>(
   fold: Fold<S, E>,
-  initial: S,
+  before: { readonly state: S; readonly keys?: StateKeys },
   cursor: Cursor<RecordedEvent<E>>,
+  decrypts: boolean,
 ): Promise<Applied<S, E>> {
-  let state = initial
+  let { state, keys } = before
   let count = 0
   let last: RecordedEvent<E> | undefined
   try {
     for (let events = await cursor.pull(); events !== undefined; events = await cursor.pull()) {
+      if (decrypts) keys = withKeysOf(events, keys)
       state = applyEvents(fold, state, events)
       count += events.length
       last = events.at(-1)
     }
-    return { state, count, last }
+    return { state, count, last, keys }
   } finally {
     cursor.cancel()
   }

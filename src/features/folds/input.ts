@@ -13,9 +13,19 @@ import { querySpec, streamSpec } from '../../log/read/spec.js'
 import type { Window } from '../../log/read/window.js'
 import { keyOfEntity, keyOfFilters, type StateKey } from '../../log/state/saved-states.js'
 import { followedFilters } from '../../log/subscribe/options.js'
-import type { AppendCondition, AppendOptions, EventType, RecordedEvent } from '../../types/index.js'
+import type {
+  AppendCondition,
+  AppendOptions,
+  EventType,
+  Fold,
+  RecordedEvent,
+} from '../../types/index.js'
 import { lossAmong, newestExpired, newestNeeded } from '../snapshots/expired.js'
 import { REFUSE_LOST_STATE } from './calls.js'
+import type { StateKeys } from './encrypted-states.js'
+
+/** What a fold says about the events that it gets. */
+type Needs = Pick<Fold<unknown>, 'facts' | 'decrypt'>
 
 /** Where a read of events ends, and what stops it. */
 export type Bounds = Pick<Window, 'asOf' | 'limit' | 'signal'>
@@ -24,6 +34,7 @@ export type Bounds = Pick<Window, 'asOf' | 'limit' | 'signal'>
 export interface StateAtOffset<S> {
   readonly state: S
   readonly offset: number
+  readonly keys?: StateKeys
 }
 
 /** The offset that a read has reached, and the position of the newest event up to there. */
@@ -37,6 +48,8 @@ export interface FoldInput<E extends EventType> {
   readonly key: string
   /** The facts that the state is about, if these are not all. */
   readonly facts: readonly string[] | undefined
+  /** Whether its events may come with plaintext. */
+  readonly decrypts: boolean
   /** Reads the events after an offset. -1 is the offset before all events. */
   read(offset: number, bounds: Bounds): Cursor<RecordedEvent<E>> | Promise<Cursor<RecordedEvent<E>>>
   /** Returns the offset after a read that has ended. */
@@ -65,9 +78,13 @@ export interface FoldInput<E extends EventType> {
 export class EntityInput<E extends EventType> implements FoldInput<E> {
   readonly entity: string
   readonly facts: readonly string[] | undefined
+  readonly decrypts: boolean
+  readonly #decrypt: boolean | undefined
   readonly #open: StoreContext
 
-  constructor(open: StoreContext, entity: string, facts: readonly string[] | undefined) {
+  constructor(open: StoreContext, entity: string, { facts, decrypt }: Needs) {
+    this.decrypts = open.session.keys !== undefined && decrypt !== false
+    this.#decrypt = decrypt
     this.#open = open
     this.entity = entity
     this.facts = facts
@@ -85,7 +102,7 @@ export class EntityInput<E extends EventType> implements FoldInput<E> {
     if (facts === undefined) return this.#stream({ ...bounds, after: version })
     return this.#startAfter(version, bounds).then((from) => {
       const filters = [{ entity: [{ exact: this.entity }], fact: facts }]
-      return readMatching(this.#open, filters, { ...bounds, from })
+      return readMatching(this.#open, filters, { ...bounds, from, decrypt: this.#decrypt })
     })
   }
 
@@ -134,7 +151,8 @@ export class EntityInput<E extends EventType> implements FoldInput<E> {
 
   #stream(window: Window): Cursor<RecordedEvent<E>> {
     const spec = (limit: number | undefined) => streamSpec(this.entity, window, limit)
-    return new Cursor(eventRequest<E>(this.#open.session, window, spec))
+    const request = this.#decrypt === false ? { ...window, decrypt: false } : window
+    return new Cursor(eventRequest<E>(this.#open.session, request, spec))
   }
 
   /** Returns the position of the first event after a version. */
@@ -164,13 +182,13 @@ export class MatchInput<E extends EventType> implements FoldInput<E> {
   /** The filters of the events that the state is made of. */
   readonly filters: readonly CheckedFilter[]
   readonly #given: readonly CheckedFilter[]
+  readonly decrypts: boolean
+  readonly #decrypt: boolean | undefined
   readonly #open: StoreContext
 
-  constructor(
-    open: StoreContext,
-    filters: readonly CheckedFilter[],
-    facts: readonly string[] | undefined,
-  ) {
+  constructor(open: StoreContext, filters: readonly CheckedFilter[], { facts, decrypt }: Needs) {
+    this.decrypts = open.session.keys !== undefined && decrypt !== false
+    this.#decrypt = decrypt
     this.#open = open
     this.#given = filters
     this.facts = facts
@@ -183,7 +201,11 @@ export class MatchInput<E extends EventType> implements FoldInput<E> {
   }
 
   read(position: number, bounds: Bounds): Cursor<RecordedEvent<E>> {
-    return readMatching(this.#open, this.filters, { ...bounds, after: position })
+    return readMatching(this.#open, this.filters, {
+      ...bounds,
+      after: position,
+      decrypt: this.#decrypt,
+    })
   }
 
   offsetAfter(_: number, cursor: Cursor<RecordedEvent<E>>): ReadOffset {
@@ -247,13 +269,13 @@ function withFacts(filter: CheckedFilter, facts: readonly string[]): CheckedFilt
 export function inputOf<E extends EventType>(
   open: StoreContext,
   over: unknown,
-  facts: readonly string[] | undefined,
+  needs: Needs,
   call: 'load' | 'execute',
 ): EntityInput<E> | MatchInput<E> {
   open.session.refuseIfClosed()
-  if (typeof over === 'string') return new EntityInput(open, entityName(over, call), facts)
+  if (typeof over === 'string') return new EntityInput(open, entityName(over, call), needs)
   if (typeof over === 'object' && over !== null) {
-    return new MatchInput(open, followedFilters(over, 'over'), facts)
+    return new MatchInput(open, followedFilters(over, 'over'), needs)
   }
   throw invalidArgument(
     'over',

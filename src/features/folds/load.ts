@@ -15,7 +15,7 @@ export async function load<S, E extends EventType>(
   options: unknown,
 ): Promise<Loaded<S> | LoadedOver<S>> {
   const checked = checkFold(fold)
-  const input = inputOf<E>(open, over, checked.facts, 'load')
+  const input = inputOf<E>(open, over, checked, 'load')
   const { partial, ...bounds } = loadOptions(options)
   const { state, offset } = await loadState(open, checked, input, bounds, partial)
   if (input instanceof EntityInput) return { state, version: offset }
@@ -59,16 +59,17 @@ export async function loadState<S, E extends EventType>(
 export async function goOn<S, E extends EventType>(
   fold: Fold<S, E>,
   input: FoldInput<E>,
-  { state, offset }: StateAtOffset<S>,
+  before: StateAtOffset<S>,
   bounds: Bounds,
 ): Promise<FoldedState<S>> {
+  const { offset } = before
   const reading = input.read(offset, bounds)
   // Awaiting what is there already would take time in each call.
   const cursor = isThenable(reading) ? await reading : reading
-  const { last, state: next, count } = await applyRead(fold, state, cursor)
+  const { last, state, count, keys } = await applyRead(fold, before, cursor, input.decrypts)
   const after = input.offsetAfter(offset, cursor, last)
   const reached = isThenable(after) ? await after : after
-  return { state: next, count, offset: reached.offset, position: reached.position }
+  return { state, count, keys, offset: reached.offset, position: reached.position }
 }
 
 function loadOptions(options: unknown): Bounds & { readonly partial: boolean } {

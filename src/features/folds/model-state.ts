@@ -9,16 +9,26 @@ import { now } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
 import type { OwnModel, StoreContext } from '../../log/context.js'
 import { refuseInvalid } from '../../log/read/query.js'
-import type { CopiedState, StateKey } from '../../log/state/saved-states.js'
+import { querySpec } from '../../log/read/spec.js'
+import { type CopiedState, encryptedKeyOf, type StateKey } from '../../log/state/saved-states.js'
 import type { EventType, Fold } from '../../types/index.js'
 import { lossAmong } from '../snapshots/expired.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import { BEGIN_MODEL, REFUSE_LOST_STATE, RUN_MODEL, SAVE_MODEL, TOUCH_MODEL } from './calls.js'
+import { encryptState, hasErased } from './encrypted-states.js'
 import { fingerprintOf, OTHER_FUNCTIONS } from './fingerprint.js'
 import type { MatchInput, StateAtOffset } from './input.js'
 import { loadState } from './load.js'
 import type { ModelReply, ModelRequest } from './running-model.js'
-import { copyState, isDue, newestSnapshot, warnOfDoubt, warnUnsaved } from './snapshots.js'
+import {
+  copyState,
+  EVERY_EVENTS,
+  isDue,
+  newer,
+  snapshotOf,
+  warnOfDoubt,
+  warnUnsaved,
+} from './snapshots.js'
 import { DAY_MS } from './state-records.js'
 
 /** The shortest time between two saved states, unless a retention rule needs one. */
@@ -27,6 +37,8 @@ const SAVE_MS = 60_000
 const REST = 100
 /** The largest state that is saved. */
 const MAX_BYTES = 512 << 20
+const HAS_PLAINTEXT =
+  'its state has decrypted payloads, and one erasure would destroy it: give its fold decrypt: false'
 
 /** The projection whose state it is. */
 export interface ProjectionProgress<S> {
@@ -115,6 +127,23 @@ export class ModelState<S, E extends EventType> implements OwnModel {
     if (isTime && isDue(this.#fold, this.#unsaved)) await this.#save(false).catch(() => {})
   }
 
+  /** Makes the state up to a position again, without what was erased. */
+  async remake(position: number, partial: boolean): Promise<StateAtOffset<S>> {
+    const { native } = this.#open.session
+    const { deletionEpoch } = native
+    const state = await this.#load(this.#open, this.#fold, this.#input, { asOf: position }, partial)
+    const events = querySpec(this.filters, { asOf: position }, undefined)
+    if (this.key === undefined && native.hasExpired && (await native.mayHaveExpired(events))) {
+      warn(
+        'TETRALOG_READ_MODEL_PARTIAL',
+        'A read model without a name was made again after an erasure, and lacks events that retention rules have hidden: give its fold a name, or decrypt: false.',
+      )
+    }
+    this.#deletionEpoch = deletionEpoch
+    this.#unsaved += this.#fold.snapshotEvery ?? EVERY_EVENTS
+    return state
+  }
+
   /** Saves the last state, unless it is broken. `error` is what has broken it. */
   async end(error?: unknown): Promise<void> {
     if (error === undefined) await this.#save(false).catch(() => {})
@@ -137,6 +166,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
     if (!this.#hasBegun) return ''
     await this.#projection.reach(request.position)
     if (this.key === undefined || request.to === 'reach') return undefined
+    if (this.#projection.present().keys !== undefined) return HAS_PLAINTEXT
     if (now() < this.#restsUntil) return ''
     await this.#save(true)
     return undefined
@@ -164,8 +194,12 @@ export class ModelState<S, E extends EventType> implements OwnModel {
     let snapshot: StateAtOffset<S> | undefined
     do {
       this.#isOvertaken = false
-      snapshot = await newestSnapshot(this.#open, this.#fold, this.#input, {})
-      const after = snapshot?.offset ?? -1
+      const read = (kind: 'plain' | 'encrypted') =>
+        snapshotOf(this.#open, this.#fold, this.#input, {}, kind)
+      const plain = await read('plain')
+      snapshot = this.#input.decrypts ? newer([plain, await read('encrypted')]) : plain
+      // Retention rules must not rely on a state that an erasure destroys.
+      const after = plain?.offset ?? -1
       const loss = partial
         ? undefined
         : await lossAmong(this.#open.session, this.filters, { after })
@@ -248,11 +282,15 @@ export class ModelState<S, E extends EventType> implements OwnModel {
   }
 
   /** Copies a state, and returns a function that saves the copy. */
-  #copy(key: StateKey, current: StateAtOffset<S>, deletionEpoch: number): () => Promise<void> {
+  #copy(plainKey: StateKey, current: StateAtOffset<S>, deletionEpoch: number): () => Promise<void> {
+    const { keys } = current
+    if (hasErased(keys)) return async () => {}
+    const key = keys ? encryptedKeyOf(plainKey) : plainKey
     const startedAt = now()
     let copy: CopiedState
     try {
       copy = copyState(this.#open, this.#fold, this.#input, current, deletionEpoch)
+      if (keys !== undefined) copy = encryptState(key, copy, keys)
       if (copy.state.length > MAX_BYTES) throw new Error('one has more than 512 MiB')
     } catch (error) {
       warnUnsaved(this.fold, error as Error)

@@ -17,6 +17,7 @@ import { readHead } from '../../log/read/single-events.js'
 import { type FollowedBatch, Follower } from '../../log/subscribe/follower.js'
 import { followedFilters } from '../../log/subscribe/options.js'
 import type { EventType, Fold, Projection, ProjectOptions } from '../../types/index.js'
+import { hasErased, type StateKeys, withKeysOf } from './encrypted-states.js'
 import { applyEvents, checkFold } from './fold.js'
 import { MatchInput, type StateAtOffset } from './input.js'
 import { ModelState } from './model-state.js'
@@ -48,7 +49,7 @@ export function project<S, E extends EventType>(
   const signal = optionalSignal(given.signal)
   const partial = boolean(given.partial ?? false, 'options.partial')
   open.session.refuseIfClosed()
-  const input = new MatchInput<E>(open, filters, checked.facts)
+  const input = new MatchInput<E>(open, filters, checked)
   return new FoldProjection(open, checked, input, { signal, partial, onProgress })
 }
 
@@ -60,6 +61,9 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
   readonly #saved: ModelState<S, E>
   #follower: Follower<E> | undefined
   #state: S
+  #keys: StateKeys
+  /** Set while the state is made again after an erasure. No events are applied meanwhile. */
+  #remaking: Promise<void> | undefined
   #position = -1
   /** False while events are applied, and for ever if that has failed: the state may contain a part of an event. */
   #isWhole = true
@@ -118,6 +122,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
 
   /** Waits for a position, and keeps the process alive for that if it `isAsked` for. */
   async #reach(upTo: number, isAsked: boolean): Promise<S> {
+    while (this.#remaking !== undefined) await this.#remaking
     if (this.#position >= upTo) return this.state
     if (this.#end !== undefined) throw withCallerStack(this.#end.error(), this.upTo)
     return await new Promise<S>((resolve) => {
@@ -129,7 +134,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
 
   #present(): StateAtOffset<S> {
     if (!this.#isWhole) throw new Error('apply() has failed')
-    return { state: this.#state, offset: this.#position }
+    return { state: this.#state, offset: this.#position, keys: this.#keys }
   }
 
   async close(): Promise<void> {
@@ -166,21 +171,44 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
     if (end.isFailure) throw end.error()
   }
 
-  async #follow({ signal, onProgress }: ProjectOptions): Promise<End> {
+  async #follow({ signal, onProgress, partial = false }: ProjectOptions): Promise<End> {
     const { session } = this.#open
+    const stopListening = session.keys?.onErased((key) => {
+      if (this.#keys?.has(key)) this.#remakeSoon(partial)
+    })
     try {
       const follower = await this.#begin(signal)
+      if (hasErased(this.#keys)) this.#remakeSoon(partial)
       const progress = onProgress && new CatchingUp(await readHead(session), onProgress)
       for (let batch = await follower.next(); batch !== undefined; batch = await follower.next()) {
+        while (this.#remaking !== undefined) await this.#remaking
         this.#take(batch)
         progress?.tell(batch.events.length, batch.upTo)
         await this.#saved.add(batch.events.length)
       }
+      await this.#remaking
       const isStoreClosed = session.closed || this.#open.shutdown.isClosing
       return { error: isStoreClosed ? closed : projectionClosed, isFailure: false }
     } catch (error) {
       return { error: () => error, isFailure: !this.#isWhole || signal?.aborted !== true }
+    } finally {
+      stopListening?.()
     }
+  }
+
+  /** Replaces a state that has payloads of an erased subject. If that fails, the projection does. */
+  #remakeSoon(partial: boolean): void {
+    const remake = async (): Promise<void> => {
+      do {
+        const { state, keys } = await this.#saved.remake(this.#position, partial)
+        this.#state = state
+        this.#keys = keys
+      } while (hasErased(this.#keys) && !this.#isClosed)
+      this.#remaking = undefined
+    }
+    if (this.#remaking !== undefined) return
+    this.#remaking = remake()
+    this.#remaking.catch(() => this.#follower?.close())
   }
 
   /** Takes the saved state, if there is one, and follows the log from there. */
@@ -189,9 +217,11 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
     if (saved !== undefined) {
       this.#state = saved.state
       this.#position = saved.offset
+      this.#keys = saved.keys
     }
     const { session } = this.#open
-    const follower = new Follower<E>(session, this.#input.filters, this.#position, signal)
+    const { decrypt } = this.#fold
+    const follower = new Follower<E>(session, this.#input.filters, this.#position, signal, decrypt)
     this.#follower = follower
     if (this.#isClosed) follower.close()
     // Only those who wait for a state keep the process alive.
@@ -202,6 +232,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
 
   #take({ events, upTo, live }: FollowedBatch<E>): void {
     this.#isWhole = false
+    if (this.#input.decrypts) this.#keys = withKeysOf(events, this.#keys)
     this.#state = this.#apply(this.#fold, this.#state, events)
     this.#isWhole = true
     this.#position = upTo

@@ -130,7 +130,7 @@ export class ReadModels {
   async isLeftOver(name: string): Promise<boolean> {
     const key = keyOfPart(name)
     if (key === undefined) return false
-    const parts = (await this.records.all()).get(key)?.model?.parts
+    const parts = await this.records.parts(key)
     return parts === undefined || !isPartOf(key, parts, name)
   }
 

@@ -3,6 +3,7 @@
 import {
   decodeHead,
   entityOfState,
+  plainKeyOf,
   type SavedHead,
   STATES_OF_QUERIES,
   type StateKey,
@@ -28,10 +29,10 @@ export async function saveState(
   if (!key.startsWith(STATES_OF_QUERIES)) return saveEncoded(open, key, bytes, restsOn, unless)
   const { records } = open.models
   // A read model takes care of its own state, and rules rely on how new that is.
-  if ((await records.all()).get(key)?.model !== undefined) return
+  if ((await records.all()).get(plainKeyOf(key))?.model !== undefined) return
   await Promise.all([
     saveEncoded(open, key, bytes, restsOn, unless),
-    records.notePassing(key, fold),
+    records.notePassing(plainKeyOf(key), fold),
   ])
 }
 
@@ -63,7 +64,8 @@ async function saveUnlessAhead(
     const saved = await open.state.get('snapshot', key).catch(() => undefined)
     if (saved !== undefined && (await isAhead(open, key, saved, copy.head))) return
   }
-  const parts = await saveLarge({ state, path }, key, copy, position, model?.parts)
+  const before = model === undefined ? await models.records.parts(key) : model.parts
+  const parts = await saveLarge({ state, path }, key, copy, position, before)
   open.recentStates.delete(key)
   await models.records.noteSaved(key, position, parts)
 }

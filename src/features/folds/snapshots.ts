@@ -2,10 +2,13 @@
 // because of them.
 
 import { warn } from '../../base/warnings.js'
+import type { DataKey } from '../../log/codec/envelope.js'
 import type { StoreContext } from '../../log/context.js'
 import {
   type CopiedState,
-  newestState,
+  encryptedKeyOf,
+  newestCopy,
+  readCopy,
   type SavedState,
   type StateKey,
   stateOf,
@@ -16,6 +19,7 @@ import type { EventType, Fold } from '../../types/index.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import { SAVE_STATE } from './calls.js'
 import { copied } from './copying.js'
+import { decryptState, encryptState, hasErased } from './encrypted-states.js'
 import { doubtAbout, fingerprintOf, OTHER_FUNCTIONS } from './fingerprint.js'
 import {
   type Bounds,
@@ -26,7 +30,7 @@ import {
 } from './input.js'
 
 const REVISION = 1
-const EVERY_EVENTS = 200
+export const EVERY_EVENTS = 200
 /** Number of events after which a state is kept in memory. Applying fewer takes no longer than copying it. */
 const RECENT_EVENTS = 50
 /** The largest state that is saved beside a call, which copying holds up. */
@@ -43,23 +47,58 @@ export interface Snapshot<S> extends StateAtOffset<S> {
 }
 
 /** Returns the newest snapshot of a fold, if it contains no event after `asOf`. */
-export async function newestSnapshot<S, E extends EventType>(
+export function newestSnapshot<S, E extends EventType>(
+  open: StoreContext,
+  fold: Fold<S, E>,
+  input: FoldInput<E>,
+  bounds: Bounds,
+): Promise<Snapshot<S> | undefined> {
+  const plain = snapshotOf(open, fold, input, bounds, 'plain')
+  if (!input.decrypts) return plain
+  return Promise.all([plain, snapshotOf(open, fold, input, bounds, 'encrypted')]).then(newer)
+}
+
+export function newer<S>([one, other]: readonly (Snapshot<S> | undefined)[]):
+  | Snapshot<S>
+  | undefined {
+  return (other?.offset ?? -2) > (one?.offset ?? -2) ? other : one
+}
+
+/** Reads a state from the state log, with its data keys if it is an encrypted one. */
+async function storedState(
+  { state, session }: StoreContext,
+  key: StateKey,
+  kind: 'plain' | 'encrypted',
+): Promise<(SavedState & { readonly keys?: readonly DataKey[] }) | undefined> {
+  const copy = await newestCopy(state, key)
+  if (copy === undefined || kind === 'plain') return copy && readCopy(copy)
+  const decrypted = session.keys && (await decryptState(key, copy, session.keys))
+  const saved = decrypted && readCopy(decrypted)
+  return decrypted && saved && { ...saved, keys: decrypted.keys }
+}
+
+/** Returns the newest snapshot without decrypted payloads, or the newest with them. */
+export async function snapshotOf<S, E extends EventType>(
   open: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
   { asOf }: Bounds,
+  kind: 'plain' | 'encrypted',
 ): Promise<Snapshot<S> | undefined> {
   if (fold.name === undefined) return undefined
-  const key = input.stateKey(fold.name)
+  const plainKey = input.stateKey(fold.name)
+  const key = kind === 'plain' ? plainKey : encryptedKeyOf(plainKey)
   const recent = open.recentStates.get(key)
   let saved = recent && stateOf(recent)
   let unsaved = recent?.unsaved ?? 0
+  let keys = recent?.keys
   // Before a rule hides events, the state may be saved with them, perhaps by another process.
   if (recent?.expiries !== open.session.native.expiries) {
-    const stored = await newestState(open.state, key).catch(() => undefined)
+    const stored = await storedState(open, key, kind).catch(() => undefined)
     if (stored !== undefined && stored.version > (saved?.version ?? -2)) {
       saved = stored
       unsaved = 0
+      keys = stored.keys
     }
   }
   if (saved === undefined) return undefined
@@ -70,7 +109,8 @@ export async function newestSnapshot<S, E extends EventType>(
   const state = isOwn(open, fold, input, saved)
     ? (saved.state as S)
     : await stateOfToday(open, fold, input, saved)
-  return state === undefined ? undefined : { state, offset, unsaved }
+  if (state === undefined || hasErased(keys)) return undefined
+  return { state, offset, unsaved, keys: keys && new Set(keys) }
 }
 
 /** Returns the newest snapshot of a fold in the state log, whatever was made in this process. */
@@ -80,7 +120,11 @@ export async function savedSnapshot<S, E extends EventType>(
   input: FoldInput<E>,
   bounds: Bounds,
 ): Promise<Snapshot<S> | undefined> {
-  if (fold.name !== undefined) open.recentStates.delete(input.stateKey(fold.name))
+  if (fold.name !== undefined) {
+    const key = input.stateKey(fold.name)
+    open.recentStates.delete(key)
+    open.recentStates.delete(encryptedKeyOf(key))
+  }
   return newestSnapshot(open, fold, input, bounds)
 }
 
@@ -153,14 +197,17 @@ export function keepState<S, E extends EventType>(
   const { native } = open.session
   // Events that were deleted since must not come back to the files, and what a rule has hidden may be missing.
   if (native.deletionEpoch !== deletionEpoch || native.expiries !== expiries) return
-  const key = input.stateKey(fold.name)
-  if (unsavable.has(key)) return
+  const { keys } = made
+  const key = keys ? encryptedKeyOf(input.stateKey(fold.name)) : input.stateKey(fold.name)
+  if (unsavable.has(key) || hasErased(keys)) return
   try {
     const copy = copyState(open, fold, input, made, deletionEpoch)
-    if (copy.state.length > MAX_BYTES) throw new Error('one has more than 8 MiB')
-    open.recentStates.set(key, { ...copy, unsaved: isSaved ? 0 : unsaved, expiries })
-    if (!isSaved || !open.mayAppend || open.info.readOnly) return
-    save(open, key, fold.name, withHead(copy.head, copy.state), made.position)
+    const mustSave = isSaved && open.mayAppend && !open.info.readOnly
+    const { head, state } = mustSave && keys ? encryptState(key, copy, keys) : copy
+    if (state.length > MAX_BYTES) throw new Error('one has more than 8 MiB')
+    const recent = { ...copy, unsaved: isSaved ? 0 : unsaved, expiries, keys: keys && [...keys] }
+    open.recentStates.set(key, recent)
+    if (mustSave) save(open, key, fold.name, withHead(head, state), made.position)
   } catch (error) {
     if (unsavable.size === MAX_UNSAVABLE) unsavable.clear()
     unsavable.add(key)

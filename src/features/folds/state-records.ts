@@ -8,7 +8,10 @@ import { querySpec } from '../../log/read/spec.js'
 import { decodeRecord, encodeRecord } from '../../log/state/records.js'
 import {
   decodeHead,
+  encryptedKeyOf,
   type Parts,
+  partsOf,
+  plainKeyOf,
   removeParts,
   type SavedHead,
   STATES_OF_QUERIES,
@@ -188,7 +191,21 @@ export class StateRecords {
       this.#state.set('snapshot', key, undefined, -1),
       removeParts(this.#state, key, parts),
       this.#state.set('model', key, undefined, -1),
+      this.#removeEncrypted(encryptedKeyOf(key)),
     ])
+  }
+
+  async #removeEncrypted(key: StateKey): Promise<void> {
+    const saved = await this.#state.get('snapshot', key).catch(() => undefined)
+    if (saved === undefined) return
+    await this.#state.set('snapshot', key, undefined, -1)
+    await removeParts(this.#state, key, decodeHead(saved)?.parts)
+  }
+
+  /** Returns how a saved state is divided. */
+  async parts(key: StateKey): Promise<Parts | undefined> {
+    if (key !== plainKeyOf(key)) return partsOf(this.#state, key)
+    return (await this.all()).get(key)?.model?.parts
   }
 
   #load(): Promise<Map<StateKey, StateRecord>> {
@@ -228,7 +245,9 @@ export class StateRecords {
     for await (const page of this.#state.list('snapshot', STATES_OF_QUERIES)) {
       for (const { name, value } of page) {
         const head = decodeHead(value)
-        if (head !== undefined) made.push([name as StateKey, await this.#recordOf(head)])
+        const key = name as StateKey
+        if (head !== undefined && key === plainKeyOf(key))
+          made.push([key, await this.#recordOf(head)])
       }
     }
     const saved = made.map(([key, record]) =>

@@ -23,7 +23,11 @@ export async function exportEvents(
   signal?.throwIfAborted()
   const { session } = store
   const head = upTo ?? (await readHead(session))
-  const query = new LogQuery(session, filters, { asOf: head, ...(signal && { signal }) })
+  const query = new LogQuery(session, filters, {
+    asOf: head,
+    decrypt: false,
+    ...(signal && { signal }),
+  })
   const progress = new ProgressReport(onProgress)
   const { write } = FORMATS[format]
 

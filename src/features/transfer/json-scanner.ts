@@ -1,7 +1,8 @@
 // Checks JSON without building its values. JSON.parse() needs seconds and gigabytes for millions of small values, cannot
 // pause, and does not always say where a mistake is.
 import { stringifyJson } from '../../base/platform.js'
-import { MAX_DEPTH, Mistake, tooDeep } from './json-text.js'
+import { MAX_DEPTH } from '../../log/codec/json-members.js'
+import { Mistake, tooDeep } from './json-text.js'
 
 const QUOTE = 0x22
 const PLUS = 0x2b

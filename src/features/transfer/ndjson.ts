@@ -12,7 +12,7 @@ import { storedFields } from '../../log/read/event.js'
 import { METADATA_KIND, PAYLOAD_KIND } from '../../native/layouts.js'
 import type { Bytes, NewEvent, RecordedEvent } from '../../types/index.js'
 import { isCloudEvent } from './cloud-events.js'
-import { contentIds } from './content-id.js'
+import { contentIds, hasId } from './content-id.js'
 import {
   base64Of,
   bytesOfBase64,
@@ -37,6 +37,7 @@ const KEPT = [
   'contentType',
   'payload',
   'metadata',
+  'encrypt',
 ]
 /** Members that the store gives anew. */
 const GIVEN = [
@@ -101,6 +102,15 @@ export function lineReader(): (value: object, json?: string) => Incoming {
     refuseUnknownMembers(line, KEPT)
     const texts = json === undefined ? undefined : memberTexts(json, ['payload', 'metadata'])
     const event = fieldsOfLine(line, texts)
+    if (line.encrypt != null) {
+      if (!hasId(line)) {
+        throw new Mistake(
+          'encrypt needs an id, because a derived one would reveal the payload',
+          'encrypt',
+        )
+      }
+      event.encrypt = line.encrypt
+    }
     const checkpoint = checkpointOf(line)
     const identity = identify(line, event.clock as Bytes | undefined)
     event.id = identity.id

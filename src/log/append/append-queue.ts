@@ -7,6 +7,7 @@ import { nextTick, queueMicrotask, setImmediate } from '../../base/platform.js'
 import { channels, traced, tracedSync } from '../../base/telemetry.js'
 import type { NativeStore } from '../../native/binding.js'
 import type { AppendTrace, Receipt } from '../../types/index.js'
+import type { DataKeys } from '../codec/envelope.js'
 import type { WakeUps } from '../read/wake-ups.js'
 import { type Barrier, HeldAppends } from './held-appends.js'
 import { LargeAppend } from './large-append.js'
@@ -15,7 +16,7 @@ import type { PayloadSchemas } from './payload-schemas.js'
 import { PendingAppend, PendingAppends } from './pending-appends.js'
 import { Outcomes } from './receipt.js'
 import { checkRecordedTime } from './recorded-time.js'
-import { Submission } from './submission.js'
+import { type AppendedEntities, Submission } from './submission.js'
 
 // Packed bytes that are handed over before the tick has ended, so that the writer works while the rest is packed.
 const PART_BYTES = 3 * 1024
@@ -30,10 +31,11 @@ const DEFAULT_MAX_PAYLOAD_BYTES = 16 * 1024 * 1024
 // Size of an outcome for one entity. A longer one gets memory of its own, from which its receipt reads versions later.
 const OUTCOME_BYTES = 64
 
-/** An append that is packed over several turns. The appends after it wait. */
+/** An append that is packed over several turns, or waits for data keys. The appends after it wait. */
 interface PausedAppend {
   readonly large: LargeAppend
   readonly pending: PendingAppend
+  hasBegun: boolean
   isWithdrawn?: true
 }
 
@@ -57,7 +59,10 @@ export class AppendQueue {
   readonly #maxPayloadBytes: number
   readonly #path: string | undefined
   readonly schemas: PayloadSchemas | undefined
+  #keys: DataKeys | undefined
   #submission: Submission
+  /** The last append of #submission and its offset, while that lacks data keys. */
+  #last: { readonly pending: PendingAppend; readonly before: number } | undefined
   // Submissions to use again, which saves a tenth of the time of large appends.
   readonly #spares: Submission[] = []
   #native: HeldAppends | undefined
@@ -100,10 +105,11 @@ export class AppendQueue {
 
   readonly #nextTurn = (): void => {
     do this.#proceed(packing)
-    while (this.#paused.length > 0 && !packing.isSpent())
+    while (this.#paused.length > 0 && this.#sealing === undefined && !packing.isSpent())
     if (this.#paused.length === 0) return
     this.#endSeries()
-    setImmediate(this.#nextTurn)
+    if (this.#sealing === undefined) setImmediate(this.#nextTurn)
+    else this.#sealing.then(this.#nextTurn)
   }
 
   /** The followers that `onOutcomes` notifies. They may live longer than the queue: a program may keep only a subscription. */
@@ -155,7 +161,18 @@ export class AppendQueue {
   }
 
   #newSubmission(): Submission {
-    return new Submission(this.#maxPayloadBytes, this.schemas)
+    return new Submission(this.#maxPayloadBytes, this.schemas, this.#keys)
+  }
+
+  /** Lets events be encrypted. Called before the first append. */
+  encryptWith(keys: DataKeys): void {
+    this.#keys = keys
+    this.#submission = this.#newSubmission()
+  }
+
+  /** Set while the first append that has paused waits for data keys. */
+  get #sealing(): Promise<void> | undefined {
+    return this.#paused[0]?.large.sealing
   }
 
   /** `wakeUps` is notified whenever events may have been published. */
@@ -222,7 +239,8 @@ export class AppendQueue {
       pendingQueues.add(this)
     }
     this.#appends.push(pending)
-    if (!isPacked) this.#pause(new LargeAppend(submission, before), pending)
+    if (!isPacked) this.#pause(pending, before, false)
+    else if (submission.lacksKeys) this.#last = { pending, before }
     else if (submission.packer.at >= PART_BYTES) this.#submit(true)
     this.#schedule()
     return pending.signal === undefined
@@ -253,6 +271,7 @@ export class AppendQueue {
     const { packer, busy } = this.#submission
     return (
       paused !== undefined ||
+      this.#paused.some(({ large }) => large.withdrawEarlier(pending.sequence)) ||
       (!busy && withdrawFrom(packer.written(), pending.sequence)) ||
       this.#native?.withdraw(pending.sequence) === true
     )
@@ -287,12 +306,18 @@ export class AppendQueue {
     return this.#appends.settledBefore(sequence)
   }
 
-  /** Packs one append for a call that hands it over itself. */
-  pack(events: unknown, options: unknown): Uint8Array {
+  /** Packs one append for a call that hands it over itself. Returns a promise only if it has to wait for data keys. */
+  pack(events: unknown, options: unknown): Uint8Array | Promise<Uint8Array> {
     const submission = this.#newSubmission()
-    submission.append({ entities: '' }, 0, events, options)
-    const packed = submission.packer.written()
-    return this.#native?.addRetryHeaders(packed) ?? packed
+    const append: AppendedEntities = { entities: '' }
+    submission.append(append, 0, events, options)
+    const finish = (): Uint8Array => {
+      if (append.refusal !== undefined) throw append.refusal
+      const packed = submission.packer.written()
+      return this.#native?.addRetryHeaders(packed) ?? packed
+    }
+    const { envelopes } = submission
+    return envelopes?.hasUnsealed ? envelopes.sealAll().then(finish) : finish()
   }
 
   /** Number of appends that have not settled. */
@@ -310,10 +335,20 @@ export class AppendQueue {
     if (this.#submission.busy || this.#paused[0]?.large.submission.busy === true) {
       throw invalidArgument('events', 'cannot be appended by a getter of an event of an append')
     }
-    while (this.#paused.length > 0) this.#proceed(undefined)
+    while (this.#paused.length > 0 && this.#sealing === undefined) this.#proceed(undefined)
     this.flush()
+    if (this.#paused.length > 0) {
+      const problem = 'cannot pass an earlier append that waits for the vault: await that first'
+      throw invalidArgument('appendSync()', problem)
+    }
     const pending = new PendingAppend(this.#sequence)
-    this.#submission.append(pending, this.#sequence, events, options)
+    const { envelopes } = this.#submission
+    if (envelopes !== undefined) envelopes.isSynchronous = true
+    try {
+      this.#submission.append(pending, this.#sequence, events, options)
+    } finally {
+      if (envelopes !== undefined) envelopes.isSynchronous = false
+    }
     this.#sequence = (this.#sequence + 1) >>> 0
     this.#unsent = this.#sequence
     this.passedSequence = this.#sequence
@@ -366,6 +401,7 @@ export class AppendQueue {
   #submit(more: boolean): void {
     const { packer, busy } = this.#submission
     if (busy) return
+    if (this.#last !== undefined) this.#pause(this.#last.pending, this.#last.before, true)
     if (this.#paused.length > 0) {
       this.#endSeries()
       return
@@ -388,9 +424,12 @@ export class AppendQueue {
     this.#native?.submit(NOTHING, false)
   }
 
-  #pause(large: LargeAppend, pending: PendingAppend): void {
+  /** Sets the submission aside with its last append, which stands after `before` bytes of others. */
+  #pause(pending: PendingAppend, before: number, isPacked: boolean): void {
+    const large = new LargeAppend(this.#submission, before, isPacked)
+    this.#last = undefined
     this.#submission = this.#spares.pop() ?? this.#newSubmission()
-    this.#paused.push({ large, pending })
+    this.#paused.push({ large, pending, hasBegun: false })
     if (this.#paused.length > 1) return
     this.#begin()
     setImmediate(this.#nextTurn)
@@ -399,7 +438,8 @@ export class AppendQueue {
   /** Begins to hand over the first append that has paused, after the appends that stand before it. */
   #begin(): void {
     const [first] = this.#paused
-    if (first === undefined || this.#native === undefined) return
+    if (first === undefined || this.#native === undefined || this.#sealing !== undefined) return
+    first.hasBegun = true
     try {
       first.large.precede(this.#native)
       this.#handedOverTo(first.pending.sequence)
@@ -411,11 +451,14 @@ export class AppendQueue {
 
   /** Continues the first append that has paused. When it is complete, the next one begins. */
   #proceed(budget: TurnBudget | undefined): void {
+    if (this.#paused[0]?.hasBegun === false) this.#begin()
     const [first] = this.#paused
-    if (first === undefined || this.#native === undefined) return
+    if (first === undefined || this.#native === undefined || this.#sealing !== undefined) return
+    const { refusal } = first.pending
     const more = this.#paused.length > 1
     try {
       if (first.isWithdrawn) throw appendAborted(undefined, false)
+      if (refusal !== undefined) throw refusal
       if (!first.large.proceed(this.#native, more, budget)) return
       this.#isAwaited = more
     } catch (error) {
@@ -424,8 +467,8 @@ export class AppendQueue {
     }
     this.#handedOverTo((first.pending.sequence + 1) >>> 0)
     this.#paused.shift()
-    // One that was withdrawn is left in the middle of its events.
-    if (!first.isWithdrawn) this.#spare(first.large.submission)
+    // One that was withdrawn or refused is left in the middle of its events.
+    if (!first.isWithdrawn && refusal === undefined) this.#spare(first.large.submission)
     if (this.#paused.length > 0) this.#begin()
     else this.#resumeOthers()
   }
@@ -446,6 +489,8 @@ export class AppendQueue {
     if (this.#paused.length > 0) {
       this.#native?.unstage()
       this.#submission.packer.reset()
+      this.#submission.envelopes?.discardFrom(0)
+      this.#last = undefined
     }
     this.#paused.length = 0
     this.#appends.rejectFrom(this.#unsent, error)

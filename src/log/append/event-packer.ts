@@ -7,10 +7,12 @@ import { isDateValue, refusedClock, writeDate } from '../../base/validate/clock.
 import { type Fields, hasMoreKeys, refuseUnknownKeys } from '../../base/validate/options.js'
 import { notUnicode } from '../../base/validate/text.js'
 import { EVENT, EVENT_FLAG, EXPECT, METADATA_KIND, PAYLOAD_KIND } from '../../native/layouts.js'
+import { encryptionMissing } from '../codec/envelope.js'
 import { JsonWriter } from '../codec/json.js'
 import type { Packer } from '../codec/packer.js'
 import { checkPayloadKind, kindOf } from '../codec/payload.js'
 import { writeUuid } from '../codec/uuid.js'
+import type { EnvelopePacker } from './envelope-packer.js'
 import { kindOfExpectation, NO_EXPECTATION, refusedExpectation } from './expectation.js'
 import type { PayloadSchemas } from './payload-schemas.js'
 
@@ -28,6 +30,7 @@ const KEYS = [
   'expect',
   'payload',
   'metadata',
+  'encrypt',
 ] as const
 
 /** A large payload that belongs right after the packed bytes, but is still where the caller has it. */
@@ -46,12 +49,19 @@ export class EventPacker {
   readonly #json: JsonWriter
   readonly #maxPayloadBytes: number
   readonly #schemas: PayloadSchemas | undefined
+  readonly #envelopes: EnvelopePacker | undefined
   #index = -1
   #hasCommonExpect = false
   #haveIds = false
   #derivedIds: Uint8Array | undefined
 
-  constructor(packer: Packer, maxPayloadBytes: number, schemas: PayloadSchemas | undefined) {
+  constructor(
+    packer: Packer,
+    maxPayloadBytes: number,
+    schemas: PayloadSchemas | undefined,
+    envelopes: EnvelopePacker | undefined,
+  ) {
+    this.#envelopes = envelopes
     this.#packer = packer
     this.#json = new JsonWriter(packer)
     this.#maxPayloadBytes = maxPayloadBytes
@@ -90,6 +100,7 @@ export class EventPacker {
       expect,
       metadata,
       payload: given,
+      encrypt,
     } = event as Fields<(typeof KEYS)[number]>
     const read =
       2 +
@@ -100,7 +111,8 @@ export class EventPacker {
       (contentType === undefined ? 0 : 1) +
       (expect === undefined ? 0 : 1) +
       (given === undefined ? 0 : 1) +
-      (metadata === undefined ? 0 : 1)
+      (metadata === undefined ? 0 : 1) +
+      (encrypt === undefined ? 0 : 1)
     if (entity === undefined || fact === undefined || hasMoreKeys(event, read)) {
       // Refuses a list that is no array, and a promise.
       if (entity === undefined && !isRecord(event)) throw this.#refusedEvent(event)
@@ -124,14 +136,19 @@ export class EventPacker {
       this.#schemas === undefined
         ? given
         : this.#schemas.check(fact as string, given, contentType, this.argument)
-    const kind = this.#contentType(contentType, payload, header)
+    const kind =
+      encrypt === undefined
+        ? this.#contentType(contentType, payload, header)
+        : this.#envelopeType(encrypt, contentType, payload, header)
     if (tags !== undefined) this.#tags(tags, header + EVENT.tagCount)
     if (metadata !== undefined) {
       // Two statements, because writing the metadata may replace the buffer.
       const metadataKind = this.#metadata(metadata, header + EVENT.metadataLength)
       packer.bytes[header + EVENT.metadataKind] = metadataKind
     }
-    if (payload !== undefined) this.#payload(payload, kind, header + EVENT.payloadLength)
+    if (encrypt !== undefined)
+      this.#envelope(payload, kind, header, entity as string, fact as string)
+    else if (payload !== undefined) this.#payload(payload, kind, header + EVENT.payloadLength)
     if (expect !== undefined) this.#expect(expect, header)
     if (this.#id(id, header + EVENT.id)) flags |= EVENT_FLAG.idGiven
     packer.bytes[header + EVENT.flags] = flags
@@ -204,6 +221,27 @@ export class EventPacker {
     else kind = typeof payload === 'string' ? PAYLOAD_KIND.text : PAYLOAD_KIND.json
     this.#packer.bytes[header + EVENT.usualType] = kind
     return kind
+  }
+
+  /** Does the same for a payload that is encrypted. */
+  #envelopeType(encrypt: unknown, given: unknown, payload: unknown, header: number): number {
+    if (this.#envelopes === undefined) throw encryptionMissing(this.#path('encrypt'))
+    const packer = this.#packer
+    const start = packer.at
+    const kind = this.#envelopes.writeType(encrypt, given, payload, this.argument)
+    packer.view.setUint32(header + EVENT.contentTypeLength, packer.at - start, true)
+    return kind
+  }
+
+  #envelope(payload: unknown, kind: number, header: number, entity: string, fact: string): void {
+    const envelopes = this.#envelopes as EnvelopePacker
+    const lengthAt = header + EVENT.payloadLength
+    envelopes.begin()
+    // Bytes are never left where they are, because they are encrypted in place.
+    if (kind === PAYLOAD_KIND.bytes) this.#bytes(payload as Uint8Array, lengthAt, 'payload')
+    else if (payload !== undefined) this.#payload(payload, kind, lengthAt)
+    const length = envelopes.end(entity, fact, this.argument)
+    this.#packer.view.setUint32(lengthAt, length, true)
   }
 
   #payload(payload: unknown, kind: number, lengthAt: number): void {

@@ -1,10 +1,12 @@
 // An append that takes longer to pack than the event loop may be held. It is handed over in parts, one in each turn of
-// the loop. The engine sees it when it has the last part.
+// the loop. The engine sees it when it has the last part. Appends that wait for data keys pause in the same way, behind the last
+// of them.
 import { AsyncResource } from 'node:async_hooks'
 import { invalidArgument } from '../../base/errors.js'
 import type { TurnBudget } from '../../base/loop/turn-budget.js'
 import type { NativeStore } from '../../native/binding.js'
 import type { UncopiedPayload } from './event-packer.js'
+import { withdrawFrom } from './packed.js'
 import type { Submission } from './submission.js'
 
 // Bytes that are copied at once. Into fresh memory that takes a third of a millisecond.
@@ -18,18 +20,34 @@ export type StagingTarget = Pick<NativeStore, 'submit' | 'stage' | 'submitStaged
 export class LargeAppend {
   /** Holds this append alone from its first pause on, until it is handed over. */
   readonly submission: Submission
+  /** Set while its submission waits for data keys. Nothing is handed over or packed until it resolves. */
+  sealing: Promise<void> | undefined
   // Bytes of other appends that stand before it in the submission.
   #before: number
   #uncopied: UncopiedPayload | undefined
   #copiedBytes = 0
-  #isPacked = false
+  #isPacked: boolean
   // The async context of the caller. Getters and toJSON methods of its events may ask an AsyncLocalStorage.
   readonly #context = new AsyncResource('tetralog.append')
 
   /** Takes over the submission in which the append has paused, after `before` bytes of others. */
-  constructor(submission: Submission, before: number) {
+  constructor(submission: Submission, before: number, isPacked: boolean) {
     this.submission = submission
     this.#before = before
+    this.#isPacked = isPacked
+    this.#seal()
+  }
+
+  #seal(): void {
+    if (!this.submission.lacksKeys) return
+    this.sealing = this.submission.envelopes?.sealAll().then(() => {
+      this.sealing = undefined
+    })
+  }
+
+  /** Keeps one of the appends that stand before it from being stored, and returns whether it is among them. */
+  withdrawEarlier(sequence: number): boolean {
+    return withdrawFrom(this.submission.packer.bytes.subarray(0, this.#before), sequence)
   }
 
   /** Hands over the appends that stand before it. */
@@ -53,19 +71,25 @@ export class LargeAppend {
    */
   proceed(native: StagingTarget, more: boolean, budget: TurnBudget | undefined): boolean {
     do {
-      if (this.#uncopied !== undefined) this.#copySome(native, this.#uncopied)
+      if (this.submission.packer.at > 0) this.#stage(native)
+      else if (this.#uncopied !== undefined) this.#copySome(native, this.#uncopied)
       else if (this.#isPacked) {
         native.submitStaged(more)
         return true
       } else this.#packSome(native, budget)
-    } while (budget === undefined || !budget.isSpent())
+    } while (this.sealing === undefined && (budget === undefined || !budget.isSpent()))
     return false
   }
 
   #packSome(native: StagingTarget, budget: TurnBudget | undefined): void {
     const { submission } = this
     this.#isPacked = this.#context.runInAsyncScope(submission.resume, submission, budget)
-    native.stage(submission.packer.written(), 0)
+    this.#seal()
+    if (this.sealing === undefined) this.#stage(native)
+  }
+
+  #stage(native: StagingTarget): void {
+    native.stage(this.submission.packer.written(), 0)
     this.#staged()
   }
 

@@ -122,10 +122,15 @@ export function withdrawFrom(submission: Uint8Array, sequence: number): boolean 
   const view = viewOf(submission)
   for (let at = 0; at < submission.length; at += view.getUint32(at + APPEND.length, true)) {
     if (view.getUint32(at + APPEND.sequence, true) !== sequence) continue
-    view.setUint8(at + APPEND.durability, WITHDRAWN)
+    withdrawAt(submission, at)
     return true
   }
   return false
+}
+
+/** Withdraws the append that begins at an offset. */
+export function withdrawAt(submission: Uint8Array, at: number): void {
+  submission[at + APPEND.durability] = WITHDRAWN
 }
 
 /** Returns the number of a submission's appends that are not withdrawn. */

@@ -29,12 +29,12 @@ class Answer {
 /** The payload of an exported event. It is what a schema has returned once, so it is stored unchanged. */
 export class Exported {
   readonly payload: unknown
-  /** What a redaction has left fits no schema, and is not checked. */
-  readonly isRedacted: boolean
+  /** An envelope, and what a redaction has left, fit no schema, and are not checked. */
+  readonly isOpaque: boolean
 
-  constructor(payload: unknown, isRedacted: boolean) {
+  constructor(payload: unknown, isOpaque: boolean) {
     this.payload = payload
-    this.isRedacted = isRedacted
+    this.isOpaque = isOpaque
   }
 }
 
@@ -80,7 +80,7 @@ export class PayloadSchemas {
         suggest(fact, [...this.#byFact.keys()]),
       )
     }
-    if (given instanceof Exported && given.isRedacted) return given.payload
+    if (given instanceof Exported && given.isOpaque) return given.payload
     const argument = `${event}.payload`
     const value = readable(plain(given), contentType, argument)
     const result = validate(schema, value, argument)
@@ -149,7 +149,7 @@ export class PayloadSchemas {
     if (!isRecord(event)) return event
     const { fact, payload, contentType } = event as { [member: string]: unknown }
     const schema = this.#byFact.get(fact as string)
-    if (schema === undefined || (payload instanceof Exported && payload.isRedacted)) return event
+    if (schema === undefined || (payload instanceof Exported && payload.isOpaque)) return event
     const argument = `events[${index}].payload`
     const value = readable(plain(payload), contentType, argument)
     try {

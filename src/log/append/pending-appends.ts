@@ -28,6 +28,7 @@ export class PendingAppend implements AppendedEntities {
   /** Whether it was refused before the engine has seen it, so that there will be no outcome. */
   isRefused = false
   signal: AbortSignal | undefined
+  declare refusal?: unknown
 
   constructor(sequence: number) {
     this.sequence = sequence
@@ -111,7 +112,7 @@ export class PendingAppends {
       const append = this.#appendOf(outcomes)
       if (outcomes.failed) {
         // The next ones settle after this one.
-        rejectTraced(append.resolve, outcomes.error(), () => {
+        rejectTraced(append.resolve, append.refusal ?? outcomes.error(), () => {
           this.#settled(outcomes)
           this.#goOn()
         })

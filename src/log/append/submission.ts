@@ -5,8 +5,10 @@ import { invalidArgument, limitExceeded, wrapThrown } from '../../base/errors.js
 import type { TurnBudget } from '../../base/loop/turn-budget.js'
 import { deriveIds } from '../../native/binding.js'
 import { APPEND, APPEND_FLAG } from '../../native/layouts.js'
+import type { DataKeys } from '../codec/envelope.js'
 import { Packer } from '../codec/packer.js'
 import { writeOptions } from './append-options.js'
+import { EnvelopePacker, type Owner } from './envelope-packer.js'
 import { EventPacker, type UncopiedPayload } from './event-packer.js'
 import type { PayloadSchemas } from './payload-schemas.js'
 
@@ -20,7 +22,7 @@ const STEP_EVENTS = 32
 const NO_EVENTS: readonly unknown[] = []
 
 /** The entity of all events of an append, or that of each. Its receipt needs them. */
-export interface AppendedEntities {
+export interface AppendedEntities extends Owner {
   entities: string | string[]
   /** The option `signal`, which is read with the others. */
   signal?: AbortSignal | undefined
@@ -28,6 +30,8 @@ export interface AppendedEntities {
 
 export class Submission {
   readonly packer = new Packer()
+  /** Set if the store encrypts. */
+  readonly envelopes: EnvelopePacker | undefined
   readonly #eventPacker: EventPacker
   #busy = false
   #readsOptions = false
@@ -44,8 +48,14 @@ export class Submission {
   #count = 0
   #hasPaused = false
 
-  constructor(maxPayloadBytes: number, schemas?: PayloadSchemas) {
-    this.#eventPacker = new EventPacker(this.packer, maxPayloadBytes, schemas)
+  constructor(maxPayloadBytes: number, schemas?: PayloadSchemas, keys?: DataKeys) {
+    this.envelopes = keys && new EnvelopePacker(this.packer, keys)
+    this.#eventPacker = new EventPacker(this.packer, maxPayloadBytes, schemas, this.envelopes)
+  }
+
+  /** Whether it has plaintext that waits for data keys, so that it must not be handed over. */
+  get lacksKeys(): boolean {
+    return this.envelopes?.hasUnsealed === true
   }
 
   /** Whether an append is being packed, so that the caller is a getter or a toJSON() of its events. */
@@ -78,6 +88,7 @@ export class Submission {
     this.#start = this.packer.at
     this.#busy = true
     this.#readsOptions = true
+    this.envelopes?.beginAppend(appended, this.#start)
     try {
       const hasCommonExpect = this.#writeHeader(appended, sequence, options)
       this.#readsOptions = false
@@ -93,6 +104,7 @@ export class Submission {
   resume(budget?: TurnBudget): boolean {
     this.#start = this.packer.at
     this.#busy = true
+    this.envelopes?.beginAppend(this.#appended, undefined)
     try {
       return this.#packEvents(budget)
     } catch (error) {
@@ -118,6 +130,7 @@ export class Submission {
   /** Takes the buffer back to where the append began, and returns the error for the caller. */
   #undo(error: unknown): Error {
     this.packer.at = this.#start
+    this.envelopes?.discardFrom(this.#start)
     this.#events = NO_EVENTS
     this.#eventPacker.uncopied = undefined
     return wrapThrown(this.#readsOptions ? 'options' : this.#eventPacker.argument, error)

@@ -5,8 +5,9 @@ import { invalidArgument, payloadDecode } from '../../base/errors.js'
 import { parseJson } from '../../base/platform.js'
 import { PAYLOAD_KIND } from '../../native/layouts.js'
 
-const JSON_TYPE = 'application/json'
-const BYTES_TYPE = 'application/octet-stream'
+export const JSON_TYPE = 'application/json'
+export const BYTES_TYPE = 'application/octet-stream'
+export const TEXT_TYPE = 'text/plain'
 
 /** Returns the kind of payload that a content type stands for. Its parameters do not matter. */
 export function kindOf(contentType: string): number {
@@ -26,6 +27,7 @@ export function checkPayloadKind(
   contentType: string,
   kind: number,
   event: string,
+  shown: (payload: unknown) => string = describe,
 ): void {
   if (payload === undefined) {
     if (kind === PAYLOAD_KIND.none) return
@@ -42,7 +44,7 @@ export function checkPayloadKind(
   const wanted = kind === PAYLOAD_KIND.text ? 'a string or a Uint8Array' : 'a Uint8Array'
   throw invalidArgument(
     `${event}.payload`,
-    `must be ${wanted} for the content type '${contentType}', not ${describe(payload)}`,
+    `must be ${wanted} for the content type '${contentType}', not ${shown(payload)}`,
   )
 }
 

@@ -15,6 +15,7 @@ import {
 } from '../../native/layouts.js'
 import type { Bytes, Checkpoint, Upcast } from '../../types/index.js'
 import { checkpointOf } from '../codec/checkpoint.js'
+import { type DataKey, isEnvelopeType } from '../codec/envelope.js'
 import { kindOf } from '../codec/payload.js'
 import { readUuid } from '../codec/uuid.js'
 import type { Gap } from './missed.js'
@@ -76,6 +77,9 @@ export class EventBatch {
   #typeSerial = -1
   #type = -1
   #kind: number = PAYLOAD_KIND.none
+  #isEnvelope = false
+  /** The data keys of its encrypted events. */
+  #keys: (DataKey | undefined)[] | undefined
   /** Previous links of some rows, and the offset of the first of these rows. */
   #links: Bytes | undefined
   #linksFrom = 0
@@ -119,8 +123,9 @@ export class EventBatch {
   }
 
   /** Returns an event's location in a batch that has its memory. */
-  again(position: number, _row: number): readonly [batch: EventBatch, row: number] {
+  again(position: number, row: number): readonly [batch: EventBatch, row: number] {
     const batch = new EventBatch(this.#source.event(position), this.#source)
+    batch.setKey(batch.row(0), this.keyOf(row))
     return [batch, batch.row(0)]
   }
 
@@ -128,6 +133,7 @@ export class EventBatch {
   get copying(): EventBatch {
     if (this instanceof CopyingBatch) return this
     this.#copying ??= new CopyingBatch(this.#bytes, this.#source)
+    this.#copying.#keys = this.#keys
     return this.#copying
   }
 
@@ -160,11 +166,33 @@ export class EventBatch {
     if (type === 0) return PAYLOAD_KIND.none
     const serial = this.#u32(row + ROW.serial)
     if (type !== this.#type || serial !== this.#typeSerial) {
-      this.#kind = kindOf(this.#string(row, type))
+      const contentType = this.#string(row, type)
+      this.#kind = kindOf(contentType)
+      this.#isEnvelope = isEnvelopeType(contentType)
       this.#type = type
       this.#typeSerial = serial
     }
     return this.#kind
+  }
+
+  /** Whether an event has the content type of an envelope. */
+  isEncrypted(row: number): boolean {
+    return this.kind(row) !== PAYLOAD_KIND.none && this.#isEnvelope
+  }
+
+  keyOf(row: number): DataKey | undefined {
+    return this.#keys?.[this.#keyIndex(row)]
+  }
+
+  setKey(row: number, key: DataKey | undefined): void {
+    if (key === undefined) return
+    this.#keys ??= new Array(this.count)
+    this.#keys[this.#keyIndex(row)] = key
+  }
+
+  /** Rows in a slab are not adjacent, but never closer than in a table. */
+  #keyIndex(row: number): number {
+    return Math.floor((row - this.#rowsAt) / ROW.bytes)
   }
 
   slice(offset: number, length: number): Bytes {
@@ -277,7 +305,9 @@ export class EventBatch {
     view.setUint32(rowsAt + ROW.payloadOffset, BATCH.bytes + payload - record, true)
     const texts = this.#textsOf(row)
     const source = { texts, previousLinks: neverAsked, event: neverAsked, upcast: this.upcast }
-    return new CopyingBatch(bytes, source)
+    const batch = new CopyingBatch(bytes, source)
+    batch.setKey(rowsAt, this.keyOf(row))
+    return batch
   }
 
   /** Returns all strings of an event. */

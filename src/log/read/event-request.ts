@@ -3,6 +3,7 @@
 import type { EventType, RecordedEvent } from '../../types/index.js'
 import type { Decoded } from './batch.js'
 import { decodeEvents } from './event.js'
+import { giveKeys, withholdKeys } from './event-keys.js'
 import type { ReadRequest } from './reading.js'
 import type { Session } from './session.js'
 import type { Window } from './window.js'
@@ -10,14 +11,16 @@ import type { Window } from './window.js'
 /** Describes a read of events. `spec` packs it for the engine. */
 export function eventRequest<E extends EventType>(
   session: Session,
-  { limit, signal }: Window,
+  { limit, signal, decrypt }: Window,
   spec: (limit: number | undefined) => Uint8Array,
 ): ReadRequest<RecordedEvent<E>> {
+  const { keys } = session
   return {
     session,
     limit,
     signal,
     spec,
     decode: (bytes, source) => decodeEvents(bytes, source) as Decoded<RecordedEvent<E>>,
+    prepare: decrypt === false ? withholdKeys : keys && ((events) => giveKeys(keys, events)),
   }
 }

@@ -15,8 +15,10 @@ import type {
   Upcast,
 } from '../../types/index.js'
 import { checkpointOf } from '../codec/checkpoint.js'
+import type { DataKey } from '../codec/envelope.js'
 import { decodeJson, decodeText } from '../codec/payload.js'
 import { type BatchSource, batchOf, type Decoded, type EventBatch } from './batch.js'
+import { decryptedPayload, subjectAt } from './encrypted.js'
 
 const UNREAD = Symbol('unread')
 
@@ -40,6 +42,10 @@ export let isStoredEvent: (value: object) => value is RecordedEvent
 
 /** Returns an event anew, as it is stored, whatever was done to the objects and bytes that it has given. */
 export let asStored: (event: RecordedEvent) => RecordedEvent
+
+/** Returns the data key that an encrypted event was read with. */
+export let keyOfEvent: (event: RecordedEvent) => DataKey | undefined
+export let setKeyOfEvent: (event: RecordedEvent, key: DataKey) => void
 
 class LogEvent implements EventView<string, unknown, unknown> {
   #batch: EventBatch
@@ -72,6 +78,15 @@ class LogEvent implements EventView<string, unknown, unknown> {
 
   get redacted(): boolean {
     return this.#intact().isRedacted(this.#row)
+  }
+
+  get subject(): string | undefined {
+    return subjectAt(this.#intact(), this.#row)
+  }
+
+  get erased(): boolean {
+    const key = this.#intact().keyOf(this.#row)
+    return key?.isErased === true
   }
 
   #f64(field: number): number {
@@ -133,9 +148,12 @@ class LogEvent implements EventView<string, unknown, unknown> {
   }
 
   get payload(): unknown {
-    const { upcast } = this.#intact()
+    const batch = this.#intact()
     if (this.#payload === UNREAD) {
-      this.#payload = this.#decodePayload()
+      const { upcast } = batch
+      this.#payload = batch.isEncrypted(this.#row)
+        ? decryptedPayload(batch, this.#row, this)
+        : this.#decodePayload()
       if (upcast !== undefined) this.#upcast(upcast)
     }
     return this.#payload
@@ -244,7 +262,9 @@ class LogEvent implements EventView<string, unknown, unknown> {
   toJSON(): EventJson {
     // Test runners copy an object before they show it. The copy has the fields, but is no event.
     if (!(#batch in this)) return { ...(this as unknown as EventJson) }
-    const payload = this.#intact().upcast === undefined ? this.payload : this.#decodePayload()
+    const batch = this.#intact()
+    const isAsStored = batch.upcast === undefined && !batch.isEncrypted(this.#row)
+    const payload = isAsStored ? this.payload : this.#decodePayload()
     return this.#toObject(payload, this.metadata, hex(this.previousLink))
   }
 
@@ -275,6 +295,14 @@ class LogEvent implements EventView<string, unknown, unknown> {
       const event = given as unknown as LogEvent
       return new LogEvent(event.#intact().copying, event.#row) as unknown as RecordedEvent
     }
+    keyOfEvent = (given) => {
+      const event = given as unknown as LogEvent
+      return event.#batch.keyOf(event.#row)
+    }
+    setKeyOfEvent = (given, key) => {
+      const event = given as unknown as LogEvent
+      event.#batch.setKey(event.#row, key)
+    }
     isStoredEvent = (value): value is RecordedEvent => #batch in value
     storedBytes = (given) => {
       const event = given as unknown as LogEvent
@@ -298,8 +326,9 @@ class LogEvent implements EventView<string, unknown, unknown> {
   /** Never fails, even if the payload cannot be decoded or the previous link cannot be read. */
   [inspect.custom](_depth: number, options: InspectOptions, inner: typeof inspect): string {
     if (!(#batch in this)) return inner({ ...(this as object) }, options)
+    // Plaintext must not get into logs with an event that is shown.
     const payload = unlessItThrows(
-      () => this.payload,
+      () => (this.#intact().isEncrypted(this.#row) ? this.#decodePayload() : this.payload),
       () => this.bytes(),
     )
     const metadata = unlessItThrows(

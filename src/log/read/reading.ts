@@ -27,6 +27,8 @@ export interface ReadRequest<T> {
   /** Packs the request for the engine, with a limit of its own. */
   spec(limit: number | undefined): Uint8Array
   decode(bytes: Uint8Array, source: BatchSource): Decoded<T>
+  /** Completes items before they are given out. Returns a promise if that takes time. */
+  readonly prepare?: ((items: readonly T[]) => Promise<void> | undefined) | undefined
 }
 
 type Resolve = (value?: PromiseLike<never>) => void
@@ -80,11 +82,29 @@ export class Cursor<T> implements WaitingRead {
    * two of them, because the caller may take long for each item. The next batch is asked for with the first part.
    */
   pull(): Promise<T[] | undefined> {
+    const { prepare } = this.#request
+    if (prepare === undefined) return this.#pull()
+    return this.#pull().then((items) => {
+      const prepared = items && prepare(items)
+      if (prepared === undefined) return items
+      return this.#wait(
+        () => {
+          // After an abort or a close nobody waits for it.
+          prepared.catch(() => {})
+          this.#check()
+          return prepared
+        },
+        () => items,
+      )
+    })
+  }
+
+  #pull(): Promise<T[] | undefined> {
     if (this.#ended) return Promise.resolve(undefined)
     if (this.#batch !== undefined) return this.#pullPart(this.#batch)
     if (this.#left <= 0) return this.#nothing(undefined)
     if (this.#native === undefined) {
-      if (answering.isSpent()) return answering.nextTurn().then(() => this.pull())
+      if (answering.isSpent()) return answering.nextTurn().then(() => this.#pull())
       try {
         const bytes = this.#readNow()
         if (bytes !== undefined) return Promise.resolve(this.#take(bytes))
@@ -112,7 +132,7 @@ export class Cursor<T> implements WaitingRead {
   }
 
   #pullPart(batch: Decoded<T>): Promise<T[] | undefined> {
-    if (answering.isSpent()) return answering.nextTurn().then(() => this.pull())
+    if (answering.isSpent()) return answering.nextTurn().then(() => this.#pull())
     try {
       this.#check()
       return Promise.resolve(this.#nextPart(batch))
@@ -291,16 +311,23 @@ export class Cursor<T> implements WaitingRead {
     return this.#native
   }
 
-  /** Settles with the first of a native call, an abort and the store's close(). */
+  /** Waits for a call of the engine's read. */
   #ask<V, R>(
     call: (native: NativeRead) => Promise<V>,
     map: (value: V) => R | Promise<R>,
   ): Promise<R> {
-    return new Promise<R>((resolve) => {
-      const { session } = this.#request
-      const isFirstOnNode = session.catchUp !== undefined && this.#source === undefined
+    return this.#wait(() => {
+      const isFirstOnNode =
+        this.#request.session.catchUp !== undefined && this.#source === undefined
       const first = call(this.#begin())
-      const answer = isFirstOnNode ? first.catch((error) => this.#askAgain(call, error)) : first
+      return isFirstOnNode ? first.catch((error) => this.#askAgain(call, error)) : first
+    }, map)
+  }
+
+  /** Settles with the first of an answer, an abort and the store's close(). */
+  #wait<V, R>(begin: () => Promise<V>, map: (value: V) => R | Promise<R>): Promise<R> {
+    return new Promise<R>((resolve) => {
+      const answer = begin()
       const waiter = resolve as Resolve
       this.#waiter = waiter
       this.#request.session.wait(this)

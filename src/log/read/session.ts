@@ -6,6 +6,7 @@ import { lendSlab, type NativeStore } from '../../native/binding.js'
 import type { Engine } from '../../native/engine.js'
 import type { Checkpoint, Upcast } from '../../types/index.js'
 import { checkpointOf } from '../codec/checkpoint.js'
+import type { DataKeys } from '../codec/envelope.js'
 import type { BatchSource } from './batch.js'
 import { Health } from './health.js'
 import { PointReads } from './point-reads.js'
@@ -34,6 +35,8 @@ export class Session {
   readonly hasSelfContainedBatches: boolean
   /** Set on a node. Resolves when its copy has all that the journal has at the call. */
   catchUp: (() => Promise<void>) | undefined
+  /** Set if the store encrypts. */
+  keys: DataKeys | undefined
   readonly health = new Health()
   readonly #native: Engine
   readonly #addon: NativeStore | undefined

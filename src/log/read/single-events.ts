@@ -6,6 +6,7 @@ import { withCallerStack } from '../../base/rejection.js'
 import type { EventType, RecordedEvent } from '../../types/index.js'
 import type { BatchSource } from './batch.js'
 import { decodeEvent } from './event.js'
+import { giveKeys } from './event-keys.js'
 import { eventRequest } from './event-request.js'
 import { groupedLatest } from './grouped-latest.js'
 import { Cursor, PlainReading } from './reading.js'
@@ -24,9 +25,11 @@ export function readLatest<E extends EventType>(
   }
   if (answering.isSpentSampled()) return inLaterTurn(() => readLatest<E>(session, entity))
   const event = session.points.latest(entity)
-  if (event !== null) return Promise.resolve(event as RecordedEvent<E> | undefined)
+  if (event !== null) return withKey<E>(session, event)
   const { addon, source } = session
-  return addon.latestAsync(entity).then((bytes) => decodeOptional<E>(bytes, source), rethrow)
+  return addon
+    .latestAsync(entity)
+    .then((bytes) => decodeOptional<E>(session, bytes, source), rethrow)
 }
 
 function latestOfStream(session: Session, entity: string): Promise<RecordedEvent | undefined> {
@@ -67,9 +70,11 @@ export function readEvent<E extends EventType>(
   }
   if (answering.isSpentSampled()) return inLaterTurn(() => readEvent<E>(session, position))
   const event = session.points.event(position)
-  if (event !== null) return Promise.resolve(event as RecordedEvent<E> | undefined)
+  if (event !== null) return withKey<E>(session, event)
   const { addon, source } = session
-  return addon.eventAsync(position).then((bytes) => decodeOptional<E>(bytes, source), rethrow)
+  return addon
+    .eventAsync(position)
+    .then((bytes) => decodeOptional<E>(session, bytes, source), rethrow)
 }
 
 export function readVersion(session: Session, entity: string): Promise<number> {
@@ -106,10 +111,21 @@ function inLaterTurn<T>(read: () => Promise<T>): Promise<T> {
 }
 
 function decodeOptional<E extends EventType>(
+  session: Session,
   bytes: Uint8Array | null,
   source: BatchSource,
-): RecordedEvent<E> | undefined {
-  return bytes === null ? undefined : (decodeEvent(bytes, source) as RecordedEvent<E>)
+): Promise<RecordedEvent<E> | undefined> {
+  return withKey<E>(session, bytes === null ? undefined : decodeEvent(bytes, source))
+}
+
+/** Resolves with an event when it has its data key, if it needs one. */
+function withKey<E extends EventType>(
+  { keys }: Session,
+  given: RecordedEvent | undefined,
+): Promise<RecordedEvent<E> | undefined> {
+  const event = given as RecordedEvent<E> | undefined
+  const giving = keys && given && giveKeys(keys, [given])
+  return giving === undefined ? Promise.resolve(event) : giving.then(() => event)
 }
 
 function rethrow(error: unknown): never {

@@ -22,6 +22,8 @@ export interface Window {
   readonly signal?: AbortSignal
   /** Whether a follower reads. Callers cannot ask for it. */
   readonly follows?: boolean
+  /** With `false`, encrypted events look erased, and the vault is not asked. Callers cannot ask for it. */
+  readonly decrypt?: boolean | undefined
 }
 
 type Mutable<T> = { -readonly [K in keyof T]: T[K] }

@@ -34,6 +34,8 @@ export interface FoldFingerprint {
   readonly hasUpcast: boolean
   /** The functions of the fold, by a number that holds in one process. */
   readonly functions: string
+  /** Present if encrypted events looked erased to the fold. */
+  readonly decrypt?: false
 }
 
 /** The values that a large state is divided into. There are two alternating sets of names, so that a new one replaces none. */
@@ -57,6 +59,15 @@ export const statesOf = (entity: string): string => `${STATES_OF_ENTITIES}${enti
 
 export const keyOfEntity = (entity: string, fold: string): StateKey =>
   `${statesOf(entity)}${fold}\0` as StateKey
+
+const ENCRYPTED = 'encrypted\0'
+
+/** The key of a fold's newest state with decrypted payloads. */
+export const encryptedKeyOf = (key: StateKey): StateKey => `${key}${ENCRYPTED}` as StateKey
+
+/** Returns the key of a fold's other newest state, if this is the key of the encrypted one. */
+export const plainKeyOf = (key: StateKey): StateKey =>
+  key.split('\0').length > 4 ? (key.slice(0, -ENCRYPTED.length) as StateKey) : key
 
 /** Whether a name is that of a newest state, and not of a kept one or a part. */
 export const isKeyOfNewest = (name: string): boolean => name.endsWith('\0')
@@ -93,14 +104,12 @@ export function entityOfState(name: string): string | undefined {
 export const keptName = (key: StateKey, version: number): string =>
   key + String(Number.MAX_SAFE_INTEGER - version).padStart(16, '0')
 
-/**
- * Returns the newest state of a fold, if the log has its newest event, and this version of Node.js can read it. Its revision
- * may be another one.
- */
-export async function newestState(log: StateLog, key: StateKey): Promise<SavedState | undefined> {
+/** Returns the newest state of a fold as it is saved, if the log has its newest event. Its revision may be another one. */
+export async function newestCopy(log: StateLog, key: StateKey): Promise<CopiedState | undefined> {
   const bytes = await log.get('snapshot', key)
   const head = bytes && decodeHead(bytes)
-  if (bytes === undefined || head?.parts === undefined) return bytes && decodeState(bytes)
+  if (bytes === undefined || head === undefined) return undefined
+  if (head.parts === undefined) return { head, state: bytes.subarray(4 + lengthOf(bytes)) }
   const { set, count } = head.parts
   const parts: Uint8Array[] = []
   for (let nth = 0; nth < count; nth++) {
@@ -108,8 +117,19 @@ export async function newestState(log: StateLog, key: StateKey): Promise<SavedSt
     if (part === undefined) return undefined
     parts.push(part.subarray(PART_MARK.length))
   }
-  const state = read(Buffer.concat(parts), 0, undefined)
-  return state && { ...head, state: state.value }
+  return { head, state: Buffer.concat(parts) }
+}
+
+/** Makes a state of a copy that nobody else has, if this version of Node.js can read it. */
+export function readCopy({ head, state }: CopiedState): SavedState | undefined {
+  const decoded = read(state, 0, undefined)
+  return decoded && { ...head, state: decoded.value }
+}
+
+/** Returns how the saved state of a key is divided. */
+export async function partsOf(log: StateLog, key: StateKey): Promise<Parts | undefined> {
+  const bytes = await log.get('snapshot', key).catch(() => undefined)
+  return bytes && decodeHead(bytes)?.parts
 }
 
 /** Where states are saved. */

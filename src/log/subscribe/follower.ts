@@ -95,6 +95,7 @@ export class Follower<E extends EventType> implements Waiter {
     filters: readonly CheckedFilter[],
     given: FollowStart | Promise<number>,
     signal?: AbortSignal,
+    decrypt?: boolean,
   ) {
     this.id = session.wakeUps.newId()
     this.filters = filters
@@ -105,7 +106,7 @@ export class Follower<E extends EventType> implements Waiter {
     this.#first = typeof start === 'object' ? start : undefined
     this.#checkpoint = checkpointBefore(start)
     const isEverything = filters.some((filter) => Object.keys(filter).length === 0)
-    const request = eventRequest<E>(session, signal === undefined ? {} : { signal }, () => {
+    const request = eventRequest<E>(session, { decrypt, ...(signal && { signal }) }, () => {
       const window = { ...(this.#first ?? { after: this.#checkpoint }), follows: true }
       return isEverything ? allSpec(window, undefined) : querySpec(filters, window, undefined)
     })

@@ -1,0 +1,102 @@
+// The program behind `npm run bench trust`. It measures protected stores and encrypted payloads beside a plain store.
+import { join } from 'node:path'
+import { generateKey, Store, type StoreOptions } from 'tetralog'
+import { appendAhead, batchSize, inFreshStore } from '../contenders/subjects.js'
+import { type Contender, rate } from '../measurement.js'
+import { nameOfTwo, touchTwo } from '../measurements/scan.js'
+import { touch } from '../measurements/sink.js'
+import { runProgram } from '../program.js'
+import {
+  EventSource,
+  type Events,
+  groupsOf,
+  randomEntities,
+  type WorkloadEvent,
+} from '../workload.js'
+
+interface Way {
+  readonly name: string
+  readonly options: StoreOptions
+  readonly events: Events
+}
+
+await runProgram({
+  name: 'trust',
+  events: 'events of each store',
+  usual: { events: 300_000, rounds: 7, smoke: 5000 },
+  work: async (settings, measure) => {
+    const { events: count, folder } = settings
+    const events = new EventSource().next(count)
+    await using vault = await Store.open(join(folder, 'vault'))
+    const encrypted = events.map(({ entity, fact, scope, clock, payload, expect }) => {
+      return { entity, fact, scope, clock, payload, expect, encrypt: { subject: entity } }
+    })
+    const ways: Way[] = [
+      { name: 'plain', options: {}, events },
+      {
+        name: 'encrypted',
+        options: { encryption: { keys: generateKey(), vault } },
+        events: encrypted,
+      },
+    ]
+    const stores = new Map<Way, Store>()
+    for (const way of ways) {
+      const store = await Store.open(join(folder, way.name), way.options)
+      stores.set(way, store)
+      await appendAhead(store, groupsOf(way.events, batchSize))
+    }
+    const contenders = (round: (store: Store, way: Way) => Promise<number>): Contender[] =>
+      [...stores].map(([way, store]) => ({
+        name: way.name,
+        kind: way.name === 'plain' ? 'control' : 'tetralog',
+        round: () => round(store, way),
+      }))
+    const size = `${count} events`
+    await measure({
+      name: `append batches of ${batchSize}, 4 in flight`,
+      unit: 'events/s',
+      size,
+      contenders: contenders((_, { options, events: all }) =>
+        inFreshStore(settings, options, async (store) => {
+          // The first tenth has nearly every subject, so the rest finds the data keys cached.
+          const batches = groupsOf(all, batchSize)
+          const first = batches.splice(0, Math.floor(batches.length / 10))
+          await appendAhead(store, first)
+          return await rate(count - first.length * batchSize, () => appendAhead(store, batches))
+        }),
+      ),
+    })
+    const read = (
+      name: string,
+      unit: 'events/s' | 'reads/s',
+      items: number,
+      work: (store: Store) => Promise<void>,
+    ) =>
+      measure({
+        ...{ name, unit, size, isWarmedUp: true, keepsGarbage: true },
+        contenders: contenders((store) => rate(items, () => work(store))),
+      })
+    await read(nameOfTwo, 'events/s', count, async (store) => {
+      let sum = 0
+      for await (const batch of store.all<WorkloadEvent>().batches()) {
+        for (const event of batch) sum += touchTwo(event)
+      }
+      touch(sum)
+    })
+    const entities = randomEntities(Math.ceil(count / 3), count)
+    const some = entities.slice(0, Math.ceil(count / 60))
+    await read('stream of a random entity', 'reads/s', some.length, async (store) => {
+      for (const entity of some) {
+        for (const event of await store.stream<WorkloadEvent>(entity).toArray())
+          touch(touchTwo(event))
+      }
+    })
+    await read('latest of a random entity', 'reads/s', entities.length, async (store) => {
+      for (const entity of entities) {
+        const event = await store.latest<WorkloadEvent>(entity)
+        if (event !== undefined) touch(touchTwo(event))
+      }
+    })
+    for (const store of stores.values()) await store.close()
+  },
+})

@@ -1,0 +1,45 @@
+// AES-256-GCM. A sealed text is a random nonce, the ciphertext and a tag.
+import { decrypt, encrypt } from '../../native/binding.js'
+
+export const NONCE_BYTES = 12
+export const TAG_BYTES = 16
+
+/** Number of nonces that are drawn at once, because each draw takes microseconds. */
+const NONCES = 1024
+let random: Uint8Array | undefined
+let drawn = 0
+
+export function putNonce(bytes: Uint8Array, at: number): void {
+  random ??= new Uint8Array(NONCES * NONCE_BYTES)
+  if (drawn === 0) crypto.getRandomValues(random)
+  for (let i = 0; i < NONCE_BYTES; i++) bytes[at + i] = random[drawn + i] as number
+  drawn = (drawn + NONCE_BYTES) % random.length
+}
+
+/** Joins bytes in memory of their own, with room after them. Buffer's pool would share it with unrelated buffers. */
+export function joined(parts: readonly Uint8Array[], room = 0): Buffer<ArrayBuffer> {
+  const bytes = Buffer.alloc(parts.reduce((sum, part) => sum + part.length, room))
+  let at = 0
+  for (const part of parts) {
+    bytes.set(part, at)
+    at += part.length
+  }
+  return bytes
+}
+
+export function sealed(key: Uint8Array, associated: string, plaintext: Uint8Array): Buffer {
+  const bytes = joined([new Uint8Array(NONCE_BYTES), plaintext], TAG_BYTES)
+  const work = joined([key, Buffer.from(associated)])
+  putNonce(bytes, 0)
+  encrypt(bytes, 0, bytes.length, work, work.length)
+  return bytes
+}
+
+/** Returns the plaintext of a sealed text; undefined if it is not authentic under this key. */
+export function opened(key: Uint8Array, associated: string, bytes: Uint8Array): Buffer | undefined {
+  const length = Math.max(0, bytes.length - NONCE_BYTES - TAG_BYTES)
+  const work = joined([key, Buffer.from(associated)], length)
+  const end = work.length - length
+  // A copy, so that the key is not in the memory of the result.
+  return decrypt(bytes, 0, bytes.length, work, end) ? joined([work.subarray(end)]) : undefined
+}

@@ -1,0 +1,183 @@
+// Envelopes: encrypted payloads, and the data keys that seal and open them. docs/format.md specifies the bytes.
+import { isRecord } from '../../base/describe.js'
+import { invalidArgument, keyError, limitExceeded, type TetralogError } from '../../base/errors.js'
+import { parseJson } from '../../base/platform.js'
+import { KEY_BYTES } from '../../base/secrets.js'
+import { wellFormed } from '../../base/validate/text.js'
+import { decrypt, encrypt } from '../../native/binding.js'
+import { joined, NONCE_BYTES, putNonce, TAG_BYTES } from './cipher.js'
+import { Packer } from './packer.js'
+
+export const ENVELOPE_TYPE = 'application/vnd.tetralog.encrypted'
+/** The type of a JSON object with clear members, and the envelope in base64 as one more. */
+export const JSON_ENVELOPE_TYPE = `${ENVELOPE_TYPE}+json`
+export const ENVELOPE_MEMBER = '$encrypted'
+
+const VERSION = 1
+const SUBJECT_MAX_BYTES = 255
+
+export const isEnvelopeType = (contentType: unknown): boolean =>
+  contentType === ENVELOPE_TYPE || contentType === JSON_ENVELOPE_TYPE
+
+/** Whether a text can be the name of an entity in the vault. */
+const isName = (text: string): boolean => text !== '' && !text.includes('\0') && !text.endsWith('*')
+
+export function checkSubject(value: unknown, argument: string): string {
+  if (value === undefined) throw invalidArgument(argument, 'is missing')
+  const subject = wellFormed(value, argument)
+  if (!isName(subject)) {
+    throw invalidArgument(argument, "must have a character, no NUL, and no '*' at its end")
+  }
+  const length = Buffer.byteLength(subject)
+  if (length > SUBJECT_MAX_BYTES) throw limitExceeded(argument, 'bytes', SUBJECT_MAX_BYTES, length)
+  return subject
+}
+
+/** Returns the bytes of an envelope before its nonce. */
+export function headerOf(subject: string): Uint8Array {
+  const name = Buffer.from(subject)
+  return Uint8Array.of(VERSION, name.length, ...name)
+}
+
+/** Returns the subject of an envelope; undefined if the bytes are none. */
+export function subjectOf(bytes: Buffer, from: number, to: number): string | undefined {
+  const end = from + 2 + (bytes[from + 1] ?? 0)
+  if (bytes[from] !== VERSION || end + NONCE_BYTES + TAG_BYTES >= to) return undefined
+  const subject = bytes.toString('utf8', from + 2, end)
+  return isName(subject) && !subject.includes('\ufffd') ? subject : exactly(subject, end - from - 2)
+}
+
+/** Bytes that are not UTF-8 become U+FFFD, which is longer than most of them. The others fail when the envelope is opened. */
+const exactly = (subject: string, length: number): string | undefined =>
+  isName(subject) && Buffer.byteLength(subject) === length ? subject : undefined
+
+/** Splits a payload of `JSON_ENVELOPE_TYPE`. It has no envelope if a redaction has removed that. */
+export function splitJson(
+  json: string,
+): { readonly clear: object; readonly envelope: Buffer | undefined } | undefined {
+  let value: unknown
+  try {
+    value = parseJson(json)
+  } catch {
+    return undefined
+  }
+  if (!isRecord(value)) return undefined
+  const { [ENVELOPE_MEMBER]: text, ...clear } = value as Record<string, unknown>
+  return { clear, envelope: text === undefined ? undefined : Buffer.from(`${text}`, 'base64') }
+}
+
+/** Has the key, the associated data and the plaintext of one call of the cipher. */
+let work: Packer | undefined
+
+/** The names of an event, to which its envelope is bound. */
+export interface Bound {
+  readonly entity: string
+  readonly fact: string
+}
+
+/** A plaintext. It is valid until the next envelope is sealed or opened. */
+export interface Plaintext {
+  readonly bytes: Buffer
+  readonly from: number
+  readonly to: number
+}
+
+/** The data key of a subject. All who use it share this object, so an erasure reaches them at once. */
+export class DataKey {
+  readonly subject: string
+  readonly header: Uint8Array
+  /** Why it can be used for nothing, unless it is erased. */
+  problem = 'the vault has no key for it: use the vault of this store, or a newer backup of it'
+  /** The key, and the header after it. */
+  #secret: Uint8Array | undefined
+  #isErased = false
+
+  constructor(subject: string) {
+    this.subject = subject
+    this.header = headerOf(subject)
+  }
+
+  get isErased(): boolean {
+    return this.#isErased
+  }
+
+  get isUsable(): boolean {
+    return this.#secret !== undefined
+  }
+
+  /** The key itself, while it is usable. */
+  get bytes(): Uint8Array {
+    return (this.#secret as Uint8Array).subarray(0, KEY_BYTES)
+  }
+
+  /** Takes what the vault has, unless an erasure has come first. */
+  set(key: Uint8Array): void {
+    if (!this.#isErased) this.#secret = joined([key, this.header])
+  }
+
+  erase(): void {
+    this.#secret?.fill(0)
+    this.#secret = undefined
+    this.#isErased = true
+  }
+
+  /** Makes the error for a key that is not usable. */
+  error(): TetralogError {
+    const { subject } = this
+    return this.#isErased
+      ? keyError(
+          'erased',
+          `The subject '${subject}' was erased, and takes no more encrypted events: use a new subject.`,
+          subject,
+        )
+      : keyError('unknown', `The subject '${subject}' cannot be used: ${this.problem}.`, subject)
+  }
+
+  /** Seals an envelope in place. It has its header, its plaintext, and room for nonce and tag. */
+  seal(bytes: Uint8Array, from: number, to: number, event: Bound): void {
+    const given = this.#begin(event)
+    const nonceAt = from + this.header.length
+    putNonce(bytes, nonceAt)
+    encrypt(bytes, nonceAt, to, given.bytes, given.at)
+  }
+
+  /** Opens an envelope of this subject. Returns undefined if it is not authentic. */
+  open(bytes: Uint8Array, from: number, to: number, event: Bound): Plaintext | undefined {
+    const given = this.#begin(event)
+    const nonceAt = from + this.header.length
+    const length = to - nonceAt - NONCE_BYTES - TAG_BYTES
+    given.reserve(length)
+    if (!decrypt(bytes, nonceAt, to, given.bytes, given.at)) return undefined
+    return { bytes: given.bytes, from: given.at, to: given.at + length }
+  }
+
+  #begin({ entity, fact }: Bound): Packer {
+    if (this.#secret === undefined) throw this.error()
+    work ??= new Packer()
+    work.reset()
+    work.raw(this.#secret)
+    work.text(entity)
+    work.u8(0)
+    work.text(fact)
+    return work
+  }
+}
+
+/** The data keys of a store with the option `encryption`. */
+export interface DataKeys {
+  /** Returns a key that is usable or erased, if that is known without the vault. */
+  cached(subject: string): DataKey | undefined
+  /** Returns the keys of subjects, in their order, usable or not. Rejects if the vault fails. */
+  fetch(subjects: readonly string[]): Promise<DataKey[]>
+  /** Does the same, and creates the keys that the vault lacks. */
+  provide(subjects: readonly string[]): Promise<DataKey[]>
+  /** Calls back after a key was erased, until the returned function is called. */
+  onErased(listener: (key: DataKey) => void): () => void
+  close(): void
+}
+
+/** Makes the error for something that needs the option `encryption`. */
+export function encryptionMissing(what: string, subject?: string): TetralogError {
+  const advice = 'open the store with the option encryption: { keys, vault }'
+  return keyError('missing', `${what} needs the vault and its keys: ${advice}.`, subject)
+}

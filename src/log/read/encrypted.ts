@@ -1,0 +1,93 @@
+// Reads the payloads of encrypted events.
+
+import { payloadDecode } from '../../base/errors.js'
+import { PAYLOAD_KIND, ROW } from '../../native/layouts.js'
+import {
+  type Bound,
+  DataKey,
+  encryptionMissing,
+  type Plaintext,
+  splitJson,
+  subjectOf,
+} from '../codec/envelope.js'
+import { decodeJson, decodeText, JSON_TYPE, kindOf, type Stored } from '../codec/payload.js'
+import type { EventBatch } from './batch.js'
+
+/** Stands for every key in a read that does not decrypt. */
+export const WITHHELD: DataKey = new DataKey('')
+WITHHELD.erase()
+
+interface FoundEnvelope extends Plaintext {
+  /** The clear members, if the payload is JSON. */
+  readonly clear: object | undefined
+  /** Whether a redaction has removed the envelope, and left these. */
+  readonly isRemoved: boolean
+}
+
+const NO_BYTES = Buffer.alloc(0)
+
+/** Finds the envelope in the payload of an event that has the content type of one. Its bytes may be anything. */
+function envelopeAt(batch: EventBatch, row: number): FoundEnvelope {
+  const { view, buffer } = batch
+  const from = view.getUint32(row + ROW.payloadOffset, true)
+  const to = from + view.getUint32(row + ROW.payloadLength, true)
+  if (batch.kind(row) === PAYLOAD_KIND.bytes) {
+    return { bytes: buffer, from, to, clear: undefined, isRemoved: false }
+  }
+  const { clear, envelope } = splitJson(buffer.toString('utf8', from, to)) ?? {}
+  const bytes = envelope ?? NO_BYTES
+  const isRemoved = envelope === undefined && clear !== undefined && batch.isRedacted(row)
+  return { bytes, from: 0, to: bytes.length, clear, isRemoved }
+}
+
+/** Returns the subject of an event; undefined if it has no envelope. */
+export function subjectAt(batch: EventBatch, row: number): string | undefined {
+  if (!batch.isEncrypted(row)) return undefined
+  const { bytes, from, to } = envelopeAt(batch, row)
+  return subjectOf(bytes, from, to)
+}
+
+export function decryptedPayload(batch: EventBatch, row: number, event: Bound & Stored): unknown {
+  const { bytes, from, to, clear, isRemoved } = envelopeAt(batch, row)
+  const key = batch.keyOf(row)
+  if (isRemoved || key?.isErased) return clear
+  if (key === undefined) {
+    const subject = subjectOf(bytes, from, to)
+    if (subject === undefined) throw refused(event, 'is not an envelope')
+    throw encryptionMissing(`The encrypted payload at position ${event.position}`, subject)
+  }
+  const plaintext = key.open(bytes, from, to, event)
+  if (plaintext === undefined) {
+    const causes = 'it was changed, moved to another entity or fact, or made with another vault'
+    throw refused(event, `cannot be decrypted: ${causes}`)
+  }
+  const payload = payloadOf(plaintext, event)
+  return clear === undefined ? payload : { ...clear, ...(payload as object) }
+}
+
+const JSON_START = Buffer.from(`${JSON_TYPE}\0`)
+
+function isUsualJson({ bytes, from, to }: Plaintext): boolean {
+  if (to - from < JSON_START.length) return false
+  for (let i = 0; i < JSON_START.length; i++) if (bytes[from + i] !== JSON_START[i]) return false
+  return true
+}
+
+function payloadOf(plaintext: Plaintext, event: Stored): unknown {
+  const { bytes, from, to } = plaintext
+  const isUsual = isUsualJson(plaintext)
+  const start = isUsual ? from + JSON_START.length : bytes.indexOf(0, from) + 1
+  if (start === 0 || start > to) throw refused(event, 'has no content type in its envelope')
+  const kind = isUsual ? PAYLOAD_KIND.json : kindOf(bytes.toString('utf8', from, start - 1))
+  if (kind === PAYLOAD_KIND.none) return undefined
+  if (kind === PAYLOAD_KIND.bytes) return new Uint8Array(bytes.subarray(start, to))
+  try {
+    return (kind === PAYLOAD_KIND.json ? decodeJson : decodeText)(bytes, start, to, event)
+  } catch {
+    // The parser's error would quote the plaintext.
+    throw refused(event, 'is not what the content type in its envelope says')
+  }
+}
+
+const refused = ({ position, contentType }: Stored, problem: string): Error =>
+  payloadDecode(position, contentType, problem)

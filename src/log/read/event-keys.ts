@@ -1,0 +1,37 @@
+// Gives encrypted events their data keys before a program sees them, because `payload` cannot wait for the vault.
+
+import type { RecordedEvent } from '../../types/index.js'
+import type { DataKey, DataKeys } from '../codec/envelope.js'
+import { WITHHELD } from './encrypted.js'
+import { setKeyOfEvent } from './event.js'
+
+/** Returns a promise if the vault has to be asked. */
+export function giveKeys(
+  keys: DataKeys,
+  events: readonly RecordedEvent[],
+): Promise<void> | undefined {
+  let waiting: Map<string, RecordedEvent[]> | undefined
+  for (const event of events) {
+    const { subject } = event
+    if (subject === undefined) continue
+    const key = keys.cached(subject)
+    if (key !== undefined) setKeyOfEvent(event, key)
+    else {
+      waiting ??= new Map()
+      if (waiting.get(subject)?.push(event) === undefined) waiting.set(subject, [event])
+    }
+  }
+  return waiting && giveFetched(keys, waiting)
+}
+
+async function giveFetched(keys: DataKeys, waiting: Map<string, RecordedEvent[]>): Promise<void> {
+  const fetched: DataKey[] = await keys.fetch([...waiting.keys()])
+  for (const key of fetched) {
+    for (const event of waiting.get(key.subject) ?? []) setKeyOfEvent(event, key)
+  }
+}
+
+/** Lets encrypted events look erased. */
+export function withholdKeys(events: readonly RecordedEvent[]): undefined {
+  for (const event of events) if (event.subject !== undefined) setKeyOfEvent(event, WITHHELD)
+}
