@@ -4,6 +4,8 @@ import type * as tetralog from './dist/index.js' with { 'resolution-mode': 'impo
 
 export type * from './dist/index.js' with { 'resolution-mode': 'import' }
 export declare const clock: typeof tetralog.clock
+export declare const generateKey: typeof tetralog.generateKey
+export declare const generateSigner: typeof tetralog.generateSigner
 export declare const manualTime: typeof tetralog.manualTime
 export declare const Store: typeof tetralog.Store
 // biome-ignore lint/suspicious/noExplicitAny: the default of the class

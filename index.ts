@@ -1,5 +1,6 @@
 export { type ErrorCode, type ErrorDetails, TetralogError } from './src/base/errors.js'
 export { generateKey } from './src/base/secrets.js'
+export { generateSigner } from './src/base/signer.js'
 export { clock } from './src/log/codec/clock.js'
 export { uuidFrom } from './src/log/codec/uuid.js'
 export { verifyLinks } from './src/log/read/links.js'
@@ -59,6 +60,8 @@ export type {
   Filter,
   Fold,
   ImportSource,
+  IntegrityOptions,
+  IntegrityStats,
   Journal,
   JournalCallOptions,
   JournalItem,
@@ -91,6 +94,8 @@ export type {
   Progress,
   Projection,
   ProjectOptions,
+  Protected,
+  ProtectOptions,
   Query,
   QueryOptions,
   Reading,

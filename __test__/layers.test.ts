@@ -78,6 +78,7 @@ test('every import of the package points down', () => {
   expect(between(/^features/)).not.toContain('rpc/')
   // The journals are entries of their own, and must not load a second copy of the store.
   expect(between(/^journals/)).toEqual(new Set(['journals/', 'index.ts', 'base/', 'types/']))
+  expect(between(/^proof/)).toEqual(new Set(['proof/', 'base/']))
 })
 
 test('every import of the engine points down', () => {

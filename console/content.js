@@ -1,6 +1,7 @@
 // @ts-check
 // Payloads and metadata: JSON, text or bytes.
 import { h } from './dom.js'
+import { isEncrypted, subjectOf } from './envelope.js'
 import { size, visible } from './format.js'
 import { laidOut, piecesOf } from './json.js'
 
@@ -63,6 +64,8 @@ export function lengthOf(content) {
 export function preview(event) {
   const content = payloadOf(event)
   if (content === undefined) return ''
+  const subject = isEncrypted(event) ? subjectOf(event) : undefined
+  if (subject !== undefined) return visible(`for ${subject}`)
   if (content.kind === 'bytes') return visible(`${size(lengthOf(content))} of ${event.contentType}`)
   if (content.kind === 'text') return visible(textOf(content).slice(0, PREVIEW_CHARACTERS))
   const pieces = [...piecesOf(content.json.slice(0, PREVIEW_CHARACTERS))]

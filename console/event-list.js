@@ -4,6 +4,7 @@ import { changed } from './address.js'
 import { getEvents } from './api.js'
 import { preview } from './content.js'
 import { h } from './dom.js'
+import { isEncrypted } from './envelope.js'
 import { dayAndTime } from './format.js'
 import { badge, nameLink, positionLink, step, table } from './parts.js'
 
@@ -39,8 +40,16 @@ export function eventRow(event) {
     h('td', { class: 'when' }, recorded(event)),
     h('td', { class: 'who' }, nameLink('entity', event.entity)),
     h('td', { class: 'what' }, nameLink('fact', event.fact)),
-    h('td', { class: 'preview' }, event.redacted && badge('redacted', 'warning'), preview(event)),
+    h('td', { class: 'preview' }, marks(event), preview(event)),
   )
+}
+
+/** @param {StoredEvent} event */
+export function marks(event) {
+  return [
+    event.redacted && badge('redacted', 'warning'),
+    isEncrypted(event) && badge('encrypted', 'plain'),
+  ]
 }
 
 /** @param {StoredEvent} event */

@@ -1,5 +1,6 @@
 // @ts-check
 // Bundles the compiled entry points in place, because Node.js loads a few files three times as fast as some two hundred.
+import { readFileSync } from 'node:fs'
 
 /** @import { RolldownOptions } from 'rolldown' */
 
@@ -29,10 +30,12 @@ const bundleOf = (entries) => ({
   output: { dir: 'dist', chunkFileNames: 'chunks/[hash].js', keepNames: true, comments: false },
   plugins: [
     {
-      // The command loads a journal when it needs one, as any program would.
-      name: 'journals',
+      // The command loads another entry when it needs it, as any program would.
+      name: 'entries',
       resolveId(path) {
-        const [, name] = /\/journals\/(nats|postgres)\.js$/.exec(path) ?? []
+        const [, journal, proof] =
+          /\/(?:journals\/(nats|postgres)|(proof)\/index)\.js$/.exec(path) ?? []
+        const name = journal ?? proof
         return name === undefined ? null : { id: `tetralog/${name}`, external: true }
       },
     },
@@ -47,5 +50,27 @@ const bundleOf = (entries) => ({
   ],
 })
 
+/** @param {string} name */
+function licenceOf(name) {
+  const read = (/** @type {string} */ file) => readFileSync(`node_modules/${name}/${file}`, 'utf8')
+  return `/*! ${name} ${JSON.parse(read('package.json')).version}\n\n${read('LICENSE')}*/`
+}
+
+/**
+ * 'tetralog/proof' is one file with its libraries, so that a browser loads it as it is.
+ *
+ * @type {RolldownOptions}
+ */
+const PROOF = {
+  input: 'dist/src/proof/index.js',
+  platform: 'neutral',
+  logLevel: 'warn',
+  output: {
+    file: 'dist/src/proof/index.js',
+    comments: false,
+    postBanner: ['@noble/ed25519', '@noble/hashes'].map(licenceOf).join('\n'),
+  },
+}
+
 // biome-ignore lint/style/noDefaultExport: rolldown asks for one.
-export default [bundleOf(['index']), bundleOf(PROGRAMS)]
+export default [bundleOf(['index']), bundleOf(PROGRAMS), PROOF]

@@ -30,6 +30,8 @@ import { closeStore, syncStore } from './log/close.js'
 import type { StoreContext } from './log/context.js'
 import { readStats } from './log/info.js'
 import { metaOf } from './log/meta.js'
+import { proveConsistency, proveEvent, signHead } from './log/proofs/proving.js'
+import { verifySince } from './log/proofs/since.js'
 import { checkFilters, EVERYTHING } from './log/read/filter.js'
 import { type InspectArguments, shown } from './log/read/inspection.js'
 import { nameOptions, verifyOptions } from './log/read/options.js'
@@ -42,7 +44,6 @@ import {
   readLatest,
   readVersion,
 } from './log/read/single-events.js'
-import { verify } from './log/read/verify.js'
 import { queryWindow, readWindow } from './log/read/window.js'
 import { subscribe } from './log/subscribe/subscription.js'
 import { connectOptions } from './open/connect-options.js'
@@ -51,6 +52,7 @@ import { openMemory } from './open/embedded.js'
 import { openEncrypting } from './open/encryption.js'
 import { memoryOptions, repairOptions, storeOptions } from './open/options.js'
 import { openPath } from './open/path.js'
+import { openWithKeys, protect } from './open/protect.js'
 import { repair } from './open/repair.js'
 import { serve } from './open/serve.js'
 import { serveOptions } from './open/serve-options.js'
@@ -95,6 +97,8 @@ import type {
   Picked,
   Projection,
   ProjectOptions,
+  Protected,
+  ProtectOptions,
   Query,
   QueryOptions,
   Reading,
@@ -183,7 +187,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * console.log(await store.head()) // -1 in a new store
    * ```
    * @throws {TetralogError} ERR_LOCKED if another writer has it open; ERR_FORMAT if the directory
-   * holds something else; ERR_JOURNAL, ERR_IO, ERR_DISK_FULL; ERR_INVALID_ARGUMENT.
+   * holds something else; ERR_KEY, ERR_CORRUPT, ERR_CHECKPOINT_DIVERGED, ERR_JOURNAL, ERR_IO, ERR_DISK_FULL; ERR_INVALID_ARGUMENT.
    */
   // `_` is never passed. It keeps calls with one type argument out of this overload.
   static open<S extends Schemas, _>(
@@ -206,7 +210,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   ): Promise<Store<Events>> {
     const directory = directoryOf(path)
     const opening = openEncrypting(directory, storeOptions(options), Store.#find, (checked) =>
-      openPath(directory, checked),
+      openWithKeys(directory, checked, (keyed) => openPath(directory, keyed)),
     )
     return new Store<Events>(INTERNAL, await opening)
   }
@@ -278,7 +282,9 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     options?: MemoryOptions,
   ): Promise<Store<Events>>
   static async memory<Events extends EventType>(options?: MemoryOptions): Promise<Store<Events>> {
-    const opening = openEncrypting(undefined, memoryOptions(options), Store.#find, openMemory)
+    const opening = openEncrypting(undefined, memoryOptions(options), Store.#find, (checked) =>
+      openWithKeys(undefined, checked, openMemory),
+    )
     return new Store<Events>(INTERNAL, await opening)
   }
 
@@ -307,6 +313,29 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    */
   static async repair(path: string | URL, options?: RepairOptions): Promise<RepairReport> {
     return await repair(directoryOf(path), repairOptions(options))
+  }
+
+  /**
+   * Protects an existing store that nobody has open: verifies it, and gives all its bytes MACs. From then on it opens for
+   * writing only with `integrity`. After an interruption, call it again. Never call it at each start: it would also protect a
+   * store whose MACs somebody has stripped.
+   *
+   * @param path The directory, as a path or a `file:` URL.
+   * @param options The `keys`. With `history: false` the events so far stay without MACs.
+   *
+   * @example
+   * ```ts
+   * import { generateKey, Store } from 'tetralog'
+   *
+   * const store = await Store.open('./ledger')
+   * await store.close()
+   * console.log(await Store.protect('./ledger', { keys: generateKey() })) // { from: 0 }
+   * ```
+   * @throws {TetralogError} ERR_INVALID_ARGUMENT, also if it is protected already; ERR_LOCKED, ERR_CORRUPT, ERR_KEY,
+   * ERR_JOURNAL for a node, ERR_FORMAT, ERR_IO, ERR_DISK_FULL.
+   */
+  static async protect(path: string | URL, options: ProtectOptions): Promise<Protected> {
+    return await protect(directoryOf(path), options)
   }
 
   /** The store's UUID, generated at its creation. Save it with every external checkpoint. */
@@ -632,7 +661,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * Rereads the whole store, or one entity, and verifies its checksums, digests and chain hashes. Damage is reported, not
    * thrown.
    *
-   * @param options `entity` limits verification to one stream.
+   * @param options `entity` limits verification to one stream. With `since`, an intact log that does not extend this head
+   * rejects with ERR_CHECKPOINT_DIVERGED.
    *
    * @example
    * ```ts
@@ -645,7 +675,50 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * ```
    */
   async verify(options?: VerifyOptions): Promise<VerifyReport> {
-    return await verify(Store.#of(this, 'verify').session, verifyOptions(options))
+    return await verifySince(Store.#of(this, 'verify').session, verifyOptions(options))
+  }
+
+  /**
+   * Syncs all visible events, and signs the root of the Merkle tree over them. Keep the text where the store's writers cannot
+   * change it: it then shows if one of these events is ever changed or lost. `tetralog/proof` verifies it.
+   *
+   * @example
+   * ```ts
+   * import { generateKey, generateSigner, Store } from 'tetralog'
+   * import { verifyHead } from 'tetralog/proof'
+   *
+   * const { signer, verifier } = generateSigner('example.com/shop')
+   * await using store = await Store.memory({ integrity: { keys: generateKey(), signer } })
+   * await store.append({ entity: 'order:1', fact: 'placed' })
+   * console.log(verifyHead(await store.signHead(), verifier).size) // 1
+   * ```
+   * @throws {TetralogError} ERR_KEY without `integrity.signer`, or with legacy events; ERR_CORRUPT, ERR_POISONED, ERR_CLOSED.
+   */
+  async signHead(): Promise<string> {
+    return await signHead(Store.#of(this, 'signHead'))
+  }
+
+  /**
+   * Proves an event to somebody who has only the verifier. The text has the whole event, hashes and a signed head. Of a deleted,
+   * expired or redacted event it has only the chain hash.
+   *
+   * @param position The event's position.
+   * @param size The size of the head, to prove the event under an earlier one. Default: all events.
+   * @throws {TetralogError} What {@link Store.signHead} throws; ERR_POSITION_AHEAD, ERR_INVALID_ARGUMENT.
+   */
+  async proveEvent(position: number, size?: number): Promise<string> {
+    return await proveEvent(Store.#of(this, 'proveEvent'), position, size)
+  }
+
+  /**
+   * Proves that the log has only grown between two signed heads. Returns hashes in base64, for `verifyConsistency()`.
+   *
+   * @param from The size of the older head.
+   * @param to The size of the newer head.
+   * @throws {TetralogError} What {@link Store.proveEvent} throws, but it needs no signer.
+   */
+  async proveConsistency(from: number, to: number): Promise<string[]> {
+    return await proveConsistency(Store.#of(this, 'proveConsistency'), from, to)
   }
 
   /** Returns the current counts and sizes. */

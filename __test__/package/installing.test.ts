@@ -132,6 +132,29 @@ test('the journals load with import and require, and have types without those of
   }
 })
 
+test("'tetralog/proof' needs no other file, and has types for import and require", async () => {
+  const folder = project()
+  const installed = join(folder, 'node_modules/tetralog')
+  const filter = (path: string) => !/\.(?:node|m?js)$/.test(path) || path.endsWith('proof/index.js')
+  cpSync(join(packed, 'node_modules/tetralog'), installed, { recursive: true, filter })
+  const program = `import { type VerifiedHead, verifyHead } from 'tetralog/proof'
+    try {
+      const head: VerifiedHead = verifyHead('', [])
+      // @ts-expect-error: the types are there.
+      head.position
+    } catch (error) {
+      console.log((error as { code: string }).code)
+    }`
+  for (const name of ['main.mts', 'main.cts']) writeFileSync(join(folder, name), program)
+  const flags = ['--strict', '--module', 'node16', '--target', 'esnext']
+  await run(folder, `${root}node_modules/.bin/tsc`, ...flags, 'main.mts', 'main.cts')
+  for (const name of ['main.mjs', 'main.cjs'])
+    expect(await run(folder, process.execPath, name)).toBe('ERR_PROOF\n')
+  const entry = readFileSync(join(installed, 'dist/src/proof/index.js'), 'utf8')
+  expect(entry).not.toMatch(/^import |\brequire\(/m)
+  expect(entry).toContain('The MIT License')
+})
+
 test('pnpm installs the packed file', async () => {
   const pnpm = await tool('pnpm', '10', 'bin/pnpm.cjs')
   const folder = project()

@@ -26,10 +26,11 @@ vi.setConfig({ testTimeout: 90_000 })
 const TABLE: Record<Permission, string> = {
   read: `head newest versionAsync appended entitiesFor identify missed isChangedSince newestExpired mayHaveExpired
     newestLost hasExpiredBy linkStart stats stateGet stateList count explain read readGroup next verify end follow
-    catchUp cluster savedPlace unsettled wouldForget refuseLostState awaitConsumer getConsumer listParked`,
+    catchUp cluster savedPlace unsettled wouldForget refuseLostState awaitConsumer getConsumer listParked
+    recomputeRoot signHead proveEvent treeHead consistency`,
   append: `append sync setValues turn saveState deleteSnapshots runModel beginModel saveModel touchModel
     holdConsumer saveConsumer saveConsumers noteHandover`,
-  admin: `forward noteBackup forget unforget compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer`,
+  admin: `inclusion forward noteBackup forget unforget compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer`,
 }
 const ROWS = PERMISSIONS.flatMap((needed) =>
   TABLE[needed].split(/\s+/).map((name) => ({ name, needed })),

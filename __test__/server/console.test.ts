@@ -8,8 +8,10 @@ import { type Browser, type BrowserContextOptions, chromium, type Page } from 'p
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Store } from '../../index.js'
 import { serveOptions } from '../../src/open/serve-options.js'
+import { verifyEvent } from '../../src/proof/index.js'
 import { consoleFile } from '../../src/server/http/console.js'
 import { listen } from '../../src/server/listen.js'
+import { SIGNING, verifier } from '../helpers/keys.js'
 import { eventsOf, temporaryFolder } from '../helpers/stores.js'
 import { journalOnFiles } from './journal-on-files.js'
 
@@ -143,10 +145,52 @@ describe.skipIf(executablePath === undefined)('the console (needs chromium on PA
     const { store, page, open } = await visit()
     await open('')
     await sees(page, 'This store has no events yet')
+    await sees(page, 'not protected')
     await store.append(eventsOf('order:1', 3))
     await lists(page, [2, 1, 0])
     expect(await page.locator('.tile strong').first().textContent()).toBe('3')
     await page.getByRole('img', { name: /^Events ever appended: 1 at .*, 3 at/ }).waitFor()
+  })
+
+  test('a protected store says so, marks encrypted events, and offers their proofs', async () => {
+    const { store, page, open } = await visit({ store: await Store.memory(SIGNING) })
+    const subject = Buffer.from('persön:7')
+    const envelope = Buffer.concat([Buffer.of(1, subject.length), subject, Buffer.alloc(40)])
+    const contentType = 'application/vnd.tetralog.encrypted'
+    const partly = { total: 3, $encrypted: envelope.toString('base64') }
+    await store.append([
+      { entity: 'e', fact: 'whole', contentType, payload: envelope },
+      { entity: 'e', fact: 'partly', contentType: `${contentType}+json`, payload: partly },
+      { entity: 'e', fact: 'malformed', contentType, payload: Buffer.of(9) },
+    ])
+    await open('')
+    await sees(page, /^protected$/)
+    await lists(page, [2, 1, 0])
+    expect(await page.locator('td.preview').allTextContents()).toEqual([
+      expect.stringMatching(/^encrypted1 .* of application/),
+      'encryptedfor persön:7',
+      'encryptedfor persön:7',
+    ])
+    await open('event?position=1')
+    await sees(page, 'cannot tell whether the subject was erased')
+    const [download] = await Promise.all([
+      page.waitForEvent('download'),
+      button(page, 'Download proof').click(),
+    ])
+    const proof = readFileSync(await download.path(), 'utf8')
+    expect(verifyEvent(proof, verifier).event?.fact).toBe('partly')
+  })
+
+  test("'tetralog/proof' runs in the browser as it is in the package", async () => {
+    await using store = await Store.memory(SIGNING)
+    await store.append(eventsOf('a', 3))
+    const page = await browser.newPage()
+    onTestFinished(() => page.close())
+    const given = JSON.stringify([await store.proveEvent(1), verifier])
+    const entry = readFileSync('dist/src/proof/index.js', 'utf8')
+    const content = `${entry}\ndocument.body.append(verifyEvent(...${given}).event.fact)`
+    await page.addScriptTag({ type: 'module', content })
+    await sees(page, 'f1')
   })
 
   test('the keyboard filters and pages, and the address shows the same events again', async () => {

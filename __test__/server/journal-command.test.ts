@@ -154,7 +154,12 @@ test('check takes a gap for no damage if a node prunes meanwhile', async () => {
     return [{ n, item: item(n) }]
   }
   const journal = { read, last: async () => last() } as unknown as Journal
-  const checked = await checkJournal(journal, [], new AbortController().signal, () => {})
+  const checked = await checkJournal(
+    { journal, keys: [] },
+    [],
+    new AbortController().signal,
+    () => {},
+  )
   expect(checked).toMatchObject({ first: large + 1, last: last(), fault: undefined })
 })
 

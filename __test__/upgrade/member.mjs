@@ -27,6 +27,7 @@ const commands = {
   serve: async (tokens) => (await store.serve({ host: '127.0.0.1', port: 0, tokens })).url,
   backup: async (folder) => void (await store.backup(folder)),
   close: () => store.close(),
+  call: (method, ...given) => store[method](...given),
 
   /** Appends events that fill many batches. */
   async fill(count) {

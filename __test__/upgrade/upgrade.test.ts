@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { describe, onTestFinished, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import {
   freePort,
   hasNats,
@@ -12,6 +12,7 @@ import {
   startNats,
   startPostgres,
 } from '../helpers/journal-servers.js'
+import { keys } from '../helpers/keys.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
 import { atEnd } from '../rpc/processes.js'
@@ -68,6 +69,28 @@ describe.runIf(existsSync(join(OLD, 'dist/built-from')))('beside the release 575
       await older('check', ['a', 'b'])
       await older('close')
     }
+  })
+
+  test('it refuses a protected store, but is a client of one', async () => {
+    const [older, newer, folder] = [member('old'), member('new'), temporaryFolder()]
+    await newer('open', folder, { shared: true, integrity: { keys } })
+    await expect(older('open', folder, { readOnly: true })).rejects.toThrow(/version/)
+    await expect(older('open', folder, { shared: true })).rejects.toThrow(/is protected/)
+    await older('connect', await newer('serve', tokensFile()), TOKENS.admin)
+    await older('write', 'a')
+    await newer('check', ['a'])
+  })
+
+  test('as a writer or a server it is refused for all that needs keys', async () => {
+    const [older, newer, folder] = [member('old'), member('new'), temporaryFolder()]
+    await older('open', folder, { shared: true })
+    const keyed = { shared: true, integrity: { keys } }
+    await expect(newer('open', folder, keyed)).rejects.toThrow(/not protected/)
+    await newer('connect', await older('serve', tokensFile()), TOKENS.admin)
+    await expect(newer('call', 'compact', { rekey: true })).rejects.toThrow(/not protected/)
+    const since = `example.com/shop\n0\n${'A'.repeat(43)}=\n\n`
+    for (const call of [['signHead'], ['proveConsistency', 0, 0], ['verify', { since }]])
+      await expect(newer('call', ...call)).rejects.toThrow(/older version/)
   })
 
   test.each(PAIRS)(

@@ -4,9 +4,9 @@ import { to } from '../address.js'
 import { getEvents, Problem } from '../api.js'
 import { inFull, payloadOf, preview } from '../content.js'
 import { fill, h } from '../dom.js'
-import { readPage, recorded } from '../event-list.js'
+import { marks, readPage, recorded } from '../event-list.js'
 import { counted, hueOf, moment, visible } from '../format.js'
-import { badge, heading, nameLink, nothing, step } from '../parts.js'
+import { heading, nameLink, nothing, step } from '../parts.js'
 
 /** @import { StoredEvent } from '../api.js' */
 
@@ -57,7 +57,7 @@ async function read(name, query, note, signal) {
 
 /** @param {StoredEvent} event */
 function entry(event) {
-  const { position, version, fact, scope, tags, redacted } = event
+  const { position, version, fact, scope, tags } = event
   const item = h(
     'li',
     {},
@@ -66,7 +66,7 @@ function entry(event) {
       'div',
       { class: 'entry-top' },
       nameLink('fact', fact),
-      redacted && badge('redacted', 'warning'),
+      marks(event),
       scope !== '' && nameLink('scope', scope),
       tags.map((tag) => nameLink('tag', tag)),
       h(

@@ -3,13 +3,17 @@
 import { changed, to } from '../address.js'
 import { eventOf, getEvents, getText, Problem } from '../api.js'
 import { blobOf, inFull, lengthOf, metadataOf, payloadOf, textOf } from '../content.js'
-import { h } from '../dom.js'
+import { h, say } from '../dom.js'
+import { isEncrypted, subjectOf } from '../envelope.js'
 import { moment, size, visible } from '../format.js'
-import { card, copyButton, heading, nameLink, nothing, step, terms } from '../parts.js'
+import { card, copyButton, heading, messageOf, nameLink, nothing, step, terms } from '../parts.js'
+import { pulse, readStats } from '../pulse.js'
 
 /** @import { StoredEvent } from '../api.js' */
 
 const ENDINGS = { json: 'json', text: 'txt', bytes: 'bin' }
+const ENCRYPTED =
+  'The payload is encrypted. Its key is in the vault, which this server does not have, so it cannot tell whether the subject was erased.'
 
 /** @type {import('../parts.js').View} */
 export function event(query, signal) {
@@ -35,19 +39,22 @@ async function read(position, actions, signal) {
     const other = page?.events[0]
     return other && to('event', { position: other.position })
   }
-  const [earlier, later] = await Promise.all([
+  const [earlier, later, stats] = await Promise.all([
     neighbour({ before: position, backwards: 'true' }),
     neighbour({ after: position }),
+    pulse.stats ?? readStats(signal).catch(() => undefined),
   ])
   actions.append(
     step('Previous version', earlier, 'earlier'),
     step('Next version', later, 'later'),
     step('In the log', to('events', { before: found.position + 1 })),
   )
+  if (stats?.integrity?.from === 0) actions.append(proofButton(found.position, signal))
   const [payload, metadata] = [payloadOf(found), metadataOf(found)]
   const redacted = 'Payload or metadata of this event were redacted, in whole or in part.'
   return [
     found.redacted && h('p', { class: 'notice warning' }, redacted),
+    isEncrypted(found) && h('p', { class: 'notice' }, ENCRYPTED),
     h(
       'div',
       { class: 'halves' },
@@ -68,6 +75,29 @@ async function read(position, actions, signal) {
   ]
 }
 
+/**
+ * @param {Blob} blob
+ * @param {string} name
+ */
+function save(blob, name) {
+  const href = URL.createObjectURL(blob)
+  h('a', { href, download: name }).click()
+  setTimeout(() => URL.revokeObjectURL(href), 60_000)
+}
+
+/**
+ * @param {number} position
+ * @param {AbortSignal} signal
+ */
+function proofButton(position, signal) {
+  const click = () =>
+    getText(`proofs/event?position=${position}`, signal).then(
+      (proof) => save(new Blob([proof]), `event-${position}.tlog-proof`),
+      (error) => signal.aborted || say(messageOf(error)),
+    )
+  return h('button', { type: 'button', click }, 'Download proof')
+}
+
 /** @param {StoredEvent} event */
 function fields(event) {
   const code = (/** @type {string} */ text) => h('code', {}, visible(text))
@@ -76,6 +106,7 @@ function fields(event) {
     h('code', { class: 'faint below' }, iso),
   ]
   const tags = event.tags.map((tag) => nameLink('tag', tag))
+  const subject = isEncrypted(event) ? subjectOf(event) : undefined
   return terms([
     ['Entity', nameLink('entity', event.entity)],
     ['Fact', nameLink('fact', event.fact)],
@@ -85,6 +116,7 @@ function fields(event) {
     ['Recorded', time(event.recordedAt)],
     event.occurredAt !== undefined && ['Occurred', time(event.occurredAt)],
     event.contentType !== '' && ['Content type', code(event.contentType)],
+    subject !== undefined && ['Subject', code(subject)],
     ['Id', code(event.id)],
     ['Clock', code(event.clock)],
     ['Link', code(event.link)],
@@ -99,11 +131,7 @@ function fields(event) {
  */
 function contentCard(title, content, position) {
   const what = title.toLowerCase()
-  const download = () => {
-    const href = URL.createObjectURL(blobOf(content))
-    h('a', { href, download: `event-${position}-${what}.${ENDINGS[content.kind]}` }).click()
-    setTimeout(() => URL.revokeObjectURL(href), 60_000)
-  }
+  const download = () => save(blobOf(content), `event-${position}-${what}.${ENDINGS[content.kind]}`)
   const actions = [
     h('span', { class: 'faint' }, size(lengthOf(content))),
     content.kind !== 'bytes' && copyButton('Copy', () => textOf(content)),

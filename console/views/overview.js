@@ -37,6 +37,7 @@ async function read(identity, signal) {
   const stats = await readStats(signal)
   identity.replaceChildren('Store ', h('code', {}, stats.id), ' ')
   if (stats.readOnly) identity.append(badge('read only', 'plain'))
+  identity.append(' ', protection(stats))
   const cluster = stats.cluster && clusterCard(stats.cluster, signal)
   if (stats.head < 0) {
     const place = h('div', { class: 'stack' }, emptyStore(stats))
@@ -49,6 +50,13 @@ async function read(identity, signal) {
     return [cluster, place]
   }
   return [cluster, await filled(stats, signal)]
+}
+
+/** @param {Stats} stats */
+function protection({ integrity }) {
+  if (integrity === undefined) return badge('not protected', 'plain')
+  if (integrity.from === 0) return badge('protected', 'good')
+  return badge(`protected from position ${integrity.from}`, 'warning')
 }
 
 /** @param {Stats} stats */

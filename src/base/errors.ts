@@ -5,6 +5,7 @@ import { isNativeError } from 'node:util/types'
 import type { ErrorDetails } from '../types/errors.js'
 import type { Damage, KeyReason, PayloadIssue } from '../types/index.js'
 import { parseJson } from './platform.js'
+import { PROOF_ERROR } from './signed-formats.js'
 
 export type { ErrorDetails }
 
@@ -87,6 +88,11 @@ export class CodedError extends Error {
     // Not enumerable, like the message, so that inspecting an error lists only the fields of its kind.
     Object.defineProperty(this, 'retryable', { value: retryable })
     Object.assign(this, details)
+  }
+
+  static override [Symbol.hasInstance](value: unknown): boolean {
+    if (Function.prototype[Symbol.hasInstance].call(CodedError, value)) return true
+    return isNativeError(value) && PROOF_ERROR in value
   }
 
   // A getter of the prototype, so that inspecting an error does not list its name as a field.
@@ -494,9 +500,16 @@ function panicked(cause: Error): unknown {
 
 /** Returns damage as the engine reports it, frozen, and without empty fields. */
 export function toDamage(raw: Damage): Damage {
-  const { file, segment, offset, length, reason, positions, entities } = raw
+  const { file, segment, offset, length, reason, positions, entities, tampered } = raw
   const names = Object.freeze([...(entities ?? [])])
   const location = file === undefined ? { segment } : { file, segment }
-  const base = { ...location, offset, length, reason, entities: names }
+  const base = {
+    ...location,
+    offset,
+    length,
+    reason,
+    entities: names,
+    ...(tampered && { tampered }),
+  }
   return Object.freeze(positions == null ? base : { ...base, positions: Object.freeze(positions) })
 }

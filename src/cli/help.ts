@@ -3,7 +3,7 @@ import type { Command, Option } from './command.js'
 
 export function overview(commands: Readonly<Record<string, Command>>): string {
   const lines = Object.entries(commands).map(
-    ([name, { summary }]) => `  ${name.padEnd(12)}${summary}`,
+    ([name, { summary }]) => `  ${name.padEnd(13)}${summary}`,
   )
   return `tetralog inspects, copies and serves event stores
 

@@ -5,15 +5,14 @@ import type { Store } from '../store.js'
 import type { Deleted, DeleteOptions, Deletion, Filter } from '../types/index.js'
 import { type Call, UsageError } from './command.js'
 import { type FILTERS, filterOf } from './filters.js'
-import type { SERVER } from './servers.js'
-import { withReader, withWriter } from './stores.js'
+import { type STORE, withReader, withWriter } from './stores.js'
 import { writeList } from './table.js'
 import { counted, eventsOfEntities, type Terminal } from './terminal.js'
 
 type Text = { readonly type: 'string'; readonly help: string }
 type Flag = { readonly type: 'boolean'; readonly help: string }
 type HidingOptions = typeof FILTERS &
-  typeof SERVER & { archive: Text; undo: Text; yes: Flag; list: Flag }
+  typeof STORE & { archive: Text; undo: Text; yes: Flag; list: Flag }
 
 export interface DeletionCommand {
   hide(store: Store, match: Filter, options: DeleteOptions): Promise<Deleted>

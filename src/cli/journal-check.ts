@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { offAbort, onAbort } from '../base/loop/abort.js'
 import { stringifyJson } from '../base/platform.js'
+import { itemKeysOf } from '../cluster/item-macs.js'
 import { NODE_FILE } from '../cluster/node-id.js'
 import { JOURNAL_TIMEOUT_MS } from '../cluster/options.js'
 import { TimeoutJournal } from '../cluster/timeout-journal.js'
@@ -20,12 +21,13 @@ import {
 import { isComplete, runningNode, savedIndexOf } from './cluster/status.js'
 import { type Call, DAMAGED, FAILED, UsageError } from './command.js'
 import { type JOURNAL, journalWords, neededJournal, ofCommand } from './journals.js'
-import type { SERVER } from './servers.js'
-import { withReader } from './stores.js'
+import { KEYS, readKeys } from './keys.js'
+import { SERVER } from './servers.js'
+import { type STORE, withReader } from './stores.js'
 import { counted } from './terminal.js'
 import { shellWord } from './text.js'
 
-type CheckCall = Call<typeof JOURNAL & typeof SERVER>
+type CheckCall = Call<typeof JOURNAL & typeof STORE>
 
 interface Found extends Copy {
   readonly name: string
@@ -77,6 +79,7 @@ export function check(call: CheckCall, words: readonly string[]): Promise<number
   const { terminal, signal, values } = call
   terminal.endWithReader()
   return withJournal(call, async (journal) => {
+    const keys = itemKeysOf(await readKeys(values, undefined))
     const found: Found[] = []
     const unread: { name: string; error: string }[] = []
     for (const name of words.flatMap((word) => (isServerUrl(word) ? word.split(',') : word))) {
@@ -87,7 +90,7 @@ export function check(call: CheckCall, words: readonly string[]): Promise<number
         unread.push({ name, error: (error as Error).message })
       }
     }
-    const checked = await checkJournal(journal, found, signal, terminal.progress)
+    const checked = await checkJournal({ journal, keys }, found, signal, terminal.progress)
     const { first, last, store, fault, verdicts } = checked
     const copies = found.map((copy, nth) => ({ ...copy, verdict: verdicts[nth] as Verdict }))
     const furthest = furthestOf(copies)
@@ -152,7 +155,9 @@ export function check(call: CheckCall, words: readonly string[]): Promise<number
 }
 
 function readCopy(call: CheckCall, name: string): Promise<Found> {
-  const own = { ...call, words: [name], values: isServerUrl(name) ? call.values : {} }
+  const others = isServerUrl(name) ? KEYS : SERVER
+  const values = Object.fromEntries(Object.entries(call.values).filter(([one]) => !(one in others)))
+  const own = { ...call, words: [name], values }
   return withReader(own, async (store) => {
     const appliedIndex = await savedIndexOf(store)
     if (appliedIndex === undefined) throw new Error('it is not a cluster node or a backup of one')

@@ -17,6 +17,8 @@ import { importCommand } from './commands/import.js'
 import { info } from './commands/info.js'
 import { journal } from './commands/journal.js'
 import { entities, facts, scopes, tags } from './commands/names.js'
+import { checkProof, head, prove } from './commands/proofs.js'
+import { keygen, protect } from './commands/protect.js'
 import { read } from './commands/read.js'
 import { redact } from './commands/redact.js'
 import { repair } from './commands/repair.js'
@@ -25,6 +27,7 @@ import { verify } from './commands/verify.js'
 import { completionOf } from './completion.js'
 import { helpOf, overview } from './help.js'
 import { isJournalUrl } from './journals.js'
+import { withKeyAdvice } from './keys.js'
 import { OutputClosed, type Streams, Terminal } from './terminal.js'
 import { printable, withoutPasswords } from './text.js'
 
@@ -48,6 +51,11 @@ const COMMANDS: Readonly<Record<string, Command>> = {
   compact,
   verify,
   repair,
+  keygen,
+  protect,
+  head,
+  prove,
+  'check-proof': checkProof,
   clone,
   journal,
   completion: completionOf(() => COMMANDS),
@@ -81,7 +89,7 @@ export async function run(
     if (reason instanceof OutputClosed) return 0
     if (reason instanceof Interrupted) return reason.code
     const error = aborted ? reason : thrown
-    const message = error instanceof Error ? error.message : String(error)
+    const message = error instanceof Error ? withKeyAdvice(error.message, error) : String(error)
     streams.stderr.write(
       `tetralog: ${printable(withoutPasswords(message).replaceAll(/\s*\n\s*/g, ' '))}\n`,
     )

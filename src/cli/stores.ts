@@ -10,30 +10,42 @@ import { readDiscoveryFile } from '../open/shared/discovery-file.js'
 import { isServerUrl } from '../rpc/address.js'
 import { contextOf, Store, storeOf } from '../store.js'
 import { isUnfinishedClone } from './cluster/clone.js'
-import type { Call } from './command.js'
+import { type Call, UsageError } from './command.js'
+import { integrityOf, KEYS, readKeys, refuseKeyOptions, type SIGNER } from './keys.js'
 import { makeStore } from './new-store.js'
-import { connect, problemOfServer, refuseServerOptions, type SERVER } from './servers.js'
+import { connect, problemOfServer, refuseServerOptions, SERVER } from './servers.js'
 
-type StoreCall = Call<typeof SERVER>
+/** Options of all commands that take a directory or a URL for DIR. */
+export const STORE = { ...KEYS, ...SERVER } as const
+
+type StoreCall = Call<typeof STORE & typeof SIGNER>
 type Work<T> = (store: Store) => Promise<T>
 
 export const MAX_PAYLOAD_BYTES = 48 * 1024 * 1024
 
 /** Opens the store that the first word names beside its writer, if it has one. */
-export function withReader<T>(call: StoreCall, work: Work<T>): Promise<T> {
-  const { signal, terminal } = call
-  const options = { readOnly: true, signal, onProgress: terminal.progress }
-  return withStore(call, (directory) => Store.open(directory, options), work)
+export const withReader = <T>(call: StoreCall, work: Work<T>): Promise<T> =>
+  withStore(call, (directory) => openReader(call, directory, false), work)
+
+/** The same for a command that signs. */
+export const withSigner = <T>(call: StoreCall, work: Work<T>): Promise<T> =>
+  withStore(call, (directory) => openReader(call, directory, true), work)
+
+async function openReader(call: StoreCall, directory: string, signs: boolean): Promise<Store> {
+  const { signal, terminal, values } = call
+  const integrity = integrityOf(values, signs)
+  return Store.open(directory, { readOnly: true, integrity, signal, onProgress: terminal.progress })
 }
 
 /** Opens a store for changing it, through its writer if it has one. It must be there, unless `create` is set. */
 export function withWriter<T>(call: StoreCall, create: boolean, work: Work<T>): Promise<T> {
   const { signal, terminal } = call
   const onProgress = terminal.progress
-  const options = storeOptions({ create, maxPayloadBytes: MAX_PAYLOAD_BYTES, signal, onProgress })
+  const given = storeOptions({ create, maxPayloadBytes: MAX_PAYLOAD_BYTES, signal, onProgress })
   let removeIfUnused: (() => Promise<void>) | undefined
   const open = async (directory: string): Promise<Store> => {
     const path = directoryOf(directory)
+    const options = { ...given, integrity: await readKeys(call.values, path) }
     const made = create && !isStore(path) ? await makeStore(path, options) : undefined
     removeIfUnused = made?.removeIfUnused
     return made?.store ?? storeOf(await openForCommand(path, options))
@@ -64,10 +76,12 @@ async function withStore<T>(
 ): Promise<T> {
   const location = call.words[0] as string
   const isServer = isServerUrl(location)
-  if (!isServer) refuseServerOptions(call)
+  if (isServer) refuseKeyOptions(call.values)
+  else refuseServerOptions(call)
   const store = isServer
     ? await connect(call)
     : await open(location).catch(async (error: unknown) => {
+        if (error instanceof UsageError) throw error
         throw new Error(await problemOf(location, error), { cause: error })
       })
   call.terminal.clearProgress()

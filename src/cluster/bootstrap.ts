@@ -5,8 +5,12 @@ import { invalidArgument } from '../base/errors.js'
 import { dateNow, now, parseJson, stringifyJson, wait } from '../base/platform.js'
 import { writeUuid } from '../log/codec/uuid.js'
 import type { NativeNode, NativeOrigin } from '../native/binding.js'
-import type { Journal } from '../types/index.js'
-import { type AppliedIndex, type BootstrapEntry, bootstrapEntryOf } from './chain.js'
+import {
+  type AppliedIndex,
+  type BootstrapEntry,
+  bootstrapEntryOf,
+  type KeyedJournal,
+} from './chain.js'
 import {
   behind,
   isUnavailable,
@@ -16,7 +20,7 @@ import {
   unavailable,
   withAdvice,
 } from './errors.js'
-import { encodeItem, randomId } from './items.js'
+import { decodeItem, encodeItem, randomId } from './items.js'
 import { FIRST_ITEM } from './timeout-journal.js'
 
 const PAUSE_MS = 100
@@ -30,8 +34,7 @@ export interface LogDescription
 }
 
 /** A store that is open as a node. */
-export interface NodeContext {
-  readonly journal: Journal
+export interface NodeContext extends KeyedJournal {
   readonly native: NativeNode
   readonly directory: string
   /** The ids of the store and of the node. */
@@ -64,19 +67,21 @@ export async function retryWhileUnavailable<T>(
 }
 
 /** Returns undefined if the journal is empty. */
-async function readFirst(journal: Journal): Promise<First | undefined> {
+async function readFirst(own: KeyedJournal): Promise<First | undefined> {
+  const { journal } = own
   const [first] = await journal.read(0, FIRST_ITEM)
   if (first === undefined) return undefined
   if (first.n > 1) throw pruned(journal, 1, first.n)
-  return bootstrapEntryOf(journal, first.item)
+  return bootstrapEntryOf(own, first.item)
 }
 
 /** Puts item 1. Returns the one that is there afterwards, which may be another node's. */
 async function putFirst(
-  journal: Journal,
+  own: KeyedJournal,
   author: string,
   beginning: BootstrapEntry,
 ): Promise<First> {
+  const { journal, keys } = own
   const body = Buffer.from(stringifyJson(beginning))
   const fields = {
     kind: 'beginning',
@@ -86,9 +91,9 @@ async function putFirst(
     hasAppends: false,
     expires: false,
   } as const
-  const item = encodeItem({ ...fields, journal: randomId(), author, body })
-  if (await journal.put(1, item, new Uint8Array())) return bootstrapEntryOf(journal, item)
-  const first = await readFirst(journal)
+  const item = encodeItem({ ...fields, journal: randomId(), author, body }, keys)
+  if (await journal.put(1, item, new Uint8Array())) return bootstrapEntryOf(own, item)
+  const first = await readFirst(own)
   if (first === undefined)
     throw unavailable(
       journal,
@@ -101,12 +106,12 @@ const BEGAN_LATER = (events: number): string =>
   `began when the store had ${events === 0 ? 'values' : 'events'} already, which only the nodes have`
 
 /** Returns the store that an empty directory has to become. It is a new one if the journal is empty. */
-export async function originOf(journal: Journal): Promise<NativeOrigin> {
+export async function originOf(own: KeyedJournal): Promise<NativeOrigin> {
   const empty = { events: 0, forgettings: 0, recordedUs: dateNow() * 1000, isEmpty: true }
   const { beginning } =
-    (await readFirst(journal)) ??
-    (await putFirst(journal, randomId(), { ...empty, store: crypto.randomUUID() }))
-  if (!beginning.isEmpty) throw behind(journal, 1, BEGAN_LATER(beginning.events))
+    (await readFirst(own)) ??
+    (await putFirst(own, randomId(), { ...empty, store: crypto.randomUUID() }))
+  if (!beginning.isEmpty) throw behind(own.journal, 1, BEGAN_LATER(beginning.events))
   const id = new Uint8Array(16)
   writeUuid(id, 0, beginning.store, 'store')
   return { id, recordedUs: beginning.recordedUs }
@@ -116,7 +121,7 @@ export async function originOf(journal: Journal): Promise<NativeOrigin> {
 export async function findAppliedIndex(own: NodeContext): Promise<AppliedIndex> {
   const { journal, native, store, id } = own
   const log = await describe(native)
-  const first = await readFirst(journal)
+  const first = await readFirst(own)
   const { beginning, author, appliedIndex } = first ?? (await begin(own, log, undefined))
   const isSame = beginning.events === log.events && beginning.forgettings === log.forgettings
   // A node whose applied index was lost has a part of what a journal has, if that began with nothing.
@@ -166,7 +171,7 @@ export async function beginAnew(
 }
 
 async function begin(
-  { journal, native, directory, store, id }: NodeContext,
+  { journal, keys, native, directory, store, id }: NodeContext,
   log: LogDescription,
   from: string | undefined,
 ): Promise<First> {
@@ -174,17 +179,19 @@ async function begin(
   const isEmpty = events === 0 && !existsSync(join(directory, 'state'))
   // Before the put, because from then on others rely on the log as it is.
   await native.mark(true)
-  return putFirst(journal, id, { store, events, forgettings, recordedUs, isEmpty, from })
+  return putFirst({ journal, keys }, id, { store, events, forgettings, recordedUs, isEmpty, from })
 }
 
 /** Returns the applied index in a journal that was restored from a copy like this one. Throws if it was from another copy. */
 export async function restoredAppliedIndex(
-  { journal, native, store }: NodeContext,
+  { journal, keys, native, store }: NodeContext,
   own: AppliedIndex,
 ): Promise<AppliedIndex | undefined> {
   const [item] = await journal.read(0, FIRST_ITEM)
   if (item?.n !== 1) return undefined
-  const { beginning, appliedIndex } = bootstrapEntryOf(journal, item.item)
+  // A journal may have been begun under a key that has left the ring since.
+  if (decodeItem(item.item, keys) === 'unknown') return undefined
+  const { beginning, appliedIndex } = bootstrapEntryOf({ journal, keys }, item.item)
   if (appliedIndex.journal === own.journal) return undefined
   if (beginning.store !== store)
     throw ofAnother(

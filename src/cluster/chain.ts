@@ -1,8 +1,15 @@
 // Follows the items of a journal: checks that each comes after the one before, and joins parts into changes.
 import { parseJson } from '../base/platform.js'
 import type { Journal, JournalItem } from '../types/index.js'
-import { changed, newer, ofAnother, pruned } from './errors.js'
+import { changed, newer, ofAnother, pruned, refusedFirst, refusedItem } from './errors.js'
+import { type ItemKeys, isMacFault } from './item-macs.js'
 import { decodeItem, hashOf, type Item } from './items.js'
+
+/** A journal, and the keys of its items. */
+export interface KeyedJournal {
+  readonly journal: Journal
+  readonly keys: ItemKeys
+}
 
 /** The applied index after an item. */
 export interface AppliedIndex {
@@ -48,15 +55,16 @@ export const chainAt = (appliedIndex: AppliedIndex): Chain => ({
 
 /** Returns the chain after the next item, and the change that this ends. Throws if it is not the next one. */
 export function follow(
-  journal: Journal,
+  { journal, keys }: KeyedJournal,
   { appliedIndex, parts, settled }: Chain,
   { n, item: bytes }: JournalItem,
 ): { readonly chain: Chain; readonly change?: Change } {
   if (n !== appliedIndex.n + 1) throw pruned(journal, appliedIndex.n + 1, n)
-  const [item, hash] = [decodeItem(bytes), hashOf(bytes)]
+  const [item, hash] = [decodeItem(bytes, keys), hashOf(bytes)]
   if (item === 'stray') return { chain: chainAt({ ...appliedIndex, n, hash }) }
   if (item === 'newer') throw newer(journal, n)
   if (item === 'damaged') throw changed(journal, n, 'that entry is cut off or damaged')
+  if (isMacFault(item)) throw refusedItem(journal, n, item)
   if (item.journal !== appliedIndex.journal)
     throw changed(journal, n, 'that entry belongs to another journal')
   const isInOrder =
@@ -78,17 +86,18 @@ export function follow(
 
 /** Reads item 1. */
 export function bootstrapEntryOf(
-  journal: Journal,
+  { journal, keys }: KeyedJournal,
   bytes: Uint8Array,
 ): {
   readonly beginning: BootstrapEntry
   readonly author: string
   readonly appliedIndex: AppliedIndex
 } {
-  const [item, hash] = [decodeItem(bytes), hashOf(bytes)]
+  const [item, hash] = [decodeItem(bytes, keys), hashOf(bytes)]
   if (item === 'newer') throw newer(journal, 1)
   if (item === 'stray')
     throw ofAnother(journal, 'begins with a message that Tetralog did not write')
+  if (isMacFault(item)) throw refusedFirst(journal, 1, item)
   try {
     if (item === 'damaged' || item.kind !== 'beginning') throw new Error('no beginning')
     const beginning = parseJson(Buffer.from(item.body).toString()) as BootstrapEntry

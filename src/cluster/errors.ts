@@ -1,8 +1,9 @@
 // Errors of a node and its journal. Each says where it occurred and what to do.
 import { isNativeError } from 'node:util/types'
 import { messageOf } from '../base/describe.js'
-import { CodedError, hasCode, type TetralogError } from '../base/errors.js'
+import { CodedError, hasCode, keyError, type TetralogError } from '../base/errors.js'
 import type { Journal, JournalReason, NodeProblem } from '../types/index.js'
+import type { MacFault } from './item-macs.js'
 
 export type JournalError = TetralogError<'ERR_JOURNAL'>
 
@@ -91,6 +92,32 @@ export function newer(journal: Journal, item: number): JournalError {
     `${nameOf(journal)} has entry ${item} in a format that this version cannot read: upgrade this node.`,
     item,
   )
+}
+
+const MAC_FAULTS: Readonly<Record<MacFault, string>> = {
+  forged: 'does not match its MAC, so it is forged or damaged',
+  missing: "has a MAC: open this node with the cluster's keys in integrity.keys",
+  unknown:
+    "has the MAC of a key that is not in this node's ring. Unless it is forged, add that key and restart the node",
+  unprotected:
+    'has no MAC. Unless it is forged, the journal was begun before the store was protected, and a new one is needed',
+}
+
+/** Says why an item's MAC is refused. */
+export const describeMacFault = (item: number, fault: MacFault): string =>
+  `entry ${item} ${MAC_FAULTS[fault]}`
+
+/** Returns the error for an item in a journal that a node follows. */
+export function refusedItem(journal: Journal, item: number, fault: MacFault): JournalError {
+  const found = describeMacFault(item, fault)
+  if (fault === 'forged') return changed(journal, item, found)
+  return journalError('changed', `${nameOf(journal)} cannot be followed: ${found}.`, item)
+}
+
+/** The same for the first item that is read. There the keys are more likely wrong than the journal. */
+export function refusedFirst(journal: Journal, item: number, fault: MacFault): TetralogError {
+  const error = refusedItem(journal, item, fault)
+  return fault === 'forged' ? error : keyError(fault, error.message)
 }
 
 export function withoutJournal(path: string): JournalError {

@@ -1,9 +1,11 @@
 // The encoding of journal items. Each names the one before it, and carries a change of the engine or a part of one.
 // docs/format.md has the layout.
 import { createHash, randomFillSync } from 'node:crypto'
+import { type ItemKeys, type MacFault, macFault, TRAILER_BYTES, writeTrailer } from './item-macs.js'
 
+const FORMAT = { plain: 1, withMac: 2 } as const
 /** The newest format of items that this version reads. */
-export const ITEM_FORMAT = 1
+export const ITEM_FORMAT = FORMAT.withMac
 
 const MARK = Buffer.from('TETRAITM')
 const AT = { format: 8, kind: 12, flags: 13, part: 14, n: 16, journal: 24, author: 40 } as const
@@ -37,11 +39,14 @@ export const hashOf = (item: Uint8Array): string => createHash('sha256').update(
 
 export const randomId = (): string => randomFillSync(Buffer.alloc(16)).toString('hex')
 
+const overheadOf = (keys: ItemKeys): number => HEADER_BYTES + (keys.length > 0 ? TRAILER_BYTES : 0)
+
 /** Encodes an item. No two results are equal, so a node knows its own item by the bytes. */
-export function encodeItem(item: Item): Uint8Array {
-  const out = Buffer.allocUnsafe(HEADER_BYTES + item.body.length).fill(0, 0, HEADER_BYTES)
+export function encodeItem(item: Item, keys: ItemKeys): Uint8Array {
+  const [key] = keys
+  const out = Buffer.allocUnsafe(overheadOf(keys) + item.body.length).fill(0, 0, HEADER_BYTES)
   MARK.copy(out)
-  out.writeUInt32LE(ITEM_FORMAT, AT.format)
+  out.writeUInt32LE(key === undefined ? FORMAT.plain : FORMAT.withMac, AT.format)
   out[AT.kind] = KINDS.indexOf(item.kind) + 1
   out[AT.flags] = (item.hasAppends ? FLAGS.hasAppends : 0) | (item.expires ? FLAGS.expires : 0)
   out.writeUInt16LE(item.part, AT.part)
@@ -51,16 +56,27 @@ export function encodeItem(item: Item): Uint8Array {
   randomFillSync(out, RANDOM_AT, CHAIN_AT - RANDOM_AT)
   out.write(item.chain, CHAIN_AT, 'hex')
   out.set(item.body, HEADER_BYTES)
+  if (key !== undefined) writeTrailer(out, key)
   return out
 }
 
-/** A message without our mark is `stray`. One with it may be of a `newer` format, or `damaged`. */
-export function decodeItem(item: Uint8Array): Item | 'stray' | 'newer' | 'damaged' {
+/** Whether a message lacks our mark. */
+export const isStray = (item: Uint8Array): boolean => !MARK.equals(item.subarray(0, MARK.length))
+
+/** A message with our mark may be of a `newer` format, `damaged`, or not fit the keys. */
+export function decodeItem(
+  item: Uint8Array,
+  keys: ItemKeys,
+): Item | 'stray' | 'newer' | 'damaged' | MacFault {
+  if (isStray(item)) return 'stray'
   const bytes = Buffer.from(item.buffer, item.byteOffset, item.length)
-  if (!MARK.equals(bytes.subarray(0, MARK.length))) return 'stray'
-  if (bytes.length >= AT.kind && bytes.readUInt32LE(AT.format) > ITEM_FORMAT) return 'newer'
+  const format = bytes.length >= AT.kind ? bytes.readUInt32LE(AT.format) : 0
+  if (format > ITEM_FORMAT) return 'newer'
+  const end = bytes.length - (format === FORMAT.withMac ? TRAILER_BYTES : 0)
   const kind = KINDS[(bytes[AT.kind] ?? 0) - 1]
-  if (bytes.length < HEADER_BYTES || kind === undefined) return 'damaged'
+  if (end < HEADER_BYTES || kind === undefined) return 'damaged'
+  const fault = macFault(bytes, format === FORMAT.withMac, keys)
+  if (fault !== undefined) return fault
   const flags = bytes.readUInt8(AT.flags)
   return {
     kind,
@@ -71,13 +87,18 @@ export function decodeItem(item: Uint8Array): Item | 'stray' | 'newer' | 'damage
     chain: bytes.toString('hex', CHAIN_AT, HEADER_BYTES),
     hasAppends: (flags & FLAGS.hasAppends) !== 0,
     expires: (flags & FLAGS.expires) !== 0,
-    body: bytes.subarray(HEADER_BYTES),
+    body: bytes.subarray(HEADER_BYTES, end),
   }
 }
 
 /** Returns the body of the item that has a change from `offset` on, and at most `itemBytes`. */
-export function bodyAt(change: Uint8Array, offset: number, itemBytes: number): Uint8Array {
-  const room = Math.max(itemBytes - HEADER_BYTES, Math.ceil(change.length / (MOST_PARTS - 1)))
+export function bodyAt(
+  change: Uint8Array,
+  offset: number,
+  itemBytes: number,
+  keys: ItemKeys,
+): Uint8Array {
+  const room = Math.max(itemBytes - overheadOf(keys), Math.ceil(change.length / (MOST_PARTS - 1)))
   const length = offset === 0 && change.length > room ? FIRST_PART_BYTES : room
   return change.subarray(offset, offset + length)
 }

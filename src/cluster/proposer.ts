@@ -149,10 +149,14 @@ export class Proposer {
 
   #encode({ proposal: { change, hasAppends, expires }, part, offset }: UnderWay) {
     const { journal, chain, n: before } = this.#replica.appliedIndex
-    const body = bodyAt(change, offset, this.#itemSize.bytes)
+    const { keys } = this.#own
+    const body = bodyAt(change, offset, this.#itemSize.bytes, keys)
     const [n, author, end] = [before + 1, this.#own.id, offset + body.length]
     const kind = end === change.length ? 'change' : 'part'
-    const item = encodeItem({ kind, part, n, journal, author, chain, hasAppends, expires, body })
+    const item = encodeItem(
+      { kind, part, n, journal, author, chain, hasAppends, expires, body },
+      keys,
+    )
     return { item: { n, item }, end }
   }
 

@@ -8,7 +8,7 @@ import type { Journal, JournalItem } from '../types/index.js'
 import { type NodeContext, restoredAppliedIndex } from './bootstrap.js'
 import { type AppliedIndex, type Chain, type Change, chainAt, follow } from './chain.js'
 import { changed, isUnavailable, pruned, shortened, unavailable } from './errors.js'
-import { decodeItem, hashOf } from './items.js'
+import { hashOf, isStray } from './items.js'
 import { Progress } from './progress.js'
 import { FIRST_ITEM } from './timeout-journal.js'
 
@@ -155,11 +155,11 @@ export class Replica {
   /** Applies items of the journal, as far as they follow. */
   async take(items: readonly JournalItem[]): Promise<void> {
     this.known = Math.max(this.known, items.at(-1)?.n ?? 0)
-    if (items[0] !== undefined && decodeItem(items[0].item) === 'stray') await this.#beforeStray()
+    if (items[0] !== undefined && isStray(items[0].item)) await this.#beforeStray()
     const steps: Step[] = []
     try {
       for (const item of items) {
-        const step = follow(this.#journal, steps.at(-1)?.chain ?? this.#chain, item)
+        const step = follow(this.#own, steps.at(-1)?.chain ?? this.#chain, item)
         if (step.change?.expires) {
           await this.#apply(steps.splice(0))
           await this.#listener.beforeExpiry()
@@ -185,7 +185,7 @@ export class Replica {
   /** Applies the item that this node has just put. If it ends the engine's proposal, that is kept. */
   async applyOwn(item: JournalItem, isConfirmed: boolean): Promise<void> {
     this.known = Math.max(this.known, item.n)
-    await this.#apply([follow(this.#journal, this.#chain, item)], isConfirmed)
+    await this.#apply([follow(this.#own, this.#chain, item)], isConfirmed)
     if (isConfirmed) this.currentAt = now()
   }
 

@@ -1,6 +1,8 @@
 // The context of an open store: what its methods and features share.
 
+import type { Integrity } from '../base/integrity.js'
 import type { Locks } from '../base/loop/locks.js'
+import type { Mutex } from '../base/loop/mutex.js'
 import type { Time } from '../base/loop/time.js'
 import type { NativeOptions, NativeStore } from '../native/binding.js'
 import type { Connection } from '../types/index.js'
@@ -50,6 +52,8 @@ export interface StoreContext {
   readonly mayAppend: boolean
   /** The directory; undefined for a store in memory or on a server. */
   readonly path: string | undefined
+  /** Set if it was opened with the keys of a protected store. */
+  readonly integrity?: Integrity | undefined
   /** Set for a store on a server. */
   readonly connection?: () => Connection
   /** Its options, if it shares its directory with other processes. */
@@ -68,4 +72,6 @@ export interface WriterContext extends StoreContext {
   readonly deduplication: Deduplication
   /** Held from comparing a client's snapshot with the newest one until it is stored. */
   readonly snapshotLocks: Locks
+  /** The first use of the Merkle tree may take long, and calls that wait for it must not take all threads of the pool. */
+  readonly treeLock: Mutex
 }

@@ -1,5 +1,6 @@
 // The only import of the native addon. The rest of src relies on its interfaces alone.
 import native from '#binding'
+import type { Integrity } from '../base/integrity.js'
 
 /** One read, bounded by the head at its beginning. Its calls must not overlap. */
 export interface NativeRead {
@@ -53,6 +54,26 @@ export interface NativeVerify {
   /** Lets go of the files that it reads. */
   end(): void
 }
+
+/** The Merkle tree over the first events of the log. */
+export interface NativeTreeHead {
+  readonly size: number
+  readonly root: Uint8Array
+}
+
+export interface NativeEventProof {
+  readonly head: NativeTreeHead
+  /** What the event's link is computed from, or the link alone. */
+  readonly extra: Uint8Array
+  /** Hashes of 32 bytes. */
+  readonly path: Uint8Array
+}
+
+/**
+ * `expired` is only what retention rules have hidden, and `final` what another node has made final. `rekey` is `all`, and
+ * rewrites the files of older keys too.
+ */
+export type NativeCompaction = 'all' | 'expired' | 'final' | 'rekey'
 
 export interface NativeStore {
   info(): string
@@ -168,6 +189,13 @@ export interface NativeStore {
   mayHaveExpired(query: Uint8Array): Promise<boolean>
   /** Takes the deletion or redaction with an id of 16 bytes back. Returns the result as JSON. */
   undelete(id: Uint8Array, fencingTokens: readonly NativeFencingToken[]): Promise<string>
+  /** Returns the tree over `size` events, or over all. They are synced first. */
+  treeHead(size: number | undefined): Promise<NativeTreeHead>
+  proveEvent(position: number, size: number | undefined): Promise<NativeEventProof>
+  /** Returns hashes of 32 bytes. */
+  proveConsistency(from: number, to: number): Promise<Uint8Array>
+  /** Computes the root over the positions from `start` to before `end`, from the log alone. */
+  recomputeRoot(start: number, end: number): Promise<Uint8Array>
   statsNow(): string | null
   stats(): Promise<string>
   sync(): Promise<void>
@@ -183,16 +211,8 @@ export interface NativeStore {
     fencingTokens: readonly NativeFencingToken[],
   ): Promise<void>
   stateList(kind: string, prefix: string, after: string | undefined): Promise<NativeStatePage>
-  /**
-   * Removes from the files what readers do not see any more; with `expired` only what rules of retention have hidden, and with
-   * `follows` what another node has made final. Returns the result as JSON.
-   */
-  compact(
-    expired: boolean,
-    dryRun: boolean,
-    opening: NativeOpening,
-    follows?: boolean,
-  ): Promise<string>
+  /** Removes from the files what readers do not see any more. Returns the result as JSON. */
+  compact(what: NativeCompaction, dryRun: boolean, opening: NativeOpening): Promise<string>
   /** Returns the result as JSON. */
   backup(target: string, opening: NativeOpening): Promise<string>
   /** Returns a file that the store has made, and that the owner of its directory cannot write to. */
@@ -340,12 +360,14 @@ interface NativeStoreClass {
     onOutcomes: OnOutcomes,
     isNode: boolean,
     origin: NativeOrigin | undefined,
+    integrity: Integrity | undefined,
   ): Promise<NativeStore>
   memory(
     maxPayloadBytes: number,
     segmentMaxBytes: number,
     time: NativeTime | undefined,
     onOutcomes: OnOutcomes,
+    integrity: Integrity | undefined,
   ): Promise<NativeStore>
 }
 
@@ -381,9 +403,28 @@ interface Tools {
   /** Whether nobody reads the standard output any more. */
   outputIsClosed(): boolean
   /** Returns the report as JSON. */
-  repair(path: string, dryRun: boolean, cut: boolean, opening: NativeOpening): Promise<string>
+  repair(
+    path: string,
+    dryRun: boolean,
+    cut: boolean,
+    integrity: Integrity | undefined,
+    opening: NativeOpening,
+  ): Promise<string>
   /** Empties the log of a node whose journal has all its events. Returns the directory with the old files. */
-  emptyLog(path: string, opening: NativeOpening): Promise<string>
+  emptyLog(path: string, integrity: Integrity | undefined, opening: NativeOpening): Promise<string>
+  /** Gives MACs to a store that nobody has open. Returns the position from which on all events have one. */
+  protect(
+    path: string,
+    keys: Integrity['keys'],
+    history: boolean,
+    opening: NativeOpening,
+  ): Promise<number>
+  /** Returns the 8 bytes that name a key. */
+  keyId(key: Uint8Array): Uint8Array
+  /** Derives a key for one purpose: BLAKE3 in derive-key mode, over the key and `more`. */
+  deriveKey(context: string, key: Uint8Array, more: Uint8Array): Uint8Array
+  /** Fills `out`, which must not overlap `bytes`, with the beginning of their keyed BLAKE3 hash. */
+  writeMac(key: Uint8Array, bytes: Uint8Array, out: Uint8Array): void
   linkOf(
     previous: Uint8Array,
     version: number,
@@ -406,6 +447,10 @@ export const {
   checkRead,
   repair,
   emptyLog,
+  protect,
+  keyId,
+  deriveKey,
+  writeMac,
   linkOf,
   lendSlab,
   deriveIds,
@@ -431,6 +476,7 @@ export interface NativeOptions {
   maxPayloadBytes: number
   segmentMaxBytes: number
   networkFileSystem: boolean
+  integrity?: Integrity | undefined
 }
 
 export function openNative(
@@ -456,5 +502,6 @@ export function openNative(
     onOutcomes,
     isNode,
     origin,
+    options.integrity,
   )
 }

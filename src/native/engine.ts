@@ -14,6 +14,7 @@ export type EngineCall =
   | 'newestExpired'
   | 'mayHaveExpired'
   | 'newestLost'
+  | 'recomputeRoot'
   | 'stats'
   | 'stateGet'
   | 'stateList'
@@ -38,6 +39,11 @@ export interface Engine
   linkStart(position: number): Uint8Array | Promise<Uint8Array>
   /** Returns the newest position as it is at this call, where `newest` may be older. */
   askNewest?(): Promise<number>
+  /** Set over RPC, where the server signs. */
+  readonly server?: {
+    signHead(): Promise<string>
+    proveEvent(position: number, size: number | undefined): Promise<string>
+  }
   /** See `Session.guardLog()`. Only a server's log can be replaced under an open store. */
   guardLog?(): () => void
 }

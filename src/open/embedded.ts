@@ -1,6 +1,7 @@
 // Opens stores that are their own writers, on disk and in memory.
 
 import { Locks } from '../base/loop/locks.js'
+import { Mutex } from '../base/loop/mutex.js'
 import { systemTime, type Time } from '../base/loop/time.js'
 import { channels, traced } from '../base/telemetry.js'
 import { ConsumerOwners } from '../features/consumers/owners.js'
@@ -85,13 +86,14 @@ export async function becomeNode(
 export function openMemory(
   options: EngineOptions & { readonly time: MovedTime | undefined },
 ): Promise<EmbeddedContext> {
-  const { time, maxPayloadBytes, segmentMaxBytes } = options
+  const { time, maxPayloadBytes, segmentMaxBytes, integrity } = options
   return openOwn(options, undefined, NO_PROGRESS, time ?? systemTime, async (_, onOutcomes) => {
     const native = await nativeStore.memory(
       maxPayloadBytes,
       segmentMaxBytes,
       time?.native,
       onOutcomes,
+      integrity,
     )
     return time === undefined ? native : observed(native, time)
   })
@@ -119,7 +121,7 @@ export function newContext(session: Session, queue: AppendQueue) {
 }
 
 export async function openOwn(
-  { maxPayloadBytes, upcast, schemas, readOnly }: EngineOptions,
+  { maxPayloadBytes, upcast, schemas, readOnly, integrity }: EngineOptions,
   path: string | undefined,
   progressOptions: ProgressOptions,
   time: Time,
@@ -143,12 +145,14 @@ export async function openOwn(
     state,
     path,
     mayAppend: !readOnly,
+    integrity,
     addon: native,
     retention,
     models,
     owners: new ConsumerOwners(state),
     submissions: new Submissions(() => native.key()),
     snapshotLocks: new Locks(),
+    treeLock: new Mutex(),
     deduplication: new Deduplication(state),
     writer: ownWriter(() => context),
     ...newContext(session, queue),

@@ -17,6 +17,7 @@ import { saveModel, saveState } from '../features/folds/saving.js'
 import { deleteSnapshots } from '../features/snapshots/snapshots.js'
 import * as logCalls from '../log/calls.js'
 import { appendHere } from '../log/own-append.js'
+import { CONSISTENCY, INCLUSION, TREE_HEAD } from '../log/proofs/calls.js'
 import { checkFilters } from '../log/read/filter.js'
 import { setValues } from '../log/set-values.js'
 import { DELETE_SNAPSHOTS, SET_VALUES } from '../log/state/calls.js'
@@ -80,6 +81,14 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   }),
   handle(FORWARD, (open, forwarded) => clusterOf(open).validate(forwarded)),
 
+  handle(TREE_HEAD, ({ addon, treeLock }, size) => treeLock.run(() => addon.treeHead(size))),
+  handle(INCLUSION, ({ addon, treeLock }, [position, size]) =>
+    treeLock.run(() => addon.proveEvent(position, size)),
+  ),
+  handle(CONSISTENCY, ({ addon, treeLock }, [from, to]) =>
+    treeLock.run(() => addon.proveConsistency(from, to)),
+  ),
+
   handleOnce(SET_VALUES, setValues),
   handleOnce(DELETE_SNAPSHOTS, deleteSnapshots),
 
@@ -88,8 +97,8 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
     deleteHere(open, { ...removal, append: null }, { fencingTokens: [] }, call),
   ),
   handleOnce(deletionCalls.UNDELETE, undeleteHere),
-  handleOnce(deletionCalls.COMPACT, async (open, dryRun, effect, call) => {
-    const compacted = await compactHere(open, dryRun, call)
+  handleOnce(deletionCalls.COMPACT, async (open, compaction, effect, call) => {
+    const compacted = await compactHere(open, compaction, call)
     // Without the record, as on a full disk, a retry compacts once more.
     await effect.commit([], compacted).catch(() => {})
     return compacted

@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { fromNative } from '../base/errors.js'
+import type { Integrity } from '../base/integrity.js'
 import { now, parseJson, wait } from '../base/platform.js'
 import { warn } from '../base/warnings.js'
 import {
@@ -17,6 +18,7 @@ import {
 import { Cluster } from '../cluster/cluster.js'
 import { NodeConsumerLeases } from '../cluster/consumer-leases.js'
 import { isUnavailable } from '../cluster/errors.js'
+import { itemKeysOf } from '../cluster/item-macs.js'
 import { Members } from '../cluster/members.js'
 import { NODE_FILE, nodeIdOf } from '../cluster/node-id.js'
 import { canRefill, prepareRefill } from '../cluster/refill.js'
@@ -59,18 +61,19 @@ export async function openNodeEngine(
 ): Promise<NativeStore> {
   const isNew = options.create && hasNoStore(path)
   const guarded = new TimeoutJournal(journal, timeoutMs)
+  const keyed = { journal: guarded, keys: itemKeysOf(options.integrity) }
   // A call of a silent journal would hold the opening for seconds.
   const abort = (): void => void guarded.close()
   if (isNew) signal?.addEventListener('abort', abort)
   try {
     const origin = isNew
-      ? await retryWhileUnavailable(timeoutMs, signal, () => originOf(guarded))
+      ? await retryWhileUnavailable(timeoutMs, signal, () => originOf(keyed))
       : undefined
     const open = () => openNative(path, options, opening, onOutcomes, true, origin)
     const engine = await open()
     if (!engine.hasLost) return engine
     const refills = await retryWhileUnavailable(timeoutMs, signal, () =>
-      canRefill(engine, guarded),
+      canRefill(engine, keyed),
     ).catch(async (error: unknown) => {
       await engine.close()
       await guarded.close()
@@ -78,7 +81,7 @@ export async function openNodeEngine(
     })
     if (!refills) return engine
     await engine.close()
-    await prepareRefill(path, opening)
+    await prepareRefill(path, options.integrity, opening)
     return await open()
   } catch (error) {
     if (isNew) await guarded.close()
@@ -105,7 +108,8 @@ export async function joinCluster(
   progressOptions.signal?.addEventListener('abort', abort)
   try {
     native = open.addon.node(() => cluster?.node.notify())
-    const own = { journal, native, directory, store: open.info.id, id: await nodeIdOf(directory) }
+    const [keys, id] = [itemKeysOf(open.integrity), await nodeIdOf(directory)]
+    const own = { journal, keys, native, directory, store: open.info.id, id }
     const saved =
       savedOf(await native.resume()) ??
       (await retryWhileUnavailable(given.timeoutMs, progressOptions.signal, () =>
@@ -199,9 +203,10 @@ async function caughtUp(
 /** Does something with a node that nobody has open, and that follows no journal meanwhile. */
 async function withNode<T>(
   path: string,
+  integrity: Integrity | undefined,
   work: (native: NativeNode, store: string) => Promise<T>,
 ): Promise<T> {
-  const options = { ...settings({}), create: false }
+  const options = { ...settings({}), create: false, integrity }
   const engine = await watched(
     { signal: undefined, onProgress: undefined },
     (opening) => openNative(path, options, opening, () => {}, true),
@@ -220,19 +225,25 @@ async function withNode<T>(
 }
 
 /** Begins an empty journal with the store in a directory, which may be a backup. Returns the number of its events. */
-export function restoreJournal(path: string, given: Journal, timeoutMs: number): Promise<number> {
+export function restoreJournal(
+  path: string,
+  given: Journal,
+  timeoutMs: number,
+  integrity?: Integrity,
+): Promise<number> {
   const journal = new TimeoutJournal(given, timeoutMs)
-  return withNode(path, async (native, store) => {
+  return withNode(path, integrity, async (native, store) => {
     const directory = resolve(path)
-    const own: NodeContext = { journal, native, directory, store, id: await nodeIdOf(directory) }
+    const [keys, id] = [itemKeysOf(integrity), await nodeIdOf(directory)]
+    const own: NodeContext = { journal, keys, native, directory, store, id }
     await beginAnew(own, savedOf(await native.resume()))
     return (await describe(native)).events
   }).finally(() => journal.close())
 }
 
 /** Makes a node an ordinary store. Returns false if it is one. */
-export function leaveCluster(path: string): Promise<boolean> {
-  return withNode(path, async (native) => {
+export function leaveCluster(path: string, integrity?: Integrity): Promise<boolean> {
+  return withNode(path, integrity, async (native) => {
     const { isMarked } = await describe(native)
     await native.leave()
     await rm(join(path, NODE_FILE), { force: true })

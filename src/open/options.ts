@@ -1,6 +1,7 @@
 // Validates the options of opening and repairing a store.
 
 import { invalidArgument } from '../base/errors.js'
+import { checkIntegrity, type GivenIntegrity, integrityIn } from '../base/integrity.js'
 import {
   boolean,
   type Fields,
@@ -29,6 +30,8 @@ export interface EngineOptions extends NativeOptions {
   readonly schemas: PayloadSchemas | undefined
   /** Not checked yet: `openEncrypting` takes it out. */
   readonly encryption?: unknown
+  /** Not read yet: `openWithKeys` makes `integrity` of it. */
+  readonly givenIntegrity?: GivenIntegrity | undefined
 }
 
 const MEMORY_KEYS = [
@@ -37,6 +40,7 @@ const MEMORY_KEYS = [
   'upcast',
   'schemas',
   'encryption',
+  'integrity',
 ] as const
 const STORE_KEYS = [
   ...MEMORY_KEYS,
@@ -119,17 +123,28 @@ export function settings(fields: Fields<(typeof STORE_KEYS)[number]>): EngineOpt
     upcast: optionalFunction<Upcast>(upcast, 'options.upcast'),
     schemas: schemas === undefined ? undefined : new PayloadSchemas(schemas),
     ...(fields.encryption !== undefined && { encryption: fields.encryption }),
+    ...(fields.integrity !== undefined && { givenIntegrity: checkIntegrity(fields.integrity) }),
   }
 }
 
 export interface CheckedRepairOptions extends ProgressOptions {
   readonly dryRun: boolean
   readonly cut: boolean
+  readonly givenIntegrity: GivenIntegrity | undefined
 }
 
 export function repairOptions(options: RepairOptions | undefined): CheckedRepairOptions {
-  const given = readFields(options ?? {}, 'options', ['dryRun', 'cut', 'signal', 'onProgress'])
+  const given = readFields(options ?? {}, 'options', [
+    'dryRun',
+    'cut',
+    'keys',
+    'legacy',
+    'signal',
+    'onProgress',
+  ])
+  const hasKeys = given.keys !== undefined || given.legacy !== undefined
   return {
+    givenIntegrity: hasKeys ? integrityIn(given, 'options') : undefined,
     dryRun: given.dryRun === undefined ? false : boolean(given.dryRun, 'options.dryRun'),
     cut: given.cut === undefined ? false : boolean(given.cut, 'options.cut'),
     signal: optionalSignal(given.signal),

@@ -1,6 +1,8 @@
 // Repair of a store that nobody has open.
 
 import { toDamage } from '../base/errors.js'
+import { readIntegrity } from '../base/integrity.js'
+import { unlessAborted } from '../base/loop/abort.js'
 import { parseJson } from '../base/platform.js'
 import { warnOfForeignFile } from '../log/close.js'
 import { explainClosing } from '../log/closing.js'
@@ -25,13 +27,16 @@ type NativeReport = Omit<RepairReport, 'kept' | 'lost'> & {
 
 export async function repair(
   directory: string,
-  { dryRun, cut, ...progressOptions }: CheckedRepairOptions,
+  { dryRun, cut, givenIntegrity, ...progressOptions }: CheckedRepairOptions,
 ): Promise<RepairReport> {
+  const integrity =
+    givenIntegrity &&
+    (await unlessAborted(readIntegrity(givenIntegrity, directory), progressOptions.signal))
   // Nothing is undone after an abort. The finished part of the repair loses nothing more than the plan says.
   const text = await explainClosing(directory, () =>
     watched(
       progressOptions,
-      (opening) => nativeRepair(directory, dryRun, cut, opening),
+      (opening) => nativeRepair(directory, dryRun, cut, integrity, opening),
       async () => {},
     ),
   )

@@ -20,8 +20,13 @@ export type Served = { readonly settings: ListenSettings } & (
       readonly shared: Omit<NonNullable<StoreContext['shared']>, 'node'>
       readonly node: ProxiedSettings | undefined
     }
-  | { readonly key: string; readonly path: string | undefined; readonly port: MessagePort }
+  | Attached
 )
+
+export interface Attached extends Pick<StoreContext, 'path' | 'integrity'> {
+  readonly key: string
+  readonly port: MessagePort
+}
 
 export interface ServerNews {
   readonly listening?: Omit<Serving, 'close'>
@@ -87,13 +92,13 @@ interface ServerThread {
 }
 
 function startServer(open: StoreContext, settings: ListenSettings): ServerThread {
-  const { session, shared, path } = open
+  const { session, shared, path, integrity } = open
   const { port1, port2: port } = new MessageChannel()
   const { node: own, ...options } = shared ?? {}
   const node = own && proxyJournal(own)
   const served: Served =
     shared === undefined
-      ? { settings, key: session.addon.key(), path, port }
+      ? { settings, key: session.addon.key(), path, integrity, port }
       : { settings, shared: options as typeof shared, node }
   const worker = startThread(
     'server',

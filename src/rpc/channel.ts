@@ -2,6 +2,7 @@
 import type { Socket } from 'node:net'
 import type { MessagePort } from 'node:worker_threads'
 import { nextTick } from '../base/platform.js'
+import { RECORD_HEADER_BYTES, type Records } from './authentication.js'
 import { decode, type Message, Splitter } from './messages.js'
 import { giveBack } from './spare-buffers.js'
 
@@ -42,6 +43,9 @@ export class Channel {
   receiver: Receiver | undefined
   readonly #transport: Transport
   readonly #splitter: Splitter
+  #maxBytes: number
+  /** Set once messages come and go in records with a MAC. `inner` cuts a record into its messages. */
+  #keyed: { readonly records: Records; readonly inner: Splitter } | undefined
   #waiting: Buffer[] = []
   #unsent = 0
   #received = 0
@@ -50,6 +54,7 @@ export class Channel {
 
   constructor(transport: Transport, maxBytes: number) {
     this.#transport = transport
+    this.#maxBytes = maxBytes
     this.#splitter = new Splitter(maxBytes)
     transport.listen(
       (bytes) => this.#take(bytes),
@@ -62,11 +67,23 @@ export class Channel {
   }
 
   get maxBytes(): number {
-    return this.#splitter.limit
+    return this.#maxBytes
   }
 
   set maxBytes(limit: number) {
-    this.#splitter.limit = limit
+    this.#maxBytes = limit
+    this.#splitter.limit = limit + (this.#keyed === undefined ? 0 : RECORD_HEADER_BYTES)
+  }
+
+  get isAuthenticated(): boolean {
+    return this.#keyed !== undefined
+  }
+
+  /** Gives all further messages a MAC, and ends at the first one that arrives without a right one. */
+  authenticate(records: Records): void {
+    this.#flush()
+    this.#keyed = { records, inner: new Splitter(LOCAL_MAX_BYTES) }
+    this.maxBytes = this.#maxBytes
   }
 
   /** Bytes that were sent, and have not left this process. */
@@ -86,11 +103,18 @@ export class Channel {
   #take(bytes: Buffer): void {
     this.#received += bytes.length
     try {
-      this.#splitter.add(bytes, (one) => this.#isOpen && this.receiver?.receive(decode(one)))
+      this.#splitter.add(bytes, (one) => {
+        if (this.#keyed === undefined) this.#deliver(one)
+        else this.#keyed.inner.add(this.#keyed.records.open(one), this.#deliver)
+      })
     } catch {
       // Nobody can tell where the next message begins.
       this.destroy()
     }
+  }
+
+  readonly #deliver = (message: Buffer): void => {
+    if (this.#isOpen) this.receiver?.receive(decode(message))
   }
 
   send(message: Buffer): void {
@@ -119,11 +143,13 @@ export class Channel {
   }
 
   #write(messages: readonly Buffer[]): void {
-    const bytes = messages.length > 1 ? Buffer.concat(messages) : messages[0]
-    if (bytes === undefined || !this.#isOpen) return
-    const { length } = bytes
+    const [first] = messages
+    if (first === undefined || !this.#isOpen) return
+    const record = this.#keyed?.records.seal(messages)
+    const bytes = record ?? (messages.length > 1 ? Buffer.concat(messages) : first)
+    const length = bytes.length - (record === undefined ? 0 : RECORD_HEADER_BYTES)
     this.#transport.write(bytes, () => {
-      giveBack(bytes)
+      giveBack(first)
       this.#unsent -= length
       this.receiver?.sent?.()
     })

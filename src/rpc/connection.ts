@@ -13,11 +13,13 @@ import { type MemoryBudget, Reservation } from '../base/loop/memory-budget.js'
 import { within } from '../base/loop/time.js'
 import { demand, type Permission } from '../base/permissions.js'
 import { clearTimeout, setTimeout, stringifyJson } from '../base/platform.js'
+import type { KeyRing } from '../base/secrets.js'
 import { type AppendSettings, updateRetryHeaders } from '../log/append/packed.js'
 import { APPENDING_RESERVED, hasReserved } from '../log/append/reserved.js'
 import { APPEND_CALL } from '../log/calls.js'
 import type { StoreContext } from '../log/context.js'
 import type { Call, CallDeclaration, RetryHeader } from '../log/writer.js'
+import { answerChallenge } from './authentication.js'
 import type { Channel, Receiver } from './channel.js'
 import type { HandshakeRequest, HandshakeResponse, Status } from './handshake.js'
 import { EngineBytes, encode, KIND, type Message, VERSION } from './messages.js'
@@ -56,6 +58,8 @@ export interface ConnectionOptions {
   readonly memory?: MemoryBudget
   /** Throws if a handshake request is not that of a process of this directory. Returns what proves the same in return. */
   admit?(handshakeRequest: HandshakeRequest): Pick<HandshakeResponse, 'proof' | 'key'>
+  /** Set if the client has to prove that it has one of these keys. */
+  readonly keys?: KeyRing | undefined
   /** Gives up the lock of a shared directory. */
   resign?(): void
   /** Ends the connection that a client has had before. Resolves when its calls have ended. */
@@ -88,6 +92,9 @@ class ServedCall implements Call<unknown> {
     this.#controller.abort(reason)
   }
 }
+
+const mayBeLarge = (value: unknown): value is { readonly length: number } =>
+  value instanceof Uint8Array || value instanceof EngineBytes || typeof value === 'string'
 
 type CallMessage = [name: string, args: unknown, retry?: RetryHeader]
 
@@ -169,7 +176,7 @@ export class Connection implements Receiver {
     name: string,
     handshakeRequest: HandshakeRequest | null,
   ): Promise<void> {
-    const { right, maxBytes, admit, resign, replace } = this.#options
+    const { right, maxBytes, admit, keys, resign, replace } = this.#options
     if (
       name !== 'hello' ||
       typeof handshakeRequest?.version !== 'number' ||
@@ -180,6 +187,11 @@ export class Connection implements Receiver {
     }
     try {
       const proofs = admit?.(handshakeRequest)
+      if (keys !== undefined && !this.#channel.isAuthenticated) {
+        const { challenge, records } = answerChallenge(keys, handshakeRequest.challenge)
+        this.#send(KIND.result, id, { challenge })
+        return this.#channel.authenticate(records)
+      }
       if (typeof handshakeRequest.client === 'string') await replace?.(handshakeRequest.client)
       const { session } = this.#options.open
       const hasDiverged =
@@ -200,9 +212,10 @@ export class Connection implements Receiver {
       if (this.#channel.isOpen && session.health.node !== undefined)
         this.#unwatch ??= session.health.watch(() => this.#sendStatus())
     } catch (error) {
-      // A node that is behind says so. Else it is a listener of another store, or one that closes. The client goes on to the next.
-      if (!isWriterUnavailable(error) || handshakeRequest.seen?.hasValues === undefined)
-        return this.#channel.destroy()
+      // A node that is behind says so, and a writer that wants other keys. Else it is a listener of another store, or one that
+      // closes. The client goes on to the next.
+      const isBehind = isWriterUnavailable(error) && handshakeRequest.seen?.hasValues !== undefined
+      if (!isBehind && !hasCode(error, 'ERR_KEY')) return this.#channel.destroy()
       this.#send(KIND.error, id, toData(error))
       this.#channel.end()
     }
@@ -278,11 +291,10 @@ export class Connection implements Receiver {
       this.#pauseIfFull()
       const result =
         row === undefined
-          ? reading?.run(this.#reads, given as never, call)
+          ? reading?.run(this.#reads, given as never, call, this.#options.open)
           : this.#write(row, given, call)
       value = await result
-      if (reading !== undefined && (value instanceof Uint8Array || value instanceof EngineBytes))
-        this.#reserve(value.length)
+      if (reading !== undefined && mayBeLarge(value)) this.#reserve(value.length)
       this.#send(KIND.result, id, value)
     } catch (error) {
       this.#refuse(id, fromNative(error), call)

@@ -2,6 +2,8 @@
 
 import { type ErrorData, fromData } from '../base/error-data.js'
 import type { Permission } from '../base/permissions.js'
+import type { KeyRing } from '../base/secrets.js'
+import { type Challenge, newChallenge, takeAnswer } from './authentication.js'
 import type { Channel } from './channel.js'
 import { encode, KIND, VERSION } from './messages.js'
 
@@ -10,6 +12,8 @@ export interface HandshakeRequest {
   /** Between processes of a directory: the secret from `LINK`, and what distinguishes the directory from its copies. */
   readonly secret?: string
   readonly directory?: string
+  /** From a process with keys. The response has nothing but the writer's, and the handshake is then repeated with MACs. */
+  readonly challenge?: Challenge
   /** Over the network: a random word that is the same for all connections of a client. */
   readonly client?: string
   readonly seen?: Seen | undefined
@@ -67,6 +71,28 @@ export interface HandshakeResponse {
 export interface Established {
   readonly channel: Channel
   readonly peer: HandshakeResponse
+}
+
+/** Performs the handshake with the writer of a directory. With keys, both sides prove that they have one. */
+export async function localHandshake(
+  channel: Channel,
+  handshakeRequest: Pick<HandshakeRequest, 'secret' | 'directory'>,
+  keys: KeyRing | undefined,
+  signal: AbortSignal,
+): Promise<Established | undefined> {
+  if (keys !== undefined) {
+    const challenge = newChallenge(keys)
+    const answered = await handshake(channel, { ...handshakeRequest, challenge }, signal)
+    if (answered === undefined) return undefined
+    try {
+      const answer = answered.peer as Pick<HandshakeRequest, 'challenge'>
+      channel.authenticate(takeAnswer(keys, challenge, answer.challenge))
+    } catch (error) {
+      channel.destroy()
+      throw error
+    }
+  }
+  return handshake(channel, handshakeRequest, signal)
 }
 
 /** Performs the handshake. Returns undefined if the channel ends before it answers, and rejects if it refuses. */

@@ -1,7 +1,10 @@
 // The calls by which a client reads a server's store. All need `read` permission.
 
-import { closed } from '../base/errors.js'
+import { closed, invalidArgument } from '../base/errors.js'
 import { offAbort, onAbort } from '../base/loop/abort.js'
+import type { StoreContext } from '../log/context.js'
+import { proveEvent, signHead } from '../log/proofs/proving.js'
+import { STEP_LEAVES } from '../log/proofs/since.js'
 import type { Waiter } from '../log/read/wake-ups.js'
 import type { Call, CallDeclaration } from '../log/writer.js'
 import type { Engine, EngineCall } from '../native/engine.js'
@@ -9,7 +12,7 @@ import { answerGroup, type Group } from './grouped-reads.js'
 import type { Reads, SentBatch } from './open-reads.js'
 
 interface Row extends Pick<CallDeclaration, 'lasts'> {
-  run(reads: Reads, given: never, call: Call): unknown
+  run(reads: Reads, given: never, call: Call, open: StoreContext): unknown
 }
 
 /** The answer for a read that the server does not have open. */
@@ -135,6 +138,17 @@ export const READING_CALLS = {
             : reads.keep(id, reads.session.addon.verify(entity))
         ).step()
       }),
+  },
+  recomputeRoot: {
+    run({ session, whenRoom }, [start, end]: [number, number]) {
+      if (!(end - start <= STEP_LEAVES)) throw invalidArgument('end', 'is too far from the start')
+      return whenRoom(() => session.native.recomputeRoot(start, end))
+    },
+  },
+  signHead: { run: (reads, _given, _call, open) => reads.whenRoom(() => signHead(open)) },
+  proveEvent: {
+    run: (reads, [position, size]: [unknown, unknown], _call, open) =>
+      reads.whenRoom(() => proveEvent(open, position, size)),
   },
   end: { run: (reads, id: number) => reads.end(id) },
   follow: { lasts: 'long-lived', run: follow },

@@ -36,6 +36,8 @@ export function remoteEngine(rpc: RpcClient): Engine {
     newestLost: remote('newestLost'),
     hasExpiredBy: remote('hasExpiredBy'),
     linkStart: remote('linkStart'),
+    recomputeRoot: remote('recomputeRoot'),
+    server: { signHead: remote('signHead'), proveEvent: remote('proveEvent') },
     stats: remote('stats'),
     stateGet: ofValues('stateGet'),
     stateList: ofValues('stateList'),

@@ -1,6 +1,6 @@
 // The thread of a server.
 
-import { type MessagePort, workerData } from 'node:worker_threads'
+import { workerData } from 'node:worker_threads'
 import { toData } from '../base/error-data.js'
 import { closed } from '../base/errors.js'
 import { journalFromProxy } from '../cluster/journal-proxy.js'
@@ -13,7 +13,7 @@ import type { Writer } from '../log/writer.js'
 import { attach } from '../native/binding.js'
 import { end, parent, toldToEnd } from '../open/parent-thread.js'
 import { DEFAULT_IN_FLIGHT_BYTES, remoteContext, remoteWriter } from '../open/remote.js'
-import type { Served, ServerNews } from '../open/serve.js'
+import type { Attached, Served, ServerNews } from '../open/serve.js'
 import { openShared } from '../open/shared/open.js'
 import { Channel, LOCAL_MAX_BYTES, overPort } from '../rpc/channel.js'
 import { RpcClient } from '../rpc/client.js'
@@ -30,11 +30,7 @@ const PROGRAM = singleConnection({
 })
 
 /** Reads and appends through the program's engine. What else changes the store is done by the program's thread. */
-async function attachTo(
-  key: string,
-  path: string | undefined,
-  port: MessagePort,
-): Promise<StoreContext> {
+async function attachTo({ key, path, integrity, port }: Attached): Promise<StoreContext> {
   const queue = new AppendQueue(Number.NaN, path)
   const established = await handshake(
     new Channel(overPort(port), LOCAL_MAX_BYTES),
@@ -57,16 +53,17 @@ async function attachTo(
         ? (turns.hold(args as string, call as LockCall) as never)
         : program.call(declared, args, call),
   }
-  return remoteContext(new Session(native, undefined, path), queue, writer, {
+  const context = remoteContext(new Session(native, undefined, path), queue, writer, {
     rpc,
     settings: { maxPayloadBytes: 0, durability: 0 },
     maxInFlightBytes: DEFAULT_IN_FLIGHT_BYTES,
     appendSync: (submission) => native.appendSync(submission, new Uint8Array(0)) as Uint8Array,
   })
+  return { ...context, integrity }
 }
 
 function open(served: Served): Promise<StoreContext> {
-  if (!('shared' in served)) return attachTo(served.key, served.path, served.port)
+  if (!('shared' in served)) return attachTo(served)
   const { directory, ...options } = served.shared
   const none = { upcast: undefined, schemas: undefined, signal: undefined, onProgress: undefined }
   return openShared(directory, {

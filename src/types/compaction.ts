@@ -4,6 +4,8 @@ import type { Progress } from './transfer.js'
 export interface CompactOptions {
   /** Only reports what would be purged. Also works on a store opened with `readOnly`. */
   readonly dryRun?: boolean | undefined
+  /** Also rewrites all files of a protected store that need another key than the first one of its ring. */
+  readonly rekey?: boolean | undefined
   /** Stops the compaction, and rejects with `signal.reason`. The next one continues with what is left. */
   readonly signal?: AbortSignal | undefined
   /** Called every 100 ms. `share` only grows. */

@@ -1,4 +1,5 @@
-// Keys, and the encryption of payloads.
+// Keys, protected stores, and the encryption of payloads.
+import type { OpenProgress } from './store.js'
 
 /**
  * A secret text, or where to get it: an environment variable, a file, or a function. The function is called once per opening,
@@ -17,6 +18,36 @@ export type Secret =
  * - `erased`: the subject of an append was erased.
  */
 export type KeyReason = 'missing' | 'unknown' | 'unprotected' | 'erased'
+
+export interface IntegrityOptions {
+  /** Keys from `generateKey()`, separated by white space. The first one writes, and all of them read. */
+  readonly keys: Secret
+  /** Accepts the events without MACs that `Store.protect()` with `history: false` has left. Default: `false`. */
+  readonly legacy?: boolean | undefined
+  /** The `signer` from `generateSigner()`, for `signHead()` and `proveEvent()`. */
+  readonly signer?: Secret | undefined
+  /** A signed head that you trust. Opening rejects with ERR_CHECKPOINT_DIVERGED unless the log extends it. */
+  readonly since?: string | undefined
+}
+
+export interface ProtectOptions extends Pick<IntegrityOptions, 'keys'> {
+  /** Whether the events so far get MACs too, which rewrites the whole log. Default: `true`. */
+  readonly history?: boolean | undefined
+  /** Stops the work, and rejects with `signal.reason`. The next call does the rest. */
+  readonly signal?: AbortSignal | undefined
+  /** Called every 100 ms. `share` starts from 0 for each pass over the log. */
+  readonly onProgress?: ((progress: OpenProgress) => void) | undefined
+}
+
+export interface Protected {
+  /** The position from which on all events have a MAC. */
+  readonly from: number
+}
+
+export interface IntegrityStats extends Protected {
+  /** The ids of the keys that the files need, in hex. */
+  readonly keyIds: readonly string[]
+}
 
 /** A `Store`, of any event types. */
 export interface VaultStore extends AsyncDisposable {

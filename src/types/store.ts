@@ -3,7 +3,7 @@
 import type { Durability } from './appends.js'
 import type { ClusterStats, Journal, NodeLink } from './cluster.js'
 import type { RecordedEvent } from './events.js'
-import type { EncryptionOptions } from './keys.js'
+import type { EncryptionOptions, IntegrityOptions, IntegrityStats, Secret } from './keys.js'
 import type { Schemas } from './schemas.js'
 
 /**
@@ -27,6 +27,11 @@ export interface MemoryOptions {
   readonly schemas?: Schemas | undefined
   /** Lets events be encrypted with `encrypt`, decrypts their payloads, and enables `erase()`. */
   readonly encryption?: EncryptionOptions | undefined
+  /**
+   * The keys of a protected store, whose bytes have MACs that every read checks. A store that is created with them is protected
+   * for good. An existing one needs `Store.protect()` first.
+   */
+  readonly integrity?: IntegrityOptions | undefined
   /** A fake clock from `manualTime()`, which only the test advances. Default: the system clock. */
   readonly time?: ManualTime | undefined
 }
@@ -144,6 +149,8 @@ export interface Damage {
   readonly offset: number
   readonly length: number
   readonly reason: string
+  /** Present if the checksum holds and the MAC does not, which no failing disk explains. */
+  readonly tampered?: true
   readonly positions?: { readonly from: number; readonly to: number }
   readonly entities: readonly string[]
 }
@@ -151,6 +158,8 @@ export interface Damage {
 export interface VerifyOptions {
   /** Verifies only this entity's chain. Default: the whole store. */
   readonly entity?: string | undefined
+  /** A signed head that you trust, and that the log must extend. This needs no keys. */
+  readonly since?: string | undefined
   /** Stops the verification on an abort, and rejects it with `signal.reason`. */
   readonly signal?: AbortSignal | undefined
   /** Called after each slice of the work. `share` goes from 0 to 1. */
@@ -189,6 +198,10 @@ export interface RepairOptions {
   readonly dryRun?: boolean | undefined
   /** Ends the log before the first damage that cannot be corrected, and drops the intact events after it. */
   readonly cut?: boolean | undefined
+  /** The keys of a protected store. Only bytes whose MAC holds are kept. */
+  readonly keys?: Secret | undefined
+  /** As in the option `integrity`. */
+  readonly legacy?: boolean | undefined
   /** Stops the repair on an abort before the first change, and rejects it with `signal.reason`. */
   readonly signal?: AbortSignal | undefined
   /** Called every 100 ms while the store is read and verified. `share` starts from 0 for each reading. */
@@ -291,6 +304,8 @@ export interface VerifyReport {
   readonly ok: boolean
   readonly events: number
   readonly entities: number
+  /** Number of events whose MAC was checked; 0 without the keys. Present only if the store is protected. */
+  readonly authenticated?: number
   readonly damage: readonly Damage[]
   /** The events that repairs have replaced by stubs. They are no damage. Present only if there are some. */
   readonly lost?: LostEvents
@@ -308,6 +323,8 @@ export interface StoreStats {
   readonly pendingBytes: number
   /** Progress of building a damaged index again. Present only while that lasts. */
   readonly rebuilding?: OpenProgress
+  /** Present only if the store is protected. */
+  readonly integrity?: IntegrityStats
   /** Present only if the store is a node. */
   readonly cluster?: ClusterStats
 }

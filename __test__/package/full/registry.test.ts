@@ -79,6 +79,7 @@ function releaseFolder() {
     'index.d.cts',
     'nats.d.cts',
     'postgres.d.cts',
+    'proof.d.cts',
     'binding.mjs',
     'package.json',
     'README.md',

@@ -43,6 +43,11 @@ impl fmt::Debug for Key {
     }
 }
 
+/// BLAKE3 in keyed mode: the MAC of journal items and of messages between processes, under a derived key.
+pub fn keyed_hash(key: &[u8; 32], bytes: &[u8]) -> [u8; 32] {
+    blake3::keyed_hash(key, bytes).into()
+}
+
 /// The id of a key in hex.
 pub(crate) fn format_key_id(id: KeyId) -> String {
     format!("{:016x}", u64::from_be_bytes(id))

@@ -63,6 +63,7 @@ mod state;
 mod store;
 mod submission;
 mod tailer;
+mod tree;
 mod writer;
 
 pub use backup::Backup;
@@ -82,7 +83,7 @@ pub use format::state::{StateKind, StateValue};
 pub use format::tombstone::Removal;
 pub use host::{Host, ManualHost, SystemHost};
 pub use index::Coordinate;
-pub use integrity::{Integrity, Key, KeyId, KeyRing};
+pub use integrity::{Integrity, Key, KeyId, KeyRing, keyed_hash};
 pub use json::JsonMatch;
 pub use log::{Appended, Identity, Known, Losses};
 pub use options::{Durability, StoreOptions};
@@ -98,8 +99,8 @@ pub use repair::{Action, LostValue, RepairReport, RepairStep, StateDamage, State
 pub use replication::{ChangedValue, Node, Proposal};
 pub use state::{StateLog, StatePage};
 pub use store::{
-    Deleted, Protection, RepairOptions, Store, empty_log, protect, protect_with, repair,
-    repair_with,
+    Deleted, EventProof, Protection, RepairOptions, Store, TreeHead, empty_log, protect,
+    protect_with, repair, repair_with,
 };
 pub use submission::{AppendOptions, Condition, SubmissionBuilder, set_length};
 pub use writer::Lanes;

@@ -9,24 +9,33 @@ use crate::opening::NativeOpening;
 use crate::store::NativeStore;
 use crate::work::{Writing, writing};
 
+/// A [`Compaction`] by its name.
+#[napi(string_enum = "lowercase")]
+#[derive(Clone, Copy)]
+pub enum NativeCompaction {
+    All,
+    Expired,
+    Final,
+    Rekey,
+}
+
 #[napi]
 impl NativeStore {
-    /// Removes from the files what readers do not see any more; with `expired` only what rules of
-    /// retention have hidden, and with `follows` what another node has made final. Returns the result as JSON.
+    /// Removes from the files what readers do not see any more. Returns the result as JSON.
     #[napi(catch_unwind)]
     pub fn compact<'env>(
         &self,
         env: &'env Env,
-        expired: bool,
+        what: NativeCompaction,
         dry_run: bool,
         opening: &NativeOpening,
-        follows: Option<bool>,
     ) -> Writing<'env, String, String> {
         let (store, watched) = (self.engine(), opening.watched());
-        let what = match (expired, follows) {
-            (true, _) => Compaction::Expired,
-            (_, Some(true)) => Compaction::Final,
-            _ => Compaction::All,
+        let what = match what {
+            NativeCompaction::All => Compaction::All,
+            NativeCompaction::Expired => Compaction::Expired,
+            NativeCompaction::Final => Compaction::Final,
+            NativeCompaction::Rekey => Compaction::Rekey,
         };
         let compact = move || {
             let Compacted { events, bytes, segments, files_left } =

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 use tetralog_core::{
-    Backup, Damage, Error, Expected, Losses, OpenProgress, StateReport, StoreStats, VerifyProgress,
-    VerifyReport, Written, format_uuid,
+    Backup, Damage, Error, Expected, Losses, OpenProgress, Protection, StateReport, StoreStats,
+    VerifyProgress, VerifyReport, Written, format_uuid,
 };
 
 use crate::argument::name_of;
@@ -73,6 +73,7 @@ pub fn error_json(error: &Error) -> Value {
         }
         Error::Overloaded { pending_bytes } => json!({ "pendingBytes": pending_bytes }),
         Error::Journal { fault, .. } => json!({ "reason": format!("{fault:?}").to_lowercase() }),
+        Error::Key { reason, .. } => json!({ "reason": reason.name() }),
         Error::StateLost { name } => json!({ "lost": name }),
         Error::Io { path, errno, .. } => json!({ "path": path.to_string_lossy(), "errno": errno }),
         _ => json!({}),
@@ -106,6 +107,9 @@ fn one_damage_json(one: &Damage) -> Value {
     if let (Some(fields), Some((from, to))) = (value.as_object_mut(), one.positions) {
         fields.insert("positions".into(), json!({ "from": from, "to": to }));
     }
+    if one.is_tampered() {
+        value["tampered"] = true.into();
+    }
     value
 }
 
@@ -125,7 +129,7 @@ pub fn losses_json(losses: &Losses) -> Value {
     json!({ "events": events, "ranges": ranges, "entities": entities, "unattributed": unattributed })
 }
 
-pub fn stats_json(stats: &StoreStats) -> String {
+pub fn stats_json(stats: &StoreStats, protection: Option<Protection>) -> String {
     let mut json = json!({
         "events": stats.events, "entities": stats.entities, "head": position(stats.head),
         "syncedPosition": position(stats.synced_position), "bytes": stats.bytes,
@@ -134,6 +138,10 @@ pub fn stats_json(stats: &StoreStats) -> String {
     });
     if let Some(progress) = stats.rebuilding {
         json["rebuilding"] = open_progress_json(progress);
+    }
+    if let Some(Protection { from, key_ids }) = protection {
+        let ids = key_ids.into_iter().map(|id| format!("{:016x}", u64::from_be_bytes(id)));
+        json["integrity"] = json!({ "from": from, "keyIds": ids.collect::<Value>() });
     }
     json.to_string()
 }
@@ -157,12 +165,16 @@ pub fn report_json(
     report: &VerifyReport,
     state: &StateReport,
     progress: &VerifyProgress,
+    is_protected: bool,
 ) -> String {
     let VerifyProgress { events, bytes, .. } = progress;
-    json!({ "done": true, "events": events, "bytes": bytes, "share": 1, "report": {
+    let mut json = json!({ "done": true, "events": events, "bytes": bytes, "share": 1, "report": {
         "ok": report.ok && state.damage.is_empty(),
         "events": report.events, "entities": report.entities,
         "damage": all_damage_json(&report.damage, state), "lost": losses_json(&report.lost),
-    } })
-    .to_string()
+    } });
+    if is_protected {
+        json["report"]["authenticated"] = report.authenticated.into();
+    }
+    json.to_string()
 }

@@ -1,11 +1,13 @@
 //! Repairs a store that is not open.
 
+use napi::Result;
 use napi::bindgen_prelude::AsyncTask;
 use napi_derive::napi;
 use serde_json::json;
 use tetralog_core::{Action, RepairOptions, RepairReport};
 
 use crate::convert::{all_damage_json, losses_json};
+use crate::integrity::{NativeIntegrity, integrity_of};
 use crate::opening::NativeOpening;
 use crate::work::Work;
 
@@ -16,29 +18,31 @@ pub fn repair(
     path: String,
     dry_run: bool,
     cut: bool,
+    integrity: Option<NativeIntegrity>,
     opening: &NativeOpening,
-) -> AsyncTask<Work<String, String>> {
+) -> Result<AsyncTask<Work<String, String>>> {
+    let options = RepairOptions { dry_run, cut, integrity: integrity_of(integrity)? };
     let watched = opening.watched();
     let repair = move || {
-        let report = tetralog_core::repair(
-            path,
-            RepairOptions { dry_run, cut, integrity: None },
-            &*watched,
-        )?;
+        let report = tetralog_core::repair(path, options, &*watched)?;
         Ok(report_json(&report, dry_run))
     };
-    Work::start(repair, |text| text)
+    Ok(Work::start(repair, |text| text))
 }
 
 /// Empties the log of a node whose journal has all its events. Returns the directory with the old files.
 #[napi(catch_unwind)]
-pub fn empty_log(path: String, opening: &NativeOpening) -> AsyncTask<Work<String, String>> {
-    let watched = opening.watched();
+pub fn empty_log(
+    path: String,
+    integrity: Option<NativeIntegrity>,
+    opening: &NativeOpening,
+) -> Result<AsyncTask<Work<String, String>>> {
+    let (integrity, watched) = (integrity_of(integrity)?, opening.watched());
     let empty = move || {
-        let kept = tetralog_core::empty_log(path, None, &*watched)?.kept.unwrap_or_default();
+        let kept = tetralog_core::empty_log(path, integrity, &*watched)?.kept.unwrap_or_default();
         Ok(kept.to_string_lossy().into_owned())
     };
-    Work::start(empty, |kept| kept)
+    Ok(Work::start(empty, |kept| kept))
 }
 
 fn report_json(report: &RepairReport, dry_run: bool) -> String {

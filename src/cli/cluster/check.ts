@@ -1,5 +1,6 @@
 // Reads a whole journal, and compares copies of its store with it. It writes nothing.
 import { crc32 } from 'node:zlib'
+import { hasCode } from '../../base/errors.js'
 import { wait } from '../../base/platform.js'
 import {
   type AppliedIndex,
@@ -8,8 +9,15 @@ import {
   type Chain,
   chainAt,
   follow,
+  type KeyedJournal,
 } from '../../cluster/chain.js'
-import { type JournalError, unavailable } from '../../cluster/errors.js'
+import {
+  describeMacFault,
+  type JournalError,
+  refusedFirst,
+  unavailable,
+} from '../../cluster/errors.js'
+import { isMacFault } from '../../cluster/item-macs.js'
 import { decodeItem, hashOf } from '../../cluster/items.js'
 import { FIRST_ITEM } from '../../cluster/timeout-journal.js'
 import type { Journal, JournalItem, Progress } from '../../types/index.js'
@@ -65,13 +73,14 @@ export interface CheckResult {
 }
 
 export async function checkJournal(
-  journal: Journal,
+  keyed: KeyedJournal,
   copies: readonly Copy[],
   signal: AbortSignal,
   onProgress: (progress: Progress) => void,
 ): Promise<CheckResult> {
+  const { journal } = keyed
   const last = await journal.last()
-  let walk = new Walk(journal, copies)
+  let walk = new Walk(keyed, copies)
   for (let empty = 0, bytes = 0; walk.n < last && walk.fault === undefined; ) {
     signal.throwIfAborted()
     const items = await journal.read(walk.n)
@@ -83,7 +92,7 @@ export async function checkJournal(
       )
     if (empty > 0) await wait(empty)
     if (await isOvertaken(journal, walk.n, items)) {
-      walk = new Walk(journal, copies)
+      walk = new Walk(keyed, copies)
       continue
     }
     for (const one of items) {
@@ -116,7 +125,7 @@ class Walk {
   n = 0
   beginning: BootstrapEntry | undefined
   fault: Fault | undefined
-  readonly #journal: Journal
+  readonly #journal: KeyedJournal
   readonly #copies: readonly Copy[]
   #chain: Chain | undefined
   /** Whether the first parts of the present change are pruned. */
@@ -126,7 +135,7 @@ class Walk {
   /** The first item at which a copy has something else. */
   readonly #differences = new Map<Copy, number>()
 
-  constructor(journal: Journal, copies: readonly Copy[]) {
+  constructor(journal: KeyedJournal, copies: readonly Copy[]) {
     this.#journal = journal
     this.#copies = copies
   }
@@ -141,6 +150,7 @@ class Walk {
     try {
       this.fault = this.#follow(one)
     } catch (error) {
+      if (hasCode(error, 'ERR_KEY')) throw error
       this.fault = faultOf(one, error as JournalError)
     }
     if (this.fault === undefined) this.n = one.n
@@ -154,8 +164,12 @@ class Walk {
       this.#extent = beginning
       this.#chain = chainAt(appliedIndex)
     } else {
-      const item = decodeItem(one.item)
+      const item = decodeItem(one.item, this.#journal.keys)
       if (this.#chain === undefined && item === 'stray') return undefined
+      if (isMacFault(item)) {
+        if (this.#chain === undefined) throw refusedFirst(this.#journal.journal, n, item)
+        return { kind: 'changed', item: n, message: describeMacFault(n, item) }
+      }
       const before = this.#chain ?? this.#anchor(n, item)
       if (typeof item !== 'string' && item.part === 0) this.#isCut = false
       const { chain, change } = follow(this.#journal, before, one)

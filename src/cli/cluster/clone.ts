@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { isAlive, pid, platform } from '../../base/platform.js'
 import { COPIED } from '../../cluster/copy-stream.js'
 import { Store } from '../../store.js'
-import type { Progress } from '../../types/index.js'
+import type { IntegrityOptions, Progress } from '../../types/index.js'
 import { isComplete, savedIndexOf } from './status.js'
 
 /** Beside this file the engine neither opens nor makes a store, unless there is a manifest. A clone writes its pid into it. */
@@ -36,6 +36,7 @@ export async function cloneInto(
   directory: string,
   fill: (folder: string) => Promise<void>,
   watch: Watch,
+  integrity: IntegrityOptions | undefined,
 ): Promise<CloneResult> {
   const isNew = (await mkdir(directory, { recursive: true })) !== undefined
   await claim(directory)
@@ -44,7 +45,7 @@ export async function cloneInto(
     await mkdir(stage)
     await syncFolder(directory)
     await fill(stage)
-    const cloned = await verified(stage, watch)
+    const cloned = await verified(stage, watch, integrity)
     for (const entry of await readdir(stage, { recursive: true, withFileTypes: true })) {
       if (entry.isDirectory()) await syncFolder(join(entry.parentPath, entry.name))
     }
@@ -96,8 +97,12 @@ async function claim(directory: string): Promise<void> {
   }
 }
 
-async function verified(folder: string, watch: Watch): Promise<CloneResult> {
-  const store = await Store.open(folder, { readOnly: true, ...watch })
+async function verified(
+  folder: string,
+  watch: Watch,
+  integrity: IntegrityOptions | undefined,
+): Promise<CloneResult> {
+  const store = await Store.open(folder, { readOnly: true, integrity, ...watch })
   try {
     const { ok, damage } = await store.verify(watch)
     if (!ok) {

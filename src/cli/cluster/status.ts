@@ -12,7 +12,7 @@ import { addressOf, identityOf, readDiscoveryFile } from '../../open/shared/disc
 import { Channel, LOCAL_MAX_BYTES, overSocket } from '../../rpc/channel.js'
 import { RpcClient } from '../../rpc/client.js'
 import { singleConnection } from '../../rpc/dialer.js'
-import { handshake } from '../../rpc/handshake.js'
+import { localHandshake } from '../../rpc/handshake.js'
 import type { Store } from '../../store.js'
 import { contextOf } from '../../store.js'
 import type { ClusterStats, NodeInfo } from '../../types/index.js'
@@ -39,19 +39,20 @@ export async function reportedNodes(store: Store): Promise<NodeInfo[]> {
 
 /** Returns the figures of the node that a store is connected to, or reads beside; undefined if none answers. */
 export async function runningNode(store: Store): Promise<ClusterStats | undefined> {
-  const { session, path } = contextOf(store, 'stats')
-  if (session.isRemote) return (await store.stats()).cluster
-  return askWriter(path as string, (writer) => writer.call(CLUSTER_STATS, undefined))
+  if (contextOf(store, 'stats').session.isRemote) return (await store.stats()).cluster
+  return askWriter(store, (writer) => writer.call(CLUSTER_STATS, undefined))
 }
 
 /**
- * Calls the process that writes a directory. Returns undefined if there is none that answers this user. Unlike a shared
+ * Calls the process that writes the directory of a store. Returns undefined if there is none that answers this user. Unlike a shared
  * opening, this never tries for the lock, which would be in the way of a node that starts.
  */
 export async function askWriter<T>(
-  directory: string,
+  store: Store,
   ask: (writer: Writer) => Promise<T>,
 ): Promise<T | undefined> {
+  const { path, integrity } = contextOf(store, 'stats')
+  const directory = path as string
   // A connection keeps no process alive.
   const alive = setInterval(() => {}, TIMEOUT_MS)
   try {
@@ -61,9 +62,10 @@ export async function askWriter<T>(
     const reached = await addressOf(directory, found)
     const channel = new Channel(overSocket(connect(reached.address)), LOCAL_MAX_BYTES)
     try {
-      const established = await handshake(
+      const established = await localHandshake(
         channel,
         handshakeRequest,
+        integrity?.keys,
         AbortSignal.timeout(TIMEOUT_MS),
       )
       if (established?.peer.proof !== found.proof) return undefined

@@ -2,8 +2,7 @@ import { parseJson } from '../../base/platform.js'
 import type { NewEvent } from '../../types/index.js'
 import { command, OUTPUT, UsageError } from '../command.js'
 import { jsonOf, timeOf } from '../filters.js'
-import { SERVER } from '../servers.js'
-import { withWriter } from '../stores.js'
+import { STORE, withWriter } from '../stores.js'
 
 export const append = command({
   summary: 'append an event',
@@ -21,7 +20,7 @@ export const append = command({
     },
     id: { type: 'string', value: 'UUID', help: 'makes it safe to run the command again' },
     ...OUTPUT,
-    ...SERVER,
+    ...STORE,
   },
   examples: [
     'tetralog append data order:1 cancelled',

@@ -1,6 +1,7 @@
 import { NOTE_BACKUP, SAVED_INDEX } from '../../log/calls.js'
 import { askWriter, savedIndexOf } from '../cluster/status.js'
 import { command, OUTPUT } from '../command.js'
+import { KEYS } from '../keys.js'
 import { withReader } from '../stores.js'
 import { size } from '../terminal.js'
 
@@ -8,21 +9,20 @@ export const backup = command({
   summary: 'copy a store, while it is in use',
   words: 'DIR TARGET',
   needsFiles: true,
-  options: OUTPUT,
+  options: { ...OUTPUT, ...KEYS },
   examples: ['tetralog backup data /mnt/backup/data', 'tetralog info /mnt/backup/data'],
   notes: `A later backup to the same directory copies only what is new. Until it is done, the directory keeps the previous
 backup. A backup opens as a store.`,
   async run(call) {
     const { words, terminal, signal } = call
     const target = words[1] as string
-    await withReader({ ...call, values: {} }, async (store) => {
-      const directory = words[0] as string
+    await withReader(call, async (store) => {
       const isNode = (await savedIndexOf(store).catch(() => undefined)) !== undefined
       const appliedIndex =
-        isNode && (await askWriter(directory, (node) => node.call(SAVED_INDEX, undefined)))
+        isNode && (await askWriter(store, (node) => node.call(SAVED_INDEX, undefined)))
       const result = await store.backup(target, { signal, onProgress: terminal.progress })
       // Without this note, a single node prunes nothing of its journal.
-      if (appliedIndex) await askWriter(directory, (node) => node.call(NOTE_BACKUP, appliedIndex))
+      if (appliedIndex) await askWriter(store, (node) => node.call(NOTE_BACKUP, appliedIndex))
       const { position, bytes, copied } = result
       const sizes = `${size(copied)} of ${size(bytes)} were new`
       await terminal.tell(`${target} has everything up to position ${position}; ${sizes}`, result)

@@ -2,8 +2,7 @@ import { on } from 'node:events'
 import { emitKeypressEvents } from 'node:readline'
 import { Browser, type Key, type Screen } from '../browse/browser.js'
 import { command, UsageError } from '../command.js'
-import { SERVER } from '../servers.js'
-import { withReader } from '../stores.js'
+import { STORE, withReader } from '../stores.js'
 import type { Streams } from '../terminal.js'
 import { pad } from '../text.js'
 
@@ -50,7 +49,7 @@ class FullScreen implements Screen {
 export const browse = command({
   summary: 'look around in a store, in the terminal',
   words: 'DIR',
-  options: SERVER,
+  options: STORE,
   examples: ['tetralog browse data'],
   notes: `It shows the entities, the events of each, and an event in full. Event lists grow as events are stored.
 Arrows, Enter and Esc move, '/' filters, 'a' shows all events, 'q' ends it.`,

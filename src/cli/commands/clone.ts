@@ -5,6 +5,7 @@ import { savedIndexOf } from '../cluster/status.js'
 import { command, OUTPUT, UsageError } from '../command.js'
 import { copyFromServer } from '../fetch-copy.js'
 import { isJournalUrl } from '../journals.js'
+import { integrityOf, KEYS } from '../keys.js'
 import { SERVER } from '../servers.js'
 import { withReader } from '../stores.js'
 import { counted, size } from '../terminal.js'
@@ -14,6 +15,7 @@ export const clone = command({
   words: 'SOURCE DIR',
   options: {
     ...OUTPUT,
+    ...KEYS,
     token: {
       ...SERVER.token,
       help: 'if SOURCE is a URL: a token for admin; default: TETRALOG_TOKEN',
@@ -33,16 +35,22 @@ and becomes a store once the copy is complete and verified. 'tetralog serve' wit
       throw new UsageError('DIR must be a directory on this machine: the source comes first')
     }
     const watch = { signal, onProgress: terminal.progress }
+    const integrity = integrityOf(call.values)
     const fromFiles = async (store: Store) => {
       if ((await savedIndexOf(store)) === undefined) {
         throw new Error(
           `${source} is not a cluster node or a backup of one: serve it with --journal first, or copy it with 'tetralog backup'`,
         )
       }
-      return cloneInto(directory, async (folder) => void (await store.backup(folder, watch)), watch)
+      return cloneInto(
+        directory,
+        async (folder) => void (await store.backup(folder, watch)),
+        watch,
+        integrity,
+      )
     }
     const cloning = isServerUrl(source)
-      ? cloneInto(directory, await copyFromServer(call), watch)
+      ? cloneInto(directory, await copyFromServer(call), watch, integrity)
       : withReader(call, fromFiles)
     const cloned = await cloning.catch((error: NodeJS.ErrnoException) => {
       if (error.syscall === undefined) throw error

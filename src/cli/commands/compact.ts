@@ -1,6 +1,5 @@
 import { command, OUTPUT } from '../command.js'
-import { SERVER } from '../servers.js'
-import { withReader, withWriter } from '../stores.js'
+import { STORE, withReader, withWriter } from '../stores.js'
 import { counted, size } from '../terminal.js'
 
 export const compact = command({
@@ -8,8 +7,9 @@ export const compact = command({
   words: 'DIR',
   options: {
     'dry-run': { type: 'boolean', short: 'n', help: 'only show what would be removed' },
+    rekey: { type: 'boolean', help: 'also rewrite the files of older keys under the first one' },
     ...OUTPUT,
-    ...SERVER,
+    ...STORE,
   },
   examples: ['tetralog compact data --dry-run', 'tetralog compact data'],
   notes: `Outdated snapshots and values are removed too. If anything was ever deleted, redacted or expired, so are the files
@@ -18,12 +18,18 @@ What is removed cannot be restored. A service that has the store open can keep r
   async run(call) {
     const { terminal, signal, values } = call
     const dryRun = values['dry-run'] === true
+    const { rekey } = values
     if (dryRun) terminal.endWithReader()
     const open: typeof withReader = dryRun
       ? withReader
       : (opening, work) => withWriter(opening, false, work)
     await open(call, async (store) => {
-      const compacted = await store.compact({ dryRun, signal, onProgress: terminal.progress })
+      const compacted = await store.compact({
+        dryRun,
+        rekey,
+        signal,
+        onProgress: terminal.progress,
+      })
       const removed = `${counted(compacted.events, 'event', 'events')} and ${size(compacted.bytes)}`
       const text = `${removed} ${dryRun ? 'would be' : 'were'} removed from the files`
       const { filesLeft } = compacted
@@ -31,7 +37,8 @@ What is removed cannot be restored. A service that has the store open can keep r
         filesLeft === undefined
           ? ''
           : `, except for ${counted(filesLeft, 'old one that is', 'old ones that are')} in use`
-      await terminal.tell(text + left, compacted)
+      const keys = rekey && !dryRun ? '; all files have the first key now' : ''
+      await terminal.tell(text + left + keys, compacted)
     })
     return undefined
   },

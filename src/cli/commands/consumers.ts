@@ -1,8 +1,7 @@
 import { TetralogError } from '../../base/errors.js'
 import type { Store } from '../../store.js'
 import { type Call, command, type Options, OUTPUT, UsageError, type Values } from '../command.js'
-import { SERVER } from '../servers.js'
-import { withReader, withWriter } from '../stores.js'
+import { STORE, withReader, withWriter } from '../stores.js'
 import { type Cell, writeList } from '../table.js'
 import type { Terminal } from '../terminal.js'
 
@@ -24,7 +23,7 @@ const CHANGES = {
 export const consumers = command({
   summary: 'show consumers, and what one has parked',
   words: 'DIR [NAME]',
-  options: { ...CHANGES, ...OUTPUT, ...SERVER },
+  options: { ...CHANGES, ...OUTPUT, ...STORE },
   examples: [
     'tetralog consumers data',
     'tetralog consumers data mails',

@@ -1,7 +1,7 @@
 import { command, OUTPUT } from '../command.js'
 import { FILTERS } from '../filters.js'
 import { runHiding } from '../hiding.js'
-import { SERVER } from '../servers.js'
+import { STORE } from '../stores.js'
 
 export const deleteCommand = command({
   summary: 'show what a deletion would hide, or hide it',
@@ -13,7 +13,7 @@ export const deleteCommand = command({
     list: { type: 'boolean', help: 'list the deletions that are in force' },
     undo: { type: 'string', value: 'ID', help: 'undo a deletion' },
     ...OUTPUT,
-    ...SERVER,
+    ...STORE,
   },
   examples: [
     'tetralog delete data --entity customer:7',

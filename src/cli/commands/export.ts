@@ -1,13 +1,12 @@
 import { command } from '../command.js'
 import { FILTERS, FORMAT, filterOf, formatOf } from '../filters.js'
-import { SERVER } from '../servers.js'
-import { withReader } from '../stores.js'
+import { STORE, withReader } from '../stores.js'
 import { counted } from '../terminal.js'
 
 export const exportCommand = command({
   summary: 'write events to a file, or to the output',
   words: 'DIR [FILE]',
-  options: { ...FILTERS, format: FORMAT, ...SERVER },
+  options: { ...FILTERS, format: FORMAT, ...STORE },
   examples: [
     'tetralog export data events.ndjson',
     "tetralog export data --scope 'org:acme/*' | gzip > acme.ndjson.gz",

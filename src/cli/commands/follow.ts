@@ -1,8 +1,7 @@
 import { command, OUTPUT } from '../command.js'
 import { EventWriter } from '../events.js'
 import { AFTER, FILTERS, filterOf, resumePointOf } from '../filters.js'
-import { SERVER } from '../servers.js'
-import { withReader } from '../stores.js'
+import { STORE, withReader } from '../stores.js'
 
 export const follow = command({
   summary: 'show events as they are stored, until ^C',
@@ -11,7 +10,7 @@ export const follow = command({
     ...FILTERS,
     after: AFTER,
     ...OUTPUT,
-    ...SERVER,
+    ...STORE,
   },
   examples: [
     'tetralog follow data',

@@ -1,8 +1,7 @@
 import { isServerUrl } from '../../rpc/address.js'
 import { command } from '../command.js'
 import { FORMAT, formatOf } from '../filters.js'
-import { SERVER } from '../servers.js'
-import { isStore, withWriter } from '../stores.js'
+import { isStore, STORE, withWriter } from '../stores.js'
 import { counted, grouped } from '../terminal.js'
 
 export const importCommand = command({
@@ -11,7 +10,7 @@ export const importCommand = command({
   options: {
     create: { type: 'boolean', short: 'c', help: 'make the store, if there is none' },
     format: FORMAT,
-    ...SERVER,
+    ...STORE,
   },
   examples: [
     'tetralog import data events.ndjson',

@@ -6,15 +6,14 @@ import type { ClusterStats } from '../../types/index.js'
 import { reportedNodes, runningNode, savedIndexOf } from '../cluster/status.js'
 import { command, OUTPUT } from '../command.js'
 import { timeOf } from '../events.js'
-import { SERVER } from '../servers.js'
-import { withReader } from '../stores.js'
+import { STORE, withReader } from '../stores.js'
 import { textOf } from '../table.js'
 import { counted, grouped, size } from '../terminal.js'
 
 export const info = command({
   summary: 'show what a store holds, and its status',
   words: 'DIR',
-  options: { ...OUTPUT, ...SERVER },
+  options: { ...OUTPUT, ...STORE },
   examples: [
     'tetralog info data',
     'tetralog info data | jq .events',
@@ -24,7 +23,7 @@ export const info = command({
     const { words, terminal } = call
     terminal.endWithReader()
     await withReader(call, async (store) => {
-      const { events, entities, head, bytes, segments } = await store.stats()
+      const { events, entities, head, bytes, segments, integrity } = await store.stats()
       // The event at the head may be deleted.
       const [newest] = await store.all({ backwards: true, limit: 1 }).toArray()
       const location = words[0] as string
@@ -34,7 +33,7 @@ export const info = command({
       if (!terminal.isTable) {
         const checkpoint = newest?.checkpoint ?? ''
         const all = { path, id, events, entities, head, checkpoint, bytes, segments, damage }
-        return terminal.line(stringifyJson({ ...all, cluster }))
+        return terminal.line(stringifyJson({ ...all, integrity, cluster }))
       }
       const lines = {
         path,
@@ -47,6 +46,9 @@ export const info = command({
             : `${newest.entity} ${newest.fact}, ${textOf(timeOf(newest.clock))}`,
         size: `${size(bytes)} in ${segments} ${segments === 1 ? 'file' : 'files'}`,
         damage: damage.length === 0 ? 'none known' : damage.map(({ reason }) => reason).join('; '),
+        ...(integrity && {
+          protected: `from position ${integrity.from}, with the key ids ${integrity.keyIds.join(', ')}`,
+        }),
       }
       for (const [name, value] of [
         ...Object.entries(lines),

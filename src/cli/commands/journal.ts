@@ -8,8 +8,8 @@ import { runningNode, savedIndexOf } from '../cluster/status.js'
 import { type Call, command, DAMAGED, type Options, OUTPUT, UsageError } from '../command.js'
 import { check, withJournal } from '../journal-check.js'
 import { JOURNAL, journalWords } from '../journals.js'
-import { SERVER } from '../servers.js'
-import { withReader } from '../stores.js'
+import { readKeys } from '../keys.js'
+import { STORE, withReader } from '../stores.js'
 import { counted, type Terminal } from '../terminal.js'
 import { shellWord } from '../text.js'
 
@@ -19,7 +19,7 @@ const OPTIONS = {
   ...JOURNAL,
   yes: { type: 'boolean', short: 'y', help: 'restore or leave, instead of showing what that does' },
   ...OUTPUT,
-  ...SERVER,
+  ...STORE,
 } as const satisfies Options
 
 type JournalCall = Call<typeof OPTIONS>
@@ -112,7 +112,13 @@ function restore(call: JournalCall, directory: string): Promise<void> {
       )
     }
     await refuseDamaged(call, directory)
-    if (!dryRun) await restoreJournal(directory, journal, JOURNAL_TIMEOUT_MS)
+    if (!dryRun)
+      await restoreJournal(
+        directory,
+        journal,
+        JOURNAL_TIMEOUT_MS,
+        await readKeys(values, directory),
+      )
     const stood = item === undefined ? '' : `, as of entry ${item} of the old one`
     const lines = [
       `${directory} ${dryRun ? 'would begin' : 'has begun'} ${name} with ${counted(events, 'event', 'events')}${stood}. Events, deletions and values that only other copies have are not included`,
@@ -131,7 +137,9 @@ async function leave(call: JournalCall, directory: string): Promise<void> {
   const dryRun = values.yes !== true
   const { events, item, running } = await look(call)
   // A node that has lost its applied index with damage is one all the same.
-  const wasNode = dryRun ? item !== undefined : await leaveCluster(directory)
+  const wasNode = dryRun
+    ? item !== undefined
+    : await leaveCluster(directory, await readKeys(values, directory))
   const lines = [
     `${directory} ${dryRun ? 'would be' : 'is'} an ordinary store with ${counted(events, 'event', 'events')}, for good. It gets nothing more from the journal, and cannot join it again`,
     'The other nodes continue without it, and do not get what is written here. They keep the entries that it has not seen for 30 days after its last report',

@@ -3,8 +3,7 @@ import type { Store } from '../../store.js'
 import type { NameOptions } from '../../types/index.js'
 import { type Command, command, OUTPUT } from '../command.js'
 import { countOf } from '../filters.js'
-import { SERVER } from '../servers.js'
-import { withReader } from '../stores.js'
+import { STORE, withReader } from '../stores.js'
 import { type Cell, writeList } from '../table.js'
 
 interface List<T> {
@@ -27,7 +26,7 @@ function nameCommand<T>(list: List<T>): Command {
       after: { type: 'string', value: 'NAME', help: `${names} after this one` },
       limit: { type: 'string', short: 'n', value: 'COUNT', help: 'the first COUNT of them' },
       ...OUTPUT,
-      ...SERVER,
+      ...STORE,
     },
     examples,
     ...(notes !== undefined && { notes }),

@@ -2,8 +2,7 @@ import type { Query } from '../../types/index.js'
 import { command, OUTPUT } from '../command.js'
 import { EventWriter } from '../events.js'
 import { AFTER, countOf, FILTERS, filterOf, resumePointOf } from '../filters.js'
-import { SERVER } from '../servers.js'
-import { withReader } from '../stores.js'
+import { STORE, withReader } from '../stores.js'
 
 export const read = command({
   summary: 'show events',
@@ -14,7 +13,7 @@ export const read = command({
     limit: { type: 'string', short: 'n', value: 'COUNT', help: 'the first COUNT of these events' },
     last: { type: 'string', short: 'l', value: 'COUNT', help: 'the newest COUNT of these events' },
     ...OUTPUT,
-    ...SERVER,
+    ...STORE,
   },
   examples: [
     'tetralog read data --last 20',

@@ -1,7 +1,7 @@
 import { command, OUTPUT } from '../command.js'
 import { FILTERS } from '../filters.js'
 import { runHiding } from '../hiding.js'
-import { SERVER } from '../servers.js'
+import { STORE } from '../stores.js'
 
 export const redact = command({
   summary: 'show what a redaction would take out of events, or take it out',
@@ -19,7 +19,7 @@ export const redact = command({
     list: { type: 'boolean', help: 'list the redactions that are in force' },
     undo: { type: 'string', value: 'ID', help: 'undo a redaction' },
     ...OUTPUT,
-    ...SERVER,
+    ...STORE,
   },
   examples: [
     'tetralog redact data --entity customer:7 --member name --member email',

@@ -2,6 +2,7 @@ import { stringifyJson } from '../../base/platform.js'
 import { Store } from '../../store.js'
 import type { LostValue, RepairReport } from '../../types/index.js'
 import { command, DAMAGED, OUTPUT } from '../command.js'
+import { integrityOf, KEYS } from '../keys.js'
 import { counted, grouped, type Terminal } from '../terminal.js'
 import { positionsOf, writeDamage, writeLostEvents } from './verify.js'
 
@@ -16,6 +17,7 @@ export const repair = command({
       help: 'end the log at the first damage, and drop the intact events after it',
     },
     ...OUTPUT,
+    ...KEYS,
   },
   examples: ['tetralog repair data', 'tetralog repair data --yes'],
   notes: `Nobody may have the store open for writing. Intact events keep their positions, and stubs replace the lost ones.
@@ -23,8 +25,9 @@ Files that change are kept in damaged/. Without --yes the exit code is ${DAMAGED
   async run({ words, values, terminal, signal }) {
     const dryRun = values.yes !== true
     if (dryRun) terminal.endWithReader()
+    const { keys, legacy } = integrityOf(values) ?? {}
     const options = { dryRun, cut: values.cut, signal, onProgress: terminal.progress }
-    const report = await Store.repair(words[0] as string, options)
+    const report = await Store.repair(words[0] as string, { ...options, keys, legacy })
     const { damage, steps, lost, kept } = report
     if (!terminal.isTable) await terminal.line(stringifyJson(report))
     else if (damage.length === 0 && steps.length === 0) await terminal.line('Nothing is damaged')

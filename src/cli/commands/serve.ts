@@ -7,6 +7,7 @@ import type { ServeOptions } from '../../types/serving.js'
 import { isUnfinishedClone } from '../cluster/clone.js'
 import { command, type Options, OUTPUT, UsageError, type Values, wholeNumber } from '../command.js'
 import { ofCommand } from '../journals.js'
+import { integrityOf, KEYS, SIGNER } from '../keys.js'
 import { NODE, nodeOptionsOf, peerProblem, tellChanges } from '../serve-node.js'
 import { isStore, isWithoutJournal, MAX_PAYLOAD_BYTES, unfinishedClone } from '../stores.js'
 
@@ -28,6 +29,8 @@ const OPTIONS = {
     value: 'N',
     help: 'the largest payload; default: 16777216',
   },
+  ...KEYS,
+  ...SIGNER,
   ...NODE,
   ...OUTPUT,
 } as const satisfies Options
@@ -48,6 +51,7 @@ The files are read again when they change. With --journal the store is a node of
     const directory = words[0] as string
     const options = optionsOf(values)
     const { create = false } = values
+    const integrity = integrityOf(values, true)
     const maxPayloadBytes = wholeNumber(
       values['max-payload-bytes'],
       'max-payload-bytes',
@@ -60,7 +64,15 @@ The files are read again when they change. With --journal the store is a node of
       throw new Error(`there is no store in ${directory}: --create makes one${orClone}`)
     }
     const onProgress = terminal.progress
-    const opening = { shared: true, create, maxPayloadBytes, signal, onProgress, ...node }
+    const opening = {
+      shared: true,
+      create,
+      maxPayloadBytes,
+      integrity,
+      signal,
+      onProgress,
+      ...node,
+    }
     const store = await Store.open(directory, opening).catch((error) =>
       explain(directory, error, node.journal !== undefined),
     )

@@ -1,8 +1,10 @@
+import { readFile } from 'node:fs/promises'
+import { trustedHead } from '../../base/integrity.js'
 import { stringifyJson } from '../../base/platform.js'
-import type { Damage, LostEvents } from '../../types/index.js'
+import type { Damage, LostEvents, VerifyReport } from '../../types/index.js'
 import { command, DAMAGED, OUTPUT } from '../command.js'
-import { SERVER } from '../servers.js'
-import { withReader } from '../stores.js'
+import { causeOf, integrityOf } from '../keys.js'
+import { STORE, withReader } from '../stores.js'
 import { counted, eventsOfEntities, grouped, type Terminal } from '../terminal.js'
 
 export const verify = command({
@@ -15,29 +17,55 @@ export const verify = command({
       value: 'NAME',
       help: 'verify the events of this entity only',
     },
+    since: { type: 'string', value: 'FILE', help: 'a signed head that the log must extend' },
     ...OUTPUT,
-    ...SERVER,
+    ...STORE,
   },
-  examples: ['tetralog verify data', 'tetralog verify backup && echo intact'],
-  notes: `The exit code is ${DAMAGED} if something is damaged.`,
+  examples: [
+    'tetralog verify data',
+    'tetralog verify backup && echo intact',
+    'tetralog verify data --keys keys --since monday.head',
+  ],
+  notes: `The exit code is ${DAMAGED} if something is damaged or forged, or the log does not extend --since.`,
   async run(call) {
     const { terminal, signal, values } = call
     const { entity } = values
+    const since = values.since === undefined ? undefined : await readFile(values.since, 'utf8')
+    trustedHead(since, 'the file of --since')
     terminal.endWithReader()
-    return withReader(call, async (store) => {
-      const report = await store.verify({ entity, signal, onProgress: terminal.progress })
-      if (!terminal.isTable) await terminal.line(stringifyJson(report))
-      else if (report.ok) {
-        await terminal.line(
-          `${eventsOfEntities(report)} ${report.events === 1 ? 'is' : 'are'} whole`,
-        )
-      } else await writeDamage(terminal, report.damage)
-      if (terminal.isTable && report.lost !== undefined)
-        await writeLostEvents(terminal, report.lost)
-      return report.ok ? undefined : DAMAGED
-    })
+    const report = await withReader(call, (store) =>
+      store.verify({ entity, since, signal, onProgress: terminal.progress }),
+    ).catch((error: unknown) => writeRefusal(terminal, error))
+    if (report === undefined) return DAMAGED
+    if (!terminal.isTable) await terminal.line(stringifyJson(report))
+    else await writeReport(terminal, report, since !== undefined)
+    if (report.authenticated === 0 && report.events > 0 && integrityOf(values) === undefined)
+      terminal.note("No MAC was checked: that takes the store's keys, in --keys or TETRALOG_KEYS.")
+    return report.ok ? undefined : DAMAGED
   },
 })
+
+async function writeReport(terminal: Terminal, report: VerifyReport, hasHead: boolean) {
+  const { ok, events, authenticated, damage, lost } = report
+  if (ok) {
+    const macs = authenticated ? `; ${counted(authenticated, 'MAC matches', 'MACs match')}` : ''
+    const head = hasHead ? '; the log extends the head' : ''
+    await terminal.line(
+      `${eventsOfEntities(report)} ${events === 1 ? 'is' : 'are'} whole${macs}${head}`,
+    )
+  } else await writeDamage(terminal, damage)
+  if (lost !== undefined) await writeLostEvents(terminal, lost)
+}
+
+/** Two checks fail without a report: that of an opening with keys, and that of the head. */
+async function writeRefusal(terminal: Terminal, error: unknown): Promise<undefined> {
+  const cause = causeOf(error)
+  if (cause?.code === 'ERR_CHECKPOINT_DIVERGED')
+    await terminal.tell(cause.message, { ok: false, diverged: cause.message })
+  else if (cause?.code !== 'ERR_CORRUPT') throw error
+  else if (terminal.isTable) await writeDamage(terminal, cause.damage)
+  else await terminal.line(stringifyJson({ ok: false, damage: cause.damage }))
+}
 
 /** Most damaged stretches, ranges or names that a table lists. The JSON has all. */
 const LISTED_MAX = 50
@@ -65,7 +93,7 @@ export async function writeLostEvents(terminal: Terminal, lost: LostEvents): Pro
 }
 
 export async function writeDamage(terminal: Terminal, damage: readonly Damage[]): Promise<void> {
-  for (const { file, segment, offset, reason, positions, entities } of damage.slice(
+  for (const { file, segment, offset, reason, positions, entities, tampered } of damage.slice(
     0,
     LISTED_MAX,
   )) {
@@ -73,7 +101,7 @@ export async function writeDamage(terminal: Terminal, damage: readonly Damage[])
     const where = segment === 0 ? named : `${named}, byte ${offset}`
     const what = positions === undefined ? '' : `, ${positionsOf([positions])}`
     const whose = entities.length === 0 ? '' : `, of ${entities.slice(0, 5).join(', ')}`
-    await terminal.say(`damaged: ${where}: ${reason}${what}${whose}`)
+    await terminal.say(`${tampered ? 'tampered' : 'damaged'}: ${where}: ${reason}${what}${whose}`)
   }
   const more = damage.length - LISTED_MAX
   if (more > 0) await terminal.say(`damaged: ${counted(more, 'more place', 'more places')}`)

@@ -40,8 +40,10 @@ export const UNDELETE: CallDeclaration<Uint8Array, Deleted> = {
   hides: true,
 }
 
-/** Takes whether it is a dry run. */
-export const COMPACT: CallDeclaration<boolean, Compacted, Call<Progress>> = {
+/** Whether it is a dry run. Only the writer of a protected store gets the object, which older versions do not know. */
+export type Compaction = boolean | { readonly rekey: true; readonly dryRun: boolean }
+
+export const COMPACT: CallDeclaration<Compaction, Compacted, Call<Progress>> = {
   ...ADMIN_WRITE,
   name: 'compact',
   action: 'compact()',
@@ -49,7 +51,7 @@ export const COMPACT: CallDeclaration<boolean, Compacted, Call<Progress>> = {
   decides: true,
 }
 
-/** The same call with `true`, which the client need not deduplicate. */
+/** The same call for a dry run, which the client need not deduplicate. */
 export const COMPACT_DRY_RUN: typeof COMPACT = {
   name: COMPACT.name,
   action: COMPACT.action,

@@ -1,6 +1,7 @@
 // Compaction: purges from the files what readers no longer see. The engine does the work, except for saved states, whose
 // contents only the folds know.
 
+import { keyError } from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { parseJson } from '../../base/platform.js'
 import { channels, traced } from '../../base/telemetry.js'
@@ -12,6 +13,7 @@ import {
 } from '../../base/validate/options.js'
 import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
+import { readStats } from '../../log/info.js'
 import type { Session } from '../../log/read/session.js'
 import {
   decodeHead,
@@ -22,12 +24,13 @@ import {
   type StateKey,
 } from '../../log/state/saved-states.js'
 import type { Call } from '../../log/writer.js'
+import type { NativeCompaction } from '../../native/binding.js'
 import { watched } from '../../native/progress.js'
 import type { Compacted, Progress } from '../../types/index.js'
 import { passDeletedEvents } from '../consumers/erasure.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import { renewStates } from '../snapshots/renewal.js'
-import { COMPACT, COMPACT_DRY_RUN } from './calls.js'
+import { COMPACT, COMPACT_DRY_RUN, type Compaction } from './calls.js'
 import type { DeletionContext } from './context.js'
 
 interface ProgressOptions {
@@ -36,8 +39,9 @@ interface ProgressOptions {
 }
 
 export async function compactStore(open: StoreContext, options: unknown): Promise<Compacted> {
-  const fields = readFields(options ?? {}, 'options', ['dryRun', 'signal', 'onProgress'])
+  const fields = readFields(options ?? {}, 'options', ['dryRun', 'rekey', 'signal', 'onProgress'])
   const dryRun = fields.dryRun !== undefined && boolean(fields.dryRun, 'options.dryRun')
+  const rekey = fields.rekey !== undefined && boolean(fields.rekey, 'options.rekey')
   const signal = optionalSignal(fields.signal)
   const onProgress = progressListener<Progress>(fields.onProgress)
   open.session.refuseIfClosed()
@@ -57,7 +61,11 @@ export async function compactStore(open: StoreContext, options: unknown): Promis
   const compact = async (): Promise<Compacted> => {
     // It begins after the calls before it, and may take long, so later ones do not wait.
     await order.run(async () => {}, { signal })
-    const compacted = await writer.call(dryRun ? COMPACT_DRY_RUN : COMPACT, dryRun, {
+    if (rekey && (await readStats(open)).integrity === undefined) {
+      throw keyError('unprotected', 'The store is not protected, so it has no keys to replace.')
+    }
+    const compaction = rekey ? { rekey, dryRun } : dryRun
+    const compacted = await writer.call(dryRun ? COMPACT_DRY_RUN : COMPACT, compaction, {
       signal: stop.signal,
       ask,
     })
@@ -77,9 +85,13 @@ export async function compactStore(open: StoreContext, options: unknown): Promis
 
 export async function compactHere(
   open: DeletionContext,
-  dryRun: boolean,
+  compaction: Compaction,
   call: Call<Progress>,
 ): Promise<Compacted> {
+  const [what, dryRun] =
+    typeof compaction === 'boolean'
+      ? (['all', compaction] as const)
+      : (['rekey', compaction.dryRun] as const)
   const { session, state, info, models } = open
   const { signal } = call
   // A caller that has gone hears of no progress.
@@ -87,7 +99,7 @@ export async function compactHere(
     void Promise.resolve(call.ask?.(progress)).catch(() => {})
   if (dryRun) {
     const bytes = await removeOutdatedStates(open, dryRun, signal)
-    const compacted = await compactFiles(session, 'all', dryRun, { signal, onProgress })
+    const compacted = await compactFiles(session, what, dryRun, { signal, onProgress })
     return { ...compacted, bytes: compacted.bytes + bytes }
   }
   if (!info.readOnly) {
@@ -96,7 +108,7 @@ export async function compactHere(
     await models.removeExcess()
   }
   await removeOutdatedStates(open, dryRun, signal)
-  return compactFiles(session, 'all', dryRun, { signal, onProgress })
+  return compactFiles(session, what, dryRun, { signal, onProgress })
 }
 
 function warnOfFilesLeft(files: number): void {
@@ -127,7 +139,7 @@ export async function compactFinal({
 
 async function compactFiles(
   session: Session,
-  what: 'all' | 'expired' | 'final',
+  what: NativeCompaction,
   dryRun: boolean,
   { signal, onProgress }: ProgressOptions,
 ): Promise<Compacted> {
@@ -138,7 +150,7 @@ async function compactFiles(
   }
   const text = await watched(
     { signal, onProgress: report },
-    (opening) => session.addon.compact(what === 'expired', dryRun, opening, what === 'final'),
+    (opening) => session.addon.compact(what, dryRun, opening),
     async () => {},
   )
   session.renewSource()

@@ -1,4 +1,6 @@
 // Validates the options of verify() and of the lists of names.
+import { trustedHead } from '../../base/integrity.js'
+import type { HeadText } from '../../base/signed-formats.js'
 import { entityName } from '../../base/validate/entity-name.js'
 import { warnOfStar } from '../../base/validate/no-pattern.js'
 import {
@@ -13,13 +15,15 @@ import type { NameOptions, VerifyOptions } from '../../types/index.js'
 
 export interface CheckedVerifyOptions extends Pick<ProgressOptions, 'signal' | 'onProgress'> {
   readonly entity: string | undefined
+  readonly since: HeadText | undefined
 }
 
 export function verifyOptions(options: VerifyOptions | undefined): CheckedVerifyOptions {
-  const given = readFields(options ?? {}, 'options', ['entity', 'signal', 'onProgress'])
+  const given = readFields(options ?? {}, 'options', ['entity', 'since', 'signal', 'onProgress'])
   return {
     entity:
       given.entity === undefined ? undefined : entityName(given.entity, 'verify', 'options.entity'),
+    since: trustedHead(given.since, 'options.since'),
     signal: optionalSignal(given.signal),
     onProgress: progressListener(given.onProgress),
   }

@@ -22,11 +22,12 @@ export async function verify(
       const step = await nextStep(session, native, signal)
       onProgress?.({ events: step.events, bytes: step.bytes, share: step.share })
       if (step.done) {
-        const { ok, events, entities, damage, lost } = step.report
+        const { ok, events, entities, authenticated, damage, lost } = step.report
         return {
           ok,
           events,
           entities,
+          ...(authenticated !== undefined && { authenticated }),
           damage: Object.freeze(damage.map(toDamage)),
           ...(lost !== undefined && lost.events > 0 && { lost }),
         }

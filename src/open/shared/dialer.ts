@@ -9,7 +9,7 @@ import type { NodeSettings } from '../../log/node-settings.js'
 import type { NativeOptions } from '../../native/binding.js'
 import { Channel, LOCAL_MAX_BYTES, overSocket } from '../../rpc/channel.js'
 import type { Dialer } from '../../rpc/dialer.js'
-import { type Established, handshake } from '../../rpc/handshake.js'
+import { type Established, localHandshake } from '../../rpc/handshake.js'
 import type { OpenProgress } from '../../types/index.js'
 import { startThread } from '../threads.js'
 import { addressOf, type DiscoveryFile, identityOf, readDiscoveryFile } from './discovery-file.js'
@@ -107,9 +107,10 @@ export class LocalDialer implements Dialer {
     if (reached === undefined) return undefined
     try {
       const channel = new Channel(overSocket(connect(reached.address)), LOCAL_MAX_BYTES)
-      const established = await handshake(
+      const established = await localHandshake(
         channel,
         { secret: found.secret, directory: identity },
+        this.#options.integrity?.keys,
         signal,
       )
       // Somebody else may have taken the address of a writer that is gone.

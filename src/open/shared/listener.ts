@@ -109,6 +109,7 @@ export async function listenLocally({
       right: 'admin',
       maxBytes: LOCAL_MAX_BYTES,
       admit,
+      keys: store.integrity?.keys,
       ...(resign && { resign }),
     } as const
     connections.add(new Channel(overSocket(socket), HANDSHAKE_BYTES), terms)

@@ -76,7 +76,8 @@ export async function openShared(
       maxInFlightBytes: options.maxInFlightBytes || DEFAULT_IN_FLIGHT_BYTES,
       appendSync: (submission) => blocking.append(submission),
     })
-    return { ...context, shared: { ...options, ...waiting, directory, node } }
+    const { integrity } = options
+    return { ...context, integrity, shared: { ...options, ...waiting, directory, node } }
   } catch (error) {
     await rpc.close().catch(() => {})
     throw error

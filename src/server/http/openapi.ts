@@ -49,7 +49,7 @@ function operationOf(route: Route): object {
     security: right === null ? [] : [{ token: [right] }],
     parameters: [...parameters, ...(right === null ? [] : [SESSION])].map((one) => ({
       ...one,
-      required: one.in === 'path',
+      required: one.required ?? one.in === 'path',
     })),
     ...(body && { requestBody: { required: body.required, content: contentOf(body.content) } }),
     responses: Object.fromEntries([...successes, ...problems]),

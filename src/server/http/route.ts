@@ -17,6 +17,8 @@ export interface Parameter {
   readonly description: string
   /** One of the type `array` may be repeated. */
   readonly schema: Schema
+  /** Set for one of the query that must be given. Those of the path always must. */
+  readonly required?: true
 }
 
 /** An answer that is no error. `content` has its schemas by media type. */

@@ -11,6 +11,7 @@ import { listConsumers, listParked, retryParked, skipParked } from './consumers.
 import { sendCopy } from './copying.js'
 import { METRICS_TYPE } from './metrics.js'
 import { openApiOf } from './openapi.js'
+import { sendConsistencyProof, sendEventProof, sendSignedHead } from './proofs.js'
 import {
   EVENT_STREAM,
   followEvents,
@@ -33,6 +34,8 @@ const json = (description: string, schema: Schema): Answer => ({
   content: { [JSON_TYPE]: schema },
 })
 
+const text = (description: string): Answer => ({ description, content: { 'text/plain': TEXT } })
+
 const parameter =
   (location: Parameter['in']) =>
   (name: string, schema: Schema, description: string): Parameter => ({
@@ -42,6 +45,10 @@ const parameter =
     schema,
   })
 const [query, inPath, header] = [parameter('query'), parameter('path'), parameter('header')]
+const needed = (name: string, description: string): Parameter => ({
+  ...query(name, COUNT, description),
+  required: true,
+})
 
 const AFTER: Schema = { type: 'string', pattern: '^(-?[0-9]+|[0-9]{16}:[0-9a-f]{16}|now)?$' }
 const LIMIT = query('limit', COUNT, 'The maximum number of results. Default: all.')
@@ -174,6 +181,46 @@ export const ROUTES: readonly Route[] = [
   },
   {
     method: 'GET',
+    path: '/signed-head',
+    right: 'read',
+    id: 'signedHead',
+    summary: 'Signs the head of a protected store',
+    answers: { 200: text('A checkpoint in a signed note: https://c2sp.org/tlog-checkpoint') },
+    problems: { 409: 'The server has no signer, or not all events are protected.' },
+    answer: sendSignedHead,
+  },
+  {
+    method: 'GET',
+    path: '/proofs/event',
+    right: 'read',
+    id: 'eventProof',
+    summary: 'Proves that an event is in the log',
+    parameters: [
+      needed('position', 'Its position in the log.'),
+      query('size', COUNT, 'The number of events that the head covers. Default: all.'),
+    ],
+    answers: { 200: text('The event, hashes and a signed head: https://c2sp.org/tlog-proof') },
+    problems: {
+      409: 'The log is shorter, the server has no signer, or not all events are protected.',
+    },
+    answer: sendEventProof,
+  },
+  {
+    method: 'GET',
+    path: '/proofs/consistency',
+    right: 'read',
+    id: 'consistencyProof',
+    summary: 'Proves that the log has only grown between two heads',
+    parameters: [
+      needed('from', 'The size of the older head.'),
+      needed('to', 'The size of the newer head.'),
+    ],
+    answers: { 200: text('A hash in base64 on each line, as in RFC 6962. There may be none.') },
+    problems: { 409: 'The log is shorter, or not all events are protected.' },
+    answer: sendConsistencyProof,
+  },
+  {
+    method: 'GET',
     path: '/consumers',
     right: 'read',
     id: 'consumers',
@@ -253,7 +300,7 @@ export const ROUTES: readonly Route[] = [
     right: 'read',
     id: 'metrics',
     summary: 'Returns metrics for Prometheus',
-    answers: { 200: { description: 'The figures.', content: { 'text/plain': TEXT } } },
+    answers: { 200: text('The figures.') },
     isProbe: true,
     async answer({ store, exchange, metrics }) {
       exchange.send(200, await metrics.text(store), { 'content-type': METRICS_TYPE })

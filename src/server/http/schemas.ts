@@ -139,6 +139,13 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
     pendingBytes: COUNT,
     readOnly: FLAG,
     damage: listOf({ type: 'object' }),
+    'integrity?': about(
+      objectOf({
+        from: about(COUNT, 'The position from which on events have MACs.'),
+        keyIds: about(listOf(HEX), 'The ids of the keys in use.'),
+      }),
+      'Present if the store is protected.',
+    ),
     'cluster?': ref('Cluster'),
   }),
   Cluster: about(
@@ -192,7 +199,10 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
       detail: about(TEXT, 'What happened, and what to do.'),
       written: { enum: [true, false, 'unknown'], description: 'Whether events were stored.' },
       retryable: about(FLAG, 'Whether the same request may succeed later.'),
-      'reason?': about(TEXT, 'With ERR_JOURNAL: why the node cannot write.'),
+      'reason?': about(
+        TEXT,
+        'With ERR_JOURNAL: why the node cannot write. With ERR_KEY: what is lacking.',
+      ),
     }),
     'Problem details, with further fields that depend on the code.',
   ),

@@ -14,6 +14,7 @@ use crate::options::StoreOptions;
 use crate::progress::{Progress, Unobserved};
 use crate::raw::RawStore;
 use crate::state;
+use crate::tree::Tree;
 
 impl Store {
     /// Opens the store in a directory. Makes a new one if there is none, unless `read_only` is set
@@ -71,6 +72,7 @@ impl Store {
             uncounted: OnceLock::new(),
             compacting: Compacting::default(),
             state: Arc::default(),
+            tree: Tree::default(),
         })
     }
 }

@@ -1,0 +1,49 @@
+import { generateKey } from '../../base/secrets.js'
+import { generateSigner } from '../../base/signer.js'
+import { Store } from '../../store.js'
+import { command, OUTPUT, UsageError } from '../command.js'
+import { integrityOf, KEYS } from '../keys.js'
+
+export const keygen = command({
+  summary: 'make a key, or a signer and its verifier',
+  words: '[NAME]',
+  options: {},
+  examples: ['(umask 077; tetralog keygen > keys)', 'tetralog keygen example.com/shop'],
+  notes: `Without NAME it prints a key for --keys. With the NAME of a store it prints two lines: the secret signer for --signer,
+and the public verifier.`,
+  async run({ words: [name], terminal }) {
+    if (name === undefined) await terminal.line(generateKey())
+    else {
+      const { signer, verifier } = generateSigner(name)
+      await terminal.line(`${signer}\n${verifier}`)
+    }
+    return undefined
+  },
+})
+
+export const protect = command({
+  summary: 'give a store MACs, so that only who has its keys can change it',
+  words: 'DIR',
+  needsFiles: true,
+  options: {
+    keys: KEYS.keys,
+    'no-history': { type: 'boolean', help: 'leave the events so far without MACs' },
+    ...OUTPUT,
+  },
+  examples: ['tetralog protect data --keys /etc/shop/keys'],
+  notes: `Nobody may have the store open for writing. It cannot be undone, and older versions cannot open the store afterwards.
+Run it again after an interruption, or to protect the history later.`,
+  async run({ words, values, terminal, signal }) {
+    const directory = words[0] as string
+    const keys = integrityOf(values)?.keys
+    if (keys === undefined) {
+      throw new UsageError("--keys or TETRALOG_KEYS is missing: 'tetralog keygen' makes a key")
+    }
+    const history = values['no-history'] !== true
+    const onProgress = terminal.progress
+    const result = await Store.protect(directory, { keys, history, signal, onProgress })
+    const part = result.from === 0 ? '' : ` from position ${result.from} on; open it with --legacy`
+    await terminal.tell(`${directory} is protected${part}`, result)
+    return undefined
+  },
+})

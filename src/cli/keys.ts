@@ -1,0 +1,80 @@
+// The keys of protected stores, for commands. They come from files and variables, because others can see command lines.
+import { env } from 'node:process'
+import { TetralogError } from '../base/errors.js'
+import { checkIntegrity, type Integrity, readIntegrity } from '../base/integrity.js'
+import type { IntegrityOptions, Secret } from '../types/index.js'
+import { type Options, UsageError, type Values } from './command.js'
+
+/** Options of all commands that open the files of a store. */
+export const KEYS = {
+  keys: {
+    type: 'string',
+    value: 'FILE',
+    help: 'the keys of a protected store; default: those in TETRALOG_KEYS',
+  },
+  legacy: { type: 'boolean', help: "accept the events that 'protect --no-history' has left" },
+} as const satisfies Options
+
+/** The option of the commands that sign. */
+export const SIGNER = {
+  signer: {
+    type: 'string',
+    value: 'FILE',
+    help: 'the key that signs heads; default: that in TETRALOG_SIGNER',
+  },
+} as const satisfies Options
+
+export type KeyValues = Values<typeof KEYS & typeof SIGNER>
+
+function secretOf(file: string | undefined, variable: string): Secret | undefined {
+  if (file !== undefined) return { file }
+  return env[variable] ? { env: variable } : undefined
+}
+
+/** Returns undefined if no keys are given. Only a command that `signs` reads the signer. */
+export function integrityOf(values: KeyValues, signs = false): IntegrityOptions | undefined {
+  const keys = secretOf(values.keys, 'TETRALOG_KEYS')
+  const signer = signs ? secretOf(values.signer, 'TETRALOG_SIGNER') : undefined
+  if (keys !== undefined) return { keys, legacy: values.legacy, signer }
+  if (signer === undefined && values.legacy === undefined) return undefined
+  throw new UsageError(
+    `${signer === undefined ? '--legacy' : 'a signer'} is for a protected store: give its keys too, with --keys or TETRALOG_KEYS`,
+  )
+}
+
+export async function readKeys(
+  values: KeyValues,
+  directory: string | undefined,
+): Promise<Integrity | undefined> {
+  const given = checkIntegrity(integrityOf(values))
+  return given && (await readIntegrity(given, directory))
+}
+
+export function refuseKeyOptions(values: KeyValues): void {
+  const given = Object.keys({ ...KEYS, ...SIGNER }).find((name) => name in values)
+  if (given === undefined) return
+  throw new UsageError(`--${given} is for a directory: a server has its own keys, so leave it out`)
+}
+
+/** Returns the error of the library that an error of a command stands for. */
+export function causeOf(error: unknown): TetralogError | undefined {
+  if (error instanceof TetralogError) return error
+  return error instanceof Error ? causeOf(error.cause) : undefined
+}
+
+const ADVICE: Readonly<Record<string, string>> = {
+  missing:
+    'Commands take keys from --keys or TETRALOG_KEYS, and a signer from --signer or TETRALOG_SIGNER.',
+  unprotected: "'tetralog protect' adds MACs, and --legacy accepts older events without them.",
+}
+
+/** Says an error about keys in the words of a command. */
+export function withKeyAdvice(message: string, error: unknown): string {
+  const cause = causeOf(error)
+  const advice = cause?.code === 'ERR_KEY' ? ADVICE[cause.reason] : undefined
+  if (advice !== undefined) return `${message.replace(/\.$/, '')}. ${advice}`
+  return message.replace(
+    /^options\.(?:integrity\.)?(keys|signer)\b/,
+    (_, name: string) => `--${name} or TETRALOG_${name.toUpperCase()}`,
+  )
+}

@@ -1,0 +1,75 @@
+// Signs heads, and writes proofs as text. The signer stays in the process that was given it.
+import { invalidArgument, keyError } from '../../base/errors.js'
+import { formatHead, PROOF_FORMAT } from '../../base/signed-formats.js'
+import { type Signer, signNote } from '../../base/signer.js'
+import { integer } from '../../base/validate/options.js'
+import type { NativeTreeHead } from '../../native/binding.js'
+import type { StoreContext } from '../context.js'
+import { mayComeYet, type Session } from '../read/session.js'
+import { CONSISTENCY, INCLUSION, TREE_HEAD } from './calls.js'
+
+const HASH_BYTES = 32
+
+export const base64 = (bytes: Uint8Array): string =>
+  Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('base64')
+
+const hashesIn = (path: Uint8Array): string[] =>
+  Array.from({ length: path.length / HASH_BYTES }, (_, nth) =>
+    base64(path.subarray(nth * HASH_BYTES, (nth + 1) * HASH_BYTES)),
+  )
+
+const count = (value: unknown, argument: string): number =>
+  integer(value, argument, 0, Number.MAX_SAFE_INTEGER)
+
+/** Runs work that needs some positions. A node that lacks them catches up first. */
+export function whenReached<T>(session: Session, work: () => Promise<T>): Promise<T> {
+  return work().catch(async (error: unknown) => {
+    if (!mayComeYet(session, error)) throw error
+    await session.catchUp?.()
+    return work()
+  })
+}
+
+function signerOf({ integrity }: StoreContext): Signer {
+  if (integrity?.signer !== undefined) return integrity.signer
+  throw keyError(
+    'missing',
+    'The store has no signer for heads: open it with integrity.keys and integrity.signer where its files are.',
+  )
+}
+
+const signed = ({ size, root }: NativeTreeHead, signer: Signer): string =>
+  signNote(formatHead({ origin: signer.name, size, root: base64(root) }), signer)
+
+export async function signHead(open: StoreContext): Promise<string> {
+  const { server } = open.session.native
+  if (server !== undefined) return await server.signHead()
+  const signer = signerOf(open)
+  return signed(await open.writer.call(TREE_HEAD, undefined), signer)
+}
+
+export async function proveEvent(open: StoreContext, at: unknown, of: unknown): Promise<string> {
+  const [position, size] = [count(at, 'position'), of === undefined ? of : count(of, 'size')]
+  if (size !== undefined && size <= position)
+    throw invalidArgument('size', `must be above the position ${position}, not ${size}`)
+  const { session, writer } = open
+  const { server } = session.native
+  if (server !== undefined) return await server.proveEvent(position, size)
+  const signer = signerOf(open)
+  const { head, extra, path } = await whenReached(session, () =>
+    writer.call(INCLUSION, [position, size]),
+  )
+  const lines = [PROOF_FORMAT, `extra ${base64(extra)}`, `index ${position}`, ...hashesIn(path)]
+  return `${lines.join('\n')}\n\n${signed(head, signer)}`
+}
+
+export async function proveConsistency(
+  { session, writer }: StoreContext,
+  older: unknown,
+  newer: unknown,
+): Promise<string[]> {
+  const [from, to] = [count(older, 'from'), count(newer, 'to')]
+  if (from > to) throw invalidArgument('from', `must be at most the newer size ${to}, not ${from}`)
+  session.refuseIfClosed()
+  return hashesIn(await whenReached(session, () => writer.call(CONSISTENCY, [from, to])))
+}

@@ -1,0 +1,63 @@
+// Verifies signed notes: https://c2sp.org/signed-note
+import { hashes, verify } from '@noble/ed25519'
+import { sha256, sha512 } from '@noble/hashes/sha2.js'
+import { bytesToHex, concatBytes } from '@noble/hashes/utils.js'
+import { ED25519, KEY_NAME } from '../base/signed-formats.js'
+import { fromBase64, utf8 } from './bytes.js'
+import { refuse } from './refusal.js'
+
+hashes.sha512 = sha512
+
+const ID_BYTES = 4
+const KEY_BYTES = 32
+const SIGNATURE_BYTES = 64
+const MOST_SIGNATURES = 100
+
+interface Verifier {
+  readonly name: string
+  /** In hex. */
+  readonly id: string
+  readonly key: Uint8Array
+}
+
+/** Its errors do not quote the text, which may be a signer by mistake. */
+function verifierOf(text: unknown): Verifier {
+  const parts = typeof text === 'string' ? /^([^+]+)\+([\da-f]{8})\+(\S+)$/.exec(text.trim()) : null
+  const [, name = '', id = '', encoded = ''] = parts ?? []
+  if (!KEY_NAME.test(name)) {
+    refuse('A verifier must be the public key NAME+ID+KEY that generateSigner() returns.')
+  }
+  const key = fromBase64(encoded, "A verifier's key")
+  if (key.length !== 1 + KEY_BYTES || key[0] !== ED25519) refuse('A verifier is no Ed25519 key.')
+  const expected = sha256(concatBytes(utf8(`${name}\n`), key)).subarray(0, ID_BYTES)
+  if (bytesToHex(expected) !== id) refuse("A verifier's id does not match its name and key.")
+  return { name, id, key: key.subarray(1) }
+}
+
+/** Returns the text of a note, and the names of the verifiers that have signed it. Other signatures are ignored. */
+export function openNote(
+  note: string,
+  verifiers: string | readonly string[],
+): { readonly text: string; readonly names: readonly string[] } {
+  const known = (Array.isArray(verifiers) ? verifiers : [verifiers]).map(verifierOf)
+  const end = typeof note === 'string' ? note.lastIndexOf('\n\n') : -1
+  if (end < 0 || !note.endsWith('\n') || /(?!\n)[\p{Cc}\p{Cs}]/u.test(note)) {
+    refuse('The head is not a signed note: pass it unchanged, with its last line break.')
+  }
+  const text = note.slice(0, end + 1)
+  const lines = note.slice(end + 2, -1).split('\n')
+  if (lines.length > MOST_SIGNATURES) refuse(`The head has over ${MOST_SIGNATURES} signatures.`)
+  const names = lines.flatMap((line) => {
+    const [, name = '', encoded = ''] = /^— (\S+) (\S+)$/.exec(line) ?? []
+    const bytes = fromBase64(encoded, 'A signature')
+    if (!KEY_NAME.test(name) || bytes.length <= ID_BYTES) refuse('A signature is malformed.')
+    const [id, signature] = [bytesToHex(bytes.subarray(0, ID_BYTES)), bytes.subarray(ID_BYTES)]
+    const verifier = known.find((one) => one.name === name && one.id === id)
+    if (verifier === undefined) return []
+    const holds =
+      signature.length === SIGNATURE_BYTES &&
+      verify(signature, utf8(text), verifier.key, { zip215: false })
+    return holds ? [name] : refuse(`The signature of ${name} does not match the head.`)
+  })
+  return { text, names }
+}

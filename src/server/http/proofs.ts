@@ -1,0 +1,37 @@
+// Signed heads and proofs, as the text that verifiers take.
+import { invalidArgument } from '../../base/errors.js'
+import { countOf } from './parameters.js'
+import type { Call } from './route.js'
+
+const TEXT_TYPE = 'text/plain; charset=utf-8'
+
+function needed(parameters: URLSearchParams, name: string): number {
+  const value = countOf(parameters, name)
+  if (value === undefined) throw invalidArgument(name, 'is missing')
+  return value
+}
+
+async function sendText({ exchange }: Call, make: () => Promise<string>): Promise<void> {
+  await exchange.session?.beforeRead()
+  const body = await make()
+  if (exchange.isAbandoned) return
+  // In parts, so that the proof of a large event may take long while its reader goes on.
+  exchange.begin(200, { 'content-type': TEXT_TYPE, 'content-length': Buffer.byteLength(body) })
+  if (exchange.method !== 'HEAD') await exchange.write(body)
+  exchange.end()
+}
+
+export const sendSignedHead = (call: Call): Promise<void> =>
+  sendText(call, () => call.store.signHead())
+
+export function sendEventProof(call: Call): Promise<void> {
+  const [position, size] = [needed(call.parameters, 'position'), countOf(call.parameters, 'size')]
+  return sendText(call, () => call.store.proveEvent(position, size))
+}
+
+export function sendConsistencyProof(call: Call): Promise<void> {
+  const [from, to] = [needed(call.parameters, 'from'), needed(call.parameters, 'to')]
+  return sendText(call, async () =>
+    (await call.store.proveConsistency(from, to)).map((hash) => `${hash}\n`).join(''),
+  )
+}
