@@ -1,5 +1,6 @@
 // Reads the payloads of encrypted events.
 
+import { markAsUntransferable } from 'node:worker_threads'
 import { payloadDecode } from '../../base/errors.js'
 import { PAYLOAD_KIND, ROW } from '../../native/layouts.js'
 import {
@@ -10,7 +11,7 @@ import {
   splitJson,
   subjectOf,
 } from '../codec/envelope.js'
-import { decodeJson, decodeText, JSON_TYPE, kindOf, type Stored } from '../codec/payload.js'
+import { decodeJson, decodeText, kindOf, type Stored } from '../codec/payload.js'
 import type { EventBatch } from './batch.js'
 
 /** Stands for every key in a read that does not decrypt. */
@@ -65,22 +66,46 @@ export function decryptedPayload(batch: EventBatch, row: number, event: Bound & 
   return clear === undefined ? payload : { ...clear, ...(payload as object) }
 }
 
-const JSON_START = Buffer.from(`${JSON_TYPE}\0`)
+/** The content type that was met last, with the zero after it. Neighbours often share it. */
+let lastType = { bytes: Uint8Array.of(0), kind: PAYLOAD_KIND.none as number }
 
-function isUsualJson({ bytes, from, to }: Plaintext): boolean {
-  if (to - from < JSON_START.length) return false
-  for (let i = 0; i < JSON_START.length; i++) if (bytes[from + i] !== JSON_START[i]) return false
-  return true
+function typeOf({ bytes, from, to }: Plaintext, event: Stored): typeof lastType {
+  const known = lastType.bytes
+  let same = 0
+  while (same < known.length && from + same < to && bytes[from + same] === known[same]) same++
+  if (same === known.length) return lastType
+  const end = from + bytes.subarray(from, to).indexOf(0)
+  if (end < from) throw refused(event, 'has no content type in its envelope')
+  const kind = kindOf(bytes.toString('utf8', from, end))
+  lastType = { bytes: new Uint8Array(bytes.subarray(from, end + 1)), kind }
+  return lastType
+}
+
+const SLAB_BYTES = 16 << 10
+/** Memory for short payloads. Allocating it for each would take longer than decrypting. */
+let slab = new Uint8Array(0)
+let usedBytes = 0
+
+function copyOf(bytes: Buffer, from: number, to: number): Uint8Array {
+  const source = new Uint8Array(bytes.buffer, bytes.byteOffset + from, to - from)
+  if (source.length > SLAB_BYTES / 8) return source.slice()
+  if (usedBytes + source.length >= slab.length) {
+    slab = new Uint8Array(SLAB_BYTES)
+    // A transfer of one payload would empty the others.
+    markAsUntransferable(slab.buffer)
+    usedBytes = 0
+  }
+  slab.set(source, usedBytes)
+  usedBytes += source.length
+  return new Uint8Array(slab.buffer, usedBytes - source.length, source.length)
 }
 
 function payloadOf(plaintext: Plaintext, event: Stored): unknown {
   const { bytes, from, to } = plaintext
-  const isUsual = isUsualJson(plaintext)
-  const start = isUsual ? from + JSON_START.length : bytes.indexOf(0, from) + 1
-  if (start === 0 || start > to) throw refused(event, 'has no content type in its envelope')
-  const kind = isUsual ? PAYLOAD_KIND.json : kindOf(bytes.toString('utf8', from, start - 1))
+  const { kind, bytes: type } = typeOf(plaintext, event)
+  const start = from + type.length
   if (kind === PAYLOAD_KIND.none) return undefined
-  if (kind === PAYLOAD_KIND.bytes) return new Uint8Array(bytes.subarray(start, to))
+  if (kind === PAYLOAD_KIND.bytes) return copyOf(bytes, start, to)
   try {
     return (kind === PAYLOAD_KIND.json ? decodeJson : decodeText)(bytes, start, to, event)
   } catch {
