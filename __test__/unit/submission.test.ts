@@ -409,7 +409,7 @@ describe('code of the caller that runs in the middle', () => {
     })
     encode(event)
     expect(calls.sort()).toEqual([
-      ...['clock', 'contentType', 'entity', 'expect', 'fact'],
+      ...['clock', 'contentType', 'encrypt', 'entity', 'expect', 'fact'],
       ...['id', 'metadata', 'payload', 'scope', 'tags'],
     ])
   })

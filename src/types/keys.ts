@@ -52,7 +52,6 @@ export interface IntegrityStats extends Protected {
 /** A `Store`, of any event types. */
 export interface VaultStore extends AsyncDisposable {
   readonly id: string
-  close(): Promise<void>
 }
 
 export interface EncryptionOptions {
