@@ -4,7 +4,7 @@ import type { Fold, Store } from '../../index.js'
 import { contextOf } from '../../src/store.js'
 import { filesWith } from '../cluster/nodes.js'
 import { encryptingStore, keys, secretOf } from '../helpers/encryption.js'
-import { openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
+import { eventsOf, openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
 import { warningsOf } from '../helpers/warnings.js'
 
 let applied = 0
@@ -190,3 +190,45 @@ testOfWriter(
     }
   },
 )
+
+test('a state in memory is not given out while erasures could go unnoticed', async () => {
+  const { store, vault } = await encryptingStore()
+  await store.append(PEOPLE)
+  const view = store.project(names)
+  await Promise.all([view.upTo(), store.load(names, 'e')])
+  await vault.close()
+  await expect(store.load(names, 'e')).rejects.toThrow(/^The vault/)
+  await expect(view.upTo()).rejects.toThrow(/^The vault/)
+})
+
+test('a read model whose state without plaintext is lost is not made again from the rest', async () => {
+  const { store: first, open } = await encryptingStore()
+  await first.append([...eventsOf('old', 5), ...eventsOf('gone', 1)])
+  await first.project(names).upTo()
+  await first.close()
+  const store = await open()
+  const view = store.project(names)
+  await view.upTo()
+  await store.retention.set({ name: 'last', match: { entity: 'old' }, maxCount: 1 })
+  expect(await store.delete('gone')).toMatchObject({ lostReadModels: ['names'] })
+  await store.append(PEOPLE)
+  await view.upTo()
+  await store.erase('a')
+  await expect(view.upTo()).rejects.toMatchObject({ code: 'ERR_HISTORY_HIDDEN' })
+})
+
+test('a projection has each event once, however appends and erasures overlap', async () => {
+  const { store } = await encryptingStore()
+  const view = store.project(names)
+  const expected = []
+  for (let round = 0; round < 8; round++) {
+    await store.append([secretOf(`s${round}`), secretOf('stays', round)])
+    await view.upTo()
+    const erasing = store.erase(`s${round}`)
+    expected.push(undefined, round)
+    for (let nth = 0; nth < 10; nth++)
+      await store.append(secretOf('stays', expected.push(expected.length) - 1))
+    await erasing
+  }
+  expect(await view.upTo()).toEqual(expected)
+})

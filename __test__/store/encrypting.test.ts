@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import { PassThrough, Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
-import { setImmediate } from 'node:timers/promises'
+import { setImmediate, setTimeout } from 'node:timers/promises'
 import { inspect } from 'node:util'
 import { describe, expect, test, vi } from 'vitest'
 import { randomNumbers } from '../../benchmark/workload.js'
@@ -47,6 +47,7 @@ describe('a payload', () => {
       const read = await store.all({ from: position }).toArray()
       expect(payloads(read.slice(0, -1))).toEqual([...given, undefined, 'a,b'])
       expect(Buffer.alloc(3 << 20, 7).equals(read.at(-1)?.payload as Uint8Array)).toBe(true)
+      expect((read[3]?.payload as Uint8Array | undefined)?.buffer.byteLength).toBe(2)
       expect(read.at(-2)).toMatchObject({ metadata: { clear: 1 }, tags: ['t'] })
       for (const event of read) {
         expect([event.contentType, event.subject, event.erased]).toEqual([TYPE, 'ädä', false])
@@ -143,6 +144,9 @@ describe('a payload', () => {
     await copy.import(Readable.from(line))
     expect(payloads(await copy.all().toArray())).toEqual([4, 10])
     expect((await copy.event(1))?.subject).toBe('bob')
+    const stored = await store.event(0)
+    await store.erase('ada')
+    expect(stored?.payload).toBeUndefined()
     await expect(copy.import([secretOf('bob', 5)])).rejects.toThrow(/encrypt needs an id/)
   })
 
@@ -159,7 +163,7 @@ describe('a payload', () => {
       { ...copy, payload: bytes, entity: 'other' },
       { ...copy, payload: bytes, fact: 'other' },
       ...[...changed, ...cut].map((payload) => ({ ...copy, payload })),
-      ...[[], {}, { $encrypted: 5 }].map((payload) => ({
+      ...[[], {}, { $encrypted: { toString: 5 } }].map((payload) => ({
         ...copy,
         payload,
         contentType: `${TYPE}+json`,
@@ -275,6 +279,33 @@ describe('an append', () => {
     expect(() => store.appendSync(secretOf('a'))).toThrow(/use await append/)
     expect(store.appendSync(plain).position).toBe(1)
     expect((await store.append(secretOf('a'))).position).toBe(2)
+  })
+
+  test('that begins to wait just when an earlier one is handed over is stored before close() ends', async () => {
+    for (let ticks = 0; ticks < 6; ticks++) {
+      const { store, vault } = await encryptingStore()
+      const { keys: source } = contextOf(store, 'test').session
+      const provide = source?.provide.bind(source) as NonNullable<typeof source>['provide']
+      const [second, held] = [gate(), gate()]
+      let late: Promise<unknown> | undefined
+      vi.spyOn(source as never, 'provide').mockImplementation((async (subjects: string[]) => {
+        if (subjects[0] === 'b') await held.promise
+        const provided = await provide(subjects)
+        let later = Promise.resolve()
+        for (let tick = 0; tick < ticks; tick++) later = later.then()
+        void later.then(() => {
+          late ??= store.append(secretOf('b'))
+          second.resolve()
+        })
+        return provided
+      }) as never)
+      await Promise.all([store.append(secretOf('a')), second.promise])
+      const ended = Promise.all([late, store.close()])
+      await setTimeout(5)
+      held.resolve()
+      expect(await ended).toMatchObject([{ position: 1 }, undefined])
+      expect(await vault.head()).toBe(1)
+    }
   })
 
   test('fails alone if the vault fails, and so does a read', async () => {

@@ -317,3 +317,18 @@ test('no cached key is used while the vault is cut off, so an erasure is not mis
   relay.target = port
   expect(await reading).toMatchObject({ erased: true, payload: undefined })
 })
+
+test('a deletion that waits for an unreachable vault does not fail the appends after it', async () => {
+  allowWarnings(...OUTAGE_WARNINGS)
+  const server = await (await memoryVault()).serve({ port: 0 })
+  const store = await storeWith(await connect(server.url, { token: server.token, timeoutMs: 1500 }))
+  await server.close()
+  const calls = [
+    store.delete('x', { append: secretOf('a') }),
+    store.append({ entity: 'e', fact: 'f' }),
+  ]
+  expect(await Promise.allSettled(calls)).toMatchObject([
+    { reason: { code: 'ERR_UNREACHABLE', name: 'TetralogError', written: false } },
+    { value: { position: 0 } },
+  ])
+})

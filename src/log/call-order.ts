@@ -8,6 +8,7 @@ import { unlessAborted } from '../base/loop/abort.js'
 import { Locks } from '../base/loop/locks.js'
 import type { AppendQueue } from './append/append-queue.js'
 import type { Barrier } from './append/held-appends.js'
+import { VaultError } from './codec/envelope.js'
 import { newestPosition, type Session } from './read/session.js'
 import type { ShutdownSteps } from './shutdown-steps.js'
 
@@ -75,6 +76,7 @@ export class CallOrder {
     } catch (error) {
       if (
         isWriterUnavailable(error) &&
+        !(error instanceof VaultError) &&
         step === this.#steps[0] &&
         !step.hasFailed &&
         !signal?.aborted

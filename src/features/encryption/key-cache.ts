@@ -1,5 +1,6 @@
 // The data keys that a store uses. They are cached only while it follows the vault, and so hears of every erasure.
 
+import { pause } from '../../base/platform.js'
 import { KEY_BYTES } from '../../base/secrets.js'
 import { DataKey, type DataKeys } from '../../log/codec/envelope.js'
 import { readHead } from '../../log/read/single-events.js'
@@ -10,6 +11,7 @@ import { allOf, ERASED, ofVault, UNKNOWN_MASTER_KEY, type Vault } from './vault.
 const CACHED_KEYS = 65_536
 /** The follower needs no news of the keys that are appended between two erasures. */
 const IDLE_EVENTS = 1 << 20
+const RETRY_MS = 500
 
 export class KeyCache implements DataKeys {
   readonly vault: Vault
@@ -40,8 +42,12 @@ export class KeyCache implements DataKeys {
     this.#start = start
   }
 
+  get isFollowing(): boolean {
+    return this.#follower?.isConnected === true
+  }
+
   cached(subject: string): DataKey | undefined {
-    return this.#follower?.isConnected ? this.#cached.get(subject) : undefined
+    return this.isFollowing ? this.#cached.get(subject) : undefined
   }
 
   fetch(subjects: readonly string[]): Promise<DataKey[]> {
@@ -149,6 +155,10 @@ export class KeyCache implements DataKeys {
     this.#follower = undefined
     this.#start = -1
     this.#cached.clear()
+    // A projection that is idle needs no key, but has to hear of erasures.
+    const isOpen = () => !this.#isClosed && !this.vault.store.session.closed
+    if (isOpen()) await pause(RETRY_MS)
+    if (isOpen()) this.#follow()
   }
 
   close(): void {

@@ -4,6 +4,7 @@
 import { CodedError, hasCode, keyError } from '../../base/errors.js'
 import { KEY_BYTES, type KeyRing } from '../../base/secrets.js'
 import { opened, sealed } from '../../log/codec/cipher.js'
+import { VaultError } from '../../log/codec/envelope.js'
 import type { StoreContext } from '../../log/context.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
@@ -13,7 +14,7 @@ import type { ExpectedVersion, RecordedEvent } from '../../types/index.js'
 import { compactStore } from '../deletion/compact.js'
 import { deleteEvents } from '../deletion/delete.js'
 
-export const KEY = 'key'
+const KEY = 'key'
 export const ERASED = 'erased'
 const KEYS: readonly CheckedFilter[] = [{ fact: [KEY] }]
 /** The most subjects of one call of the vault. */
@@ -140,5 +141,5 @@ export function ofVault(error: unknown): unknown {
   if (!(error instanceof CodedError) || error.code === 'ERR_KEY') return error
   const { code, written: _, ...details } = error
   const message = `The vault has failed. ${error.message}`
-  return new CodedError({ code, message, retryable: error.retryable }, details, { cause: error })
+  return new VaultError({ code, message, retryable: error.retryable }, details, { cause: error })
 }

@@ -32,6 +32,14 @@ export function hasErased(keys: Iterable<DataKey> | undefined): boolean {
   return false
 }
 
+/** Asks the vault for the keys of a state, if their erasure might have gone unnoticed. Rejects if it fails. */
+export async function refreshKeys(
+  source: DataKeys | undefined,
+  keys: Iterable<DataKey>,
+): Promise<void> {
+  if (source?.isFollowing === false) await source.fetch(Array.from(keys, ({ subject }) => subject))
+}
+
 function stateKeyOf(keys: readonly DataKey[]): Uint8Array {
   const material = joined(keys.map(({ bytes }) => bytes))
   return new Uint8Array(hkdfSync('sha256', material, '', 'tetralog saved state', KEY_BYTES))

@@ -49,7 +49,7 @@ export interface FoldInput<E extends EventType> {
   /** The facts that the state is about, if these are not all. */
   readonly facts: readonly string[] | undefined
   /** Whether its events may come with plaintext. */
-  readonly decrypts: boolean
+  readonly hasPlaintext: boolean
   /** Reads the events after an offset. -1 is the offset before all events. */
   read(offset: number, bounds: Bounds): Cursor<RecordedEvent<E>> | Promise<Cursor<RecordedEvent<E>>>
   /** Returns the offset after a read that has ended. */
@@ -78,12 +78,13 @@ export interface FoldInput<E extends EventType> {
 export class EntityInput<E extends EventType> implements FoldInput<E> {
   readonly entity: string
   readonly facts: readonly string[] | undefined
-  readonly decrypts: boolean
+  readonly hasPlaintext: boolean
+  /** The fold's option. */
   readonly #decrypt: boolean | undefined
   readonly #open: StoreContext
 
   constructor(open: StoreContext, entity: string, { facts, decrypt }: Needs) {
-    this.decrypts = open.session.keys !== undefined && decrypt !== false
+    this.hasPlaintext = open.session.keys !== undefined && decrypt !== false
     this.#decrypt = decrypt
     this.#open = open
     this.entity = entity
@@ -182,12 +183,13 @@ export class MatchInput<E extends EventType> implements FoldInput<E> {
   /** The filters of the events that the state is made of. */
   readonly filters: readonly CheckedFilter[]
   readonly #given: readonly CheckedFilter[]
-  readonly decrypts: boolean
+  readonly hasPlaintext: boolean
+  /** The fold's option. */
   readonly #decrypt: boolean | undefined
   readonly #open: StoreContext
 
   constructor(open: StoreContext, filters: readonly CheckedFilter[], { facts, decrypt }: Needs) {
-    this.decrypts = open.session.keys !== undefined && decrypt !== false
+    this.hasPlaintext = open.session.keys !== undefined && decrypt !== false
     this.#decrypt = decrypt
     this.#open = open
     this.#given = filters

@@ -127,12 +127,12 @@ export class ModelState<S, E extends EventType> implements OwnModel {
     if (isTime && isDue(this.#fold, this.#unsaved)) await this.#save(false).catch(() => {})
   }
 
-  /** Makes the state up to a position again, without what was erased. */
-  async remake(position: number, partial: boolean): Promise<StateAtOffset<S>> {
+  /** Makes the state again, up to the head, without what was erased. */
+  async remake(partial: boolean): Promise<StateAtOffset<S>> {
     const { native } = this.#open.session
     const { deletionEpoch } = native
-    const state = await this.#load(this.#open, this.#fold, this.#input, { asOf: position }, partial)
-    const events = querySpec(this.filters, { asOf: position }, undefined)
+    const state = await this.#load(this.#open, this.#fold, this.#input, {}, partial)
+    const events = querySpec(this.filters, {}, undefined)
     if (this.key === undefined && native.hasExpired && (await native.mayHaveExpired(events))) {
       warn(
         'TETRALOG_READ_MODEL_PARTIAL',
@@ -197,7 +197,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
       const read = (kind: 'plain' | 'encrypted') =>
         snapshotOf(this.#open, this.#fold, this.#input, {}, kind)
       const plain = await read('plain')
-      snapshot = this.#input.decrypts ? newer([plain, await read('encrypted')]) : plain
+      snapshot = this.#input.hasPlaintext ? newer([plain, await read('encrypted')]) : plain
       // Retention rules must not rely on a state that an erasure destroys.
       const after = plain?.offset ?? -1
       const loss = partial

@@ -1,7 +1,8 @@
 // Projections: states that follow the log in this process.
 import { inspect } from 'node:util'
-import { closed, projectionClosed } from '../../base/errors.js'
+import { closed, isWriterUnavailable, projectionClosed } from '../../base/errors.js'
 import { inPresentContext } from '../../base/loop/context.js'
+import { pause } from '../../base/platform.js'
 import { rejectTraced, withCallerStack } from '../../base/rejection.js'
 import { strictMethods } from '../../base/validate/arity.js'
 import {
@@ -16,12 +17,20 @@ import { type InspectArguments, shown, shownFilters } from '../../log/read/inspe
 import { readHead } from '../../log/read/single-events.js'
 import { type FollowedBatch, Follower } from '../../log/subscribe/follower.js'
 import { followedFilters } from '../../log/subscribe/options.js'
-import type { EventType, Fold, Projection, ProjectOptions } from '../../types/index.js'
-import { hasErased, type StateKeys, withKeysOf } from './encrypted-states.js'
+import type {
+  EventType,
+  Fold,
+  Projection,
+  ProjectOptions,
+  RecordedEvent,
+} from '../../types/index.js'
+import { hasErased, refreshKeys, type StateKeys, withKeysOf } from './encrypted-states.js'
 import { applyEvents, checkFold } from './fold.js'
 import { MatchInput, type StateAtOffset } from './input.js'
 import { ModelState } from './model-state.js'
 import { CatchingUp, type OnProgress } from './progress.js'
+
+const RETRY_MS = 500
 
 /** Somebody who waits until the state contains everything up to a position. */
 interface Waiter<S> {
@@ -117,6 +126,8 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
         : integer(position, 'position', -1, Number.MAX_SAFE_INTEGER)
     // No event is waited for, but retention rules have to know of the read model.
     if (upTo < 0) await this.#saved.begun
+    if (this.#keys !== undefined && this.#end === undefined)
+      await refreshKeys(this.#open.session.keys, this.#keys)
     return await this.#reach(upTo, true)
   }
 
@@ -200,10 +211,15 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
   #remakeSoon(partial: boolean): void {
     const remake = async (): Promise<void> => {
       do {
-        const { state, keys } = await this.#saved.remake(this.#position, partial)
-        this.#state = state
-        this.#keys = keys
-      } while (hasErased(this.#keys) && !this.#isClosed)
+        try {
+          const { state, offset, keys } = await this.#saved.remake(partial)
+          ;[this.#state, this.#position, this.#keys] = [state, offset, keys]
+        } catch (error) {
+          // Its follower would outlast an outage too.
+          if (!isWriterUnavailable(error) || this.#isClosed) throw error
+          await pause(RETRY_MS)
+        }
+      } while (hasErased(this.#keys))
       this.#remaking = undefined
     }
     if (this.#remaking !== undefined) return
@@ -230,13 +246,18 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
     return follower
   }
 
-  #take({ events, upTo, live }: FollowedBatch<E>): void {
+  #take(batch: FollowedBatch<E>): void {
+    // A state that was made again may be ahead of the follower.
+    const isNew = ({ position }: RecordedEvent<E>): boolean => position > this.#position
+    const [first] = batch.events
+    const events = first === undefined || isNew(first) ? batch.events : batch.events.filter(isNew)
+    const upTo = Math.max(batch.upTo, this.#position)
     this.#isWhole = false
-    if (this.#input.decrypts) this.#keys = withKeysOf(events, this.#keys)
+    if (this.#input.hasPlaintext) this.#keys = withKeysOf(events, this.#keys)
     this.#state = this.#apply(this.#fold, this.#state, events)
     this.#isWhole = true
     this.#position = upTo
-    this.#isLive = live
+    this.#isLive = batch.live
     for (const waiter of this.#waiting) {
       if (waiter.position > upTo) continue
       this.#waiting.delete(waiter)

@@ -19,7 +19,7 @@ import type { EventType, Fold } from '../../types/index.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import { SAVE_STATE } from './calls.js'
 import { copied } from './copying.js'
-import { decryptState, encryptState, hasErased } from './encrypted-states.js'
+import { decryptState, encryptState, hasErased, refreshKeys } from './encrypted-states.js'
 import { doubtAbout, fingerprintOf, OTHER_FUNCTIONS } from './fingerprint.js'
 import {
   type Bounds,
@@ -54,7 +54,7 @@ export function newestSnapshot<S, E extends EventType>(
   bounds: Bounds,
 ): Promise<Snapshot<S> | undefined> {
   const plain = snapshotOf(open, fold, input, bounds, 'plain')
-  if (!input.decrypts) return plain
+  if (!input.hasPlaintext) return plain
   return Promise.all([plain, snapshotOf(open, fold, input, bounds, 'encrypted')]).then(newer)
 }
 
@@ -102,6 +102,7 @@ export async function snapshotOf<S, E extends EventType>(
     }
   }
   if (saved === undefined) return undefined
+  if (keys !== undefined) await refreshKeys(open.session.keys, keys)
   const entity = input instanceof EntityInput ? input.entity : undefined
   if (await isOutdated(open.session, saved, entity)) return undefined
   const { version: offset } = saved

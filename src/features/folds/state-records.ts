@@ -9,9 +9,9 @@ import { decodeRecord, encodeRecord } from '../../log/state/records.js'
 import {
   decodeHead,
   encryptedKeyOf,
+  isEncryptedKey,
   type Parts,
   partsOf,
-  plainKeyOf,
   removeParts,
   type SavedHead,
   STATES_OF_QUERIES,
@@ -204,7 +204,7 @@ export class StateRecords {
 
   /** Returns how a saved state is divided. */
   async parts(key: StateKey): Promise<Parts | undefined> {
-    if (key !== plainKeyOf(key)) return partsOf(this.#state, key)
+    if (isEncryptedKey(key)) return partsOf(this.#state, key)
     return (await this.all()).get(key)?.model?.parts
   }
 
@@ -246,8 +246,7 @@ export class StateRecords {
       for (const { name, value } of page) {
         const head = decodeHead(value)
         const key = name as StateKey
-        if (head !== undefined && key === plainKeyOf(key))
-          made.push([key, await this.#recordOf(head)])
+        if (head !== undefined && !isEncryptedKey(key)) made.push([key, await this.#recordOf(head)])
       }
     }
     const saved = made.map(([key, record]) =>

@@ -1,6 +1,12 @@
 // The queue of appends on their way to the engine. Appends of the same tick go over together, in few native calls.
 
-import { appendAborted, closed, fromNative, invalidArgument } from '../../base/errors.js'
+import {
+  appendAborted,
+  closed,
+  fromNative,
+  invalidArgument,
+  overloaded,
+} from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { packing, type TurnBudget } from '../../base/loop/turn-budget.js'
 import { nextTick, queueMicrotask, setImmediate } from '../../base/platform.js'
@@ -25,6 +31,8 @@ const NOTHING = new Uint8Array(0)
 // turn is used up. A program that appends more than the event loop can pack has to be slowed down.
 const MOST_PAUSED = 64
 const LONG_EVENTS = 2048
+// The most submissions that wait for the vault, which take 64 KiB each.
+const MOST_WAITING = 4096
 // Memory that submissions may take together while they are kept for the next appends that pause.
 const SPARE_BYTES = 9 * 1024 * 1024
 const DEFAULT_MAX_PAYLOAD_BYTES = 16 * 1024 * 1024
@@ -221,6 +229,9 @@ export class AppendQueue {
   ): Promise<Receipt> {
     // The store may have closed while its caller decided what to append, or a schema answered.
     if (this.#native === undefined) return Promise.reject(closed())
+    if (this.#paused.length >= MOST_WAITING && this.#sealing !== undefined) {
+      throw overloaded('Too many appends wait for the vault: try again when they have settled.')
+    }
     const submission = this.#submission
     const before = submission.packer.at
     const pending = new PendingAppend(this.#sequence)
@@ -482,7 +493,8 @@ export class AppendQueue {
   #resumeOthers(): void {
     this.flush()
     // Nothing is left to hand over if the remaining appends were refused.
-    if (this.#submission.packer.at === 0) this.#handedOverTo(this.#sequence)
+    if (this.#paused.length === 0 && this.#submission.packer.at === 0)
+      this.#handedOverTo(this.#sequence)
   }
 
   #rejectUnsent(error: () => unknown): void {

@@ -1,6 +1,12 @@
 // Envelopes: encrypted payloads, and the data keys that seal and open them. docs/format.md specifies the bytes.
 import { isRecord } from '../../base/describe.js'
-import { invalidArgument, keyError, limitExceeded, type TetralogError } from '../../base/errors.js'
+import {
+  CodedError,
+  invalidArgument,
+  keyError,
+  limitExceeded,
+  type TetralogError,
+} from '../../base/errors.js'
 import { parseJson } from '../../base/platform.js'
 import { KEY_BYTES } from '../../base/secrets.js'
 import { wellFormed } from '../../base/validate/text.js'
@@ -63,7 +69,8 @@ export function splitJson(
   }
   if (!isRecord(value)) return undefined
   const { [ENVELOPE_MEMBER]: text, ...clear } = value as Record<string, unknown>
-  return { clear, envelope: text === undefined ? undefined : Buffer.from(`${text}`, 'base64') }
+  if (text === undefined) return { clear, envelope: undefined }
+  return { clear, envelope: Buffer.from(typeof text === 'string' ? text : '', 'base64') }
 }
 
 /** Has the key, the associated data and the plaintext of one call of the cipher. */
@@ -75,8 +82,8 @@ export interface Bound {
   readonly fact: string
 }
 
-/** A plaintext. It is valid until the next envelope is sealed or opened. */
-export interface Plaintext {
+/** A range of a buffer. */
+export interface Span {
   readonly bytes: Buffer
   readonly from: number
   readonly to: number
@@ -117,6 +124,9 @@ export class DataKey {
 
   erase(): void {
     this.#secret?.fill(0)
+    // It may have this key, and a plaintext of its subject.
+    work?.bytes.fill(0)
+    work = undefined
     this.#secret = undefined
     this.#isErased = true
   }
@@ -141,8 +151,8 @@ export class DataKey {
     encrypt(bytes, nonceAt, to, given.bytes, given.at)
   }
 
-  /** Opens an envelope of this subject. Returns undefined if it is not authentic. */
-  open(bytes: Uint8Array, from: number, to: number, event: Bound): Plaintext | undefined {
+  /** Opens an envelope of this subject. Returns undefined if it is not authentic. The plaintext is valid until the next call. */
+  open(bytes: Uint8Array, from: number, to: number, event: Bound): Span | undefined {
     const given = this.#begin(event)
     const nonceAt = from + this.header.length
     const length = to - nonceAt - NONCE_BYTES - TAG_BYTES
@@ -165,6 +175,8 @@ export class DataKey {
 
 /** The data keys of a store with the option `encryption`. */
 export interface DataKeys {
+  /** Whether every erasure reaches the keys that are in use. */
+  readonly isFollowing: boolean
   /** Returns a key that is usable or erased, if that is known without the vault. */
   cached(subject: string): DataKey | undefined
   /** Returns the keys of subjects, in their order, usable or not. Rejects if the vault fails. */
@@ -175,6 +187,10 @@ export interface DataKeys {
   onErased(listener: (key: DataKey) => void): () => void
   close(): void
 }
+
+/** An error of the vault. It says nothing about the writer of the store that uses the vault. */
+export class VaultError extends CodedError {}
+Object.defineProperty(VaultError, 'name', { value: 'TetralogError' })
 
 /** Makes the error for something that needs the option `encryption`. */
 export function encryptionMissing(what: string, subject?: string): TetralogError {

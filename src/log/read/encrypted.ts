@@ -1,13 +1,12 @@
 // Reads the payloads of encrypted events.
 
-import { markAsUntransferable } from 'node:worker_threads'
 import { payloadDecode } from '../../base/errors.js'
 import { PAYLOAD_KIND, ROW } from '../../native/layouts.js'
 import {
   type Bound,
   DataKey,
   encryptionMissing,
-  type Plaintext,
+  type Span,
   splitJson,
   subjectOf,
 } from '../codec/envelope.js'
@@ -18,7 +17,7 @@ import type { EventBatch } from './batch.js'
 export const WITHHELD: DataKey = new DataKey('')
 WITHHELD.erase()
 
-interface FoundEnvelope extends Plaintext {
+interface FoundEnvelope extends Span {
   /** The clear members, if the payload is JSON. */
   readonly clear: object | undefined
   /** Whether a redaction has removed the envelope, and left these. */
@@ -69,7 +68,7 @@ export function decryptedPayload(batch: EventBatch, row: number, event: Bound & 
 /** The content type that was met last, with the zero after it. Neighbours often share it. */
 let lastType = { bytes: Uint8Array.of(0), kind: PAYLOAD_KIND.none as number }
 
-function typeOf({ bytes, from, to }: Plaintext, event: Stored): typeof lastType {
+function typeOf({ bytes, from, to }: Span, event: Stored): typeof lastType {
   const known = lastType.bytes
   let same = 0
   while (same < known.length && from + same < to && bytes[from + same] === known[same]) same++
@@ -81,31 +80,13 @@ function typeOf({ bytes, from, to }: Plaintext, event: Stored): typeof lastType 
   return lastType
 }
 
-const SLAB_BYTES = 16 << 10
-/** Memory for short payloads. Allocating it for each would take longer than decrypting. */
-let slab = new Uint8Array(0)
-let usedBytes = 0
-
-function copyOf(bytes: Buffer, from: number, to: number): Uint8Array {
-  const source = new Uint8Array(bytes.buffer, bytes.byteOffset + from, to - from)
-  if (source.length > SLAB_BYTES / 8) return source.slice()
-  if (usedBytes + source.length >= slab.length) {
-    slab = new Uint8Array(SLAB_BYTES)
-    // A transfer of one payload would empty the others.
-    markAsUntransferable(slab.buffer)
-    usedBytes = 0
-  }
-  slab.set(source, usedBytes)
-  usedBytes += source.length
-  return new Uint8Array(slab.buffer, usedBytes - source.length, source.length)
-}
-
-function payloadOf(plaintext: Plaintext, event: Stored): unknown {
+function payloadOf(plaintext: Span, event: Stored): unknown {
   const { bytes, from, to } = plaintext
   const { kind, bytes: type } = typeOf(plaintext, event)
   const start = from + type.length
   if (kind === PAYLOAD_KIND.none) return undefined
-  if (kind === PAYLOAD_KIND.bytes) return copyOf(bytes, start, to)
+  // In memory of its own, because a view that is cloned or sent takes its whole buffer along.
+  if (kind === PAYLOAD_KIND.bytes) return new Uint8Array(bytes.buffer.slice(start, to))
   try {
     return (kind === PAYLOAD_KIND.json ? decodeJson : decodeText)(bytes, start, to, event)
   } catch {

@@ -161,6 +161,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
 
   #upcast(upcast: Upcast): void {
     const stored = this.#payload
+    if (stored === undefined && this.erased) return
     try {
       const payload = syncResult(upcastOf(this as RecordedEvent, upcast), 'options.upcast')
       this.#payload = payload === undefined ? stored : payload

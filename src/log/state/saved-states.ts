@@ -65,9 +65,12 @@ const ENCRYPTED = 'encrypted\0'
 /** The key of a fold's newest state with decrypted payloads. */
 export const encryptedKeyOf = (key: StateKey): StateKey => `${key}${ENCRYPTED}` as StateKey
 
+/** The key of any other state has three parts. */
+export const isEncryptedKey = (key: StateKey): boolean => key.split('\0').length > 4
+
 /** Returns the key of a fold's other newest state, if this is the key of the encrypted one. */
 export const plainKeyOf = (key: StateKey): StateKey =>
-  key.split('\0').length > 4 ? (key.slice(0, -ENCRYPTED.length) as StateKey) : key
+  isEncryptedKey(key) ? (key.slice(0, -ENCRYPTED.length) as StateKey) : key
 
 /** Whether a name is that of a newest state, and not of a kept one or a part. */
 export const isKeyOfNewest = (name: string): boolean => name.endsWith('\0')
