@@ -27,6 +27,7 @@ test('commands protect a store, sign it, prove an event, and notice a rollback a
   const [own = '', known = ''] = (await printed('keygen', 'example.com/own')).split('\n')
   const signing = [...key, '--signer', secretFile(own)]
   expect(JSON.parse(await printed('protect', data, ...key))).toEqual({ from: 0 })
+  expect(await tetralog(['protect', data, ...key])).toMatchObject(failed(1, `${data} has a store`))
   await printed('backup', data, backup)
   expect(await tetralog(['append', data, 'a', 'f'])).toMatchObject(failed(1, 'TETRALOG_KEYS'))
   await printed('append', data, 'account:1', 'credited', '"three hundred cents"', ...key)

@@ -41,7 +41,14 @@ Run it again after an interruption, or to protect the history later.`,
     }
     const history = values['no-history'] !== true
     const onProgress = terminal.progress
-    const result = await Store.protect(directory, { keys, history, signal, onProgress })
+    const result = await Store.protect(directory, { keys, history, signal, onProgress }).catch(
+      (error: Error) => {
+        throw new Error(
+          error.message.replace(/^path\b/, () => directory),
+          { cause: error },
+        )
+      },
+    )
     const part = result.from === 0 ? '' : ` from position ${result.from} on; open it with --legacy`
     await terminal.tell(`${directory} is protected${part}`, result)
     return undefined

@@ -96,6 +96,7 @@ mod tests {
     }
 
     #[test]
+    #[expect(clippy::many_single_char_names, reason = "the RFC names the nodes so")]
     fn paths_are_those_of_the_example_in_rfc_6962() {
         let [b, c, d, f, j] = [1..2, 2..3, 3..4, 5..6, 6..7];
         let [g, h, i, k, l] = [0..2, 2..4, 4..6, 0..4, 4..7];
