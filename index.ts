@@ -126,6 +126,7 @@ export type {
   TagInfo,
   TransferOptions,
   Transferred,
+  VaultStore,
   VerifyOptions,
   VerifyReport,
   Where,

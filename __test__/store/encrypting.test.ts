@@ -396,6 +396,37 @@ describe('an erasure', () => {
     expect(await again.verify()).toMatchObject({ ok: true, events: 3 })
   })
 
+  test('leaves a repeated append a duplicate, whatever it expects', async () => {
+    const { store } = await encryptingStore()
+    const appends = [{}, { expect: 'any' }, { expect: { e: 'any', other: 'none' } }].map(
+      (options) => {
+        const events = () => [1, 2].map((n) => ({ ...secretOf('a', n), id: randomUUID() }))
+        return { stored: events(), fresh: events(), options: options as never }
+      },
+    )
+    for (const { stored, options } of appends) await store.append(stored, options)
+    await store.erase('a')
+    for (const { stored, fresh, options } of appends) {
+      expect(await store.append(stored, options)).toMatchObject({ duplicate: true })
+      await expect(store.append(fresh, options)).rejects.toMatchObject({
+        reason: 'erased',
+        written: false,
+      })
+    }
+    expect(await store.head()).toBe(5)
+  })
+
+  test('is no outage for a consumer whose appends it refuses', async () => {
+    const { store } = await encryptingStore()
+    await store.erase('a')
+    await store.append(['x', 'y', 'z'].map((entity) => ({ entity, fact: 'placed' })))
+    const [onPaused, onParked] = [vi.fn(), vi.fn()]
+    const options = { attempts: 2, retryDelayMs: [1, 1], onRetry() {}, onPaused, onParked } as const
+    await store.consume('c', { fact: 'placed' }, (_, { append }) => append(secretOf('a')), options)
+    await vi.waitFor(() => expect(onParked).toHaveBeenCalledTimes(3), 20_000)
+    expect(onPaused).not.toHaveBeenCalled()
+  })
+
   test.each([undefined, 5, '', ['a', 'b*']])('of %j is refused', async (subjects) => {
     const { store, vault } = await encryptingStore()
     await expect(store.erase(subjects as string)).rejects.toMatchObject({

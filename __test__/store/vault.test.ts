@@ -3,6 +3,7 @@ import { execFileSync } from 'node:child_process'
 import { createDecipheriv } from 'node:crypto'
 import { chmodSync, existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout } from 'node:timers/promises'
 import { inspect } from 'node:util'
 import { describe, expect, test, vi } from 'vitest'
 import { generateKey, type Secret, Store } from '../../index.js'
@@ -312,7 +313,7 @@ test('no cached key is used while the vault is cut off, so an erasure is not mis
   const reading = store.event(0)
   const abort = new AbortController()
   const aborted = store.all({ signal: abort.signal }).toArray()
-  setTimeout(() => abort.abort(new Error('enough')), 20)
+  void setTimeout(20).then(() => abort.abort(new Error('enough')))
   await expect(aborted).rejects.toThrow('enough')
   relay.target = port
   expect(await reading).toMatchObject({ erased: true, payload: undefined })
@@ -331,4 +332,46 @@ test('a deletion that waits for an unreachable vault does not fail the appends a
     { reason: { code: 'ERR_UNREACHABLE', name: 'TetralogError', written: false } },
     { value: { position: 0 } },
   ])
+})
+
+test('a client does not go on with a key that its restored vault lacks', async () => {
+  allowWarnings(...OUTAGE_WARNINGS)
+  const [served, backup] = [await openStore(temporaryFolder()), temporaryFolder()]
+  const first = await served.serve({ port: 0, host: '127.0.0.1' })
+  const relay = await relayTo(Number(new URL(first.url).port))
+  const vault = await connect(relay.url, {})
+  const store = await storeWith(vault)
+  await store.append(secretOf('a', 1))
+  await served.backup(backup)
+  await store.append(secretOf('b', 2))
+  const restored = await openStore(backup)
+  relay.target = Number(new URL((await restored.serve({ port: 0, host: '127.0.0.1' })).url).port)
+  relay.reset()
+  await vi.waitFor(async () => expect(await vault.head()).toBe(0), 20_000)
+  await store.append(secretOf('b', 3))
+  const other = await storeWith(restored)
+  await other.import(store.all())
+  expect((await other.event(2))?.payload).toBe(3)
+})
+
+test('a subscription and a projection outlast an outage of the vault', async () => {
+  allowWarnings(...OUTAGE_WARNINGS)
+  const served = await memoryVault()
+  const port = Number(new URL((await served.serve({ port: 0, host: '127.0.0.1' })).url).port)
+  const relay = await relayTo(port)
+  const store = await storeWith(await connect(relay.url, { timeoutMs: 1500 }))
+  const writer = await storeWith(served)
+  await writer.append([secretOf('a', 1), secretOf('b', 2)])
+  relay.target = undefined
+  relay.reset()
+  await store.import(writer.all())
+  const first = store.subscribe()[Symbol.asyncIterator]().next()
+  const view = store.project({
+    initial: () => 0,
+    apply: (sum, { payload }) => sum + (payload as number),
+  })
+  await expect(store.event(0)).rejects.toMatchObject({ code: 'ERR_UNREACHABLE' })
+  await setTimeout(100)
+  relay.target = port
+  expect([(await first).value?.payload, await view.upTo()]).toEqual([1, 3])
 })

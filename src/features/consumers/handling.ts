@@ -2,6 +2,7 @@
 
 import { inspect } from 'node:util'
 import { isNativeError } from 'node:util/types'
+import { hasCode } from '../../base/errors.js'
 import { systemTime } from '../../base/loop/time.js'
 import { answering } from '../../base/loop/turn-budget.js'
 import { queueMicrotask } from '../../base/platform.js'
@@ -343,11 +344,15 @@ export class Handling {
   #failed(key: EventKey, event: RecordedEvent, error: unknown): void {
     const failure = this.#noteFailure(key, event, error)
     this.#crashes?.end()
-    if (key.attempts === 1 && !key.retriedAfterOutage) {
+    // An erased subject stays so, however many events fail because of it.
+    const mayBeOutage = !(
+      hasCode(error, 'ERR_KEY') && (error as { reason?: unknown }).reason === 'erased'
+    )
+    if (mayBeOutage && key.attempts === 1 && !key.retriedAfterOutage) {
       key.failedInOutage = true
       this.#alone.add(key)
     }
-    this.#outage.failed(key.name)
+    if (mayBeOutage) this.#outage.failed(key.name)
     this.#watch(SLOW_MS)
     if (this.#outage.isOn) this.#failedInOutage(key, failure)
     else this.#failedAlone(key, failure)

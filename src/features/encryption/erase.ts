@@ -38,7 +38,7 @@ async function inVault<T>(
   if (!(keys instanceof KeyCache)) throw encryptionMissing(call)
   return await order.runBeside('\0vault', () =>
     work(keys).catch((error: unknown) => {
-      throw ofVault(error)
+      throw ofVault(error, call)
     }),
   )
 }

@@ -26,6 +26,7 @@ export class KeyCache implements DataKeys {
   #follower: Follower<EventType> | undefined
   /** Where the next follower begins. After a failure that is the start, because the vault may have been restored. */
   #start: number
+  #refuseOtherLog = (): void => {}
   #isClosed = false
 
   static async open(vault: Vault): Promise<KeyCache> {
@@ -43,6 +44,12 @@ export class KeyCache implements DataKeys {
   }
 
   get isFollowing(): boolean {
+    try {
+      this.#refuseOtherLog()
+    } catch {
+      // A vault that was restored may lack keys that are cached.
+      this.#unfollow()
+    }
     return this.#follower?.isConnected === true
   }
 
@@ -63,13 +70,11 @@ export class KeyCache implements DataKeys {
     onMissing: (keys: DataKey[]) => Promise<unknown>,
   ): Promise<DataKey[]> {
     try {
-      const follower = this.#follow()
+      this.#follow()
       // They exist before they are read, so that an erasure cannot slip in between.
       const keys = subjects.map((subject) => this.#keyOf(subject))
-      const unknown = keys.filter((key) => !key.isErased && this.cached(key.subject) !== key)
-      const missing = await this.#read(unknown)
+      const missing = await this.#read(keys.filter((key) => this.cached(key.subject) !== key))
       if (missing.length > 0) await onMissing(missing)
-      if (follower === this.#follower) for (const key of unknown) this.#cache(key)
       return keys
     } catch (error) {
       throw ofVault(error)
@@ -86,8 +91,9 @@ export class KeyCache implements DataKeys {
     return key
   }
 
-  #cache(key: DataKey): void {
-    if (!key.isUsable && !key.isErased) return
+  /** Caches a key that the vault has shown while `follower` ran, which hears of what comes later. */
+  #cache(key: DataKey, follower: Follower<EventType> | undefined): void {
+    if (follower !== this.#follower || (!key.isUsable && !key.isErased)) return
     // A quarter at once, because finding the oldest entry of a map takes longer with each deletion.
     if (this.#cached.size >= CACHED_KEYS) {
       for (const subject of this.#cached.keys()) {
@@ -99,6 +105,7 @@ export class KeyCache implements DataKeys {
 
   /** Reads keys from the vault. Returns those of which it has no event. */
   async #read(keys: readonly DataKey[]): Promise<DataKey[]> {
+    const follower = this.#follower
     const events = await this.vault.newest(keys.map(({ subject }) => subject))
     return keys.filter((key, nth) => {
       const event = events[nth]
@@ -107,6 +114,7 @@ export class KeyCache implements DataKeys {
       if (bytes !== undefined) key.set(bytes)
       else if (event.fact === ERASED) this.noteErased(key.subject)
       else key.problem = UNKNOWN_MASTER_KEY
+      this.#cache(key, follower)
       return false
     })
   }
@@ -117,10 +125,16 @@ export class KeyCache implements DataKeys {
     await this.#read(keys)
   }
 
+  /** A key that is still in use, and that a restored vault lacks, is put there again. */
   async #create(key: DataKey): Promise<void> {
-    const bytes = crypto.getRandomValues(new Uint8Array(KEY_BYTES))
-    if (await this.vault.put(key.subject, bytes, 'none')) key.set(bytes)
-    else await this.#readAgain([key])
+    if (key.isErased) return
+    const follower = this.#follower
+    const bytes = key.isUsable
+      ? new Uint8Array(key.bytes)
+      : crypto.getRandomValues(new Uint8Array(KEY_BYTES))
+    if (!(await this.vault.put(key.subject, bytes, 'none'))) return this.#readAgain([key])
+    key.set(bytes)
+    this.#cache(key, follower)
   }
 
   noteErased(subject: string): void {
@@ -135,15 +149,15 @@ export class KeyCache implements DataKeys {
     return () => void this.#listeners.delete(listener)
   }
 
-  #follow(): Follower<EventType> | undefined {
+  #follow(): void {
     const { session } = this.vault.store
     session.refuseIfClosed()
     if (this.#follower === undefined && !this.#isClosed) {
       this.#follower = new Follower(session, [{ fact: [ERASED] }], this.#start)
       this.#follower.unref()
+      this.#refuseOtherLog = session.guardLog()
       void this.#watch(this.#follower)
     }
-    return this.#follower
   }
 
   async #watch(follower: Follower<EventType>): Promise<void> {
@@ -152,13 +166,19 @@ export class KeyCache implements DataKeys {
     for (let batch = await next(); batch !== undefined; batch = await next()) {
       for (const { entity } of batch.events) this.noteErased(entity)
     }
-    this.#follower = undefined
-    this.#start = -1
-    this.#cached.clear()
+    if (follower === this.#follower) this.#unfollow()
     // A projection that is idle needs no key, but has to hear of erasures.
     const isOpen = () => !this.#isClosed && !this.vault.store.session.closed
     if (isOpen()) await pause(RETRY_MS)
     if (isOpen()) this.#follow()
+  }
+
+  #unfollow(): void {
+    this.#follower?.close()
+    this.#follower = undefined
+    this.#refuseOtherLog = () => {}
+    this.#start = -1
+    this.#cached.clear()
   }
 
   close(): void {

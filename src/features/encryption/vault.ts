@@ -136,10 +136,20 @@ export async function allOf(work: readonly Promise<void>[]): Promise<void> {
   }
 }
 
-/** Says in an error that it is the vault's. Whatever the vault has written, the call on the store has not. */
-export function ofVault(error: unknown): unknown {
+/**
+ * Says in an error that it is the vault's. Whatever the vault has written, an append to the store has not. `call` names a call
+ * that changes only the vault, and may have done so in part.
+ */
+export function ofVault(error: unknown, call?: string): unknown {
   if (!(error instanceof CodedError) || error.code === 'ERR_KEY') return error
   const { code, written: _, ...details } = error
-  const message = `The vault has failed. ${error.message}`
-  return new VaultError({ code, message, retryable: error.retryable }, details, { cause: error })
+  const advice =
+    call === undefined
+      ? ''
+      : ` ${call} may have taken effect in part: call it again when that is resolved.`
+  const message = `The vault has failed. ${error.message}${advice}`
+  const written = call === undefined ? false : 'unknown'
+  return new VaultError({ code, message, written, retryable: error.retryable }, details, {
+    cause: error,
+  })
 }

@@ -465,11 +465,9 @@ export class AppendQueue {
     if (this.#paused[0]?.hasBegun === false) this.#begin()
     const [first] = this.#paused
     if (first === undefined || this.#native === undefined || this.#sealing !== undefined) return
-    const { refusal } = first.pending
     const more = this.#paused.length > 1
     try {
       if (first.isWithdrawn) throw appendAborted(undefined, false)
-      if (refusal !== undefined) throw refusal
       if (!first.large.proceed(this.#native, more, budget)) return
       this.#isAwaited = more
     } catch (error) {
@@ -478,8 +476,8 @@ export class AppendQueue {
     }
     this.#handedOverTo((first.pending.sequence + 1) >>> 0)
     this.#paused.shift()
-    // One that was withdrawn or refused is left in the middle of its events.
-    if (!first.isWithdrawn && refusal === undefined) this.#spare(first.large.submission)
+    // One that was withdrawn is left in the middle of its events.
+    if (!first.isWithdrawn) this.#spare(first.large.submission)
     if (this.#paused.length > 0) this.#begin()
     else this.#resumeOthers()
   }

@@ -24,7 +24,7 @@ import { eachMember, MAX_DEPTH } from '../codec/json-members.js'
 import type { Packer } from '../codec/packer.js'
 import { BYTES_TYPE, checkPayloadKind, JSON_TYPE, kindOf, TEXT_TYPE } from '../codec/payload.js'
 import { checkStrings } from '../read/filter.js'
-import { withdrawAt } from './packed.js'
+import { makeUnsatisfiable } from './packed.js'
 
 const KEYS = ['subject', 'except'] as const
 const CONTENT_TYPE_MAX_BYTES = 256
@@ -33,7 +33,7 @@ const JSON_TYPE_BYTES = Buffer.from(JSON_ENVELOPE_TYPE)
 
 /** The append that an envelope belongs to. */
 export interface Owner {
-  /** Set if one of its envelopes could not be sealed. The append is then refused with this error. */
+  /** Set if one of its envelopes could not be sealed. The append is then refused with this error, unless it is a duplicate. */
   refusal?: unknown
 }
 
@@ -44,6 +44,7 @@ interface Unsealed extends Bound {
   readonly to: number
   /** Where its base64 ends, if it is a member of JSON. That begins at `from` too. */
   readonly textEnd: number | undefined
+  readonly eventAt: number
   readonly owner: Owner
   /** The offset of its append; undefined if that has paused, and its header was handed over. */
   readonly appendAt: number | undefined
@@ -114,7 +115,6 @@ export class EnvelopePacker {
       refuseUnknownKeys(encrypt, `${event}.encrypt`, KEYS)
     }
     this.#key = this.#keys.cached(subject as string)
-    if (this.#key?.isErased) throw this.#key.error()
     this.#subject = this.#key?.subject ?? checkSubject(subject, `${event}.encrypt.subject`)
     this.#except = except === undefined ? undefined : checkExcept(except, `${event}.encrypt.except`)
   }
@@ -151,7 +151,7 @@ export class EnvelopePacker {
   }
 
   /** Makes an envelope of the payload that was written since `begin()`. Returns its length. */
-  end(entity: string, fact: string, event: string): number {
+  end(entity: string, fact: string, eventAt: number, event: string): number {
     const packer = this.#packer
     const start = this.#from
     const except = this.#except
@@ -166,9 +166,9 @@ export class EnvelopePacker {
     }
     const subject = this.#subject
     const [owner, appendAt] = [this.#owner, this.#appendAt]
-    const envelope = { entity, fact, subject, from, to, textEnd, owner, appendAt }
-    if (this.#key === undefined) this.#unsealed.push(envelope)
-    else this.#seal(envelope, this.#key)
+    const envelope = { entity, fact, subject, from, to, textEnd, eventAt, owner, appendAt }
+    if (this.#key?.isUsable) this.#seal(envelope, this.#key)
+    else this.#unsealed.push(envelope)
     return packer.at - start
   }
 
@@ -199,7 +199,7 @@ export class EnvelopePacker {
   }
 
   /**
-   * Gets the keys that are missing, and seals. An append whose key is not usable loses its plaintext, and is withdrawn. Nothing
+   * Gets the keys that are missing, and seals. An append whose key is not usable loses its plaintext, and cannot be stored. Nothing
    * may be packed meanwhile.
    */
   async sealAll(): Promise<void> {
@@ -218,11 +218,11 @@ export class EnvelopePacker {
     }
   }
 
-  #refuse({ from, to, textEnd = to, owner, appendAt }: Unsealed, error: unknown): void {
+  #refuse({ from, to, textEnd = to, eventAt, owner, appendAt }: Unsealed, error: unknown): void {
     const { bytes } = this.#packer
     bytes.fill(0, from, textEnd)
     owner.refusal ??= error
-    if (appendAt !== undefined) withdrawAt(bytes, appendAt)
+    makeUnsatisfiable(bytes, appendAt, eventAt)
   }
 }
 

@@ -240,7 +240,7 @@ export class EventPacker {
     // Bytes are never left where they are, because they are encrypted in place.
     if (kind === PAYLOAD_KIND.bytes) this.#bytes(payload as Uint8Array, lengthAt, 'payload')
     else if (payload !== undefined) this.#payload(payload, kind, lengthAt)
-    const length = envelopes.end(entity, fact, this.argument)
+    const length = envelopes.end(entity, fact, header, this.argument)
     this.#packer.view.setUint32(lengthAt, length, true)
   }
 

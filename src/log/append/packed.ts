@@ -2,7 +2,7 @@
 //
 // Each append that is sent over RPC ends with a retry header. crates/core/src/submission.rs reads it.
 import { invalidArgument } from '../../base/errors.js'
-import { APPEND, APPEND_FLAG, RETRY_HEADER } from '../../native/layouts.js'
+import { APPEND, APPEND_FLAG, EVENT, EXPECT, RETRY_HEADER } from '../../native/layouts.js'
 
 /** The options of an open store that apply to its appends. 0 leaves one to the writer. */
 export interface AppendSettings {
@@ -122,15 +122,32 @@ export function withdrawFrom(submission: Uint8Array, sequence: number): boolean 
   const view = viewOf(submission)
   for (let at = 0; at < submission.length; at += view.getUint32(at + APPEND.length, true)) {
     if (view.getUint32(at + APPEND.sequence, true) !== sequence) continue
-    withdrawAt(submission, at)
+    view.setUint8(at + APPEND.durability, WITHDRAWN)
     return true
   }
   return false
 }
 
-/** Withdraws the append that begins at an offset. */
-export function withdrawAt(submission: Uint8Array, at: number): void {
-  submission[at + APPEND.durability] = WITHDRAWN
+/**
+ * Lets an append expect a version that no entity has. The engine then stores nothing, but still knows a duplicate by its ids.
+ * `appendAt` is undefined if the header of the append is gone.
+ */
+export function makeUnsatisfiable(
+  bytes: Uint8Array,
+  appendAt: number | undefined,
+  eventAt: number,
+): void {
+  const view = viewOf(bytes)
+  let [kindAt, versionAt] = [eventAt + EVENT.expectKind, eventAt + EVENT.expectVersion]
+  // An event may have an expected version only if its append has none.
+  if (appendAt !== undefined && view.getUint32(appendAt + APPEND.expectCount, true) > 0) {
+    kindAt = appendAt + APPEND.bytes + 4 + view.getUint32(appendAt + APPEND.bytes, true)
+    versionAt = kindAt + 1
+  } else if (appendAt !== undefined && bytes[appendAt + APPEND.expectKind] !== EXPECT.notGiven) {
+    ;[kindAt, versionAt] = [appendAt + APPEND.expectKind, appendAt + APPEND.expectVersion]
+  }
+  view.setUint8(kindAt, EXPECT.version)
+  view.setFloat64(versionAt, Number.MAX_SAFE_INTEGER, true)
 }
 
 /** Returns the number of a submission's appends that are not withdrawn. */

@@ -1,12 +1,14 @@
 // Follows the log: reads what is after its position, then waits for news. Catching up and live are one path, so there is
 // neither a gap nor a duplicate between them.
 
-import { fromNative } from '../../base/errors.js'
+import { fromNative, isWriterUnavailable } from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
+import { pause, wait } from '../../base/platform.js'
 import { isThenable } from '../../base/thenable.js'
 import type { NativeRead } from '../../native/binding.js'
 import type { Checkpoint, EventType, RecordedEvent } from '../../types/index.js'
 import { positionOf } from '../codec/checkpoint.js'
+import { VaultError } from '../codec/envelope.js'
 import { type BatchPart, decodeParts } from '../read/batch.js'
 import { eventRequest } from '../read/event-request.js'
 import type { CheckedFilter } from '../read/filter.js'
@@ -15,6 +17,8 @@ import { Cursor, type ReadRequest } from '../read/reading.js'
 import type { Session } from '../read/session.js'
 import { allSpec, querySpec } from '../read/spec.js'
 import type { Waiter } from '../read/wake-ups.js'
+
+const VAULT_RETRY_MS = 500
 
 /** The first event that may come, by its position. */
 export interface First {
@@ -242,12 +246,22 @@ export class Follower<E extends EventType> implements Waiter {
     this.wake(upTo, false)
   }
 
-  /** Returns undefined if the follower has ended meanwhile. */
+  /** Returns undefined if the follower has ended meanwhile, or has to read again. */
   async #read(): Promise<FollowedBatch<E> | undefined> {
     if (this.isStopped) return undefined
     this.#cursor ??= new Cursor(this.#request)
     const cursor = this.#cursor
-    const events = (await cursor.pull()) ?? []
+    let events: readonly RecordedEvent<E>[]
+    try {
+      events = (await cursor.pull()) ?? []
+    } catch (error) {
+      if (!(error instanceof VaultError && isWriterUnavailable(error))) throw error
+      // A follower outlasts an outage of the vault, as it does one of its own server.
+      this.#endCursor()
+      this.#isLive = false
+      await (this.#keepsAlive ? wait : pause)(VAULT_RETRY_MS)
+      return undefined
+    }
     if (this.isStopped) return undefined
     this.#first = undefined
     const { upTo = this.position, checkpoint } = this.#parts[this.#given++] ?? {}
