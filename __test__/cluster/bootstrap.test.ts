@@ -259,8 +259,13 @@ test('an opening that is aborted while it waits for the journal frees the direct
   const { journal, a } = await twoNodes()
   await a.store.close()
   const release = hold(a.way)
+  const [{ read }, control] = [a.way, new AbortController()]
+  a.way.read = (...args) => {
+    control.abort()
+    return read(...args)
+  }
   const options = { folder: a.folder, way: a.way, journalTimeoutMs: 500 }
-  await expect(nodeOf(journal, { ...options, signal: AbortSignal.timeout(300) })).rejects.toThrow()
+  await expect(nodeOf(journal, { ...options, signal: control.signal })).rejects.toThrow()
   release()
   await (await nodeOf(journal, { folder: a.folder })).store.append(EVENT)
 })

@@ -7,7 +7,7 @@ import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
 import { childNode } from './children.js'
 import { MemoryJournal } from './memory-journal.js'
-import { EVENT, filesWith, gate, hold, nodeOf, twoNodes } from './nodes.js'
+import { EVENT, filesWith, gate, hold, nodeOf, suspendTimeouts, twoNodes } from './nodes.js'
 
 allowWarnings(...OUTAGE_WARNINGS)
 
@@ -134,6 +134,7 @@ test('a reset waits while the lease is taken for another change, here or on anot
 
 test('it goes on by itself after the journal was away for longer than calls wait', async () => {
   const { a, b } = await twoNodes({ journalTimeoutMs: 500 })
+  const resumeTimeouts = suspendTimeouts(a.store)
   const [entered, goOn] = [gate(), gate()]
   const consumer = await a.store.consume(
     'work',
@@ -147,6 +148,7 @@ test('it goes on by itself after the journal was away for longer than calls wait
   )
   await eventually(() => b.store.append({ ...EVENT, id: '00000000-0000-4000-8000-000000000000' }))
   await entered.promise
+  resumeTimeouts()
   a.way.isCut = true
   goOn.resolve()
   await sleep(1500)

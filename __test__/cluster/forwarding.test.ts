@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, onTestFinished, test } from 'vitest'
 import type { Store } from '../../index.js'
 import type { Passage } from '../helpers/relay.js'
+import { relayTo } from '../helpers/test-relay.js'
 import { allowWarnings, OUTAGE_WARNINGS, warningsOf } from '../helpers/warnings.js'
 import { connected } from '../rpc/processes.js'
 import { eventually, TOKENS } from '../server/servers.js'
@@ -130,11 +131,18 @@ test('a token without the right admin gives one warning, and the node puts its a
   const journal = new MemoryJournal()
   const a = await linkedNode(journal)
   const { store } = await nodeOf(journal, {
-    link: { url: 'http://127.0.0.1:1', token: TOKENS.append },
+    link: { url: (await relayTo(undefined)).url, token: TOKENS.append },
   })
   keepWriting(a.store)
   const warnings = await warningsOf('TETRALOG_NODE_LINK', async () => {
-    for (let n = 0; n < 3 || a.proxy.passages.length === 0; n++) {
+    let hasWarned = false
+    const listen = ({ code }: NodeJS.ErrnoException): void => {
+      hasWarned ||= code === 'TETRALOG_NODE_LINK'
+    }
+    process.on('warning', listen)
+    onTestFinished(() => void process.off('warning', listen))
+    // A slow connection is given up before the refusal comes, and is made again later.
+    for (let n = 0; n < 3 || !hasWarned; n++) {
       await a.store.append(EVENT)
       await store.sync()
       await store.append(EVENT)

@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import type { JournalItem, Store } from '../../index.js'
+import { decodeItem, type Item } from '../../src/cluster/items.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, OUTAGE_WARNINGS, warningsOf } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
@@ -19,6 +20,7 @@ import {
   hold,
   nodeOf,
   problemOf,
+  suspendTimeouts,
   twoNodes,
 } from './nodes.js'
 
@@ -38,7 +40,8 @@ function messagesOf(channel: string): unknown[] {
 describe('while the journal is away', () => {
   test('the item under way is unknown, what waits behind it is not written, and reads go on', async () => {
     const { journal, a, b } = await twoNodes(SHORT)
-    await eventually(() => a.store.append({ ...EVENT, id: '00000000-0000-4000-8000-000000000000' }))
+    const resumeTimeouts = suspendTimeouts(a.store)
+    await a.store.append(EVENT)
     const [{ put }, reached, end] = [a.way, gate(), gate()]
     a.way.put = (n, item, hash) => {
       if (Buffer.from(item).includes('first')) reached.resolve()
@@ -49,6 +52,7 @@ describe('while the journal is away', () => {
     const event = { entity: 'first', fact: 'f', id: crypto.randomUUID() }
     const first = failureOf(a.store.append(event))
     await reached.promise
+    resumeTimeouts()
     const later = [
       a.store.append({ entity: 'second', fact: 'f' }),
       a.store.meta.set('k', 1),
@@ -238,7 +242,11 @@ describe('a put', () => {
     async (name) => {
       const journal = new MemoryJournal()
       const { store, way } = await nodeOf(journal, SHORT)
-      way[name] = async () => 'nonsense' as never
+      const resumeTimeouts = suspendTimeouts(store)
+      way[name] = async () => {
+        resumeTimeouts()
+        return 'nonsense' as never
+      }
       journal.stray()
       const problem = { reason: 'away', message: expect.stringContaining(`${name}()`) }
       if (name === 'put') await expect(store.append(EVENT)).rejects.toMatchObject(problem)
@@ -262,9 +270,11 @@ describe('a large change', () => {
     const { journal, b } = await twoNodes()
     const way = journal.way()
     const [child, { put }, stuck] = [await childNode(way), way, gate()]
-    let parts = 0
+    // The sizes of the parts depend on the speed of the puts, but there are at least five.
     way.put = (n, item, hash) =>
-      item.length > 900_000 && ++parts > 1 ? new Promise(() => stuck.resolve()) : put(n, item, hash)
+      (decodeItem(item) as Item).part === 3
+        ? new Promise(() => stuck.resolve())
+        : put(n, item, hash)
     child
       .run(`await store.append({ entity: 'e', fact: 'f', payload: Buffer.alloc(3e6) })`)
       .catch(() => {})

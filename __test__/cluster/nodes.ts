@@ -1,7 +1,7 @@
 // Nodes in the thread of a test, with a journal in memory.
 import { cpSync, lstatSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect } from 'vitest'
+import { expect, vi } from 'vitest'
 import type { Store, StoreOptions } from '../../index.js'
 import type { Cluster } from '../../src/cluster/cluster.js'
 import { embeddedContextOf, openStore, temporaryFolder } from '../helpers/stores.js'
@@ -52,6 +52,17 @@ export async function servedNode(journal: MemoryJournal) {
 export const clusterOf = (store: Store): Cluster => embeddedContextOf(store).cluster as Cluster
 
 export const problemOf = async (store: Store) => (await store.stats()).cluster?.problem
+
+/** Keeps the calls of a node from timing out, until the function that this gives is called. */
+export function suspendTimeouts(store: Store): () => void {
+  const { progress } = clusterOf(store).replica
+  const spies = (['forReaders', 'forWriters'] as const).map((name) =>
+    vi.spyOn(progress, name, 'get').mockReturnValue(Number.POSITIVE_INFINITY),
+  )
+  return () => {
+    for (const spy of spies.splice(0)) spy.mockRestore()
+  }
+}
 
 /** Keeps a node from hearing of new items until it puts one, or is asked to catch up. So its copy is stale. */
 export function deafWay(journal: MemoryJournal): Way {

@@ -89,7 +89,10 @@ describe.skipIf(!hasPostgres || !hasNats)(
           relay.set({ delayMs: 1900 }, 'down')
           return journal.last(options).finally(() => relay.set({ delayMs: 0 }))
         }
+        // Silence is counted in ticks, so after a pause of this process the delay alone would end too soon.
+        relay.partition('down')
         await expect(slowly()).rejects.toThrow('no answer')
+        relay.heal()
         expect(await eventually(() => journal.last(options).then(slowly))).toBe(1)
       }),
     )

@@ -13,6 +13,13 @@ import { relayTo } from '../helpers/test-relay.js'
 import { served } from '../server/servers.js'
 import { connected } from './processes.js'
 
+/** While `time` is set, it is the package's monotonic clock. */
+const clock = vi.hoisted(() => ({ time: undefined as number | undefined }))
+vi.mock('../../src/base/platform.js', async (original) => {
+  const platform = await original<typeof import('../../src/base/platform.js')>()
+  return { ...platform, now: () => clock.time ?? platform.now() }
+})
+
 async function clientOfServer() {
   const { port, token, store: own } = await served()
   const proxy = await relayTo(port)
@@ -45,6 +52,11 @@ describe('the batches that are read ahead', () => {
   }
 
   test('are two for a connection, and sixteen for all', () => {
+    // No batch becomes stale meanwhile.
+    clock.time = performance.now()
+    onTestFinished(() => {
+      clock.time = undefined
+    })
     expect(stalled(1, 1 << 20).held.size).toBe(2)
     expect(stalled(1000, 1 << 20).held.size).toBe(14)
   })

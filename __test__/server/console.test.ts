@@ -13,6 +13,7 @@ import { consoleFile } from '../../src/server/http/console.js'
 import { listen } from '../../src/server/listen.js'
 import { SIGNING, verifier } from '../helpers/keys.js'
 import { eventsOf, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { journalOnFiles } from './journal-on-files.js'
 
 const PATIENCE = { timeout: 40_000 }
@@ -326,6 +327,7 @@ describe.skipIf(executablePath === undefined)('the console (needs chromium on PA
   })
 
   test('a node shows its cluster, and its problem above every view', async () => {
+    allowWarnings(...OUTAGE_WARNINGS)
     const files = await journalOnFiles()
     const store = await files.open('one')
     await files.open('two', { link: { url: 'http://127.0.0.1:1/two' } })

@@ -6,7 +6,7 @@ import { text } from 'node:stream/consumers'
 import { setImmediate } from 'node:timers/promises'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { AcceptGate } from '../../src/base/loop/accept-gate.js'
-import { parseJson } from '../../src/base/platform.js'
+import { parseJson, setTimeout } from '../../src/base/platform.js'
 import { eventsOf } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
 import * as grpc from './grpc-clients.js'
@@ -14,7 +14,11 @@ import { bearer, eventually, PLACED, served, TOKENS, tokensFile } from './server
 
 vi.mock('../../src/base/platform.js', async (original) => {
   const platform = await original<typeof import('../../src/base/platform.js')>()
-  return { ...platform, parseJson: vi.fn(platform.parseJson) }
+  return {
+    ...platform,
+    parseJson: vi.fn(platform.parseJson),
+    setTimeout: vi.fn(platform.setTimeout),
+  }
 })
 
 const grpcCall = (path: string) => ({
@@ -152,8 +156,30 @@ test('a request may wait behind another one on a slow line', async () => {
   expect(JSON.parse(await answer)).toMatchObject({ position: 1 })
 })
 
+/** A timeout that counts ticks, so that a pause of this process uses up only one. */
+function countedTimeout(callback: () => void, ms: number): NodeJS.Timeout {
+  const TICK_MS = 100
+  let leftMs = ms
+  const timer = setInterval(() => {
+    leftMs -= TICK_MS
+    if (leftMs > 0) return
+    clearInterval(timer)
+    callback()
+  }, TICK_MS)
+  timer.refresh = () => {
+    leftMs = ms
+    return timer
+  }
+  return timer
+}
+
 test('a gRPC request and its answer may take any time while bytes move', async () => {
-  const { url } = await grpc.served({ sendMs: 1500, sendBytes: 100, stallMs: 1500 })
+  const stallMs = 1500
+  vi.mocked(setTimeout).mockImplementation((callback, ms, ...args) =>
+    ms === stallMs ? countedTimeout(callback, ms) : globalThis.setTimeout(callback, ms, ...args),
+  )
+  onTestFinished(() => void vi.mocked(setTimeout).mockReset())
+  const { url } = await grpc.served({ sendMs: 1500, sendBytes: 100, stallMs })
   const relay = (await relayTo(Number(new URL(url).port))).set({ bytesPerSecond: 1_000_000 })
   const { call } = grpc.clientOf(relay.url)
   const events = Array.from({ length: 36 }, () => grpc.proposed({ payload: Buffer.alloc(60_000) }))

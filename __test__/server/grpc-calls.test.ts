@@ -307,7 +307,8 @@ describe('subscriptions', () => {
   })
 
   test('hanging up ends the subscription of the store', async () => {
-    const { follow, store, streams } = await served()
+    // A write that counts as stalled would replace the subscription.
+    const { follow, store, streams } = await served({ stalledMs: 600_000 })
     const subscribe = vi.spyOn(store, 'subscribe')
     const { seen, cancel } = follow('SubscribeAll')
     await soon(() => seen).toEqual(['caught up'])

@@ -3,6 +3,7 @@ import { expect, test, vi } from 'vitest'
 import { type Journal, Store } from '../../index.js'
 import { checkJournal } from '../../src/cli/cluster/check.js'
 import { journalWords } from '../../src/cli/journals.js'
+import { decodeItem, type Item } from '../../src/cluster/items.js'
 import { tetralog } from '../helpers/command.js'
 import { eventsOf, openStore } from '../helpers/stores.js'
 import { journalOnFiles } from './journal-on-files.js'
@@ -10,7 +11,7 @@ import { eventually, served } from './servers.js'
 
 vi.setConfig({ testTimeout: 60_000 })
 
-/** Two stopped nodes. `far` has one event more than `near`, in a change of several items that begins at `large`. */
+/** Two stopped nodes. `far` has one event more than `near`, in a change of several items, whose second is `large`. */
 async function cluster() {
   const files = await journalOnFiles()
   const near = await files.open('near')
@@ -20,7 +21,7 @@ async function cluster() {
   await far.append({ entity: 'b', fact: 'made', payload: randomBytes(1_500_000) })
   await far.close()
   const numbers = Array.from({ length: files.last() }, (_, nth) => nth + 1)
-  const large = (numbers.find((n) => files.item(n).length > 900_000) as number) - 1
+  const large = numbers.find((n) => (decodeItem(files.item(n)) as Item).part === 1) as number
   const check = async (...names: string[]) => {
     const places = names.map((name) => (name.includes('://') ? name : files.path(name)))
     const { code, stdout } = await tetralog(['journal', 'check', ...places, ...files.words])

@@ -5,8 +5,11 @@ import { expect, test, vi } from 'vitest'
 import { contextOf } from '../../src/store.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { deafWay, hold, nodeOf, problemOf } from '../cluster/nodes.js'
+import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { appending, clientOf, proposed, requestOf, statusOf } from './grpc-clients.js'
 import { eventually, FOLLOW, objectsIn, PLACED, positionsIn, served } from './servers.js'
+
+allowWarnings(...OUTAGE_WARNINGS)
 
 /** The second node learns of entries only when it asks for them. */
 async function twoServers() {
@@ -57,7 +60,10 @@ test('every read at one node has what another has acknowledged', async () => {
   }
   await one.store.delete({ fact: 'placed' })
   expect((await two.call('/events/0')).status).toBe(404)
-  await (await one.store.consume('job', {}, () => {})).close()
+  const consumer = await one.store.consume('job', {}, () => {})
+  // It stands by while its lease is slow to come, and exists only when it has run.
+  await eventually(() => expect(consumer.active).toBe(true))
+  await consumer.close()
   expect((await two.call('/consumers')).json).toHaveLength(1)
 })
 
