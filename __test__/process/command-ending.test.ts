@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { readdirSync } from 'node:fs'
 import { constants } from 'node:os'
 import { join } from 'node:path'
-import { beforeEach, describe, expect, test, vi } from 'vitest'
+import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { startCommand } from '../helpers/command.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 
@@ -22,6 +22,20 @@ beforeEach(async () => {
   await store.close()
 })
 
+/** Lets the commands of this test signal themselves once a folder has a file. A signal from here could come after their end. */
+function signalAtFile(signal: string, folder: string): void {
+  const watcher = `
+    import { readdirSync } from 'node:fs'
+    import { isMainThread } from 'node:worker_threads'
+    const timer = isMainThread && setInterval(() => {
+      if (readdirSync(${JSON.stringify(folder)}).length === 0) return
+      clearInterval(timer)
+      process.kill(process.pid, '${signal}')
+    }, 1).unref()`
+  vi.stubEnv('NODE_OPTIONS', `--import=data:text/javascript,${encodeURIComponent(watcher)}`)
+  onTestFinished(() => void vi.unstubAllEnvs())
+}
+
 describe.each(SIGNALS)('%s', (signal) => {
   const code = 128 + constants.signals[signal]
 
@@ -32,9 +46,8 @@ describe.each(SIGNALS)('%s', (signal) => {
   ])('ends %s into %s, and leaves no file', async (command, name, more) => {
     const folder = temporaryFolder()
     const file = join(folder, name)
-    const { process: child, ended } = startCommand([command, data, ...more, file].flat())
-    await vi.waitUntil(() => readdirSync(folder).length > 0, { timeout: 30_000, interval: 2 })
-    child.kill(signal)
+    signalAtFile(signal, folder)
+    const { ended } = startCommand([command, data, ...more, file].flat())
     expect(await ended).toMatchObject({ code, stdout: '', stderr: '' })
     expect(readdirSync(folder)).toEqual([])
   })

@@ -407,11 +407,14 @@ test('follow shows events as they come, until it is interrupted', async () => {
     'placed',
   ])
   await once(child.stdout as NodeJS.ReadableStream, 'data')
-  await store.append([
-    { entity: 'order:4', fact: 'paid' },
-    { entity: 'order:4', fact: 'placed' },
+  // The event may be shown before the append resolves.
+  await Promise.all([
+    once(child.stdout as NodeJS.ReadableStream, 'data'),
+    store.append([
+      { entity: 'order:4', fact: 'paid' },
+      { entity: 'order:4', fact: 'placed' },
+    ]),
   ])
-  await once(child.stdout as NodeJS.ReadableStream, 'data')
   child.kill('SIGINT')
   const { code, stdout, stderr } = await ended
   expect([code, stderr]).toEqual([130, ''])

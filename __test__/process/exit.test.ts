@@ -200,13 +200,7 @@ describe('worker threads', () => {
       )
       await new Promise((resolve) => worker.once('message', resolve))
       await worker.terminate()
-      let store
-      for (let i = 0; i < 50 && store === undefined; i++) {
-        store = await Store.open(folder).catch((error) => {
-          if (error.code !== 'ERR_LOCKED') throw error
-          return new Promise((resolve) => setTimeout(resolve, 50))
-        })
-      }
+      const store = await Store.open(folder, { lockTimeoutMs: 15_000 })
       console.log(await store.head())`,
       [temporaryFolder()],
     )

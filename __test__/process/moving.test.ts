@@ -22,7 +22,10 @@ test('an import that is killed goes on without doubling events', async () => {
   while ((await reader.head()) < 0) await wait(20)
   child.kill('SIGKILL')
   await ended
-  const stored = (await reader.head()) + 1
+  // The next writer also recovers events that were written and not yet published to readers.
+  const writer = await openStore(data)
+  const stored = (await writer.head()) + 1
+  await writer.close()
   const { stderr } = await tetralog(['import', data, file])
   const count = (events: number) => events.toLocaleString('en')
   expect(stderr).toBe(

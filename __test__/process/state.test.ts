@@ -37,7 +37,8 @@ describe('the state log', () => {
     await program.printed('set 0.')
     const { meta } = await openStore(folder, { readOnly: true })
     const directories = new Set<string>()
-    for (let last = 0; last < 30; ) {
+    // The writer does not wait, so this process may miss directories.
+    for (let last = 0; last < 30 || directories.size <= 3; ) {
       const number = await meta.get<number>('number')
       expect(number).toBeGreaterThanOrEqual(last)
       last = number as number
@@ -46,6 +47,5 @@ describe('the state log', () => {
     }
     program.process.kill()
     await program.ended
-    expect(directories.size).toBeGreaterThan(3)
   })
 })

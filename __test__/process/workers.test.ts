@@ -149,7 +149,7 @@ describe('a store that nobody closes', () => {
         return settled.length
       }
       async function open(nth) {
-        for (let i = 0; i < 200; i++) {
+        for (const until = Date.now() + 20_000; Date.now() < until; ) {
           try { return await Store.open(folder + '/' + nth % 3) } catch (error) {
             if (error.code !== 'ERR_LOCKED') throw error
             globalThis.gc()

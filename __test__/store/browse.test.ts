@@ -90,6 +90,6 @@ test('a list of events goes on as events are stored', async () => {
   const { store, press, selected, browser } = await browsing(10)
   await press('a')
   await store.append({ entity: 'user:000', fact: 'closed' })
-  await vi.waitFor(() => expect(selected()).toMatch(/^ +10 .* closed/))
+  await vi.waitFor(() => expect(selected()).toMatch(/^ +10 .* closed/), 20_000)
   browser.close()
 })

@@ -26,7 +26,10 @@ describe('what is done is not done again because an earlier event is open', () =
 
   async function handledNext(store: Store): Promise<string[]> {
     const handled: string[] = []
-    await using consumer = await store.consume('c', {}, (event) => void handled.push(at(event)))
+    // An event that was set aside keeps its delay, up to the longest one of this consumer.
+    await using consumer = await store.consume('c', {}, (event) => void handled.push(at(event)), {
+      retryDelayMs: [1, 1],
+    })
     await consumer.upTo()
     return handled
   }

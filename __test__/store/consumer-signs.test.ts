@@ -6,12 +6,9 @@ import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { eventsOf, memoryStore, testWithFiles } from '../helpers/stores.js'
 import { warningsOf } from '../helpers/warnings.js'
 
-/** Lets ten seconds go by, with turns in which the consumers work. */
+/** Lets ten seconds go by, in steps after each of which the consumers come to rest. */
 async function pass(time: ReturnType<typeof manualTime>): Promise<void> {
-  for (let turn = 0; turn < 100; turn++) {
-    time.advance(100)
-    await setImmediate()
-  }
+  for (let step = 0; step < 100; step++) await time.advance(100)
 }
 
 test('a handler that fails for every event is seen in a warning and in the state of its consumer', async () => {

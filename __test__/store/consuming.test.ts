@@ -1,6 +1,7 @@
 import { setImmediate } from 'node:timers/promises'
-import { describe, expect, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type Failure, manualTime, type RecordedEvent, Store } from '../../index.js'
+import { systemTime } from '../../src/base/loop/time.js'
 import { contextOf } from '../../src/store.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import {
@@ -18,6 +19,12 @@ allowWarnings('TETRALOG_HANDLER_FAILED')
 const AT_ONCE = { retryDelayMs: [1, 1] } as const
 
 const at = ({ entity, version }: RecordedEvent): string => `${entity}${version}`
+
+/** Timers that are set during the rest of the test never fire, so that no pause of the machine sets a handler aside. */
+function holdTimers(): void {
+  const spy = vi.spyOn(systemTime, 'after').mockReturnValue({ cancel() {}, ref() {}, unref() {} })
+  onTestFinished(() => spy.mockRestore())
+}
 
 onEachBackend((make) => {
   test('a consumer handles what is stored, then what is appended', async () => {
@@ -38,6 +45,7 @@ onEachBackend((make) => {
   })
 
   test('events of an entity are handled one after the other, those of others side by side', async () => {
+    holdTimers()
     const store = await make()
     await store.append([...eventsOf('a', 3), ...eventsOf('b', 3), ...eventsOf('c', 3)])
     const running = new Set<string>()
@@ -387,10 +395,7 @@ describe('a handler that takes long', () => {
       })
     }
     const consumer = await store.consume('c', {}, handler, { order: 'log', concurrency: 5 })
-    for (let turn = 0; turn < 50; turn++) {
-      time.advance(100)
-      await setImmediate()
-    }
+    for (let step = 0; step < 50; step++) await time.advance(100)
     expect([handled, consumer.position]).toEqual([['a0'], -1])
     expect(await store.consumers.get('c')).toMatchObject({ lag: 2, unfinished: 1 })
     answer()

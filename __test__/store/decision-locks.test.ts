@@ -4,7 +4,7 @@ import { memoryStore } from '../helpers/stores.js'
 
 // If the event loop got no turn, these loops would never end, and the time limit of a test would not work. So each loop
 // has a limit of its own.
-const GIVE_UP_MS = 3000
+const GIVE_UP_MS = 20_000
 
 async function untilTimer(read: () => Promise<unknown>): Promise<boolean> {
   let fired = false

@@ -1,10 +1,17 @@
-import { beforeEach, describe, expect, test } from 'vitest'
+import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { Fold, Store } from '../../index.js'
+import { systemTime } from '../../src/base/loop/time.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { memoryStore } from '../helpers/stores.js'
 
 const count: Fold<number> = { initial: () => 0, apply: (count) => count + 1 }
 const event = { fact: 'f' }
+
+/** Timers that are set during the rest of the test never fire, so that no pause of the machine ends a lock. */
+function holdTimers(): void {
+  const spy = vi.spyOn(systemTime, 'after').mockReturnValue({ cancel() {}, ref() {}, unref() {} })
+  onTestFinished(() => spy.mockRestore())
+}
 
 let store: Store
 beforeEach(async () => {
@@ -31,6 +38,7 @@ test('without a decision nothing is appended', async () => {
 })
 
 test('a decision over a query is appended only if no other event matches by then', async () => {
+  holdTimers()
   const taken = () => store.query({ fact: 'registered', tags: { all: ['email:a@b.c'] } })
   const register = (entity: string) =>
     store.execute(count, taken(), async (count, head) => {
@@ -221,6 +229,7 @@ describe('a command with an id', () => {
 
 describe('an abort', () => {
   test('stops those who wait for their turn, and nobody after them', async () => {
+    holdTimers()
     const controller = new AbortController()
     let go = (): void => {}
     const gone = new Promise<void>((resolve) => {

@@ -64,6 +64,8 @@ test('a new consumer knows what it never gets, and that is no warning', async ()
   await store.retention.set(keepOne)
   const warnings = await warningsOf('TETRALOG_EVENTS_MISSED', async () => {
     await (await store.consume('new', {}, () => {})).upTo()
+    // In the background it could hide the next events before the consumer has them.
+    await store.retention.delete(keepOne.name)
     await store.append(orders)
     await store.consume('now', {}, () => {}, { from: 'now' })
   })

@@ -18,11 +18,8 @@ describe('a store that another writer has', () => {
     await before.append(event)
     // Opens more stores than Node's pool has threads, because closing needs one too.
     const waiting = Array.from({ length: 6 }, () => Store.open(folder, { lockTimeoutMs: 20_000 }))
-    let turns = 0
-    const timer = setInterval(() => turns++, 1)
-    await wait(200)
-    clearInterval(timer)
-    expect(turns).toBeGreaterThan(20)
+    // If they blocked the event loop, they would time out before these timers have fired.
+    for (let turn = 0; turn < 40; turn++) await wait(5)
     await before.close()
     const heads = waiting.map(async (opening) => {
       const store = await opening

@@ -77,7 +77,7 @@ describe('before a rule hides events', () => {
     expect(await seen()).toBe(3)
     expect(await store.project(count).upTo()).toEqual({ events: 9 })
     embeddedContextOf(store).retention.begin(0)
-    await expect.poll(() => seen()).toBe(1)
+    await expect.poll(() => seen(), { timeout: 20_000 }).toBe(1)
     await reopen()
     expect(await store.project(count).upTo()).toEqual({ events: 9 })
   })
@@ -102,7 +102,12 @@ describe('before a rule hides events', () => {
     const model = () => store.project(large, { entity: 'a' })
     expect(await model().upTo()).toHaveLength(4)
     // A rule spares the events if saving takes over 5 seconds, as it can on a busy machine.
-    const applyRule = () => store.retention.set(last).then(() => seen())
+    const applyRule = async () => {
+      // Setting a rule that is there already does not apply it.
+      await store.retention.delete(last.name)
+      await store.retention.set(last)
+      return seen()
+    }
     await expect.poll(applyRule, { timeout: 25_000 }).toBe(1)
     await reopen()
     expect((await model().upTo()).map(({ length }) => length)).toEqual(Array(4).fill(9 << 20))

@@ -79,12 +79,21 @@ describe('store.retention', () => {
 
   test('lists rules, which can be set again as they are, and removes them', async () => {
     const clock = { before: new Date('2100-01-01') }
-    await store.retention.set({ name: 'last', match: { entity: 'b', clock }, maxCount: 1 })
+    const given = { name: 'last', match: { entity: 'b', clock }, maxCount: 1 }
+    await store.retention.set(given)
     const [rule] = await store.retention.list().toArray()
     expect(rule).toMatchObject({ name: 'last', match: [{ entity: ['b'] }], maxCount: 1 })
-    await store.append(eventsOf('b', 1))
     if (rule !== undefined) await store.retention.set(rule)
-    expect(await left()).toEqual([0, 1, 2, 3, 5, 6])
+    expect(await store.retention.list().toArray()).toEqual([rule])
+
+    // The same rule is not applied again. That shows only where none is applied in the background.
+    await using still = await Store.memory({ time: manualTime() })
+    await still.append(eventsOf('b', 2))
+    await still.retention.set(given)
+    await still.append(eventsOf('b', 1))
+    if (rule !== undefined) await still.retention.set(rule)
+    expect(await left(still)).toEqual([1, 2])
+
     expect(await store.retention.delete('last')).toBe(true)
     expect(await store.retention.delete('last')).toBe(false)
     expect(await store.retention.list().toArray()).toEqual([])
@@ -250,21 +259,25 @@ describe('a rule behind a snapshot', () => {
     expect((await store.compact()).events).toBe(3)
     await store.close()
     store = await openStore(path)
-    const next = await store.execute(count, 'a', () => ({ fact: 'next' }))
-    expect(next).toMatchObject({ state: { events: 5 }, version: 4 })
     const unnamed = { initial: count.initial, apply: count.apply }
     await expect(store.load(unnamed, 'a')).rejects.toMatchObject({ version: 2 })
+    const next = await store.execute(count, 'a', () => ({ fact: 'next' }))
+    expect(next).toMatchObject({ state: { events: 5 }, version: 4 })
   })
 
   test('leaves a state to readers that had loaded an older one', async () => {
+    // A state is not saved if the rule hides an event in the background while it is loaded.
+    await store.retention.delete('folded')
     const reader = await openStore(path, { readOnly: true })
     const load = () => reader.load(count, 'a')
     await store.append(eventsOf('a', 60))
     expect(await load()).toMatchObject({ version: 63 })
     await store.append(eventsOf('a', 60))
     await store.load(count, 'a')
+    const saved = async () => (await store.snapshots.load('a', { name: 'count' }))?.version
+    await expect.poll(saved, PATIENTLY).toBe(123)
     await store.retention.set({ name: 'again', match: {}, behindSnapshot: 'count' })
-    await expect.poll(() => store.all().count(), PATIENTLY).toBe(3)
+    expect(await store.all().count()).toBe(3)
     expect(await load()).toEqual({ state: { events: 124 }, version: 123 })
   })
 
@@ -315,6 +328,8 @@ describe('a rule behind a snapshot', () => {
 
   test('loses no state with a whole deletion, or one of newer events or of what was redacted', async () => {
     const { state, version } = await store.load(count, 'a')
+    // In the background it would hide the event that is no longer the newest.
+    await store.retention.delete('folded')
     await store.append({ entity: 'a', fact: 'late' })
     const isLoss = async (deleted: Promise<Deleted>) => 'lostStates' in (await deleted)
     expect(await isLoss(store.redact({ entity: 'a', fact: 'f0' }, { dryRun: true }))).toBe(true)

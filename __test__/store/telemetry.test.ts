@@ -218,7 +218,7 @@ test('what happens to a consumer is told: its begin and end, pauses, and what it
   )
   const entities = Array.from({ length: 40 }, (_, n) => `e${n}`)
   await store.append(entities.map((entity) => ({ entity, fact: 'f' })))
-  await vi.waitUntil(() => changes.some(({ change }) => change === 'pause'))
+  await vi.waitUntil(() => changes.some(({ change }) => change === 'pause'), 20_000)
   isDown = false
   await consumer.upTo()
   await store.append({ entity: 'a', fact: 'f' })

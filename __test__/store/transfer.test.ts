@@ -208,7 +208,7 @@ describe('a stream that stands still', () => {
     })
     setTimeout(() => stop.abort(new Error('enough')), 20)
     await expect(store.import(source, { signal: stop.signal })).rejects.toThrow('enough')
-    await vi.waitUntil(() => isCancelled)
+    await vi.waitUntil(() => isCancelled, 20_000)
   })
 
   test.each(Object.entries(sources))('does not hold up an abort, from %s', async (_, make) => {

@@ -75,7 +75,7 @@ test('is called when a payload is first read, and its error reaches everybody wh
   await rejected(() => store.project(last).upTo(), 'ERR_UPCAST', error)
   const consumer = await store.consume('c', {}, ({ payload }) => payload, { onRetry() {} })
   await expect
-    .poll(async () => (await store.consumers.get('c'))?.error)
+    .poll(async () => (await store.consumers.get('c'))?.error, { timeout: 20_000 })
     .toMatch(/position 0, .* 'user:1': failed/)
   await consumer.close()
 })

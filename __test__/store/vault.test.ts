@@ -322,7 +322,8 @@ test('no cached key is used while the vault is cut off, so an erasure is not mis
 test('a deletion that waits for an unreachable vault does not fail the appends after it', async () => {
   allowWarnings(...OUTAGE_WARNINGS)
   const server = await (await memoryVault()).serve({ port: 0 })
-  const store = await storeWith(await connect(server.url, { token: server.token, timeoutMs: 1500 }))
+  const options = { token: server.token, timeoutMs: 1500, connectTimeoutMs: 20_000 }
+  const store = await storeWith(await connect(server.url, options))
   await server.close()
   const calls = [
     store.delete('x', { append: secretOf('a') }),

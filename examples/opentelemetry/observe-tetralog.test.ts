@@ -1,3 +1,4 @@
+import { tracingChannel } from 'node:diagnostics_channel'
 import { metrics, SpanStatusCode, trace } from '@opentelemetry/api'
 import {
   AggregationTemporality,
@@ -8,7 +9,7 @@ import {
 import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from '@opentelemetry/sdk-trace'
 import { afterEach, expect, test, vi } from 'vitest'
 import { journalOnFiles } from '../../__test__/server/journal-on-files.js'
-import { Store } from '../../index.js'
+import { type AppendTrace, Store } from '../../index.js'
 import { observeTetralog } from './observe-tetralog.js'
 
 afterEach(() => {
@@ -28,8 +29,15 @@ test('what a store does becomes spans and metrics by the conventions of OpenTele
   const stop = observeTetralog()
   const store = await Store.memory()
   const event = { entity: 'order:1', fact: 'placed' }
+  const traces: AppendTrace[] = []
+  const note = (one: unknown) => void traces.push(one as AppendTrace)
+  const { start } = tracingChannel('tetralog:append')
+  start.subscribe(note)
+  const before = performance.now()
   await store.append([event, event])
   store.appendSync(event)
+  const elapsed = (performance.now() - before) / 1000
+  start.unsubscribe(note)
   await store.append(event, { expect: 'none' }).catch(() => {})
   await store.stream('order:1').toArray()
   const mails = await store.consume('mails', {}, () => {})
@@ -88,9 +96,11 @@ test('what a store does becomes spans and metrics by the conventions of OpenTele
     ]),
   )
   const [appends] = points.filter(({ name }) => name === duration.name)
-  const seconds = finished.slice(0, 2).map(({ duration: [s, ns] }) => s + ns / 1e9)
-  const sum = seconds.reduce((sum, one) => sum + one)
-  expect(appends?.value).toMatchObject({ sum: expect.closeTo(sum, 1) })
+  const sum = traces.reduce((sum, { durationMs = 0 }) => sum + durationMs / 1000, 0)
+  expect(appends?.value).toMatchObject({ sum: expect.closeTo(sum, 6) })
+  const inSpans = finished.slice(0, 2).reduce((sum, { duration: [s, ns] }) => sum + s + ns / 1e9, 0)
+  expect(inSpans).toBeGreaterThan(0)
+  expect(inSpans).toBeLessThanOrEqual(elapsed)
   await meters.shutdown()
 })
 
