@@ -288,7 +288,9 @@ describe('an append', () => {
       const provide = source?.provide.bind(source) as NonNullable<typeof source>['provide']
       const [second, held] = [gate(), gate()]
       let late: Promise<unknown> | undefined
-      vi.spyOn(source as never, 'provide').mockImplementation((async (subjects: string[]) => {
+      vi.spyOn(source as NonNullable<typeof source>, 'provide').mockImplementation((async (
+        subjects: string[],
+      ) => {
         if (subjects[0] === 'b') await held.promise
         const provided = await provide(subjects)
         let later = Promise.resolve()

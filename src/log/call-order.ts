@@ -8,7 +8,7 @@ import { unlessAborted } from '../base/loop/abort.js'
 import { Locks } from '../base/loop/locks.js'
 import type { AppendQueue } from './append/append-queue.js'
 import type { Barrier } from './append/held-appends.js'
-import { VaultError } from './codec/envelope.js'
+import { isVaultError } from './codec/envelope.js'
 import { newestPosition, type Session } from './read/session.js'
 import type { ShutdownSteps } from './shutdown-steps.js'
 
@@ -76,7 +76,7 @@ export class CallOrder {
     } catch (error) {
       if (
         isWriterUnavailable(error) &&
-        !(error instanceof VaultError) &&
+        !isVaultError(error) &&
         step === this.#steps[0] &&
         !step.hasFailed &&
         !signal?.aborted

@@ -4,7 +4,7 @@
 import { CodedError, hasCode, keyError } from '../../base/errors.js'
 import { KEY_BYTES, type KeyRing } from '../../base/secrets.js'
 import { opened, sealed } from '../../log/codec/cipher.js'
-import { VaultError } from '../../log/codec/envelope.js'
+import { vaultErrors } from '../../log/codec/envelope.js'
 import type { StoreContext } from '../../log/context.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
@@ -27,6 +27,15 @@ function* inParts<T>(items: readonly T[]): Generator<readonly T[]> {
   for (let at = 0; at < items.length; at += SUBJECTS_AT_ONCE) {
     yield items.slice(at, at + SUBJECTS_AT_ONCE)
   }
+}
+
+/** Returns those of some subjects that a vault has erased. That needs no master key. */
+export async function erasedAmong(
+  vault: StoreContext,
+  subjects: readonly string[],
+): Promise<string[]> {
+  const events = await readEachLatest(vault.session, subjects)
+  return subjects.filter((_, nth) => events[nth]?.fact === ERASED)
 }
 
 export class Vault {
@@ -149,7 +158,8 @@ export function ofVault(error: unknown, call?: string): unknown {
       : ` ${call} may have taken effect in part: call it again when that is resolved.`
   const message = `The vault has failed. ${error.message}${advice}`
   const written = call === undefined ? false : 'unknown'
-  return new VaultError({ code, message, written, retryable: error.retryable }, details, {
-    cause: error,
-  })
+  const fields = { code, message, written, retryable: error.retryable } as const
+  const told = new CodedError(fields, details, { cause: error })
+  vaultErrors.add(told)
+  return told
 }

@@ -1,12 +1,6 @@
 // Envelopes: encrypted payloads, and the data keys that seal and open them. docs/format.md specifies the bytes.
 import { isRecord } from '../../base/describe.js'
-import {
-  CodedError,
-  invalidArgument,
-  keyError,
-  limitExceeded,
-  type TetralogError,
-} from '../../base/errors.js'
+import { invalidArgument, keyError, limitExceeded, type TetralogError } from '../../base/errors.js'
 import { parseJson } from '../../base/platform.js'
 import { KEY_BYTES } from '../../base/secrets.js'
 import { wellFormed } from '../../base/validate/text.js'
@@ -188,9 +182,10 @@ export interface DataKeys {
   close(): void
 }
 
-/** An error of the vault. It says nothing about the writer of the store that uses the vault. */
-export class VaultError extends CodedError {}
-Object.defineProperty(VaultError, 'name', { value: 'TetralogError' })
+/** Errors of a vault. They say nothing about the writer of the store that uses it. */
+export const vaultErrors: WeakSet<object> = new WeakSet()
+
+export const isVaultError = (error: unknown): boolean => vaultErrors.has(error as object)
 
 /** Makes the error for something that needs the option `encryption`. */
 export function encryptionMissing(what: string, subject?: string): TetralogError {

@@ -8,7 +8,7 @@ import { isThenable } from '../../base/thenable.js'
 import type { NativeRead } from '../../native/binding.js'
 import type { Checkpoint, EventType, RecordedEvent } from '../../types/index.js'
 import { positionOf } from '../codec/checkpoint.js'
-import { VaultError } from '../codec/envelope.js'
+import { isVaultError } from '../codec/envelope.js'
 import { type BatchPart, decodeParts } from '../read/batch.js'
 import { eventRequest } from '../read/event-request.js'
 import type { CheckedFilter } from '../read/filter.js'
@@ -255,7 +255,7 @@ export class Follower<E extends EventType> implements Waiter {
     try {
       events = (await cursor.pull()) ?? []
     } catch (error) {
-      if (!(error instanceof VaultError && isWriterUnavailable(error))) throw error
+      if (!(isVaultError(error) && isWriterUnavailable(error))) throw error
       // A follower outlasts an outage of the vault, as it does one of its own server.
       this.#endCursor()
       this.#isLive = false
