@@ -5,6 +5,7 @@ import { getEvents } from './api.js'
 import { preview } from './content.js'
 import { h } from './dom.js'
 import { isEncrypted } from './envelope.js'
+import { encryptionMark } from './erasures.js'
 import { dayAndTime } from './format.js'
 import { badge, nameLink, positionLink, step, table } from './parts.js'
 
@@ -48,7 +49,7 @@ export function eventRow(event) {
 export function marks(event) {
   return [
     event.redacted && badge('redacted', 'warning'),
-    isEncrypted(event) && badge('encrypted', 'plain'),
+    isEncrypted(event) && encryptionMark(event),
   ]
 }
 

@@ -11,6 +11,7 @@ import { serveOptions } from '../../src/open/serve-options.js'
 import { verifyEvent } from '../../src/proof/index.js'
 import { consoleFile } from '../../src/server/http/console.js'
 import { listen } from '../../src/server/listen.js'
+import { keys, secretOf } from '../helpers/encryption.js'
 import { SIGNING, verifier } from '../helpers/keys.js'
 import { eventsOf, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
@@ -180,6 +181,24 @@ describe.skipIf(executablePath === undefined)('the console (needs chromium on PA
     ])
     const proof = readFileSync(await download.path(), 'utf8')
     expect(verifyEvent(proof, verifier).event?.fact).toBe('partly')
+  })
+
+  test('events of an erased subject are marked, and none is decrypted', async () => {
+    await using vault = await Store.memory()
+    await using store = await Store.memory({ encryption: { keys, vault } })
+    await store.append(Array.from({ length: 14 }, (_, nth) => secretOf(`s ${nth}`, 'Lovelace')))
+    await store.erase(['s 0', 's 13'])
+    const { url } = await store.serve({ port: 0 })
+    const page = await browser.newPage()
+    onTestFinished(() => page.close())
+    await page.goto(`${url}/#/events`)
+    const marks = () => page.locator('td.preview .badge').allTextContents()
+    await expect
+      .poll(marks, { timeout: 20_000 })
+      .toEqual(['erased', ...Array(12).fill('encrypted'), 'erased'])
+    expect(await page.content()).not.toContain('Lovelace')
+    await page.goto(`${url}/#/event?position=0`)
+    await sees(page, 'The subject was erased')
   })
 
   test("'tetralog/proof' runs in the browser as it is in the package", async () => {

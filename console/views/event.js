@@ -5,6 +5,7 @@ import { eventOf, getEvents, getText, Problem } from '../api.js'
 import { blobOf, inFull, lengthOf, metadataOf, payloadOf, textOf } from '../content.js'
 import { h, say } from '../dom.js'
 import { isEncrypted, subjectOf } from '../envelope.js'
+import { erasedAmong } from '../erasures.js'
 import { moment, size, visible } from '../format.js'
 import { card, copyButton, heading, messageOf, nameLink, nothing, step, terms } from '../parts.js'
 import { pulse, readStats } from '../pulse.js'
@@ -12,8 +13,6 @@ import { pulse, readStats } from '../pulse.js'
 /** @import { StoredEvent } from '../api.js' */
 
 const ENDINGS = { json: 'json', text: 'txt', bytes: 'bin' }
-const ENCRYPTED =
-  'The payload is encrypted. Its key is in the vault, which this server does not have, so it cannot tell whether the subject was erased.'
 
 /** @type {import('../parts.js').View} */
 export function event(query, signal) {
@@ -54,7 +53,7 @@ async function read(position, actions, signal) {
   const redacted = 'Payload or metadata of this event were redacted, in whole or in part.'
   return [
     found.redacted && h('p', { class: 'notice warning' }, redacted),
-    isEncrypted(found) && h('p', { class: 'notice' }, ENCRYPTED),
+    isEncrypted(found) && (await encryptionNotice(found)),
     h(
       'div',
       { class: 'halves' },
@@ -73,6 +72,22 @@ async function read(position, actions, signal) {
       ),
     ),
   ]
+}
+
+/** @param {StoredEvent} event */
+async function encryptionNotice(event) {
+  const subject = subjectOf(event)
+  const erased = subject === undefined ? [] : await erasedAmong([subject])
+  if (erased?.length) {
+    return h(
+      'p',
+      { class: 'notice warning' },
+      'The subject was erased, so the encrypted payload can no longer be read.',
+    )
+  }
+  const doubt =
+    ' This server has no vault at hand, so it cannot tell whether the subject was erased.'
+  return h('p', { class: 'notice' }, `The payload is encrypted.${erased === null ? doubt : ''}`)
 }
 
 /**

@@ -1,6 +1,7 @@
 // Validates the options of a server.
 import { BlockList, isIP } from 'node:net'
 import { resolve } from 'node:path'
+import type { MessagePort } from 'node:worker_threads'
 import { describe } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import { boolean, integer, readFields } from '../base/validate/options.js'
@@ -77,4 +78,6 @@ export interface ListenSettings extends ServeSettings {
   readonly ownToken?: string | undefined
   /** Only the command has one. */
   readonly nodeToken?: string | undefined
+  /** From `erasuresPort()`, if the server may ask a vault. */
+  readonly erasures?: MessagePort | undefined
 }

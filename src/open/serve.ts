@@ -6,10 +6,12 @@ import { closed, invalidArgument } from '../base/errors.js'
 import { now } from '../base/platform.js'
 import { warn } from '../base/warnings.js'
 import { type ProxiedSettings, proxyJournal } from '../cluster/journal-proxy.js'
+import { KeyCache } from '../features/encryption/key-cache.js'
 import type { StoreContext } from '../log/context.js'
 import { Channel, LOCAL_MAX_BYTES, overPort } from '../rpc/channel.js'
 import { Connection } from '../rpc/connection.js'
 import type { Serving } from '../types/serving.js'
+import { erasuresPort } from './erasures.js'
 import { WRITER_CALLS } from './handlers.js'
 import type { ListenSettings } from './serve-options.js'
 import { startThread } from './threads.js'
@@ -43,13 +45,18 @@ export interface Supervised {
 const MAX_RESTARTS = 3
 const RESTART_WINDOW_MS = 60_000
 
-/** Starts a server. If its thread ends by itself, another one takes over, with the same port and token. */
-export async function serve(open: StoreContext, given: ListenSettings): Promise<Supervised> {
+/** Starts a server. If its thread ends by itself, another one takes over, with the same port and token. `ownVault` says which subjects are erased, in a store without `encryption`. */
+export async function serve(
+  open: StoreContext,
+  given: ListenSettings,
+  ownVault?: StoreContext,
+): Promise<Supervised> {
   const { session, shutdown } = open
+  const vault = session.keys instanceof KeyCache ? session.keys.vault.store : ownVault
   if (session.isRemote)
     throw invalidArgument('serve()', 'needs the files of the store: call it where they are')
   if (session.closed || shutdown.isClosing) throw closed()
-  let thread = startServer(open, given)
+  let thread = startServer(open, given, vault)
   let isClosing = false
   const close = async (): Promise<void> => {
     isClosing = true
@@ -76,7 +83,7 @@ export async function serve(open: StoreContext, given: ListenSettings): Promise<
         `The server has stopped${givesUp ? '' : ', and starts again'}: ${error.stack}`,
       )
       if (givesUp) throw error
-      thread = startServer(open, settings)
+      thread = startServer(open, settings, vault)
     }
   }
   const failure = new Promise<never>((_, reject) => void supervise().catch(reject))
@@ -91,7 +98,13 @@ interface ServerThread {
   end(): void
 }
 
-function startServer(open: StoreContext, settings: ListenSettings): ServerThread {
+function startServer(
+  open: StoreContext,
+  given: ListenSettings,
+  vault: StoreContext | undefined,
+): ServerThread {
+  const erasures = vault && erasuresPort(vault)
+  const settings = { ...given, erasures }
   const { session, shared, path, integrity } = open
   const { port1, port2: port } = new MessageChannel()
   const { node: own, ...options } = shared ?? {}
@@ -103,7 +116,7 @@ function startServer(open: StoreContext, settings: ListenSettings): ServerThread
   const worker = startThread(
     'server',
     served,
-    shared === undefined ? [port] : node ? [node.port] : [],
+    [shared === undefined ? port : node?.port, erasures].filter((one) => one !== undefined),
   )
   const terms = {
     open,

@@ -57,6 +57,7 @@ export class Dispatcher implements Responder {
     limits: Limits,
     gate: AcceptGate,
     connections: () => number,
+    erasures: Shared['erasures'],
   ) {
     const memory = new MemoryBudget(limits.allBodyBytes)
     this.#gate = gate
@@ -81,6 +82,7 @@ export class Dispatcher implements Responder {
       metrics,
       stopping,
       followers: new Followers(),
+      erasures,
     }
   }
 

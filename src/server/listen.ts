@@ -21,7 +21,14 @@ export async function listen(
   const tokens = new Tokens(settings.ownToken ?? newToken(), settings.nodeToken)
   const access = new Access(tokens, settings, store.id)
   const gate = new AcceptGate()
-  const dispatcher = new Dispatcher(store, access, limits, gate, () => port?.connections ?? 0)
+  const dispatcher = new Dispatcher(
+    store,
+    access,
+    limits,
+    gate,
+    () => port?.connections ?? 0,
+    settings.erasures,
+  )
   const watches: (() => void)[] = []
   let port: Port | undefined
   let closing: Promise<void> | undefined

@@ -29,6 +29,7 @@ const OPTIONS = {
     value: 'N',
     help: 'the largest payload; default: 16777216',
   },
+  vault: { type: 'string', value: 'DIR', help: 'lets the console mark erased events; only read' },
   ...KEYS,
   ...SIGNER,
   ...NODE,
@@ -58,6 +59,8 @@ The files are read again when they change. With --journal the store is a node of
       MAX_PAYLOAD_BYTES,
     )
     if (isUnfinishedClone(directory)) throw new Error(unfinishedClone(directory))
+    if (values.vault !== undefined && !isStore(values.vault))
+      throw new Error(`there is no vault in ${values.vault}`)
     const node = await nodeOptionsOf(values)
     if (!create && !isStore(directory)) {
       const orClone = node.journal === undefined ? '' : ", and 'tetralog clone' copies another node"
@@ -76,14 +79,18 @@ The files are read again when they change. With --journal the store is a node of
     const store = await Store.open(directory, opening).catch((error) =>
       explain(directory, error, node.journal !== undefined),
     )
+    let vault: Store | undefined
     let stopTelling: (() => void) | undefined
     try {
+      if (values.vault !== undefined) vault = await Store.open(values.vault, { readOnly: true })
       const settings = { ...serveOptions(options), nodeToken: node.link?.token }
-      const { serving, failure } = await serveInThread(contextOf(store, 'serve'), settings).catch(
-        (error: unknown) => {
-          throw new Error(problemOf(error), { cause: error })
-        },
-      )
+      const { serving, failure } = await serveInThread(
+        contextOf(store, 'serve'),
+        settings,
+        vault && contextOf(vault, 'serve'),
+      ).catch((error: unknown) => {
+        throw new Error(problemOf(error), { cause: error })
+      })
       try {
         const { url } = serving
         const token = values['hide-token'] ? undefined : serving.token
@@ -112,7 +119,7 @@ The files are read again when they change. With --journal the store is a node of
         await serving.close()
       }
     } finally {
-      await store.close()
+      await store.close().finally(() => vault?.close())
     }
     return undefined
   },

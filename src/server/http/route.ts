@@ -1,4 +1,5 @@
 // What a route is, and what its handler receives.
+import type { MessagePort } from 'node:worker_threads'
 import type { MemoryBudget } from '../../base/loop/memory-budget.js'
 import type { Permission } from '../../base/permissions.js'
 import type { Store } from '../../store.js'
@@ -65,6 +66,8 @@ export interface Shared {
   readonly metrics: Metrics
   readonly stopping: AbortSignal
   readonly followers: Followers
+  /** Set if the server may ask a vault which subjects are erased. */
+  readonly erasures: MessagePort | undefined
 }
 
 export interface Call extends Shared {

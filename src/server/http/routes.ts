@@ -1,8 +1,11 @@
 // The table of all routes, with the permission that each needs. Routing, the OpenAPI document and the permission test are
 // derived from it. RPC and gRPC authorize each of their calls again.
+
 import { describe } from '../../base/describe.js'
 import { within } from '../../base/loop/time.js'
 import { suggest } from '../../base/validate/suggestion.js'
+import { checkSubject } from '../../log/codec/envelope.js'
+import { askErased } from '../../open/erasures.js'
 import { HttpError, stopping } from '../core/problem.js'
 import { troubleOf } from '../core/readiness.js'
 import { appendEvents, MAX_KEY_LENGTH } from './appending.js'
@@ -218,6 +221,24 @@ export const ROUTES: readonly Route[] = [
     answers: { 200: text('A hash in base64 on each line, as in RFC 6962. There may be none.') },
     problems: { 409: 'The log is shorter, or not all events are protected.' },
     answer: sendConsistencyProof,
+  },
+  {
+    method: 'GET',
+    path: '/erasures',
+    right: 'read',
+    id: 'erasures',
+    summary: 'Says which subjects of encrypted events are erased',
+    parameters: [query('subject', { type: 'array', items: nameOf(255) }, 'The subjects.')],
+    answers: {
+      200: json(
+        'Those that are erased; `null` if the server has no vault.',
+        objectOf({ erased: { type: ['array', 'null'], items: TEXT } }),
+      ),
+    },
+    async answer({ exchange, parameters, erasures }) {
+      const subjects = parameters.getAll('subject').map((one) => checkSubject(one, 'subject'))
+      exchange.json(200, { erased: erasures ? await askErased(erasures, subjects) : null })
+    },
   },
   {
     method: 'GET',

@@ -1,0 +1,37 @@
+// Tells the thread of a server which subjects are erased. The vault and its keys stay in the program's thread.
+
+import { once } from 'node:events'
+import { MessageChannel, type MessagePort } from 'node:worker_threads'
+import { type ErrorData, fromData, toData } from '../base/error-data.js'
+import { erasedAmong, ofVault } from '../features/encryption/vault.js'
+import type { StoreContext } from '../log/context.js'
+
+interface Question {
+  readonly subjects: readonly string[]
+  readonly reply: MessagePort
+}
+
+type Answer = { readonly erased: string[] } | { readonly error: ErrorData }
+
+/** Returns a port for `askErased`. It closes with the thread that it is given to. */
+export function erasuresPort(vault: StoreContext): MessagePort {
+  const { port1, port2 } = new MessageChannel()
+  port1.on('message', async ({ subjects, reply }: Question) => {
+    const answer: Answer = await erasedAmong(vault, subjects).then(
+      (erased) => ({ erased }),
+      (error: unknown) => ({ error: toData(ofVault(error)) }),
+    )
+    reply.postMessage(answer)
+  })
+  port1.unref()
+  return port2
+}
+
+export async function askErased(port: MessagePort, subjects: readonly string[]): Promise<string[]> {
+  const { port1, port2: reply } = new MessageChannel()
+  port.postMessage({ subjects, reply } satisfies Question, [reply])
+  const [answer] = (await once(port1, 'message')) as [Answer]
+  port1.close()
+  if ('error' in answer) throw fromData(answer.error)
+  return answer.erased
+}
