@@ -1,6 +1,6 @@
 // The program behind `npm run bench trust`. It measures protected stores and encrypted payloads beside a plain store.
 import { join } from 'node:path'
-import { generateKey, Store, type StoreOptions } from 'tetralog'
+import { generateKey, generateSigner, Store, type StoreOptions } from 'tetralog'
 import { appendAhead, batchSize, inFreshStore } from '../contenders/subjects.js'
 import { type Contender, rate } from '../measurement.js'
 import { nameOfTwo, touchTwo } from '../measurements/scan.js'
@@ -13,6 +13,9 @@ import {
   randomEntities,
   type WorkloadEvent,
 } from '../workload.js'
+
+/** A round lasts about a second, so a head every second would hardly fall into it. */
+const headMs = 250
 
 interface Way {
   readonly name: string
@@ -31,8 +34,10 @@ await runProgram({
     const encrypted = events.map(({ entity, fact, scope, clock, payload, expect }) => {
       return { entity, fact, scope, clock, payload, expect, encrypt: { subject: entity } }
     })
+    const integrity = { keys: generateKey(), signer: generateSigner('benchmark').signer }
     const ways: Way[] = [
       { name: 'plain', options: {}, events },
+      { name: 'protected', options: { integrity }, events },
       {
         name: 'encrypted',
         options: { encryption: { keys: generateKey(), vault } },
@@ -52,19 +57,31 @@ await runProgram({
         round: () => round(store, way),
       }))
     const size = `${count} events`
+    const append = (way: Way, signs = false) =>
+      inFreshStore(settings, way.options, async (store) => {
+        // The first tenth has nearly every subject, so the rest finds the data keys cached.
+        const batches = groupsOf(way.events, batchSize)
+        const first = batches.splice(0, Math.floor(batches.length / 10))
+        await appendAhead(store, first)
+        const heads = signs ? [store.signHead()] : []
+        const timer = setInterval(() => signs && heads.push(store.signHead()), headMs)
+        const result = await rate(count - first.length * batchSize, () =>
+          appendAhead(store, batches),
+        )
+        clearInterval(timer)
+        await Promise.all(heads)
+        return result
+      })
+    const signing: Contender = {
+      name: `protected, with a signed head every ${headMs} ms`,
+      kind: 'tetralog',
+      round: () => append(ways[1] as Way, true),
+    }
     await measure({
       name: `append batches of ${batchSize}, 4 in flight`,
       unit: 'events/s',
       size,
-      contenders: contenders((_, { options, events: all }) =>
-        inFreshStore(settings, options, async (store) => {
-          // The first tenth has nearly every subject, so the rest finds the data keys cached.
-          const batches = groupsOf(all, batchSize)
-          const first = batches.splice(0, Math.floor(batches.length / 10))
-          await appendAhead(store, first)
-          return await rate(count - first.length * batchSize, () => appendAhead(store, batches))
-        }),
-      ),
+      contenders: [...contenders((_, way) => append(way)), signing],
     })
     const read = (
       name: string,
