@@ -1,10 +1,11 @@
 // Signed heads and proofs of a store, as 'tetralog/proof' sees them.
 import { createHash } from 'node:crypto'
-import { cpSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { cpSync, existsSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { generateKey, generateSigner, Store, type StoreOptions } from '../../index.js'
 import { verifyConsistency, verifyEvent, verifyHead } from '../../src/proof/index.js'
+import { MemoryJournal } from '../cluster/memory-journal.js'
 import { overwrite } from '../helpers/damage.js'
 import { keys, SIGNING, signer, verifier } from '../helpers/keys.js'
 import { refused, rejected, rejectedArgument } from '../helpers/refusals.js'
@@ -191,6 +192,22 @@ test('since notices a rollback and another history, even with the tree of the ri
   expect(await (await open(folder, { integrity: { keys, since } })).head()).toBe(511)
 })
 
+test('since lets no new store be made, and no journal begin with a log that was rolled back', async () => {
+  const [copy, missing, journal] = [
+    temporaryFolder(),
+    join(temporaryFolder(), 'none'),
+    new MemoryJournal(),
+  ]
+  const store = await open()
+  await store.append(eventsOf('a', 1))
+  await store.backup(copy)
+  await store.append(eventsOf('a', 1))
+  const integrity = { keys, since: await store.signHead() }
+  await expect(open(missing, { integrity })).rejects.toThrow()
+  await rejected(() => open(copy, { integrity, journal: journal.way() }), 'ERR_CHECKPOINT_DIVERGED')
+  expect([existsSync(missing), journal.last]).toEqual([false, 0])
+})
+
 test('since covers a log of more events than one step hashes', async () => {
   const store = await open(undefined, { durability: 'none', segmentMaxBytes: 64 << 20 })
   for (const entity of ['a', 'b']) await store.append(eventsOf(entity, 33_000))
@@ -204,8 +221,10 @@ test('a repair that loses an event ends the history of its heads', async () => {
   await store.append(eventsOf('a', 600))
   const since = await store.signHead()
   await store.close()
+  const tree = readFileSync(join(folder, 'runs/tree'))
   overwrite(folder, 'lost with a page of the disk')
   expect((await Store.repair(folder, { keys })).lost.events).toBe(1)
+  writeFileSync(join(folder, 'runs/tree'), tree)
   await rejected(() => open(folder, { integrity: { keys, since } }), 'ERR_CHECKPOINT_DIVERGED')
   const repaired = await open(folder)
   const proved = await Promise.all([0, 1, 2].map((position) => repaired.proveEvent(position)))

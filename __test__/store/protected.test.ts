@@ -128,3 +128,10 @@ test('after a rekey through a shared store, the old key is neither needed nor ac
   const store = await open(folder, { keys: fresh })
   expect([(await store.verify()).authenticated, await store.meta.get('name')]).toEqual([4, 1])
 })
+
+test('a rekey is refused while the writer has another first key than its caller', async () => {
+  const [folder, fresh] = [await filled({ keys }), generateKey()]
+  await open(folder, { keys: `${keys} ${fresh}` }, { shared: true })
+  const caller = await open(folder, { keys: `${fresh} ${keys}` }, { shared: true })
+  await rejected(() => caller.compact({ rekey: true }), 'ERR_KEY', { reason: 'unknown' })
+})

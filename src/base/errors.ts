@@ -91,8 +91,10 @@ export class CodedError extends Error {
   }
 
   static override [Symbol.hasInstance](value: unknown): boolean {
-    if (Function.prototype[Symbol.hasInstance].call(CodedError, value)) return true
-    return isNativeError(value) && PROOF_ERROR in value
+    // biome-ignore-start lint/complexity/noThisInStatic: a subclass inherits this method
+    if (Function.prototype[Symbol.hasInstance].call(this, value)) return true
+    return this === CodedError && isNativeError(value) && PROOF_ERROR in value
+    // biome-ignore-end lint/complexity/noThisInStatic: a subclass inherits this method
   }
 
   // A getter of the prototype, so that inspecting an error does not list its name as a field.

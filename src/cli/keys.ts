@@ -65,7 +65,8 @@ export function causeOf(error: unknown): TetralogError | undefined {
 const ADVICE: Readonly<Record<string, string>> = {
   missing:
     'Commands take keys from --keys or TETRALOG_KEYS, and a signer from --signer or TETRALOG_SIGNER.',
-  unprotected: "'tetralog protect' adds MACs, and --legacy accepts older events without them.",
+  unprotected:
+    "If the store was protected before, its MACs were stripped: restore a backup. Otherwise 'tetralog protect' adds them, and --legacy accepts older events without.",
 }
 
 /** Says an error about keys in the words of a command. */

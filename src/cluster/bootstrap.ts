@@ -20,6 +20,7 @@ import {
   unavailable,
   withAdvice,
 } from './errors.js'
+import { isMacFault } from './item-macs.js'
 import { decodeItem, encodeItem, randomId } from './items.js'
 import { FIRST_ITEM } from './timeout-journal.js'
 
@@ -189,8 +190,8 @@ export async function restoredAppliedIndex(
 ): Promise<AppliedIndex | undefined> {
   const [item] = await journal.read(0, FIRST_ITEM)
   if (item?.n !== 1) return undefined
-  // A journal may have been begun under a key that has left the ring since.
-  if (decodeItem(item.item, keys) === 'unknown') return undefined
+  // A journal may have been begun under a key that has left the ring since. No entry without a right MAC is taken.
+  if (isMacFault(decodeItem(item.item, keys))) return undefined
   const { beginning, appliedIndex } = bootstrapEntryOf({ journal, keys }, item.item)
   if (appliedIndex.journal === own.journal) return undefined
   if (beginning.store !== store)

@@ -18,6 +18,7 @@ import { deleteSnapshots } from '../features/snapshots/snapshots.js'
 import * as logCalls from '../log/calls.js'
 import { appendHere } from '../log/own-append.js'
 import { CONSISTENCY, INCLUSION, TREE_HEAD } from '../log/proofs/calls.js'
+import { withTree } from '../log/proofs/tree.js'
 import { checkFilters } from '../log/read/filter.js'
 import { setValues } from '../log/set-values.js'
 import { DELETE_SNAPSHOTS, SET_VALUES } from '../log/state/calls.js'
@@ -81,12 +82,12 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   }),
   handle(FORWARD, (open, forwarded) => clusterOf(open).validate(forwarded)),
 
-  handle(TREE_HEAD, ({ addon, treeLock }, size) => treeLock.run(() => addon.treeHead(size))),
-  handle(INCLUSION, ({ addon, treeLock }, [position, size]) =>
-    treeLock.run(() => addon.proveEvent(position, size)),
+  handle(TREE_HEAD, (open, size) => withTree(open, (addon) => addon.treeHead(size))),
+  handle(INCLUSION, (open, [position, size]) =>
+    withTree(open, (addon) => addon.proveEvent(position, size)),
   ),
-  handle(CONSISTENCY, ({ addon, treeLock }, [from, to]) =>
-    treeLock.run(() => addon.proveConsistency(from, to)),
+  handle(CONSISTENCY, (open, [from, to]) =>
+    withTree(open, (addon) => addon.proveConsistency(from, to)),
   ),
 
   handleOnce(SET_VALUES, setValues),

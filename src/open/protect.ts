@@ -1,5 +1,7 @@
 // Opening with keys, and the conversion of a store that nobody has open.
 
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
 import { isRecord } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import {
@@ -21,6 +23,7 @@ import type { OpenProgress, Protected } from '../types/index.js'
 interface Given {
   readonly givenIntegrity?: GivenIntegrity | undefined
   readonly integrity?: Integrity | undefined
+  readonly node?: object | undefined
   readonly signal?: AbortSignal | undefined
 }
 
@@ -33,10 +36,24 @@ export async function openWithKeys<O extends Given>(
   const { givenIntegrity: given, ...others } = options
   if (given === undefined) return await open(options)
   const integrity = await unlessAborted(readIntegrity(given, directory), options.signal)
-  const opened = await open({ ...others, integrity } as O)
-  if (given.since === undefined) return opened
+  const keyed = { ...others, integrity } as O
+  const { since } = given
+  if (since === undefined || since.size === 0) return await open(keyed)
+  const compare = (opened: StoreContext) =>
+    unlessAborted(compareSince(opened, since), options.signal)
+  if (options.node !== undefined && existsSync(join(directory as string, 'MANIFEST'))) {
+    // A store that is no node yet begins its journal, which must not get a log that was rolled back.
+    const reader = await open({ ...keyed, node: undefined, shared: false, readOnly: true })
+    try {
+      if (!reader.info.isNode) await compare(reader)
+    } finally {
+      await closeStore(reader)
+    }
+  }
+  // A new store has no events, unless its journal does.
+  const opened = await open(options.node === undefined ? { ...keyed, create: false } : keyed)
   try {
-    await compareSince(opened, given.since)
+    await compare(opened)
     return opened
   } catch (error) {
     await closeStore(opened).catch(() => {})

@@ -37,7 +37,7 @@ What is removed cannot be restored. A service that has the store open can keep r
         filesLeft === undefined
           ? ''
           : `, except for ${counted(filesLeft, 'old one that is', 'old ones that are')} in use`
-      const keys = rekey && !dryRun ? '; all files have the first key now' : ''
+      const keys = rekey && !dryRun && left === '' ? '; all files have the first key now' : ''
       await terminal.tell(text + left + keys, compacted)
     })
     return undefined

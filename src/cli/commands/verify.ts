@@ -3,7 +3,7 @@ import { trustedHead } from '../../base/integrity.js'
 import { stringifyJson } from '../../base/platform.js'
 import type { Damage, LostEvents, VerifyReport } from '../../types/index.js'
 import { command, DAMAGED, OUTPUT } from '../command.js'
-import { causeOf, integrityOf } from '../keys.js'
+import { causeOf, integrityOf, withKeyAdvice } from '../keys.js'
 import { STORE, withReader } from '../stores.js'
 import { counted, eventsOfEntities, grouped, type Terminal } from '../terminal.js'
 
@@ -26,7 +26,7 @@ export const verify = command({
     'tetralog verify backup && echo intact',
     'tetralog verify data --keys keys --since monday.head',
   ],
-  notes: `The exit code is ${DAMAGED} if something is damaged or forged, or the log does not extend --since.`,
+  notes: `The exit code is ${DAMAGED} if something is damaged, forged or without its MAC, or the log does not extend --since.`,
   async run(call) {
     const { terminal, signal, values } = call
     const { entity } = values
@@ -57,11 +57,16 @@ async function writeReport(terminal: Terminal, report: VerifyReport, hasHead: bo
   if (lost !== undefined) await writeLostEvents(terminal, lost)
 }
 
-/** Two checks fail without a report: that of an opening with keys, and that of the head. */
+/** The checks of an opening with keys, and that of the head, fail without a report. */
 async function writeRefusal(terminal: Terminal, error: unknown): Promise<undefined> {
   const cause = causeOf(error)
   if (cause?.code === 'ERR_CHECKPOINT_DIVERGED')
     await terminal.tell(cause.message, { ok: false, diverged: cause.message })
+  else if (cause?.code === 'ERR_KEY' && cause.reason === 'unprotected')
+    await terminal.tell(withKeyAdvice(cause.message, cause), {
+      ok: false,
+      unprotected: cause.message,
+    })
   else if (cause?.code !== 'ERR_CORRUPT') throw error
   else if (terminal.isTable) await writeDamage(terminal, cause.damage)
   else await terminal.line(stringifyJson({ ok: false, damage: cause.damage }))

@@ -41,7 +41,14 @@ export const UNDELETE: CallDeclaration<Uint8Array, Deleted> = {
 }
 
 /** Whether it is a dry run. Only the writer of a protected store gets the object, which older versions do not know. */
-export type Compaction = boolean | { readonly rekey: true; readonly dryRun: boolean }
+export type Compaction = boolean | Rekeying
+
+interface Rekeying {
+  readonly rekey: true
+  readonly dryRun: boolean
+  /** The id of the caller's first key, if it has keys. */
+  readonly keyId: string | undefined
+}
 
 export const COMPACT: CallDeclaration<Compaction, Compacted, Call<Progress>> = {
   ...ADMIN_WRITE,

@@ -24,7 +24,7 @@ import {
   type StateKey,
 } from '../../log/state/saved-states.js'
 import type { Call } from '../../log/writer.js'
-import type { NativeCompaction } from '../../native/binding.js'
+import { keyId, type NativeCompaction } from '../../native/binding.js'
 import { watched } from '../../native/progress.js'
 import type { Compacted, Progress } from '../../types/index.js'
 import { passDeletedEvents } from '../consumers/erasure.js'
@@ -64,7 +64,7 @@ export async function compactStore(open: StoreContext, options: unknown): Promis
     if (rekey && (await readStats(open)).integrity === undefined) {
       throw keyError('unprotected', 'The store is not protected, so it has no keys to replace.')
     }
-    const compaction = rekey ? { rekey, dryRun } : dryRun
+    const compaction = rekey ? { rekey, dryRun, keyId: firstKeyId(open) } : dryRun
     const compacted = await writer.call(dryRun ? COMPACT_DRY_RUN : COMPACT, compaction, {
       signal: stop.signal,
       ask,
@@ -92,6 +92,11 @@ export async function compactHere(
     typeof compaction === 'boolean'
       ? (['all', compaction] as const)
       : (['rekey', compaction.dryRun] as const)
+  const wanted = typeof compaction === 'boolean' ? undefined : compaction.keyId
+  if (wanted !== undefined && wanted !== firstKeyId(open)) {
+    const message = `The process that writes the store has another first key, so nothing was rewritten: restart it with the key ${wanted} first.`
+    throw keyError('unknown', message)
+  }
   const { session, state, info, models } = open
   const { signal } = call
   // A caller that has gone hears of no progress.
@@ -110,6 +115,9 @@ export async function compactHere(
   await removeOutdatedStates(open, dryRun, signal)
   return compactFiles(session, what, dryRun, { signal, onProgress })
 }
+
+const firstKeyId = ({ integrity }: StoreContext): string | undefined =>
+  integrity && Buffer.from(keyId(integrity.keys[0])).toString('hex')
 
 function warnOfFilesLeft(files: number): void {
   warn(

@@ -106,7 +106,13 @@ fn synced_elsewhere(shared: &Shared, view: &View) -> Result<u64> {
     let published = PublishedPage::open(&*shared.fs, &shared.directory)
         .and_then(|page| page.read())
         .filter(|one| one.store_id == shared.store_id && one.is_live(shared.host.boot_id()));
-    let Some(published) = published else { return Ok(view.end()) };
+    let Some(published) = published else {
+        // The writer is gone, or cannot be heard. Windows syncs a file only for one who may write it.
+        if let Some(last) = view.segments().last().filter(|_| cfg!(unix)) {
+            last.sync()?;
+        }
+        return Ok(view.end());
+    };
     let unsynced = view.segments().iter().find(|segment| {
         segment.header.number == published.segment
             && published.durable_upto < published.offset.min(segment.end())

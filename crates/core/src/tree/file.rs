@@ -1,7 +1,8 @@
 //! The derived file `runs/tree`, with the roots of complete subtrees.
 //!
-//! Each root has a MAC that also covers its offset and the last link below it. So a slot that is torn, forged, of
-//! another key, or of events that the log has lost since counts as empty, and the file needs no header and no sync.
+//! Each root has a MAC that also covers its offset, the last link below it, and the number of lost events there. So a
+//! slot that is torn, forged, of another key, or from before a repair counts as empty, and the file needs no header
+//! and no sync.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -34,6 +35,8 @@ pub(super) struct Roots {
 pub(super) struct Subtree<'a> {
     pub(super) leaves: &'a Range<u64>,
     pub(super) last_link: Hash,
+    /// A link covers only its own entity, so the last one does not show that a repair has replaced others.
+    pub(super) lost: u64,
     pub(super) macs: &'a DerivedMacs,
 }
 
@@ -45,8 +48,10 @@ impl Subtree<'_> {
         (2 * before - u64::from(before.count_ones()) + u64::from(height)) * size_of::<Slot>() as u64
     }
 
-    fn covered(&self, root: &Hash) -> [Hash; 2] {
-        [self.last_link, *root]
+    fn covered(&self, root: &Hash) -> [Hash; 3] {
+        let mut lost = Hash::default();
+        patch(&mut lost, 0, &self.lost.to_le_bytes());
+        [self.last_link, lost, *root]
     }
 }
 

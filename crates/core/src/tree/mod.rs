@@ -64,8 +64,10 @@ impl Prover<'_> {
         if count < SMALLEST || !count.is_power_of_two() {
             return self.compute(leaves);
         }
-        let last_link = read(self.shared, |view| view.link_at(leaves.end - 1))?;
-        let subtree = Subtree { leaves, last_link, macs: self.macs };
+        let (last_link, lost) = read(self.shared, |view| {
+            Ok((view.link_at(leaves.end - 1)?, view.tombstones.lost.count(leaves.clone())))
+        })?;
+        let subtree = Subtree { leaves, last_link, lost, macs: self.macs };
         if let Some(root) = self.roots.get(&subtree) {
             return Ok(root);
         }
