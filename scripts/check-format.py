@@ -1,13 +1,17 @@
 #!/usr/bin/env python3
 """Reads a store as docs/format.md describes it, and checks every CRC, digest, link and seal.
 
-    python3 scripts/check-format.py [--events] STORE
+    python3 scripts/check-format.py [--events] [--keys=FILE] STORE
 
 Written from docs/format.md alone, so that the document is proved by it: it shares no code with the
 engine. Prints counts; with --events, the events as JSON instead. Ends with exit code 1 if anything is
 damaged, 2 if this is no store of a format that it knows. Needs Python 3.9 and `pip install blake3`.
+
+With --keys, a file with keys in base64, it checks every MAC of a protected store and of its state log too.
+That needs `pip install "cryptography>=45"`.
 """
 
+import base64
 import json
 import os
 import struct
@@ -26,10 +30,16 @@ REDACTED, REMOVED = 0x40, 0x80
 LOST_LINK = b"TETRLOST".ljust(32, b"\0")
 CONTEXT = "tetralog 2026-11-21 event digest, algorithm 1"
 METADATA_KINDS = ["none", "bytes", "json"]
+PROTECTED = 8
+OF_PAGE, OF_HEADER, OF_DEFINITION, OF_RECORD, OF_STUBS, OF_FRAME = range(6)
 
 
 class Unknown(Exception):
     """The store is of a format that this reader does not know."""
+
+
+class Tampered(Exception):
+    """A MAC does not hold, which is never a torn write."""
 
 
 class Damage(Exception):
@@ -43,6 +53,20 @@ def check(condition, reason):
 
 def b3(data):
     return blake3(data).digest()
+
+
+class Keys:
+    """The keys for the files of one log. Its role is 0, or 1 for a state log."""
+
+    def __init__(self, keys, store_id, role):
+        from cryptography.hazmat.primitives.ciphers.aead import AESGCMSIV
+
+        def derive(purpose, material):
+            return blake3(material, derive_key_context=f"tetralog 2026-12-26 {purpose}").digest()
+
+        self.by_id = {
+            derive("key id", key)[:8]: AESGCMSIV(derive("file key", key + store_id + bytes([role]))) for key in keys
+        }
 
 
 class Cursor:
@@ -77,7 +101,7 @@ def read_manifest(directory):
     check(len(data) >= 84 and data[:8] == b"TETRAMAN", "MANIFEST: no magic")
     check(zlib.crc32(data[:-4]) == struct.unpack("<I", data[-4:])[0], "MANIFEST: CRC")
     format_, length, incompatible = struct.unpack_from("<IIQ", data, 8)
-    if format_ != 1 or incompatible & ~31:
+    if format_ != 1 or incompatible & ~63:
         raise Unknown(f"MANIFEST: format {format_}, features {incompatible:#x}")
     store_id, generation, _created, count = struct.unpack_from("<16sQQI", data, 40)
     check(length == len(data) == 84 + 16 * count, "MANIFEST: length")
@@ -105,7 +129,7 @@ class Frame:
 
 
 class Segment:
-    def __init__(self, path, store_id, number, generation):
+    def __init__(self, path, store_id, number, generation, keys):
         self.name = os.path.basename(path)
         with open(path, "rb") as file:
             self.data = file.read()
@@ -118,7 +142,7 @@ class Segment:
         check(zlib.crc32(page[:-4]) == struct.unpack("<I", page[-4:])[0], f"{self.name}: CRC of the header")
         format_, length, incompatible = struct.unpack_from("<IIQ", page, 8)
         (chain,) = struct.unpack_from("<I", page, 40)
-        if format_ != 1 or length != PAGE or incompatible & ~7 or chain != 1:
+        if format_ != 1 or length != PAGE or incompatible & ~15 or chain != 1:
             raise Unknown(f"{self.name}: format {format_}, features {incompatible:#x}, chain {chain}")
         (own_id, own_number, own_generation, self.base, self.base_log_index, self.salt, _created, first) = (
             struct.unpack_from("<16sQQQQ8sQQ", page, 48)
@@ -130,6 +154,25 @@ class Segment:
             f"{self.name}: belongs to another store or segment",
         )
         self.running = b3(page)
+        self.mac_length = 16 if incompatible & PROTECTED else 0
+        key_id, self.watermark = struct.unpack_from("<8sQ", page, 120)
+        self.cipher = None
+        if keys and self.mac_length:
+            if key_id not in keys.by_id:
+                raise Unknown(f"{self.name}: the key with the id {key_id.hex()} is missing")
+            self.cipher = keys.by_id[key_id]
+        self.check_mac(OF_PAGE, 0, page[:72] + bytes(8) + page[80:136] + bytes(16) + page[152:-4], page[136:152])
+
+    def check_mac(self, kind, offset, covered, mac):
+        data = struct.pack("<QQ", offset, kind) + covered
+        if self.cipher and self.cipher.encrypt(self.salt + bytes(4), b"", data) != mac:
+            raise Tampered(f"{self.name}, offset {offset}: the MAC of kind {kind}")
+
+    def piece(self, at, length, what):
+        """Checks the CRC of a definition, a record or purge stubs. Returns what its MAC covers, and the MAC."""
+        end = at + length
+        check(self.u32(at) == self.crc(at, self.data[at + 4 : end + self.mac_length]), f"CRC of {what}")
+        return self.data[at + 4 : end], self.data[end : end + self.mac_length]
 
     def crc(self, offset, *pieces):
         value = zlib.crc32(self.salt + struct.pack("<Q", offset))
@@ -145,10 +188,10 @@ class Segment:
         if reference == 0:
             return ""
         check(PAGE <= reference <= len(self.data) - 6, "a reference leads out of the segment")
-        crc, length = struct.unpack_from("<IH", self.data, reference)
+        (length,) = struct.unpack_from("<H", self.data, reference + 4)
         check(1 <= length <= 1024, "the length of a definition")
         text = self.data[reference + 6 : reference + 6 + length]
-        check(crc == self.crc(reference, self.data[reference + 4 : reference + 6], text), "CRC of a definition")
+        self.check_mac(OF_DEFINITION, reference, *self.piece(reference, 6 + length, "a definition"))
         try:
             return text.decode("utf-8", "strict")
         except UnicodeDecodeError:
@@ -161,16 +204,19 @@ class Segment:
             return None
         length, kind, flags, zero, base, count, synced, recorded, crc = struct.unpack("<IBBHQIIQI", head)
         check(crc == self.crc(offset, head[:32]), "CRC of a frame's header")
-        start = HEADER + (24 if flags & 1 else 0) + (4 if flags & 2 else 0)
+        start = HEADER + self.mac_length + (24 if flags & 1 else 0) + (4 if flags & 2 else 0)
         check(zero == 0 and flags & ~31 == 0, "an unknown flag of a frame")
-        check(length % 8 == 0 and start + 4 <= length <= FRAME_MAX, "the length of a frame")
+        check(length % 8 == 0 and start + self.mac_length + 4 <= length <= FRAME_MAX, "the length of a frame")
         check(offset + length <= len(self.data), "a frame reaches past the file")
-        last = offset + length - 4
+        crc_at = offset + length - 4
+        last = crc_at - self.mac_length
         at = offset + start
         if flags & 2:
             at += self.u32(at - 4)
             check(at <= last, "definitions reach past their frame")
         covered = [self.data[offset:at]]
+        under_mac = covered.copy()
+        macs = [(OF_HEADER, offset, head[:32], self.data[offset + HEADER : offset + HEADER + self.mac_length])]
         body_start = at
         records = []
         lost = synced if flags & 8 else 0
@@ -179,17 +225,19 @@ class Segment:
             for _ in range(count - lost):
                 check(at + 45 <= last, "a record does not fit its frame")
                 size = self.u32(at + 4)
-                check(45 <= size <= last - at, "the length of a record")
+                check(45 <= size <= last - at - self.mac_length, "the length of a record")
                 record = self.data[at : at + size]
-                check(self.u32(at) == self.crc(at, record[4:]), "CRC of a record")
+                macs.append((OF_RECORD, at, *self.piece(at, size, "a record")))
+                under_mac.append(macs[-1][-1])
                 covered.append(record[:4])
                 records.append((at, record))
-                at += size
-        covered.append(self.data[at:last])
+                at += size + self.mac_length
+        covered.append(self.data[at:crc_at])
+        macs.append((OF_FRAME, offset, b"".join(under_mac) + self.data[at:last], self.data[last:crc_at]))
         gone, frames = [], 1
         if flags & 8:
             check(kind == EVENTS, "remains in a frame of another kind")
-            gone, frames, at = self.remains(offset, at, last, count)
+            gone, frames, at = self.remains(offset, at, last, count, macs)
             check(len(gone) == lost, "the number of events without a record")
         forgetting = b""
         if flags & 4:
@@ -197,21 +245,23 @@ class Segment:
             check(kind == EVENTS and size <= last - at - 4, "the length of a forgetting")
             forgetting = self.data[at + 4 : at + 4 + size]
         check(kind != EVENTS or count > 0 or flags & 12, "a frame without events")
-        check(self.u32(last) == self.crc(offset, *covered), "CRC of a frame")
+        check(self.u32(crc_at) == self.crc(offset, *covered), "CRC of a frame")
+        for mac in macs:
+            self.check_mac(*mac)
         if kind not in (EVENTS, SEAL) and kind & 0x80:
             raise Unknown(f"{self.name}: a frame of kind {kind:#x} at {offset}")
         body = self.data[body_start:last]
-        fingerprint = head + self.data[last : last + 4]
+        fingerprint = head + self.data[crc_at : crc_at + 4]
         synced = 0 if flags & 8 else synced
-        fields = (records, gone, frames, forgetting, body, last + 4, fingerprint, bool(flags & 16))
+        fields = (records, gone, frames, forgetting, body, crc_at + 4, fingerprint, bool(flags & 16))
         return Frame(offset, kind, base, count, synced, recorded, *fields)
 
-    def remains(self, frame, at, last, count):
+    def remains(self, frame, at, last, count, macs):
         """What remains of events without a record: for each its place, whether it ends an append, and its link."""
         check(at + 12 <= last, "remains do not fit their frame")
-        crc, length, distance = struct.unpack_from("<III", self.data, at)
-        check(12 <= length <= last - at and distance == at - frame, "the length of remains")
-        check(crc == self.crc(at, self.data[at + 4 : at + length]), "CRC of remains")
+        length, distance = struct.unpack_from("<II", self.data, at + 4)
+        check(12 <= length <= last - at - self.mac_length and distance == at - frame, "the length of remains")
+        macs.append((OF_STUBS, at, *self.piece(at, length, "remains")))
         fields = Cursor(self.data[at + 12 : at + length])
         frames = fields.varint()
         gone, ends, linked, named, derived = (sorted(read_positions(fields, count)) for _ in range(5))
@@ -224,7 +274,8 @@ class Segment:
         versions = [fields.varint() for _ in named]
         check(len(versions) == len(named) and fields.at == len(fields.data), "bytes after remains")
         ends = set(ends)
-        return [(place, place in ends, links[place].ljust(32, b"\0")) for place in gone], frames, at + length
+        gone = [(place, place in ends, links[place].ljust(32, b"\0")) for place in gone]
+        return gone, frames, at + length + self.mac_length
 
 
 def parse_record(segment, frame, at, record):
@@ -294,10 +345,13 @@ def digest(event):
 
 
 class Store:
-    def __init__(self, directory, on_event):
+    def __init__(self, directory, on_event, keys, outer_id=None):
         self.on_event = on_event
         self.store_id, self.generation, self.rows = read_manifest(directory)
         self.directory = directory
+        self.keys = keys and Keys(keys, outer_id or self.store_id, 1 if outer_id else 0)
+        # The watermarks of the protected segments, and the end of the segments before them.
+        self.watermarks, self.legacy_end = [], 0
         self.next_position = 0
         self.recorded = 0
         # Positions that readers must leave out.
@@ -321,7 +375,7 @@ class Store:
             if last and nth > 0 and not os.path.exists(path):
                 self.counts["spares"] += 1
                 continue
-            segment = Segment(path, self.store_id, number, generation)
+            segment = Segment(path, self.store_id, number, generation, self.keys)
             if segment.spare:
                 check(last and nth > 0, f"{name}: the header page is empty")
                 self.counts["spares"] += 1
@@ -334,6 +388,28 @@ class Store:
             frames, sealed = self.read_segment(segment)
             log_index += frames + 1
             self.counts["segments"] += 1
+            if segment.mac_length:
+                self.watermarks.append(segment.watermark)
+            else:
+                check(not self.watermarks, f"{name}: no MACs after a protected segment")
+                self.legacy_end = self.next_position
+        if self.keys:
+            if not self.watermarks or self.legacy_end > min(self.watermarks):
+                raise Tampered("events above the watermark have no MACs")
+            self.counts["authenticated events"] = self.next_position - self.legacy_end
+
+    def check_state_log(self, keys):
+        path = os.path.join(self.directory, "state", "CURRENT")
+        if not os.path.exists(path):
+            return
+        with open(path, "rb") as file:
+            data = file.read()
+        check(len(data) == 60 and zlib.crc32(data[:-4]) == struct.unpack("<I", data[-4:])[0], "CURRENT: CRC")
+        (number,) = struct.unpack_from("<Q", data, 32)
+        state = Store(os.path.join(self.directory, "state", f"{number:010}"), lambda *event: None, keys, self.store_id)
+        state.run()
+        check(state.legacy_end == 0, "values have no MACs")
+        self.counts["authenticated values"] = state.next_position
 
     def read_segment(self, segment):
         at, frames, synced = PAGE, 0, 0
@@ -500,6 +576,14 @@ def write_events(events):
     print("]")
 
 
+def read_keys(path):
+    with open(path, encoding="ascii") as file:
+        keys = [base64.b64decode(key) for key in file.read().split()]
+    if not keys or any(len(key) != 32 for key in keys):
+        raise Unknown(f"{path} must have keys of 32 bytes")
+    return keys
+
+
 def main(arguments):
     as_json = "--events" in arguments
     paths = [argument for argument in arguments if not argument.startswith("--")]
@@ -508,12 +592,16 @@ def main(arguments):
         return 2
     events = []
     try:
-        store = Store(paths[0], (lambda *event: events.append(plain(*event))) if as_json else (lambda *event: None))
+        keys = [key for argument in arguments if argument.startswith("--keys=") for key in read_keys(argument[7:])]
+        on_event = (lambda *event: events.append(plain(*event))) if as_json else (lambda *event: None)
+        store = Store(paths[0], on_event, keys)
         store.run()
+        if keys:
+            store.check_state_log(keys)
     except (Unknown, FileNotFoundError) as reason:
         print(f"not readable: {reason}", file=sys.stderr)
         return 2
-    except Damage as reason:
+    except (Damage, Tampered) as reason:
         print(f"damaged: {reason}", file=sys.stderr)
         return 1
     if as_json:
@@ -522,7 +610,9 @@ def main(arguments):
     print(f"store {store.store_id.hex()}, manifest generation {store.generation}")
     for name, count in store.counts.items():
         print(f"{count:>12} {name}")
-    print("every CRC, digest, link and seal holds")
+    print(f"every CRC, {'MAC, ' if keys else ''}digest, link and seal holds")
+    if store.watermarks and not keys:
+        print("the store is protected, but no MAC was checked")
     return 0
 
 

@@ -15,7 +15,7 @@ function count(line) {
 }
 
 const started = Date.now()
-const modules = ['every_byte::', 'deletions::', 'salvage::']
+const modules = ['every_byte::', 'deletions::', 'salvage::', 'protected::']
 const build = ['--release', '-p', 'tetralog-core', '--test', 'engine']
 const test = ['test', ...build, '--', '--nocapture', ...modules]
 const code = await run('cargo', test, { env: { TETRALOG_PROOF: 'full' }, onLine: count })

@@ -109,7 +109,7 @@ impl Legacy {
 
 /// Says that a store is protected, and has its keys.
 #[derive(Debug, Clone)]
-#[expect(clippy::struct_excessive_bools, reason = "each allows something else")]
+
 pub struct Integrity {
     keys: KeyRing,
     /// Whether segments below the watermark may lack MACs.

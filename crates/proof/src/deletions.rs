@@ -79,7 +79,7 @@ pub fn prove(workload: &'static Workload, seed: u64, effort: Effort, report: &mu
             let tried = catch_unwind(AssertUnwindSafe(|| {
                 let machine = Machine::new(seed, boot);
                 if workload.does == Does::Compacts {
-                    look(&disk, &machine, possible, done)?;
+                    look(workload, &disk, &machine, possible, done)?;
                 }
                 go_on(&|| workload.open(&disk, &machine), possible)?;
                 if workload.does == Does::Compacts {
@@ -203,12 +203,13 @@ fn check_value(store: &Store, done: usize) -> std::result::Result<Vec<u8>, Strin
 
 /// Opens the store after a cut for reading only, and checks what it shows.
 fn look(
+    workload: &Workload,
     disk: &Disk,
     machine: &Arc<Machine>,
     possible: &[Seen],
     done: usize,
 ) -> std::result::Result<(), String> {
-    let options = StoreOptions { read_only: true, ..StoreOptions::default() };
+    let options = StoreOptions { read_only: true, ..workload.options() };
     let (fs, host) = (Arc::new(disk.clone()), Arc::<Machine>::clone(machine));
     match Store::open_with(fs, host, root(), options) {
         Ok(store) => check(&store, possible).and_then(|()| check_value(&store, done).map(drop)),

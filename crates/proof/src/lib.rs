@@ -21,6 +21,7 @@ pub mod history;
 pub mod numbers;
 pub mod power_cut;
 pub mod promise;
+pub mod protecting;
 pub mod real;
 pub mod values;
 pub mod workload;

@@ -13,11 +13,12 @@ use crate::fate::{Effort, States};
 use crate::history::{History, Style};
 use crate::numbers::Numbers;
 use crate::promise::{Promise, Promised, Witness};
+use crate::protecting;
 use crate::values;
 use crate::workload::{Does, Machine, Scale, Session, Workload};
 
 /// The workloads, which run in turn.
-pub const WORKLOADS: [Workload; 13] = [
+pub const WORKLOADS: [Workload; 18] = [
     workload("sync, small appends", Durability::Sync, SMALL, (2, 8)),
     workload("sync, rotation", Durability::Sync, LARGE, (2, 3)),
     workload("sync, runs", Durability::Sync, BULK, (7, 1)),
@@ -38,6 +39,22 @@ pub const WORKLOADS: [Workload; 13] = [
         ..workload("compactions", Durability::Sync, SMALL, (2, 7))
     },
     Workload { does: Does::BacksUp, ..workload("backups", Durability::Sync, SMALL, (4, 5)) },
+    protected(workload("protected, small appends", Durability::Sync, SMALL, (2, 8))),
+    protected(workload("protected, rotation", Durability::None, LARGE, (2, 3))),
+    Workload {
+        does: Does::SetsValues,
+        ..protected(workload("protected, values", Durability::None, SMALL, (1, 6)))
+    },
+    Workload {
+        does: Does::Compacts,
+        scale: Scale { moments_percent: 40, states_max: 64 },
+        ..protected(workload("protected, compactions", Durability::Sync, SMALL, (1, 7)))
+    },
+    Workload {
+        does: Does::Protects,
+        scale: Scale { moments_percent: 50, states_max: 64 },
+        ..workload("protecting and a new key", Durability::Sync, SMALL, (1, 3))
+    },
     // Runs of full size, which are merged during appends. This workload is too slow for a build
     // without optimisation.
     Workload {
@@ -52,6 +69,11 @@ const LARGE: &[(Style, u64)] = &[(Style::Large, 3), (Style::Unique, 1), (Style::
 const BULK: &[(Style, u64)] = &[(Style::Bulk, 4), (Style::Unique, 1)];
 const TINY: &[(Style, u64)] = &[(Style::Tiny, 1)];
 
+const fn protected(mut workload: Workload) -> Workload {
+    workload.is_protected = true;
+    workload
+}
+
 const fn workload(
     name: &'static str,
     durability: Durability,
@@ -65,6 +87,7 @@ const fn workload(
         sessions,
         steps,
         failing_sync: false,
+        is_protected: false,
         does: Does::Appends,
         segment_max_bytes: 1 << 20,
         scale: Scale::ALL,
@@ -126,6 +149,7 @@ pub struct Violation {
 pub fn prove(workload: &'static Workload, seed: u64, budget: Budget, report: &mut Report) {
     match workload.does {
         Does::Appends => {}
+        Does::Protects => return protecting::prove(workload, seed, budget.effort, report),
         Does::SetsValues => return values::prove(workload, seed, budget.effort, report),
         Does::BacksUp => return backups::prove(workload, seed, budget.effort, report),
         Does::Deletes | Does::Compacts => {

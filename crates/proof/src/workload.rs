@@ -8,8 +8,8 @@ use std::sync::Arc;
 use parking_lot::{Condvar, Mutex};
 use tetralog_core::fs::Fs;
 use tetralog_core::{
-    Durability, Error, Host, Outcome, OutcomeSink, Receipt, Result, Store, StoreOptions,
-    SubmissionBuilder,
+    Durability, Error, Host, Integrity, KeyRing, Outcome, OutcomeSink, Receipt, Result, Store,
+    StoreOptions, SubmissionBuilder,
 };
 
 use crate::disk::Disk;
@@ -66,6 +66,8 @@ pub enum Does {
     Compacts,
     /// Appends to a store elsewhere, and backs it up to the disk.
     BacksUp,
+    /// Protects a store, and gives it a new key.
+    Protects,
 }
 
 /// A workload. Its options and a seed determine everything but the order in which threads run.
@@ -83,6 +85,8 @@ pub struct Workload {
     pub steps: u64,
     /// Whether a sync of a segment fails.
     pub failing_sync: bool,
+    /// Whether the store has keys.
+    pub is_protected: bool,
     /// Kind of the steps.
     pub does: Does,
     /// Bytes of the largest segments.
@@ -112,6 +116,12 @@ pub fn root() -> PathBuf {
     PathBuf::from("/data/store")
 }
 
+/// A ring of keys that each repeat one byte.
+pub fn ring(first: u8, older: &[u8]) -> KeyRing {
+    let keys: Vec<_> = [first].iter().chain(older).map(|key| [*key; 32]).collect();
+    KeyRing::new(&keys).unwrap_or_else(|| unreachable!("there is a first key"))
+}
+
 impl Workload {
     /// The options of the store.
     pub fn options(&self) -> StoreOptions {
@@ -120,6 +130,7 @@ impl Workload {
             segment_max_bytes: self.segment_max_bytes,
             fsync_event_count: 5,
             fsync_interval_ms: 2,
+            integrity: self.is_protected.then(|| Integrity::new(ring(1, &[]), false)),
             ..StoreOptions::default()
         }
     }

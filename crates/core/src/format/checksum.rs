@@ -61,14 +61,19 @@ impl Checksum {
         self.keyed.as_deref().map_or(&[], |(key, _)| std::slice::from_ref(key))
     }
 
-    /// Fills in the MAC and the CRC of a piece that has its final offset. Returns the CRC.
-    #[inline]
-    pub(crate) fn finish(&self, of: Of, offset: u64, piece: &mut [u8]) -> u32 {
+    /// Fills in the MAC and the CRC of a piece that has its final offset.
+    pub(crate) fn finish(&self, of: Of, offset: u64, piece: &mut [u8]) {
         if let Some(mac) = self.mac()
             && let Some((rest, tag)) = piece.split_last_chunk_mut()
         {
             *tag = mac.of(of, offset, rest.get(CRC_LEN..).unwrap_or_default());
         }
+        self.put_crc(offset, piece);
+    }
+
+    /// Fills in the CRC of a piece that lacks nothing else, and returns it.
+    #[inline]
+    pub(crate) fn put_crc(&self, offset: u64, piece: &mut [u8]) -> u32 {
         let crc = self.of(offset, piece.get(CRC_LEN..).unwrap_or_default());
         patch(piece, 0, &crc.to_le_bytes());
         crc

@@ -1,12 +1,13 @@
 //! Assembles frames of events from their definitions and encoded records.
 
 use crate::chain::Hash;
-use crate::codec::{put_bytes32, put_u32, u32_at};
+use crate::codec::{patch, put_bytes32, put_u32, u32_at};
 use crate::format::checksum::Checksum;
 use crate::format::frame::{
     ALIGNMENT, DEFINITIONS_LENGTH_LEN, FLAG_DEFINITIONS, FLAG_ESTIMATED, FLAG_PURGE_STUBS,
     FLAG_TOMBSTONE, FrameHeader, FrameKind, HEADER_LEN, TOMBSTONE_LENGTH_LEN, TRAILER_LEN, mac_of,
 };
+use crate::format::mac::MAC_LEN;
 use crate::format::{purge_stubs, record};
 
 /// The parts of a frame of events. Its records lack link, distance, CRC and room for a MAC.
@@ -79,15 +80,31 @@ impl FrameParts<'_> {
         let mut crc = checksum.at(offset);
         crc.update(frame.get(start..).unwrap_or_default());
         let records_start = frame.len();
+        let mut tags = Vec::new();
         for (at, link) in links {
             let (own, end) = (frame.len(), at + u32_at(self.records, at + 4) as usize);
             frame.extend_from_slice(self.records.get(at..end).unwrap_or_default());
-            frame.resize(frame.len() + checksum.mac_len(), 0);
             let record_offset = offset + (own - start) as u64;
             let bytes = frame.get_mut(own..).unwrap_or_default();
-            let record_crc = record::finish(bytes, link, checksum, offset, record_offset);
-            crc.update(&record_crc.to_le_bytes());
+            record::place(bytes, link, offset, record_offset);
+            match checksum.mac() {
+                Some(mac) => tags.push(record::begin_mac(bytes, mac, record_offset)),
+                None => crc.update(&checksum.put_crc(record_offset, bytes).to_le_bytes()),
+            }
+            frame.resize(frame.len() + checksum.mac_len(), 0);
             each(record_offset as u32);
+        }
+        if let Some(mac) = checksum.mac() {
+            // The MACs are finished together, and the CRCs cover them.
+            mac.finish(&mut tags);
+            let mut own = records_start;
+            for tag in &tags {
+                let end = own + u32_at(frame, own + 4) as usize;
+                patch(frame, end, tag);
+                let piece = frame.get_mut(own..end + MAC_LEN).unwrap_or_default();
+                crc.update(&checksum.put_crc(offset + (own - start) as u64, piece).to_le_bytes());
+                own = end + MAC_LEN;
+            }
         }
         let records_end = frame.len();
         if !self.purge_stubs.is_empty() {

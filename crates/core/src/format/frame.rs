@@ -294,9 +294,15 @@ impl CheckedFrame {
         let covered = bytes.split_at_checked(bytes.len() - checksum.trailer_len());
         let Some((covered, trailer)) = covered else { return false };
         let covered = mac_input(covered, self.records_start..self.records_end);
+        let (mut left, mut checked) = (u64::from(self.header.records()), 0);
         let is_authentic = |(offset, _): (u64, &[u8])| {
-            let rest = bytes.get((offset - self.offset) as usize..).unwrap_or_default();
-            record::checked(rest, checksum, offset).is_some()
+            if checked == 0 {
+                let rest = bytes.get((offset - self.offset) as usize..).unwrap_or_default();
+                checked = record::count_checked(rest, checksum, offset, left);
+            }
+            let holds = checked > 0;
+            (left, checked) = (left - 1, checked.saturating_sub(1));
+            holds
         };
         mac.holds(Of::Frame, self.offset, &covered, trailer.get(..MAC_LEN).unwrap_or_default())
             && has_header_mac(bytes, mac, self.offset)

@@ -61,20 +61,33 @@ impl Mac {
     /// The MAC of a structure at an offset of the file.
     #[inline]
     pub(crate) fn of(&self, of: Of, offset: u64, bytes: &[u8]) -> Tag {
-        let place = u128::from(offset) | (of as u128) << 64;
-        self.tag(&[place.to_le_bytes().into()], bytes)
+        let mut tags = [self.begin(of, offset, bytes)];
+        self.finish(&mut tags);
+        let [tag] = tags;
+        tag
     }
 
-    /// Whether a structure has this MAC. The time does not depend on where the two differ.
+    /// The first half of [`Mac::of`]. Its result is no MAC yet, and must stay secret.
+    #[inline]
+    pub(crate) fn begin(&self, of: Of, offset: u64, bytes: &[u8]) -> Tag {
+        let place = u128::from(offset) | (of as u128) << 64;
+        self.hashed(&[place.to_le_bytes().into()], bytes)
+    }
+
+    /// The second half, for any number of MACs. Many take hardly longer than one.
+    #[inline]
+    pub(crate) fn finish(&self, begun: &mut [Tag]) {
+        self.cipher.encrypt_blocks(Block::cast_slice_from_core_mut(begun));
+    }
+
+    /// Whether a structure has this MAC.
     #[inline]
     pub(crate) fn holds(&self, of: Of, offset: u64, bytes: &[u8], tag: &[u8]) -> bool {
-        let own = u128::from_le_bytes(self.of(of, offset, bytes));
-        Tag::try_from(tag)
-            .is_ok_and(|tag| std::hint::black_box(own ^ u128::from_le_bytes(tag)) == 0)
+        is_same(self.of(of, offset, bytes), tag)
     }
 
-    /// The tag for the associated data `first`, then `rest`.
-    fn tag(&self, first: &[Block], rest: &[u8]) -> Tag {
+    /// What is encrypted to make the tag for the associated data `first`, then `rest`.
+    fn hashed(&self, first: &[Block], rest: &[u8]) -> Tag {
         let mut hash = self.hash.clone();
         let (blocks, partial) = Block::slice_as_chunks(rest);
         hash.update(first);
@@ -87,10 +100,15 @@ impl Mac {
         let bits = 8 * (size_of_val(first) + rest.len()) as u128;
         hash.update(&[bits.to_le_bytes().into()]);
         let sum = u128::from_le_bytes(hash.finalize().into()) ^ self.nonce;
-        let mut block = Block::from((sum & u128::MAX >> 1).to_le_bytes());
-        self.cipher.encrypt_block(&mut block);
-        block.into()
+        (sum & u128::MAX >> 1).to_le_bytes()
     }
+}
+
+/// Whether a stored MAC is the right one. The time does not depend on where they differ.
+#[inline]
+pub(crate) fn is_same(own: Tag, stored: &[u8]) -> bool {
+    let difference = |stored| u128::from_le_bytes(own) ^ u128::from_le_bytes(stored);
+    Tag::try_from(stored).is_ok_and(|stored| std::hint::black_box(difference(stored)) == 0)
 }
 
 impl fmt::Debug for Mac {
@@ -149,7 +167,9 @@ mod tests {
         for (key, nonce, tag) in vectors {
             let key = FileKey(key.map(u128::to_be_bytes).concat().try_into().unwrap());
             let mac = Mac::with_nonce(&key, (nonce << 32).swap_bytes());
-            assert_eq!(mac.tag(&[], &[]), tag.to_be_bytes());
+            let mut tags = [mac.hashed(&[], &[])];
+            mac.finish(&mut tags);
+            assert_eq!(tags, [tag.to_be_bytes()]);
         }
     }
 

@@ -4,7 +4,7 @@
 use crate::chain::{Hash, MetadataKind};
 use crate::codec::{Reader, patch, put_varint, u32_at};
 use crate::format::checksum::Checksum;
-use crate::format::mac::Of;
+use crate::format::mac::{self, MAC_LEN, Mac, Of, Tag};
 use crate::limits::CLOCK_MAX_BYTES;
 
 // The layout of a record's fixed part:
@@ -24,6 +24,8 @@ pub(crate) const LINK_AT: usize = crate::layouts::record::LINK;
 const DISTANCE_AT: usize = LINK_AT + 32;
 const FLAGS_AT: usize = DISTANCE_AT + 4;
 const FIXED_LEN: usize = FLAGS_AT + 1;
+/// Records whose MACs are computed together.
+const AT_ONCE: usize = 16;
 
 /// Bytes that remain of the link of a purged event, for checkpoints, where no event follows it.
 pub(crate) const LINK_REMAINS: usize = 8;
@@ -165,6 +167,37 @@ pub(crate) fn piece<'a>(bytes: &'a [u8], checksum: &Checksum) -> Option<&'a [u8]
 pub(crate) fn checked<'a>(bytes: &'a [u8], checksum: &Checksum, offset: u64) -> Option<&'a [u8]> {
     let piece = piece(bytes, checksum).filter(|piece| checksum.holds(Of::Record, offset, piece))?;
     piece.get(..piece.len() - checksum.mac_len())
+}
+
+/// Checks some of the records that follow each other from the start of `bytes` on, which stands at an offset.
+/// Returns how many are as they were written, at most `most`. It is 0 only if the first one is not.
+#[inline]
+pub(crate) fn count_checked(bytes: &[u8], checksum: &Checksum, offset: u64, most: u64) -> usize {
+    match checksum.mac() {
+        Some(mac) => count_authentic(bytes, mac, offset, most),
+        None => checked(bytes, checksum, offset).is_some().into(),
+    }
+}
+
+fn count_authentic(bytes: &[u8], mac: &Mac, offset: u64, most: u64) -> usize {
+    let (mut own, mut stored) = ([Tag::default(); AT_ONCE], [&[][..]; AT_ONCE]);
+    let (mut at, mut count) = (0, 0);
+    for (own, stored) in own.iter_mut().zip(&mut stored).take(most.min(AT_ONCE as u64) as usize) {
+        let Some(record) = bytes.get(at..).and_then(bounded) else { break };
+        let end = at + record.len();
+        *own = begin_mac(record, mac, offset + at as u64);
+        *stored = bytes.get(end..end + MAC_LEN).unwrap_or_default();
+        (at, count) = (end + MAC_LEN, count + 1);
+    }
+    let own = own.get_mut(..count).unwrap_or_default();
+    mac.finish(own);
+    own.iter().zip(stored).take_while(|(own, stored)| mac::is_same(**own, stored)).count()
+}
+
+/// Begins the MAC of a record that has its link and its distance.
+#[inline]
+pub(crate) fn begin_mac(record: &[u8], mac: &Mac, offset: u64) -> Tag {
+    mac.begin(Of::Record, offset, record.get(LENGTH_AT..).unwrap_or_default())
 }
 
 impl<'a> Record<'a> {
@@ -380,18 +413,11 @@ pub(crate) fn copy_place(record: &mut [u8], original: &[u8]) {
     }
 }
 
-/// Fills in link, distance, MAC and CRC of an encoded record that has its final offset, and room for its MAC
-/// after it. Returns the CRC.
-pub(crate) fn finish(
-    record: &mut [u8],
-    link: &Hash,
-    checksum: &Checksum,
-    frame_offset: u64,
-    offset: u64,
-) -> u32 {
+/// Fills in link and distance of an encoded record that has its final offset.
+#[inline]
+pub(crate) fn place(record: &mut [u8], link: &Hash, frame_offset: u64, offset: u64) {
     patch(record, LINK_AT, link);
     patch(record, DISTANCE_AT, &((offset - frame_offset) as u32).to_le_bytes());
-    checksum.finish(Of::Record, offset, record)
 }
 
 #[cfg(test)]
@@ -404,65 +430,66 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::seeded::cases(256))]
+            #![proptest_config(crate::seeded::cases(256))]
 
-        #[test]
-        fn a_record_reads_back_as_written(
-            clock in bytes(),
-            metadata in bytes(),
-            payload in bytes(),
-            tags in proptest::collection::vec(1..u32::MAX, 0..64),
-            references: [u32; 4],
-            version in 0..1_u64 << 53,
-            back in 0..1_u64 << 53,
-            id: [u8; 16],
-            flags: [bool; 3],
-        ) {
-            let kind = if metadata.is_empty() { MetadataKind::None } else { MetadataKind::Bytes };
-            let mut out = Vec::new();
-            NewRecord {
-                given_id: flags[0],
-                store_clock: flags[1],
-                entity: references[0],
-                fact: references[1],
-                scope: references[2],
-                content_type: references[3],
-                version,
-                back,
-                clock: &clock,
-                id: &id,
-                tags: &tags,
-                metadata_kind: kind,
-                metadata: &metadata,
-                payload: &payload,
+            #[test]
+            fn a_record_reads_back_as_written(
+                clock in bytes(),
+                metadata in bytes(),
+                payload in bytes(),
+                tags in proptest::collection::vec(1..u32::MAX, 0..64),
+                references: [u32; 4],
+                version in 0..1_u64 << 53,
+                back in 0..1_u64 << 53,
+                id: [u8; 16],
+                flags: [bool; 3],
+            ) {
+                let kind = if metadata.is_empty() { MetadataKind::None } else { MetadataKind::Bytes };
+                let mut out = Vec::new();
+                NewRecord {
+                    given_id: flags[0],
+                    store_clock: flags[1],
+                    entity: references[0],
+                    fact: references[1],
+                    scope: references[2],
+                    content_type: references[3],
+                    version,
+                    back,
+                    clock: &clock,
+                    id: &id,
+                    tags: &tags,
+                    metadata_kind: kind,
+                    metadata: &metadata,
+                    payload: &payload,
+                }
+                .encode(&mut out);
+                if flags[2] {
+                    mark_end(&mut out);
+                }
+                let checksum = Checksum::new([9; 8]);
+                place(&mut out, &[5; 32], 4096, 5000);
+    checksum.finish(Of::Record, 5000, &mut out);
+                prop_assert!(checked(&out, &checksum, 5000).is_some());
+                prop_assert!(checked(&out, &checksum, 5008).is_none());
+                prop_assert_eq!(bounded(&out).map(<[u8]>::len), Some(out.len()));
+                let record = Record::parse(&out).unwrap();
+                prop_assert_eq!(
+                    (record.given_id, record.store_clock, record.ends_append),
+                    (flags[0], flags[1], flags[2])
+                );
+                let read = [record.entity, record.fact, record.scope, record.content_type];
+                prop_assert_eq!(read, references);
+                prop_assert_eq!((record.version, record.back), (version, back));
+                prop_assert_eq!((record.link, record.distance), (&[5; 32], 904));
+                prop_assert_eq!((record.clock, record.id), (&clock[..], &id));
+                prop_assert_eq!(record.tags().collect::<Vec<_>>(), tags);
+                prop_assert_eq!((record.metadata, record.payload), (&metadata[..], &payload[..]));
             }
-            .encode(&mut out);
-            if flags[2] {
-                mark_end(&mut out);
-            }
-            let checksum = Checksum::new([9; 8]);
-            finish(&mut out, &[5; 32], &checksum, 4096, 5000);
-            prop_assert!(checked(&out, &checksum, 5000).is_some());
-            prop_assert!(checked(&out, &checksum, 5008).is_none());
-            prop_assert_eq!(bounded(&out).map(<[u8]>::len), Some(out.len()));
-            let record = Record::parse(&out).unwrap();
-            prop_assert_eq!(
-                (record.given_id, record.store_clock, record.ends_append),
-                (flags[0], flags[1], flags[2])
-            );
-            let read = [record.entity, record.fact, record.scope, record.content_type];
-            prop_assert_eq!(read, references);
-            prop_assert_eq!((record.version, record.back), (version, back));
-            prop_assert_eq!((record.link, record.distance), (&[5; 32], 904));
-            prop_assert_eq!((record.clock, record.id), (&clock[..], &id));
-            prop_assert_eq!(record.tags().collect::<Vec<_>>(), tags);
-            prop_assert_eq!((record.metadata, record.payload), (&metadata[..], &payload[..]));
-        }
 
-        #[test]
-        fn random_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
-            let _ = bounded(&bytes);
-            let _ = Record::parse(&bytes);
+            #[test]
+            fn random_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+                let _ = bounded(&bytes);
+                let _ = Record::parse(&bytes);
+            }
         }
-    }
 }

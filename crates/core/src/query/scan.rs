@@ -119,9 +119,13 @@ impl Scan {
             return 0;
         };
         let mut rest = &*bytes;
-        let mut packed = 0;
+        let (mut packed, mut checked) = (0, 0);
         while packed < most && builder.length() < limit {
-            let whole = record::checked(rest, &segment.checksum, *offset)
+            if checked == 0 {
+                checked = record::count_checked(rest, &segment.checksum, *offset, most - packed);
+            }
+            let whole = record::bounded(rest)
+                .filter(|_| checked > 0)
                 .and_then(|bytes| Record::parse(bytes).map(|record| (bytes, record)));
             let Some((bytes, record)) =
                 whole.filter(|(_, record)| u64::from(record.distance) == *offset - *start)
@@ -135,7 +139,7 @@ impl Scan {
             {
                 break;
             }
-            packed += 1;
+            (packed, checked) = (packed + 1, checked - 1);
             *position += 1;
             let length = bytes.len() + segment.checksum.mac_len();
             *offset += length as u64;

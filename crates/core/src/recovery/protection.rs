@@ -2,6 +2,7 @@
 //! that nothing is missing between the segments. The manifest is not authenticated, and proves nothing.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use crate::error::{AtPath, Error, KeyFault, Result};
 use crate::format::manifest::{self, Manifest, PROTECTED};
@@ -113,5 +114,10 @@ pub(super) fn check_continuity(shared: &Shared) {
         number = header.number.saturating_add(1);
         log_index =
             totals.map(|totals| header.base_log_index.wrapping_add(totals.frames).wrapping_add(1));
+    }
+    // Appends to such a segment would get no MACs.
+    let is_legacy = |last: &&Arc<Segment>| last.position_limit < Legacy::EVERYTHING.from;
+    if let Some(last) = layout.segments.last().filter(is_legacy) {
+        shared.report(&[last.damage(0, 0, "the log ends with a segment that has no MACs")]);
     }
 }

@@ -40,7 +40,7 @@ pub(super) fn from_segments(fs: &dyn Fs, directory: &Path) -> Result<Option<Mani
     let mut found: BTreeMap<u64, (u64, Option<SegmentHeader>)> = BTreeMap::new();
     for name in fs.list(&folder).at(&folder)? {
         let Some((number, generation)) =
-            parse_file_name(&name).filter(|(number, _)| *number <= SEGMENTS_MAX)
+            parse_file_name(&name).filter(|(number, _)| (1..=SEGMENTS_MAX).contains(number))
         else {
             continue;
         };

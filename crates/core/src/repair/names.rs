@@ -50,7 +50,8 @@ impl SegmentNames {
         let mut wrong = empty;
         for (path, header) in headers {
             let own = folder.join(file_name(header.number, header.generation));
-            let is_known = header.store_id == store_id && header.number <= SEGMENTS_MAX;
+            let is_known =
+                header.store_id == store_id && (1..=SEGMENTS_MAX).contains(&header.number);
             if !is_known || own != path {
                 wrong.push(path.clone());
             }

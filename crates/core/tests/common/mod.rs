@@ -10,9 +10,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use tetralog_core::{
-    AppendOptions, Batch, BatchEvent, Coordinate, Durability, Expected, Filter, ListedName,
-    NewEvent, ReadSpec, Receipt, RepairOptions, RepairReport, Result, Store, StoreOptions, Subject,
-    SubmissionBuilder, unpack_names,
+    AppendOptions, Batch, BatchEvent, Coordinate, Durability, Expected, Filter, Integrity, KeyRing,
+    ListedName, NewEvent, ReadSpec, Receipt, RepairOptions, RepairReport, Result, Store,
+    StoreOptions, Subject, SubmissionBuilder, unpack_names,
 };
 
 pub(crate) const REPAIR: RepairOptions =
@@ -34,6 +34,16 @@ pub(crate) fn kept(events: &[BatchEvent], report: &RepairReport) -> Vec<BatchEve
 /// Options with small segments, so that little data fills them.
 pub(crate) fn small() -> StoreOptions {
     StoreOptions { segment_max_bytes: 1 << 20, ..StoreOptions::default() }
+}
+
+/// A ring whose keys each repeat one byte.
+pub(crate) fn ring(keys: &[u8]) -> KeyRing {
+    KeyRing::new(&keys.iter().map(|key| [*key; 32]).collect::<Vec<_>>()).unwrap()
+}
+
+/// Like [`small`], for a store that is protected by a [`ring`].
+pub(crate) fn keyed(keys: &[u8]) -> StoreOptions {
+    StoreOptions { integrity: Some(Integrity::new(ring(keys), false)), ..small() }
 }
 
 pub(crate) fn relaxed() -> StoreOptions {

@@ -11,6 +11,8 @@ use tetralog_core::{
     format_uuid, link,
 };
 
+use crate::common::{keyed, verify};
+
 /// Longer payloads stand in events.json by their hash only.
 const PAYLOAD_SHOWN_BYTES: usize = 256;
 
@@ -41,7 +43,8 @@ fn from_hex(text: &str) -> Vec<u8> {
 
 /// Writes the files of a fixture into a directory.
 fn rebuild(name: &str, target: &Path) {
-    for folder in ["", "segments", "runs"] {
+    for folder in ["", "segments", "runs", "state", "state/0000000002", "state/0000000002/segments"]
+    {
         let Ok(files) = fs::read_dir(fixture(name).join(folder)) else { continue };
         fs::create_dir_all(target.join(folder)).unwrap();
         for entry in files {
@@ -259,6 +262,21 @@ fn a_derived_id_is_found_whichever_version_wrote_the_indexes() {
         let options = AppendOptions::default();
         assert!(store.append(&[event("d", 1)], &options).unwrap().duplicate);
         assert_eq!(store.appended(&id(9)).unwrap(), None);
+        store.close().unwrap();
+    }
+}
+
+#[test]
+fn a_protected_store_is_read_as_it_was_written() {
+    let directory = tempfile::tempdir().unwrap();
+    rebuild("protected-1", directory.path());
+    for read_only in [true, false] {
+        let store =
+            Store::open(directory.path(), StoreOptions { read_only, ..keyed(&[2, 1]) }).unwrap();
+        assert_eq!(to_json(&read_all(&store)), expected_events("protected-1"));
+        let report = verify(&store);
+        assert_eq!((report.ok, report.authenticated), (true, 15));
+        assert_eq!(store.state().get(StateKind::Meta, "limit").unwrap().unwrap(), b"30");
         store.close().unwrap();
     }
 }

@@ -12,7 +12,7 @@ use tetralog_core::{
     StateKind, StateValue, Store, StoreOptions, Subject, Unobserved,
 };
 
-use crate::common::{self, all, copy_dir, event, packed, small, verify};
+use crate::common::{self, all, copy_dir, event, keyed, packed, small, verify};
 
 const ALL: Lanes = Lanes { appends: usize::MAX, commands: usize::MAX };
 const SECOND_NS: u64 = 1_000_000_000;
@@ -39,16 +39,24 @@ fn options() -> StoreOptions {
 
 impl Member {
     fn new() -> Self {
-        let own = Self::open(tempfile::tempdir().unwrap());
+        Self::with(options())
+    }
+
+    fn with(options: StoreOptions) -> Self {
+        let own = Self::open_with(tempfile::tempdir().unwrap(), options);
         own.store.node().unwrap().begin(Extent::default(), b"begun", true).unwrap();
         own
     }
 
     fn open(directory: tempfile::TempDir) -> Self {
+        Self::open_with(directory, options())
+    }
+
+    fn open_with(directory: tempfile::TempDir, options: StoreOptions) -> Self {
         let host = Arc::new(ManualHost::default());
         host.set(1000 * SECOND_NS);
         let (fs, path) = (Arc::new(DiskFs), directory.path().to_owned());
-        let store = Store::open_with(fs, Arc::clone(&host) as _, path, options()).unwrap();
+        let store = Store::open_with(fs, Arc::clone(&host) as _, path, options).unwrap();
         Self { store, host, outcomes: Arc::default(), directory }
     }
 
@@ -369,4 +377,25 @@ fn a_node_is_not_written_without_its_journal_until_it_leaves() {
     let store = Store::open(directory.path(), small()).unwrap();
     assert!(store.state().list(StateKind::Node, "", None).unwrap().values.is_empty());
     common::append(&store, &[event("a", "f", b"")]).unwrap();
+}
+
+#[test]
+fn protected_nodes_have_the_same_events_under_different_keys() {
+    let protected = |keys| StoreOptions { integrity: keyed(keys).integrity, ..options() };
+    let (one, other) = (Member::with(protected(&[1, 2])), Member::with(protected(&[2, 1])));
+    one.add("a", b"1");
+    one.put(&[&other]);
+    other.store.node().unwrap().apply(&[], false, b"later", true).unwrap();
+    other.store.close().unwrap();
+    // The new key begins a segment, at a time that the next change must not be before.
+    let other = Member::open_with(other.directory, protected(&[1, 2]));
+    other.store.node().unwrap().resume().unwrap().unwrap();
+    one.add("a", b"2");
+    one.put(&[&other]);
+    one.submit_command(&[&other], |store| delete(store, "a"));
+    other.add("b", b"3");
+    other.put(&[&one]);
+    assert_equal(&one, &other);
+    assert_eq!(one.store.links(0..3).unwrap(), other.store.links(0..3).unwrap());
+    assert_eq!(verify(&other.store).authenticated, 3);
 }

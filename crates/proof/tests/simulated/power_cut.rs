@@ -95,3 +95,28 @@ fn readers_see_the_same_after_a_power_cut_during_a_compaction_and_the_next_one_c
 fn a_power_cut_leaves_the_backup_before_or_the_new_one() {
     holds("backups");
 }
+
+#[test]
+fn synced_appends_to_a_protected_store_survive_every_power_cut() {
+    holds("protected, small appends");
+}
+
+#[test]
+fn a_protected_store_survives_power_cuts_while_segments_are_sealed_and_begun() {
+    holds("protected, rotation");
+}
+
+#[test]
+fn values_of_a_protected_store_survive_power_cuts() {
+    holds("protected, values");
+}
+
+#[test]
+fn a_protected_store_survives_power_cuts_during_a_compaction() {
+    holds("protected, compactions");
+}
+
+#[test]
+fn protecting_and_changing_the_key_go_on_after_every_power_cut() {
+    holds("protecting and a new key");
+}

@@ -128,18 +128,12 @@ impl Plan {
         for (number, generation) in manifest.segments.iter().filter(|(number, _)| *number <= last) {
             let Some(last_damage) = last_damage.get(number).copied() else { continue };
             let path = self.segments().join(file_name(*number, *generation));
-            let source = match self.open_segment(*number)? {
-                Some(segment) => Source::new(
-                    segment.header.clone(),
-                    segment.checksum.clone(),
-                    read_used(&segment)?,
-                ),
-                None => {
-                    let header =
-                        self.lost_header(manifest, (*number, *generation), surveys.last())?;
-                    let checksum = header.checksum(self.integrity.as_ref());
-                    Source::new(header, checksum, Vec::new())
-                }
+            let source = if let Some(segment) = self.open_segment(*number)? {
+                Source::new(segment.header.clone(), segment.checksum.clone(), read_used(&segment)?)
+            } else {
+                let header = self.lost_header(manifest, (*number, *generation), surveys.last())?;
+                let checksum = header.checksum(self.integrity.as_ref());
+                Source::new(header, checksum, Vec::new())
             };
             let indexes = self.indexes_of(&source.header, path);
             let next = self.next_header(*number)?.map(|next| (next.base_position, next.created_us));

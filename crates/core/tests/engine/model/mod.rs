@@ -13,15 +13,53 @@ use proptest::prelude::*;
 use reference::{Hides, Model, Removed, Undoing};
 use tetralog_core::{
     AppendOptions, Batch, BatchEvent, Compaction, Condition, Coordinate, Deleted, Error, Expected,
-    MetadataKind, NewEvent, Put, ReadSpec, Removal, Result, Retention, Store, StoreOptions,
-    Subject, SubmissionBuilder, Unobserved,
+    Integrity, MetadataKind, NewEvent, Put, ReadSpec, Removal, Result, Retention, Store,
+    StoreOptions, Subject, SubmissionBuilder, Unobserved, protect,
 };
 
 use crate::common::{self, append, copy_dir, delete_derived, read, verify};
 
-fn options() -> StoreOptions {
-    StoreOptions { durability: tetralog_core::Durability::None, ..common::small() }
+/// When a store gets keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Protected {
+    Never,
+    FromTheStart,
+    /// When it is opened again.
+    Later,
 }
+
+/// The keys of a store. Each opening for writing has a new first one.
+#[derive(Debug, Default)]
+struct Keys {
+    ring: Vec<u8>,
+    legacy: bool,
+}
+
+impl Keys {
+    fn options(&self) -> StoreOptions {
+        let integrity =
+            (!self.ring.is_empty()).then(|| Integrity::new(common::ring(&self.ring), self.legacy));
+        StoreOptions { durability: tetralog_core::Durability::None, integrity, ..common::small() }
+    }
+
+    fn for_reading(&self) -> StoreOptions {
+        // A reader outlives the writer's key.
+        let all: Vec<u8> = (1..=KEYS).collect();
+        let ring = if self.ring.is_empty() { Vec::new() } else { all };
+        StoreOptions { read_only: true, ..Self { ring, legacy: self.legacy }.options() }
+    }
+
+    fn rotate(&mut self) {
+        if let Some(first) = self.ring.first() {
+            let next = first % KEYS + 1;
+            self.ring.retain(|key| *key != next);
+            self.ring.insert(0, next);
+        }
+    }
+}
+
+/// Keys that take turns.
+const KEYS: u8 = 3;
 
 /// The bytes of payload and metadata, and the tags.
 type Parts<'a> = (Vec<u8>, Vec<u8>, Vec<&'a str>);
@@ -59,12 +97,20 @@ fn metadata_kind(metadata: &Content) -> MetadataKind {
     if *metadata == Content::None { MetadataKind::None } else { MetadataKind::Json }
 }
 
-fn run(ops: &[Op], on_disk: bool) {
+fn run(ops: &[Op], on_disk: bool, protected: Protected) {
+    let mut keys = Keys::default();
+    keys.ring.extend((protected == Protected::FromTheStart).then_some(1));
     let root = tempfile::tempdir().unwrap();
     let mut directory = root.path().join("store");
-    let open = |directory: &Path| Arc::new(Store::open(directory, options()).unwrap());
-    let mut store =
-        if on_disk { open(&directory) } else { Arc::new(Store::memory(common::small()).unwrap()) };
+    let open = |directory: &Path, keys: &mut Keys| {
+        keys.rotate();
+        Arc::new(Store::open(directory, keys.options()).unwrap())
+    };
+    let mut store = if on_disk {
+        open(&directory, &mut keys)
+    } else {
+        Arc::new(Store::memory(common::small()).unwrap())
+    };
     let mut model = Model::default();
     let mut follower = None;
     for (nth, op) in ops.iter().enumerate() {
@@ -82,19 +128,10 @@ fn run(ops: &[Op], on_disk: bool) {
                 }
             }
             Op::Read(ask, window) => check_read(&store, &model, ask, window),
-            Op::Stream(n, window) => {
-                let name = entity(*n);
-                let mut spec = ReadSpec::new(Subject::Stream(name.clone()));
-                window.apply(&mut spec);
-                let own = model.visible().filter(|e| e.entity == name).collect();
-                let wanted = Model::cut(own, window, true, &model.events);
-                let got = read(&store, spec.clone()).unwrap();
-                let versions = |list: Vec<u64>| list;
-                assert_eq!(
-                    versions(got.iter().map(|e| e.version).collect()),
-                    versions(wanted.iter().map(|e| e.version).collect())
-                );
-                assert_eq!(store.read(spec).unwrap().count().unwrap(), wanted.len() as u64);
+            Op::Stream(n, window) => check_stream(&store, &model, &entity(*n), window),
+            Op::Compact(Compaction::All) if !keys.ring.is_empty() => {
+                do_removal(&store, &mut model, &Op::Compact(Compaction::Rekey));
+                keys.ring.truncate(1);
             }
             Op::Delete { .. }
             | Op::Redact { .. }
@@ -102,9 +139,8 @@ fn run(ops: &[Op], on_disk: bool) {
             | Op::Expire { .. }
             | Op::Compact(_) => do_removal(&store, &mut model, op),
             Op::Follow if on_disk => {
-                let reader = follower.get_or_insert_with(|| {
-                    Store::open(&directory, StoreOptions { read_only: true, ..options() }).unwrap()
-                });
+                let reader = follower
+                    .get_or_insert_with(|| Store::open(&directory, keys.for_reading()).unwrap());
                 check_all(reader, &model);
             }
             Op::Reopen { delete } if on_disk => {
@@ -113,7 +149,12 @@ fn run(ops: &[Op], on_disk: bool) {
                     follower = None;
                     delete_derived(&directory);
                 }
-                store = open(&directory);
+                if protected == Protected::Later && keys.ring.is_empty() {
+                    (keys, follower) = (Keys { ring: vec![1], legacy: *delete }, None);
+                    protect(&directory, common::ring(&keys.ring), !keys.legacy, &Unobserved)
+                        .unwrap();
+                }
+                store = open(&directory, &mut keys);
                 assert!(store.damage().is_empty());
                 check_all(&store, &model);
             }
@@ -123,22 +164,21 @@ fn run(ops: &[Op], on_disk: bool) {
                 store.close().unwrap();
                 follower = None;
                 directory = copy;
-                store = open(&directory);
+                store = open(&directory, &mut keys);
                 assert!(store.damage().is_empty(), "{:?}", store.damage());
             }
             Op::BackUp { restore } => {
-                let backup = do_back_up(&store, &model, root.path());
+                let backup = do_back_up(&store, &model, root.path(), &keys);
                 if *restore && on_disk {
                     store.close().unwrap();
                     follower = None;
                     directory = root.path().join(format!("restored{nth}"));
                     copy_dir(&backup, &directory);
-                    store = open(&directory);
+                    store = open(&directory, &mut keys);
                 }
             }
             Op::ReadOnly if on_disk => {
-                let reader =
-                    Store::open(&directory, StoreOptions { read_only: true, ..options() }).unwrap();
+                let reader = Store::open(&directory, keys.for_reading()).unwrap();
                 assert!(reader.damage().is_empty(), "{:?}", reader.damage());
                 check_all(&reader, &model);
             }
@@ -146,8 +186,25 @@ fn run(ops: &[Op], on_disk: bool) {
         }
     }
     check_all(&store, &model);
+    if protected == Protected::FromTheStart {
+        assert_eq!(store.links(0..model.links.len() as u64).unwrap(), model.links);
+        assert_eq!(verify(&store).authenticated, model.links.len() as u64);
+    }
     check_bytes(&store, &model);
     store.close().unwrap();
+}
+
+fn check_stream(store: &Store, model: &Model, name: &str, window: &Window) {
+    let mut spec = ReadSpec::new(Subject::Stream(name.to_owned()));
+    window.apply(&mut spec);
+    let own = model.visible().filter(|e| e.entity == name).collect();
+    let wanted = Model::cut(own, window, true, &model.events);
+    let got = read(store, spec.clone()).unwrap();
+    assert_eq!(
+        got.iter().map(|e| e.version).collect::<Vec<_>>(),
+        wanted.iter().map(|e| e.version).collect::<Vec<_>>()
+    );
+    assert_eq!(store.read(spec).unwrap().count().unwrap(), wanted.len() as u64);
 }
 
 fn check_bytes(store: &Store, model: &Model) {
@@ -264,10 +321,10 @@ fn check_event(got: &BatchEvent, wanted: &Known) {
     }
 }
 
-fn do_back_up(store: &Store, model: &Model, root: &Path) -> PathBuf {
+fn do_back_up(store: &Store, model: &Model, root: &Path, keys: &Keys) -> PathBuf {
     let backup = root.join("backup");
     store.backup(&backup, &Unobserved).unwrap();
-    let reader = StoreOptions { read_only: true, ..options() };
+    let reader = keys.for_reading();
     check_all(&Store::open(&backup, reader).unwrap(), model);
     backup
 }
@@ -528,11 +585,29 @@ proptest! {
 
     #[test]
     fn a_store_on_disk_answers_like_the_model(ops in proptest::collection::vec(op(), 1..60)) {
-        run(&ops, true);
+        run(&ops, true, Protected::Never);
     }
 
     #[test]
     fn a_store_in_memory_answers_like_the_model(ops in proptest::collection::vec(op(), 1..60)) {
-        run(&ops, false);
+        run(&ops, false, Protected::Never);
+    }
+}
+
+proptest! {
+    #![proptest_config(common::seeded::cases(8))]
+
+    #[test]
+    fn a_protected_store_answers_like_the_model(ops in proptest::collection::vec(op(), 1..60)) {
+        run(&ops, true, Protected::FromTheStart);
+    }
+
+    #[test]
+    fn a_store_that_is_protected_later_answers_like_the_model(
+        before in proptest::collection::vec(op(), 0..20),
+        delete: bool,
+        after in proptest::collection::vec(op(), 1..40),
+    ) {
+        run(&[before, vec![Op::Reopen { delete }], after].concat(), true, Protected::Later);
     }
 }
