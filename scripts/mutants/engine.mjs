@@ -70,7 +70,7 @@ export const engineMutants = [
     edits: [
       [
         'format/frame.rs',
-        'if !record::matches_crc(record, checksum, offset + at as u64) {',
+        'if !checksum.matches_crc(offset + at as u64, record) {',
         'if record.is_empty() {',
       ],
       ['format/frame.rs', 'if crc.finalize() != u32_at(bytes, end) {', 'if end == 0 {'],
@@ -85,8 +85,8 @@ export const engineMutants = [
     edits: [
       [
         'query/scan.rs',
-        '.filter(|bytes| record::matches_crc(bytes, &segment.checksum, *offset))',
-        '.filter(|bytes| !bytes.is_empty())',
+        'record::count_checked(rest, &segment.checksum, *offset, most - packed)',
+        '1',
       ],
     ],
   },
@@ -402,6 +402,54 @@ export const engineMutants = [
         'deletion/expiry.rs',
         '*position < self.end_contained(entity)?',
         '*position <= self.end_contained(entity)?',
+      ],
+    ],
+  },
+  {
+    name: 'a forged last frame is cut as torn',
+    ...core('protected::attacks', 'a_forged_last_frame_is_no_torn_tail'),
+    edits: [
+      [
+        'recovery/active.rs',
+        'if scanned.stop == Some(TAMPERED) {',
+        'if scanned.stop == Some(TAMPERED) && limit == 0 {',
+      ],
+    ],
+  },
+  {
+    name: 'an index is built around a forged event',
+    ...core(
+      'protected::attacks',
+      'latest_does_not_fall_back_when_the_index_of_a_forged_event_is_built_again',
+    ),
+    edits: [
+      ['maintenance/rebuild.rs', 'if shared.fails_closed() && !damage.is_empty() {', 'if false {'],
+    ],
+  },
+  {
+    name: 'a protected log may lack a segment',
+    ...core('protected::attacks', 'a_segment_with_nothing_but_a_deletion_cannot_be_dropped'),
+    edits: [
+      [
+        'recovery/mod.rs',
+        'if shared.integrity().is_some() && !shared.is_damaged() {',
+        'if false {',
+      ],
+    ],
+  },
+  {
+    name: 'what was derived from legacy segments counts later',
+    ...core('protected::protecting', 'what_was_derived_from_legacy_segments_does_not_count_later'),
+    edits: [['integrity.rs', 'const FROM_LEGACY: u8 = 2;', 'const FROM_LEGACY: u8 = 0;']],
+  },
+  {
+    name: 'the MACs of index blocks are not checked',
+    ...core('protected::attacks', 'a_forged_index_is_built_again'),
+    edits: [
+      [
+        'index/blocks.rs',
+        'let holds = if let Some((mac, start)) = &self.mac {',
+        'let holds = if let (Some((mac, start)), false) = (&self.mac, true) {',
       ],
     ],
   },

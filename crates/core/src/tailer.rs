@@ -272,7 +272,7 @@ impl TailerState {
             let tombstones = TombstoneSet::catch_up(&layout, FrameAddress::default(), &mut damage);
             let tombstones = tombstones.and_then(|found| {
                 let mut tombstones = found.unwrap_or_default();
-                hide_removed(&layout, &mut tombstones, true)?;
+                damage.extend(hide_removed(&layout, &mut tombstones, true)?);
                 Ok(Some(tombstones).filter(|tombstones| !tombstones.is_empty()))
             });
             let failed = tombstones.is_err() || !damage.is_empty();

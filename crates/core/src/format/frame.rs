@@ -380,14 +380,13 @@ fn check_body(
         return Err("the frame does not match its CRC");
     }
     let purge_stubs = if header.has_purge_stubs() && header.kind == FrameKind::EVENTS {
-        let whole = purge_stubs::checked(rest, &checksum.without_key(), offset + at as u64).filter(
-            |block| {
-                let parsed = PurgeStubs::parse(block, header.count);
-                parsed.is_some_and(|purge_stubs| {
-                    (purge_stubs.count(), purge_stubs.distance) == (header.purged, at as u32)
-                })
-            },
-        );
+        let block = purge_stubs::checked(rest, &checksum.without_key(), offset + at as u64);
+        let whole = block.filter(|block| {
+            let parsed = PurgeStubs::parse(block, header.count);
+            parsed.is_some_and(|purge_stubs| {
+                (purge_stubs.count(), purge_stubs.distance) == (header.purged, at as u32)
+            })
+        });
         whole.ok_or("the purge stubs do not fit their frame")?.len() + checksum.mac_len()
     } else {
         0

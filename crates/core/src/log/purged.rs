@@ -9,7 +9,7 @@ use super::layout::Layout;
 use super::tombstones::TombstoneSet;
 use super::view::View;
 use crate::chain::Hash;
-use crate::error::{Error, Result};
+use crate::error::{Damage, Error, Result};
 use crate::format::frame::FrameHeader;
 use crate::format::purge_stubs::{PurgeStub, PurgeStubs};
 use crate::format::record::{LOST_LINK, Record};
@@ -58,27 +58,37 @@ pub(crate) fn link_of(part: &Part, local: u32) -> Result<Hash> {
 /// Hides the stubs of lost events, and the events that compactions have removed if the frames that hid them are
 /// lost. Only damage takes such frames, so the indexes of a whole log are read only if `is_suspect`, or if their
 /// counts show it.
+///
+/// Returns the damage of protected segments that it meets, which could make lost events pass for deleted ones.
 pub(crate) fn hide_removed(
     layout: &Layout,
     tombstones: &mut TombstoneSet,
     is_suspect: bool,
-) -> Result<()> {
+) -> Result<Vec<Damage>> {
+    let mut of_protected = Vec::new();
     for part in &layout.parts {
         let positions = part.base()..part.base() + u64::from(part.count());
         let removed = u64::from(part.removed_count().all);
         let is_suspect = is_suspect || part.segment().header.is_salvaged;
         if removed > 0 && (is_suspect || tombstones.hidden.count(positions) < removed) {
-            match hide_removed_in(part, tombstones) {
+            let mut damage = Vec::new();
+            match hide_removed_in(part, tombstones, &mut damage) {
                 // Reads of the part report the damage.
                 Err(Error::Corrupt { .. }) => {}
                 hidden => hidden?,
             }
+            of_protected
+                .extend(damage.into_iter().filter(|_| part.segment().checksum.mac().is_some()));
         }
     }
-    Ok(())
+    Ok(of_protected)
 }
 
-fn hide_removed_in(part: &Part, tombstones: &mut TombstoneSet) -> Result<()> {
+fn hide_removed_in(
+    part: &Part,
+    tombstones: &mut TombstoneSet,
+    damage: &mut Vec<Damage>,
+) -> Result<()> {
     let range = part.base()..part.base() + u64::from(part.count());
     let positions = |locals: &RoaringBitmap| {
         Positions::from_sorted(locals.iter().map(|local| range.start + u64::from(local)))
@@ -87,7 +97,7 @@ fn hide_removed_in(part: &Part, tombstones: &mut TombstoneSet) -> Result<()> {
     let places = part.places()?;
     tombstones.emptied.add(&positions(&(&unexplained & &places)));
     if part.segment().header.is_salvaged {
-        let stubs = stubs_in(part)?;
+        let stubs = stubs_in(part, damage)?;
         if let Some(last) = (&stubs - &places).max() {
             let end = range.start + u64::from(last);
             tombstones.emptied.add(&perhaps_emptied(&tombstones.hidden, end));
@@ -100,10 +110,13 @@ fn hide_removed_in(part: &Part, tombstones: &mut TombstoneSet) -> Result<()> {
 }
 
 /// The events of a part that a repair has replaced by stubs, as far as these can be read.
-fn stubs_in(part: &Part) -> Result<RoaringBitmap> {
+fn stubs_in(part: &Part, damage: &mut Vec<Damage>) -> Result<RoaringBitmap> {
     let mut stubs = RoaringBitmap::new();
-    let unless_damaged = |read: Result<()>| match read {
-        Err(Error::Corrupt { .. }) => Ok(()),
+    let mut unless_damaged = |read: Result<()>| match read {
+        Err(Error::Corrupt { damage: found }) => {
+            damage.extend(found);
+            Ok(())
+        }
         read => read,
     };
     for local in part.places()? {

@@ -31,12 +31,23 @@ pub(crate) fn rebuild(
     if !shared.layout().parts.iter().any(own) {
         return Ok(());
     }
+    let extent = file.extent();
+    if shared.fails_closed() {
+        // Each read would scan the stretch again, only to find the same.
+        let mut damage = shared.damage();
+        damage.retain(|one| {
+            one.segment == file.segment().header.number
+                && (extent.start..extent.end).contains(&one.offset)
+        });
+        if !damage.is_empty() {
+            return Err(Error::Corrupt { damage });
+        }
+    }
     if shared.may_write() {
         let _ = shared.fs.remove(path);
     }
     let shown = shared.rebuild.show(observer);
     let watch = WorkCounter::new(&shown);
-    let extent = file.extent();
     watch.add_total(extent.end - extent.start);
     let mut parts = Vec::new();
     let scan = FrameScan {

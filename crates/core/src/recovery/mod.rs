@@ -171,7 +171,8 @@ fn load_tombstones(shared: &Shared) -> Result<()> {
             let layout = shared.layout();
             let found = TombstoneSet::catch_up(&layout, FrameAddress::default(), &mut damage)?;
             let mut tombstones = found.unwrap_or_default();
-            hide_removed(&layout, &mut tombstones, shared.is_damaged() || !damage.is_empty())?;
+            let is_suspect = shared.is_damaged() || !damage.is_empty();
+            damage.extend(hide_removed(&layout, &mut tombstones, is_suspect)?);
             Ok(Some(tombstones).filter(|tombstones| !tombstones.is_empty()))
         });
         match found {

@@ -238,3 +238,17 @@ fn a_forged_record_ends_a_scan_wherever_it_stands_in_a_long_frame() {
         assert_eq!(count, usize::from(sum));
     }
 }
+
+#[test]
+fn a_lost_event_cannot_be_made_to_pass_for_a_deleted_one() {
+    let mut files = protected_example();
+    let active = segments(&files).pop().unwrap();
+    let at = find(&files[&active], r#""sum":7"#);
+    files.get_mut(&active).unwrap()[at..at + 12].fill(0);
+    let (store, fs) =
+        open(&repaired_with(&files, repairing(keyed(&[1]))).unwrap().1, keyed(&[1])).unwrap();
+    let files = closed(&store, &fs);
+    let forged = forged(&files, &active, find(&files[&active], "TETRLOST"), Mends::Pieces);
+    assert!(is_tampered(open(&forged, keyed(&[1]))));
+    repaired_with(&forged, repairing(keyed(&[1]))).unwrap();
+}
