@@ -8,14 +8,18 @@ mod places;
 mod rewrite;
 mod segments;
 
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::integrity::KeyId;
 use crate::log::TombstoneSet;
-use crate::maintenance::remove_replaced;
-use crate::progress::WorkCounter;
+use crate::maintenance::{rebuild, remove_replaced};
+use crate::progress::{Unobserved, WorkCounter};
 use crate::raw::RawStore;
 use crate::recovery::remove_aside;
+use crate::segment::SegmentHeader;
 use crate::state::StateLog;
+
+/// Most passes over the log that give segments other MACs.
+const PASSES_MAX: usize = 3;
 
 /// The extent of a compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,10 +55,53 @@ pub(crate) enum Renewed {
     Legacy,
 }
 
+impl Renewed {
+    fn includes(self, header: &SegmentHeader) -> bool {
+        match self {
+            Self::None => false,
+            Self::OtherThan(first) => header.protected.is_some_and(|own| own.key_id != first),
+            Self::Legacy => header.protected.is_none(),
+        }
+    }
+}
+
+/// Compacts the log. A pass leaves out a segment whose index turns out to be damaged, but none may keep its old MACs.
+fn compact_log(
+    store: &RawStore,
+    task: Task<'_>,
+    dry_run: bool,
+    watch: &WorkCounter<'_>,
+) -> Result<Compacted> {
+    let mut sum = Compacted::default();
+    let (shared, mut passes) = (store.shared(), 0);
+    while passes < PASSES_MAX {
+        let pass = match segments::compact(store, task, dry_run, watch) {
+            Err(Error::StaleIndex { path }) if shared.view().index_file(&path).is_some() => {
+                rebuild(shared, &shared.view(), &path, &Unobserved)?;
+                continue;
+            }
+            pass => pass?,
+        };
+        passes += 1;
+        sum.events += pass.events;
+        sum.bytes += pass.bytes;
+        sum.segments += pass.segments;
+        let layout = shared.layout();
+        if dry_run || !layout.segments.iter().any(|segment| task.renewed.includes(&segment.header))
+        {
+            return Ok(sum);
+        }
+    }
+    Err(Error::format(
+        store.directory(),
+        "a segment cannot be indexed, and has not got its new MACs: verify the store, and try again",
+    ))
+}
+
 /// Writes the legacy segments again with MACs, the newest first.
 pub(crate) fn protect_history(store: &RawStore, watch: &WorkCounter<'_>) -> Result<()> {
     let task = Task { what: Compaction::All, finals: None, renewed: Renewed::Legacy };
-    segments::compact(store, task, false, watch)?;
+    compact_log(store, task, false, watch)?;
     remove_replaced(store.shared()).map(drop)
 }
 
@@ -99,7 +146,7 @@ fn compact_all(
     watch: &WorkCounter<'_>,
 ) -> Result<Compacted> {
     watch.add_total(state.bytes()?);
-    let mut compacted = segments::compact(store, task, dry_run, watch)?;
+    let mut compacted = compact_log(store, task, dry_run, watch)?;
     compacted.bytes += state.compact(dry_run, watch)?;
     if task.what == Compaction::Rekey && !dry_run {
         state.rekey(watch)?;

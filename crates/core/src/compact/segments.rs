@@ -147,14 +147,10 @@ impl Found {
 }
 
 fn find(view: &View, part: &Part, task: Task<'_>) -> Result<Found> {
-    let protected = part.segment().header.protected;
-    let is_renewed = match task.renewed {
-        Renewed::None => false,
-        Renewed::OtherThan(first) => protected.is_some_and(|own| own.key_id != first),
-        Renewed::Legacy => {
-            return Ok(Found { is_renewed: protected.is_none(), ..Found::default() });
-        }
-    };
+    let is_renewed = task.renewed.includes(&part.segment().header);
+    if task.renewed == Renewed::Legacy {
+        return Ok(Found { is_renewed, ..Found::default() });
+    }
     let all = 0..part.count();
     let before = part.removed()?;
     let left = u64::from(all.end) - before.len();

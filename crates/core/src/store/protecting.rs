@@ -127,12 +127,6 @@ fn add_macs(
     // A log without events has no history to leave as it is.
     if history || from() == Some(0) {
         protect_history(store, &watch)?;
-        if store.shared().layout().segments.iter().any(|one| one.header.protected.is_none()) {
-            return Err(Error::format(
-                store.directory(),
-                "a segment could not be indexed, and has no MACs yet: protect the store again",
-            ));
-        }
     }
     Ok(from().unwrap_or_default())
 }

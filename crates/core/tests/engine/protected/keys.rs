@@ -212,3 +212,16 @@ fn an_emptied_log_stays_protected() {
     pay(&store, &["late"]);
     assert_eq!(verify(&store).authenticated, 1);
 }
+
+#[test]
+fn a_rekey_leaves_out_no_segment_whose_index_is_damaged() {
+    let (store, fs) = open(&Files::new(), keyed(&[1])).unwrap();
+    pay(&store, &["account:1"]);
+    store.close().unwrap();
+    let mut files = closed(&open_on(&fs, keyed(&[2, 1])).unwrap(), &fs);
+    let index = segments(&files)[0].with_extension("idx");
+    files.get_mut(&index).unwrap()[4096] ^= 1;
+    let (store, _) = open(&files, keyed(&[2, 1])).unwrap();
+    store.compact(Compaction::Rekey, false, &Unobserved).unwrap();
+    assert_eq!(store.protection().unwrap().unwrap().key_ids, ids(&[2]));
+}
