@@ -65,7 +65,7 @@ impl Prover<'_> {
             return self.compute(leaves);
         }
         let (last_link, lost) = read(self.shared, |view| {
-            Ok((view.link_at(leaves.end - 1)?, view.tombstones.lost.count(leaves.clone())))
+            Ok((view.link_at(leaves.end - 1)?, view.tombstones().lost.count(leaves.clone())))
         })?;
         let subtree = Subtree { leaves, last_link, lost, macs: self.macs };
         if let Some(root) = self.roots.get(&subtree) {
