@@ -464,6 +464,7 @@ impl TailerState {
             }
             Some(Ok(segment))
                 if segment.header.belongs_to(&shared.store_id, (number, generation))
+                    && segment.header.follows(&self.end.segment().header)
                     && segment.header.base_position == self.end.next_position() =>
             {
                 shared.report(segment.header_damage().as_slice());

@@ -8,6 +8,8 @@ mod places;
 mod rewrite;
 mod segments;
 
+pub(crate) use output::check_room_for_macs;
+
 use crate::error::{Error, Result};
 use crate::integrity::KeyId;
 use crate::log::TombstoneSet;
@@ -152,7 +154,7 @@ fn compact_all(
         state.rekey(watch)?;
     }
     // A log from which nothing was ever hidden leaves it to people. It may be all that is left of events.
-    if store.shared().layout().features() != 0 {
+    if !store.shared().layout().tombstones.is_empty() {
         compacted.bytes += remove_aside(store.fs(), store.directory(), dry_run)?;
     }
     Ok(compacted)

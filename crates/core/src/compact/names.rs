@@ -25,6 +25,8 @@ pub(super) struct Names {
     /// New references by old ones, for entities and for other strings of the current segment.
     entities: HashMap<u32, u32>,
     strings: HashMap<u32, u32>,
+    /// Old references to the entities of the current segment that lose their names now.
+    unnamed: HashSet<u32>,
     /// References by the hashes of texts.
     known: HashMap<[u64; 2], u32>,
 }
@@ -56,13 +58,28 @@ impl Names {
             })?;
         }
         let (entities, strings, known) = (HashMap::new(), HashMap::new(), HashMap::new());
-        Ok(Self { store_id, checksum, named, found, entities, strings, known })
+        Ok(Self {
+            store_id,
+            checksum,
+            named,
+            found,
+            entities,
+            strings,
+            unnamed: HashSet::new(),
+            known,
+        })
     }
 
     /// Begins with the next segment, whose references mean other strings.
     pub(super) fn next_segment(&mut self) {
         self.entities.clear();
         self.strings.clear();
+        self.unnamed.clear();
+    }
+
+    /// Whether [`Names::entity`] has replaced the name with this old reference.
+    pub(super) fn has_lost_name(&self, reference: u32) -> bool {
+        self.unnamed.contains(&reference)
     }
 
     /// The new reference to an entity's name, or to what stands in for it. `frame` is the offset of the frame
@@ -80,6 +97,7 @@ impl Names {
         let name = segment.string(reference)?;
         let hash = name_hash(self.store_id, name.as_bytes());
         let own = if !self.named.contains(&hash) {
+            self.unnamed.extend((!is_stand_in(name.as_bytes())).then_some(reference));
             stand_in(self.store_id, &name)
         } else if is_stand_in(name.as_bytes()) {
             self.found.get(&hash).cloned().unwrap_or_else(|| name.into_owned())

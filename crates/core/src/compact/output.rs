@@ -9,10 +9,11 @@ use crate::error::{Argument, AtPath, Error, Result};
 use crate::format::checksum::Checksum;
 use crate::format::events::FrameParts;
 use crate::format::frame::{FrameHeader, HEADER_LEN, RunningHash, Seal, TRAILER_LEN, build_plain};
+use crate::format::mac::MAC_LEN;
 use crate::format::purge_stubs::{self, PurgeStub};
 use crate::fs::{File, Fs, OpenMode};
 use crate::limits::{FRAME_MAX_BYTES, SEGMENT_MAX_BYTES};
-use crate::segment::SegmentHeader;
+use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader};
 
 /// Bytes that are written at once.
 const PIECE: usize = 1 << 20;
@@ -197,11 +198,7 @@ impl Output {
 
     /// Fails if a frame or segment gets too long when it is written again. The old one then stays.
     fn check_length(&self, actual: u64, limit: u64) -> Result<()> {
-        if actual <= limit {
-            return Ok(());
-        }
-        let argument = Argument::Segment(self.number);
-        Err(Error::LimitExceeded { argument, unit: "bytes", limit, actual })
+        check_length(self.number, actual, limit)
     }
 
     /// Fails if the segment has no room for a frame and a seal.
@@ -229,4 +226,30 @@ impl Output {
         }
         Ok(())
     }
+}
+
+fn check_length(segment: u64, actual: u64, limit: u64) -> Result<()> {
+    if actual <= limit {
+        return Ok(());
+    }
+    Err(Error::LimitExceeded { argument: Argument::Segment(segment), unit: "bytes", limit, actual })
+}
+
+/// Fails if a segment without MACs, or a frame of it, would be too long with them.
+pub(crate) fn check_room_for_macs(segment: &Arc<Segment>) -> Result<()> {
+    // The shortest definition has seven bytes.
+    if segment.end() * 4 <= FRAME_MAX_BYTES {
+        return Ok(());
+    }
+    let (number, mut total) = (segment.header.number, HEADER_PAGE);
+    let mut scanner = Scanner::new(segment, HEADER_PAGE, segment.end());
+    while let Found::Frame(frame) = scanner.next()? {
+        let records = u64::from(frame.header.records());
+        // Each of a record's four references may take a byte more.
+        let macs = (frame.definition_count(&segment.checksum) + records + 3) * MAC_LEN as u64;
+        let length = u64::from(frame.header.length) + macs + 4 * records;
+        check_length(number, length, FRAME_MAX_BYTES)?;
+        total += length;
+    }
+    check_length(number, total + HEADER_PAGE, SEGMENT_MAX_BYTES)
 }

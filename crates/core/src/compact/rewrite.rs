@@ -202,9 +202,16 @@ impl<'a> Rewrite<'a> {
             let record = Record::parse(bytes)
                 .ok_or_else(|| old.damaged(frame.offset, 0, "a record cannot be parsed"))?;
             let local = (position - old.header.base_position) as u32;
+            // The index is mapped, and may have changed since it was checked.
+            let stale = || Error::StaleIndex { path: source.index.path().to_owned() };
             if !source.removed.contains(local) {
                 let is_redacted = source.redacted.contains(local);
                 self.event(old, position, bytes, &record, is_redacted, &mut body)?;
+                if self.names.has_lost_name(record.entity) && !record.is_removed() {
+                    return Err(stale());
+                }
+            } else if !record.is_removed() && !self.view.hides(position) {
+                return Err(stale());
             } else if keeps_all || source.places.contains(local) {
                 self.place(old, position, &record, &mut body)?;
             } else {

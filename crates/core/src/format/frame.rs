@@ -410,6 +410,19 @@ impl<'a> Frame<'a> {
         self.offset + u64::from(self.header.length)
     }
 
+    /// Number of definitions in the frame.
+    pub(crate) fn definition_count(&self, checksum: &Checksum) -> u64 {
+        let next = |at: &usize| {
+            Some(
+                at + DEFINITION_HEADER_LEN
+                    + usize::from(u16_at(self.bytes, at + CRC_LEN))
+                    + self.mac_len,
+            )
+        };
+        let starts = std::iter::successors(Some(self.header.body_start(checksum)), next);
+        starts.take_while(|at| *at < self.records_start).count() as u64
+    }
+
     /// The body of a frame without events.
     pub(crate) fn body(&self) -> &'a [u8] {
         self.bytes

@@ -376,6 +376,11 @@ impl<'a> BlockWriter<'a> {
         })
     }
 
+    /// Whether the file gets MACs.
+    pub(super) fn is_protected(&self) -> bool {
+        self.macs.is_some()
+    }
+
     /// Length of the body so far.
     pub(super) fn position(&self) -> usize {
         self.written + self.buffer.len()

@@ -249,6 +249,9 @@ fn add_frame(
     if header.base != sum.next_position {
         return Ok(Err("the frame's position does not follow the one before"));
     }
+    if header.base.saturating_add(header.count.into()) > segment.position_limit {
+        return Ok(Err("the segment has no MACs, but events above the watermark"));
+    }
     segment.advance(frame.end());
     if header.kind == FrameKind::EVENTS {
         let add_purged = |upto: u64| {

@@ -255,10 +255,17 @@ impl IndexFile {
         Ok(Versions::read(entry.first_version, gaps))
     }
 
-    fn local_at(&self, locals: &[u8], nth: u32) -> Option<u32> {
+    /// Fails for a number that is not of this part. In the index of a legacy segment, which has no MACs, it would
+    /// name a protected event.
+    #[inline]
+    fn check_local(&self, local: u32) -> Result<u32> {
+        if local < self.summary.count { Ok(local) } else { Err(self.damaged()) }
+    }
+
+    fn local_at(&self, locals: &[u8], nth: u32) -> Result<Option<u32>> {
         let bytes = local_bytes(self.summary.count);
         let at = nth as usize * bytes;
-        locals.get(at..at + bytes).map(local_number)
+        locals.get(at..at + bytes).map(|local| self.check_local(local_number(local))).transpose()
     }
 
     /// An entity's local numbers, in order.
@@ -274,7 +281,7 @@ impl IndexFile {
     pub(crate) fn posting(&self, entry: &EntityEntry, nth: u32) -> Result<Option<u32>> {
         let found = self.table(|sections| &sections.entities)?.at(entry.slot)?;
         let (_, locals, _) = self.entity_of(&found)?;
-        Ok(self.local_at(locals, nth))
+        self.local_at(locals, nth)
     }
 
     /// Local numbers of some of an entity's events.
@@ -286,6 +293,7 @@ impl IndexFile {
         let stored = stored.ok_or_else(|| self.damaged())?;
         let mut postings = Vec::with_capacity(events.len());
         self.each_local(stored, |local| postings.push(local));
+        postings.iter().max().map(|local| self.check_local(*local)).transpose()?;
         Ok(postings)
     }
 
@@ -299,7 +307,7 @@ impl IndexFile {
         while let Some(entry) = cursor.next()? {
             let (entity, locals, _) = self.entity_of(&entry)?;
             if let Some(nth) = entity.count.checked_sub(1) {
-                let local = self.local_at(locals, nth).ok_or_else(|| self.damaged())?;
+                let local = self.local_at(locals, nth)?.ok_or_else(|| self.damaged())?;
                 each(entry.name, entity.last_version(), local)?;
             }
         }
@@ -318,6 +326,7 @@ impl IndexFile {
             let (entity, stored, gaps) = self.entity_of(&entry)?;
             locals.clear();
             self.each_local(stored, |local| locals.push(local));
+            locals.iter().max().map(|local| self.check_local(*local)).transpose()?;
             let versions = Versions::read(entity.first_version, gaps);
             each(entry.name, entity.previous, &locals, &versions)?;
         }
@@ -446,6 +455,7 @@ impl IndexFile {
             let above = range.to.as_deref().is_some_and(|to| entry.name > to)
                 || range.before.as_deref().is_some_and(|before| entry.name >= before);
             let events = set::read(entry.value);
+            events.max().map(|local| self.check_local(local)).transpose()?;
             if above || !events.into_iter().all(|local| each(entry.name, local)) {
                 break;
             }
@@ -469,7 +479,9 @@ impl Contents {
             let Header { summary, sections } = Header::decode(segment, &fields, blocks.length())?;
             let regions = OnceLock::new();
             let contents = Self { blocks, sections, regions };
-            (summary.extent.start == start).then_some((summary, contents))
+            let is_below =
+                summary.base.saturating_add(summary.count.into()) <= segment.position_limit;
+            (summary.extent.start == start && is_below).then_some((summary, contents))
         }))
     }
 }

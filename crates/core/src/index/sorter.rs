@@ -22,21 +22,21 @@ pub(super) struct Sorter<'a, const W: usize> {
     spill: Option<Arc<dyn File>>,
     /// End of each chunk in the temporary file.
     ends: Vec<u64>,
-    /// The hash of each chunk. Rows that somebody has changed in the file must not get MACs.
-    hashes: Vec<blake3::Hash>,
+    /// The hash of each chunk, if the rows are to get MACs. Somebody may change them in the file.
+    hashes: Option<Vec<blake3::Hash>>,
 }
 
 impl<'a, const W: usize> Sorter<'a, W> {
     /// Creates an empty sorter. `path` names the temporary file, which is created only if it is
     /// needed.
-    pub(super) fn new(fs: &'a dyn Fs, path: &Path) -> Self {
+    pub(super) fn new(fs: &'a dyn Fs, path: &Path, is_protected: bool) -> Self {
         Self {
             fs,
             path: path.to_owned(),
             rows: Vec::new(),
             spill: None,
             ends: Vec::new(),
-            hashes: Vec::new(),
+            hashes: is_protected.then(Vec::new),
         }
     }
 
@@ -59,7 +59,9 @@ impl<'a, const W: usize> Sorter<'a, W> {
             self.rows.iter().flatten().flat_map(|word| word.to_le_bytes()).collect();
         file.write_at(&bytes, start).at(&self.path)?;
         self.ends.push(start + bytes.len() as u64);
-        self.hashes.push(blake3::hash(&bytes));
+        if let Some(hashes) = &mut self.hashes {
+            hashes.push(blake3::hash(&bytes));
+        }
         self.rows.clear();
         Ok(())
     }
@@ -81,7 +83,7 @@ impl<'a, const W: usize> Sorter<'a, W> {
                 rows: Vec::new().into_iter(),
                 at,
                 end: *end,
-                read: blake3::Hasher::new(),
+                read: self.hashes.as_ref().map(|_| blake3::Hasher::new()),
             })
             .collect();
         let mut heap = BinaryHeap::new();
@@ -94,8 +96,10 @@ impl<'a, const W: usize> Sorter<'a, W> {
                 heap.extend(chunk.next(&*file, buffer, &self.path)?.map(|row| Reverse((row, nth))));
             }
         }
-        let is_unchanged =
-            chunks.iter().map(|chunk| chunk.read.finalize()).eq(self.hashes.iter().copied());
+        let is_unchanged = chunks
+            .iter()
+            .filter_map(|chunk| Some(chunk.read.as_ref()?.finalize()))
+            .eq(self.hashes.iter().flatten().copied());
         if is_unchanged { Ok(()) } else { Err(Error::StaleIndex { path: self.path.clone() }) }
     }
 }
@@ -114,7 +118,7 @@ struct Chunk<const W: usize> {
     at: u64,
     end: u64,
     /// Hashes what was read of it.
-    read: blake3::Hasher,
+    read: Option<blake3::Hasher>,
 }
 
 impl<const W: usize> Chunk<W> {
@@ -123,7 +127,9 @@ impl<const W: usize> Chunk<W> {
             let mut bytes = vec![0; buffer.min((self.end - self.at) as usize)];
             read_exact_at(file, &mut bytes, self.at).at(path)?;
             self.at += bytes.len() as u64;
-            self.read.update(&bytes);
+            if let Some(read) = &mut self.read {
+                read.update(&bytes);
+            }
             let row = |bytes: &[u8]| std::array::from_fn(|n| u64_at(bytes, n * 8));
             self.rows = bytes.chunks_exact(W * 8).map(row).collect::<Vec<_>>().into_iter();
         }
@@ -141,7 +147,7 @@ mod tests {
         let fs = MemoryFs::default();
         let path = Path::new("/spill");
         for count in [0, 10, MEMORY as u64 / 16, MEMORY as u64 / 16 * 3 + 7] {
-            let mut sorter = Sorter::<2>::new(&fs, path);
+            let mut sorter = Sorter::<2>::new(&fs, path, true);
             for n in 0..count {
                 sorter.push([n.wrapping_mul(0x9e37_79b9_7f4a_7c15), n]).unwrap();
             }

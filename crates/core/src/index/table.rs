@@ -180,7 +180,7 @@ impl<'a> TableWriter<'a> {
             start: out.position(),
             count: 0,
             restarts: Vec::new(),
-            slots: Sorter::new(fs, spill),
+            slots: Sorter::new(fs, spill, out.is_protected()),
             lengths: Vec::new(),
         }
     }

@@ -126,11 +126,14 @@ fn stubs_in(part: &Part, damage: &mut Vec<Damage>) -> Result<RoaringBitmap> {
     for (first, offset) in part.blocks()? {
         unless_damaged(part.segment().with_purge_stubs(offset, |purge_stubs| {
             purge_stubs.each(|event| {
-                stubs.extend((event.link == LOST_LINK).then_some(first + event.place));
+                stubs
+                    .extend((event.link == LOST_LINK).then_some(first.saturating_add(event.place)));
             });
             Some(())
         }))?;
     }
+    // A legacy segment must not hide protected events.
+    stubs.remove_range(part.count()..);
     Ok(stubs)
 }
 

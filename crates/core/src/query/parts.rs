@@ -32,7 +32,8 @@ impl Part {
     /// The first bytes of the link of the event up to which it goes. Zeros if there is none, or it is lost.
     pub(super) fn link(&self, view: &View) -> Result<[u8; 8]> {
         match self.next.checked_sub(1).map(|position| view.link_at(position)) {
-            None | Some(Err(Error::Corrupt { .. })) => Ok([0; 8]),
+            None => Ok([0; 8]),
+            Some(Err(Error::Corrupt { .. })) if !view.checks_macs() => Ok([0; 8]),
             Some(link) => Ok(link?.first_chunk().copied().unwrap_or_default()),
         }
     }
@@ -79,14 +80,19 @@ fn ends_append(view: &View, position: u64) -> Result<bool> {
     let Some((part, local)) = view.locate(position) else { return Ok(true) };
     let Some(part) = view.parts().get(part) else { return Ok(true) };
     let prefix = match part.offset(local)? {
-        None => return view.ends_append(position).or_else(ends_if_lost),
+        None => return view.ends_append(position).or_else(|error| ends_if_lost(view, error)),
         offset => RecordPrefix::of(part, local, offset).and_then(RecordPrefix::reliable),
     };
-    prefix.map(|prefix| prefix.ends_append()).or_else(ends_if_lost)
+    prefix.map(|prefix| prefix.ends_append()).or_else(|error| ends_if_lost(view, error))
 }
 
-fn ends_if_lost(error: Error) -> Result<bool> {
-    if let Error::Corrupt { .. } = error { Ok(true) } else { Err(error) }
+/// A forger must not choose where appends end.
+fn ends_if_lost(view: &View, error: Error) -> Result<bool> {
+    if matches!(error, Error::Corrupt { .. }) && !view.checks_macs() {
+        Ok(true)
+    } else {
+        Err(error)
+    }
 }
 
 /// Divides a batch that has everything that matches up to `next`.

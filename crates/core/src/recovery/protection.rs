@@ -37,7 +37,7 @@ pub(crate) fn admit(
         _ if integrity.is_of_state_log() => Legacy::NOTHING,
         Some(_) => {
             return refuse(
-                "the store's oldest events have no MACs: allow legacy segments, or finish protecting it with Store.protect()",
+                "the store's oldest events have no MACs: if it was protected without its history, allow legacy segments; if Store.protect() was interrupted, call it again; otherwise somebody has removed them",
             );
         }
         // No header page can be read, which is damage.
@@ -78,7 +78,13 @@ fn legacy_of(headers: &[SegmentHeader]) -> Option<Legacy> {
         own.protected.is_none() && (own.base_position < from || next.base_position <= from)
     };
     let last = headers.iter().zip(headers.iter().skip(1)).take_while(is_legacy).last();
-    Some(last.map_or(Legacy::NOTHING, |(own, _)| Legacy { last_segment: own.number, from }))
+    // The last legacy segment may have lost its header page.
+    let first = headers.iter().find(|header| header.protected.is_some());
+    let before_first = first
+        .filter(|first| from > 0 && first.base_position == from)
+        .map(|first| first.first_number - 1);
+    let last = last.map(|(own, _)| own.number).max(before_first);
+    Some(last.map_or(Legacy::NOTHING, |last_segment| Legacy { last_segment, from }))
 }
 
 /// Reports damage unless the segments' numbers, positions and log indexes continue each other from the start.

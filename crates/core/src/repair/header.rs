@@ -38,14 +38,15 @@ impl Plan {
         };
         let mut ways: Vec<_> =
             correction::correct_bytes(&page).into_iter().filter(is_own).collect();
-        let is_protected =
-            self.integrity.as_ref().is_some_and(|own| number > own.legacy.last_segment);
+        let catalogued = self.catalogued(&manifest, (number, generation));
+        let is_protected = self.integrity.as_ref().is_some_and(|own| {
+            number > own.legacy.last_segment
+                || catalogued.as_ref().is_some_and(|one| one.protected.is_some())
+        });
         if is_protected {
             // The MACs of the frames need the whole salt, which no CRC gives. And only an authentic header proves
             // that they belong to this segment.
-            ways.extend(
-                self.catalogued(&manifest, (number, generation)).map(|header| header.encode()),
-            );
+            ways.extend(catalogued.map(|header| header.encode()));
             ways.retain(|way| {
                 let header =
                     SegmentHeader::decode_whole(way).filter(|header| header.protected.is_some());
@@ -64,9 +65,10 @@ impl Plan {
             let is_same = |one: [u8; 8], other| {
                 Checksum::new(one).of(0, &[]) == Checksum::new(other).of(0, &[])
             };
-            let original = self.catalogued(&manifest, name);
-            match (original.filter(|one| found.is_some_and(|salt| is_same(one.salt, salt))), found)
-            {
+            match (
+                catalogued.filter(|one| found.is_some_and(|salt| is_same(one.salt, salt))),
+                found,
+            ) {
                 (Some(original), _) => ways.push(original.encode()),
                 (None, Some(salt)) => {
                     // The original one finds the segment's runs, which know its lost events.

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::Store;
-use crate::compact::protect_history;
+use crate::compact::{check_room_for_macs, protect_history};
 use crate::error::{Argument, AtPath, Error, NO_STORE, Result};
 use crate::format::manifest::PROTECTED;
 use crate::fs::{DiskFs, Fs, wait_policy};
@@ -99,7 +99,8 @@ pub fn protect_with(
     slot.close();
     let closed = store.close();
     let from = done.and_then(|from| closed.map(|()| from))?;
-    // What was derived from segments without MACs counts no more, and this opening makes it again.
+    // This opening begins a segment with the new watermark, and makes again what was derived from segments
+    // without MACs.
     open(options(Some(Integrity::new(keys, !history))))?.close().map(|()| from)
 }
 
@@ -117,6 +118,14 @@ fn add_macs(
     }
     let (watch, writer) =
         (WorkCounter::new(progress), store.working_writer()?.ok_or(Error::Closed)?);
+    if history {
+        let layout = store.shared().layout();
+        layout
+            .segments
+            .iter()
+            .filter(|one| one.header.protected.is_none())
+            .try_for_each(check_room_for_macs)?;
+    }
     let from = || store.shared().layout().protected_from();
     if from().is_none() {
         writer.note_features(PROTECTED)?;

@@ -103,7 +103,13 @@ impl Writer {
         let sealed = end.is_sealed();
         let is_first =
             |key_id| shared.integrity().is_none_or(|own| own.keys().first().id() == key_id);
-        let has_older_key = end.segment().header.protected.is_some_and(|own| !is_first(own.key_id));
+        // A header page with an old watermark would let a forger put legacy segments back.
+        let from = shared.layout().protected_from();
+        let is_outdated = end
+            .segment()
+            .header
+            .protected
+            .is_some_and(|own| !is_first(own.key_id) || Some(own.from) > from);
         let appender = Appender::new(
             Arc::clone(shared),
             Arc::clone(&queue),
@@ -117,7 +123,7 @@ impl Writer {
         let mut sequencer = Sequencer::new(Arc::clone(shared), appender, clock);
         if sealed {
             sequencer.complete_rotation(&mut LazyReleaseLock::new(&release))?;
-        } else if has_older_key {
+        } else if is_outdated {
             let mut release = LazyReleaseLock::new(&release);
             sequencer.prepare_log(&mut release)?;
             sequencer.seal(&mut release)?;

@@ -40,7 +40,7 @@ pub(crate) fn from_part(
     let mut writer = KeyFileWriter::create(fs, &path, owner, family, positions.clone())?;
     match family {
         Family::Heads => {
-            let mut sorter = Sorter::<4>::new(fs, &beside(&path, "sort"));
+            let mut sorter = Sorter::<4>::new(fs, &beside(&path, "sort"), !owner.keys.is_empty());
             part.each_entity(|name, last_version, last_local| {
                 let [high, low] = name_hash(header.store_id, name);
                 sorter.push([high, low, u64::from(last_local), last_version])
@@ -59,7 +59,7 @@ pub(crate) fn from_part(
             put_linked(part, &mut waiting, &mut writer)?;
         }
         Family::Ids if part.summary().removed.ids > 0 => {
-            let mut sorter = Sorter::<2>::new(fs, &beside(&path, "sort"));
+            let mut sorter = Sorter::<2>::new(fs, &beside(&path, "sort"), !owner.keys.is_empty());
             each_removed_id(part, |hash, local| {
                 sorter.push([hash, part.base() + u64::from(local)])
             })?;

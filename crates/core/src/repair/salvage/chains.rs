@@ -14,10 +14,17 @@ use crate::raw::RawStore;
 /// Names that are requested from an index at a time.
 const PAGE: usize = 4096;
 
+/// The first position whose event counts as evidence for a segment. Nothing of a legacy segment may get a MAC.
+fn trusted_from(survey: &Survey, store: &RawStore) -> u64 {
+    let integrity = store.shared().integrity().filter(|_| survey.source.header.protected.is_some());
+    integrity.map_or(0, |integrity| integrity.legacy.from)
+}
+
 /// Places the intact records that counting has not placed, by the events before and after them.
 pub(super) fn place_records(survey: &mut Survey, store: &RawStore) {
     let mut gaps = std::mem::take(&mut survey.gaps);
     let (source, base) = (&survey.source, survey.positions().start);
+    let trusted_from = trusted_from(survey, store);
     let mut unplaced = usize::MAX;
     loop {
         for fragment in gaps.iter_mut().flat_map(|gap| &mut gap.fragments) {
@@ -51,7 +58,8 @@ pub(super) fn place_records(survey: &mut Survey, store: &RawStore) {
                 let version = record.version.checked_sub(1).filter(|_| !record.is_lost())?;
                 known.get(&(entity.clone(), version)).copied().or_else(|| {
                     let head = store.with_view(|view| view.cut(base).head_of(&entity)).ok()??;
-                    (head.version == version).then_some(head.position)
+                    (head.version == version && head.position >= trusted_from)
+                        .then_some(head.position)
                 })
             };
             let own = known.get(&(entity.clone(), record.version)).copied();
@@ -126,7 +134,10 @@ impl Salvage<'_> {
                 let named = self.surveys.get(nth).and_then(|survey| {
                     let record = survey.record(position).filter(|record| record.back > 0)?;
                     survey.source.text(record.entity).is_none().then_some(())?;
-                    Some((self.entity_at(position.checked_sub(record.back)?)?, record.version))
+                    let previous = position
+                        .checked_sub(record.back)
+                        .filter(|at| *at >= trusted_from(survey, self.store))?;
+                    Some((self.entity_at(previous)?, record.version))
                 });
                 if let Some((entity, version)) = named {
                     self.name(position, &entity, version);

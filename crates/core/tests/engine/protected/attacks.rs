@@ -252,3 +252,23 @@ fn a_lost_event_cannot_be_made_to_pass_for_a_deleted_one() {
     assert!(is_tampered(open(&forged, keyed(&[1]))));
     repaired_with(&forged, repairing(keyed(&[1]))).unwrap();
 }
+
+#[test]
+fn a_reader_beside_the_writer_misses_no_segment_that_the_manifest_leaves_out() {
+    let (store, fs) = open(&Files::new(), keyed(&[1])).unwrap();
+    pay(&store, &["secret"]);
+    store.close().unwrap();
+    let reader = open_on(&fs, reading(keyed(&[1, 2]))).unwrap();
+    let store = open_on(&fs, keyed(&[2, 1])).unwrap();
+    remove(&store, "secret", &Removal::Delete);
+    store.close().unwrap();
+    let store = open_on(&fs, keyed(&[1, 2])).unwrap();
+    pay(&store, &["late"]);
+    let path = root().join("MANIFEST");
+    let mut manifest = closed(&store, &fs).remove(&path).unwrap();
+    manifest.drain(96..112);
+    (manifest[12], manifest[72]) = (manifest[12] - 16, manifest[72] - 1);
+    mend_end(&mut manifest);
+    fs.open(&path, OpenMode::Create).unwrap().write_at(&manifest, 0).unwrap();
+    assert_eq!(reader.latest("secret").unwrap_err().code(), "ERR_CORRUPT");
+}

@@ -117,7 +117,7 @@ pub(super) fn mend_segment(before: &[u8], bytes: &mut [u8], mends: Mends) {
 }
 
 /// Makes the CRCs of an index right. Each of these has one block for its table.
-fn mend_index(before: &[u8], bytes: &mut [u8]) {
+pub(super) fn mend_index(before: &[u8], bytes: &mut [u8]) {
     let blocks = u32_at(before, 8).div_ceil(PAGE);
     let table = (1 + blocks) * PAGE;
     for nth in 0..blocks {

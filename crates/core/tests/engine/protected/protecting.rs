@@ -8,11 +8,12 @@ use tetralog_core::{
     protect_with,
 };
 
-use super::forger::{Mends, find, forged, mend_end, mend_segment};
+use super::forger::{Mends, find, forged, frames, mend_end, mend_index, mend_segment};
 use super::{
     EVENTS, closed, example, files_of, has_ending, key_fault, legacy, lies, open, open_on, pay,
     read, reading, remove, repairing, segments, truth, whole_answers, without_indexes,
 };
+
 use crate::common::images::{Files, repaired_with, restored, root};
 use crate::common::stopping::stopping;
 use crate::common::{append, event, keyed, ring, small, verify};
@@ -212,4 +213,103 @@ fn nothing_is_appended_to_a_legacy_segment() {
     mend_end(&mut head[..96]);
     let error = open(&without_indexes(&files), legacy(&[1])).unwrap_err();
     assert!(error.to_string().contains("ends with a segment that has no MACs"), "{error}");
+}
+
+#[test]
+fn a_legacy_segment_cannot_be_refilled_with_events_above_the_watermark() {
+    let fill = |sizes: &[usize]| {
+        let (store, fs) = open(&Files::new(), small()).unwrap();
+        let payloads: Vec<_> = sizes.iter().map(|size| vec![7; *size]).collect();
+        append(
+            &store,
+            &payloads.iter().map(|payload| event("old", "f", payload)).collect::<Vec<_>>(),
+        )
+        .unwrap();
+        closed(&store, &fs)
+    };
+    let (store, fs) = open(&protected(&fill(&[1000]), false).unwrap().1, legacy(&[1])).unwrap();
+    pay(&store, &["late"]);
+    let mut files = closed(&store, &fs);
+    let path = segments(&files)[0].clone();
+    let frame = frames(&files[&path]).remove(0).all;
+    let mut refills = (800..1000).step_by(8).map(|size| fill(&[size, 1]).remove(&path).unwrap());
+    let refill = refills.find(|bytes| frames(bytes)[0].all == frame).unwrap();
+    let bytes = files.get_mut(&path).unwrap();
+    let seal = frames(bytes).pop().unwrap().all;
+    let old_seal = bytes[seal.clone()].to_vec();
+    bytes[frame.clone()].copy_from_slice(&refill[frame]);
+    mend_segment(&refill, bytes, Mends::Everything);
+    bytes[seal].copy_from_slice(&old_seal);
+    // The index is built again when a read touches it.
+    files.get_mut(&path.with_extension("idx")).unwrap()[4096] ^= 1;
+    let (store, _) = open(&files, legacy(&[1])).unwrap();
+    assert!(read(&store, Subject::Stream("old".to_owned())).is_err());
+    assert!(store.damage()[0].reason.contains("above the watermark"), "{:?}", store.damage());
+}
+
+#[test]
+fn the_index_of_a_legacy_segment_cannot_direct_a_deletion_at_a_protected_event() {
+    let mut files = with_legacy();
+    files.retain(|path, _| !path.starts_with(root().join("runs")));
+    let index = segments(&files)[1].with_extension("idx");
+    let (before, bytes) = (files[&index].clone(), files.get_mut(&index).unwrap());
+    // The entity's events have the local numbers 2 and 5. The protected event of "early" would have 8.
+    let name = find(bytes, "late");
+    let at = name + bytes[name..].windows(3).position(|row| row == [2, 2, 5]).unwrap();
+    bytes[at + 2] = 8;
+    mend_index(&before, bytes);
+    let (store, _) = open(&files, legacy(&[1])).unwrap();
+    remove(&store, "late", &Removal::Delete);
+    assert!(store.event(EVENTS + 1).unwrap().is_some() && store.event(11).unwrap().is_none());
+}
+
+#[test]
+fn the_history_cannot_be_exchanged_for_legacy_segments_once_it_is_protected() {
+    let plain = example(small());
+    let (partly, mut files) =
+        (protected(&plain, false).unwrap().1, protected(&plain, true).unwrap().1);
+    let (old, new) = (segments(&partly), segments(&files));
+    assert_eq!(
+        files[new.last().unwrap()][128..136],
+        [0; 8],
+        "the newest header page has the watermark"
+    );
+    files.retain(|path, _| !new[..new.len() - 2].contains(path));
+    files.extend(old[..2].iter().map(|path| (path.clone(), partly[path].clone())));
+    files.remove(&root().join("MANIFEST"));
+    let (store, _) =
+        open(&repaired_with(&files, repairing(legacy(&[1]))).unwrap().1, legacy(&[1])).unwrap();
+    assert_eq!(read(&store, Subject::All).unwrap(), [], "no event without a MAC is kept");
+}
+
+#[test]
+fn a_legacy_segment_gets_its_header_page_back() {
+    let mut files = with_legacy();
+    let (path, truth) = (segments(&files)[1].clone(), truth(&files, legacy(&[1])));
+    files.get_mut(&path).unwrap()[..4096].fill(0);
+    assert_eq!(
+        super::truth(&repaired_with(&files, repairing(legacy(&[1]))).unwrap().1, legacy(&[1])),
+        truth
+    );
+}
+
+#[test]
+fn what_was_kept_aside_stays_in_a_store_that_never_hid_anything() {
+    let (store, fs) = open(&Files::new(), small()).unwrap();
+    pay(&store, &["late"]);
+    let (mut files, aside) = (closed(&store, &fs), root().join("torn/0000000001-0000004096.0"));
+    files.insert(aside.clone(), vec![1]);
+    let (store, fs) = open(&protected(&files, true).unwrap().1, keyed(&[2, 1])).unwrap();
+    store.compact(Compaction::Rekey, false, &Unobserved).unwrap();
+    assert!(closed(&store, &fs).contains_key(&aside));
+}
+
+#[test]
+fn a_store_with_a_frame_that_has_no_room_for_macs_is_left_as_it_is() {
+    let fs = Arc::new(MemoryFs::default());
+    let (store, payload) = (open_on(&fs, small()).unwrap(), vec![7; 936]);
+    append(&store, &vec![event("a", "f", &payload); 65_536]).unwrap();
+    store.close().unwrap();
+    assert_eq!(protect_on(&(Arc::clone(&fs) as _), true).unwrap_err().code(), "ERR_LIMIT_EXCEEDED");
+    open_on(&fs, small()).unwrap().close().unwrap();
 }
