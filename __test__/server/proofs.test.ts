@@ -28,7 +28,7 @@ test('commands protect a store, sign it, prove an event, and notice a rollback a
   const signing = [...key, '--signer', secretFile(own)]
   expect(JSON.parse(await printed('protect', data, ...key))).toEqual({ from: 0 })
   expect(await tetralog(['protect', data, ...key])).toMatchObject(failed(1, `${data} has a store`))
-  await printed('backup', data, backup)
+  expect(await tetralog(['backup', data, backup])).toMatchObject(failed(0, 'No MAC was checked'))
   expect(await tetralog(['append', data, 'a', 'f'])).toMatchObject(failed(1, 'TETRALOG_KEYS'))
   await printed('append', data, 'account:1', 'credited', '"three hundred cents"', ...key)
   expect(await printed('info', data, '--table')).toMatch(/^protected from position 0/m)

@@ -2,8 +2,10 @@
 import { env } from 'node:process'
 import { TetralogError } from '../base/errors.js'
 import { checkIntegrity, type Integrity, readIntegrity } from '../base/integrity.js'
+import { contextOf, type Store } from '../store.js'
 import type { IntegrityOptions, Secret } from '../types/index.js'
 import { type Options, UsageError, type Values } from './command.js'
+import type { Terminal } from './terminal.js'
 
 /** Options of all commands that open the files of a store. */
 export const KEYS = {
@@ -48,6 +50,18 @@ export async function readKeys(
 ): Promise<Integrity | undefined> {
   const given = checkIntegrity(integrityOf(values))
   return given && (await readIntegrity(given, directory))
+}
+
+/** Notes what a command could not do, if it has read the files of a protected store without its keys. */
+export async function noteWithoutKeys(
+  store: Store,
+  terminal: Terminal,
+  lack: string,
+): Promise<void> {
+  const { integrity, session } = contextOf(store, 'stats')
+  if (integrity !== undefined || session.isRemote) return
+  if ((await store.stats()).integrity === undefined) return
+  terminal.note(`${lack}: that takes the store's keys, in --keys or TETRALOG_KEYS.`)
 }
 
 export function refuseKeyOptions(values: KeyValues): void {

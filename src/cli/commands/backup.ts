@@ -1,7 +1,7 @@
 import { NOTE_BACKUP, SAVED_INDEX } from '../../log/calls.js'
 import { askWriter, savedIndexOf } from '../cluster/status.js'
 import { command, OUTPUT } from '../command.js'
-import { KEYS } from '../keys.js'
+import { KEYS, noteWithoutKeys } from '../keys.js'
 import { withReader } from '../stores.js'
 import { size } from '../terminal.js'
 
@@ -26,6 +26,11 @@ backup. A backup opens as a store.`,
       const { position, bytes, copied } = result
       const sizes = `${size(copied)} of ${size(bytes)} were new`
       await terminal.tell(`${target} has everything up to position ${position}; ${sizes}`, result)
+      await noteWithoutKeys(
+        store,
+        terminal,
+        'No MAC was checked, so a forged event may have been copied',
+      )
     })
     return undefined
   },

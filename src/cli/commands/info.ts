@@ -6,6 +6,7 @@ import type { ClusterStats } from '../../types/index.js'
 import { reportedNodes, runningNode, savedIndexOf } from '../cluster/status.js'
 import { command, OUTPUT } from '../command.js'
 import { timeOf } from '../events.js'
+import { noteWithoutKeys } from '../keys.js'
 import { STORE, withReader } from '../stores.js'
 import { textOf } from '../table.js'
 import { counted, grouped, size } from '../terminal.js'
@@ -30,6 +31,8 @@ export const info = command({
       const path = isServerUrl(location) ? location : resolve(location)
       const { id, damage } = store
       const cluster = await clusterOf(store)
+      if (cluster?.running === false)
+        await noteWithoutKeys(store, terminal, 'The node was not asked whether it runs')
       if (!terminal.isTable) {
         const checkpoint = newest?.checkpoint ?? ''
         const all = { path, id, events, entities, head, checkpoint, bytes, segments, damage }
