@@ -272,7 +272,7 @@ describe('a large change', () => {
     const [child, { put }, stuck] = [await childNode(way), way, gate()]
     // The sizes of the parts depend on the speed of the puts, but there are at least five.
     way.put = (n, item, hash) =>
-      (decodeItem(item) as Item).part === 3
+      (decodeItem(item, []) as Item).part === 3
         ? new Promise(() => stuck.resolve())
         : put(n, item, hash)
     child

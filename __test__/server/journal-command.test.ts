@@ -21,7 +21,7 @@ async function cluster() {
   await far.append({ entity: 'b', fact: 'made', payload: randomBytes(1_500_000) })
   await far.close()
   const numbers = Array.from({ length: files.last() }, (_, nth) => nth + 1)
-  const large = numbers.find((n) => (decodeItem(files.item(n)) as Item).part === 1) as number
+  const large = numbers.find((n) => (decodeItem(files.item(n), []) as Item).part === 1) as number
   const check = async (...names: string[]) => {
     const places = names.map((name) => (name.includes('://') ? name : files.path(name)))
     const { code, stdout } = await tetralog(['journal', 'check', ...places, ...files.words])
