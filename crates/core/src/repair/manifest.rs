@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use super::names::header_of;
 use crate::error::{AtPath, Error, Result};
 use crate::format::correction;
 use crate::format::manifest::{Manifest, NAME, PROTECTED, SEGMENTS_MAX};
@@ -12,14 +13,18 @@ use crate::fs::{Fs, OpenMode, read_all};
 use crate::integrity::Integrity;
 use crate::options::StoreOptions;
 use crate::recovery::{NODE, admit};
-use crate::segment::{Segment, SegmentHeader, parse_file_name};
+use crate::segment::{SegmentHeader, parse_file_name};
 
 /// Most bytes of a manifest that are searched for a changed one.
 const LENGTH_MAX: u64 = 64 << 20;
 
 /// Returns the bytes of a whole manifest, and whether they are the stored ones with one byte
 /// corrected. `None` if there is no segment to make it from.
-pub(super) fn correct_or_rebuild(fs: &dyn Fs, directory: &Path) -> Result<Option<(Vec<u8>, bool)>> {
+pub(super) fn correct_or_rebuild(
+    fs: &dyn Fs,
+    directory: &Path,
+    integrity: Option<&Integrity>,
+) -> Result<Option<(Vec<u8>, bool)>> {
     let path = directory.join(NAME);
     if fs.kind(&path).at(&path)?.is_some() {
         let file = fs.open(&path, OpenMode::Read).at(&path)?;
@@ -30,12 +35,16 @@ pub(super) fn correct_or_rebuild(fs: &dyn Fs, directory: &Path) -> Result<Option
             return Ok(Some((bytes, true)));
         }
     }
-    Ok(from_segments(fs, directory)?.map(|manifest| (manifest.encode(), false)))
+    Ok(from_segments(fs, directory, integrity)?.map(|manifest| (manifest.encode(), false)))
 }
 
 /// Makes a manifest that lists the existing segments, but for those that a later file stands for. A segment
 /// that is missing between them is listed too, so that it counts as damage.
-pub(super) fn from_segments(fs: &dyn Fs, directory: &Path) -> Result<Option<Manifest>> {
+pub(super) fn from_segments(
+    fs: &dyn Fs,
+    directory: &Path,
+    integrity: Option<&Integrity>,
+) -> Result<Option<Manifest>> {
     let folder = directory.join("segments");
     let mut found: BTreeMap<u64, (u64, Option<SegmentHeader>)> = BTreeMap::new();
     for name in fs.list(&folder).at(&folder)? {
@@ -44,8 +53,7 @@ pub(super) fn from_segments(fs: &dyn Fs, directory: &Path) -> Result<Option<Mani
         else {
             continue;
         };
-        let header = Segment::open(fs, &folder.join(&name), OpenMode::Read, None)?.ok();
-        let header = header.map(|segment| segment.header);
+        let header = header_of(fs, &folder.join(&name), integrity)?.ok();
         let own =
             |header: &SegmentHeader| (header.number, header.generation) == (number, generation);
         let entry = (generation, header.filter(own));
@@ -93,8 +101,10 @@ pub(crate) fn check_keys(
     directory: &Path,
     integrity: Option<Integrity>,
 ) -> Result<()> {
-    let (stored, made) =
-        (Manifest::read(fs, directory).ok().flatten(), from_segments(fs, directory).ok().flatten());
+    let (stored, made) = (
+        Manifest::read(fs, directory).ok().flatten(),
+        from_segments(fs, directory, None).ok().flatten(),
+    );
     if integrity.is_none()
         && stored.iter().chain(&made).any(|one| one.incompatible & PROTECTED != 0)
     {

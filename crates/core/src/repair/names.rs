@@ -6,10 +6,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::error::{AtPath, Result};
+use crate::error::{AtPath, Error, Result};
 use crate::format::manifest::SEGMENTS_MAX;
 use crate::fs::{File, Fs, Kind, OpenMode, refused};
-use crate::segment::{Found, HEADER_PAGE, HeaderPage, Scanner, Segment, file_name};
+use crate::integrity::{Integrity, Legacy};
+use crate::segment::{
+    ELSEWHERE, Found, HEADER_PAGE, HeaderPage, Scanner, Segment, SegmentHeader, file_name,
+};
 
 /// Endings of files that are not segments.
 const OTHERS: [&str; 3] = ["idx", "tmp", "sort"];
@@ -26,7 +29,12 @@ impl SegmentNames {
     /// Finds segments under wrong names whose own names are free, which means that no file has the
     /// name, or one that belongs elsewhere. `store_id` is the one in the manifest, if it can be
     /// read.
-    pub(super) fn find(fs: &dyn Fs, directory: &Path, store_id: Option<[u8; 16]>) -> Result<Self> {
+    pub(super) fn find(
+        fs: &dyn Fs,
+        directory: &Path,
+        store_id: Option<[u8; 16]>,
+        integrity: Option<&Integrity>,
+    ) -> Result<Self> {
         let folder = directory.join("segments");
         let (mut headers, mut empty) = (Vec::new(), Vec::new());
         for name in fs.list(&folder).unwrap_or_default() {
@@ -35,8 +43,8 @@ impl SegmentNames {
             if OTHERS.contains(&ending) || fs.kind(&path).at(&path)? != Some(Kind::File) {
                 continue;
             }
-            match Segment::open(fs, &path, OpenMode::Read, None)? {
-                Ok(segment) => headers.push((path, segment.header)),
+            match header_of(fs, &path, integrity)? {
+                Ok(header) => headers.push((path, header)),
                 Err(HeaderPage::Zero) => empty.push(path),
                 Err(_) => {}
             }
@@ -119,6 +127,20 @@ impl SegmentNames {
             }
         }
         Ok(())
+    }
+}
+
+/// The header of a file that no manifest may list. With keys, a forged one does not say which segment that is.
+pub(super) fn header_of(
+    fs: &dyn Fs,
+    path: &Path,
+    integrity: Option<&Integrity>,
+) -> Result<std::result::Result<SegmentHeader, HeaderPage>> {
+    let integrity = integrity
+        .map(|own| own.with(if own.allows_legacy { Legacy::EVERYTHING } else { Legacy::NOTHING }));
+    match Segment::open(fs, path, OpenMode::Read, integrity.as_ref()) {
+        Err(Error::Key { .. }) => Ok(Err(HeaderPage::Damaged(ELSEWHERE))),
+        opened => Ok(opened?.map(|segment| segment.header)),
     }
 }
 

@@ -170,7 +170,8 @@ impl Plan {
     fn find_names(&mut self) -> Result<()> {
         let manifest = Manifest::read(&*self.fs, &self.directory).ok().flatten();
         let store_id = manifest.map(|manifest| manifest.store_id);
-        self.names = SegmentNames::find(&*self.fs, &self.directory, store_id)?;
+        self.names =
+            SegmentNames::find(&*self.fs, &self.directory, store_id, self.integrity.as_ref())?;
         for (own, file) in self.names.clone().iter() {
             let name = own.file_name().and_then(|name| name.to_str()).unwrap_or_default();
             let segment = parse_file_name(name).map_or(0, |(number, _)| number);
@@ -192,7 +193,9 @@ impl Plan {
     /// that it does not list would count as lost.
     fn complete_manifest(&mut self) -> Result<()> {
         let Ok(Some(manifest)) = Manifest::read(&*self.fs, &self.directory) else { return Ok(()) };
-        let Some(whole) = manifests::from_segments(&*self.fs, &self.directory)? else {
+        let Some(whole) =
+            manifests::from_segments(&*self.fs, &self.directory, self.integrity.as_ref())?
+        else {
             return Ok(());
         };
         let next = manifest.segments.last().map_or(1, |(number, _)| number + 1);
@@ -441,7 +444,8 @@ impl Plan {
         if self.changes.contains_key(&path) {
             return Ok(false);
         }
-        let Some((bytes, corrected)) = manifests::correct_or_rebuild(&*self.fs, &self.directory)?
+        let Some((bytes, corrected)) =
+            manifests::correct_or_rebuild(&*self.fs, &self.directory, self.integrity.as_ref())?
         else {
             return Ok(false);
         };

@@ -272,3 +272,16 @@ fn a_reader_beside_the_writer_misses_no_segment_that_the_manifest_leaves_out() {
     fs.open(&path, OpenMode::Create).unwrap().write_at(&manifest, 0).unwrap();
     assert_eq!(reader.latest("secret").unwrap_err().code(), "ERR_CORRUPT");
 }
+
+#[test]
+fn a_repair_does_not_believe_a_forged_segment_number() {
+    let files = protected_example();
+    let first = &segments(&files)[0];
+    // The numbers 0, 257 and 65,537.
+    for at in 64..67 {
+        let (_, after) =
+            repaired_with(&forged(&files, first, at, Mends::Pieces), repairing(keyed(&[1])))
+                .unwrap();
+        assert!(after[first] == files[first], "byte {at}");
+    }
+}

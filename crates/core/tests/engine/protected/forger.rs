@@ -1,7 +1,7 @@
 //! A forger of our own stores, who knows the format but no key: after a change, CRCs and chain hashes are right again.
 
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use tetralog_core::{BatchEvent, Digester, Digestible, GENESIS, Subject, content_hash, link};
 
@@ -139,6 +139,15 @@ fn mend_deletions(before: &[u8], bytes: &mut [u8]) {
 
 /// Gives the events that can be read the links that follow from what they are now.
 fn mend_links(before: &Files, files: &mut Files) {
+    // No batch can hold a time from 2^53 on.
+    let has_late_frame = |path: &PathBuf| {
+        frames(&before[path])
+            .iter()
+            .any(|frame| u32_at(&files[path], frame.all.start + 28) >> 21 > 0)
+    };
+    if segments(before).iter().any(has_late_frame) {
+        return;
+    }
     let Ok((store, _)) = open(files, reading(small())) else { return };
     let mut changed = Vec::new();
     for event in read(&store, Subject::All).unwrap_or_default() {

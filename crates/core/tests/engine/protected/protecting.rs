@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use tetralog_core::fs::{Fs, MemoryFs};
 use tetralog_core::{
-    Compaction, Error, KeyFault, Removal, Result, StateKind, Subject, SystemHost, Unobserved,
-    protect_with,
+    Compaction, Error, KeyFault, Removal, Result, StateKind, StoreOptions, Subject, SystemHost,
+    Unobserved, protect_with,
 };
 
 use super::forger::{Mends, find, forged, frames, mend_end, mend_index, mend_segment};
@@ -149,9 +149,13 @@ fn what_was_derived_from_legacy_segments_does_not_count_later() {
     files.retain(|path, _| !path.starts_with(root().join("runs")));
     let index = segments(&files)[1].with_extension("idx");
     let poisoned = forged(&files, &index, find(&files[&index], "late"), Mends::Pieces);
-    let (store, fs) = open(&poisoned, legacy(&[1])).unwrap();
+    // Closing indexes the protected events too, so the key index ends in a segment that stays as it is.
+    let (store, fs) =
+        open(&poisoned, StoreOptions { isolates_damage: true, ..legacy(&[1]) }).unwrap();
     store.sync().unwrap();
-    let poisoned = closed(&store, &fs);
+    store.close().unwrap();
+    // The next opening merges the files.
+    let poisoned = closed(&open_on(&fs, legacy(&[1])).unwrap(), &fs);
     assert!(
         lies(&open(&poisoned, reading(legacy(&[1]))).unwrap().0, &truth)
             .contains(&"latest late".to_owned())
