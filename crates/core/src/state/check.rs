@@ -79,8 +79,12 @@ impl StateLog<'_> {
             None => drop(repair::verify(&open.store, &Unobserved)?),
         }
         let is_missed = report.lost.iter().any(|value| value.kind.is_missed());
-        if report.damage.is_empty() && is_missed && loss::is_noted(self.store)? {
-            add_earlier_loss(&mut report);
+        if loss::was_tampering(self.store)? {
+            let reason = "a state log was replaced because part of it matched its CRC but not its MAC: Store.repair() names the lost values";
+            add_earlier_loss(&mut report, reason);
+        } else if report.damage.is_empty() && is_missed && loss::is_noted(self.store)? {
+            let reason = "values were lost with a damaged state log, which was replaced: Store.repair() names them";
+            add_earlier_loss(&mut report, reason);
         }
         Ok(report)
     }
@@ -148,9 +152,7 @@ fn add_corrected(report: &mut StateReport, open: &StateStore, corrected: &Correc
     }
 }
 
-fn add_earlier_loss(report: &mut StateReport) {
-    let reason =
-        "values were lost with a damaged state log, which was replaced: Store.repair() names them";
+fn add_earlier_loss(report: &mut StateReport, reason: &str) {
     let damage = damage_of(MANIFEST, reason);
     report.damage.push(StateDamage { file: DIRECTORY.to_owned(), damage });
     let file = format!("{DIRECTORY}/{}", loss::NAME);

@@ -1,18 +1,29 @@
-//! The empty file that says that a state log has taken the place of one that had lost values. The new one
+//! The file that says that a state log has taken the place of one that had lost values. The new one
 //! is whole, so nothing else would tell a verification of the damage. A repair tells it, and removes the
 //! file.
 
 use super::DIRECTORY;
 use crate::error::{AtPath, Result};
-use crate::fs;
+use crate::fs::{self, OpenMode};
 use crate::raw::RawStore;
 
 /// The file's name in the directory of state logs.
 pub(super) const NAME: &str = "LOSS";
 
-pub(super) fn note(outer: &RawStore) -> Result<()> {
+/// The file's content if the damage was tampering. Otherwise it is empty.
+const TAMPERED: &[u8] = b"tampered\n";
+
+pub(super) fn note(outer: &RawStore, is_tampered: bool) -> Result<()> {
     let path = outer.directory().join(DIRECTORY).join(NAME);
-    fs::replace(outer.fs(), &path, &[]).at(&path)
+    let content = if is_tampered || was_tampering(outer)? { TAMPERED } else { &[] };
+    fs::replace(outer.fs(), &path, content).at(&path)
+}
+
+/// Whether the file is there, and says that a state log was tampered with.
+pub(super) fn was_tampering(outer: &RawStore) -> Result<bool> {
+    let path = outer.directory().join(DIRECTORY).join(NAME);
+    let length = || outer.fs().open(&path, OpenMode::Read).and_then(|file| file.length()).at(&path);
+    Ok(is_noted(outer)? && length()? > 0)
 }
 
 pub(super) fn is_noted(outer: &RawStore) -> Result<bool> {

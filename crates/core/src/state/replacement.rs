@@ -107,8 +107,9 @@ fn finish(outer: &RawStore, made: &mut StateStore, from: Option<From<'_>>) -> Re
             made.append(&[StateValue { kind, name, value: None, depends_on: None }], &[None])?;
         }
     }
-    if from.map_or(made.current.first > 1, |(from, _)| !from.is_whole()) {
-        loss::note(outer)?;
+    let is_tampered = from.is_some_and(|(from, _)| from.is_tampered());
+    if is_tampered || from.map_or(made.current.first > 1, |(from, _)| !from.is_whole()) {
+        loss::note(outer, is_tampered)?;
     }
     made.current.bytes = made.store.stats()?.bytes;
     made.current.write(outer.fs(), &outer.directory().join(DIRECTORY), outer.id())?;

@@ -174,6 +174,11 @@ impl StateStore {
         self.corrected.is_some() || self.store.shared().is_damaged()
     }
 
+    /// Whether some of the damage of its files is tampering.
+    pub(super) fn is_tampered(&self) -> bool {
+        self.corrected.iter().flat_map(|corrected| &corrected.damage).any(Damage::is_tampered)
+    }
+
     /// Whether a read has met damage since the store was opened.
     pub(super) fn has_new_damage(&self) -> bool {
         self.corrected.is_none() && self.store.shared().is_damaged()

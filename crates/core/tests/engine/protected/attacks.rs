@@ -5,7 +5,7 @@ use std::path::Path;
 use tetralog_core::fs::{Fs, MemoryFs, OpenMode};
 use tetralog_core::{
     AppendOptions, Batch, Compaction, Condition, Error, Filter, FilterField, JsonMatch, KeyFault,
-    ReadSpec, Removal, StateKind, StoreOptions, Subject, Unobserved,
+    ReadSpec, Removal, StateKind, StateValue, Store, StoreOptions, Subject, Unobserved,
 };
 
 use super::forger::{Mends, find, forged, frames, mend_end, u32_at};
@@ -283,5 +283,36 @@ fn a_repair_does_not_believe_a_forged_segment_number() {
             repaired_with(&forged(&files, first, at, Mends::Pieces), repairing(keyed(&[1])))
                 .unwrap();
         assert!(after[first] == files[first], "byte {at}");
+    }
+}
+
+#[test]
+fn a_forged_value_is_reported_as_tampering_until_a_repair() {
+    let is_reported = |store: &Store| {
+        store.state().verify().unwrap().damage.iter().any(|one| one.damage.is_tampered())
+    };
+    for kind in [StateKind::Meta, StateKind::Snapshot] {
+        let (store, fs) = open(&Files::new(), keyed(&[1])).unwrap();
+        store
+            .state()
+            .set(&[StateValue { kind, name: "name", value: Some(b"true value"), depends_on: None }])
+            .unwrap();
+        let files = closed(&store, &fs);
+        let path = root().join("state/0000000001/segments/0000000001.seg");
+        let (store, fs) = open(
+            &forged(&files, &path, find(&files[&path], "true value"), Mends::Everything),
+            keyed(&[1]),
+        )
+        .unwrap();
+        assert!(!matches!(store.state().get(kind, "name"), Ok(Some(_))));
+        store
+            .state()
+            .set(&[StateValue { kind, name: "name", value: Some(b"again"), depends_on: None }])
+            .unwrap();
+        let files = closed(&store, &fs);
+        assert!(is_reported(&open(&files, keyed(&[1])).unwrap().0), "{kind:?}");
+        let (report, after) = repaired_with(&files, repairing(keyed(&[1]))).unwrap();
+        assert!(report.state.damage[0].damage.is_tampered());
+        assert!(!is_reported(&open(&after, keyed(&[1])).unwrap().0));
     }
 }
