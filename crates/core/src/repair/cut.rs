@@ -109,7 +109,10 @@ impl Plan {
 
     /// The recorded time of the last whole frame before an offset of a segment.
     fn time_before(&self, damage: (u64, u64)) -> Result<u64> {
-        for number in (1..=damage.0).rev() {
+        // A manifest may list any number, so the numbers below it are too many to try.
+        let listed = Manifest::read(&*self.changed(), &self.directory)?.map(|one| one.segments);
+        let numbers = listed.into_iter().flatten().map(|(number, _)| number);
+        for number in numbers.filter(|number| *number <= damage.0).rev() {
             let Some((_, path)) = self.file_of(number)? else { continue };
             let Ok(segment) = self.open_file(&path)? else {
                 continue;
