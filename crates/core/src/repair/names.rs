@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::error::{AtPath, Error, Result};
-use crate::format::manifest::SEGMENTS_MAX;
+use crate::format::manifest::{Manifest, SEGMENTS_MAX};
 use crate::fs::{File, Fs, Kind, OpenMode, refused};
 use crate::integrity::{Integrity, Legacy};
 use crate::segment::{
@@ -27,15 +27,20 @@ pub(super) struct SegmentNames {
 
 impl SegmentNames {
     /// Finds segments under wrong names whose own names are free, which means that no file has the
-    /// name, or one that belongs elsewhere. `store_id` is the one in the manifest, if it can be
-    /// read.
+    /// name, or one that belongs elsewhere. `manifest` is the store's, if it can be read.
     pub(super) fn find(
         fs: &dyn Fs,
         directory: &Path,
-        store_id: Option<[u8; 16]>,
+        manifest: Option<&Manifest>,
         integrity: Option<&Integrity>,
     ) -> Result<Self> {
         let folder = directory.join("segments");
+        let store_id = manifest.map(|manifest| manifest.store_id);
+        let listed_path = |number| {
+            let (_, generation) =
+                manifest?.segments.iter().find(|(listed, _)| *listed == number)?;
+            Some(folder.join(file_name(number, *generation)))
+        };
         let (mut headers, mut empty) = (Vec::new(), Vec::new());
         for name in fs.list(&folder).unwrap_or_default() {
             let path = folder.join(&name);
@@ -57,7 +62,10 @@ impl SegmentNames {
         let mut claims: BTreeMap<PathBuf, Vec<PathBuf>> = BTreeMap::new();
         let mut wrong = empty;
         for (path, header) in headers {
-            let own = folder.join(file_name(header.number, header.generation));
+            // No MAC covers the generation, so it does not take a file from its listed name.
+            let own = (header.protected.and_then(|_| listed_path(header.number)))
+                .filter(|listed| *listed == path)
+                .unwrap_or_else(|| folder.join(file_name(header.number, header.generation)));
             let is_known =
                 header.store_id == store_id && (1..=SEGMENTS_MAX).contains(&header.number);
             if !is_known || own != path {

@@ -169,9 +169,8 @@ impl Plan {
     /// Finds segments under wrong names. From here on they are read under their own.
     fn find_names(&mut self) -> Result<()> {
         let manifest = Manifest::read(&*self.fs, &self.directory).ok().flatten();
-        let store_id = manifest.map(|manifest| manifest.store_id);
-        self.names =
-            SegmentNames::find(&*self.fs, &self.directory, store_id, self.integrity.as_ref())?;
+        let integrity = self.integrity.as_ref();
+        self.names = SegmentNames::find(&*self.fs, &self.directory, manifest.as_ref(), integrity)?;
         for (own, file) in self.names.clone().iter() {
             let name = own.file_name().and_then(|name| name.to_str()).unwrap_or_default();
             let segment = parse_file_name(name).map_or(0, |(number, _)| number);

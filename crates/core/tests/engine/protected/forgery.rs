@@ -157,3 +157,15 @@ fn no_forged_byte_gets_a_mac_from_a_repair() {
         });
     }
 }
+
+#[test]
+fn a_forged_generation_costs_a_repair_no_event() {
+    const GENERATION_AT: usize = 72;
+    let files = protected_example();
+    for path in segments(&files) {
+        let forged = forged(&files, &path, GENERATION_AT, Mends::Everything);
+        let (report, after) = repaired_with(&forged, repairing(keyed(&[1]))).unwrap();
+        assert_eq!((report.lost, report.replaced.events), (None, 0), "{report:?}");
+        assert!(verify(&open(&after, keyed(&[1])).unwrap().0).ok);
+    }
+}
