@@ -1,4 +1,5 @@
 // The option `integrity`, and the calls that take keys. The engine's tests forge every byte.
+import { spawnSync } from 'node:child_process'
 import { inspect } from 'node:util'
 import { expect, test, vi } from 'vitest'
 import { generateKey, type IntegrityOptions, Store, type StoreOptions } from '../../index.js'
@@ -134,4 +135,26 @@ test('a rekey is refused while the writer has another first key than its caller'
   await open(folder, { keys: `${keys} ${fresh}` }, { shared: true })
   const caller = await open(folder, { keys: `${fresh} ${keys}` }, { shared: true })
   await rejected(() => caller.compact({ rekey: true }), 'ERR_KEY', { reason: 'unknown' })
+})
+
+test.skipIf(!process.env.TETRALOG_PYTHON)('the reader in Python checks the same MACs', async () => {
+  const folder = await filled({ keys })
+  const store = await open(folder, { keys })
+  await store.append([
+    { entity: 'kept', fact: 'f', payload: 'three hundred cents' },
+    ...eventsOf('gone', 3),
+  ])
+  await store.delete('gone')
+  await store.compact()
+  await store.close()
+  const check = (...words: string[]) =>
+    spawnSync(
+      process.env.TETRALOG_PYTHON as string,
+      ['scripts/check-format.py', ...words, folder],
+      { encoding: 'utf8' },
+    )
+  const withKeys = `--keys=${secretFile(keys)}`
+  expect(check(withKeys)).toMatchObject({ status: 0, stderr: '' })
+  forge(folder, 'three hundred cents')
+  expect(check(withKeys)).toMatchObject({ status: 1, stderr: expect.stringContaining('MAC') })
 })
