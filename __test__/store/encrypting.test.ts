@@ -310,6 +310,16 @@ describe('an append', () => {
     }
   })
 
+  test('that is large asks a failing vault only once', async () => {
+    const { store, vault } = await encryptingStore()
+    await vault.close()
+    const source = contextOf(store, 'test').session.keys
+    const provide = vi.spyOn(source as NonNullable<typeof source>, 'provide')
+    const events = Array.from({ length: 4000 }, (_, nth) => secretOf(`s${nth}`, 'x'.repeat(400)))
+    await expect(store.append(events)).rejects.toMatchObject({ code: 'ERR_CLOSED', written: false })
+    expect([provide.mock.calls.length, await store.head()]).toEqual([1, -1])
+  })
+
   test('fails alone if the vault fails, and so does a read', async () => {
     const { store, vault } = await encryptingStore()
     await store.append(secretOf('a'))

@@ -2,7 +2,7 @@
 import { inspect } from 'node:util'
 import { closed, isWriterUnavailable, projectionClosed } from '../../base/errors.js'
 import { inPresentContext } from '../../base/loop/context.js'
-import { pause } from '../../base/platform.js'
+import { wait } from '../../base/platform.js'
 import { rejectTraced, withCallerStack } from '../../base/rejection.js'
 import { strictMethods } from '../../base/validate/arity.js'
 import {
@@ -217,7 +217,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
         } catch (error) {
           // Its follower would outlast an outage too.
           if (!isWriterUnavailable(error) || this.#isClosed) throw error
-          await pause(RETRY_MS)
+          await wait(RETRY_MS)
         }
       } while (hasErased(this.#keys))
       this.#remaking = undefined

@@ -203,11 +203,14 @@ export class EnvelopePacker {
    * may be packed meanwhile.
    */
   async sealAll(): Promise<void> {
-    const subjects = [...new Set(this.#unsealed.map(({ subject }) => subject))]
+    // The later parts of a large append that is refused must not wait for the vault again.
+    const wanted = this.#unsealed.filter(({ owner }) => owner.refusal === undefined)
+    const subjects = [...new Set(wanted.map(({ subject }) => subject))]
     let keys: ReadonlyMap<string, DataKey> | undefined
     let failure: unknown
     try {
-      keys = new Map((await this.#keys.provide(subjects)).map((key) => [key.subject, key]))
+      const provided = subjects.length === 0 ? [] : await this.#keys.provide(subjects)
+      keys = new Map(provided.map((key) => [key.subject, key]))
     } catch (error) {
       failure = error
     }

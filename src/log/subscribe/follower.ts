@@ -3,7 +3,7 @@
 
 import { fromNative, isWriterUnavailable } from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
-import { pause, wait } from '../../base/platform.js'
+import { wait } from '../../base/platform.js'
 import { isThenable } from '../../base/thenable.js'
 import type { NativeRead } from '../../native/binding.js'
 import type { Checkpoint, EventType, RecordedEvent } from '../../types/index.js'
@@ -259,7 +259,7 @@ export class Follower<E extends EventType> implements Waiter {
       // A follower outlasts an outage of the vault, as it does one of its own server.
       this.#endCursor()
       this.#isLive = false
-      await (this.#keepsAlive ? wait : pause)(VAULT_RETRY_MS)
+      await wait(VAULT_RETRY_MS)
       return undefined
     }
     if (this.isStopped) return undefined

@@ -76,10 +76,14 @@ fn compact_log(
 ) -> Result<Compacted> {
     let mut sum = Compacted::default();
     let (shared, mut passes) = (store.shared(), 0);
+    let mut rebuilt = Vec::new();
     while passes < PASSES_MAX {
         let pass = match segments::compact(store, task, dry_run, watch) {
-            Err(Error::StaleIndex { path }) if shared.view().index_file(&path).is_some() => {
+            Err(Error::StaleIndex { path })
+                if !rebuilt.contains(&path) && shared.view().index_file(&path).is_some() =>
+            {
                 rebuild(shared, &shared.view(), &path, &Unobserved)?;
+                rebuilt.push(path);
                 continue;
             }
             pass => pass?,
