@@ -51,7 +51,7 @@ export function takeAnswer(keys: KeyRing, own: Challenge, answer: Challenge | un
   if (answer === undefined) {
     throw keyError(
       'unprotected',
-      'The process that writes the store has no keys, so it cannot be trusted: end it. Use Store.protect() only if the store never had MACs.',
+      'The process that writes the store has no keys, so the store is not protected, or the process is not to be trusted: end it. Use Store.protect() only if the store never had MACs.',
     )
   }
   return new Records(commonKey(keys, answer), own, answer, 'caller')

@@ -61,6 +61,8 @@ export class NetworkDialer implements Dialer {
   #shortLived = 0
   /** Why the last try has failed. */
   #failure: ErrorData | undefined
+  /** Why each server has failed last, since the last connection. */
+  readonly #reasons = new Map<URL, string>()
 
   constructor(to: Servers) {
     this.#to = to
@@ -108,7 +110,7 @@ export class NetworkDialer implements Dialer {
         if (failure === undefined || mayPass(error)) failure = error
         if (signal?.aborted) break
         this.url = url
-        if (mayPass(error)) this.#failure = unreachableBy(url, error)
+        if (mayPass(error)) this.#noteFailure(url, error)
       }
     }
     if (degraded !== undefined && !signal?.aborted)
@@ -118,10 +120,18 @@ export class NetworkDialer implements Dialer {
     throw failure
   }
 
+  /** Names the reason of each server. Otherwise one that is down would hide why another one refuses. */
+  #noteFailure(url: URL, error: unknown): void {
+    this.#reasons.set(url, messageOf(error))
+    const message = [...new Set(this.#reasons.values())].join(' ')
+    this.#failure = { ...unreachable(url.href, ''), message }
+  }
+
   #take(established: Established, url: URL): Established {
     const { urls } = this.#to
     this.url = url
     this.#failure = undefined
+    this.#reasons.clear()
     this.#connectedAt = now()
     // When this connection is lost, its server comes last.
     this.#next = (urls.indexOf(url) + 1) % urls.length
@@ -241,11 +251,6 @@ export class NetworkDialer implements Dialer {
 function* backoff(firstMs: number): Generator<number, never> {
   for (let ms = firstMs; ; ms = Math.min(2 * ms, PAUSES_MS[1])) yield ms * (0.5 + Math.random() / 2)
 }
-
-const unreachableBy = (url: URL, error: unknown): ErrorData => ({
-  ...unreachable(url.href, ''),
-  message: messageOf(error),
-})
 
 /** The body with which a server of Tetralog refuses a request. */
 interface Problem {
