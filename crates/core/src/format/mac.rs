@@ -7,10 +7,8 @@ use std::fmt;
 
 use aes::cipher::{BlockCipherEncrypt, KeyInit};
 use aes::{Aes256Enc, Block};
-use polyval::Polyval;
-use polyval::universal_hash::UniversalHash;
 
-use crate::codec::patch;
+use super::polyval::Hasher;
 use crate::integrity::FileKey;
 
 /// Bytes of a MAC.
@@ -33,7 +31,7 @@ pub(crate) enum Of {
 
 /// Computes the MACs of one file.
 pub(crate) struct Mac {
-    hash: Polyval,
+    hasher: Hasher,
     cipher: Aes256Enc,
     nonce: u128,
 }
@@ -51,11 +49,7 @@ impl Mac {
         let (mut for_hash, mut for_cipher) = ([0; 16], [0; 32]);
         let halves = blocks.iter().flat_map(|block| block.iter().take(8));
         for_hash.iter_mut().chain(&mut for_cipher).zip(halves).for_each(|(to, from)| *to = *from);
-        Self {
-            hash: Polyval::new(&for_hash.into()),
-            cipher: Aes256Enc::new(&for_cipher.into()),
-            nonce,
-        }
+        Self { hasher: Hasher::new(for_hash), cipher: Aes256Enc::new(&for_cipher.into()), nonce }
     }
 
     /// The MAC of a structure at an offset of the file.
@@ -70,8 +64,12 @@ impl Mac {
     /// The first half of [`Mac::of`]. Its result is no MAC yet, and must stay secret.
     #[inline]
     pub(crate) fn begin(&self, of: Of, offset: u64, bytes: &[u8]) -> Tag {
-        let place = u128::from(offset) | (of as u128) << 64;
-        self.hashed(&[place.to_le_bytes().into()], bytes)
+        let location = (u128::from(offset) | (of as u128) << 64).to_le_bytes();
+        let bits = (8 * (location.len() + bytes.len()) as u128).to_le_bytes();
+        let (blocks, partial) = bytes.as_chunks();
+        let last: &[Tag] =
+            if partial.is_empty() { &[bits] } else { &[padded_end(bytes, partial.len()), bits] };
+        self.tag_input(self.hasher.hash(location, blocks, last))
     }
 
     /// The second half, for any number of MACs. Many take hardly longer than one.
@@ -86,22 +84,21 @@ impl Mac {
         is_same(self.of(of, offset, bytes), tag)
     }
 
-    /// What is encrypted to make the tag for the associated data `first`, then `rest`.
-    fn hashed(&self, first: &[Block], rest: &[u8]) -> Tag {
-        let mut hash = self.hash.clone();
-        let (blocks, partial) = Block::slice_as_chunks(rest);
-        hash.update(first);
-        hash.update(blocks);
-        if !partial.is_empty() {
-            let mut padded = [0; 16];
-            patch(&mut padded, 0, partial);
-            hash.update(&[padded.into()]);
-        }
-        let bits = 8 * (size_of_val(first) + rest.len()) as u128;
-        hash.update(&[bits.to_le_bytes().into()]);
-        let sum = u128::from_le_bytes(hash.finalize().into()) ^ self.nonce;
-        (sum & u128::MAX >> 1).to_le_bytes()
+    /// What is encrypted to make the tag for a hash.
+    #[inline]
+    fn tag_input(&self, hash: Tag) -> Tag {
+        ((u128::from_le_bytes(hash) ^ self.nonce) & u128::MAX >> 1).to_le_bytes()
     }
+}
+
+/// The last `count` bytes, 1 to 15, padded with zeros.
+#[inline]
+fn padded_end(bytes: &[u8], count: usize) -> Tag {
+    let end = match bytes.last_chunk() {
+        Some(last) => u128::from_le_bytes(*last) >> (8 * (MAC_LEN - count)),
+        None => bytes.iter().rev().fold(0, |end, byte| end << 8 | u128::from(*byte)),
+    };
+    end.to_le_bytes()
 }
 
 /// Whether a stored MAC is the right one. The time does not depend on where they differ.
@@ -167,7 +164,7 @@ mod tests {
         for (key, nonce, tag) in vectors {
             let key = FileKey(key.map(u128::to_be_bytes).concat().try_into().unwrap());
             let mac = Mac::with_nonce(&key, (nonce << 32).swap_bytes());
-            let mut tags = [mac.hashed(&[], &[])];
+            let mut tags = [mac.tag_input(mac.hasher.hash([0; 16], &[], &[]))];
             mac.finish(&mut tags);
             assert_eq!(tags, [tag.to_be_bytes()]);
         }
@@ -181,7 +178,7 @@ mod tests {
             key: [u8; 32],
             salt: [u8; 8],
             offset: u64,
-            bytes in prop::collection::vec(any::<u8>(), 0..400),
+            bytes in prop::collection::vec(any::<u8>(), 0..1200),
         ) {
             let nonce: [u8; 12] = [&salt[..], &[0; 4]].concat().try_into().unwrap();
             let data = [&offset.to_le_bytes()[..], &3_u64.to_le_bytes(), &bytes].concat();

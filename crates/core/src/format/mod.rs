@@ -6,6 +6,7 @@ pub(crate) mod events;
 pub(crate) mod frame;
 pub(crate) mod mac;
 pub(crate) mod manifest;
+mod polyval;
 pub(crate) mod published;
 pub(crate) mod purge_stubs;
 pub(crate) mod record;
