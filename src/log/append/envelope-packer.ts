@@ -17,8 +17,8 @@ import {
   type DataKeys,
   ENVELOPE_MEMBER,
   ENVELOPE_TYPE,
-  headerOf,
   JSON_ENVELOPE_TYPE,
+  writeHeader,
 } from '../codec/envelope.js'
 import { eachMember, MAX_DEPTH } from '../codec/json-members.js'
 import type { Packer } from '../codec/packer.js'
@@ -35,6 +35,11 @@ const JSON_TYPE_BYTES = Buffer.from(JSON_ENVELOPE_TYPE)
 export interface Owner {
   /** Set if one of its envelopes could not be sealed. The append is then refused with this error, unless it is a duplicate. */
   refusal?: unknown
+}
+
+/** Names an event in errors. The name is made only then. */
+interface Named {
+  readonly argument: string
 }
 
 /** An envelope that has its plaintext, from one offset to another. */
@@ -90,7 +95,7 @@ export class EnvelopePacker {
   }
 
   /** Validates the option `encrypt` of an event, and writes the content type of its envelope. Returns the kind of its payload. */
-  writeType(encrypt: unknown, contentType: unknown, payload: unknown, event: string): number {
+  writeType(encrypt: unknown, contentType: unknown, payload: unknown, event: Named): number {
     this.#readOption(encrypt, event)
     const kind = this.#readType(contentType, payload, event)
     if (this.#except !== undefined && kindOf(this.#contentType) !== PAYLOAD_KIND.json) {
@@ -100,34 +105,37 @@ export class EnvelopePacker {
     return kind
   }
 
-  #readOption(encrypt: unknown, event: string): void {
+  #readOption(encrypt: unknown, event: Named): void {
     if (this.isSynchronous) {
       const problem =
         'may have to wait for the vault, which appendSync() cannot: use await append()'
-      throw invalidArgument(`${event}.encrypt`, problem)
+      throw invalidArgument(`${event.argument}.encrypt`, problem)
     }
     if (!isRecord(encrypt)) {
       const problem = `must be an object like { subject }, not ${describe(encrypt)}`
-      throw invalidArgument(`${event}.encrypt`, problem)
+      throw invalidArgument(`${event.argument}.encrypt`, problem)
     }
     const { subject, except } = encrypt as Fields<(typeof KEYS)[number]>
     if (subject === undefined || hasMoreKeys(encrypt, except === undefined ? 1 : 2)) {
-      refuseUnknownKeys(encrypt, `${event}.encrypt`, KEYS)
+      refuseUnknownKeys(encrypt, `${event.argument}.encrypt`, KEYS)
     }
     this.#key = this.#keys.cached(subject as string)
-    this.#subject = this.#key?.subject ?? checkSubject(subject, `${event}.encrypt.subject`)
-    this.#except = except === undefined ? undefined : checkExcept(except, `${event}.encrypt.except`)
+    if (this.#key === undefined) checkSubject(subject, `${event.argument}.encrypt.subject`)
+    this.#subject = subject as string
+    this.#except =
+      except === undefined ? undefined : checkExcept(except, `${event.argument}.encrypt.except`)
   }
 
-  #readType(given: unknown, payload: unknown, event: string): number {
+  #readType(given: unknown, payload: unknown, event: Named): number {
     const isBytes = isUint8(payload)
-    if (given !== undefined) this.#contentType = checkContentType(given, `${event}.contentType`)
+    if (given !== undefined)
+      this.#contentType = checkContentType(given, `${event.argument}.contentType`)
     else if (payload === undefined) this.#contentType = ''
     else if (isBytes) this.#contentType = BYTES_TYPE
     else this.#contentType = typeof payload === 'string' ? TEXT_TYPE : JSON_TYPE
     const kind = kindOf(this.#contentType)
     if (given !== undefined)
-      checkPayloadKind(payload, isBytes, given as string, kind, event, typeOf)
+      checkPayloadKind(payload, isBytes, given as string, kind, event.argument, typeOf)
     return isBytes ? PAYLOAD_KIND.bytes : kind
   }
 
@@ -139,7 +147,7 @@ export class EnvelopePacker {
 
   #writeStart(): void {
     const packer = this.#packer
-    packer.raw(this.#key?.header ?? headerOf(this.#subject))
+    writeHeader(packer, this.#subject)
     this.#skip(NONCE_BYTES)
     packer.text(this.#contentType)
     packer.u8(0)
@@ -151,7 +159,7 @@ export class EnvelopePacker {
   }
 
   /** Makes an envelope of the payload that was written since `begin()`. Returns its length. */
-  end(entity: string, fact: string, eventAt: number, event: string): number {
+  end(entity: string, fact: string, eventAt: number, event: Named): number {
     const packer = this.#packer
     const start = this.#from
     const except = this.#except
@@ -165,7 +173,8 @@ export class EnvelopePacker {
       packer.text('"}')
     }
     const subject = this.#subject
-    const [owner, appendAt] = [this.#owner, this.#appendAt]
+    const owner = this.#owner
+    const appendAt = this.#appendAt
     const envelope = { entity, fact, subject, from, to, textEnd, eventAt, owner, appendAt }
     if (this.#key?.isUsable) this.#seal(envelope, this.#key)
     else this.#unsealed.push(envelope)
@@ -173,12 +182,12 @@ export class EnvelopePacker {
   }
 
   /** Replaces a JSON object by its clear members and the start of an envelope with the others. Returns the offset of that. */
-  #split(except: readonly string[], event: string): number {
+  #split(except: readonly string[], event: Named): number {
     const packer = this.#packer
     const json = objectText(packer.bytes.subarray(this.#from, packer.at), event)
     const [clear, secret]: [string[], string[]] = [[], []]
     const tooDeep = () =>
-      invalidArgument(`${event}.payload`, `is nested more than ${MAX_DEPTH} levels deep`)
+      invalidArgument(`${event.argument}.payload`, `is nested more than ${MAX_DEPTH} levels deep`)
     eachMember(json, tooDeep, (name, at, _, end) => {
       ;(except.includes(name) ? clear : secret).push(json.slice(at, end))
     })
@@ -250,7 +259,7 @@ function checkContentType(value: unknown, argument: string): string {
 }
 
 /** Returns the text of a JSON object. It may have been given as bytes, which nothing has checked. */
-function objectText(bytes: Buffer, event: string): string {
+function objectText(bytes: Buffer, event: Named): string {
   const json = bytes.toString('utf8')
   try {
     if (isUtf8(bytes) && isRecord(parseJson(json))) return json
@@ -260,8 +269,8 @@ function objectText(bytes: Buffer, event: string): string {
   throw noObject(event)
 }
 
-const noObject = (event: string): Error =>
+const noObject = (event: Named): Error =>
   invalidArgument(
-    `${event}.payload`,
+    `${event.argument}.payload`,
     'must be a JSON object, because encrypt.except names its fields',
   )

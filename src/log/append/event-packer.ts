@@ -228,7 +228,7 @@ export class EventPacker {
     if (this.#envelopes === undefined) throw encryptionMissing(this.#path('encrypt'))
     const packer = this.#packer
     const start = packer.at
-    const kind = this.#envelopes.writeType(encrypt, given, payload, this.argument)
+    const kind = this.#envelopes.writeType(encrypt, given, payload, this)
     packer.view.setUint32(header + EVENT.contentTypeLength, packer.at - start, true)
     return kind
   }
@@ -240,7 +240,7 @@ export class EventPacker {
     // Bytes are never left where they are, because they are encrypted in place.
     if (kind === PAYLOAD_KIND.bytes) this.#bytes(payload as Uint8Array, lengthAt, 'payload')
     else if (payload !== undefined) this.#payload(payload, kind, lengthAt)
-    const length = envelopes.end(entity, fact, header, this.argument)
+    const length = envelopes.end(entity, fact, header, this)
     this.#packer.view.setUint32(lengthAt, length, true)
   }
 

@@ -5,7 +5,7 @@ import { parseJson } from '../../base/platform.js'
 import { KEY_BYTES } from '../../base/secrets.js'
 import { wellFormed } from '../../base/validate/text.js'
 import { decrypt, encrypt } from '../../native/binding.js'
-import { joined, NONCE_BYTES, putNonce, TAG_BYTES } from './cipher.js'
+import { NONCE_BYTES, putNonce, TAG_BYTES } from './cipher.js'
 import { Packer } from './packer.js'
 
 export const ENVELOPE_TYPE = 'application/vnd.tetralog.encrypted'
@@ -33,15 +33,20 @@ export function checkSubject(value: unknown, argument: string): string {
   return subject
 }
 
-/** Returns the bytes of an envelope before its nonce. */
-export function headerOf(subject: string): Uint8Array {
-  const name = Buffer.from(subject)
-  return Uint8Array.of(VERSION, name.length, ...name)
+/** Writes the bytes of an envelope before its nonce. */
+export function writeHeader(packer: Packer, subject: string): void {
+  packer.u8(VERSION)
+  packer.u8(0)
+  const start = packer.at
+  packer.text(subject)
+  packer.bytes[start - 1] = packer.at - start
 }
+
+const headerEnd = (bytes: Uint8Array, from: number): number => from + 2 + (bytes[from + 1] ?? 0)
 
 /** Returns the subject of an envelope; undefined if the bytes are none. */
 export function subjectOf(bytes: Buffer, from: number, to: number): string | undefined {
-  const end = from + 2 + (bytes[from + 1] ?? 0)
+  const end = headerEnd(bytes, from)
   if (bytes[from] !== VERSION || end + NONCE_BYTES + TAG_BYTES >= to) return undefined
   const subject = bytes.toString('utf8', from + 2, end)
   return isName(subject) && !subject.includes('\ufffd') ? subject : exactly(subject, end - from - 2)
@@ -86,16 +91,14 @@ export interface Span {
 /** The data key of a subject. All who use it share this object, so an erasure reaches them at once. */
 export class DataKey {
   readonly subject: string
-  readonly header: Uint8Array
   /** Why it can be used for nothing, unless it is erased. */
   problem = 'the vault has no key for it: use the vault of this store, or a newer backup of it'
-  /** The key, and the header after it. */
-  #secret: Uint8Array | undefined
+  readonly #secret = new Uint8Array(KEY_BYTES)
+  #isUsable = false
   #isErased = false
 
   constructor(subject: string) {
     this.subject = subject
-    this.header = headerOf(subject)
   }
 
   get isErased(): boolean {
@@ -103,25 +106,27 @@ export class DataKey {
   }
 
   get isUsable(): boolean {
-    return this.#secret !== undefined
+    return this.#isUsable
   }
 
   /** The key itself, while it is usable. */
   get bytes(): Uint8Array {
-    return (this.#secret as Uint8Array).subarray(0, KEY_BYTES)
+    return this.#secret
   }
 
   /** Takes what the vault has, unless an erasure has come first. */
   set(key: Uint8Array): void {
-    if (!this.#isErased) this.#secret = joined([key, this.header])
+    if (this.#isErased) return
+    this.#secret.set(key)
+    this.#isUsable = true
   }
 
   erase(): void {
-    this.#secret?.fill(0)
+    this.#secret.fill(0)
     // It may have this key, and a plaintext of its subject.
     work?.bytes.fill(0)
     work = undefined
-    this.#secret = undefined
+    this.#isUsable = false
     this.#isErased = true
   }
 
@@ -139,27 +144,28 @@ export class DataKey {
 
   /** Seals an envelope in place. It has its header, its plaintext, and room for nonce and tag. */
   seal(bytes: Uint8Array, from: number, to: number, event: Bound): void {
-    const given = this.#begin(event)
-    const nonceAt = from + this.header.length
+    const nonceAt = headerEnd(bytes, from)
+    const given = this.#begin(bytes, from, nonceAt, event)
     putNonce(bytes, nonceAt)
     encrypt(bytes, nonceAt, to, given.bytes, given.at)
   }
 
   /** Opens an envelope of this subject. Returns undefined if it is not authentic. The plaintext is valid until the next call. */
   open(bytes: Uint8Array, from: number, to: number, event: Bound): Span | undefined {
-    const given = this.#begin(event)
-    const nonceAt = from + this.header.length
+    const nonceAt = headerEnd(bytes, from)
+    const given = this.#begin(bytes, from, nonceAt, event)
     const length = to - nonceAt - NONCE_BYTES - TAG_BYTES
     given.reserve(length)
     if (!decrypt(bytes, nonceAt, to, given.bytes, given.at)) return undefined
     return { bytes: given.bytes, from: given.at, to: given.at + length }
   }
 
-  #begin({ entity, fact }: Bound): Packer {
-    if (this.#secret === undefined) throw this.error()
+  #begin(bytes: Uint8Array, from: number, nonceAt: number, { entity, fact }: Bound): Packer {
+    if (!this.#isUsable) throw this.error()
     work ??= new Packer()
     work.reset()
-    work.raw(this.#secret)
+    work.shortRaw(this.#secret, 0, KEY_BYTES)
+    work.shortRaw(bytes, from, nonceAt)
     work.text(entity)
     work.u8(0)
     work.text(fact)

@@ -94,6 +94,15 @@ export class Packer {
     this.at += length
   }
 
+  /** Does the same for some dozen bytes, which a loop copies faster than a call into the runtime. */
+  shortRaw(source: Uint8Array, from: number, to: number): void {
+    this.reserve(to - from)
+    const { bytes } = this
+    let { at } = this
+    while (from < to) bytes[at++] = source[from++] as number
+    this.at = at
+  }
+
   /** Writes the length of bytes, then the bytes. */
   lengthAndBytes(value: Uint8Array): void {
     this.u32(0)

@@ -86,7 +86,7 @@ function payloadOf(plaintext: Span, event: Stored): unknown {
   const start = from + type.length
   if (kind === PAYLOAD_KIND.none) return undefined
   // In memory of its own, because a view that is cloned or sent takes its whole buffer along.
-  if (kind === PAYLOAD_KIND.bytes) return new Uint8Array(bytes.buffer.slice(start, to))
+  if (kind === PAYLOAD_KIND.bytes) return new Uint8Array(bytes.subarray(start, to))
   try {
     return (kind === PAYLOAD_KIND.json ? decodeJson : decodeText)(bytes, start, to, event)
   } catch {
