@@ -7,15 +7,16 @@ import { buildRelease, UPGRADED_FROM } from './build-release.mjs'
 import { localCommand, root, run } from './run.mjs'
 import { Totals } from './totals.mjs'
 
-const ENGINE = ['test', '-p', 'tetralog-core']
+const unoptimised = (name) => ['--config', `profile.dev.package.tetralog-${name}.opt-level=0`]
+// Every call names the same packages. Another selection changes the features of dependencies, and compiles the engine again.
+const CARGO_TEST = ['test', '--workspace', '--exclude', 'tetralog-node']
 /** With `DOC_TESTS` these are `cargo test --workspace`. The bindings have their tests in TypeScript. */
 const RUST_TESTS = [
-  [...ENGINE, '--test', '*'],
-  ['test', '--workspace', '--exclude', 'tetralog-core', '--exclude', 'tetralog-node'],
-  // The unit tests compile the engine a second time, and run for seconds. Optimising them would take minutes.
-  [...ENGINE, '--lib', '--config', 'profile.dev.package.tetralog-core.opt-level=0'],
+  [...CARGO_TEST, '--test', '*'],
+  // Unit tests compile their crates a second time, and run for seconds. Optimising them would take minutes.
+  [...CARGO_TEST, '--lib', ...['core', 'proof'].flatMap(unoptimised)],
 ]
-const DOC_TESTS = [...ENGINE, '--doc']
+const DOC_TESTS = [...CARGO_TEST, '--doc']
 const showsOnlyFailure = true
 
 async function compileRustTests() {

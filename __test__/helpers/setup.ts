@@ -1,7 +1,11 @@
 // Runs before each test file. A hook at the top of another helper would reach only the first file of a process.
-import { afterEach } from 'vitest'
+import { afterEach, expect } from 'vitest'
 import { cleanUp } from './cleanup.js'
 import { failOnWarnings } from './warnings.js'
+
+// Node.js 20 starts three times slower with this variable. Only the tests of the package need it, to reach a registry.
+if (!/__test__.package/.test(expect.getState().testPath ?? ''))
+  delete process.env.NODE_EXTRA_CA_CERTS
 
 failOnWarnings()
 afterEach(cleanUp)
