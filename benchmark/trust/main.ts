@@ -23,10 +23,20 @@ interface Way {
   readonly events: Events
 }
 
+/** Makes a payload whose JSON has about 256 bytes. */
+const orderOf = (nth: number) => ({
+  name: `Customer number ${nth}`,
+  email: `customer${nth}@example.com`,
+  address: { street: `${nth} Harbour Lane`, city: 'Portsmouth', postcode: `PO1 ${nth % 1000}` },
+  total: nth,
+  currency: 'EUR',
+  note: 'If nobody is at home, leave the parcel with the neighbour',
+})
+
 await runProgram({
   name: 'trust',
   events: 'events of each store',
-  usual: { events: 300_000, rounds: 7, smoke: 5000 },
+  usual: { events: 200_000, rounds: 15, smoke: 5000 },
   work: async (settings, measure) => {
     const { events: count, folder } = settings
     const events = new EventSource().next(count)
@@ -112,6 +122,20 @@ await runProgram({
       for (const entity of entities) {
         const event = await store.latest<WorkloadEvent>(entity)
         if (event !== undefined) touch(touchTwo(event))
+      }
+    })
+    for (const [way, store] of stores) {
+      const orders = way.events.map(({ expect: _, ...rest }, nth) => ({
+        ...rest,
+        payload: orderOf(nth),
+      }))
+      for (let at = 0; at < count; at += batchSize)
+        await store.append(orders.slice(at, at + batchSize))
+    }
+    await read('scan, payloads of JSON', 'events/s', count, async (store) => {
+      type Order = { fact: string; payload: ReturnType<typeof orderOf> }
+      for await (const batch of store.all<Order>({ after: count - 1 }).batches()) {
+        for (const event of batch) touch(event.payload.total)
       }
     })
     for (const store of stores.values()) await store.close()
