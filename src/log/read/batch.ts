@@ -24,6 +24,7 @@ import type { Texts } from './texts.js'
 
 const LINK_BYTES = 32
 const UUID_BYTES = 16
+const ENCRYPTED = 0x100
 
 /** Whether a packed batch is the last one of its read. */
 export function isLast(bytes: Uint8Array): boolean {
@@ -73,11 +74,10 @@ export class EventBatch {
   readonly #rowsAt: number
   #wrapped: Buffer | undefined
   #copying: EventBatch | undefined
-  // The content type that was met last, and the kind of its payloads. Neighbours often share it.
+  // The content type that was met last, and the encoding of its payloads. Neighbours often share it.
   #typeSerial = -1
   #type = -1
-  #kind: number = PAYLOAD_KIND.none
-  #isEnvelope = false
+  #encoding: number = PAYLOAD_KIND.none
   /** The data keys of its encrypted events. */
   #keys: (DataKey | undefined)[] | undefined
   /** Previous links of some rows, and the offset of the first of these rows. */
@@ -160,24 +160,30 @@ export class EventBatch {
     )
   }
 
-  /** Returns the kind of the payload, one of `PAYLOAD_KIND`. */
+  /** Returns the kind of the payload as it is stored, one of `PAYLOAD_KIND`. */
   kind(row: number): number {
-    const type = this.#u32(row + ROW.contentType)
-    if (type === 0) return PAYLOAD_KIND.none
-    const serial = this.#u32(row + ROW.serial)
-    if (type !== this.#type || serial !== this.#typeSerial) {
-      const contentType = this.#string(row, type)
-      this.#kind = kindOf(contentType)
-      this.#isEnvelope = isEnvelopeType(contentType)
-      this.#type = type
-      this.#typeSerial = serial
-    }
-    return this.#kind
+    return this.encoding(row) & ~ENCRYPTED
   }
 
   /** Whether an event has the content type of an envelope. */
   isEncrypted(row: number): boolean {
-    return this.kind(row) !== PAYLOAD_KIND.none && this.#isEnvelope
+    return (this.encoding(row) & ENCRYPTED) !== 0
+  }
+
+  /** Returns both at once: the kind, with the flag `ENCRYPTED`. It is short, so that V8 inlines it into scans. */
+  encoding(row: number): number {
+    const type = this.#u32(row + ROW.contentType)
+    if (type === 0) return PAYLOAD_KIND.none
+    const serial = this.#u32(row + ROW.serial)
+    if (type !== this.#type || serial !== this.#typeSerial) this.#readType(row, type, serial)
+    return this.#encoding
+  }
+
+  #readType(row: number, type: number, serial: number): void {
+    const contentType = this.#string(row, type)
+    this.#encoding = kindOf(contentType) | (isEnvelopeType(contentType) ? ENCRYPTED : 0)
+    this.#type = type
+    this.#typeSerial = serial
   }
 
   keyOf(row: number): DataKey | undefined {

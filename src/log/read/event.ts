@@ -151,9 +151,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
     const batch = this.#intact()
     if (this.#payload === UNREAD) {
       const { upcast } = batch
-      this.#payload = batch.isEncrypted(this.#row)
-        ? decryptedPayload(batch, this.#row, this)
-        : this.#decodePayload()
+      this.#payload = this.#decodePayload(batch, batch.encoding(this.#row))
       if (upcast !== undefined) this.#upcast(upcast)
     }
     return this.#payload
@@ -172,9 +170,15 @@ class LogEvent implements EventView<string, unknown, unknown> {
     }
   }
 
-  #decodePayload(): unknown {
+  #storedPayload(): unknown {
     const batch = this.#intact()
-    switch (batch.kind(this.#row)) {
+    return this.#decodePayload(batch, batch.kind(this.#row))
+  }
+
+  #decodePayload(batch: EventBatch, encoding: number): unknown {
+    switch (encoding) {
+      case PAYLOAD_KIND.bytes:
+        return batch.payload(this.#row)
       case PAYLOAD_KIND.none:
         return undefined
       case PAYLOAD_KIND.json:
@@ -182,7 +186,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
       case PAYLOAD_KIND.text:
         return this.text()
       default:
-        return batch.payload(this.#row)
+        return decryptedPayload(batch, this.#row, this)
     }
   }
 
@@ -265,7 +269,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
     if (!(#batch in this)) return { ...(this as unknown as EventJson) }
     const batch = this.#intact()
     const isAsStored = batch.upcast === undefined && !batch.isEncrypted(this.#row)
-    const payload = isAsStored ? this.payload : this.#decodePayload()
+    const payload = isAsStored ? this.payload : this.#storedPayload()
     return this.#toObject(payload, this.metadata, hex(this.previousLink))
   }
 
@@ -329,7 +333,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
     if (!(#batch in this)) return inner({ ...(this as object) }, options)
     // Plaintext must not get into logs with an event that is shown.
     const payload = unlessItThrows(
-      () => (this.#intact().isEncrypted(this.#row) ? this.#decodePayload() : this.payload),
+      () => (this.#intact().isEncrypted(this.#row) ? this.#storedPayload() : this.payload),
       () => this.bytes(),
     )
     const metadata = unlessItThrows(
