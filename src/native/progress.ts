@@ -63,7 +63,7 @@ export async function watched<T>(
   onAbort(signal, abort)
   try {
     const opened = await openUnlocked()
-    if (failure === undefined) report(true)
+    if (failure === undefined && onProgress !== undefined) report(true)
     if (failure === undefined) return opened
     await discard(opened)
   } catch (error) {

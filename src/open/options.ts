@@ -84,12 +84,13 @@ export function storeOptions(options: StoreOptions | undefined): OpenOptions {
     )
   }
   return {
-    ...given,
-    // The journal keeps appends safe, and what the node's own disk loses is read from there again.
-    ...(node && { node, durability: given.durability || DURABILITY.interval }),
     shared: shared === true,
     signal: optionalSignal(fields.signal),
     onProgress: progressListener(fields.onProgress),
+    // Not first: V8 would make new shapes for the members after it, at each call.
+    ...given,
+    // The journal keeps appends safe, and what the node's own disk loses is read from there again.
+    ...(node && { node, durability: given.durability || DURABILITY.interval }),
     ...(lockTimeoutMs !== undefined && {
       lockTimeoutMs: integer(lockTimeoutMs, 'options.lockTimeoutMs', 0, MAX_INTEGER),
     }),
