@@ -136,7 +136,9 @@ describe('a payload', () => {
     const schemas = { f: { '~standard': { version: 1, vendor: 'test', validate } } } as const
     const { store, vault } = await encryptingStore({ schemas, upcast: ({ payload }) => [payload] })
     await store.append(secretOf('ada', 2))
-    await expect(store.append(secretOf('ada', 'x'))).rejects.toThrow(/no number/)
+    await expect(store.append(secretOf('ada', 'x'))).rejects.toThrow(
+      /does not fit the schema of 'f'/,
+    )
     expect((await store.event(0))?.payload).toEqual([4])
     const copy = await openStore(temporaryFolder(), { schemas, encryption: { keys, vault } })
     await copy.import(store.all())

@@ -360,7 +360,9 @@ test('a subscription and a projection outlast an outage of the vault', async () 
   const served = await memoryVault()
   const port = Number(new URL((await served.serve({ port: 0, host: '127.0.0.1' })).url).port)
   const relay = await relayTo(port)
-  const store = await storeWith(await connect(relay.url, { timeoutMs: 1500 }))
+  const store = await storeWith(
+    await connect(relay.url, { timeoutMs: 1500, connectTimeoutMs: 20_000 }),
+  )
   const writer = await storeWith(served)
   await writer.append([secretOf('a', 1), secretOf('b', 2)])
   relay.target = undefined

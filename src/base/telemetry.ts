@@ -79,7 +79,19 @@ export function traced<T extends { readonly durationMs?: number }, R>(
   }, trace)
 }
 
-/** Does the same for work that blocks the thread. */
+/** Does the same, but keeps the result out of the trace, because it may have decrypted payloads. */
+export function tracedWithoutResult<T extends { readonly durationMs?: number }, R>(
+  channel: Channel<T>,
+  trace: NoInfer<T>,
+  work: (trace: Open<T>) => R | Promise<R>,
+): Promise<R> {
+  let result: R
+  return traced(channel, trace, async (trace) => {
+    result = await work(trace)
+  }).then(() => result)
+}
+
+/** Traces work that blocks the thread. */
 export function tracedSync<T extends { readonly durationMs?: number }, R>(
   channel: Channel<T>,
   trace: NoInfer<T>,

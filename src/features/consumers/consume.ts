@@ -3,7 +3,7 @@ import { hostname } from 'node:os'
 import { closed, consumerRunning, readOnly } from '../../base/errors.js'
 import { inPresentContext } from '../../base/loop/context.js'
 import { pid, timeOrigin } from '../../base/platform.js'
-import { channels, traced } from '../../base/telemetry.js'
+import { channels, tracedWithoutResult } from '../../base/telemetry.js'
 import type { StoreContext } from '../../log/context.js'
 import { refuseInvalid } from '../../log/read/query.js'
 import { presentStart } from '../../log/subscribe/follower.js'
@@ -60,6 +60,6 @@ function tracedHandler(path: string | undefined, name: string, handler: Handler)
   return (event, delivery) => {
     if (!channels.consumer.hasSubscribers) return handler(event, delivery)
     const trace = { path, name, position: event.position, attempt: delivery.attempt }
-    return traced(channels.consumer, trace, async () => handler(event, delivery))
+    return tracedWithoutResult(channels.consumer, trace, () => handler(event, delivery))
   }
 }

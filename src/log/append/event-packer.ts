@@ -135,7 +135,13 @@ export class EventPacker {
     const payload =
       this.#schemas === undefined
         ? given
-        : this.#schemas.check(fact as string, given, contentType, this.argument)
+        : this.#schemas.check(
+            fact as string,
+            given,
+            contentType,
+            this.argument,
+            encrypt !== undefined,
+          )
     const kind =
       encrypt === undefined
         ? this.#contentType(contentType, payload, header)

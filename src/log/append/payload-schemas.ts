@@ -69,7 +69,13 @@ export class PayloadSchemas {
   }
 
   /** Returns the payload to store in place of the one that was given. `event` is what messages call the event. */
-  check(fact: string, given: unknown, contentType: unknown, event: string): unknown {
+  check(
+    fact: string,
+    given: unknown,
+    contentType: unknown,
+    event: string,
+    isEncrypted: boolean,
+  ): unknown {
     if (given instanceof Answer) return given.payload
     const schema = this.#byFact.get(fact)
     if (schema === undefined) {
@@ -84,7 +90,7 @@ export class PayloadSchemas {
     const argument = `${event}.payload`
     const value = readable(plain(given), contentType, argument)
     const result = validate(schema, value, argument)
-    if (!isThenable(result)) return outcome(result, value, given, fact, argument)
+    if (!isThenable(result)) return outcome(result, value, given, fact, argument, isEncrypted)
     // Nobody waits for it: append() asks again.
     result.then(undefined, () => {})
     this.#hasAnsweredLate = true
@@ -147,14 +153,21 @@ export class PayloadSchemas {
   /** Returns an event with the answer in place of its payload. An event that is wrong is refused when it is packed. */
   async #answered(event: unknown, index: number): Promise<unknown> {
     if (!isRecord(event)) return event
-    const { fact, payload, contentType } = event as { [member: string]: unknown }
+    const { fact, payload, contentType, encrypt } = event as { [member: string]: unknown }
     const schema = this.#byFact.get(fact as string)
     if (schema === undefined || (payload instanceof Exported && payload.isOpaque)) return event
     const argument = `events[${index}].payload`
     const value = readable(plain(payload), contentType, argument)
     try {
       const result = await validate(schema, value, argument)
-      const answer = outcome(result, value, payload, fact as string, argument)
+      const answer = outcome(
+        result,
+        value,
+        payload,
+        fact as string,
+        argument,
+        encrypt !== undefined,
+      )
       return { ...event, payload: new Answer(answer) }
     } catch (error) {
       throw wrapThrown(argument, error)
@@ -178,6 +191,8 @@ function validate(
   }
 }
 
+const WITHHELD = 'the reason is withheld, because it may quote a payload that is to be encrypted'
+
 /** Returns the payload to store, or throws what the schema has found. */
 function outcome(
   result: Result,
@@ -185,6 +200,7 @@ function outcome(
   given: unknown,
   fact: string,
   argument: string,
+  isEncrypted: boolean,
 ): unknown {
   if (typeof result !== 'object' || result === null || !(result.issues || 'value' in result)) {
     const problem = `returned ${describe(result)}, but a schema must return a value or issues`
@@ -192,7 +208,7 @@ function outcome(
   }
   if (result.issues) {
     const issues = result.issues.map(({ message, path = [] }) => ({
-      message,
+      message: isEncrypted ? WITHHELD : message,
       path: path.map((step) => (typeof step === 'object' ? step.key : step)),
     }))
     throw payloadRefused(memberPath(argument, issues[0]?.path ?? []), fact, issues)

@@ -109,8 +109,9 @@ export class DataKey {
     return this.#isUsable
   }
 
-  /** The key itself, while it is usable. */
+  /** The key itself. Throws if it is not usable. */
   get bytes(): Uint8Array {
+    if (!this.#isUsable) throw this.error()
     return this.#secret
   }
 
@@ -161,10 +162,9 @@ export class DataKey {
   }
 
   #begin(bytes: Uint8Array, from: number, nonceAt: number, { entity, fact }: Bound): Packer {
-    if (!this.#isUsable) throw this.error()
     work ??= new Packer()
     work.reset()
-    work.shortRaw(this.#secret, 0, KEY_BYTES)
+    work.shortRaw(this.bytes, 0, KEY_BYTES)
     work.shortRaw(bytes, from, nonceAt)
     work.text(entity)
     work.u8(0)

@@ -3,7 +3,7 @@ import { EventEmitter } from 'node:events'
 import { inspect } from 'node:util'
 import { invalidArgument, subscriptionClosed } from '../../base/errors.js'
 import { inPresentContext } from '../../base/loop/context.js'
-import { channels, traced } from '../../base/telemetry.js'
+import { channels, tracedWithoutResult } from '../../base/telemetry.js'
 import { isThenable } from '../../base/thenable.js'
 import { strictMethods } from '../../base/validate/arity.js'
 import type {
@@ -156,7 +156,7 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
       position: this.position,
       live: this.#isLive,
     }
-    return traced(channels.subscription, start, async (trace) => {
+    return tracedWithoutResult(channels.subscription, start, async (trace) => {
       const batch = await this.#follower.next(idleEvents)
       if (batch === undefined) return undefined
       trace.events = batch.events.length
