@@ -1,8 +1,6 @@
 // The common part of programs that measure one side of a store, and write the results as data.
-import { mkdirSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { printResults } from './compare/results.js'
+import { printResults, writeResults } from './compare/results.js'
 import { describeRun, type Header } from './machine.js'
 import { type Measurement, type Result, type Settings, take } from './measurement.js'
 import { inNewFolder, resultsFolder, run, storesFolder, wholeNumber } from './options.js'
@@ -66,12 +64,7 @@ export function runProgram({ name, events: meaning, usual, work }: Program): Pro
         printResults(taken)
         all.push(...taken)
       })
-      if (values.only !== undefined) return
-      mkdirSync(results, { recursive: true })
-      writeFileSync(
-        join(results, `${name}.json`),
-        `${JSON.stringify({ ...header, results: all }, null, 1)}\n`,
-      )
+      if (values.only === undefined) writeResults(results, name, { ...header, results: all })
     })
   })
 }

@@ -36,7 +36,7 @@ import {
   describePeers,
   printHeader,
   printResults,
-  writeComparison,
+  writeResults,
 } from './results.js'
 
 /** The measurements that need filled stores. */
@@ -115,7 +115,7 @@ async function compare(options: Options, folder: string): Promise<void> {
       printResults(taken)
       const results: Result[] = [...comparison.results, ...taken]
       comparison = { ...comparison, results }
-      writeComparison(options.results, options.name, comparison) // an interrupted run leaves some
+      writeResults(options.results, options.name, comparison) // an interrupted run leaves some
     }
   }
   await compareAppends(settings, new EventSource().next(count), installed.peers, takeAll)

@@ -5,6 +5,7 @@ import type { Peers } from '../contenders/install.js'
 import { formatValue, formatWhole } from '../format.js'
 import type { Header } from '../machine.js'
 import type { Parts, Result, Unit } from '../measurement.js'
+import { name as nameOfHold } from '../measurements/hold.js'
 import type { Options } from './options.js'
 
 export interface Comparison extends Header {
@@ -51,9 +52,17 @@ export function printResults(results: readonly Result[]): void {
   }
 }
 
-export function writeComparison(folder: string, name: string, comparison: Comparison): void {
+/** Writes results as data. Only the delays of the event loop keep their rounds, which their table counts. */
+export function writeResults<T extends { readonly results: readonly Result[] }>(
+  folder: string,
+  name: string,
+  run: T,
+): void {
+  const results = run.results.map((one) =>
+    one.measurement === nameOfHold ? one : { ...one, rounds: undefined },
+  )
   mkdirSync(folder, { recursive: true })
-  writeFileSync(join(folder, `${name}.json`), `${JSON.stringify(comparison, null, 2)}\n`)
+  writeFileSync(join(folder, `${name}.json`), `${JSON.stringify({ ...run, results }, null, 1)}\n`)
 }
 
 function written(parts: Parts | undefined, unit: Unit): string {
