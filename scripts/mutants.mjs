@@ -42,7 +42,7 @@ function sourceIn(folder, file) {
 function checkFit({ name, edits }) {
   for (const [file, from] of edits) {
     if (readFileSync(sourceIn(root, file), 'utf8').split(from).length !== 2)
-      fail(`Mutant '${name}' fits ${file} no more: mend it in scripts/mutants.`)
+      fail(`Mutant '${name}' fits ${file} no more: fix it in scripts/mutants.`)
   }
 }
 

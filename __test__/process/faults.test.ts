@@ -71,9 +71,17 @@ describe('a panic', () => {
       { operation: 'write_at', path: LOG, errno: PANIC, skip: 3 },
       {},
     ],
-    ['in the keeper, which allocates', { operation: 'allocate', path: SEGMENTS, errno: PANIC }, {}],
-    ['in the keeper, at the manifest', { operation: 'rename', path: 'MANIFEST', errno: PANIC }, {}],
-    ['in the keeper, at an index', { operation: 'open', path: '/runs/', errno: PANIC }, {}],
+    [
+      'in maintenance, which allocates',
+      { operation: 'allocate', path: SEGMENTS, errno: PANIC },
+      {},
+    ],
+    [
+      'in maintenance, at the manifest',
+      { operation: 'rename', path: 'MANIFEST', errno: PANIC },
+      {},
+    ],
+    ['in maintenance, at an index', { operation: 'open', path: '/runs/', errno: PANIC }, {}],
     ['in storing HEAD', { operation: 'write_at', path: 'HEAD', errno: PANIC, times: 2 }, {}],
   ])(
     '%s rejects what is pending, and the next opener finds all that was acknowledged',

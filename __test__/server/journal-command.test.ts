@@ -164,7 +164,7 @@ test('check takes a gap for no damage if a node prunes meanwhile', async () => {
   expect(checked).toMatchObject({ first: large + 1, last: last(), fault: undefined })
 })
 
-test('the commands that check gives mend a journal that has lost its end', async () => {
+test('the commands that check prints recover a journal that has lost its end', async () => {
   const { check, remove, path, folder, words } = await cluster()
   await tetralog(['clone', path('far'), path('twin')])
   remove((n) => n > 3)

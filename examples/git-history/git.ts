@@ -6,7 +6,7 @@ import { basename, dirname } from 'node:path'
 import { promisify } from 'node:util'
 import { type Commit, LogParser, logFormat } from './log-parser.js'
 
-/** An error that the user can mend. Only its message is shown. */
+/** An error that the user can fix. Only its message is shown. */
 export class UserError extends Error {}
 
 export interface Repository {

@@ -18,7 +18,7 @@ import type { Damage } from './judge.js'
 /** A fault lasts longer than an append waits for the journal, and than a consumer waits for a silent node. */
 export const FAULT_MS = 12_000
 
-/** Does something to a cluster under load. Resolves when it is mended, or with the damage that stays. */
+/** Does something to a cluster under load. Resolves when it has recovered, or with the damage that stays. */
 type Fault<S> = (cluster: Cluster, servers: S) => Promise<Damage | undefined> | Promise<void>
 
 export interface Case {

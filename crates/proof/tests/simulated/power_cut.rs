@@ -127,6 +127,11 @@ fn a_protected_store_survives_power_cuts_during_a_compaction() {
 }
 
 #[test]
+fn the_values_of_a_protected_store_survive_every_power_cut() {
+    holds_protected("protected, values");
+}
+
+#[test]
 fn protecting_and_changing_the_key_go_on_after_every_power_cut() {
     holds_protected("protecting and a new key");
 }

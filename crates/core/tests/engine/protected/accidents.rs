@@ -1,13 +1,15 @@
 //! Damage by accident in a protected store: it is found, it is not taken for tampering, and a repair keeps as much as
 //! in any store.
 
+use std::path::PathBuf;
+
 use tetralog_core::{BatchEvent, Error, Subject};
 
 use super::forger::frames;
 use super::forgery::repairs_truthfully;
 use super::{
-    closed, lies, open, pay, protected_example, read, reading, repairing, segments, step, truth,
-    used, without_indexes,
+    closed, has_ending, lies, open, pay, protected_example, read, reading, repairing, segments,
+    step, truth, used, whole_answers, without_indexes,
 };
 use crate::common::images::{Files, repaired_with, root};
 use crate::common::{keyed, verify};
@@ -62,6 +64,40 @@ fn a_repair_keeps_the_events_around_zeroed_bytes() {
                 assert!(report.replaced.events + cut <= 1, "{what}: {report:?}");
             }
         }
+    }
+}
+
+#[test]
+fn a_segment_that_is_truncated_anywhere_makes_no_read_lie() {
+    let files = protected_example();
+    let (truth, events) = (truth(&files, keyed(&[1])), events_of(&files));
+    for path in segments(&files) {
+        let lengths = (4096..used(&files[&path])).step_by(step(149));
+        for length in [0, 100, 4095].into_iter().chain(lengths) {
+            let what = format!("{length} bytes of {}", path.display());
+            let mut truncated = files.clone();
+            truncated.get_mut(&path).unwrap().truncate(length);
+            match open(&truncated, keyed(&[1])) {
+                Ok((store, _)) => assert_eq!(lies(&store, &truth), [""; 0], "{what}"),
+                Err(error) => assert_eq!(error.code(), "ERR_CORRUPT", "{what}"),
+            }
+            assert!(repairs_truthfully(&truncated, &events, &what), "{what}");
+        }
+    }
+}
+
+#[test]
+fn one_flipped_bit_in_the_state_log_loses_no_value() {
+    let files = protected_example();
+    let truth = truth(&files, keyed(&[1]));
+    let is_of_state =
+        |path: &&PathBuf| has_ending(path, "seg") && !path.starts_with(root().join("segments"));
+    let path = files.keys().find(is_of_state).unwrap();
+    for at in (0..152).chain(4092..used(&files[path])).step_by(step(29)) {
+        let mut flipped = files.clone();
+        flipped.get_mut(path).unwrap()[at] ^= 0x20;
+        let (store, _) = open(&flipped, keyed(&[1])).unwrap();
+        assert_eq!(whole_answers(&store), truth, "byte {at}");
     }
 }
 

@@ -8,7 +8,7 @@ use tetralog_core::{
     ReadSpec, Removal, StateKind, StateValue, Store, StoreOptions, Subject, Unobserved,
 };
 
-use super::forger::{Mends, find, forged, frames, mend_end, u32_at};
+use super::forger::{Recomputed, find, forged, frames, recompute_end, u32_at};
 use super::{
     closed, example_in, has_ending, is_tampered, key_fault, legacy, lies, open, open_on, pay,
     protected_example, read, reading, remove, repairing, segments, truth, whole_answers,
@@ -22,14 +22,14 @@ fn overwrite(fs: &MemoryFs, path: &Path, bytes: &[u8]) {
 }
 
 /// The example with a forged sum in its active segment.
-fn with_forged_sum(files: &Files, sum: u8, mends: Mends) -> Files {
+fn with_forged_sum(files: &Files, sum: u8, recomputed: Recomputed) -> Files {
     let active = segments(files).pop().unwrap();
-    forged(files, &active, find(&files[&active], &format!(r#""sum":{sum}"#)) + 6, mends)
+    forged(files, &active, find(&files[&active], &format!(r#""sum":{sum}"#)) + 6, recomputed)
 }
 
 #[test]
 fn a_forged_last_frame_is_no_torn_tail() {
-    let mut files = with_forged_sum(&protected_example(), 12, Mends::Everything);
+    let mut files = with_forged_sum(&protected_example(), 12, Recomputed::Everything);
     files.remove(&root().join("HEAD"));
     assert!(is_tampered(open(&files, keyed(&[1]))));
     assert!(is_tampered(open(&files, reading(keyed(&[1])))));
@@ -41,18 +41,19 @@ fn a_forged_last_frame_is_no_torn_tail() {
 fn a_forged_time_is_named_as_tampering_by_a_read_of_one_event() {
     let files = protected_example();
     let active = segments(&files).pop().unwrap();
-    let (store, _) = open(&forged(&files, &active, 4096 + 24, Mends::Pieces), keyed(&[1])).unwrap();
+    let (store, _) =
+        open(&forged(&files, &active, 4096 + 24, Recomputed::Pieces), keyed(&[1])).unwrap();
     assert_eq!(store.event(7).unwrap_err().code(), "ERR_CORRUPT");
 
     let (store, fs) = open(&files, keyed(&[1])).unwrap();
-    overwrite(&fs, &active, &forged(&files, &active, 4096 + 24, Mends::Everything)[&active]);
+    overwrite(&fs, &active, &forged(&files, &active, 4096 + 24, Recomputed::Everything)[&active]);
     assert!(is_tampered(store.event(7)));
 }
 
 #[test]
 fn a_condition_does_not_hold_because_its_conflict_was_forged() {
     let files = protected_example();
-    let (store, _) = open(&with_forged_sum(&files, 7, Mends::Pieces), keyed(&[1])).unwrap();
+    let (store, _) = open(&with_forged_sum(&files, 7, Recomputed::Pieces), keyed(&[1])).unwrap();
     let payload = Some(JsonMatch::parse(r#"{"sum":7}"#, FilterField::Payload).unwrap());
     let unless =
         vec![Condition { filters: vec![Filter { payload, ..Filter::default() }], after: None }];
@@ -74,7 +75,8 @@ fn latest_does_not_fall_back_when_the_index_of_a_forged_event_is_built_again() {
     pay(&store, &["late"]);
     let files = closed(&store, &fs);
     let sealed = &segments(&files)[0];
-    let mut files = forged(&files, sealed, find(&files[sealed], r#""sum":1"#) + 6, Mends::Pieces);
+    let mut files =
+        forged(&files, sealed, find(&files[sealed], r#""sum":1"#) + 6, Recomputed::Pieces);
     files.retain(|path, _| !has_ending(path, "heads"));
     files.get_mut(&sealed.with_extension("idx")).unwrap()[4096] ^= 1;
     let (store, _) = open(&files, reading(keyed(&[2, 1]))).unwrap();
@@ -93,7 +95,7 @@ fn a_reader_beside_the_writer_stops_at_a_forged_frame() {
     overwrite(
         &fs,
         &active,
-        &with_forged_sum(&super::files_of(&fs), 13, Mends::Everything)[&active],
+        &with_forged_sum(&super::files_of(&fs), 13, Recomputed::Everything)[&active],
     );
     for _ in 0..2 {
         assert!(is_tampered(reader.latest("account:1")));
@@ -117,7 +119,7 @@ fn a_segment_with_nothing_but_a_deletion_cannot_be_dropped() {
     let manifest = files.get_mut(&root().join("MANIFEST")).unwrap();
     manifest.drain(96..112);
     (manifest[12], manifest[72]) = (manifest[12] - 16, manifest[72] - 1);
-    mend_end(manifest);
+    recompute_end(manifest);
     assert_eq!(open(&files, keyed(&[1, 2])).unwrap_err().code(), "ERR_CORRUPT");
     let (report, _) = repaired_with(&files, repairing(keyed(&[1, 2]))).unwrap();
     assert!(report.lost_deletions_since.is_some(), "{report:?}");
@@ -151,7 +153,7 @@ fn stripped_twin(files: &Files) -> Files {
     // Only a node is made with a given id.
     let manifest = empty.get_mut(&root().join("MANIFEST")).unwrap();
     manifest[24] = 0;
-    mend_end(manifest);
+    recompute_end(manifest);
     example_in(&empty, small())
 }
 
@@ -184,7 +186,7 @@ fn a_writer_without_keys_is_refused_whatever_the_manifest_says() {
     let mut files = protected_example();
     let manifest = files.get_mut(&root().join("MANIFEST")).unwrap();
     manifest[16] &= !32;
-    mend_end(manifest);
+    recompute_end(manifest);
     assert_eq!(key_fault(open(&files, small())), KeyFault::Missing);
     assert_eq!(key_fault(repaired_with(&files, repairing(small()))), KeyFault::Missing);
 }
@@ -194,7 +196,7 @@ fn a_forged_index_is_built_again() {
     let files = protected_example();
     let (index, bytes) = files.iter().find(|(path, _)| has_ending(path, "idx")).unwrap();
     let (store, _) =
-        open(&forged(&files, index, find(bytes, "paid"), Mends::Pieces), keyed(&[1])).unwrap();
+        open(&forged(&files, index, find(bytes, "paid"), Recomputed::Pieces), keyed(&[1])).unwrap();
     assert_eq!(whole_answers(&store), truth(&files, keyed(&[1])));
     assert!(store.damage().is_empty());
 }
@@ -215,7 +217,7 @@ fn a_backup_with_keys_copies_no_forgery() {
     let files = protected_example();
     let active = segments(&files).pop().unwrap();
     let (store, fs) = open(&files, keyed(&[1])).unwrap();
-    overwrite(&fs, &active, &with_forged_sum(&files, 7, Mends::Everything)[&active]);
+    overwrite(&fs, &active, &with_forged_sum(&files, 7, Recomputed::Everything)[&active]);
     let target = std::sync::Arc::new(restored(&Files::new())) as std::sync::Arc<dyn Fs>;
     assert!(is_tampered(store.backup_to(&target, Path::new("/backup"), &Unobserved)));
     assert!(is_tampered(read(&store, Subject::All)));
@@ -230,7 +232,7 @@ fn a_forged_record_ends_a_scan_wherever_it_stands_in_a_long_frame() {
     let files = closed(&store, &fs);
     for sum in 0..40 {
         let ((store, fs), active) = (open(&files, keyed(&[1])).unwrap(), &segments(&files)[0]);
-        overwrite(&fs, active, &with_forged_sum(&files, sum, Mends::Pieces)[active]);
+        overwrite(&fs, active, &with_forged_sum(&files, sum, Recomputed::Pieces)[active]);
         let (reading, mut count) = (store.read(ReadSpec::new(Subject::All)).unwrap(), 0);
         while let Ok(batch) = reading.next() {
             count += Batch::new(batch.unwrap()).len();
@@ -248,7 +250,7 @@ fn a_lost_event_cannot_be_made_to_pass_for_a_deleted_one() {
     let (store, fs) =
         open(&repaired_with(&files, repairing(keyed(&[1]))).unwrap().1, keyed(&[1])).unwrap();
     let files = closed(&store, &fs);
-    let forged = forged(&files, &active, find(&files[&active], "TETRLOST"), Mends::Pieces);
+    let forged = forged(&files, &active, find(&files[&active], "TETRLOST"), Recomputed::Pieces);
     assert!(is_tampered(open(&forged, keyed(&[1]))));
     repaired_with(&forged, repairing(keyed(&[1]))).unwrap();
 }
@@ -268,7 +270,7 @@ fn a_reader_beside_the_writer_misses_no_segment_that_the_manifest_leaves_out() {
     let mut manifest = closed(&store, &fs).remove(&path).unwrap();
     manifest.drain(96..112);
     (manifest[12], manifest[72]) = (manifest[12] - 16, manifest[72] - 1);
-    mend_end(&mut manifest);
+    recompute_end(&mut manifest);
     fs.open(&path, OpenMode::Create).unwrap().write_at(&manifest, 0).unwrap();
     assert_eq!(reader.latest("secret").unwrap_err().code(), "ERR_CORRUPT");
 }
@@ -280,7 +282,7 @@ fn a_repair_does_not_believe_a_forged_segment_number() {
     // The numbers 0, 257 and 65,537.
     for at in 64..67 {
         let (_, after) =
-            repaired_with(&forged(&files, first, at, Mends::Pieces), repairing(keyed(&[1])))
+            repaired_with(&forged(&files, first, at, Recomputed::Pieces), repairing(keyed(&[1])))
                 .unwrap();
         assert!(after[first] == files[first], "byte {at}");
     }
@@ -300,7 +302,7 @@ fn a_forged_value_is_reported_as_tampering_until_a_repair() {
         let files = closed(&store, &fs);
         let path = root().join("state/0000000001/segments/0000000001.seg");
         let (store, fs) = open(
-            &forged(&files, &path, find(&files[&path], "true value"), Mends::Everything),
+            &forged(&files, &path, find(&files[&path], "true value"), Recomputed::Everything),
             keyed(&[1]),
         )
         .unwrap();

@@ -20,13 +20,13 @@ fn put_crc(bytes: &mut [u8], at: usize, crc: u32) {
 }
 
 /// Makes the plain CRC at the end of some bytes right.
-pub(super) fn mend_end(bytes: &mut [u8]) {
+pub(super) fn recompute_end(bytes: &mut [u8]) {
     let at = bytes.len() - 4;
     put_crc(bytes, at, crc32fast::hash(&bytes[..at]));
 }
 
 /// Makes a CRC right whose salt is unknown. It changes as that of the bytes alone does.
-fn mend_by_difference(before: &[u8], bytes: &mut [u8], covered: Range<usize>, at: usize) {
+fn recompute_by_difference(before: &[u8], bytes: &mut [u8], covered: Range<usize>, at: usize) {
     let difference = crc32fast::hash(&before[covered.clone()]) ^ crc32fast::hash(&bytes[covered]);
     put_crc(bytes, at, u32_at(before, at) as u32 ^ difference);
 }
@@ -77,7 +77,7 @@ pub(super) fn frames(bytes: &[u8]) -> Vec<Frame> {
 
 /// How much a forger makes right in a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Mends {
+pub(super) enum Recomputed {
     /// What a read of one event checks. The CRCs at the ends of frames stay, so the indexes still fit the log.
     Pieces,
     /// Frames and the seal too.
@@ -85,8 +85,8 @@ pub(super) enum Mends {
 }
 
 /// Makes the CRCs of a segment right that had the structure of `before`.
-pub(super) fn mend_segment(before: &[u8], bytes: &mut [u8], mends: Mends) {
-    mend_end(&mut bytes[..PAGE]);
+pub(super) fn recompute_segment(before: &[u8], bytes: &mut [u8], recomputed: Recomputed) {
+    recompute_end(&mut bytes[..PAGE]);
     let salt = bytes[96..104].to_vec();
     let crc = |offset: usize, covered: &[u8]| {
         crc32fast::hash(&[&salt, &(offset as u64).to_le_bytes()[..], covered].concat())
@@ -97,7 +97,7 @@ pub(super) fn mend_segment(before: &[u8], bytes: &mut [u8], mends: Mends) {
         for piece in definitions.iter().chain(&records).chain(&purge_stubs) {
             put_crc(bytes, piece.start, crc(piece.start, &bytes[piece.start + 4..piece.end]));
         }
-        if mends == Mends::Pieces {
+        if recomputed == Recomputed::Pieces {
             continue;
         }
         if is_seal {
@@ -117,28 +117,28 @@ pub(super) fn mend_segment(before: &[u8], bytes: &mut [u8], mends: Mends) {
 }
 
 /// Makes the CRCs of an index right. Each of these has one block for its table.
-pub(super) fn mend_index(before: &[u8], bytes: &mut [u8]) {
+pub(super) fn recompute_index(before: &[u8], bytes: &mut [u8]) {
     let blocks = u32_at(before, 8).div_ceil(PAGE);
     let table = (1 + blocks) * PAGE;
     for nth in 0..blocks {
-        mend_by_difference(before, bytes, (1 + nth) * PAGE..(2 + nth) * PAGE, table + 4 * nth);
+        recompute_by_difference(before, bytes, (1 + nth) * PAGE..(2 + nth) * PAGE, table + 4 * nth);
     }
     for page in [0, table].into_iter().take(1 + blocks) {
-        mend_by_difference(before, bytes, page..page + PAGE - 4, page + PAGE - 4);
+        recompute_by_difference(before, bytes, page..page + PAGE - 4, page + PAGE - 4);
     }
 }
 
-fn mend_deletions(before: &[u8], bytes: &mut [u8]) {
+fn recompute_deletions(before: &[u8], bytes: &mut [u8]) {
     let (mut start, mac) = (32, if before[8] == 1 { 0 } else { 16 });
     while start < before.len() {
         let end = start + 28 + u32_at(before, start + 24) + mac;
-        mend_by_difference(before, bytes, start..end, end);
+        recompute_by_difference(before, bytes, start..end, end);
         start = end + 4;
     }
 }
 
 /// Gives the events that can be read the links that follow from what they are now.
-fn mend_links(before: &Files, files: &mut Files) {
+fn recompute_links(before: &Files, files: &mut Files) {
     // No batch can hold a time from 2^53 on.
     let has_late_frame = |path: &PathBuf| {
         frames(&before[path])
@@ -171,7 +171,7 @@ fn mend_links(before: &Files, files: &mut Files) {
                 bytes[at].copy_from_slice(new);
             }
         }
-        mend_segment(&before[&path], bytes, Mends::Everything);
+        recompute_segment(&before[&path], bytes, Recomputed::Everything);
     }
 }
 
@@ -194,20 +194,20 @@ fn digest_of(event: &BatchEvent) -> [u8; 32] {
 }
 
 /// The files with one bit of a byte changed, and everything else made to fit.
-pub(super) fn forged(before: &Files, path: &Path, at: usize, mends: Mends) -> Files {
+pub(super) fn forged(before: &Files, path: &Path, at: usize, recomputed: Recomputed) -> Files {
     let mut files = before.clone();
     let (old, bytes) = (&before[path], files.get_mut(path).unwrap());
     bytes[at] ^= 1;
     match path.file_name().unwrap().to_str().unwrap() {
-        _ if has_ending(path, "seg") => mend_segment(old, bytes, mends),
-        "deletions" => mend_deletions(old, bytes),
-        "HEAD" => mend_end(&mut bytes[..96]),
-        "MANIFEST" | "CURRENT" | ".current" | "catalog" => mend_end(bytes),
+        _ if has_ending(path, "seg") => recompute_segment(old, bytes, recomputed),
+        "deletions" => recompute_deletions(old, bytes),
+        "HEAD" => recompute_end(&mut bytes[..96]),
+        "MANIFEST" | "CURRENT" | ".current" | "catalog" => recompute_end(bytes),
         "LOCK" => {}
-        _ => mend_index(old, bytes),
+        _ => recompute_index(old, bytes),
     }
-    if mends == Mends::Everything && segments(before).iter().any(|own| own == path) {
-        mend_links(before, &mut files);
+    if recomputed == Recomputed::Everything && segments(before).iter().any(|own| own == path) {
+        recompute_links(before, &mut files);
     }
     files
 }

@@ -254,7 +254,7 @@ fn lies(store: &Store, truth: &BTreeMap<String, String>) -> Vec<String> {
     answers(store).into_iter().filter(is_lie).map(|(question, _)| question).collect()
 }
 
-/// Every so manieth byte, or every one in the long form.
+/// Every nth byte, or every one in the long form.
 fn step(sampled: usize) -> usize {
     if std::env::var("TETRALOG_PROOF").is_ok_and(|proof| proof == "full") { 1 } else { sampled }
 }

@@ -8,7 +8,9 @@ use tetralog_core::{
     Unobserved, protect_with,
 };
 
-use super::forger::{Mends, find, forged, frames, mend_end, mend_index, mend_segment};
+use super::forger::{
+    Recomputed, find, forged, frames, recompute_end, recompute_index, recompute_segment,
+};
 use super::{
     EVENTS, closed, example, files_of, has_ending, key_fault, legacy, lies, open, open_on, pay,
     read, reading, remove, repairing, segments, truth, whole_answers, without_indexes,
@@ -137,7 +139,7 @@ fn above_the_watermark_missing_macs_are_damage() {
     let (last, mut moved) = (segments(&files).pop().unwrap(), files.clone());
     let bytes = moved.get_mut(&last).unwrap();
     bytes[128] += 2;
-    mend_segment(&files[&last], bytes, Mends::Everything);
+    recompute_segment(&files[&last], bytes, Recomputed::Everything);
     assert!(open(&moved, legacy(&[1])).is_err(), "the watermark cannot be moved");
 }
 
@@ -148,7 +150,7 @@ fn what_was_derived_from_legacy_segments_does_not_count_later() {
     // A forged index of a legacy segment gets into the key index, which has MACs.
     files.retain(|path, _| !path.starts_with(root().join("runs")));
     let index = segments(&files)[1].with_extension("idx");
-    let poisoned = forged(&files, &index, find(&files[&index], "late"), Mends::Pieces);
+    let poisoned = forged(&files, &index, find(&files[&index], "late"), Recomputed::Pieces);
     // Closing indexes the protected events too, so the key index ends in a segment that stays as it is.
     let (store, fs) =
         open(&poisoned, StoreOptions { isolates_damage: true, ..legacy(&[1]) }).unwrap();
@@ -214,7 +216,7 @@ fn nothing_is_appended_to_a_legacy_segment() {
     let generation = files[&root().join("MANIFEST")][56];
     let head = files.get_mut(&head).unwrap();
     head[80] = generation;
-    mend_end(&mut head[..96]);
+    recompute_end(&mut head[..96]);
     let error = open(&without_indexes(&files), legacy(&[1])).unwrap_err();
     assert!(error.to_string().contains("ends with a segment that has no MACs"), "{error}");
 }
@@ -242,7 +244,7 @@ fn a_legacy_segment_cannot_be_refilled_with_events_above_the_watermark() {
     let seal = frames(bytes).pop().unwrap().all;
     let old_seal = bytes[seal.clone()].to_vec();
     bytes[frame.clone()].copy_from_slice(&refill[frame]);
-    mend_segment(&refill, bytes, Mends::Everything);
+    recompute_segment(&refill, bytes, Recomputed::Everything);
     bytes[seal].copy_from_slice(&old_seal);
     // The index is built again when a read touches it.
     files.get_mut(&path.with_extension("idx")).unwrap()[4096] ^= 1;
@@ -261,7 +263,7 @@ fn the_index_of_a_legacy_segment_cannot_direct_a_deletion_at_a_protected_event()
     let name = find(bytes, "late");
     let at = name + bytes[name..].windows(3).position(|row| row == [2, 2, 5]).unwrap();
     bytes[at + 2] = 8;
-    mend_index(&before, bytes);
+    recompute_index(&before, bytes);
     let (store, _) = open(&files, legacy(&[1])).unwrap();
     remove(&store, "late", &Removal::Delete);
     assert!(store.event(EVENTS + 1).unwrap().is_some() && store.event(11).unwrap().is_none());
