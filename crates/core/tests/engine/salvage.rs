@@ -536,3 +536,27 @@ proptest! {
         check_life_goes_on(&repair(&example, &damaged));
     }
 }
+
+proptest! {
+    #![proptest_config(common::seeded::cases(6))]
+
+    #[test]
+    fn a_truncated_segment_costs_no_intact_event(
+        shape in shape(),
+        [file, record] in any::<[prop::sample::Index; 2]>(),
+        bytes_after in 0..120_usize,
+        has_indexes: bool,
+    ) {
+        let example = example(shape);
+        let mut damaged = if has_indexes { example.files.clone() } else { without_indexes(&example.files) };
+        let path = file.get(&segments(&example.files)).clone();
+        let mut ends: Vec<_> = records(&example.files[&path]).into_values().map(|range| range.end).collect();
+        ends.sort_unstable();
+        prop_assume!(!ends.is_empty());
+        damaged.get_mut(&path).unwrap().truncate(record.get(&ends) + bytes_after);
+        let repaired = repair(&example, &damaged);
+        // Without its purge stubs and its index, nothing may show the position of a record.
+        prop_assert!(repaired.dropped == 0 || shape.compacts && !has_indexes, "{:?}", repaired.report);
+        check_life_goes_on(&repaired);
+    }
+}

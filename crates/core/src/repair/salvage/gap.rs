@@ -64,7 +64,9 @@ impl Gap {
         let mut fragments = find_fragments(source, &offsets, &allowed);
         // The position at each known border of a frame.
         let mut borders = BTreeMap::from([(offsets.start, before.0)]);
-        borders.extend(after.map(|(position, _)| (offsets.end, position)));
+        // The end of the file is none, because it may be truncated.
+        let next_frame = after.filter(|_| offsets.end < source.length());
+        borders.extend(next_frame.map(|(position, _)| (offsets.end, position)));
         for Fragment { offset, header, .. } in &fragments {
             if let Some(FrameHeader { base, count, length, .. }) = *header {
                 borders.insert(*offset, base);

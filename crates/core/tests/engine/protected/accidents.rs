@@ -8,11 +8,11 @@ use tetralog_core::{BatchEvent, Error, Subject};
 use super::forger::frames;
 use super::forgery::repairs_truthfully;
 use super::{
-    closed, has_ending, lies, open, pay, protected_example, read, reading, repairing, segments,
-    step, truth, used, whole_answers, without_indexes,
+    closed, example, has_ending, lies, open, pay, protected_example, read, reading, repairing,
+    segments, step, truth, used, whole_answers, without_indexes,
 };
 use crate::common::images::{Files, repaired_with, root};
-use crate::common::{keyed, verify};
+use crate::common::{kept, keyed, small, verify};
 
 fn events_of(files: &Files) -> Vec<BatchEvent> {
     read(&open(files, reading(keyed(&[1]))).unwrap().0, Subject::All).unwrap()
@@ -82,6 +82,26 @@ fn a_segment_that_is_truncated_anywhere_makes_no_read_lie() {
                 Err(error) => assert_eq!(error.code(), "ERR_CORRUPT", "{what}"),
             }
             assert!(repairs_truthfully(&truncated, &events, &what), "{what}");
+        }
+    }
+}
+
+#[test]
+fn a_sealed_segment_that_is_truncated_after_a_record_loses_only_its_later_ones() {
+    for options in [small(), keyed(&[1])] {
+        let all = |files: &Files| {
+            read(&open(files, reading(options.clone())).unwrap().0, Subject::All).unwrap()
+        };
+        let files = example(options.clone());
+        let (events, path) = (all(&files), segments(&files).remove(0));
+        for record in frames(&files[&path]).into_iter().flat_map(|frame| frame.records) {
+            let mut truncated = files.clone();
+            let removed = truncated.get_mut(&path).unwrap().split_off(record.end);
+            let mut intact = events.clone();
+            intact.retain(|event| removed.windows(32).all(|bytes| bytes != event.link));
+            let (report, after) = repaired_with(&truncated, repairing(options.clone())).unwrap();
+            assert_eq!(all(&after), intact, "after {record:?}: {report:?}");
+            assert_eq!(kept(&events, &report), intact, "after {record:?}: {report:?}");
         }
     }
 }
