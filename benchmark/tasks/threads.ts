@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from 'node:fs'
 
 const folder = '/proc/self/task'
 
-const beginnings = { writers: 'tetralog-writer', maintenance: 'tetralog-keeper' } as const
+const beginnings = { writers: 'tetralog-writer', maintenance: 'tetralog-maint' } as const
 
 /** Gives the groups of the present threads, by the threads' numbers. Threads without a group are left out. */
 export function threadGroups(): Map<number, string> {

@@ -124,7 +124,7 @@ impl MaintenanceThread {
         if thread.is_none() {
             let own = Arc::clone(self);
             let started = std::thread::Builder::new()
-                .name("tetralog-keeper".into())
+                .name("tetralog-maint".into())
                 .spawn(move || own.do_jobs(&own.receiver.lock()))
                 .at(&self.shared.directory)?;
             *thread = Some(started);
