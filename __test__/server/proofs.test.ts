@@ -60,6 +60,18 @@ test('commands protect a store, sign it, prove an event, and notice a rollback a
   expect(await tetralog(['repair', data, ...key])).toMatchObject({ code: 3 })
 })
 
+test('a command does not ask for keys that cannot encrypt an imported event', async () => {
+  const event = { entity: 'e', fact: 'f', id: crypto.randomUUID(), encrypt: { subject: 'ada' } }
+  const ended = await tetralog([
+    'import',
+    '--create',
+    temporaryFolder(),
+    secretFile(JSON.stringify(event)),
+  ])
+  expect(ended).toMatchObject(failed(1, 'commands cannot encrypt'))
+  expect(ended.stderr).not.toContain('--keys')
+})
+
 test('commands take keys from variables, and prove them to a service', async () => {
   const [data, fresh] = [temporaryFolder(), generateKey()]
   await (await openStore(data, SIGNING)).close()

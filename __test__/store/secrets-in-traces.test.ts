@@ -66,3 +66,27 @@ test.each([
     expect(shown(error)).not.toContain(address)
   },
 )
+
+test.each([
+  [
+    'throws',
+    v.pipe(
+      v.string(),
+      v.transform((text) => Number(BigInt(text))),
+    ),
+  ],
+  [
+    'rejects',
+    v.pipeAsync(
+      v.string(),
+      v.transformAsync(async (text) => Number(BigInt(text))),
+    ),
+  ],
+])('a schema that %s does not quote it either', async (_, schema) => {
+  const { store } = await encryptingStore({ schemas: { f: schema } })
+  const { encrypt, ...clear } = secretOf('ada', address)
+  await expect(store.append(clear)).rejects.toThrow(address)
+  const error = await store.append({ ...clear, encrypt }).catch((error: unknown) => error)
+  expect(error).toMatchObject({ code: 'ERR_INVALID_ARGUMENT', argument: 'events[0].payload' })
+  expect(shown(error)).not.toContain(address)
+})

@@ -143,6 +143,16 @@ describe('master keys', () => {
     })
   })
 
+  test('that were rotated without a process wrap no more data keys there', async () => {
+    const vault = await memoryVault()
+    const outdated = await storeWith(vault, keys)
+    await outdated.append(secretOf('old'))
+    await (await storeWith(vault, `${generateKey()} ${keys}`)).rewrap()
+    const refusal = { code: 'ERR_KEY', reason: 'unknown' }
+    await expect(outdated.append(secretOf('new'))).rejects.toMatchObject(refusal)
+    expect([await vault.latest('new'), await outdated.head()]).toEqual([undefined, 0])
+  })
+
   test('that cannot open one data key make rewrap() stop before it deletes any', async () => {
     const [vault, next] = [await memoryVault(), generateKey()]
     const both = await storeWith(vault, keys)

@@ -63,7 +63,7 @@ export function parseSigner(text: string, argument: string): Signer {
   if (signer !== undefined && signer.id === id) return { name, id, key: signer.key }
   throw invalidArgument(
     argument,
-    "is no signer: that begins with PRIVATE+KEY+, as generateSigner() and 'tetralog keygen NAME' make it",
+    "is no signer: that is one line which begins with PRIVATE+KEY+, from generateSigner() or the first line of 'tetralog keygen NAME'",
   )
 }
 

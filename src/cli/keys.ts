@@ -1,7 +1,9 @@
 // The keys of protected stores, for commands. They come from files and variables, because others can see command lines.
+
 import { env } from 'node:process'
 import { TetralogError } from '../base/errors.js'
 import { checkIntegrity, type Integrity, readIntegrity } from '../base/integrity.js'
+import { ENCRYPTION_ADVICE } from '../log/codec/envelope.js'
 import { contextOf, type Store } from '../store.js'
 import type { IntegrityOptions, Secret } from '../types/index.js'
 import { type Options, UsageError, type Values } from './command.js'
@@ -86,6 +88,11 @@ const ADVICE: Readonly<Record<string, string>> = {
 /** Says an error about keys in the words of a command. */
 export function withKeyAdvice(message: string, error: unknown): string {
   const cause = causeOf(error)
+  if (cause?.code === 'ERR_KEY' && message.includes(ENCRYPTION_ADVICE))
+    return message.replace(
+      ENCRYPTION_ADVICE,
+      'commands cannot encrypt, so call store.import() in a program',
+    )
   const advice = cause?.code === 'ERR_KEY' ? ADVICE[cause.reason] : undefined
   if (advice !== undefined) return `${message.replace(/\.$/, '')}. ${advice}`
   return message.replace(

@@ -62,7 +62,11 @@ export class KeyCache implements DataKeys {
   }
 
   provide(subjects: readonly string[]): Promise<DataKey[]> {
-    return this.#get(subjects, (missing) => allOf(missing.map((key) => this.#create(key))))
+    return this.#get(subjects, async (missing) => {
+      // A process that has missed a rotation would wrap them with a master key that is about to be destroyed.
+      await this.vault.checkRing()
+      await allOf(missing.map((key) => this.#create(key)))
+    })
   }
 
   async #get(

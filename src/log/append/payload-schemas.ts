@@ -3,7 +3,7 @@
 import { isUtf8 } from 'node:buffer'
 import { isDeepStrictEqual } from 'node:util'
 import { describe, isRecord } from '../../base/describe.js'
-import { invalidArgument, payloadRefused, wrapThrown } from '../../base/errors.js'
+import { CodedError, invalidArgument, payloadRefused, wrapThrown } from '../../base/errors.js'
 import { packing } from '../../base/loop/turn-budget.js'
 import { parseJson } from '../../base/platform.js'
 import { isThenable } from '../../base/thenable.js'
@@ -89,7 +89,7 @@ export class PayloadSchemas {
     if (given instanceof Exported && given.isOpaque) return given.payload
     const argument = `${event}.payload`
     const value = readable(plain(given), contentType, argument)
-    const result = validate(schema, value, argument)
+    const result = validate(schema, value, argument, isEncrypted)
     if (!isThenable(result)) return outcome(result, value, given, fact, argument, isEncrypted)
     // Nobody waits for it: append() asks again.
     result.then(undefined, () => {})
@@ -157,20 +157,14 @@ export class PayloadSchemas {
     const schema = this.#byFact.get(fact as string)
     if (schema === undefined || (payload instanceof Exported && payload.isOpaque)) return event
     const argument = `events[${index}].payload`
+    const isEncrypted = encrypt !== undefined
     const value = readable(plain(payload), contentType, argument)
     try {
-      const result = await validate(schema, value, argument)
-      const answer = outcome(
-        result,
-        value,
-        payload,
-        fact as string,
-        argument,
-        encrypt !== undefined,
-      )
+      const result = await validate(schema, value, argument, isEncrypted)
+      const answer = outcome(result, value, payload, fact as string, argument, isEncrypted)
       return { ...event, payload: new Answer(answer) }
     } catch (error) {
-      throw wrapThrown(argument, error)
+      throw schemaFailed(argument, error, isEncrypted)
     }
   }
 }
@@ -183,13 +177,19 @@ function validate(
   schema: StandardSchemaV1,
   value: unknown,
   argument: string,
+  isEncrypted: boolean,
 ): Result | Promise<Result> {
   try {
     return schema['~standard'].validate(value)
   } catch (error) {
-    throw wrapThrown(argument, error)
+    throw schemaFailed(argument, error, isEncrypted)
   }
 }
+
+const schemaFailed = (argument: string, error: unknown, isEncrypted: boolean): Error =>
+  isEncrypted && !(error instanceof CodedError)
+    ? invalidArgument(argument, `made its schema throw: ${WITHHELD}`)
+    : wrapThrown(argument, error)
 
 const WITHHELD = 'the reason is withheld, because it may quote a payload that is to be encrypted'
 

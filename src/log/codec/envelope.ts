@@ -193,8 +193,9 @@ export const vaultErrors: WeakSet<object> = new WeakSet()
 
 export const isVaultError = (error: unknown): boolean => vaultErrors.has(error as object)
 
+export const ENCRYPTION_ADVICE = 'open the store with the option encryption: { keys, vault }'
+
 /** Makes the error for something that needs the option `encryption`. */
 export function encryptionMissing(what: string, subject?: string): TetralogError {
-  const advice = 'open the store with the option encryption: { keys, vault }'
-  return keyError('missing', `${what} needs the vault and its keys: ${advice}.`, subject)
+  return keyError('missing', `${what} needs the vault and its keys: ${ENCRYPTION_ADVICE}.`, subject)
 }
