@@ -37,15 +37,18 @@ pub(crate) fn write_run(shared: &Shared, tail: &Tail) -> Result<()> {
 
 /// Writes a finished tail as a run, unless events of it are lost.
 pub(crate) fn make_run(shared: &Shared, tail: &Tail) -> Result<Option<IndexFile>> {
+    make_run_at(shared, tail, &shared.run_path(tail.segment().header.number, tail.extent().start))
+}
+
+fn make_run_at(shared: &Shared, tail: &Tail, path: &Path) -> Result<Option<IndexFile>> {
     let Some(totals) = tail.totals().filter(|_| tail.holes().is_empty()) else {
         return Ok(None);
     };
     let (segment, start) = (tail.segment(), tail.extent().start);
     let runs = shared.runs_directory();
     shared.fs.create_dir_all(&runs).at(&runs)?;
-    let path = shared.run_path(segment.header.number, start);
-    tail.write(&*shared.fs, &path, totals)?;
-    Ok(IndexFile::open(&shared.fs, &path, segment, start))
+    tail.write(&*shared.fs, path, totals)?;
+    Ok(IndexFile::open(&shared.fs, path, segment, start))
 }
 
 /// Finished tails that have no file yet, oldest first.
@@ -202,10 +205,13 @@ fn is_repeated(file: &IndexFile, layout: &Layout) -> bool {
 
 /// Removes the runs of a segment, which has its index.
 fn remove_runs(shared: &Shared, number: u64) {
-    let prefix = format!("{number:010}-");
+    remove_runs_with_prefix(shared, &format!("{number:010}-"));
+}
+
+fn remove_runs_with_prefix(shared: &Shared, prefix: &str) {
     let runs = shared.runs_directory();
     for name in shared.fs.list(&runs).unwrap_or_default() {
-        if name.starts_with(&prefix) {
+        if name.starts_with(prefix) {
             let _ = shared.fs.remove(&runs.join(name));
         }
     }

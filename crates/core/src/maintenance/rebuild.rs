@@ -3,16 +3,20 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::{catch_up, make_run, remove_runs, was_replaced};
+use super::{catch_up, make_run, make_run_at, remove_runs, remove_runs_with_prefix, was_replaced};
 use crate::error::{Error, Result};
 use crate::fs::{borrowing, wait_policy};
 use crate::index::{
     FrameScan, FrameTotals, IndexFile, Indexed, Part, Scanned, Tail, index_runs, is_plausible,
     merge_parts,
 };
-use crate::log::{Shared, View};
+use crate::log::{Shared, View, run_name};
 use crate::progress::{Progress, Unobserved, WorkCounter};
 use crate::segment::{HEADER_PAGE, Segment};
+
+/// Begins the names of the runs of a rewritten segment. They must differ from those of the old file, which the
+/// maintenance thread may still be removing, and a read may be building again.
+const REWRITTEN: &str = "rewritten-";
 
 /// Builds a damaged index file of `view` again from the log, as one or more runs. The file is
 /// removed, and the new parts answer in views from now on.
@@ -95,6 +99,7 @@ pub(crate) fn index_rewritten(
     watch: &WorkCounter<'_>,
 ) -> Result<IndexFile> {
     let indexed = write_index(shared, segment, watch);
+    remove_runs_with_prefix(shared, REWRITTEN);
     remove_runs(shared, segment.header.number);
     let scanned = indexed?;
     let index = IndexFile::open(&shared.fs, &segment.index_path(), segment, HEADER_PAGE);
@@ -121,11 +126,15 @@ fn write_index(
         before: FrameTotals { recorded_us: 0, frames: 0, running: segment.first_hash()? },
         watch,
     };
+    let run_of = |tail: &Tail| {
+        let name = format!("{REWRITTEN}{}", run_name(segment.header.number, tail.extent().start));
+        make_run_at(shared, tail, &shared.runs_directory().join(name))
+    };
     let mut runs = Vec::new();
     let Indexed { tail, scanned, totals } =
-        index_runs(&scan, &mut |tail, _| runs.push(make_run(shared, &tail)))?;
+        index_runs(&scan, &mut |tail, _| runs.push(run_of(&tail)))?;
     tail.finish(totals);
-    runs.push(make_run(shared, &tail));
+    runs.push(run_of(&tail));
     let runs = runs.into_iter().filter_map(Result::transpose);
     let runs = runs.map(|run| run.map(Arc::new)).collect::<Result<Vec<_>>>()?;
     let path = segment.index_path();

@@ -18,6 +18,7 @@ mod hostile;
 mod idempotency;
 mod identity;
 mod key_index;
+mod late_maintenance;
 mod location;
 mod lost;
 mod misplaced;
