@@ -17,7 +17,7 @@ use crate::error::{Error, Result};
 use crate::format::frame::FrameKind;
 use crate::format::manifest::Manifest;
 use crate::fs::Fs;
-use crate::log::{Reached, Shared, back_up_deletions};
+use crate::log::{Layout, Reached, back_up_deletions};
 use crate::progress::WorkCounter;
 use crate::raw::RawStore;
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader};
@@ -66,6 +66,28 @@ impl Part {
     }
 }
 
+/// The synced end of a log, and its segments at that moment.
+#[derive(Debug)]
+struct SyncedLog {
+    layout: Arc<Layout>,
+    end: Reached,
+}
+
+impl SyncedLog {
+    fn of(store: &RawStore) -> Result<Self> {
+        loop {
+            let before = store.shared().layout();
+            let end = store.synced_end()?;
+            let layout = store.shared().layout();
+            // After a compaction, the segments before the end may be joined with its own.
+            if before.segments.iter().zip(&layout.segments).all(|(old, new)| Arc::ptr_eq(old, new))
+            {
+                return Ok(Self { layout, end });
+            }
+        }
+    }
+}
+
 /// Backs up a store with its state log.
 ///
 /// The state log is read first, so that its values depend on events that the backup has. It is taken into
@@ -78,19 +100,20 @@ pub(crate) fn run(
     watch: &WorkCounter<'_>,
 ) -> Result<Backup> {
     let target = Target::open(store.shared(), fs, directory)?;
-    target.check_is_older(&parts(store.shared(), &store.synced_end()?, &target)?)?;
+    target.check_is_older(&parts(&SyncedLog::of(store)?, &target)?)?;
     target.begin()?;
     let is_first = target.listed().is_empty();
-    let (state, end) = loop {
+    let (state, log) = loop {
         let expiries = store.expiries();
-        let state = StateCopy::prepare(store, values, &target, watch)?;
-        let end = store.synced_end()?;
+        let state =
+            values.retry_if_replaced(|| StateCopy::prepare(store, values, &target, watch))?;
+        let log = SyncedLog::of(store)?;
         // Events that a rule has hidden meanwhile may be in a newer snapshot only.
         if store.expiries() == expiries {
-            break (state, end);
+            break (state, log);
         }
     };
-    let mut copy = Copy::prepare(store, &end, target, watch)?;
+    let mut copy = Copy::prepare(store, &log, target, watch)?;
     let Some(state) = state else { return copy.commit() };
     if is_first {
         // The directory is no store yet.
@@ -123,7 +146,7 @@ impl Copy {
     /// Copies the log up to an end.
     fn prepare(
         store: &RawStore,
-        end: &Reached,
+        log: &SyncedLog,
         target: Target,
         watch: &WorkCounter<'_>,
     ) -> Result<Self> {
@@ -134,7 +157,7 @@ impl Copy {
         }
         let own = Manifest::read(&*shared.fs, &shared.directory)?
             .ok_or_else(|| Error::copied_over(&shared.directory))?;
-        let parts = parts(shared, end, &target)?;
+        let parts = parts(log, &target)?;
         target.check_is_older(&parts)?;
         let header = |part: &Part| (part.header.number, part.header.generation);
         let segments = parts.iter().map(header).collect();
@@ -142,7 +165,7 @@ impl Copy {
         target.check_has_none_of(&shared.view().lost(), &parts)?;
         let copied = target.copy(&*shared.fs, &parts, watch)?;
         back_up_deletions(shared, &*target.fs, &target.segments())?;
-        Ok(Self { target, manifest, parts, next_position: end.next_position, copied })
+        Ok(Self { target, manifest, parts, next_position: log.end.next_position, copied })
     }
 
     /// Makes the copied files the backup, and removes those that no longer belong to it.
@@ -159,8 +182,7 @@ impl Copy {
 }
 
 /// The segments up to a point of the log.
-fn parts(shared: &Shared, end: &Reached, target: &Target) -> Result<Vec<Part>> {
-    let layout = shared.layout();
+fn parts(SyncedLog { layout, end }: &SyncedLog, target: &Target) -> Result<Vec<Part>> {
     let is_before = |one: &&Arc<Segment>| one.header.number < end.segment.header.number;
     let mut parts = Vec::new();
     for source in layout.segments.iter().filter(is_before) {

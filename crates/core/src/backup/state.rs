@@ -4,8 +4,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::Copy;
 use super::target::Target;
+use super::{Copy, SyncedLog};
 use crate::error::{AtPath, Error, Result};
 use crate::format::manifest::Manifest;
 use crate::format::state::DIRECTORY;
@@ -48,7 +48,7 @@ impl StateCopy {
         let copy = |number: u64| {
             let path = state::directory_of(&target.directory, number);
             let inner = Target::open_inner(from.store().shared(), &fs, &path)?;
-            let copy = Copy::prepare(from.store(), &from.store().synced_end()?, inner, watch);
+            let copy = Copy::prepare(from.store(), &SyncedLog::of(from.store())?, inner, watch);
             copy.map_err(|error| match from.store().shared().report_error(error) {
                 Error::Corrupt { .. } => {
                     refusal("is damaged, and a backup would copy that: use Store.repair()")

@@ -12,10 +12,10 @@ use crate::segment::HEADER_PAGE;
 impl StateLog<'_> {
     /// Bytes of values that a compaction has to read.
     pub(crate) fn bytes(self) -> Result<u64> {
-        match self.find()? {
+        self.retry_if_replaced(|| match self.find()? {
             Found::Open(open) => Ok(open.store.stats()?.bytes),
             _ => Ok(0),
-        }
+        })
     }
 
     /// Whether values are being written, or copied by a compaction. Other writers then wait.
@@ -26,7 +26,14 @@ impl StateLog<'_> {
     /// Removes outdated values from the files, and state logs that were lost or damaged. Returns the
     /// bytes given back.
     pub(crate) fn compact(self, dry_run: bool, watch: &WorkCounter<'_>) -> Result<u64> {
-        let _alone = (!dry_run).then(|| self.slot.writing.lock());
+        if dry_run {
+            return self.retry_if_replaced(|| self.compact_current(true, watch));
+        }
+        let _alone = self.slot.writing.lock();
+        self.compact_current(false, watch)
+    }
+
+    fn compact_current(self, dry_run: bool, watch: &WorkCounter<'_>) -> Result<u64> {
         let (open, number) = match self.find()? {
             Found::Open(open) => (Some(open.clone()), open.current.number),
             Found::Lost => (None, 0),

@@ -234,6 +234,17 @@ impl<'a> StateLog<'a> {
         stored.depends_on.map_or(Ok(true), |event| self.store.has_event(event))
     }
 
+    /// Repeats work that has failed while the writer replaced the state log, which closes and removes the old one.
+    pub(crate) fn retry_if_replaced<T>(self, work: impl Fn() -> Result<T>) -> Result<T> {
+        loop {
+            match (self.find()?, work()) {
+                (_, Err(Error::Cancelled)) => return Err(Error::Cancelled),
+                (Found::Open(before), Err(_)) if !self.is_current(&before)? => {}
+                (_, result) => return result,
+            }
+        }
+    }
+
     /// Reads from the state log.
     fn read<T>(self, nothing: Nothing<T>, step: impl Fn(&StateStore) -> Result<T>) -> Result<T> {
         loop {

@@ -5,6 +5,7 @@
 mod common;
 
 mod backup;
+mod backup_races;
 mod changed_files;
 mod compacting;
 mod damage;
