@@ -149,6 +149,11 @@ pub(crate) fn recover(
     if shared.integrity().is_some() && !shared.is_damaged() {
         protection::check_continuity(shared);
     }
+    let first = shared.layout().segments.first().map_or(0, |first| first.header.base_position);
+    if first > 0 && !shared.is_damaged() {
+        let reason = format!("the MANIFEST lists no segment with the first {first} events");
+        shared.report(&[crate::format::manifest::damage(0, &reason)]);
+    }
     load_tombstones(shared)?;
     load_key_index(shared, &names.runs);
     if is_whole && !shared.is_damaged() {

@@ -328,6 +328,23 @@ fn a_missing_segment_costs_only_its_own_events() {
 }
 
 #[test]
+fn a_manifest_without_the_first_segment_is_damage() {
+    let example = example(USUAL);
+    let mut files = without_indexes(&example.files);
+    files.remove(&segments(&example.files)[0]);
+    let manifest = files.get_mut(&root().join("MANIFEST")).unwrap();
+    manifest.drain(80..96);
+    let length = manifest.len();
+    manifest[12..16].copy_from_slice(&(length as u32).to_le_bytes());
+    manifest[72] -= 1;
+    let crc = crc32fast::hash(&manifest[..length - 4]);
+    manifest[length - 4..].copy_from_slice(&crc.to_le_bytes());
+    let report = verify(&common::images::open_reader(&files).unwrap());
+    assert!(!report.ok && report.damage[0].reason.contains("lists no segment"), "{report:?}");
+    assert_eq!(repair(&example, &files).dropped, 0);
+}
+
+#[test]
 fn the_entity_of_a_damaged_payload_is_known_without_an_index() {
     let example = example(Shape { events: 20, entities: 20, batch: 1, ..USUAL });
     let mut damaged = example.files.clone();
