@@ -157,6 +157,10 @@ fn refuse_orphans(fs: &dyn Fs, directory: &Path) -> Result<()> {
     Ok(())
 }
 
+/// The reason why a directory is refused that has only the derived files of a log.
+pub(crate) const LOST_LOG: &str = "there are files of a Tetralog store here, but its MANIFEST and segments are missing: restore \
+                                   them from a backup, or choose an empty directory for a new store";
+
 /// Fails if derived files are left of a log that is gone, as after a copy that broke off. A new
 /// store in its place would hide the loss.
 fn refuse_lost_log(fs: &dyn Fs, directory: &Path) -> Result<()> {
@@ -165,9 +169,7 @@ fn refuse_lost_log(fs: &dyn Fs, directory: &Path) -> Result<()> {
     let is_indexed =
         fs.kind(&runs).at(&runs)? == Some(Kind::Directory) && !fs.list(&runs).at(&runs)?.is_empty();
     if published.is_some_and(|published| published.next_position > 0) || is_indexed {
-        let reason = "there are files of a Tetralog store here, but its MANIFEST and segments are missing: restore \
-                      them from a backup, or choose an empty directory for a new store";
-        return Err(Error::format(directory, reason));
+        return Err(Error::format(directory, LOST_LOG));
     }
     Ok(())
 }

@@ -35,7 +35,7 @@ use crate::progress::{Unobserved, WorkCounter};
 use crate::segment::{HEADER_PAGE, Segment};
 
 pub(crate) use aside::{DAMAGED, bytes_in, new_directory, remove_aside};
-pub(crate) use creation::{create, make_directory, refuse_network, survey};
+pub(crate) use creation::{LOST_LOG, create, make_directory, refuse_network, survey};
 pub(crate) use leftover::goes_on_after;
 pub(crate) use linked::{is_linked, separate};
 pub(crate) use lock::{LOCK, Lock};

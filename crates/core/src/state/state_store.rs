@@ -20,6 +20,7 @@ use crate::options::{Durability, StoreOptions};
 use crate::progress::Unobserved;
 use crate::query::{Batch, BatchEvent, Checkpoint, ReadSpec, Subject, unpack_names};
 use crate::raw::RawStore;
+use crate::recovery::LOST_LOG;
 use crate::repair::{self, Corrected};
 use crate::segment::parse_file_name;
 use crate::submission::AppendOptions;
@@ -154,6 +155,7 @@ impl StateStore {
             }
             // Nothing of it can be read. What a newer version has written is refused, and never lost.
             Err(Error::Corrupt { .. }) => Ok(None),
+            Err(Error::Format { reason, .. }) if reason == LOST_LOG => Ok(None),
             Err(error) => Err(error),
         }
     }

@@ -203,3 +203,16 @@ fn a_zeroed_page_a_cut_or_a_missing_file_never_brings_back_an_older_value() {
         try_all(&missing, &values, &format!("{name} missing"));
     }
 }
+
+#[test]
+fn a_state_log_without_its_manifest_and_with_an_empty_segment_is_lost() {
+    let (mut files, values) = example();
+    let state = root().join("state");
+    files.retain(|path, _| !(path.starts_with(&state) && path.ends_with("MANIFEST")));
+    for (path, bytes) in &mut files {
+        if path.starts_with(&state) && path.extension().is_some_and(|ending| ending == "seg") {
+            bytes.clear();
+        }
+    }
+    assert!(try_all(&files, &values, "both") > 0);
+}
