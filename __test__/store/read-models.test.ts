@@ -1,7 +1,8 @@
 // Read models beside retention rules: what a rule hides, their saved states have.
-import { beforeEach, describe, expect, test } from 'vitest'
+import { beforeEach, describe, expect, test, vi } from 'vitest'
 import { type Fold, manualTime, type RecordedEvent, Store } from '../../index.js'
 import { contextOf } from '../../src/store.js'
+import { filesWith } from '../cluster/nodes.js'
 import {
   embeddedContextOf,
   eventsOf,
@@ -253,4 +254,34 @@ test('a read model that is saved nowhere is told what it lacks', async () => {
     expect(await store.project(count).upTo()).toEqual({ events: 3 })
   })
   expect(warnings).toEqual([expect.stringContaining('only where the store is written')])
+})
+
+/** Compacts, and deletes after the saved states were renewed and before the engine begins. */
+async function compactAndDelete(): Promise<void> {
+  const { addon } = embeddedContextOf(store).session
+  const compact = addon.compact.bind(addon)
+  vi.spyOn(addon, 'compact').mockImplementationOnce(async (...args) => {
+    await store.delete('other')
+    return compact(...args)
+  })
+  await store.compact()
+}
+
+testOfWriter('a deletion during a compaction leaves unrelated states valid', async () => {
+  const over = [{ fact: eventsOf('a', 4).map(({ fact }) => fact) }]
+  await store.append({ entity: 'other', fact: 'other' })
+  await store.project(count, over).upTo()
+  await store.retention.set(last)
+  await compactAndDelete()
+  await reopen()
+  expect(await store.project(count, over).upTo()).toEqual({ events: 6 })
+  expect(await store.compact()).toMatchObject({ events: 1 })
+})
+
+testOfWriter('it does not keep an earlier redaction from being purged', async () => {
+  await store.append({ entity: 'other', fact: 'other', payload: 'a secret' })
+  await store.redact('other')
+  await compactAndDelete()
+  expect(filesWith(path, 'a secret')).toEqual([])
+  expect((await store.verify()).ok).toBe(true)
 })

@@ -211,8 +211,13 @@ export interface NativeStore {
     fencingTokens: readonly NativeFencingToken[],
   ): Promise<void>
   stateList(kind: string, prefix: string, after: string | undefined): Promise<NativeStatePage>
-  /** Removes from the files what readers do not see any more. Returns the result as JSON. */
-  compact(what: NativeCompaction, dryRun: boolean, opening: NativeOpening): Promise<string>
+  /** Purges what readers no longer see, except for deletions after an epoch. Returns the result as JSON. */
+  compact(
+    what: NativeCompaction,
+    deletionEpoch: number,
+    dryRun: boolean,
+    opening: NativeOpening,
+  ): Promise<string>
   /** Returns the result as JSON. */
   backup(target: string, opening: NativeOpening): Promise<string>
   /** Returns a file that the store has made, and that the owner of its directory cannot write to. */

@@ -123,8 +123,8 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   ),
   handle(foldCalls.SAVE_STATE, saveState),
   handle(foldCalls.RUN_MODEL, runModel),
-  handle(foldCalls.BEGIN_MODEL, ({ models }, { key, name, filters, position, partial }) =>
-    models.begin(key, name, checkFilters(filters, 'over'), position, partial),
+  handle(foldCalls.BEGIN_MODEL, ({ models }, start) =>
+    models.begin({ ...start, filters: checkFilters(start.filters, 'over') }),
   ),
   handle(foldCalls.SAVE_MODEL, saveModel),
   handle(foldCalls.TOUCH_MODEL, ({ models }, key) => models.records.touch(key)),

@@ -27,6 +27,7 @@ impl NativeStore {
         &self,
         env: &'env Env,
         what: NativeCompaction,
+        deletion_epoch: u32,
         dry_run: bool,
         opening: &NativeOpening,
     ) -> Writing<'env, String, String> {
@@ -39,7 +40,7 @@ impl NativeStore {
         };
         let compact = move || {
             let Compacted { events, bytes, segments, files_left } =
-                store?.compact(what, dry_run, &*watched)?;
+                store?.compact_up_to(what, deletion_epoch as usize, dry_run, &*watched)?;
             let mut told = json!({ "events": events, "bytes": bytes, "segments": segments });
             if files_left > 0 {
                 told["filesLeft"] = files_left.into();

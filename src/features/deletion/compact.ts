@@ -1,7 +1,7 @@
 // Compaction: purges from the files what readers no longer see. The engine does the work, except for saved states, whose
 // contents only the folds know.
 
-import { keyError } from '../../base/errors.js'
+import { isOutdatedDecision, keyError } from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { parseJson } from '../../base/platform.js'
 import { channels, traced } from '../../base/telemetry.js'
@@ -28,12 +28,14 @@ import { keyId, type NativeCompaction } from '../../native/binding.js'
 import { watched } from '../../native/progress.js'
 import type { Compacted, Progress } from '../../types/index.js'
 import { passDeletedEvents } from '../consumers/erasure.js'
+import { finishSaves } from '../folds/saving.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import { renewStates } from '../snapshots/renewal.js'
 import { COMPACT, COMPACT_DRY_RUN, type Compaction } from './calls.js'
 import type { DeletionContext } from './context.js'
 
-interface ProgressOptions {
+interface PurgeOptions {
+  readonly dryRun?: boolean
   readonly signal?: AbortSignal | undefined
   readonly onProgress?: ((progress: Progress) => void) | undefined
 }
@@ -97,23 +99,46 @@ export async function compactHere(
     const message = `The process that writes the store has another first key, so nothing was rewritten: restart it with the key ${wanted} first.`
     throw keyError('unknown', message)
   }
-  const { session, state, info, models } = open
+  const { session } = open
   const { signal } = call
   // A caller that has gone hears of no progress.
   const onProgress = (progress: Progress): void =>
     void Promise.resolve(call.ask?.(progress)).catch(() => {})
   if (dryRun) {
     const bytes = await removeOutdatedStates(open, dryRun, signal)
-    const compacted = await compactFiles(session, what, dryRun, { signal, onProgress })
+    const { deletionEpoch } = session.native
+    const compacted = await compactFiles(session, what, deletionEpoch, {
+      dryRun,
+      signal,
+      onProgress,
+    })
     return { ...compacted, bytes: compacted.bytes + bytes }
   }
+  for (;;) {
+    const deletionEpoch = await prepareStates(open, signal)
+    try {
+      return await compactFiles(session, what, deletionEpoch, { signal, onProgress })
+    } catch (error) {
+      // Another node has undeleted something meanwhile.
+      if (!isOutdatedDecision(error)) throw error
+    }
+  }
+}
+
+/** Brings consumers and saved states past the deletions so far. Returns the epoch up to which deletions may be purged. */
+async function prepareStates(
+  open: DeletionContext,
+  signal: AbortSignal | undefined,
+): Promise<number> {
+  const { session, state, info, models } = open
+  const { deletionEpoch } = session.native
   if (!info.readOnly) {
-    if (session.native.deletionEpoch > 0) await passDeletedEvents(open)
+    if (deletionEpoch > 0) await Promise.all([passDeletedEvents(open), finishSaves(open)])
     await Promise.all([renewStates(session, state, STATES_OF_ENTITIES), models.renew()])
     await models.removeExcess()
   }
-  await removeOutdatedStates(open, dryRun, signal)
-  return compactFiles(session, what, dryRun, { signal, onProgress })
+  await removeOutdatedStates(open, false, signal)
+  return deletionEpoch
 }
 
 const firstKeyId = ({ integrity }: StoreContext): string | undefined =>
@@ -129,7 +154,7 @@ function warnOfFilesLeft(files: number): void {
 /** Removes what retention rules have hidden, in files of which that is a large part. */
 export function compactExpired(session: Session): Promise<Compacted> {
   const { path } = session
-  return traced(channels.compaction, { path }, () => compactFiles(session, 'expired', false, {}))
+  return traced(channels.compaction, { path }, () => compactFiles(session, 'expired', 0))
 }
 
 /** Removes from the files of a node what the compaction of any node has made final. */
@@ -138,9 +163,10 @@ export async function compactFinal({
   models,
   recentStates,
 }: DeletionContext): Promise<void> {
+  const { deletionEpoch } = session.native
   await models.renew()
   await traced(channels.compaction, { path: session.path }, () =>
-    compactFiles(session, 'final', false, {}),
+    compactFiles(session, 'final', deletionEpoch),
   )
   recentStates.clear()
 }
@@ -148,8 +174,8 @@ export async function compactFinal({
 async function compactFiles(
   session: Session,
   what: NativeCompaction,
-  dryRun: boolean,
-  { signal, onProgress }: ProgressOptions,
+  deletionEpoch: number,
+  { dryRun = false, signal, onProgress }: PurgeOptions = {},
 ): Promise<Compacted> {
   const report = ({ bytes, share }: Progress): void => {
     // Else the files that were replaced take up space to the end.
@@ -158,7 +184,7 @@ async function compactFiles(
   }
   const text = await watched(
     { signal, onProgress: report },
-    (opening) => session.addon.compact(what, dryRun, opening),
+    (opening) => session.addon.compact(what, deletionEpoch, dryRun, opening),
     async () => {},
   )
   session.renewSource()
@@ -180,29 +206,33 @@ async function removeOutdatedStates(
   let bytes = 0
   const { deletionEpoch } = session.native
   if (deletionEpoch === 0) return bytes
+  const examine = async (name: string, value: Uint8Array): Promise<void> => {
+    const head = decodeHead(value)
+    if (head === undefined) {
+      if (!dryRun && (await open.models.isLeftOver(name))) {
+        await state.set('snapshot', name, undefined, -1)
+      }
+      return
+    }
+    const entity = entityOfState(name)
+    if (await isOutdated(session, head, entity)) {
+      bytes += value.length
+      if (dryRun) return
+      // A newer one may have been saved meanwhile.
+      const isRemoved = await state.replace('snapshot', name, value, undefined)
+      if (isRemoved) await removeParts(state, name as StateKey, head.parts)
+    } else if (!dryRun && entity === undefined && (head.forgettings ?? 0) < deletionEpoch) {
+      if (await state.replace('snapshot', name, value, renewedState(value, head, deletionEpoch)))
+        return
+      // A concurrent compaction may have given it an earlier epoch.
+      await state.settled()
+      const present = await state.get('snapshot', name)
+      if (present !== undefined) await examine(name, present)
+    }
+  }
   for await (const page of state.list('snapshot', '')) {
     signal?.throwIfAborted()
-    await Promise.all(
-      page.map(async ({ name, value }) => {
-        const head = decodeHead(value)
-        if (head === undefined) {
-          if (!dryRun && (await open.models.isLeftOver(name))) {
-            await state.set('snapshot', name, undefined, -1)
-          }
-          return
-        }
-        const entity = entityOfState(name)
-        if (await isOutdated(session, head, entity)) {
-          bytes += value.length
-          if (dryRun) return
-          // A newer one may have been saved meanwhile.
-          const isRemoved = await state.replace('snapshot', name, value, undefined)
-          if (isRemoved) await removeParts(state, name as StateKey, head.parts)
-        } else if (!dryRun && entity === undefined && head.forgettings !== deletionEpoch) {
-          await state.replace('snapshot', name, value, renewedState(value, head, deletionEpoch))
-        }
-      }),
-    )
+    await Promise.all(page.map(({ name, value }) => examine(name, value)))
   }
   if (!dryRun) recentStates.clear()
   return bytes

@@ -38,9 +38,12 @@ export interface ModelStart {
   readonly filters: readonly CheckedFilter[]
   readonly position: number
   readonly partial: boolean
+  /** The saved position that the caller knew of before it read the state. Older callers send none. */
+  readonly seen?: number
 }
 
-export const BEGIN_MODEL: CallDeclaration<ModelStart, void> = {
+/** Returns the position of a saved state that the caller may not have seen. It then reads the state, and calls again. */
+export const BEGIN_MODEL: CallDeclaration<ModelStart, number | undefined> = {
   name: 'beginModel',
   action: 'project()',
   right: 'append',
@@ -53,7 +56,8 @@ export interface ModelCopy {
   readonly copy: CopiedState
 }
 
-export const SAVE_MODEL: CallDeclaration<ModelCopy, void> = {
+/** Returns false if the copy is outdated. Older writers return nothing. */
+export const SAVE_MODEL: CallDeclaration<ModelCopy, boolean | undefined> = {
   name: 'saveModel',
   action: 'Saving the state of a read model',
   right: 'append',

@@ -14,7 +14,14 @@ import { type CopiedState, encryptedKeyOf, type StateKey } from '../../log/state
 import type { EventType, Fold } from '../../types/index.js'
 import { lossAmong } from '../snapshots/expired.js'
 import { isOutdated } from '../snapshots/outdated.js'
-import { BEGIN_MODEL, REFUSE_LOST_STATE, RUN_MODEL, SAVE_MODEL, TOUCH_MODEL } from './calls.js'
+import {
+  BEGIN_MODEL,
+  type ModelStart,
+  REFUSE_LOST_STATE,
+  RUN_MODEL,
+  SAVE_MODEL,
+  TOUCH_MODEL,
+} from './calls.js'
 import { encryptState, hasErased } from './encrypted-states.js'
 import { fingerprintOf, OTHER_FUNCTIONS } from './fingerprint.js'
 import type { MatchInput, StateAtOffset } from './input.js'
@@ -55,7 +62,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
   readonly functions: string
   readonly begun: Promise<StateAtOffset<S> | undefined>
   #hasBegun = false
-  /** Whether another node's rule has hidden events while it began, so that there may be a newer saved state. */
+  /** Whether another process may have saved a newer state while it began. */
   #isOvertaken = false
   /** Whether states may be saved: not by a store that only reads, nor with a token that may only read. */
   #maySave: boolean
@@ -191,11 +198,12 @@ export class ModelState<S, E extends EventType> implements OwnModel {
   async #begin(partial: boolean): Promise<StateAtOffset<S> | undefined> {
     const { key } = this
     refuseInvalid(this.#open.session, this.filters)
+    const read = (kind: 'plain' | 'encrypted') =>
+      snapshotOf(this.#open, this.#fold, this.#input, {}, kind)
     let snapshot: StateAtOffset<S> | undefined
+    let seen = -1
     do {
       this.#isOvertaken = false
-      const read = (kind: 'plain' | 'encrypted') =>
-        snapshotOf(this.#open, this.#fold, this.#input, {}, kind)
       const plain = await read('plain')
       snapshot = this.#input.hasPlaintext ? newer([plain, await read('encrypted')]) : plain
       // Retention rules must not rely on a state that an erasure destroys.
@@ -204,30 +212,33 @@ export class ModelState<S, E extends EventType> implements OwnModel {
         ? undefined
         : await lossAmong(this.#open.session, this.filters, { after })
       if (loss !== undefined) throw loss
-      if (key !== undefined) await this.#tellWriter(key, after, partial)
+      if (key === undefined) continue
+      const start = { key, name: this.fold, filters: this.filters, position: after, partial, seen }
+      const savedSince = await this.#tellWriter(start).catch(async (error: unknown) => {
+        const saved = hasCode(error, 'ERR_HISTORY_HIDDEN') ? await read('plain') : undefined
+        if (saved === undefined || saved.offset <= after) throw error
+        return saved.offset
+      })
+      if (savedSince === undefined) continue
+      seen = savedSince
+      this.#isOvertaken = true
+      this.#open.recentStates.delete(key)
     } while (this.#isOvertaken)
     if (key !== undefined) this.#stayAlive()
     this.#hasBegun = true
     return snapshot
   }
 
-  /** Rejects if rules have hidden what the state would lack. */
-  async #tellWriter(key: StateKey, position: number, partial: boolean): Promise<void> {
+  /** Rejects if rules have hidden what the state would lack. Returns the position of a state that may be newer. */
+  async #tellWriter(start: ModelStart): Promise<number | undefined> {
     const { writer } = this.#open
-    if (this.#maySave || !writer.isOverRpc) {
-      return writer.call(BEGIN_MODEL, {
-        key,
-        name: this.fold,
-        filters: this.filters,
-        position,
-        partial,
-      })
-    }
+    if (this.#maySave || !writer.isOverRpc) return writer.call(BEGIN_MODEL, start)
     await writer
-      .call(REFUSE_LOST_STATE, { key, hasState: position >= 0 })
+      .call(REFUSE_LOST_STATE, { key: start.key, hasState: start.position >= 0 })
       .catch((error: unknown) => {
-        if (!partial || !hasCode(error, 'ERR_HISTORY_HIDDEN')) throw error
+        if (!start.partial || !hasCode(error, 'ERR_HISTORY_HIDDEN')) throw error
       })
+    return undefined
   }
 
   /** Lets rules know each day that it runs, however few events come. The timer must not keep the store. */
@@ -271,8 +282,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
     // Copied before anything is awaited, because the projection goes on.
     const write = this.#copy(this.key, current, this.#deletionEpoch)
     if (!(await isOutdated(session, made, undefined))) {
-      await write()
-      this.#unsaved -= count
+      if (await write()) this.#unsaved -= count
     } else if (isNeeded) {
       // What was deleted stays in the state of the projection, but never in a saved one.
       const { deletionEpoch } = session.native
@@ -281,10 +291,14 @@ export class ModelState<S, E extends EventType> implements OwnModel {
     }
   }
 
-  /** Copies a state, and returns a function that saves the copy. */
-  #copy(plainKey: StateKey, current: StateAtOffset<S>, deletionEpoch: number): () => Promise<void> {
+  /** Copies a state, and returns a function that saves the copy. That returns false if a newer copy is needed. */
+  #copy(
+    plainKey: StateKey,
+    current: StateAtOffset<S>,
+    deletionEpoch: number,
+  ): () => Promise<boolean> {
     const { keys } = current
-    if (hasErased(keys)) return async () => {}
+    if (hasErased(keys)) return async () => true
     const key = keys ? encryptedKeyOf(plainKey) : plainKey
     const startedAt = now()
     let copy: CopiedState
@@ -300,8 +314,9 @@ export class ModelState<S, E extends EventType> implements OwnModel {
       this.#restsUntil = now() + (now() - startedAt) * REST
     }
     return async () => {
-      await this.#open.writer.call(SAVE_MODEL, { key, copy })
+      const isValid = await this.#open.writer.call(SAVE_MODEL, { key, copy })
       this.#open.recentStates.delete(key)
+      return isValid !== false
     }
   }
 }

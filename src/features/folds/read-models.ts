@@ -14,6 +14,7 @@ import { querySpec } from '../../log/read/spec.js'
 import { isPartOf, keyOfPart, type StateKey } from '../../log/state/saved-states.js'
 import type { StateLog } from '../../log/state/state-log.js'
 import type { NativeExpiry, NativeFound } from '../../native/binding.js'
+import type { ModelStart } from './calls.js'
 import type { RunningModel } from './running-model.js'
 import {
   DAY_MS,
@@ -89,25 +90,26 @@ export class ReadModels {
    * Notes that a read model goes on from its saved state, up to a position, or from the first event: -1. Rejects if that
    * would leave something out without a word, unless the state may be partial.
    */
-  async begin(
-    key: StateKey,
-    name: string,
-    filters: readonly CheckedFilter[],
-    position: number,
-    partial: boolean,
-  ): Promise<void> {
+  async begin(start: ModelStart): Promise<number | undefined> {
+    const { key, name, filters, position, partial, seen = Number.POSITIVE_INFINITY } = start
     if (this.#info.readOnly) {
       const loss = await this.lossOf(key, position >= 0)
       if (loss !== undefined && !partial) throw loss
       if (position < 0) await this.#warnOfMissing(key, name, filters)
-      return
+      return undefined
     }
-    await this.#mutex.run(async () => {
+    // Only a state that the caller has read and cannot use sets the saved position back.
+    const isUnseen = (record: StateRecord | undefined): boolean =>
+      (record?.model?.position ?? -1) > Math.max(position, seen)
+    return this.#mutex.run(async () => {
       const loss = await this.lossOf(key, position >= 0)
+      const record = await this.records.read(key).catch(() => undefined)
+      if (isUnseen(record)) return record?.model?.position
       if (loss !== undefined && !partial) throw loss
       if (position < 0) await this.#warnOfMissing(key, name, filters)
       const usedAt = this.#time.now()
       const noted = this.records.update(key, (known) => {
+        if (isUnseen(known)) return known
         const { hidden, parts } = known?.model ?? {}
         const isSame = loss === undefined && known?.model?.position === position
         if (isSame && usedAt - known.usedAt < DAY_MS) return known
@@ -118,6 +120,7 @@ export class ReadModels {
       const settled = noted.catch(() => {})
       // Reads do not wait for a journal that is unavailable.
       await (this.#info.isNode ? within(NOTING_MS, settled, undefined) : settled)
+      return undefined
     })
   }
 

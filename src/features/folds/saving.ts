@@ -36,16 +36,49 @@ export async function saveState(
   ])
 }
 
-/** Saves the state of a read model. */
-export function saveModel(open: FoldContext, given: ModelCopy, { isOverRpc }: Call): Promise<void> {
-  const { models, cluster, state } = open
-  return models.whileSaving(async () => {
-    if (cluster === undefined) return saveUnlessAhead(open, state, given, isOverRpc === true)
-    // The parts of a state, and its record, are several values.
-    await cluster.leases.during(`model/${given.key}`, (fencingToken) =>
-      saveUnlessAhead(open, state.fenced(fencingToken), given, true),
+/** Saves the state of a read model. Returns false if deletions may have outdated it since it was copied. */
+export async function saveModel(
+  open: FoldContext,
+  { key, copy }: ModelCopy,
+  { isOverRpc }: Call,
+): Promise<boolean> {
+  const { session, cluster } = open
+  let isValid = true
+  await whileSaving(open, key, async (state) => {
+    const { deletionEpoch } = session.native
+    isValid = !(await isOutdated(session, copy.head, undefined))
+    if (!isValid) return
+    // A compaction may have renewed the state that this one replaces, and be about to purge.
+    const renewed = { ...copy, head: { ...copy.head, forgettings: deletionEpoch } }
+    await saveUnlessAhead(
+      open,
+      state,
+      { key, copy: renewed },
+      cluster !== undefined || isOverRpc === true,
     )
   })
+  return isValid
+}
+
+/** Waits for the states that read models are saving, on any node. Later ones get the current deletion epoch. */
+export async function finishSaves(open: FoldContext): Promise<void> {
+  const records = await open.models.records.all()
+  for (const [key, { model }] of [...records]) {
+    if (model !== undefined) await whileSaving(open, key, async () => {})
+  }
+}
+
+/** Excludes other saves of a state, because its parts and its record are several values. */
+function whileSaving(
+  { models, cluster, state }: FoldContext,
+  key: StateKey,
+  save: (state: ValueSetter) => Promise<void>,
+): Promise<void> {
+  return models.whileSaving(() =>
+    cluster === undefined
+      ? save(state)
+      : cluster.leases.during(`model/${key}`, (fencingToken) => save(state.fenced(fencingToken))),
+  )
 }
 
 async function saveUnlessAhead(

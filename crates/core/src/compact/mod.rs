@@ -43,6 +43,8 @@ pub(crate) struct Task<'a> {
     pub(crate) what: Compaction,
     /// On a node, what is hidden for good. Other nodes may still show the rest again.
     pub(crate) finals: Option<&'a TombstoneSet>,
+    /// The events of deletions after this deletion epoch stay.
+    pub(crate) deletion_epoch: usize,
     /// The segments that are written again although nothing is removed from them.
     pub(crate) renewed: Renewed,
 }
@@ -106,7 +108,8 @@ fn compact_log(
 
 /// Writes the legacy segments again with MACs, the newest first.
 pub(crate) fn protect_history(store: &RawStore, watch: &WorkCounter<'_>) -> Result<()> {
-    let task = Task { what: Compaction::All, finals: None, renewed: Renewed::Legacy };
+    let task =
+        Task { what: Compaction::All, finals: None, deletion_epoch: 0, renewed: Renewed::Legacy };
     compact_log(store, task, false, watch)?;
     remove_replaced(store.shared()).map(drop)
 }

@@ -154,7 +154,7 @@ fn find(view: &View, part: &Part, task: Task<'_>) -> Result<Found> {
     let all = 0..part.count();
     let before = part.removed()?;
     let left = u64::from(all.end) - before.len();
-    let removed = purged_in(view, part, task) - &before;
+    let removed = purged_in(view, part, task)? - &before;
     let is_old =
         !part.segment().header.is_thinned && before.len() * OLD_PLACES >= u64::from(all.end).max(1);
     if task.what == Compaction::Expired {
@@ -168,7 +168,7 @@ fn find(view: &View, part: &Part, task: Task<'_>) -> Result<Found> {
     }
     let rests = if is_old { before } else { telling_too_much(view, part)? };
     let mut redacted = RoaringBitmap::new();
-    for local in view.redacted_in(part) - view.hidden_in(part, &all) {
+    for local in view.redacted_in(part) - &removed - part.removed()? {
         let position = part.base() + u64::from(local);
         let is_final = |finals: &TombstoneSet| {
             finals.redactions_of(position).eq(view.tombstones().redactions_of(position))
@@ -195,15 +195,21 @@ fn telling_too_much(view: &View, part: &Part) -> Result<RoaringBitmap> {
 }
 
 /// The events of a part that are to be removed, or were removed already.
-fn purged_in(view: &View, part: &Part, task: Task<'_>) -> RoaringBitmap {
-    let (all, base) = (0..part.count(), part.base());
-    match (task.what, task.finals) {
-        (Compaction::Expired, _) => view.expired_in(part, &all),
+fn purged_in(view: &View, part: &Part, task: Task<'_>) -> Result<RoaringBitmap> {
+    let all = 0..part.count();
+    let positions = part.base()..part.base() + u64::from(all.end);
+    let mut deleted = match (task.what, task.finals) {
+        (Compaction::Expired, _) => return Ok(view.expired_in(part, &all)),
         (_, None) => view.hidden_in(part, &all),
-        (_, Some(finals)) => {
-            finals.hidden.locals(&(base..base + u64::from(all.end))) | view.expired_in(part, &all)
+        (_, Some(finals)) => finals.hidden.locals(&positions),
+    };
+    for address in view.tombstones().decisions().skip(task.deletion_epoch) {
+        let (_, later) = view.tombstone_at(address)?;
+        if later.removal.hides() {
+            deleted -= later.positions.locals(&positions);
         }
     }
+    Ok(deleted | view.expired_in(part, &all))
 }
 
 /// Bytes that a redaction saves in an event's record; `None` if it changes nothing there.

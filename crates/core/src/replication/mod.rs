@@ -13,12 +13,12 @@ use std::time::Duration;
 pub use apply::ChangedValue;
 pub use propose::Proposal;
 
-use crate::change::{Command, Extent, NodePart, OwnedValue, Precondition};
+use crate::change::{Command, Extent, FencingToken, NodePart, OwnedValue, Precondition};
 use crate::codec::{Reader, put_u64};
 use crate::error::{Error, Result};
 use crate::format::state::{StateKind, StateValue};
 use crate::host::random_uuid;
-use crate::log::TombstoneSet;
+use crate::log::{TombstoneSet, View};
 use crate::outcome::Outcome;
 use crate::raw::RawStore;
 use crate::state::StateLog;
@@ -138,14 +138,16 @@ impl<'a> Node<'a> {
         self.backlog.give_up(after, not_written, unknown);
     }
 
-    /// Makes all tombstones so far final: no node takes them back, so each may remove their events from its files.
-    pub(crate) fn make_final(self) -> Result<()> {
+    /// Makes the tombstones up to a deletion epoch final: no node undoes them, so each may purge their events.
+    pub(crate) fn make_final(self, deletion_epoch: usize) -> Result<()> {
         let raw = self.store;
         let _one_at_a_time = raw.lock_deletions();
         loop {
             let precondition = Precondition { changes: None, ..raw.precondition() };
             let mut value = Vec::new();
-            put_u64(&mut value, precondition.tombstone_count);
+            let before = self.state.get(StateKind::Node, FINAL).unwrap_or_default();
+            let count = raw.with_view(|view| tombstones_up_to(view, deletion_epoch))?;
+            put_u64(&mut value, count.max(count_of(before.as_deref())) as u64);
             // Each compaction has its own value, by which the other nodes notice it.
             value.extend_from_slice(&random_uuid(&*raw.shared().host));
             let value = StateValue {
@@ -154,7 +156,10 @@ impl<'a> Node<'a> {
                 value: Some(&value),
                 depends_on: None,
             };
-            let (values, fencing_tokens) = (vec![OwnedValue::of(&value)], Vec::new());
+            let values = vec![OwnedValue::of(&value)];
+            // The count must not fall below that of a concurrent compaction.
+            let fencing_tokens =
+                vec![FencingToken { kind: StateKind::Node, name: FINAL.to_owned(), value: before }];
             match raw.submit_command(Command::Values {
                 values,
                 fencing_tokens,
@@ -168,8 +173,7 @@ impl<'a> Node<'a> {
 
     /// The number of tombstones that are final.
     pub(crate) fn final_count(self) -> Result<usize> {
-        let value = self.state.get(StateKind::Node, FINAL)?.unwrap_or_default();
-        Ok(Reader::new(&value).u64().unwrap_or(0) as usize)
+        Ok(count_of(self.state.get(StateKind::Node, FINAL)?.as_deref()))
     }
 
     /// The events that the final tombstones hide.
@@ -183,4 +187,21 @@ impl<'a> Node<'a> {
             Ok(tombstones)
         })
     }
+}
+
+/// The number of final tombstones in the value of [`FINAL`].
+fn count_of(value: Option<&[u8]>) -> usize {
+    Reader::new(value.unwrap_or_default()).u64().unwrap_or(0) as usize
+}
+
+/// The number of tombstones before the first deletion after an epoch. Fails if a later one may have undone one of them.
+fn tombstones_up_to(view: &View, deletion_epoch: usize) -> Result<usize> {
+    let tombstones = view.tombstones();
+    for address in tombstones.decisions().skip(deletion_epoch) {
+        if view.tombstone_at(address)?.1.is_undone {
+            return Err(Error::Outdated);
+        }
+    }
+    let first = tombstones.decisions().nth(deletion_epoch);
+    Ok(tombstones.frames().iter().take_while(|address| Some(**address) != first).count())
 }

@@ -84,6 +84,20 @@ impl Store {
         dry_run: bool,
         progress: &dyn Progress,
     ) -> Result<Compacted> {
+        self.compact_up_to(what, usize::MAX, dry_run, progress)
+    }
+
+    /// Like [`Store::compact`], but leaves the deletions after a deletion epoch to the next compaction. A purged
+    /// event no longer shows which saved states its deletion has outdated, so the caller finds that out first.
+    ///
+    /// A node fails with [`Error::Outdated`] if something was undeleted after that epoch.
+    pub fn compact_up_to(
+        &self,
+        what: Compaction,
+        deletion_epoch: usize,
+        dry_run: bool,
+        progress: &dyn Progress,
+    ) -> Result<Compacted> {
         self.raw.check_open()?;
         if !dry_run {
             self.raw.check_writable()?;
@@ -110,13 +124,13 @@ impl Store {
         let compact = |_one_at_a_time| {
             let node = self.own_node()?.filter(|_| !dry_run && what != Compaction::Expired);
             if let (Some(node), Compaction::All | Compaction::Rekey) = (node, what) {
-                node.make_final()?;
+                node.make_final(deletion_epoch)?;
             }
             let finals = node.map(Node::final_tombstones).transpose()?;
             run(
                 &self.raw,
                 self.state(),
-                Task { what, finals: finals.as_ref(), renewed },
+                Task { what, finals: finals.as_ref(), deletion_epoch, renewed },
                 dry_run,
                 &watch,
             )
