@@ -2,7 +2,7 @@ export { type ErrorCode, type ErrorDetails, TetralogError } from './src/base/err
 export { generateKey } from './src/base/secrets.js'
 export { generateSigner } from './src/base/signer.js'
 export { clock } from './src/log/codec/clock.js'
-export { uuidFrom } from './src/log/codec/uuid.js'
+export { uuidFrom, uuidV7 } from './src/log/codec/uuid.js'
 export { verifyLinks } from './src/log/read/links.js'
 export { manualTime } from './src/native/manual-time.js'
 export { Store } from './src/store.js'
@@ -18,6 +18,7 @@ export type {
   ClockInput,
   ClockRange,
   ClosingTrace,
+  ClusterChange,
   ClusterStats,
   Compacted,
   CompactionTrace,
@@ -59,7 +60,12 @@ export type {
   Failure,
   Filter,
   Fold,
+  Glob,
   ImportSource,
+  IndexDefinition,
+  Indexes,
+  IndexInfo,
+  IndexOptions,
   IntegrityOptions,
   IntegrityStats,
   Journal,
@@ -69,6 +75,7 @@ export type {
   JournalTrace,
   JsonMatch,
   KeyReason,
+  Lineage,
   LinkReport,
   Loaded,
   LoadedOver,
@@ -122,6 +129,7 @@ export type {
   StoreStats,
   SubscribeOptions,
   Subscription,
+  SubscriptionChange,
   SubscriptionTrace,
   TagInfo,
   TransferOptions,

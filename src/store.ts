@@ -1,4 +1,5 @@
 // The public class. Its methods validate their arguments, and leave the work to the layers below.
+
 import { inspect } from 'node:util'
 import { fromNative, invalidArgument } from './base/errors.js'
 import { withCallerStack } from './base/rejection.js'
@@ -16,6 +17,8 @@ import { erase, rewrap } from './features/encryption/erase.js'
 import { executeOn } from './features/folds/execute.js'
 import { load } from './features/folds/load.js'
 import { project } from './features/folds/projection.js'
+import { indexesOf } from './features/indexes/indexes.js'
+import { lineageOf } from './features/lineage/lineage.js'
 import { snapshotsOf } from './features/snapshots/snapshots.js'
 import { backUp } from './features/transfer/backup.js'
 import { exportEvents } from './features/transfer/export.js'
@@ -36,6 +39,7 @@ import { checkFilters, EVERYTHING } from './log/read/filter.js'
 import { type InspectArguments, shown } from './log/read/inspection.js'
 import { nameOptions, verifyOptions } from './log/read/options.js'
 import { allReading, nameReading, streamReading } from './log/read/plain-readings.js'
+import { positionAt } from './log/read/position-at.js'
 import { LogQuery } from './log/read/query.js'
 import {
   readEachLatest,
@@ -44,7 +48,7 @@ import {
   readLatest,
   readVersion,
 } from './log/read/single-events.js'
-import { queryWindow, readWindow } from './log/read/window.js'
+import { checkDate, queryWindow, readWindow } from './log/read/window.js'
 import { subscribe } from './log/subscribe/subscription.js'
 import { connectOptions } from './open/connect-options.js'
 import { connectTo } from './open/connected.js'
@@ -85,6 +89,8 @@ import type {
   Fold,
   FoldAbout,
   ImportSource,
+  Indexes,
+  Lineage,
   Loaded,
   LoadedOver,
   LoadOptions,
@@ -509,6 +515,15 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
+   * Returns the position of the last event that was recorded at or before a time, or -1. The events' own clocks do not count.
+   *
+   * @param date The time. It includes its whole millisecond.
+   */
+  async positionAt(date: Date): Promise<number> {
+    return await positionAt(Store.#of(this, 'positionAt').session, checkDate(date, 'date'))
+  }
+
+  /**
    * Reads one entity's stream, in version order. The name is taken literally, never as a pattern; `from` and `after` are
    * versions. An unknown entity has no events.
    *
@@ -591,6 +606,25 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     const window = queryWindow(options)
     session.refuseIfClosed()
     return new LogQuery<E>(session, filters, window)
+  }
+
+  /** Secondary indexes, which make filters on payload, metadata and id fast. */
+  get indexes(): Indexes<Events> {
+    return strictMethods(indexesOf(Store.#of(this, 'indexes')))
+  }
+
+  /**
+   * Returns all events of an event's correlation, and what has caused what, by `correlationId` and `causationId` in their
+   * metadata. It is fast with indexes on `id` and `metadata.correlationId`.
+   *
+   * @param event Any event of the correlation.
+   * @throws {TetralogError} ERR_LIMIT_EXCEEDED beyond 10,000 events; ERR_INVALID_ARGUMENT.
+   */
+  async lineage<E extends EventType = Own<Events>>(event: {
+    readonly id: string
+    readonly metadata?: unknown
+  }): Promise<Lineage<E>> {
+    return await lineageOf<E>(Store.#of(this, 'lineage').session, event)
   }
 
   /**

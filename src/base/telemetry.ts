@@ -50,6 +50,8 @@ export function publishChange(change: ConsumerChange): void {
   if (consumerChanges.hasSubscribers) consumerChanges.publish(change)
 }
 
+export const subscriptionChanges = plainChannel('tetralog:subscription-change')
+export const clusterChanges = plainChannel('tetralog:cluster-change')
 const nodeChanges = plainChannel('tetralog:node-change')
 
 export function publishNodeChange(change: NodeChange): void {

@@ -1,9 +1,17 @@
 // Parses values that several options take: filters, times, positions and numbers.
 
 import { parseJson } from '../base/platform.js'
-import { NS_PER_MS, readTime } from '../base/validate/time.js'
-import type { Filter, JsonMatch, Pattern } from '../types/index.js'
+import { dateOfTime, readTime } from '../base/validate/time.js'
+import type { Filter, JsonMatch } from '../types/index.js'
 import { type Options, UsageError, type Values } from './command.js'
+
+const globOption = (of: string) =>
+  ({
+    type: 'string',
+    multiple: true,
+    value: 'GLOB',
+    help: `${of} by a pattern, where * is any text and ? one character`,
+  }) as const
 
 export const FILTERS = {
   entity: {
@@ -21,6 +29,10 @@ export const FILTERS = {
     value: 'PATH',
     help: "a scope; 'PATH/*' includes the scopes below it",
   },
+  'entity-glob': globOption('entities'),
+  'fact-glob': globOption('facts'),
+  'scope-glob': globOption('scopes'),
+  id: { type: 'string', multiple: true, value: 'UUID', help: 'the id of an event' },
   tag: {
     type: 'string',
     multiple: true,
@@ -56,15 +68,20 @@ type Given = Values<typeof FILTERS>
 
 /** Returns the filter that the options describe. */
 export function filterOf(given: Given): Filter {
-  const { entity, fact, scope, tag, since, until, payload, metadata } = given
+  const { tag, id, since, until, payload, metadata } = given
+  const [entity, fact, scope] = (['entity', 'fact', 'scope'] as const).map((name) => {
+    const globs = given[`${name}-glob`]?.map((glob) => ({ glob }))
+    return globs ? [...(given[name] ?? []), ...globs] : given[name]
+  })
   const clock = {
     ...(since !== undefined && { from: timeOf(since, false) }),
     ...(until !== undefined && { to: timeOf(until, true) }),
   }
   return {
-    ...(entity && { entity: entity as Pattern[] }),
+    ...(entity && { entity }),
     ...(fact && { fact }),
-    ...(scope && { scope: scope as Pattern[] }),
+    ...(scope && { scope }),
+    ...(id && { id }),
     ...(tag && { tags: { all: tag } }),
     ...((since ?? until) !== undefined && { clock }),
     ...(payload !== undefined && { payload: jsonOf(payload, '--payload') as JsonMatch }),
@@ -73,7 +90,6 @@ export function filterOf(given: Given): Filter {
 }
 
 const UNITS: Readonly<Record<string, number>> = { s: 1, m: 60, h: 3600, d: 86_400 }
-const DAY_MS = 86_400_000
 
 /** Reads a time, in UTC unless it has a zone, or one so long ago. */
 export function timeOf(text: string, isEnd: boolean): Date {
@@ -87,8 +103,7 @@ export function timeOf(text: string, isEnd: boolean): Date {
       `'${text}' is not a time like '2026-11-21', '2026-11-21T08:00' or '90m'${reason}`,
     )
   }
-  const ms = Number(time.ns / NS_PER_MS)
-  return new Date(time.isDay && isEnd ? ms + DAY_MS - 1 : ms)
+  return dateOfTime(time, isEnd)
 }
 
 export function countOf(text: string | undefined, option: string): number | undefined {
@@ -109,6 +124,17 @@ export const AFTER = {
 export function resumePointOf(text: string): number | string {
   if (text === 'start') return -1
   return /^\d+$/.test(text) ? Number(text) : text
+}
+
+export const AS_OF = {
+  type: 'string',
+  value: 'TIME',
+  help: 'the log as it was at this time, or up to this position',
+} as const
+
+export function endOf(text: string | undefined): number | Date | undefined {
+  if (text === undefined) return undefined
+  return /^\d+$/.test(text) ? Number(text) : timeOf(text, true)
 }
 
 export const FORMATS = ['ndjson', 'cloudevents'] as const

@@ -1,4 +1,5 @@
 // Finds the requested command, runs it, and reports errors.
+
 import { constants } from 'node:os'
 import { suggest } from '../base/validate/suggestion.js'
 import { version } from '../native/binding.js'
@@ -14,8 +15,10 @@ import { deleteCommand } from './commands/delete.js'
 import { exportCommand } from './commands/export.js'
 import { follow } from './commands/follow.js'
 import { importCommand } from './commands/import.js'
+import { indexes } from './commands/indexes.js'
 import { info } from './commands/info.js'
 import { journal } from './commands/journal.js'
+import { lineage } from './commands/lineage.js'
 import { entities, facts, scopes, tags } from './commands/names.js'
 import { checkProof, head, prove } from './commands/proofs.js'
 import { keygen, protect } from './commands/protect.js'
@@ -35,6 +38,7 @@ const COMMANDS: Readonly<Record<string, Command>> = {
   info,
   read,
   follow,
+  lineage,
   browse,
   serve,
   entities,
@@ -46,6 +50,7 @@ const COMMANDS: Readonly<Record<string, Command>> = {
   import: importCommand,
   backup,
   consumers,
+  indexes,
   delete: deleteCommand,
   redact,
   compact,

@@ -12,6 +12,7 @@ import type { ClusterStats } from '../types/index.js'
 import type { NodeContext } from './bootstrap.js'
 import type { Forwarded, ForwardedOutcomes } from './calls.js'
 import type { AppliedIndex, Change } from './chain.js'
+import { ClusterChanges } from './changes.js'
 import { problemOf } from './errors.js'
 import { LEASES, Leases } from './leases.js'
 import { type Members, REPORTS } from './members.js'
@@ -44,6 +45,7 @@ export class Cluster {
   readonly decisionLocks = new DecisionLocks()
   readonly #open: DeletionContext
   readonly #journal: TimeoutJournal
+  readonly #changes: ClusterChanges
   /** The lag from which on the node counts as not following its journal, even without an error. */
   readonly #stalledMs: number
   #ticker: NodeJS.Timeout | undefined
@@ -64,6 +66,7 @@ export class Cluster {
     const { state } = open
     this.#open = open
     this.#journal = own.journal
+    this.#changes = new ClusterChanges(open.path as string)
     this.members = members
     this.replica = new Replica(own, saved, {
       beforeExpiry: () => this.#unlessClosed(() => open.models.reachEnd()),
@@ -121,6 +124,7 @@ export class Cluster {
   async #applied(changes: readonly Change[], values: ChangedValues): Promise<void> {
     const { session, retention } = this.#open
     session.wakeUps.notify(false)
+    this.#changes.noteWriter(this.replica.writer?.id)
     if (changes.some(({ expires }) => expires)) retention.noteExpiry()
     if (values.some(([kind]) => kind === 'retention' || kind === 'snapshot')) retention.noteChange()
     const { currentAt, partAt } = this.replica
@@ -130,8 +134,10 @@ export class Cluster {
     for (const name of new Set(
       values.filter(([kind]) => kind === 'node').map(([, name]) => name),
     )) {
-      if (name.startsWith(REPORTS)) await this.members.changed(name, isFresh)
-      else if (name.startsWith(LEASES)) await this.leases.changed(name)
+      if (name.startsWith(REPORTS)) {
+        await this.members.changed(name, isFresh)
+        this.#changes.noteNodes(this.members.list())
+      } else if (name.startsWith(LEASES)) await this.leases.changed(name)
       else if (name.startsWith(REQUESTS)) await this.requests.changed(name)
       else if (name.startsWith(TICKETS)) await this.tickets.changed(name)
       else if (name === FINAL) void this.#compact()
@@ -166,6 +172,7 @@ export class Cluster {
   }
 
   #tick(): void {
+    this.#changes.noteNodes(this.members.list())
     this.#updateHealth()
     const everyMs = this.leases.hasAny ? REPORT_MS.claiming : REPORT_MS.usual
     if (this.node.failure !== undefined || now() - this.#reportedAt < everyMs - TICK_MS / 2) return

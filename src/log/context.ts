@@ -74,4 +74,6 @@ export interface WriterContext extends StoreContext {
   readonly snapshotLocks: Locks
   /** The first use of the Merkle tree may take long, and calls that wait for it must not take all threads of the pool. */
   readonly treeLock: Mutex
+  /** Held while indexes are counted, and one is declared or deleted. */
+  readonly indexLock: Mutex
 }

@@ -196,6 +196,10 @@ export interface NativeStore {
   proveConsistency(from: number, to: number): Promise<Uint8Array>
   /** Computes the root over the positions from `start` to before `end`, from the log alone. */
   recomputeRoot(start: number, end: number): Promise<Uint8Array>
+  /** Reads the definitions of the declared indexes. Returns them as JSON, with how far each is built. */
+  indexes(): Promise<string>
+  /** Lets missing files of indexes be built. Throws once what has ended the last attempt. */
+  resumeIndexBuild(): void
   statsNow(): string | null
   stats(): Promise<string>
   sync(): Promise<void>
@@ -395,6 +399,8 @@ interface Tools {
   attach(key: string, onOutcomes: OnOutcomes): NativeStore | null
   /** Throws if a packed read is one that every store refuses. */
   checkRead(spec: Uint8Array): void
+  /** Whether a name matches any pattern in a packed query, of whichever coordinate. */
+  matchesName(query: Uint8Array, name: string): boolean
   /** Lends memory, which is used again when the array is collected. */
   lendSlab(): Uint8Array
   /** Derives the ids of the events of an append from its idempotency key, 16 bytes each. */
@@ -450,6 +456,7 @@ interface Tools {
 export const {
   attach,
   checkRead,
+  matchesName,
   repair,
   emptyLog,
   protect,

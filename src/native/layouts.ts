@@ -1,7 +1,7 @@
 // Made from crates/core/src/layouts.rs, which says how to read this file and how to make it again.
 
 /** The version of the RPC protocol in which a layout has changed last. */
-export const LAYOUTS_VERSION = 1
+export const LAYOUTS_VERSION = 2
 
 /**
  * The header of an append. A submission is appends one after another. The header is followed by expected versions
@@ -52,6 +52,11 @@ export const EXPECT = {
   exists: 3,
   /** The only kind with a version. */
   version: 4,
+  /**
+   * Only as the first entry by entity. In place of a version it has the length and the bytes of a filter, to whose
+   * entities and scopes the append is limited. Earlier releases refuse it.
+   */
+  restriction: 5,
 } as const
 
 /**
@@ -169,6 +174,8 @@ export const SPEC_KIND = {
   deletions: 4,
   /** A number of entities follows, and their names with a NUL between each two. */
   latest: 5,
+  /** Has no header. A filter follows, and a whole read, which is limited to that filter's entities and scopes. */
+  restricted: 6,
 } as const
 
 /** Flags of a read. */
@@ -178,6 +185,8 @@ export const SPEC_FLAG = {
   afterCheckpoint: 4,
   follows: 8,
   selfContained: 16,
+  /** `AS_OF` is a recorded time in milliseconds since 1970. */
+  asOfTime: 32,
 } as const
 
 /** Coordinates whose names can be listed. */
@@ -217,6 +226,19 @@ export const PATTERN_KIND = {
   exact: 1,
   prefix: 2,
   below: 3,
+  glob: 4,
+  /**
+   * No pattern. A filter that begins with it as its only entity goes on with an extension, and then with the filter
+   * itself. Earlier releases refuse that.
+   */
+  extension: 255,
+} as const
+
+/** The first byte of a filter's extension, which says which lists follow, in this order. */
+export const EXTENSION_HAS = {
+  factPatterns: 1,
+  /** 16 bytes each. */
+  ids: 2,
 } as const
 
 /**

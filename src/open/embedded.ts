@@ -7,6 +7,7 @@ import { channels, traced } from '../base/telemetry.js'
 import { ConsumerOwners } from '../features/consumers/owners.js'
 import { RetentionRules } from '../features/deletion/retention.js'
 import { ReadModels } from '../features/folds/read-models.js'
+import { resumeIndexes } from '../features/indexes/managing.js'
 import { AppendQueue } from '../log/append/append-queue.js'
 import { Submissions } from '../log/append/submissions.js'
 import { CallOrder } from '../log/call-order.js'
@@ -137,6 +138,7 @@ export async function openOwn(
   const retention = new RetentionRules(session, state, info, time, models)
   // A store in memory begins without rules.
   if (path !== undefined) retention.begin()
+  if (path !== undefined && !readOnly) resumeIndexes(session)
   const context: EmbeddedContext = {
     session,
     queue,
@@ -153,6 +155,7 @@ export async function openOwn(
     submissions: new Submissions(() => native.key()),
     snapshotLocks: new Locks(),
     treeLock: new Mutex(),
+    indexLock: new Mutex(),
     deduplication: new Deduplication(state),
     writer: ownWriter(() => context),
     ...newContext(session, queue),

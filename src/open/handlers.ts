@@ -14,6 +14,8 @@ import { retentionRule } from '../features/deletion/retention-options.js'
 import * as foldCalls from '../features/folds/calls.js'
 import { runModel } from '../features/folds/running-model.js'
 import { saveModel, saveState } from '../features/folds/saving.js'
+import * as indexCalls from '../features/indexes/calls.js'
+import { awaitIndex, declareIndex, deleteIndex, listIndexes } from '../features/indexes/managing.js'
 import { deleteSnapshots } from '../features/snapshots/snapshots.js'
 import * as logCalls from '../log/calls.js'
 import { appendHere } from '../log/own-append.js'
@@ -53,6 +55,11 @@ const handleOnce = <Args, Result, C extends Call<never>>(
 function clusterOf({ cluster }: EmbeddedContext): Cluster {
   if (cluster === undefined) throw invalidArgument('store', 'is not a cluster node')
   return cluster
+}
+
+/** Programs set their rules and indexes at each start, also while the journal is unavailable. An unchanged one needs none. */
+async function catchUpIfPossible(cluster: Cluster | undefined): Promise<void> {
+  if (cluster?.node.failure === undefined) await cluster?.node.catchUp()
 }
 
 async function sync(open: EmbeddedContext): Promise<void> {
@@ -107,16 +114,25 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handleOnce(
     deletionCalls.SET_RULE,
     async ({ retention, cluster }, rule, effect) => {
-      // Programs set their rules at each start, also while the journal is unavailable. A rule that is there as it is needs
-      // none.
-      if (cluster?.node.failure === undefined) await cluster?.node.catchUp()
+      await catchUpIfPossible(cluster)
       await retention.set(retentionRule(rule), effect)
     },
     ({ retention }, { name }) => retention.apply(name),
   ),
+  handle(deletionCalls.RULE_DRY_RUN, ({ retention }, rule, { signal }) =>
+    retention.count(retentionRule(rule), signal),
+  ),
   handleOnce(deletionCalls.DELETE_RULE, ({ retention }, name, effect) =>
     retention.delete(name, effect),
   ),
+
+  handleOnce(indexCalls.DECLARE_INDEX, async (open, index, effect) => {
+    await catchUpIfPossible(open.cluster)
+    await declareIndex(open, index, effect)
+  }),
+  handle(indexCalls.AWAIT_INDEX, awaitIndex),
+  handle(indexCalls.LIST_INDEXES, listIndexes),
+  handleOnce(indexCalls.DELETE_INDEX, deleteIndex),
 
   handle(logCalls.LOCK, ({ decisionLocks, cluster }, key, call) =>
     (cluster?.decisionLocks ?? decisionLocks).hold(key, call, cluster?.tickets),

@@ -1,10 +1,10 @@
 // A read of a server's store. It goes on after its last batch if the server has lost it.
 
-import { fromData } from '../base/error-data.js'
+import { fromData, unknownCall } from '../base/error-data.js'
 import { closed, hasCode } from '../base/errors.js'
 import { wait } from '../base/platform.js'
 import { isLast, readUpTo } from '../log/read/batch.js'
-import { continued, isFollowing, orderOf } from '../log/read/spec.js'
+import { continued, isAsOfTime, isFollowing, orderOf } from '../log/read/spec.js'
 import type { NativeRead } from '../native/binding.js'
 import type { RpcClient } from './client.js'
 import { GroupedReads } from './grouped-reads.js'
@@ -31,6 +31,8 @@ export class RemoteRead implements NativeRead {
   #stop: AbortController | undefined
 
   constructor(rpc: RpcClient, spec: Uint8Array, first?: FirstBatch) {
+    // An older server would take the time for a position.
+    if (rpc.peer.version < 2 && isAsOfTime(spec)) throw fromData(unknownCall('positionAt'))
     this.#rpc = rpc
     this.#refuseOtherLog = rpc.guardLog()
     this.#rest = new Uint8Array(spec)

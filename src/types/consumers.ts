@@ -49,6 +49,8 @@ export interface ConsumerOptions {
   readonly retryDelayMs?: readonly [first: number, most: number] | undefined
   /** After the last attempt: park (dead-letter) the entity until somebody intervenes, or stop the consumer. Default: `'park'`. */
   readonly onExhausted?: 'park' | 'stop' | undefined
+  /** Sets `causationId` and `correlationId` in the metadata of what the handler appends through its delivery, unless given. */
+  readonly lineage?: boolean | undefined
   /** Closes the consumer on an abort. */
   readonly signal?: AbortSignal | undefined
   /** Called after an attempt that will be followed by another. Without it, the first failure is a process warning. */

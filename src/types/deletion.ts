@@ -91,13 +91,21 @@ export interface RetentionRule<E extends EventType = EventType> {
  * ```
  */
 export interface Retention<Events extends EventType = AnyEvents> {
+  /** Counts the events that a rule would hide now, and sets nothing. */
+  set(
+    rule: RetentionRule<Own<Events>>,
+    options: { readonly dryRun: true },
+  ): Promise<{ readonly events: number }>
   /**
    * Sets a rule, or replaces the one of its name. Resolves when it is applied. If that fails, the rule is still set, and
    * applied later. A rule that is set already is left as it is.
    *
    * @throws {TetralogError} ERR_INVALID_ARGUMENT, ERR_READ_ONLY, ERR_DISK_FULL, ERR_IO, ERR_CLOSED.
    */
-  set(rule: RetentionRule<Own<Events>>): Promise<void>
+  set(
+    rule: RetentionRule<Own<Events>>,
+    options?: { readonly dryRun?: false | undefined },
+  ): Promise<void>
   /** Lists the rules by name. */
   list(): Reading<RetentionRule>
   /** Removes a rule. What it has hidden stays hidden. Returns whether there was one. */

@@ -61,7 +61,7 @@ export type FoldAbout<S, E extends EventType, F extends E['fact']> = Fold<
 
 export interface LoadOptions {
   /** Loads the state as if the log ended with this position. Default: the head. */
-  readonly asOf?: number | undefined
+  readonly asOf?: number | Date | undefined
   /**
    * Builds the state from the remaining events if retention rules have hidden others of the entity or query that no snapshot
    * contains. By default, that rejects with ERR_HISTORY_HIDDEN.

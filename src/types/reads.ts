@@ -3,10 +3,15 @@ import type { AppendCondition } from './appends.js'
 import type { Checkpoint, ClockInput, EventType, OneOrMore, RecordedEvent } from './events.js'
 
 /**
- * A pattern for names. A string may end in a star (`'user:*'`, `'org:acme/*'`). The objects take their string
+ * A pattern for names. A string may end in a star (`'user:*'`, `'org:acme/*'`). `exact` and `prefix` take their string
  * literally, so they are safe for untrusted input.
  */
-export type Pattern = string | { readonly exact: string } | { readonly prefix: string }
+export type Pattern = string | { readonly exact: string } | { readonly prefix: string } | Glob
+
+/** A pattern with wildcards: `*` is any text, `?` is one code point, and a backslash escapes the next character. */
+export interface Glob {
+  readonly glob: string
+}
 
 /**
  * Bounds on the clock, compared bytewise. `from` and `to` are inclusive, `before` is exclusive. A Date stands for its
@@ -51,7 +56,7 @@ export interface Filter<E extends EventType = EventType> {
   /** The entity (stream id), or one of a list. `'user:*'` matches all with that prefix. */
   readonly entity?: OneOrMore<Pattern>
   /** The fact (event type), or one of a list. */
-  readonly fact?: OneOrMore<E['fact']>
+  readonly fact?: OneOrMore<E['fact'] | Glob>
   /** The scope, or one of a list. `'org:acme/*'` includes everything below it. */
   readonly scope?: OneOrMore<Pattern>
   /** The event time. */
@@ -62,15 +67,20 @@ export interface Filter<E extends EventType = EventType> {
   readonly payload?: JsonMatch
   /** Members of JSON metadata. */
   readonly metadata?: JsonMatch
+  /** The event's UUID, or one of a list. */
+  readonly id?: OneOrMore<string>
 }
 
 type FactsOf<F> = F extends readonly (infer I)[]
   ? FactsOf<I>
   : F extends { readonly fact: infer K }
     ? K extends readonly (infer J)[]
-      ? J
-      : K
+      ? Named<J>
+      : Named<K>
     : string
+
+/** A glob may match any fact. */
+type Named<K> = K extends Glob ? string : K
 
 /** The event types that a filter selects, as far as its facts determine them. */
 export type Picked<E extends EventType, F> = E extends EventType
@@ -99,8 +109,8 @@ export interface ReadOptions {
    * have its event.
    */
   readonly after?: number | Checkpoint | undefined
-  /** Reads as if the log ended with this position. Default: the head when the read starts. */
-  readonly asOf?: number | undefined
+  /** Reads as if the log ended with this position, or with what was recorded by this time. Default: the head. */
+  readonly asOf?: number | Date | undefined
   /** The maximum number of events to read. 0 returns nothing. */
   readonly limit?: number | undefined
   /** Returns the newest event first. */
@@ -156,7 +166,7 @@ type Narrow<E extends EventType, F> = string extends E['fact']
  */
 export interface Query<E extends EventType = EventType> extends Reading<RecordedEvent<E>> {
   /** Events with any of these facts. */
-  fact<const F extends E['fact']>(...anyOf: readonly F[]): Query<Narrow<E, F>>
+  fact<const F extends E['fact'] | Glob>(...anyOf: readonly F[]): Query<Narrow<E, Named<F>>>
   /** Events of any of these entities. `'user:*'` matches all with that prefix. */
   entity(...anyOf: readonly Pattern[]): Query<E>
   /** Events in any of these scopes. `'org:acme/*'` includes everything below it. */
@@ -173,8 +183,8 @@ export interface Query<E extends EventType = EventType> extends Reading<Recorded
   from(position: number): Query<E>
   /** Continues after a position or checkpoint: the page token from the last event of a page. */
   after(position: number | Checkpoint): Query<E>
-  /** Reads as if the log ended with this position. */
-  asOf(position: number): Query<E>
+  /** Reads as if the log ended with this position, or with what was recorded by this time. */
+  asOf(position: number | Date): Query<E>
   /** Returns at most this many events. */
   limit(count: number): Query<E>
   /** Returns the newest event first. */
@@ -192,8 +202,18 @@ export interface Query<E extends EventType = EventType> extends Reading<Recorded
    * @throws {TetralogError} ERR_INVALID_ARGUMENT if the query has a window.
    */
   boundary(): Promise<{ events: RecordedEvent<E>[]; head: number; unless: AppendCondition }>
-  /** Returns a human-readable query plan. */
+  /** Returns a human-readable query plan. It names the indexes that were used, or suggests one. */
   explain(): Promise<{ plan: string; recordsTouched: number }>
+}
+
+/** The events of one correlation, and what has caused what. */
+export interface Lineage<E extends EventType = EventType> {
+  /** In position order. */
+  readonly events: readonly RecordedEvent<E>[]
+  /** Pairs of positions. */
+  readonly edges: readonly (readonly [cause: number, effect: number])[]
+  /** Returns the graph in the language of Graphviz. */
+  toDot(): string
 }
 
 /** An entity that has events. */

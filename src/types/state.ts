@@ -96,9 +96,9 @@ export interface Snapshots {
     entity: string,
     options?: { readonly atMost?: number | undefined; readonly name?: string | undefined },
   ): Promise<Snapshot<S> | undefined>
-  /** Lists the snapshots of an entity without their states: by name, the newest first. Default: of all names. */
+  /** Lists snapshots without their states: by entity, then by name, the newest first. Default: of all entities and names. */
   list(
-    entity: string,
+    entity?: string,
     options?: { readonly name?: string | undefined },
   ): Reading<Omit<Snapshot, 'state'>>
   /** Deletes snapshots of an entity: by default all, else those of a version or a name. Returns their number. */

@@ -139,3 +139,25 @@ export interface NodeChange {
   readonly item: number
   readonly problem: NodeProblem | undefined
 }
+
+/** What a node sees of its cluster has changed: the plain channel `tetralog:cluster-change`. */
+export interface ClusterChange {
+  /** The directory of the node that sees it. */
+  readonly path: string
+  /** `up`: a node reports itself. `down`: it has closed, or was silent for 30 seconds. `writer`: it writes the appends now. */
+  readonly change: 'up' | 'down' | 'writer'
+  /** The id of that node. */
+  readonly node: string
+}
+
+/** A subscription has begun or ended: the plain channel `tetralog:subscription-change`. */
+export interface SubscriptionChange {
+  /** The store's directory; undefined for a store in memory or on a server. */
+  readonly path: string | undefined
+  /** The same for the beginning and the end of one subscription. */
+  readonly id: number
+  readonly change: 'begin' | 'end'
+  readonly position: number
+  /** What has ended it, if it has failed. */
+  readonly error?: unknown
+}

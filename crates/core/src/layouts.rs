@@ -8,7 +8,7 @@
 #![expect(missing_docs, reason = "the name and the comment of its layout explain most fields")]
 
 /// The version of the RPC protocol in which a layout has changed last. Raise both with every change.
-pub const VERSION: u32 = 1;
+pub const VERSION: u32 = 2;
 
 /// Makes a module of constants for each layout, and a list of them all.
 macro_rules! layouts {
@@ -73,6 +73,9 @@ layouts! {
         EXISTS = 3,
         /// The only kind with a version.
         VERSION = 4,
+        /// Only as the first entry by entity. In place of a version it has the length and the bytes of a filter, to whose
+        /// entities and scopes the append is limited. Earlier releases refuse it.
+        RESTRICTION = 5,
     }
     /// The header of an event in an append. Its first four fields are u8. It is followed by entity, fact, scope, clock,
     /// content type, tags (a text each), metadata and payload.
@@ -177,6 +180,8 @@ layouts! {
         DELETIONS = 4,
         /// A number of entities follows, and their names with a NUL between each two.
         LATEST = 5,
+        /// Has no header. A filter follows, and a whole read, which is limited to that filter's entities and scopes.
+        RESTRICTED = 6,
     }
     /// Flags of a read.
     spec_flag: u8 {
@@ -185,6 +190,8 @@ layouts! {
         AFTER_CHECKPOINT = 4,
         FOLLOWS = 8,
         SELF_CONTAINED = 16,
+        /// `AS_OF` is a recorded time in milliseconds since 1970.
+        AS_OF_TIME = 32,
     }
     /// Coordinates whose names can be listed.
     coordinate: u8 {
@@ -218,6 +225,16 @@ layouts! {
         EXACT = 1,
         PREFIX = 2,
         BELOW = 3,
+        GLOB = 4,
+        /// No pattern. A filter that begins with it as its only entity goes on with an extension, and then with the filter
+        /// itself. Earlier releases refuse that.
+        EXTENSION = 255,
+    }
+    /// The first byte of a filter's extension, which says which lists follow, in this order.
+    extension_has: u8 {
+        FACT_PATTERNS = 1,
+        /// 16 bytes each.
+        IDS = 2,
     }
     /// The header of a batch of events. It is followed by the records as they stand in the log, padded to a multiple
     /// of 8, by a row for each, by their previous links, by parts and gaps for a follower, and by a string table.

@@ -77,12 +77,12 @@ pub use error::{
     Result, Setting, Written, format_uuid,
 };
 pub use event::NewEvent;
-pub use filter::{ClockRange, Filter, Pattern};
+pub use filter::{ClockRange, Filter, Glob, Pattern, Restriction};
 pub use follow::{Followers, Woken};
 pub use format::state::{StateKind, StateValue};
 pub use format::tombstone::Removal;
 pub use host::{Host, ManualHost, SystemHost};
-pub use index::Coordinate;
+pub use index::{Coordinate, IndexDefinition, IndexStatus};
 pub use integrity::{Integrity, Key, KeyId, KeyRing, keyed_hash};
 pub use json::JsonMatch;
 pub use log::{Appended, Identity, Known, Losses};

@@ -39,3 +39,7 @@ pub const SEGMENT_DEFAULT_BYTES: u64 = 256 << 20;
 pub const FILTER_MAX_ITEMS: usize = 65_536;
 /// Levels of the members that a filter asks for in a payload or metadata.
 pub const FILTER_MAX_DEPTH: usize = 100;
+/// Bytes of a glob.
+pub const GLOB_MAX_BYTES: usize = 4096;
+/// Characters between two stars of a glob, if a `?` is among them. They are compared at every place of a name.
+pub const GLOB_PIECE_MAX_CHARS: usize = 64;

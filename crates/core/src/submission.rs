@@ -3,9 +3,11 @@
 
 mod builder;
 mod lending;
+mod restricted;
 
 pub use builder::SubmissionBuilder;
 pub(crate) use lending::{RetryContext, as_repeated, is_repeated, lend};
+use restricted::Restricted;
 
 use crate::chain::MetadataKind;
 use crate::codec::{Reader, f64_at, u8_at, u16_at, u32_at};
@@ -167,6 +169,8 @@ impl<'a> Append<'a> {
             });
         }
         let expected = expected_from(kind, version, || Argument::Expect { entity: None })?;
+        let restricted = if by_entity > 0 { Restricted::read(&mut reader)? } else { None };
+        let by_entity = by_entity - usize::from(restricted.is_some());
         let Some(expected_by_entity) = read_map(&mut reader, by_entity)? else {
             return Ok(None);
         };
@@ -189,7 +193,7 @@ impl<'a> Append<'a> {
             .then(|| RetryHeader::read(&mut reader, flags & append_flag::REPEATED != 0))
             .flatten();
         let complete = reader.remaining() == 0 && retry_header.is_some() == has_retry_header;
-        Ok(complete.then_some(Self {
+        let mut append = Self {
             events: list,
             expected,
             expected_by_entity,
@@ -197,7 +201,11 @@ impl<'a> Append<'a> {
             durability,
             once: flags & append_flag::ONCE != 0,
             retry_header,
-        }))
+        };
+        if let Some(restricted) = restricted {
+            restricted.apply(&mut append)?;
+        }
+        Ok(complete.then_some(append))
     }
 
     /// Checks that ids are on all events or on none, and differ within one entity.

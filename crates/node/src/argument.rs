@@ -26,6 +26,7 @@ pub fn name_of(argument: &Argument) -> String {
         Argument::FilterField(FilterField::Entity) => "filter.entity",
         Argument::FilterField(FilterField::Fact) => "filter.fact",
         Argument::FilterField(FilterField::Scope) => "filter.scope",
+        Argument::FilterField(FilterField::Id) => "filter.id",
         Argument::FilterField(FilterField::TagsAny) => "filter.tags.any",
         Argument::FilterField(FilterField::TagsAll) => "filter.tags.all",
         Argument::FilterField(FilterField::Payload) => "filter.payload",

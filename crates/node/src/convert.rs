@@ -74,6 +74,7 @@ pub fn error_json(error: &Error) -> Value {
         Error::Overloaded { pending_bytes } => json!({ "pendingBytes": pending_bytes }),
         Error::Journal { fault, .. } => json!({ "reason": format!("{fault:?}").to_lowercase() }),
         Error::Key { reason, .. } => json!({ "reason": reason.name() }),
+        Error::Forbidden { .. } => json!({ "needed": "append" }),
         Error::StateLost { name } => json!({ "lost": name }),
         Error::Io { path, errno, .. } => json!({ "path": path.to_string_lossy(), "errno": errno }),
         _ => json!({}),

@@ -19,12 +19,14 @@ pub mod follow;
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod glibc;
 mod identity;
+mod indexes;
 pub mod integrity;
 mod lent;
 pub mod links;
 mod opening;
 mod outcomes;
 pub mod output;
+pub mod patterns;
 pub mod point;
 mod proofs;
 mod read;

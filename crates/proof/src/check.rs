@@ -150,7 +150,7 @@ fn indexes(store: &Store, events: &[BatchEvent], numbers: &mut Numbers) -> Verdi
     };
     let facts: BTreeSet<&str> = events.iter().map(|event| event.fact.as_str()).collect();
     for fact in some(&facts, 2, numbers) {
-        let filter = Filter { fact: Some(vec![fact.to_owned()]), ..Filter::default() };
+        let filter = Filter { fact: Some(vec![fact.into()]), ..Filter::default() };
         query(filter, filtered(events, |event| event.fact == fact))?;
     }
     let scope = Pattern::Below("org:1".to_owned());

@@ -72,3 +72,10 @@ export function isoTime(ns: bigint, digits: 6 | 9): string {
   const time = new Date(Number(ns / NS_PER_MS)).toISOString()
   return `${time.slice(0, -1)}${rest.slice(0, digits - 3)}Z`
 }
+
+const DAY_MS = 86_400_000
+
+/** Returns a time as a Date. As the end of a range, a day stands for its last millisecond. */
+export function dateOfTime({ ns, isDay }: TextTime, isEnd: boolean): Date {
+  return new Date(Number(ns / NS_PER_MS) + (isDay && isEnd ? DAY_MS - 1 : 0))
+}

@@ -9,10 +9,10 @@ export const exportCommand = command({
   options: { ...FILTERS, format: FORMAT, ...STORE },
   examples: [
     'tetralog export data events.ndjson',
-    "tetralog export data --scope 'org:acme/*' | gzip > acme.ndjson.gz",
+    "tetralog export data acme.ndjson.gz --scope 'org:acme/*'",
     'tetralog export data events.json --format cloudevents',
   ],
-  notes: 'A file is replaced when the export is complete.',
+  notes: 'A file is replaced when the export is complete, and compressed if its name ends in .gz.',
   async run(call) {
     const { words, values, terminal, signal } = call
     const [, file = '-'] = words

@@ -1,7 +1,7 @@
 import type { Query } from '../../types/index.js'
 import { command, OUTPUT } from '../command.js'
 import { EventWriter } from '../events.js'
-import { AFTER, countOf, FILTERS, filterOf, resumePointOf } from '../filters.js'
+import { AFTER, AS_OF, countOf, endOf, FILTERS, filterOf, resumePointOf } from '../filters.js'
 import { STORE, withReader } from '../stores.js'
 
 export const read = command({
@@ -10,6 +10,7 @@ export const read = command({
   options: {
     ...FILTERS,
     after: AFTER,
+    'as-of': AS_OF,
     limit: { type: 'string', short: 'n', value: 'COUNT', help: 'the first COUNT of these events' },
     last: { type: 'string', short: 'l', value: 'COUNT', help: 'the newest COUNT of these events' },
     ...OUTPUT,
@@ -24,9 +25,10 @@ export const read = command({
     const { values, terminal, signal } = call
     const [limit, last] = [countOf(values.limit, 'limit'), countOf(values.last, 'last')]
     const filter = filterOf(values)
+    const asOf = endOf(values['as-of'])
     terminal.endWithReader()
     await withReader(call, async (store) => {
-      let events: Query = store.query(filter, { signal })
+      let events: Query = store.query(filter, { asOf, signal })
       if (values.after !== undefined) events = events.after(resumePointOf(values.after))
       if (limit !== undefined) events = events.limit(limit)
       const writer = new EventWriter(terminal)

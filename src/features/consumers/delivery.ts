@@ -1,4 +1,5 @@
 // The second argument of handlers: idempotent appends and decisions.
+
 import { inspect } from 'node:util'
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
@@ -12,6 +13,7 @@ import { asStored } from '../../log/read/event.js'
 import { type InspectArguments, shown } from '../../log/read/inspection.js'
 import type { Delivery, Execute, Fold, RecordedEvent } from '../../types/index.js'
 import { executeOn } from '../folds/execute.js'
+import { asEffects } from '../lineage/members.js'
 
 /** The consumer that an append is made for. */
 export interface Origin {
@@ -19,6 +21,8 @@ export interface Origin {
   readonly name: string
   /** Number of times that its appends were to be made anew. */
   readonly generation: number
+  /** Whether what its handler appends names the handled event as its cause. */
+  readonly lineage: boolean
 }
 
 /** Set only while a handler runs up to its first `await`, so whoever sees it was called by this handler. */
@@ -100,7 +104,7 @@ export class EventDelivery implements Delivery {
         throw invalidArgument('options.step', `must be a string, not ${describe(step)}`)
       }
       return this.#take('options.step', step, (idempotencyKey) =>
-        appendOnce(this.#origin.open, idempotencyKey, events, rest),
+        appendOnce(this.#origin.open, idempotencyKey, this.#effects(events), rest),
       )
     }
   }
@@ -119,13 +123,22 @@ export class EventDelivery implements Delivery {
         (executeOn(this.#origin.open, () => idempotencyKey) as typeof call)(
           fold,
           over,
-          decide,
+          this.#deciding(decide),
           options,
           ...extra,
         ),
       )
     }
     return call as Execute
+  }
+
+  #effects(events: unknown): unknown {
+    return this.#origin.lineage ? asEffects(events, this.#event) : events
+  }
+
+  #deciding(decide: unknown): unknown {
+    if (!this.#origin.lineage || typeof decide !== 'function') return decide
+    return async (...args: unknown[]) => this.#effects(await decide(...args))
   }
 
   /**

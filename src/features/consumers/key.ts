@@ -1,7 +1,8 @@
 // One key of a consumer: an entity, a scope, or the whole log. Its events are handled one after the other.
 
 import type { CheckedFilter } from '../../log/read/filter.js'
-import type { Pattern, RecordedEvent } from '../../types/index.js'
+import { admits } from '../../log/read/patterns.js'
+import type { RecordedEvent } from '../../types/index.js'
 import type { Order } from './options.js'
 
 export interface Positioned {
@@ -227,16 +228,6 @@ export function filtersOf(
 ): readonly CheckedFilter[] {
   if (order === 'log') return filters
   return filters
-    .filter((filter) => filter[order]?.some((pattern) => matches(pattern, order, key)) ?? true)
+    .filter((filter) => admits(filter, order, key))
     .map((filter) => ({ ...filter, [order]: [{ exact: key }] }))
-}
-
-function matches(pattern: Pattern, order: 'entity' | 'scope', key: string): boolean {
-  if (typeof pattern !== 'string') {
-    return 'exact' in pattern ? key === pattern.exact : key.startsWith(pattern.prefix)
-  }
-  if (!pattern.endsWith('*')) return key === pattern
-  if (order === 'entity' || pattern === '*') return key.startsWith(pattern.slice(0, -1))
-  // `a/*` is the scope a and everything below it.
-  return key === pattern.slice(0, -2) || key.startsWith(pattern.slice(0, -1))
 }

@@ -4,6 +4,7 @@ import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { inPresentContext } from '../../base/loop/context.js'
 import {
+  boolean,
   integer,
   oneOf,
   optionalFunction,
@@ -22,6 +23,7 @@ const KEYS = [
   'attempts',
   'retryDelayMs',
   'onExhausted',
+  'lineage',
   'signal',
   'onRetry',
   'onParked',
@@ -41,6 +43,7 @@ export interface CheckedConsumerOptions {
   readonly attempts: number
   readonly retryDelayMs: readonly [first: number, most: number]
   readonly onExhausted: 'park' | 'stop'
+  readonly lineage: boolean
   readonly signal: AbortSignal | undefined
   readonly onRetry: Listener | undefined
   readonly onParked: Listener | undefined
@@ -78,6 +81,7 @@ export function consumerOptions(options: unknown): CheckedConsumerOptions {
       onExhausted === undefined
         ? 'park'
         : oneOf(onExhausted, 'options.onExhausted', ['park', 'stop']),
+    lineage: boolean(given.lineage ?? false, 'options.lineage'),
     signal: optionalSignal(given.signal),
     onRetry: listener(given.onRetry, 'options.onRetry'),
     onParked: listener(given.onParked, 'options.onParked'),

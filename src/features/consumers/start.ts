@@ -108,7 +108,7 @@ export async function prepare(
     await sendNote(open, name, since, { begins: idOf(filters), ended: periodOf(other, keys) })
   const { firstOpen } = schedule
   const finished = handover.finished.filter((one) => positionOf(one) >= firstOpen)
-  const origin = { open, name, generation }
+  const origin = { open, name, generation, lineage: options.lineage }
   return { origin, filters, handler, options, record, schedule, crashes, finished, save }
 }
 

@@ -73,6 +73,14 @@ export const SET_RULE: CallDeclaration<CheckedRule, void> = {
   hides: true,
 }
 
+/** Counts the events that a rule would hide. */
+export const RULE_DRY_RUN: CallDeclaration<CheckedRule, number> = {
+  name: 'ruleDryRun',
+  action: 'A dry run of retention.set()',
+  right: 'read',
+  lasts: 'long',
+}
+
 export const DELETE_RULE: CallDeclaration<string, boolean> = {
   ...ADMIN_WRITE,
   name: 'deleteRule',

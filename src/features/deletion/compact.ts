@@ -2,7 +2,6 @@
 // contents only the folds know.
 
 import { isOutdatedDecision, keyError } from '../../base/errors.js'
-import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { parseJson } from '../../base/platform.js'
 import { channels, traced } from '../../base/telemetry.js'
 import {
@@ -14,6 +13,7 @@ import {
 import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import { readStats } from '../../log/info.js'
+import { reportProgress, withProgress } from '../../log/progress-call.js'
 import type { Session } from '../../log/read/session.js'
 import {
   decodeHead,
@@ -49,16 +49,9 @@ export async function compactStore(open: StoreContext, options: unknown): Promis
   open.session.refuseIfClosed()
   signal?.throwIfAborted()
   const { session, writer, order, recentStates } = open
-  // The engine stops if the listener throws.
-  const stop = new AbortController()
-  const abort = (): void => stop.abort(signal?.reason)
-  const ask = (progress: Progress): void => {
+  const report = (progress: Progress): void => {
     session.renewSource()
-    try {
-      if (!stop.signal.aborted) onProgress?.(progress)
-    } catch (error) {
-      stop.abort(error)
-    }
+    onProgress?.(progress)
   }
   const compact = async (): Promise<Compacted> => {
     // It begins after the calls before it, and may take long, so later ones do not wait.
@@ -67,19 +60,15 @@ export async function compactStore(open: StoreContext, options: unknown): Promis
       throw keyError('unprotected', 'The store is not protected, so it has no keys to replace.')
     }
     const compaction = rekey ? { rekey, dryRun, keyId: firstKeyId(open) } : dryRun
-    const compacted = await writer.call(dryRun ? COMPACT_DRY_RUN : COMPACT, compaction, {
-      signal: stop.signal,
-      ask,
-    })
-    stop.signal.throwIfAborted()
+    const compacted = await withProgress(signal, report, (call) =>
+      writer.call(dryRun ? COMPACT_DRY_RUN : COMPACT, compaction, call),
+    )
     if (compacted.filesLeft !== undefined) warnOfFilesLeft(compacted.filesLeft)
     return compacted
   }
-  onAbort(signal, abort)
   try {
     return await (dryRun ? compact() : traced(channels.compaction, { path: open.path }, compact))
   } finally {
-    offAbort(signal, abort)
     session.renewSource()
     if (!dryRun) recentStates.clear()
   }
@@ -101,9 +90,7 @@ export async function compactHere(
   }
   const { session } = open
   const { signal } = call
-  // A caller that has gone hears of no progress.
-  const onProgress = (progress: Progress): void =>
-    void Promise.resolve(call.ask?.(progress)).catch(() => {})
+  const onProgress = (progress: Progress): void => reportProgress(call, progress)
   if (dryRun) {
     const bytes = await removeOutdatedStates(open, dryRun, signal)
     const { deletionEpoch } = session.native

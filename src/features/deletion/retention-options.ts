@@ -31,9 +31,14 @@ export function retentionRule(value: unknown): CheckedRule {
   if (ageOf !== undefined && maxAgeMs === undefined) {
     throw invalidArgument('rule.ageOf', 'says how maxAgeMs is measured, which is missing')
   }
+  const filters = matchFilters(match, 'rule.match')
+  // An earlier release would read such a rule without its ids, and hide far more.
+  if (filters.some(({ id }) => id !== undefined)) {
+    throw invalidArgument('rule.match', 'cannot name ids: delete() those events instead')
+  }
   return {
     name,
-    match: matchFilters(match, 'rule.match'),
+    match: filters,
     ...(maxAgeMs !== undefined && { maxAgeMs: integer(maxAgeMs, 'rule.maxAgeMs', 1, MAX) }),
     ...(ageOf !== undefined && { ageOf: oneOf(ageOf, 'rule.ageOf', AGES) }),
     ...(maxCount !== undefined && { maxCount: integer(maxCount, 'rule.maxCount', 1, MAX) }),

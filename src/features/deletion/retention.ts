@@ -5,9 +5,11 @@ import { Mutex } from '../../base/loop/mutex.js'
 import type { Time, Timer } from '../../base/loop/time.js'
 import { now, setTimeout } from '../../base/platform.js'
 import { channels, traced } from '../../base/telemetry.js'
+import { boolean, readFields } from '../../base/validate/options.js'
 import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import type { StoreInfo } from '../../log/info.js'
+import { EVERYTHING } from '../../log/read/filter.js'
 import { Listing } from '../../log/read/listing.js'
 import { refuseInvalid } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
@@ -17,7 +19,7 @@ import type { StateLog } from '../../log/state/state-log.js'
 import type { Effect } from '../../log/writer.js'
 import type { NativeExpiry } from '../../native/binding.js'
 import type { Retention } from '../../types/index.js'
-import { DELETE_RULE, SET_RULE } from './calls.js'
+import { DELETE_RULE, RULE_DRY_RUN, SET_RULE } from './calls.js'
 import { ExpiredSpace } from './expired-space.js'
 import { retentionRule, ruleName } from './retention-options.js'
 
@@ -38,14 +40,20 @@ export interface Readers {
 }
 
 export function retentionOf({ session, state, writer, order, ownModels }: StoreContext): Retention {
+  async function set(rule: unknown, options: unknown): Promise<unknown> {
+    const checked = retentionRule(rule)
+    const { dryRun = false } = readFields(options ?? {}, 'options', ['dryRun'])
+    refuseInvalid(session, checked.match)
+    if (boolean(dryRun, 'options.dryRun')) {
+      await order.run(async () => {})
+      return { events: await writer.call(RULE_DRY_RUN, checked) }
+    }
+    // The rule must know of read models that are about to begin.
+    const begun = Promise.allSettled([...ownModels].map(({ begun }) => begun))
+    return order.run(() => begun.then(() => writer.call(SET_RULE, checked)))
+  }
   return {
-    async set(rule) {
-      const checked = retentionRule(rule)
-      refuseInvalid(session, checked.match)
-      // The rule must know of read models that are about to begin.
-      const begun = Promise.allSettled([...ownModels].map(({ begun }) => begun))
-      return order.run(() => begun.then(() => writer.call(SET_RULE, checked)))
-    },
+    set: set as Retention['set'],
     list: () => new Listing('retention rules', () => ruleRecords(session, state).list()),
     async delete(name) {
       const checked = ruleName(name, 'name')
@@ -88,6 +96,30 @@ export class RetentionRules {
     refuseInvalid(this.#session, checked.match)
     return this.whileAtRest(async () => {
       if (await this.#records.set(checked, effect)) await this.#applyNew(checked)
+    })
+  }
+
+  /** Counts the events that a rule would hide now. */
+  async count(rule: CheckedRule, signal: AbortSignal | undefined): Promise<number> {
+    try {
+      const expiry = await this.#search(rule)
+      for (let events = 0; ; ) {
+        signal?.throwIfAborted()
+        const found = await expiry.search()
+        if (found === 0) return events
+        events += found ?? 0
+        if (found !== null) await expiry.spare(querySpec(EVERYTHING, {}, undefined))
+      }
+    } catch (error) {
+      if (!isOutdatedDecision(fromNative(error))) throw error
+      return this.count(rule, signal)
+    }
+  }
+
+  #search({ match, ageOf, ...limits }: CheckedRule): Promise<NativeExpiry> {
+    return this.#session.addon.expire(querySpec(match, {}, undefined), {
+      ...limits,
+      byClock: ageOf === 'clock',
     })
   }
 
@@ -194,19 +226,17 @@ export class RetentionRules {
   }
 
   async #hideExpired(
-    { match, ageOf, ...limits }: CheckedRule,
+    rule: CheckedRule,
     trace: { events: number },
     isOutdated?: () => boolean,
   ): Promise<void> {
-    const byClock = ageOf === 'clock'
     try {
-      const query = querySpec(match, {}, undefined)
-      const expiry = await this.#session.addon.expire(query, { ...limits, byClock })
+      const expiry = await this.#search(rule)
       for (;;) {
         if (isOutdated?.()) return
         const found = await expiry.search()
         if (found === 0 || (this.isFit !== undefined && isOutdated?.())) return
-        const hidden = found === null ? 0 : await this.#readers.hide(limits.name, expiry)
+        const hidden = found === null ? 0 : await this.#readers.hide(rule.name, expiry)
         trace.events += hidden
         if (hidden > 0) this.#space.grow()
         if (isOutdated?.() === false) await this.#rest()

@@ -8,6 +8,7 @@ import { entityName } from '../../base/validate/entity-name.js'
 import type { StoreContext } from '../../log/context.js'
 import { eventRequest } from '../../log/read/event-request.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
+import { admits } from '../../log/read/patterns.js'
 import { Cursor } from '../../log/read/reading.js'
 import { querySpec, streamSpec } from '../../log/read/spec.js'
 import type { Window } from '../../log/read/window.js'
@@ -18,6 +19,7 @@ import type {
   AppendOptions,
   EventType,
   Fold,
+  Glob,
   RecordedEvent,
 } from '../../types/index.js'
 import { lossAmong, newestExpired, newestNeeded } from '../snapshots/expired.js'
@@ -28,7 +30,7 @@ import type { StateKeys } from './encrypted-states.js'
 type Needs = Pick<Fold<unknown>, 'facts' | 'decrypt'>
 
 /** Where a read of events ends, and what stops it. */
-export type Bounds = Pick<Window, 'asOf' | 'limit' | 'signal'>
+export type Bounds = Pick<Window, 'limit' | 'signal'> & { readonly asOf?: number }
 
 /** A state, and the offset of its input up to which it goes. */
 export interface StateAtOffset<S> {
@@ -264,7 +266,11 @@ function readMatching<E extends EventType>(
 
 /** Leaves only some facts to a filter. */
 function withFacts(filter: CheckedFilter, facts: readonly string[]): CheckedFilter {
-  const fact = filter.fact === undefined ? facts : filter.fact.filter((one) => facts.includes(one))
+  const matching = (one: string | Glob): string[] =>
+    facts.filter((fact) =>
+      typeof one === 'string' ? fact === one : admits({ fact: [one] }, 'fact', fact),
+    )
+  const fact = filter.fact?.flatMap(matching) ?? facts
   return Object.freeze({ ...filter, fact: Object.freeze([...fact]) })
 }
 

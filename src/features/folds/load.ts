@@ -1,8 +1,10 @@
 // Loads states that are folded from events.
 
 import { isThenable } from '../../base/thenable.js'
-import { boolean, integer, readFields } from '../../base/validate/options.js'
+import { boolean, readFields } from '../../base/validate/options.js'
 import type { StoreContext } from '../../log/context.js'
+import { positionAt } from '../../log/read/position-at.js'
+import { checkWindow, type Window } from '../../log/read/window.js'
 import type { EventType, Fold, Loaded, LoadedOver } from '../../types/index.js'
 import { applyRead, checkFold } from './fold.js'
 import { type Bounds, EntityInput, type FoldInput, inputOf, type StateAtOffset } from './input.js'
@@ -16,7 +18,9 @@ export async function load<S, E extends EventType>(
 ): Promise<Loaded<S> | LoadedOver<S>> {
   const checked = checkFold(fold)
   const input = inputOf<E>(open, over, checked, 'load')
-  const { partial, ...bounds } = loadOptions(options)
+  const { partial, asOf: given } = loadOptions(options)
+  const asOf = typeof given === 'object' ? await positionAt(open.session, given) : given
+  const bounds = asOf === undefined ? {} : { asOf }
   const { state, offset } = await loadState(open, checked, input, bounds, partial)
   if (input instanceof EntityInput) return { state, version: offset }
   return { state, head: offset, ...input.condition(offset) }
@@ -72,13 +76,13 @@ export async function goOn<S, E extends EventType>(
   return { state, count, keys, offset: reached.offset, position: reached.position }
 }
 
-function loadOptions(options: unknown): Bounds & { readonly partial: boolean } {
+function loadOptions(options: unknown): Pick<Window, 'asOf'> & { readonly partial: boolean } {
   const { asOf, partial = false } =
     options === undefined ? {} : readFields(options, 'options', ['asOf', 'partial'])
   return {
     partial: boolean(partial, 'options.partial'),
     ...(asOf !== undefined && {
-      asOf: integer(asOf, 'options.asOf', -1, Number.MAX_SAFE_INTEGER),
+      asOf: checkWindow.asOf(asOf, 'options.asOf'),
     }),
   }
 }

@@ -14,11 +14,13 @@ import {
   decodeHead,
   decodeState,
   encodeState,
+  entityOfState,
   hasHigherVersion,
   keptName,
   keyOfEntity,
   type SavedHead,
   type SavedState,
+  STATES_OF_ENTITIES,
   type StateKey,
   saveEncoded,
   statesOf,
@@ -78,15 +80,17 @@ export function snapshotsOf(open: StoreContext): Snapshots {
     },
 
     list(entity, options) {
-      const of = entityName(entity, 'snapshots')
+      const wanted = entity === undefined ? undefined : entityName(entity, 'snapshots')
       const { name } = which(options)
-      return new Listing(`snapshots of ${of}`, async function* () {
-        let last: SavedHead | undefined
-        for await (const { head } of entries(log, of, name)) {
+      return new Listing(`snapshots of ${wanted ?? 'all entities'}`, async function* () {
+        let last = ''
+        for await (const { head, name: key } of entries(log, wanted, name)) {
+          const of = entityOfState(key) as string
           // The newest state of a fold may be a kept one too.
-          const isSame = last?.name === head.name && last.version === head.version
-          if (!isSame && !(await isOutdated(session, head, of))) yield [toInfo(of, head)]
-          last = head
+          const identity = keptName(keyOfEntity(of, head.name), head.version)
+          if (identity === last || (name !== undefined && head.name !== name)) continue
+          last = identity
+          if (!(await isOutdated(session, head, of))) yield [toInfo(of, head)]
         }
       })
     },
@@ -116,22 +120,27 @@ async function positionOfVersion(
   )
 }
 
-/** The saved states of an entity, those of a name or all: by name, the newest first. Throws at one that is lost. */
+/** The saved states of all entities, or of one and then perhaps of one name: by name, the newest first. Throws at one that is lost. */
 async function* entries(
   log: StateLog,
-  entity: string,
+  entity: string | undefined,
   name: string | undefined,
   onLost?: (key: string) => void,
 ): AsyncGenerator<StateEntry & { readonly head: SavedHead }> {
-  const start = name === undefined ? statesOf(entity) : keyOfEntity(entity, name)
+  const startOf = (own: string): string =>
+    name === undefined ? statesOf(own) : keyOfEntity(own, name)
+  const start = entity === undefined ? STATES_OF_ENTITIES : startOf(entity)
   for await (const page of log.find('snapshot', start)) {
     for (const { name: key, value } of page) {
       if (value !== undefined) {
         const head = decodeHead(value)
         if (head !== undefined) yield { name: key, value, head }
       } else if (onLost !== undefined) onLost(key)
-      // Without a name there is no fold, and the newest state is a kept one too.
-      else if (key !== keyOfEntity(entity, '')) throw stateLost(entity)
+      else {
+        const of = entity ?? entityOfState(key) ?? ''
+        // Without a name there is no fold, and the newest state is a kept one too.
+        if (key !== keyOfEntity(of, '')) throw stateLost(of)
+      }
     }
   }
 }

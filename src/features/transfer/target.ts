@@ -1,9 +1,11 @@
 // Where an export goes: a file, which is written beside its target and renamed when it is complete, or a stream.
+
 import { randomBytes } from 'node:crypto'
 import type { Stats } from 'node:fs'
 import { type FileHandle, open, realpath, rename, rm, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { pipeline } from 'node:stream/promises'
+import { createGzip } from 'node:zlib'
 import { fromSystem, invalidArgument } from '../../base/errors.js'
 
 /** Writes all chunks. After an error or abort, a file is as it was. */
@@ -17,12 +19,20 @@ export async function writeTo(
     throw invalidArgument('target', 'is a stream that has ended or was destroyed: give a new one')
   }
   try {
-    if (typeof target === 'string') await writeFile(target, chunks, signal)
+    if (typeof target === 'string')
+      await writeFile(target, /\.gz$/i.test(target) ? gzipped(chunks) : chunks, signal)
     else await pipeline(chunks, target, { signal })
   } catch (error) {
     if (signal.aborted) throw signal.reason
     throw typeof target === 'string' ? fromSystem(target, error) : error
   }
+}
+
+async function* gzipped(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void> {
+  const gzip = createGzip()
+  // An error of the chunks comes out of the stream too.
+  pipeline(chunks, gzip).catch(() => {})
+  yield* gzip
 }
 
 async function writeFile(

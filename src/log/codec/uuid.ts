@@ -1,8 +1,10 @@
 // Ids of events: a UUID of upper or lower case becomes 16 bytes, and 16 bytes become a UUID of lower case. Any other text
 // becomes a UUID by its hash.
+
 import { hash } from 'node:crypto'
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
+import { dateNow } from '../../base/platform.js'
 import { refuseExtraArguments } from '../../base/validate/arity.js'
 import { wellFormed } from '../../base/validate/text.js'
 
@@ -29,6 +31,9 @@ export function writeUuid(bytes: Uint8Array, at: number, value: unknown, argumen
     )
   }
 }
+
+export const isUuid = (value: unknown): value is string =>
+  typeof value === 'string' && parse(new Uint8Array(16), 0, value)
 
 /** Returns the 16 bytes of a UUID. */
 export function uuidBytes(id: string): Uint8Array {
@@ -109,4 +114,28 @@ export function uuidFrom(...args: [string]): string {
   bytes[6] = ((bytes[6] as number) & 0x0f) | 0x50
   bytes[8] = ((bytes[8] as number) & 0x3f) | 0x80
   return readUuid(bytes, 0)
+}
+
+/** The millisecond of the last UUID of version 7, and its number within that millisecond. */
+const last = { ms: 0, count: 0 }
+const MAX_COUNT = 0xfff
+
+/**
+ * Makes a random UUID of version 7 (RFC 9562), for entity names that sort by time. Those of one thread sort in the order in
+ * which they were made, even if the clock is set back.
+ *
+ * @example
+ * ```ts
+ * import { uuidV7 } from 'tetralog'
+ *
+ * console.log(`order:${uuidV7()}` < `order:${uuidV7()}`) // true
+ * ```
+ */
+export function uuidV7(): string {
+  const ms = Math.max(dateNow(), last.count < MAX_COUNT ? last.ms : last.ms + 1)
+  last.count = ms === last.ms ? last.count + 1 : 0
+  last.ms = ms
+  const time = ms.toString(16).padStart(12, '0')
+  // The second half of a UUID of version 4 has the same variant, and 62 random bits.
+  return `${time.slice(0, 8)}-${time.slice(8)}-${(0x7000 + last.count).toString(16)}${crypto.randomUUID().slice(18)}`
 }

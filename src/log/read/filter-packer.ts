@@ -1,9 +1,10 @@
 // Packs filters for the engine.
 
 import { stringifyJson } from '../../base/platform.js'
-import { FILTER_HAS, PATTERN_KIND, RANGE_HAS } from '../../native/layouts.js'
+import { EXTENSION_HAS, FILTER_HAS, PATTERN_KIND, RANGE_HAS } from '../../native/layouts.js'
 import type { Pattern } from '../../types/index.js'
 import type { Packer } from '../codec/packer.js'
+import { uuidBytes } from '../codec/uuid.js'
 import type { CheckedFilter } from './filter.js'
 
 /** A filter that matches nothing. */
@@ -25,8 +26,30 @@ export function writeFilters(packer: Packer, filters: readonly CheckedFilter[]):
   }
 }
 
-function writeFilter(packer: Packer, filter: CheckedFilter): void {
-  const { entity, fact, scope, clock, tags, payload, metadata } = filter
+/** Writes what earlier releases do not know, in a form that they refuse. */
+function writeExtension(
+  packer: Packer,
+  facts: CheckedFilter['fact'],
+  ids: CheckedFilter['id'],
+): void {
+  packer.u8(FILTER_HAS.entity)
+  packer.u32(1)
+  packer.u8(PATTERN_KIND.extension)
+  packer.u8(
+    (facts === undefined ? 0 : EXTENSION_HAS.factPatterns) |
+      (ids === undefined ? 0 : EXTENSION_HAS.ids),
+  )
+  if (facts !== undefined) writePatterns(packer, facts)
+  if (ids === undefined) return
+  packer.u32(ids.length)
+  for (const id of ids) packer.raw(uuidBytes(id))
+}
+
+export function writeFilter(packer: Packer, filter: CheckedFilter): void {
+  const { entity, scope, clock, tags, payload, metadata, id } = filter
+  const fact = filter.fact?.every((one) => typeof one === 'string') ? filter.fact : undefined
+  const factPatterns = fact === undefined ? filter.fact : undefined
+  if (factPatterns !== undefined || id !== undefined) writeExtension(packer, factPatterns, id)
   packer.u8(
     (entity === undefined ? 0 : FILTER_HAS.entity) |
       (fact === undefined ? 0 : FILTER_HAS.fact) |
@@ -65,6 +88,9 @@ function writePatterns(packer: Packer, patterns: readonly Pattern[]): void {
     } else if ('exact' in pattern) {
       packer.u8(PATTERN_KIND.exact)
       packer.lengthAndText(pattern.exact, 'pattern')
+    } else if ('glob' in pattern) {
+      packer.u8(PATTERN_KIND.glob)
+      packer.lengthAndText(pattern.glob, 'pattern')
     } else {
       packer.u8(PATTERN_KIND.prefix)
       packer.lengthAndText(pattern.prefix, 'pattern')
@@ -72,7 +98,7 @@ function writePatterns(packer: Packer, patterns: readonly Pattern[]): void {
   }
 }
 
-function writeStrings(packer: Packer, strings: readonly string[]): void {
+export function writeStrings(packer: Packer, strings: readonly string[]): void {
   packer.u32(strings.length)
   for (const text of strings) packer.lengthAndText(text, 'string')
 }

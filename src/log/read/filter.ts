@@ -1,4 +1,5 @@
 // Validates and copies filters at the call.
+
 import { inspect } from 'node:util'
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument, wrapThrown } from '../../base/errors.js'
@@ -6,7 +7,8 @@ import { clockBound } from '../../base/validate/clock.js'
 import { warnOfStar } from '../../base/validate/no-pattern.js'
 import { type Fields, refuseUnknownKeys } from '../../base/validate/options.js'
 import { wellFormed } from '../../base/validate/text.js'
-import type { Bytes, ClockRange, Filter, Pattern } from '../../types/index.js'
+import type { Bytes, ClockRange, Filter, Glob, Pattern } from '../../types/index.js'
+import { writeUuid } from '../codec/uuid.js'
 import { checkJsonMatch } from './json-match.js'
 
 export const FILTER_KEYS = [
@@ -17,6 +19,7 @@ export const FILTER_KEYS = [
   'tags',
   'payload',
   'metadata',
+  'id',
 ] as const
 const CLOCK_KEYS = ['from', 'to', 'before'] as const
 const TAG_KEYS = ['any', 'all'] as const
@@ -24,7 +27,8 @@ const TAG_KEYS = ['any', 'all'] as const
 /** A filter that belongs to the store: checked, copied and frozen. */
 export interface CheckedFilter extends Filter {
   readonly entity?: readonly Pattern[]
-  readonly fact?: readonly string[]
+  readonly fact?: readonly (string | Glob)[]
+  readonly id?: readonly string[]
   readonly scope?: readonly Pattern[]
   readonly clock?: CheckedRange
 }
@@ -82,7 +86,7 @@ export function checkFilter(value: unknown, argument: string): CheckedFilter {
   const given = givenFields(value, argument, FILTER_KEYS)
   const filter: { -readonly [K in keyof CheckedFilter]: CheckedFilter[K] } = {}
   if (given.entity !== undefined) filter.entity = checkPatterns(given.entity, `${argument}.entity`)
-  if (given.fact !== undefined) filter.fact = checkFacts(given.fact, `${argument}.fact`)
+  if (given.fact !== undefined) filter.fact = checkFactPatterns(given.fact, `${argument}.fact`)
   if (given.scope !== undefined) filter.scope = checkScopes(given.scope, `${argument}.scope`)
   if (given.clock !== undefined) filter.clock = checkRange(given.clock, `${argument}.clock`)
   if (given.tags !== undefined) filter.tags = checkTags(given.tags, `${argument}.tags`)
@@ -90,14 +94,27 @@ export function checkFilter(value: unknown, argument: string): CheckedFilter {
     const wanted = given[key]
     if (wanted !== undefined) filter[key] = checkJsonMatch(wanted, `${argument}.${key}`)
   }
+  if (given.id !== undefined) filter.id = eachOf(given.id, `${argument}.id`, checkId)
   return Object.freeze(filter)
 }
 
+/** Checks one value, or each of a list. */
+function eachOf<T>(
+  value: unknown,
+  argument: string,
+  check: (one: unknown, argument: string) => T,
+): readonly T[] {
+  if (!Array.isArray(value)) return Object.freeze([check(value, argument)])
+  return Object.freeze(Array.from(value, (one: unknown, i) => check(one, `${argument}[${i}]`)))
+}
+
+function checkId(value: unknown, argument: string): string {
+  writeUuid(new Uint8Array(16), 0, value, argument)
+  return (value as string).toLowerCase()
+}
+
 export function checkPatterns(value: unknown, argument: string): readonly Pattern[] {
-  if (!Array.isArray(value)) return Object.freeze([checkPattern(value, argument)])
-  return Object.freeze(
-    Array.from(value, (pattern: unknown, i) => checkPattern(pattern, `${argument}[${i}]`)),
-  )
+  return eachOf(value, argument, checkPattern)
 }
 
 /**
@@ -121,28 +138,38 @@ export function checkScopes(value: unknown, argument: string): readonly Pattern[
 function checkPattern(value: unknown, argument: string): Pattern {
   if (typeof value === 'string') return wellFormed(value, argument)
   try {
-    return literalPattern(value, argument)
+    return objectPattern(value, argument)
   } catch (error) {
     throw wrapThrown(argument, error)
   }
 }
 
-function literalPattern(value: unknown, argument: string): Pattern {
+function objectPattern(value: unknown, argument: string): Pattern {
   if (!isRecord(value)) {
     throw invalidArgument(
       argument,
-      `must be a string, { exact } or { prefix }, not ${describe(value)}`,
+      `must be a string, { exact }, { prefix } or { glob }, not ${describe(value)}`,
     )
   }
-  const given = givenFields(value, argument, ['exact', 'prefix'])
-  if ((given.exact === undefined) === (given.prefix === undefined)) {
-    throw invalidArgument(argument, 'must have one of exact and prefix')
-  }
-  return Object.freeze(
-    given.exact !== undefined
-      ? { exact: wellFormed(given.exact, `${argument}.exact`) }
-      : { prefix: wellFormed(given.prefix, `${argument}.prefix`) },
-  )
+  const given = Object.entries(givenFields(value, argument, ['exact', 'prefix', 'glob']))
+  const [kind, text] = given[0] ?? []
+  if (given.length !== 1) throw invalidArgument(argument, 'must have one of exact, prefix and glob')
+  return Object.freeze({
+    [kind as string]: wellFormed(text, `${argument}.${kind}`),
+  }) as unknown as Pattern
+}
+
+export function checkFactPatterns(value: unknown, argument: string): readonly (string | Glob)[] {
+  return eachOf(value, argument, (one, own) => {
+    if (isRecord(one) && 'glob' in one) return checkPattern(one, own) as Glob
+    const fact = wellFormed(one, own)
+    warnOfStar(
+      fact,
+      'fact',
+      (quoted) => `The fact ${quoted} is taken literally: write { glob: ${quoted} } for a pattern.`,
+    )
+    return fact
+  })
 }
 
 export function checkFacts(value: unknown, argument: string): readonly string[] {
@@ -163,7 +190,7 @@ function literal(kind: 'fact' | 'tag', names: readonly string[]): readonly strin
 }
 
 const noPattern = (kind: string, quoted: string): string =>
-  `The ${kind} ${quoted} is taken literally, because only entities and scopes have patterns: list each ${kind} that you mean.`
+  `The ${kind} ${quoted} is taken literally: list each ${kind} that you mean.`
 
 export function checkStrings(value: unknown, argument: string): readonly string[] {
   if (!Array.isArray(value)) {

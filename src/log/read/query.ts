@@ -17,7 +17,7 @@ import type {
 import { eventRequest } from './event-request.js'
 import {
   type CheckedFilter,
-  checkFacts,
+  checkFactPatterns,
   checkPatterns,
   checkScopes,
   checkTagList,
@@ -88,8 +88,6 @@ export class LogQuery<E extends EventType = EventType>
     return new LogQuery(this.#session, Object.freeze(filters), this.#window)
   }
 
-  #coordinate(name: Coordinate, value: readonly (string & Pattern)[]): LogQuery<E>
-  #coordinate(name: 'entity' | 'scope', value: readonly Pattern[]): LogQuery<E>
   #coordinate(name: Coordinate, value: readonly Pattern[]): LogQuery<E> {
     return this.#changeFilters((filter) => {
       if (filter[name] !== undefined) throw givenTwice(name)
@@ -97,11 +95,8 @@ export class LogQuery<E extends EventType = EventType>
     })
   }
 
-  fact<const F extends E['fact']>(
-    ...anyOf: readonly F[]
-  ): Query<string extends E['fact'] ? E : Extract<E, { readonly fact: F }>> {
-    const query: unknown = this.#coordinate('fact', checkFacts(anyOf, 'fact'))
-    return query as Query<string extends E['fact'] ? E : Extract<E, { readonly fact: F }>>
+  fact(...anyOf: readonly unknown[]): never {
+    return this.#coordinate('fact', checkFactPatterns(anyOf, 'fact')) as never
   }
 
   entity(...anyOf: readonly Pattern[]): Query<E> {
@@ -166,7 +161,7 @@ export class LogQuery<E extends EventType = EventType>
     return this.#changeWindow(change)
   }
 
-  asOf(position: number): Query<E> {
+  asOf(position: number | Date): Query<E> {
     return this.#changeWindow({ asOf: checkWindow.asOf(position, 'position') })
   }
 

@@ -25,10 +25,12 @@ function writeHeader(kind: number, window: Window, limit: number | undefined): v
     (backwards === true ? SPEC_FLAG.backwards : 0) |
     (orderBy === 'clock' ? SPEC_FLAG.byClock : 0) |
     (checkpoint === undefined ? 0 : SPEC_FLAG.afterCheckpoint) |
+    (typeof asOf === 'object' ? SPEC_FLAG.asOfTime : 0) |
     (follows === true ? SPEC_FLAG.follows : 0)
   view.setFloat64(SPEC.from, from ?? Number.NaN, true)
   view.setFloat64(SPEC.after, after === undefined ? Number.NaN : positionOf(after), true)
-  view.setFloat64(SPEC.asOf, asOf ?? Number.NaN, true)
+  const end = typeof asOf === 'object' ? Math.max(asOf.getTime(), -1) : asOf
+  view.setFloat64(SPEC.asOf, end ?? Number.NaN, true)
   view.setFloat64(SPEC.limit, limit ?? Number.NaN, true)
   if (checkpoint !== undefined) packer.raw(linkStartOf(checkpoint))
 }
@@ -41,6 +43,9 @@ export function asSelfContained(spec: Uint8Array): Uint8Array {
 
 export const isFollowing = (spec: Uint8Array): boolean =>
   ((spec[SPEC.flags] as number) & SPEC_FLAG.follows) !== 0
+
+export const isAsOfTime = (spec: Uint8Array): boolean =>
+  ((spec[SPEC.flags] as number) & SPEC_FLAG.asOfTime) !== 0
 
 export const isStream = (spec: Uint8Array): boolean =>
   spec[SPEC.kind] === SPEC_KIND.stream && !isFollowing(spec)
@@ -63,7 +68,7 @@ export function continued(
     SPEC.bytes + ((flags & SPEC_FLAG.afterCheckpoint) === 0 ? 0 : LINK_BYTES),
   )
   const rest = Buffer.concat([spec.subarray(0, SPEC.bytes), subject])
-  rest[SPEC.flags] = flags & ~SPEC_FLAG.afterCheckpoint
+  rest[SPEC.flags] = flags & ~(SPEC_FLAG.afterCheckpoint | SPEC_FLAG.asOfTime)
   rest.writeDoubleLE(Number.NaN, SPEC.from)
   rest.writeDoubleLE(after, SPEC.after)
   if (!isFollowing(spec)) rest.writeDoubleLE(head, SPEC.asOf)

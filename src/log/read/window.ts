@@ -2,6 +2,7 @@
 
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
+import { isDateValue } from '../../base/validate/clock.js'
 import {
   abortSignal,
   boolean,
@@ -15,7 +16,8 @@ import type { Checkpoint } from '../../types/index.js'
 export interface Window {
   readonly from?: number
   readonly after?: number | Checkpoint
-  readonly asOf?: number
+  /** A position, or a recorded time. */
+  readonly asOf?: number | Date
   readonly limit?: number
   readonly backwards?: boolean
   readonly orderBy?: 'position' | 'clock'
@@ -42,11 +44,20 @@ export const checkWindow = {
     typeof value === 'string'
       ? checkpointOrStart(value, argument)
       : integer(value, argument, -1, MAX),
-  asOf: (value: unknown, argument: string) => integer(value, argument, -1, MAX),
+  asOf: (value: unknown, argument: string) =>
+    isDateValue(value) ? checkDate(value, argument) : integer(value, argument, -1, MAX),
   limit: (value: unknown, argument: string) => integer(value, argument, 0, MAX),
   backwards: boolean,
   orderBy: (value: unknown, argument: string) => oneOf(value, argument, ORDERS),
   signal: abortSignal,
+}
+
+/** Returns a copy of a valid date. */
+export function checkDate(value: unknown, argument: string): Date {
+  if (!isDateValue(value)) throw invalidArgument(argument, `must be a Date, not ${describe(value)}`)
+  const copy = new Date(value)
+  if (Number.isNaN(copy.getTime())) throw invalidArgument(argument, 'is an invalid Date')
+  return copy
 }
 
 /** Returns a checkpoint. The empty string is the position before the first event, which is -1. */

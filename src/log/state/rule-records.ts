@@ -4,6 +4,7 @@
 import { isStateLost } from '../../base/errors.js'
 import type { RetentionRule } from '../../types/index.js'
 import type { CheckedFilter } from '../read/filter.js'
+import { admits } from '../read/patterns.js'
 import type { Session } from '../read/session.js'
 import type { Effect } from '../writer.js'
 import { decodeRecord, encodeRecord } from './records.js'
@@ -91,8 +92,8 @@ export class RuleRecords {
   /** Returns the names of rules by which older versions have hidden nothing that a state needs. */
   async unrelatedTo({ name: snapshot, facts }: StateDependencies): Promise<string[]> {
     const unrelated: string[] = []
-    const isElsewhere = ({ fact }: CheckedFilter): boolean =>
-      fact !== undefined && !fact.some((one) => facts?.includes(one))
+    const isElsewhere = (filter: CheckedFilter): boolean =>
+      filter.fact !== undefined && !facts?.some((fact) => admits(filter, 'fact', fact))
     for await (const page of decoded(this.#state.list('retention', ''))) {
       for (const rule of page) {
         const taking = takingOf(rule)

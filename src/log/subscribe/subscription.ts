@@ -1,4 +1,5 @@
 // A subscription: delivers what a follower reads, as events or in batches, and tracks its position.
+
 import { EventEmitter } from 'node:events'
 import { inspect } from 'node:util'
 import { invalidArgument, subscriptionClosed } from '../../base/errors.js'
@@ -15,6 +16,7 @@ import type {
 } from '../../types/index.js'
 import { type InspectArguments, shown, shownFilters } from '../read/inspection.js'
 import type { Session } from '../read/session.js'
+import { publishBegin } from './changes.js'
 import { checkpointBefore, type FollowedBatch, Follower, presentStart } from './follower.js'
 import { followedFilters, subscribeOptions } from './options.js'
 
@@ -41,6 +43,7 @@ export function subscribe<E extends EventType>(
     follower,
     session,
     isThenable(present) ? undefined : checkpointBefore(present),
+    signal,
   )
 }
 
@@ -59,8 +62,14 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
   /** Whether the loop has been told that nothing more was waiting, by asking for more. */
   #isLive = false
   #filling: Promise<boolean> | undefined
+  readonly #publishEnd: ((error?: unknown) => void) | undefined
 
-  constructor(follower: Follower<E>, session: Session, start: number | Checkpoint | undefined) {
+  constructor(
+    follower: Follower<E>,
+    session: Session,
+    start: number | Checkpoint | undefined,
+    signal?: AbortSignal,
+  ) {
     this.#follower = follower
     this.#checkpointAt = session.checkpoints()
     this.#before = typeof start === 'string' ? start : undefined
@@ -70,6 +79,7 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     })
     // An error that the loop throws must not count as an unhandled rejection too.
     this.caughtUp.catch(() => {})
+    this.#publishEnd = publishBegin(session, this, signal)
   }
 
   [Symbol.asyncIterator](): AsyncIterableIterator<RecordedEvent<E>, undefined> {
@@ -143,6 +153,7 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
       }
       return true
     } catch (error) {
+      this.#publishEnd?.(error)
       this.#end(error)
       throw error
     }
@@ -170,6 +181,7 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     this.#follower.close()
     this.#isLive = false
     this.#settle.reject(error)
+    this.#publishEnd?.()
   }
 
   #isHandedOut(): boolean {

@@ -91,7 +91,7 @@ export function httpErrorOf(error: unknown, method: string): HttpError {
   const { code, path: _, ...fields } = error as TetralogError & { path?: string }
   // Callers over HTTP have no object of options, but parameters and members of the same names.
   const plain = (text: string): string =>
-    text.replace(/^(?:options|filter)\./, '').replace(IN_JAVASCRIPT, '')
+    text.replace(/^(?:options|filter|index)\./, '').replace(IN_JAVASCRIPT, '')
   const status = code === 'ERR_LIMIT_EXCEEDED' && method !== 'POST' ? 400 : (STATUS[code] ?? 500)
   return new HttpError(status, code, plain(error.message), {
     ...fields,

@@ -38,8 +38,10 @@ export async function refuseCostlyConditions(store: Store, unless: unknown): Pro
 
 /** Whether a filter asks for members of payloads or metadata, and neither names nor tags narrow it down. */
 function isSearch(filter: unknown): boolean {
-  const { entity, tags, payload, metadata } = (filter ?? {}) as Fields<string>
+  const { entity, tags, payload, metadata, id } = (filter ?? {}) as Fields<string>
   const isName = (one: unknown): boolean =>
     typeof one === 'string' ? !one.endsWith('*') : isRecord(one) && 'exact' in one
-  return (payload ?? metadata) !== undefined && tags === undefined && !listOf(entity).every(isName)
+  return (
+    (payload ?? metadata ?? id) !== undefined && tags === undefined && !listOf(entity).every(isName)
+  )
 }

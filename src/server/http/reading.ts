@@ -1,19 +1,21 @@
 // Reads over HTTP: events, the stream of them, and lists of names.
 
 import { invalidArgument } from '../../base/errors.js'
+import { answering } from '../../base/loop/turn-budget.js'
 import { clearInterval, setInterval, stringifyJson } from '../../base/platform.js'
 import { writeLine } from '../../features/transfer/ndjson.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import { checkWindow } from '../../log/read/window.js'
-import type { Checkpoint, Filter, RecordedEvent } from '../../types/index.js'
+import type { Checkpoint, RecordedEvent } from '../../types/index.js'
 import { HttpError, httpErrorOf, stopping } from '../core/problem.js'
+import { JSON_TYPE } from './describing.js'
 import type { Exchange } from './exchange.js'
+import { filterOf, timeOf } from './filters.js'
 import { countOf, flagOf, numberOrText } from './parameters.js'
 import { pump, type Source } from './pump.js'
 import type { Call } from './route.js'
 
 export const NDJSON = 'application/x-ndjson'
-export const JSON_TYPE = 'application/json'
 export const EVENT_STREAM = 'text/event-stream'
 
 type ResumePoint = number | Checkpoint
@@ -40,14 +42,6 @@ async function sendItems<T>(exchange: Exchange, items: Source<T>, more?: object)
   exchange.end(isList ? `${count === 0 ? '[' : '\n'}]\n` : '')
 }
 
-function filterOf(parameters: URLSearchParams): Filter {
-  const given = (['entity', 'fact', 'scope'] as const).filter((name) => parameters.has(name))
-  return {
-    ...Object.fromEntries(given.map((name) => [name, parameters.getAll(name)])),
-    ...(parameters.has('tag') && { tags: { all: parameters.getAll('tag') } }),
-  }
-}
-
 function resumePointOf(text: string | null, argument: string): ResumePoint | 'now' | undefined {
   if (text === null) return undefined
   return text === 'now' ? text : checkWindow.after(numberOrText(text), argument)
@@ -62,10 +56,11 @@ export async function readEvents({ store, exchange, parameters }: Call): Promise
   const before = countOf(parameters, 'before') ?? Number.POSITIVE_INFINITY
   const backwards = flagOf(parameters, 'backwards')
   let limit = countOf(parameters, 'limit')
-  const end = countOf(parameters, 'asOf')
+  const time = /^-?\d+$/.test(parameters.get('asOf') ?? '') ? undefined : timeOf(parameters, 'asOf')
+  const end = time === undefined ? countOf(parameters, 'asOf') : undefined
   // Backwards, `after` is a bound, which callers set beyond the log to mean its end.
   await exchange.session?.beforeRead(Math.max(end ?? -1, backwards ? -1 : seenAt(start)))
-  const head = await store.head()
+  const head = await (time === undefined ? store.head() : store.positionAt(time))
   const asOf = Math.min(end ?? head, before - 1)
   let after = start === 'now' ? head : start
   const { signal } = exchange
@@ -149,7 +144,8 @@ export async function followEvents(call: Call): Promise<void> {
   }
 }
 
-export async function readEvent({ store, exchange, parameters }: Call): Promise<void> {
+/** Returns the event that the path names. */
+async function eventOf({ store, exchange, parameters }: Call): Promise<RecordedEvent> {
   const position = countOf(parameters, 'position') as number
   await exchange.session?.beforeRead(position)
   const event = await store.event(position)
@@ -157,7 +153,26 @@ export async function readEvent({ store, exchange, parameters }: Call): Promise<
     const detail = `There is no event at position ${position}: it was not appended yet, or is deleted.`
     throw new HttpError(404, 'ERR_NOT_FOUND', detail, { position })
   }
-  const body = `${writeLine(event)}\n`
+  return event
+}
+
+export async function readLineage(call: Call): Promise<void> {
+  const { store, exchange } = call
+  const { events, edges } = await store.lineage(await eventOf(call))
+  if (exchange.isAbandoned) return
+  exchange.begin(200, { 'content-type': JSON_TYPE })
+  if (exchange.method === 'HEAD') return exchange.end()
+  await exchange.write(`{"edges":${stringifyJson(edges)},"events":[`)
+  for (const [nth, event] of events.entries()) {
+    await exchange.write(`${nth > 0 ? ',' : ''}\n${writeLine(event)}`)
+    if (answering.isSpentSampled()) await answering.nextTurn()
+  }
+  exchange.end(']}\n')
+}
+
+export async function readEvent(call: Call): Promise<void> {
+  const { exchange } = call
+  const body = `${writeLine(await eventOf(call))}\n`
   const length = Buffer.byteLength(body)
   if (exchange.isAbandoned) return
   // In parts, so that a large event may take long while its reader goes on.

@@ -12,42 +12,29 @@ import { appendEvents, MAX_KEY_LENGTH } from './appending.js'
 import { consoleFile } from './console.js'
 import { listConsumers, listParked, retryParked, skipParked } from './consumers.js'
 import { sendCopy } from './copying.js'
+import { header, inPath, JSON_TYPE, json, query, text } from './describing.js'
+import { FILTER_PARAMETERS } from './filters.js'
+import { INDEX_ROUTES } from './indexes.js'
 import { METRICS_TYPE } from './metrics.js'
 import { openApiOf } from './openapi.js'
 import { sendConsistencyProof, sendEventProof, sendSignedHead } from './proofs.js'
 import {
   EVENT_STREAM,
   followEvents,
-  JSON_TYPE,
   NAMES,
   NDJSON,
   readEvent,
   readEvents,
+  readLineage,
   readNames,
   wantsStream,
 } from './reading.js'
-import type { Answer, Call, Parameter, Route, Schema } from './route.js'
+import type { Call, Parameter, Route, Schema } from './route.js'
 import { COUNT, FLAG, listOf, nameOf, objectOf, onlyOf, ref, TEXT } from './schemas.js'
 import { beginSession, endSession, showSession } from './session.js'
 
 const STATS_WAIT_MS = 2000
 
-const json = (description: string, schema: Schema): Answer => ({
-  description,
-  content: { [JSON_TYPE]: schema },
-})
-
-const text = (description: string): Answer => ({ description, content: { 'text/plain': TEXT } })
-
-const parameter =
-  (location: Parameter['in']) =>
-  (name: string, schema: Schema, description: string): Parameter => ({
-    name,
-    in: location,
-    description,
-    schema,
-  })
-const [query, inPath, header] = [parameter('query'), parameter('path'), parameter('header')]
 const needed = (name: string, description: string): Parameter => ({
   ...query(name, COUNT, description),
   required: true,
@@ -122,13 +109,14 @@ export const ROUTES: readonly Route[] = [
     id: 'read',
     summary: 'Reads events, or follows the log with Accept: text/event-stream',
     parameters: [
-      query('entity', listOf(TEXT), 'One of these entities. Each may end in a star.'),
-      query('fact', listOf(TEXT), 'One of these facts.'),
-      query('scope', listOf(TEXT), "One of these scopes. 'a/*' includes the scopes below 'a'."),
-      query('tag', listOf(TEXT), 'All of these tags.'),
+      ...FILTER_PARAMETERS,
       query('after', AFTER, 'The last position or checkpoint that was read before, or now.'),
       query('before', COUNT, 'Only smaller positions. Not for streams.'),
-      query('asOf', COUNT, 'Up to this position, which the log must have. Not for streams.'),
+      query(
+        'asOf',
+        TEXT,
+        'Up to this position, which the log must have, or what was recorded by this time. Not for streams.',
+      ),
       LIMIT,
       query('backwards', FLAG, 'The newest first. Not for streams.'),
       header('Last-Event-ID', TEXT, 'For streams: overrides after.'),
@@ -160,10 +148,27 @@ export const ROUTES: readonly Route[] = [
     problems: { 404: 'There is no event, or it is deleted.' },
     answer: readEvent,
   },
+  {
+    method: 'GET',
+    path: '/events/{position}/lineage',
+    right: 'read',
+    id: 'lineage',
+    summary: "Reads an event's correlation, with its causes and effects",
+    parameters: [inPath('position', COUNT, 'Its position in the log.')],
+    answers: {
+      200: json(
+        'The events, and pairs of positions with the cause first.',
+        objectOf({ events: listOf(ref('Event')), edges: listOf(listOf(COUNT)) }),
+      ),
+    },
+    problems: { 404: 'There is no event, or it is deleted.' },
+    answer: readLineage,
+  },
   namesRoute('entities', 'Entity'),
   namesRoute('facts', 'Fact'),
   namesRoute('scopes', 'Scope'),
   namesRoute('tags', 'Tag'),
+  ...INDEX_ROUTES,
   {
     method: 'GET',
     path: '/stats',

@@ -26,7 +26,7 @@ export const FLAG: Schema = { type: 'boolean' }
 export const COUNT: Schema = { type: 'integer', minimum: 0, maximum: Number.MAX_SAFE_INTEGER }
 const POSITION: Schema = { ...COUNT, minimum: -1 }
 const TIME: Schema = { type: 'string', format: 'date-time' }
-const UUID: Schema = { type: 'string', format: 'uuid' }
+export const UUID: Schema = { type: 'string', format: 'uuid' }
 const HEX: Schema = { type: 'string', pattern: '^([0-9a-f]{2})*$' }
 export const nameOf = (maxLength: number): Schema => ({ type: 'string', minLength: 1, maxLength })
 const orNull = (schema: Schema): Schema => ({ ...schema, type: [schema.type, 'null'] })

@@ -54,6 +54,8 @@ pub(super) fn use_rewritten(
 ) -> Result<bool> {
     let index = maintenance::index_rewritten(store.shared(), new, watch);
     let index = index.inspect_err(|_| remove_files(store, new))?;
+    let _keeps_value_files = store.shared().exchanging.lock();
+    maintenance::add_value_files(store.shared(), &index, &[], &mut || watch.report());
     let _no_deletion_meanwhile = (store.lock_deletions(), store.node.hold_changes());
     let fresh = store.shared().view();
     for source in sources {
@@ -114,6 +116,7 @@ pub(super) fn remove_files(store: &RawStore, segment: &Segment) {
     let fs = store.fs();
     let _ = fs.remove(&segment.path);
     let _ = fs.remove(&segment.index_path());
+    maintenance::remove_value_files(store.shared(), segment);
 }
 
 /// Whether readers still see as much of a segment as in the view from which it was written again.

@@ -140,7 +140,7 @@ fn newest_of_facts(
     let position = |local: u32| part.base() + u64::from(local);
     let named = Filter {
         entity: Some(vec![Pattern::Exact(entity.to_owned())]),
-        fact: Some(facts.to_vec()),
+        fact: Some(facts.iter().map(Pattern::from).collect()),
         ..Filter::default()
     };
     let known = part.candidates(&[named], 0..part.count())?.sure;

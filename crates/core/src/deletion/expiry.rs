@@ -109,7 +109,7 @@ impl Expiry {
         match rule.max_age {
             Some(Age::Recorded(age)) => {
                 let time = now_us.saturating_sub(age);
-                recorded_end = store.with_view(|view| recorded_before(view, time))?;
+                recorded_end = store.with_view(|view| view.recorded_before(time))?;
             }
             Some(Age::Clock(age)) => clock_end = now_us.saturating_sub(age).saturating_mul(1000),
             None => {}
@@ -381,20 +381,6 @@ fn remember(bounds: &mut HashMap<[u64; 2], u64>, key: [u64; 2], bound: u64) -> u
     }
     bounds.insert(key, bound);
     bound
-}
-
-/// Number of events that were recorded before a time in microseconds. Recorded times never go back.
-fn recorded_before(view: &View, time_us: u64) -> Result<u64> {
-    let (mut low, mut high) = (0, view.end());
-    while low < high {
-        let middle = low.midpoint(high);
-        if view.recorded_at(middle)? < time_us {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
-    Ok(low)
 }
 
 fn decisions(view: &View) -> Result<Vec<(u64, Positions)>> {

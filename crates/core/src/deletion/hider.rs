@@ -29,8 +29,9 @@ impl Takes {
         if filters.iter().any(|filter| filter.fact.is_none()) {
             return Self::Histories;
         }
-        let mut facts: Vec<String> =
-            filters.iter().flat_map(|filter| filter.fact.iter().flatten()).cloned().collect();
+        let patterns = filters.iter().flat_map(|filter| filter.fact.iter().flatten());
+        let names = patterns.map(|fact| fact.is_exact().then(|| fact.prefix().to_owned()));
+        let mut facts = names.collect::<Option<Vec<_>>>().unwrap_or_default();
         facts.sort_unstable();
         facts.dedup();
         let is_short = facts.iter().map(|fact| fact.len() + 1).sum::<usize>() <= LIST_MAX_BYTES;
@@ -139,7 +140,7 @@ mod tests {
     #[test]
     fn a_long_list_of_facts_stands_for_any() {
         let about = |count: usize| Filter {
-            fact: Some((0..count).map(|nth| format!("fact{nth}")).collect()),
+            fact: Some((0..count).map(|nth| format!("fact{nth}").into()).collect()),
             ..Filter::default()
         };
         assert_eq!(

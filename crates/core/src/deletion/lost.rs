@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::Found;
 use crate::error::Result;
-use crate::filter::{Filter, Pattern};
+use crate::filter::{Filter, admits};
 use crate::log::View;
 
 /// The stub of a lost event. The fact is empty if fact, scope and tags are unknown, and the entity if nothing is known.
@@ -21,11 +21,11 @@ impl Stub {
     /// Whether the known names match. Clock and content are unknown, so they may match. Where names are unknown, a
     /// filter has to select the entity, or select by no names at all. Otherwise every state would be refused.
     fn matches(&self, filter: &Filter) -> bool {
-        let any_of = |patterns: &Option<Vec<Pattern>>, name: &str| {
-            patterns.as_ref().is_none_or(|patterns| patterns.iter().any(|one| one.matches(name)))
-        };
-        let Filter { entity, fact, scope, tags_any, tags_all, .. } = filter;
-        if !any_of(entity, &self.entity) {
+        let Filter { entity, fact, scope, tags_any, tags_all, within, .. } = filter;
+        let is_within = within
+            .as_ref()
+            .is_none_or(|own| own.has_entity(&self.entity) && own.has_scope(&self.scope));
+        if !is_within || !admits(entity.as_deref(), &self.entity) {
             return false;
         }
         if self.fact.is_empty() {
@@ -33,8 +33,8 @@ impl Stub {
                 fact.is_none() && scope.is_none() && tags_any.is_none() && tags_all.is_none();
             return entity.is_some() || names_nothing;
         }
-        fact.as_ref().is_none_or(|facts| facts.contains(&self.fact))
-            && any_of(scope, &self.scope)
+        admits(fact.as_deref(), &self.fact)
+            && admits(scope.as_deref(), &self.scope)
             && tags_any.as_ref().is_none_or(|tags| tags.iter().any(|tag| self.tags.contains(tag)))
             && tags_all.iter().flatten().all(|tag| self.tags.contains(tag))
     }

@@ -61,10 +61,10 @@ pub(crate) fn refuse_everything(subject: &Subject) -> Result<()> {
 }
 
 fn matches_everything(filter: &Filter) -> bool {
-    let is_any = |pattern: &Pattern| *pattern == Pattern::Prefix(String::new());
-    let names = [&filter.entity, &filter.scope];
-    let rest = Filter { entity: None, scope: None, ..filter.clone() };
-    rest == Filter::default() && names.into_iter().flatten().all(|names| names.iter().any(is_any))
+    let names = [&filter.entity, &filter.fact, &filter.scope];
+    let rest = Filter { entity: None, fact: None, scope: None, ..filter.clone() };
+    rest == Filter::default()
+        && names.into_iter().flatten().all(|names| names.iter().any(Pattern::matches_all))
 }
 
 /// Decides about removing the events at these positions, which a read of `subject` has found, or a part

@@ -101,6 +101,7 @@ pub enum FilterField {
     Entity,
     Fact,
     Scope,
+    Id,
     TagsAny,
     TagsAll,
     Payload,

@@ -287,6 +287,12 @@ pub enum Error {
         /// The value's name.
         name: String,
     },
+    /// An append names something outside of its restriction.
+    #[error("{what} is outside the limits of the token: stay within them, or use another token")]
+    Forbidden {
+        /// What it is.
+        what: String,
+    },
     /// A node and its journal do not fit together.
     #[error("{reason}")]
     Journal {
@@ -345,10 +351,21 @@ impl Error {
             Self::ReadOnly { .. } => "ERR_READ_ONLY",
             Self::StateLost { .. } => "ERR_STATE_LOST",
             Self::Journal { .. } | Self::Relayed(_) => "ERR_JOURNAL",
+            Self::Forbidden { .. } => "ERR_FORBIDDEN",
             Self::Outdated => "ERR_OUTDATED",
             Self::Closed => "ERR_CLOSED",
             Self::Cancelled => "ERR_CANCELLED",
         }
+    }
+
+    /// The same error for a caller with a limited token, who must not learn the names of damaged entities.
+    pub(crate) fn without_names(mut self) -> Self {
+        if let Self::Corrupt { damage } = &mut self {
+            for one in damage {
+                one.entities.clear();
+            }
+        }
+        self
     }
 
     /// Whether a failed append may have left something in the log.

@@ -11,7 +11,7 @@ use crate::fs::wait_policy;
 use crate::log::{Listener, Shared};
 use crate::maintenance::with_present_view;
 use crate::outcome::OutcomeSink;
-use crate::query::{ReadSpec, Subject};
+use crate::query::ReadSpec;
 use crate::tailer::Tailer;
 
 /// Followers whose wait has ended.
@@ -44,10 +44,7 @@ impl Followers {
     /// where it has arrived. Returns the position up to which nothing is there for it, plus one, or
     /// `None` if it has to read. Never waits for the disk.
     pub fn wait_for_events(&self, id: u32, spec: &ReadSpec) -> Result<Option<u64>> {
-        let filters = match &spec.subject {
-            Subject::Query(filters) => filters.as_slice(),
-            _ => &[],
-        };
+        let filters = spec.filters();
         let added = wait_policy::without_waiting(|| {
             with_present_view(&self.shared, |view| {
                 let mut interests = self.interests.lock();

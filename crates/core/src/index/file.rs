@@ -11,6 +11,7 @@ use std::sync::{Arc, OnceLock};
 use roaring::RoaringBitmap;
 
 use super::blocks::Blocks;
+use super::declared::ValueFiles;
 use super::hash::{self, id_hash};
 use super::header::{
     Extent, FrameTotals, Header, ID_LOCAL_AT, ID_ROW, MAGIC, Sections, Summary, TOMBSTONE_ROW,
@@ -37,6 +38,7 @@ pub(crate) struct IndexFile {
     path: PathBuf,
     summary: Summary,
     contents: OnDemand<Contents>,
+    pub(super) values: ValueFiles,
     /// Opens the file again after it was closed.
     fs: Arc<dyn Fs>,
 }
@@ -67,6 +69,7 @@ impl IndexFile {
             path: path.to_owned(),
             summary,
             contents,
+            values: ValueFiles::default(),
             fs: Arc::clone(fs),
         })
     }
@@ -84,6 +87,7 @@ impl IndexFile {
             path,
             summary,
             contents: OnDemand::lazy(),
+            values: ValueFiles::default(),
             fs: Arc::clone(fs),
         }
     }
@@ -381,15 +385,20 @@ impl IndexFile {
     /// The sets of events of entities. One with many events is read in place.
     fn with_entities(&self, patterns: &[Pattern]) -> Result<AnyOf<'_>> {
         let (mut any, mut few) = (AnyOf::default(), RoaringBitmap::new());
-        each_match(self.table(|sections| &sections.entities)?, patterns, |entry| {
-            let (entity, locals, _) = self.entity_of(entry)?;
-            if entity.count > FEW_LOCALS && patterns.iter().all(Pattern::is_exact) {
-                any.push(Set::Locals(Locals::new(locals, local_bytes(self.summary.count))));
-            } else {
-                few.extend(self.locals(locals));
-            }
-            Ok(())
-        })?;
+        each_match(
+            self.table(|sections| &sections.entities)?,
+            &Criterion::Entity(patterns),
+            patterns,
+            |entry| {
+                let (entity, locals, _) = self.entity_of(entry)?;
+                if entity.count > FEW_LOCALS && patterns.iter().all(Pattern::is_exact) {
+                    any.push(Set::Locals(Locals::new(locals, local_bytes(self.summary.count))));
+                } else {
+                    few.extend(self.locals(locals));
+                }
+                Ok(())
+            },
+        )?;
         if !few.is_empty() {
             any.push(Set::Held(few));
         }
@@ -398,19 +407,18 @@ impl IndexFile {
 
     /// The events that satisfy a criterion.
     pub(super) fn with(&self, criterion: &Criterion<'_>) -> Result<AnyOf<'_>> {
-        match criterion {
-            Criterion::Entity(patterns) => self.with_entities(patterns),
-            Criterion::Tags(tags) => any_of(self.table(|sections| &sections.tags)?, tags),
-            Criterion::Fact(facts) => any_of(self.table(|sections| &sections.facts)?, facts),
-            Criterion::Scope(patterns) => {
-                let mut any = AnyOf::default();
-                each_match(self.table(|sections| &sections.scopes)?, patterns, |entry| {
-                    any.push(stored(entry.value)?);
-                    Ok(())
-                })?;
-                Ok(any)
-            }
-        }
+        let (of, patterns) = match criterion {
+            Criterion::Entity(patterns) => return self.with_entities(patterns),
+            Criterion::Tags(tags) => return any_of(self.table(|sections| &sections.tags)?, tags),
+            Criterion::Fact(patterns) => (Coordinate::Fact, patterns),
+            Criterion::Scope(patterns) => (Coordinate::Scope, patterns),
+        };
+        let mut any = AnyOf::default();
+        each_match(self.table(|sections| sections.table_of(of))?, criterion, patterns, |entry| {
+            any.push(stored(entry.value)?);
+            Ok(())
+        })?;
+        Ok(any)
     }
 
     pub(crate) fn zones(&self, events: Range<u32>) -> Result<Vec<Zone>> {
@@ -506,6 +514,7 @@ fn stored(value: &[u8]) -> Result<Set<'_>> {
 /// Calls `each` with the entries whose names match. Names with a common prefix stand together.
 fn each_match<'a>(
     table: Table<'a>,
+    criterion: &Criterion<'_>,
     patterns: &[Pattern],
     mut each: impl FnMut(&Entry<'a>) -> Result<()>,
 ) -> Result<()> {
@@ -520,7 +529,7 @@ fn each_match<'a>(
             if !entry.name.starts_with(prefix) {
                 break;
             }
-            if std::str::from_utf8(entry.name).is_ok_and(|name| pattern.matches(name)) {
+            if std::str::from_utf8(entry.name).is_ok_and(|name| criterion.matches(pattern, name)) {
                 each(&entry)?;
             }
         }

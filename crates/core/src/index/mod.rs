@@ -8,6 +8,7 @@
 
 mod blocks;
 mod build;
+mod declared;
 mod file;
 mod hash;
 mod header;
@@ -41,6 +42,10 @@ use crate::segment::Segment;
 pub(crate) use build::{
     FrameScan, Indexed, Scanned, follow_frames, index_past_damage, index_runs, is_plausible,
 };
+pub(crate) use declared::{
+    DeclaredIndexes, IndexBuilder, Narrowing, VALUE_FILE_ENDING, value_files_of,
+};
+pub use declared::{IndexDefinition, IndexStatus};
 pub(crate) use file::IndexFile;
 pub(crate) use hash::{
     ANY_ENTITY, STAND_IN_START, hashes_in_purge_stubs, id_hash, id_remains, is_same_entity,
@@ -125,7 +130,7 @@ pub(crate) struct Candidates {
 enum Criterion<'f> {
     Entity(&'f [Pattern]),
     Tags(&'f [String]),
-    Fact(&'f [String]),
+    Fact(&'f [Pattern]),
     Scope(&'f [Pattern]),
 }
 
@@ -133,21 +138,30 @@ impl<'f> Criterion<'f> {
     /// The criteria of a filter, the cheapest first. Patterns of entities come last, because they
     /// need a look at every entity that matches.
     fn of(filter: &'f Filter) -> impl Iterator<Item = Self> {
-        let entity = filter.entity.as_deref();
-        let named = entity.filter(|patterns| patterns.iter().all(Pattern::is_exact));
-        let vague = entity.filter(|_| named.is_none());
+        let is_exact = |patterns: &&[Pattern]| patterns.iter().all(Pattern::is_exact);
         let every_tag = filter.tags_all.iter().flat_map(|tags| match tags.as_slice() {
             // An empty list matches nothing.
             [] => vec![Self::Tags(&[])],
             tags => tags.iter().map(|tag| Self::Tags(std::slice::from_ref(tag))).collect(),
         });
-        let named = named.map(Self::Entity).into_iter();
+        let named = filter.entities().filter(is_exact).map(Self::Entity);
         named
             .chain(every_tag)
             .chain(filter.tags_any.as_deref().map(Self::Tags))
             .chain(filter.fact.as_deref().map(Self::Fact))
-            .chain(filter.scope.as_deref().map(Self::Scope))
-            .chain(vague.map(Self::Entity))
+            .chain(filter.scopes().map(Self::Scope))
+            .chain(filter.entities().filter(move |patterns| !is_exact(patterns)).map(Self::Entity))
+    }
+
+    /// Whether a pattern matches a name in an index. Purged events are listed under an empty fact and under
+    /// stand-ins for entities, which a wildcard must not take for names.
+    fn matches(&self, pattern: &Pattern, name: &str) -> bool {
+        let is_of_purged = match (self, pattern) {
+            (Self::Fact(_), _) => name.is_empty(),
+            (Self::Entity(_), Pattern::Glob(_)) => is_stand_in(name.as_bytes()),
+            _ => false,
+        };
+        !is_of_purged && pattern.matches(name)
     }
 }
 
@@ -308,7 +322,7 @@ impl Part {
         if !self.segment().header.is_compacted {
             return Ok(RoaringBitmap::new());
         }
-        let nothing = [String::new()];
+        let nothing = [Pattern::from("")];
         Ok(intersect::intersection(&[self.with(&Criterion::Fact(&nothing))?], 0..self.count()))
     }
 
@@ -404,6 +418,17 @@ impl Part {
 
     /// The events in `range` that satisfy any of the filters. Without filters, every event does.
     pub(crate) fn candidates(&self, filters: &[Filter], range: Range<u32>) -> Result<Candidates> {
+        self.narrowed_candidates(filters, range, None)
+    }
+
+    /// The same, without those that declared indexes rule out. These know events as they are stored now, so a
+    /// question about what a redacted event has matched must not use them.
+    pub(crate) fn narrowed_candidates(
+        &self,
+        filters: &[Filter],
+        range: Range<u32>,
+        narrowing: Option<Narrowing<'_>>,
+    ) -> Result<Candidates> {
         let mut all = Candidates::default();
         if filters.is_empty() {
             all.sure.insert_range(range);
@@ -411,7 +436,7 @@ impl Part {
             return Ok(all);
         }
         for filter in filters {
-            let one = self.conjunction(filter, &range)?;
+            let one = self.conjunction(filter, &range, narrowing)?;
             all.sure |= one.sure;
             all.maybe |= one.maybe;
         }
@@ -426,8 +451,13 @@ impl Part {
     }
 
     /// The events that satisfy a single filter.
-    fn conjunction(&self, filter: &Filter, range: &Range<u32>) -> Result<Candidates> {
-        let Some(sets) = self.matching_sets(filter)? else {
+    fn conjunction(
+        &self,
+        filter: &Filter,
+        range: &Range<u32>,
+        narrowing: Option<Narrowing<'_>>,
+    ) -> Result<Candidates> {
+        let Some(sets) = self.narrowed_sets(filter, range, narrowing)? else {
             return Ok(Candidates::default());
         };
         let mut hits = intersect::intersection(&sets, range.clone());
@@ -461,6 +491,22 @@ impl Part {
             all.push(sets);
         }
         Ok(Some(all))
+    }
+
+    /// The same, with the events of a range that declared indexes leave as one more set.
+    fn narrowed_sets(
+        &self,
+        filter: &Filter,
+        range: &Range<u32>,
+        narrowing: Option<Narrowing<'_>>,
+    ) -> Result<Option<Vec<AnyOf<'_>>>> {
+        match narrowing.and_then(|narrowing| narrowing.candidates(self, filter, range)) {
+            None => self.matching_sets(filter),
+            Some(left) if left.is_empty() => Ok(None),
+            Some(left) => Ok(self
+                .matching_sets(filter)?
+                .map(|sets| sets.into_iter().chain([left.into()]).collect())),
+        }
     }
 
     /// Divides events by their zones: a zone may lie within the range of clocks, or at its edge.
@@ -497,9 +543,14 @@ impl Part {
         Ok(Candidates { sure: &hits & within, maybe: hits & edge })
     }
 
-    /// Finds events by the names in filters, whatever their clocks and contents are.
-    pub(crate) fn by_names(&self, filters: &[Filter]) -> Result<ByNames<'_>> {
-        let sets = filters.iter().map(|filter| self.matching_sets(filter));
+    /// Finds events by the names in filters and by declared indexes. Clocks and contents are still to be checked.
+    pub(crate) fn by_names(
+        &self,
+        filters: &[Filter],
+        narrowing: Option<Narrowing<'_>>,
+    ) -> Result<ByNames<'_>> {
+        let all = 0..self.count();
+        let sets = filters.iter().map(|filter| self.narrowed_sets(filter, &all, narrowing));
         let any_of = sets.filter_map(Result::transpose).collect::<Result<_>>()?;
         Ok(ByNames { any_of, is_all: filters.is_empty() })
     }

@@ -56,6 +56,8 @@ pub(crate) struct Counted<'a> {
     base: u64,
     /// Positions that do not count.
     hidden: &'a Positions,
+    /// The only events that count, in a restricted read.
+    only: Option<&'a RoaringBitmap>,
     /// Whether every event of a file counts.
     is_all: bool,
     /// The hidden events in the part's local numbers, once a large set needs them.
@@ -63,17 +65,24 @@ pub(crate) struct Counted<'a> {
 }
 
 impl<'a> Counted<'a> {
-    pub(crate) fn new(part: &Part, range: Range<u32>, hidden: &'a Positions) -> Self {
+    pub(crate) fn new(
+        part: &Part,
+        range: Range<u32>,
+        hidden: &'a Positions,
+        only: Option<&'a RoaringBitmap>,
+    ) -> Self {
         let base = part.base();
         let positions = base + u64::from(range.start)..base + u64::from(range.end);
-        let is_all = range == (0..part.count()) && hidden.count(positions) == 0;
-        Self { range, base, hidden, is_all, hidden_here: OnceCell::new() }
+        let is_all = only.is_none() && range == (0..part.count()) && hidden.count(positions) == 0;
+        Self { range, base, hidden, only, is_all, hidden_here: OnceCell::new() }
     }
 
     /// Number of these events that count.
     fn among(&self, locals: impl Iterator<Item = u32>) -> u64 {
         let counts = |local: &u32| {
-            self.range.contains(local) && !self.hidden.contains(self.base + u64::from(*local))
+            self.range.contains(local)
+                && self.only.is_none_or(|only| only.contains(*local))
+                && !self.hidden.contains(self.base + u64::from(*local))
         };
         locals.filter(counts).count() as u64
     }
@@ -92,6 +101,7 @@ impl<'a> Counted<'a> {
                 let mut all = AnyOf::default();
                 all.push(stored);
                 let mut sets = vec![all];
+                sets.extend(self.only.cloned().map(AnyOf::from));
                 let all = intersect::count(&sets, self.range.clone());
                 sets.push(hidden.clone().into());
                 all - intersect::count(&sets, self.range.clone())

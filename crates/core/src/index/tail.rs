@@ -13,6 +13,7 @@ use parking_lot::{RwLock, RwLockWriteGuard};
 use roaring::{MultiOps, RoaringBitmap};
 use smallvec::SmallVec;
 
+use super::declared::TailValues;
 use super::hash::{
     hashes_in_purge_stubs, id_hash, id_hashes, is_same_entity, is_stand_in, stand_in,
 };
@@ -192,6 +193,7 @@ pub(crate) struct Tail {
     /// Totals over the frames, set when the tail stops growing.
     totals: OnceLock<FrameTotals>,
     pub(super) entries: RwLock<Entries>,
+    pub(super) values: TailValues,
 }
 
 impl Tail {
@@ -200,7 +202,14 @@ impl Tail {
     pub(crate) fn new(segment: &Arc<Segment>, base: u64, start: u64) -> Self {
         let entries = Entries { end: start, ..Entries::default() };
         let (segment, totals) = (Arc::clone(segment), OnceLock::new());
-        Self { segment, base, start, totals, entries: RwLock::new(entries) }
+        Self {
+            segment,
+            base,
+            start,
+            totals,
+            entries: RwLock::new(entries),
+            values: TailValues::default(),
+        }
     }
 
     /// Declares that nothing will be added any more.
@@ -417,17 +426,19 @@ impl Tail {
     /// The events that satisfy a criterion.
     pub(super) fn with(&self, criterion: &Criterion<'_>) -> RoaringBitmap {
         let entries = self.entries.read();
-        let any_of = |sets: &NameMap<RoaringBitmap>, names: &[String]| {
-            names.iter().filter_map(|name| sets.value(name)).union()
+        let any_of = |sets: &NameMap<RoaringBitmap>, patterns: &[Pattern]| {
+            if patterns.iter().all(Pattern::is_exact) {
+                return patterns.iter().filter_map(|exact| sets.value(exact.prefix())).union();
+            }
+            let wanted =
+                |name: &str| patterns.iter().any(|pattern| criterion.matches(pattern, name));
+            sets.iter().filter(|(name, _)| wanted(name)).map(|(_, set)| set).union()
         };
         match criterion {
             Criterion::Entity(patterns) => entries.with_entities(patterns),
-            Criterion::Tags(tags) => any_of(&entries.tags, tags),
-            Criterion::Fact(facts) => any_of(&entries.facts, facts),
-            Criterion::Scope(patterns) => {
-                let wanted = |scope: &str| patterns.iter().any(|pattern| pattern.matches(scope));
-                entries.scopes.iter().filter(|(scope, _)| wanted(scope)).map(|(_, set)| set).union()
-            }
+            Criterion::Tags(tags) => tags.iter().filter_map(|tag| entries.tags.value(tag)).union(),
+            Criterion::Fact(patterns) => any_of(&entries.facts, patterns),
+            Criterion::Scope(patterns) => any_of(&entries.scopes, patterns),
         }
     }
 }
@@ -442,7 +453,10 @@ impl Entries {
                     hits.extend(entity.whole());
                 }
             } else {
-                let matching = self.entities.iter().filter(|(name, _)| pattern.matches(name));
+                let matching = self
+                    .entities
+                    .iter()
+                    .filter(|(name, _)| Criterion::Entity(patterns).matches(pattern, name));
                 for (_, entity) in matching {
                     hits.extend(entity.whole());
                 }

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use smallvec::SmallVec;
 
 use super::scanner::{Begun, Scanner};
+use super::values::{Scalar, number};
 use crate::error::{Argument, Error, FilterField, Result, too_many};
 use crate::limits::{FILTER_MAX_DEPTH, FILTER_MAX_ITEMS};
 
@@ -43,6 +44,30 @@ impl JsonMatch {
     /// The condition as it was read.
     pub(crate) fn json(&self) -> &str {
         &self.json
+    }
+
+    /// The values of which matching JSON has one at a path. `None` if the condition is not about that path.
+    pub(crate) fn values_at(&self, path: &[String]) -> Option<impl Iterator<Item = Scalar<'_>>> {
+        let (last, parents) = path.split_last()?;
+        let parent =
+            parents.iter().try_fold(&self.members, |members, name| match members.get(name)? {
+                Wanted::Members(below) => Some(below),
+                Wanted::OneOf(_) => None,
+            })?;
+        let Wanted::OneOf(scalars) = parent.get(last)? else { return None };
+        Some(scalars.iter())
+    }
+
+    /// The path of its first member, with a dot before each name.
+    pub(crate) fn first_path(&self) -> String {
+        let (mut path, mut next) = (String::new(), self.members.0.first());
+        while let Some((name, wanted)) = next.take() {
+            path.extend([".", &String::from_utf8_lossy(name)]);
+            if let Wanted::Members(Members(below)) = wanted {
+                next = below.first();
+            }
+        }
+        path
     }
 
     /// Whether stored bytes are JSON that matches.
@@ -102,6 +127,10 @@ impl Members {
         Ok((has_each_once && !members.is_empty()).then_some(Self(members)))
     }
 
+    fn get(&self, name: &str) -> Option<&Wanted> {
+        self.0.iter().find(|(key, _)| **key == *name.as_bytes()).map(|(_, wanted)| wanted)
+    }
+
     /// A string that one of the members must be, and that JSON may have without escapes.
     fn only_text(&self) -> Option<&str> {
         self.0.iter().find_map(|(_, wanted)| match wanted {
@@ -112,11 +141,11 @@ impl Members {
 
     /// Reads the next value, and says whether it matches.
     fn matches_next(&self, scanner: &mut Scanner<'_>) -> Option<bool> {
-        match scanner.begin()? {
-            Begun::Object => self.matches_object(scanner),
-            Begun::Array => self.matches_array(scanner),
-            _ => Some(false),
-        }
+        let (value, mut found) = (scanner.begin()?, false);
+        scanner.each_object(value, |scanner| {
+            self.matches_object(scanner).map(|matches| found |= matches)
+        })?;
+        Some(found)
     }
 
     /// Reads the rest of an object, and says whether it matches.
@@ -133,34 +162,10 @@ impl Members {
                 // The last one of several members with the same key counts.
                 *matches = wanted.matches_next(scanner)?;
             } else {
-                let value = scanner.begin()?;
-                scanner.finish(value)?;
+                scanner.skip()?;
             }
         }
         Some(matching.iter().all(|matches| *matches))
-    }
-
-    /// Reads the rest of an array, and says whether one of its items matches. Arrays within arrays
-    /// are searched in the same loop, because there may be any number.
-    fn matches_array(&self, scanner: &mut Scanner<'_>) -> Option<bool> {
-        let mut found = false;
-        let mut open = 1_usize;
-        let mut is_first = true;
-        while open > 0 {
-            if !scanner.has_next(b']', is_first)? {
-                open -= 1;
-                is_first = false;
-                continue;
-            }
-            let item = scanner.begin()?;
-            is_first = matches!(item, Begun::Array);
-            match item {
-                Begun::Array => open += 1,
-                Begun::Object if !found => found = self.matches_object(scanner)?,
-                item => scanner.finish(item)?,
-            }
-        }
-        Some(found)
     }
 }
 
@@ -222,6 +227,15 @@ impl Scalars {
         Some(scalars)
     }
 
+    fn iter(&self) -> impl Iterator<Item = Scalar<'_>> {
+        let texts = self.texts.iter().map(|text| Scalar::Text(Cow::Borrowed(text)));
+        texts
+            .chain(self.numbers.iter().copied().map(Scalar::Number))
+            .chain(self.has_true.then_some(Scalar::True))
+            .chain(self.has_false.then_some(Scalar::False))
+            .chain(self.has_null.then_some(Scalar::Null))
+    }
+
     fn len(&self) -> usize {
         self.texts.len() + self.numbers.len()
     }
@@ -250,13 +264,6 @@ impl Scalars {
             _ => false,
         }
     }
-}
-
-/// The bits of the double that the digits stand for. Those of 0 and -0 are the same, as the numbers
-/// are equal.
-fn number(digits: &[u8]) -> Option<u64> {
-    let number: f64 = std::str::from_utf8(digits).ok()?.parse().ok()?;
-    Some((number + 0.0).to_bits())
 }
 
 #[cfg(test)]

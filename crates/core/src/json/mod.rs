@@ -5,9 +5,11 @@ mod matching;
 mod members;
 mod scanner;
 mod text;
+mod values;
 
 pub use matching::JsonMatch;
 pub(crate) use members::without_members;
+pub(crate) use values::{Scalar, each_value};
 
 /// Whether a content type stands for JSON. The package reads payloads of the same types as JSON.
 pub(crate) fn is_json(content_type: &str) -> bool {

@@ -95,6 +95,39 @@ impl<'a> Scanner<'a> {
         }
     }
 
+    /// Reads the next value, whatever it is.
+    #[inline]
+    pub(super) fn skip(&mut self) -> Option<()> {
+        match self.begin()? {
+            open @ (Begun::Object | Begun::Array) => self.finish(open),
+            _ => Some(()),
+        }
+    }
+
+    /// Reads the rest of a value that has begun. `each` reads the rest of it if it is an object, or of every
+    /// object among its items if it is an array. Arrays within arrays are searched in the same loop.
+    pub(super) fn each_object(
+        &mut self,
+        mut value: Begun<'a>,
+        mut each: impl FnMut(&mut Self) -> Option<()>,
+    ) -> Option<()> {
+        let mut open = 0_usize;
+        loop {
+            let mut is_first = matches!(value, Begun::Array);
+            open += usize::from(is_first);
+            if let Begun::Object = value {
+                each(self)?;
+            }
+            while open > 0 && !self.has_next(b']', std::mem::take(&mut is_first))? {
+                open -= 1;
+            }
+            if open == 0 {
+                return Some(());
+            }
+            value = self.begin()?;
+        }
+    }
+
     /// Number of bytes that are still to be read.
     pub(super) fn left(&self) -> usize {
         self.rest.len()

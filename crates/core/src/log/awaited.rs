@@ -133,7 +133,9 @@ impl AwaitedNames {
                 }
                 Filter { tags_all: Some(tags), .. } => (&mut self.tags, first(tags)),
                 Filter { tags_any: Some(tags), .. } => (&mut self.tags, all(tags)),
-                Filter { fact: Some(facts), .. } => (&mut self.facts, all(facts)),
+                Filter { fact: Some(patterns), .. } if patterns.iter().all(Pattern::is_exact) => {
+                    (&mut self.facts, patterns.iter().map(Pattern::prefix).collect())
+                }
                 Filter { scope: Some(patterns), .. } if patterns.iter().all(Pattern::is_exact) => {
                     (&mut self.scopes, patterns.iter().map(Pattern::prefix).collect())
                 }

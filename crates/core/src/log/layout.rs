@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::tombstones::TombstoneSet;
 use crate::format::manifest::{COMPACTED, SALVAGED, THINNED};
 use crate::index::keys::{Family, KeyIndex};
-use crate::index::{IndexFile, Part};
+use crate::index::{DeclaredIndexes, IndexFile, Part};
 use crate::segment::{Segment, SegmentHeader};
 
 /// Segments and their indexes, in log order, and what is hidden of them. The layout is replaced as a whole when a part is added
@@ -16,6 +16,8 @@ pub(crate) struct Layout {
     pub(crate) parts: Vec<Part>,
     pub(crate) heads: KeyIndex,
     pub(crate) ids: KeyIndex,
+    /// `None` until the store is known to have had any.
+    pub(crate) declared: Option<Arc<DeclaredIndexes>>,
     pub(crate) tombstones: Arc<TombstoneSet>,
 }
 

@@ -56,6 +56,8 @@ pub(crate) struct Shared {
     pub(crate) rebuilding: Mutex<()>,
     /// Progress of that work.
     pub(crate) rebuild: VisibleProgress,
+    /// Held while a compaction indexes a rewritten segment and takes it into use.
+    pub(crate) exchanging: Mutex<()>,
     /// The catalog on disk.
     pub(crate) catalog: Mutex<Option<Catalog>>,
     /// Follows the writer, if that is another process.
@@ -88,6 +90,7 @@ impl Shared {
             closed: AtomicBool::new(false),
             rebuilding: Mutex::default(),
             rebuild: VisibleProgress::default(),
+            exchanging: Mutex::default(),
             catalog: Mutex::default(),
             tailer: OnceLock::new(),
         }

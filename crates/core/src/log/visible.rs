@@ -116,6 +116,20 @@ impl View {
         borrowing(|| self.frame_at(position).map(|(_, _, header)| header.recorded_us))
     }
 
+    /// Number of events that were recorded before a time in microseconds. Recorded times never go back.
+    pub(crate) fn recorded_before(&self, time_us: u64) -> Result<u64> {
+        let (mut low, mut high) = (0, self.end());
+        while low < high {
+            let middle = low.midpoint(high);
+            if self.recorded_at(middle)? < time_us {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
+        }
+        Ok(low)
+    }
+
     /// Number of events of a part that match any of the filters and are visible; `None` if the index
     /// alone cannot tell.
     pub(crate) fn count_matches(

@@ -2,10 +2,12 @@
 //! and the key index over all of them. The layout shows what is missing, so work that was skipped, failed
 //! or lost is done the next time.
 
+mod declared;
 mod rebuild;
 mod rewritten;
 pub(crate) mod thread;
 
+pub(crate) use declared::{add_value_files, remove_value_files};
 pub(crate) use rebuild::{index_rewritten, part_from, rebuild, with_view};
 pub(crate) use rewritten::{catch_up, take_joined, take_rewritten, was_replaced};
 
@@ -30,6 +32,7 @@ const UNFINISHED: [&str; 2] = [".tmp", ".sort"];
 /// Writes a finished tail as a run, which answers from then on.
 pub(crate) fn write_run(shared: &Shared, tail: &Tail) -> Result<()> {
     if let Some(run) = make_run(shared, tail)? {
+        add_value_files(shared, &run, &[], &mut || Ok(()));
         shared.adopt(run);
     }
     Ok(())
@@ -189,6 +192,7 @@ fn merge_files(
     let Some(merged) = IndexFile::open(&shared.fs, path, segment, first.extent().start) else {
         return Ok(false);
     };
+    add_value_files(shared, &merged, files, pace);
     shared.adopt(merged);
     Ok(true)
 }

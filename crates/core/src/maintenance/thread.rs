@@ -11,6 +11,7 @@ use std::thread::JoinHandle;
 
 use parking_lot::{Condvar, Mutex};
 
+use super::declared::build_missing;
 use super::{
     extend_key_index, merge_key_index, merge_runs, merge_sealed, renew_key_index, unmerged,
     unwritten, update_catalog, write_run,
@@ -19,7 +20,7 @@ use crate::error::{AtPath, Error, Result};
 use crate::format::manifest::{COMPACTED, Manifest, THINNED};
 use crate::fs::{ALLOCATES_HOLES, File, OpenMode};
 use crate::index::keys::Pace;
-use crate::index::{FrameTotals, Part, Tail};
+use crate::index::{FrameTotals, IndexBuilder, Part, Tail};
 use crate::log::{Durable, Reached, Shared};
 use crate::positions::Positions;
 use crate::segment::{HEADER_PAGE, Segment, SegmentHeader, is_spare};
@@ -76,6 +77,8 @@ struct MaintenanceWork {
     run_error: Option<Error>,
     /// Error of the last try to make the indexes of sealed segments.
     merge_error: Option<Error>,
+    /// Error of the last try to build declared indexes.
+    build_error: Option<Error>,
 }
 
 /// The maintenance thread of a store that is open for writing.
@@ -93,6 +96,12 @@ pub(crate) struct MaintenanceThread {
     /// The other end of `jobs`, which the thread locks.
     receiver: Mutex<Receiver<Job>>,
     thread: Mutex<Option<JoinHandle<()>>>,
+}
+
+impl IndexBuilder for MaintenanceThread {
+    fn wake(&self) {
+        self.queue_job(Job::Maintenance);
+    }
 }
 
 impl MaintenanceThread {
@@ -300,6 +309,17 @@ impl MaintenanceThread {
         state.run_error.clone().or_else(|| state.merge_error.clone()).map_or(Ok(()), Err)
     }
 
+    /// Lets the files that declared indexes lack be built. Fails once with the error of the last try.
+    pub(crate) fn resume_index_build(&self) -> Result<()> {
+        let mut state = self.state.lock();
+        let (failed, is_rested) = (state.build_error.take(), state.is_rested);
+        drop(state);
+        if is_rested {
+            self.wake();
+        }
+        failed.map_or(Ok(()), Err)
+    }
+
     /// Notes in the manifest that the store has a state log.
     pub(crate) fn note_state_log(&self) -> Result<()> {
         self.note(|manifest| manifest.has_state_log = true)
@@ -450,6 +470,8 @@ impl MaintenanceThread {
             if self.closing.load(Ordering::Acquire) { Err(Error::Closed) } else { Ok(()) }
         };
         let _ = merge_key_index(&self.shared, &mut unless_closing);
+        let built = build_missing(&self.shared, &mut unless_closing);
+        self.state.lock().build_error = built.err();
         let _ = update_catalog(&self.shared);
     }
 

@@ -111,7 +111,9 @@ impl<'a, R: Rank> Pass<'a, R> {
             }
             let named = match &named {
                 Some(named) => named,
-                None => named.insert(part.by_names(&self.order.filters)?),
+                None => named.insert(
+                    part.by_names(&self.order.filters, self.view.narrowing(self.view.end()))?,
+                ),
             };
             if named.is_empty() {
                 return Ok(());
@@ -189,7 +191,7 @@ impl<'a, R: Rank> Pass<'a, R> {
         }
         let named = match named {
             Some(named) => named,
-            None => part.by_names(&self.order.filters)?,
+            None => part.by_names(&self.order.filters, self.view.narrowing(self.view.end()))?,
         };
         late.retain(|local| *local < range.end && named.contains(*local));
         for nth in in_order(late.len(), self.order.backwards) {

@@ -6,9 +6,10 @@ use super::checked_frames::CheckedFrames;
 use super::definition_cache::{DefinitionCache, FrameInfo};
 use super::recent::RecentLinks;
 use super::redaction::as_seen;
+use super::restricted::is_in_scope;
 use crate::chain::{GENESIS, Hash};
 use crate::error::{Error, Result};
-use crate::format::record::{Kept, Record};
+use crate::format::record::{Kept, LOST_LINK, Record};
 use crate::log::{FoundRecord, RecordPrefix, View, with_lost_position};
 use crate::segment::Segment;
 
@@ -91,5 +92,9 @@ fn previous_link(view: &View, position: u64, back: u64, recent: &RecentLinks) ->
         return Ok(GENESIS);
     }
     let previous = position.checked_sub(back).ok_or_else(|| view.hole_error(position))?;
-    recent.get(previous).map_or_else(|| view.link_at(previous), |link| Ok(*link))
+    match (recent.get(previous), &recent.within) {
+        (Some(link), _) => Ok(*link),
+        (None, Some(within)) if !is_in_scope(view, previous, within)? => Ok(LOST_LINK),
+        (None, _) => view.link_at(previous),
+    }
 }

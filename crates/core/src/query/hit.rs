@@ -111,10 +111,11 @@ pub(super) fn matches_found(
         let tags = record.tags().map(|tag| text(has_tags, tag)).collect::<Result<Vec<_>>>()?;
         let content_type = text(|filter| filter.payload.is_some(), record.content_type)?;
         let event = Coordinates {
-            entity: &text(|filter| filter.entity.is_some(), record.entity)?,
+            entity: &text(|filter| filter.entities().next().is_some(), record.entity)?,
             fact: &text(|filter| filter.fact.is_some(), record.fact)?,
-            scope: &text(|filter| filter.scope.is_some(), record.scope)?,
+            scope: &text(|filter| filter.scopes().next().is_some(), record.scope)?,
             clock: record.clock,
+            id: record.id,
             tags: &tags,
             payload: is_json(&content_type).then_some(record.payload),
             metadata: (record.metadata_kind == MetadataKind::Json).then_some(record.metadata),

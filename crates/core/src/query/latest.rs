@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use super::hit::Hit;
+use super::restricted::newest_within;
 use crate::error::{Argument, Result};
 use crate::event::check_name;
+use crate::filter::Restriction;
 use crate::limits::ENTITY_MAX_BYTES;
 use crate::log::View;
 
@@ -37,6 +39,7 @@ impl Entities {
 #[derive(Debug, Clone)]
 pub(super) struct Latest {
     entities: Entities,
+    within: Option<Arc<Restriction>>,
     /// Offset of the first name that was not looked up.
     at: usize,
     /// Positions that were found, the next one last, each with the offset after its name.
@@ -46,8 +49,8 @@ pub(super) struct Latest {
 }
 
 impl Latest {
-    pub(super) fn new(entities: Entities) -> Self {
-        Self { entities, at: 0, found: Vec::new(), given: Vec::new() }
+    pub(super) fn new(entities: Entities, within: Option<Arc<Restriction>>) -> Self {
+        Self { entities, within, at: 0, found: Vec::new(), given: Vec::new() }
     }
 
     /// Looks again for all but so many first events, because an entity whose event is hidden by now may have
@@ -66,7 +69,9 @@ impl Latest {
             let (mut found, mut at) = (Vec::with_capacity(names.len()), self.at);
             for (name, head) in names.iter().zip(view.heads_of(&names)?) {
                 at += name.len() + 1;
-                let newest = head.map(|head| view.newest_up_to(name, head)).transpose()?;
+                let newest = head
+                    .map(|head| newest_within(view, name, head, self.within.as_deref()))
+                    .transpose()?;
                 found.extend(newest.flatten().map(|newest| (newest.position, at)));
             }
             found.reverse();

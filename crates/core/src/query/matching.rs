@@ -91,6 +91,7 @@ fn by_entity(part: &Part, filters: &[Filter]) -> Vec<Filter> {
     };
     let only = |filter: &Filter| Filter {
         entity: filter.entity.as_ref().map(entity),
+        within: filter.within.clone(),
         ..Filter::default()
     };
     filters.iter().map(only).collect()

@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::hit::matches_at;
 use super::matching::may_match;
 use crate::error::Result;
-use crate::filter::Filter;
+use crate::filter::{Filter, admits};
 use crate::log::View;
 use crate::positions::Positions;
 
@@ -35,7 +35,7 @@ pub(crate) fn missed(view: &View, filters: &[Filter], range: &Range<u64>) -> Res
             } else if let Some(facts) = &facts {
                 // An older version has left no fact, so it may be any.
                 let fact = view.fact_at(position)?;
-                fact.is_none_or(|fact| facts.iter().any(|names| names.contains(&fact)))
+                fact.is_none_or(|fact| facts.iter().any(|names| admits(Some(names), &fact)))
             } else {
                 true
             };

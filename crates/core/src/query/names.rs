@@ -2,13 +2,18 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::sync::Arc;
 use std::vec::IntoIter;
+
+use roaring::RoaringBitmap;
 
 use super::hit::local_range;
 use super::interrupt::Interrupt;
+use super::restricted::newest_within;
 use crate::codec::{f64_at, u32_at};
 use crate::error::Result;
-use crate::index::{Coordinate, Counted, CountedName, NamePage};
+use crate::filter::Restriction;
+use crate::index::{Coordinate, Counted, CountedName, NamePage, Part};
 use crate::layouts::{batch_flag, list, name_row, packed};
 use crate::log::View;
 use crate::submission;
@@ -39,13 +44,16 @@ pub(super) struct NameMerge {
     next: BinaryHeap<Reverse<(String, usize, u64)>>,
     parts: Vec<PartNames>,
     at_once: usize,
+    within: Option<Arc<Restriction>>,
 }
 
 /// The names of a part that come after its name in the heap.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct PartNames {
     names: IntoIter<CountedName>,
     exhausted: bool,
+    /// Its events within the restriction, if there is one.
+    only: Option<RoaringBitmap>,
 }
 
 impl NameMerge {
@@ -57,6 +65,7 @@ impl NameMerge {
         prefix: &str,
         after: Option<&str>,
         wanted: u64,
+        within: Option<Arc<Restriction>>,
     ) -> Result<Self> {
         // Numbers would not have the lost events. Entities are listed all the same, because they
         // tell what can still be read.
@@ -67,12 +76,27 @@ impl NameMerge {
         }
         let count = view.parts().len();
         let share = (NAMES_AT_ONCE / count.max(1)).max(NAMES_OF_A_PART);
+        let part_names = |part: &Part| {
+            let found =
+                within.as_ref().map(|within| part.candidates(&[within.filter()], 0..part.count()));
+            let only = found.transpose()?.map(|found| found.sure);
+            let exhausted = only.as_ref().is_some_and(RoaringBitmap::is_empty);
+            Ok(PartNames { only, exhausted, names: IntoIter::default() })
+        };
+        // A tenant's entities are listed without passing over all others.
+        let prefix = match (of, within.as_ref().and_then(|within| within.entity.as_deref())) {
+            (Coordinate::Entity, Some([only])) if only.prefix().starts_with(prefix) => {
+                only.prefix()
+            }
+            _ => prefix,
+        };
         let mut names = Self {
             of,
             prefix: prefix.to_owned(),
             next: BinaryHeap::new(),
-            parts: std::iter::repeat_with(PartNames::default).take(count).collect(),
+            parts: view.parts().iter().map(part_names).collect::<Result<_>>()?,
             at_once: usize::try_from(wanted).map_or(share, |wanted| share.min(wanted.max(1))),
+            within,
         };
         for part in 0..count {
             names.advance(view, part, after)?;
@@ -99,7 +123,7 @@ impl NameMerge {
                 continue;
             }
             let newest = match self.of {
-                Coordinate::Entity => newest(view, &name, holders)?,
+                Coordinate::Entity => newest(view, &name, holders, self.within.as_deref())?,
                 _ => None,
             };
             return Ok(Some(ListedName { name, events, newest }));
@@ -127,7 +151,7 @@ impl NameMerge {
             && !own.exhausted
             && let Some(range) = local_range(view, nth, &(0..view.end()))
         {
-            let counted = Counted::new(part, range, &view.tombstones().hidden);
+            let counted = Counted::new(part, range, &view.tombstones().hidden, own.only.as_ref());
             let (of, prefix, limit) = (self.of, self.prefix.as_str(), self.at_once);
             let names = part.names(&NamePage { of, prefix, after, limit }, &counted)?;
             own.exhausted = names.len() < limit;
@@ -141,14 +165,20 @@ impl NameMerge {
 
 /// Version and position of the newest event of an entity that readers see. `holders` are the parts that
 /// know it.
-fn newest(view: &View, entity: &str, mut holders: Vec<usize>) -> Result<Option<(u64, u64)>> {
+fn newest(
+    view: &View,
+    entity: &str,
+    mut holders: Vec<usize>,
+    within: Option<&Restriction>,
+) -> Result<Option<(u64, u64)>> {
     holders.sort_unstable();
     for part in holders.into_iter().rev() {
         if let Some(index) = view.parts().get(part)
             && let Some(entry) = index.entity(entity)?
             && let Some(head) = view.newest_in(index, &entry)?
         {
-            return Ok(Some((head.version, head.position)));
+            let head = newest_within(view, entity, head, within)?;
+            return Ok(head.map(|head| (head.version, head.position)));
         }
     }
     Ok(None)

@@ -41,7 +41,9 @@ impl ReadPlan {
         Ok(match &spec.subject {
             Subject::Names { .. } => Self::NameMerge,
             Subject::Deletions => Self::Deletions,
-            Subject::Latest(entities) => Self::Latest(Latest::new(entities.clone())),
+            Subject::Latest(entities) => {
+                Self::Latest(Latest::new(entities.clone(), spec.within.clone()))
+            }
             Subject::Stream(entity) => {
                 let versions = match spec.checkpoint {
                     Some(checkpoint) => versions_beside(checkpoint, entity, backwards, view)?,
@@ -287,13 +289,14 @@ pub(crate) fn first_match(
     view: &View,
     filters: &[Filter],
     from: u64,
+    watermark: u64,
     in_group: impl Fn(u64) -> Option<bool>,
 ) -> Result<Option<u64>> {
     if filters.is_empty() {
         return Ok(None);
     }
     let positions = from..view.end();
-    let mut search = Search::new(filters.to_vec(), positions, false, view).by_index_alone();
+    let mut search = Search::new(filters.to_vec(), positions, false, view).of_writer(watermark);
     let interrupt = Interrupt::default();
     borrowing(|| {
         while let Some(hit) = search.next(view, &interrupt)? {

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use parking_lot::Mutex;
 
 use super::batch::{BatchBuilder, packing};
+use super::explain::with_indexes;
 use super::interrupt::Interrupt;
 use super::parts;
 use super::running::Running;
@@ -34,6 +35,12 @@ const SMALL_LOG: u64 = 4096;
 
 const NOT_BEGUN: u64 = u64::MAX;
 
+/// Brings the definitions of declared indexes up to date.
+pub(crate) trait DefinitionSource: Send + Sync + std::fmt::Debug {
+    /// Unless they `must_be_current`, those of a moment ago will do.
+    fn load(&self, must_be_current: bool);
+}
+
 /// A read of the log as it is when the read begins. Each call of [`Read::next`] returns a packed
 /// batch.
 #[derive(Debug)]
@@ -52,6 +59,8 @@ pub struct Read {
     /// Whether batches have previous links, from the next one on.
     previous_links: AtomicBool,
     interrupt: Interrupt,
+    /// Set if declared indexes may serve the read.
+    definitions: Option<Box<dyn DefinitionSource>>,
 }
 
 /// A description of how a read found its events.
@@ -75,6 +84,17 @@ impl Read {
             scan: Mutex::default(),
             batch_bytes: AtomicUsize::new(FIRST_BATCH),
             interrupt: Interrupt::default(),
+            definitions: None,
+        }
+    }
+
+    pub(crate) fn load_definitions_from(&mut self, source: Box<dyn DefinitionSource>) {
+        self.definitions = Some(source);
+    }
+
+    fn load_definitions(&self, must_be_current: bool) {
+        if let Some(source) = self.definitions.as_ref().filter(|_| !wait_policy::must_not_wait()) {
+            source.load(must_be_current);
         }
     }
 
@@ -245,8 +265,8 @@ impl Read {
                 Subject::Deletions => return running.count_deletions(),
                 _ => {}
             }
-            if let Some(count) = running.plan.count(&running.view, &running.interrupt)? {
-                Ok(count.min(running.left))
+            if let Some(count) = running.count_by_indexes()? {
+                Ok(count)
             } else {
                 let mut count = 0;
                 while running.next_hit()?.is_some() {
@@ -261,15 +281,11 @@ impl Read {
     /// count.
     pub fn count_now(&self) -> Result<Option<u64>> {
         let is_list = matches!(self.spec.subject, Subject::Names { .. } | Subject::Deletions);
-        if self.tailer.is_some() || is_list {
+        if self.tailer.is_some() || is_list || self.definitions.is_some() {
             return Ok(None);
         }
-        let counted = wait_policy::without_waiting(|| {
-            self.stepping(|_, running| {
-                let count = running.plan.count(&running.view, &running.interrupt)?;
-                Ok(count.map(|count| count.min(running.left)))
-            })
-        });
+        let counted =
+            wait_policy::without_waiting(|| self.stepping(|_, running| running.count_by_indexes()));
         match counted {
             Err(Error::WouldWait) => Ok(None),
             counted => counted,
@@ -324,13 +340,19 @@ impl Read {
 
     /// Runs the read without returning events, and reports how it found them.
     pub fn explain(&self) -> Result<Explanation> {
+        self.load_definitions(true);
         self.stepping(|_, running| {
             while let Some(hit) = running.next_hit()? {
                 // Records that had to be checked are counted already.
                 running.touched += u64::from(!hit.check);
             }
-            let plan = running.plan.describe();
             let records_touched = running.touched + running.plan.touched();
+            let plan = with_indexes(
+                running.plan.describe(),
+                &running.view,
+                &running.filters,
+                records_touched,
+            );
             Ok(Explanation { plan, records_touched })
         })
     }
@@ -379,7 +401,12 @@ impl Read {
                     if let Some(running) = &mut *guard {
                         running.finished = true;
                     }
-                    return Err(self.shared.report_error(error));
+                    let error = self.shared.report_error(error);
+                    return Err(if self.spec.within.is_some() {
+                        error.without_names()
+                    } else {
+                        error
+                    });
                 }
                 Ok(value) => return Ok(value),
             }
@@ -401,6 +428,7 @@ impl Read {
     }
 
     fn begin(&self) -> Result<Running> {
+        self.load_definitions(false);
         if let Some(tailer) = &self.tailer {
             tailer.refresh(&self.shared)?;
         }
@@ -416,7 +444,8 @@ impl Read {
             return self
                 .begin_step(if place == NOT_BEGUN { self.spec.start() } else { place }, view);
         }
-        let view = match self.spec.as_of {
+        let recorded = self.spec.recorded_before_us.map(|time| view.recorded_before(time));
+        let view = match recorded.transpose()?.or(self.spec.as_of) {
             Some(end) if end > head => {
                 let (position, head) = (end - 1, head.checked_sub(1));
                 return Err(Error::PositionAhead { position, head, condition: None });

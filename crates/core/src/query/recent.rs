@@ -1,7 +1,10 @@
 //! Remembers the links of the last events that a scan has read. The previous event of an entity is
 //! usually among them.
 
+use std::sync::Arc;
+
 use crate::chain::Hash;
+use crate::filter::Restriction;
 
 /// Number of links that are remembered, which take 1 MiB. They cover nearly all events of ten
 /// thousand busy entities.
@@ -20,11 +23,13 @@ pub(super) struct RecentLinks {
     end: u64,
     /// The link of that event. In a stream, the next event follows it.
     newest: Hash,
+    /// The restriction of the read, which gets no link of an event outside.
+    pub(super) within: Option<Arc<Restriction>>,
 }
 
 impl RecentLinks {
-    pub(super) fn new() -> Self {
-        Self { links: Box::default(), start: 0, end: 0, newest: [0; 32] }
+    pub(super) fn new(within: Option<Arc<Restriction>>) -> Self {
+        Self { links: Box::default(), start: 0, end: 0, newest: [0; 32], within }
     }
 
     /// Remembers an event's link. If the event does not follow the last one, all others are
@@ -64,7 +69,7 @@ mod tests {
 
     /// Links at the end of a long scan.
     fn of_long_scan() -> RecentLinks {
-        let mut recent = RecentLinks::new();
+        let mut recent = RecentLinks::new(None);
         for position in 1000..=1000 + LONG_SCAN {
             assert_eq!(recent.get(position - 2), None);
             recent.add(position, &[9; 32]);

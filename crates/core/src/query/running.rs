@@ -14,7 +14,7 @@ use super::recent::RecentLinks;
 use super::scan::Scan;
 use super::spec::{ReadSpec, Subject};
 use crate::error::{Error, Result};
-use crate::filter::Filter;
+use crate::filter::{Filter, Restriction};
 use crate::fs::wait_policy;
 use crate::index::Coordinate;
 use crate::log::{TombstoneSet, View};
@@ -32,6 +32,9 @@ pub(super) struct Running {
     pub(super) view: View,
     pub(super) plan: ReadPlan,
     pub(super) filters: Vec<Filter>,
+    within: Option<Arc<Restriction>>,
+    /// Whether every hit has to match the filters, because the plan does not know them.
+    checks_all: bool,
     /// Number of events or names that are still wanted.
     pub(super) left: u64,
     /// The merged names, for a list of them.
@@ -70,10 +73,10 @@ impl Running {
     }
 
     fn with_plan(plan: ReadPlan, spec: &ReadSpec, view: View, interrupt: &Interrupt) -> Self {
-        let filters = match &spec.subject {
-            Subject::Query(filters) => filters.clone(),
-            _ => Vec::new(),
-        };
+        let is_stream = matches!(spec.subject, Subject::Stream(_));
+        let scopes = spec.within.as_ref().filter(|within| is_stream && within.scope.is_some());
+        let filters =
+            scopes.map_or_else(|| spec.filters().to_vec(), |within| vec![within.filter()]);
         let after_name = match &spec.subject {
             Subject::Names { after, .. } => after.clone(),
             _ => None,
@@ -82,6 +85,8 @@ impl Running {
             plan,
             view,
             filters,
+            within: spec.within.clone(),
+            checks_all: scopes.is_some(),
             left: spec.limit.unwrap_or(u64::MAX),
             merge: None,
             deletions: DeletionList::default(),
@@ -147,7 +152,7 @@ impl Running {
             return Ok(None);
         }
         while let Some(hit) = self.next_candidate()? {
-            if hit.check {
+            if hit.check || self.checks_all {
                 self.touched += 1;
                 let Some(part) = self.view.parts().get(hit.part) else {
                     continue;
@@ -160,6 +165,14 @@ impl Running {
             return Ok(Some(hit));
         }
         Ok(None)
+    }
+
+    /// Number of events that are left, if the indexes alone can tell.
+    pub(super) fn count_by_indexes(&mut self) -> Result<Option<u64>> {
+        if self.checks_all {
+            return Ok(None);
+        }
+        Ok(self.plan.count(&self.view, &self.interrupt)?.map(|count| count.min(self.left)))
     }
 
     fn next_candidate(&mut self) -> Result<Option<Hit>> {
@@ -178,8 +191,8 @@ impl Running {
         previous_links: bool,
     ) -> Result<()> {
         let mut count = 0;
-        let mut recent =
-            previous_links.then(|| self.recent.take().unwrap_or_else(RecentLinks::new));
+        let mut recent = previous_links
+            .then(|| self.recent.take().unwrap_or_else(|| RecentLinks::new(self.within.clone())));
         while builder.length() < limit {
             match self.add_next(builder, recent.as_mut(), limit) {
                 Ok(0) => {
@@ -279,9 +292,15 @@ impl Running {
     fn look_ahead(&mut self) -> Result<()> {
         self.interrupt.check()?;
         // Few of the candidates may match if payloads decide, so that many are fetched together.
-        let decides_late = self.filters.iter().any(Filter::reads_content);
+        let decides_late = self.checks_all || self.filters.iter().any(Filter::reads_content);
         let (group, most) = self.fetch.next_group(if decides_late { u64::MAX } else { self.left });
-        match self.plan.next_group(&self.view, &self.interrupt, group, most) {
+        let found = self.plan.next_group(&self.view, &self.interrupt, group, most);
+        if self.checks_all {
+            for hit in group.iter_mut() {
+                hit.check = true;
+            }
+        }
+        match found {
             Err(error @ Error::Corrupt { .. }) if !group.is_empty() => self.failure = Some(error),
             found => found?,
         }
@@ -348,7 +367,14 @@ impl Running {
             Some(merge) => merge,
             empty => {
                 let after = self.after_name.as_deref();
-                empty.insert(NameMerge::new(&self.view, of, prefix, after, self.left)?)
+                empty.insert(NameMerge::new(
+                    &self.view,
+                    of,
+                    prefix,
+                    after,
+                    self.left,
+                    self.within.clone(),
+                )?)
             }
         };
         merge.next(&self.view, &self.interrupt)

@@ -27,6 +27,8 @@ pub(super) struct Search {
     backwards: bool,
     /// Most events of named entities that are checked one by one.
     few: u32,
+    /// The first position that readers do not see yet.
+    watermark: u64,
     current: Option<(usize, PartHits)>,
     used: Used,
 }
@@ -84,14 +86,22 @@ impl Search {
         // last real part.
         let parts = 0..view.parts().len() + 1;
         let (few, used) = (FEW_EVENTS, Used::default());
-        Self { filters, positions, parts, backwards, few, current: None, used }
+        Self {
+            filters,
+            positions,
+            parts,
+            backwards,
+            few,
+            watermark: view.end(),
+            current: None,
+            used,
+        }
     }
 
-    /// Makes the search leave only those candidates to be checked that the indexes cannot decide,
-    /// however many candidates that takes.
-    pub(super) fn by_index_alone(mut self) -> Self {
-        self.few = 0;
-        self
+    /// Makes it a search of the writer, whose view goes beyond the watermark. It leaves only those candidates to
+    /// be checked that the indexes cannot decide, however many candidates that takes.
+    pub(super) fn of_writer(self, watermark: u64) -> Self {
+        Self { few: 0, watermark, ..self }
     }
 
     pub(super) fn next(&mut self, view: &View, interrupt: &Interrupt) -> Result<Option<Hit>> {
@@ -119,11 +129,11 @@ impl Search {
             else {
                 continue;
             };
-            self.current = Some((part, self.search(index, range)?));
+            self.current = Some((part, self.search(view, index, range)?));
         }
     }
 
-    fn search(&mut self, part: &Part, range: Range<u32>) -> Result<PartHits> {
+    fn search(&mut self, view: &View, part: &Part, range: Range<u32>) -> Result<PartHits> {
         if let [filter] = self.filters.as_slice()
             && let Some(hits) = few_events(part, filter, &range, self.few)?
         {
@@ -133,7 +143,8 @@ impl Search {
             return Ok(PartHits::Postings { hits: hits.into_iter(), check });
         }
         self.used.bitmaps += 1;
-        let found = part.candidates(&self.filters, range)?;
+        let found =
+            part.narrowed_candidates(&self.filters, range, view.narrowing(self.watermark))?;
         let hits = (&found.sure | &found.maybe).into_iter();
         Ok(PartHits::Bitmap { hits, maybe: found.maybe })
     }

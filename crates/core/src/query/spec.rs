@@ -1,12 +1,13 @@
 //! The description of a read.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use super::latest::Entities;
 use crate::chain::Hash;
 use crate::codec::{Reader, f64_at, u8_at};
 use crate::error::{Argument, Error, Result, too_many};
-use crate::filter::Filter;
+use crate::filter::{Filter, Restriction};
 use crate::format::record::LOST_LINK;
 use crate::index::Coordinate;
 use crate::layouts::{coordinate, spec, spec_flag, spec_kind};
@@ -100,6 +101,8 @@ pub struct ReadSpec {
     pub checkpoint: Option<Checkpoint>,
     /// Number of events of the log that the read sees; `None` for all events when the read begins.
     pub as_of: Option<u64>,
+    /// The read sees only events that were recorded before this time, in microseconds since 1970.
+    pub recorded_before_us: Option<u64>,
     /// Most events to return.
     pub limit: Option<u64>,
     /// Whether to read for a follower: in position order, in parts that end where appends end. Each
@@ -108,6 +111,8 @@ pub struct ReadSpec {
     /// Whether batches bring the strings and previous links of their events, so that these need no
     /// [`super::Source`].
     pub self_contained: bool,
+    /// The only events that exist for the read. [`ReadSpec::restricted`] sets it.
+    pub within: Option<Arc<Restriction>>,
 }
 
 impl ReadSpec {
@@ -121,14 +126,54 @@ impl ReadSpec {
             after: None,
             checkpoint: None,
             as_of: None,
+            recorded_before_us: None,
             limit: None,
             follows: false,
             self_contained: false,
+            within: None,
         }
     }
 
     /// Decodes a packed description.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
+        let Some((&spec_kind::RESTRICTED, rest)) = bytes.split_first() else {
+            return Self::decode_unrestricted(bytes);
+        };
+        let mut reader = Reader::new(rest);
+        let within = Restriction::decode(&mut reader)?;
+        Self::decode_unrestricted(reader.rest())?.restricted(within)
+    }
+
+    /// The same read of a log that has only the events within a restriction.
+    pub fn restricted(mut self, within: Arc<Restriction>) -> Result<Self> {
+        match &mut self.subject {
+            Subject::Query(filters) if !filters.is_empty() => within.narrow(filters),
+            Subject::All | Subject::Query(_) => {
+                self.subject = Subject::Query(vec![within.filter()]);
+            }
+            Subject::Deletions => {
+                return Err(Error::Forbidden { what: "the list of deletions".to_owned() });
+            }
+            // A follower would learn of all events that it has missed.
+            _ if self.follows => return Err(Error::invalid(Argument::Read, "is malformed")),
+            Subject::Stream(entity) if !within.has_entity(entity) => {
+                self.subject =
+                    Subject::Query(vec![Filter { entity: Some(Vec::new()), ..within.filter() }]);
+            }
+            Subject::Stream(_) | Subject::Latest(_) | Subject::Names { .. } => {}
+        }
+        Ok(Self { within: Some(within), ..self })
+    }
+
+    /// The filters of a query.
+    pub(crate) fn filters(&self) -> &[Filter] {
+        match &self.subject {
+            Subject::Query(filters) => filters,
+            _ => &[],
+        }
+    }
+
+    fn decode_unrestricted(bytes: &[u8]) -> Result<Self> {
         let malformed = || Error::invalid(Argument::Read, "is malformed");
         let mut reader = Reader::new(bytes);
         let header = reader.take(spec::BYTES).ok_or_else(malformed)?;
@@ -152,6 +197,10 @@ impl ReadSpec {
         let mut after = given(number(Argument::After, spec::AFTER)?);
         let as_of =
             number(Argument::AsOf, spec::AS_OF)?.map(|position| (position + 1).cast_unsigned());
+        let (as_of, recorded_before_us) = match flags & spec_flag::AS_OF_TIME {
+            0 => (as_of, None),
+            _ => (None, as_of.map(|ms| ms.saturating_mul(1000))),
+        };
         let limit = given(number(Argument::Limit, spec::LIMIT)?);
         let checkpoint = if flags & spec_flag::AFTER_CHECKPOINT != 0 {
             let position = after.take().ok_or_else(malformed)?;
@@ -181,9 +230,11 @@ impl ReadSpec {
             after,
             checkpoint,
             as_of,
+            recorded_before_us,
             limit,
             follows,
             self_contained,
+            within: None,
         })
     }
 

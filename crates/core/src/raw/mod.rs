@@ -2,6 +2,7 @@
 //!
 //! Compaction, backups, retention, repair and the state log are built on it, and it knows none of them.
 
+mod indexes;
 mod inner;
 mod opening;
 

@@ -88,7 +88,7 @@ impl<'a> Node<'a> {
                 value: None,
                 depends_on: None,
             });
-            self.write(&removed.collect::<Vec<_>>())?;
+            self.write(&removed.filter(|one| !one.is_index_definition()).collect::<Vec<_>>())?;
             after = page.next;
             if after.is_none() {
                 return self.mark(false);

@@ -7,6 +7,7 @@
 mod check;
 mod compacting;
 mod current;
+mod indexes;
 mod keys;
 mod loss;
 mod name;
@@ -17,6 +18,7 @@ mod value;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use parking_lot::Mutex;
 
@@ -28,6 +30,7 @@ use crate::query::BatchEvent;
 use crate::raw::RawStore;
 
 pub(crate) use current::Current;
+pub(crate) use indexes::DefinitionLoader;
 use name::prefix_of;
 pub(crate) use name::{snapshot_name, snapshots_of};
 use state_store::Entry;
@@ -80,6 +83,8 @@ pub(crate) struct StateSlot {
     found: Mutex<Found>,
     /// Held while values are written.
     writing: Mutex<()>,
+    /// When the definitions of indexes were read. Held while they are.
+    indexes_loaded_at: Mutex<Option<Instant>>,
 }
 
 impl StateSlot {

@@ -75,6 +75,15 @@ impl StateLog<'_> {
 
     /// Writes values to the state log of this copy.
     pub(crate) fn set_here(self, values: &[StateValue<'_>]) -> Result<()> {
+        self.append(values)?;
+        if values.iter().any(StateValue::is_index_definition) {
+            // If this fails, the next query tries again.
+            let _ = self.load_indexes();
+        }
+        Ok(())
+    }
+
+    fn append(self, values: &[StateValue<'_>]) -> Result<()> {
         let needed = values.iter().map(|one| match (one.kind, one.depends_on) {
             // An application may make its values from any event that it has seen.
             (StateKind::Meta, _) => self.store.watermark(),

@@ -174,8 +174,10 @@ impl Store {
             let Some(touched) = touched.since(view, since as usize)? else { return Ok(true) };
             let events = match (&own, read.subject()) {
                 (Some(own), _) if facts.is_some() => {
-                    let about =
-                        [Filter { fact: facts.map(<[String]>::to_vec), ..Filter::default() }];
+                    let about = [Filter {
+                        fact: facts.map(|facts| facts.iter().map(Into::into).collect()),
+                        ..Filter::default()
+                    }];
                     may_match(view, &about, &touched.common(own), &(0..u64::MAX))?
                 }
                 (Some(own), _) => touched.common(own),

@@ -32,10 +32,8 @@ impl Store {
     /// Number of events that a follower will miss, because retention rules hide them already. `spec` says what
     /// it wants, and where it has arrived.
     pub fn missed(&self, spec: &ReadSpec) -> Result<u64> {
-        let filters = match &spec.subject {
-            Subject::Query(filters) => filters.as_slice(),
-            _ => &[],
-        };
+        let (Subject::All | Subject::Query(_)) = spec.subject else { return Ok(0) };
+        let filters = spec.filters();
         self.raw.with_view(|view| Ok(missed(view, filters, &spec.positions())?.len()))
     }
 }

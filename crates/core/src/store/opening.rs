@@ -65,7 +65,7 @@ impl Store {
         progress: &dyn Progress,
     ) -> Result<Self> {
         let raw = RawStore::open(fs, host, directory, options, progress, state::note_if_there)?;
-        Ok(Self {
+        let store = Self {
             raw: Arc::new(raw),
             touched: Mutex::default(),
             emptied: Mutex::default(),
@@ -73,6 +73,11 @@ impl Store {
             compacting: Compacting::default(),
             state: Arc::default(),
             tree: Tree::default(),
-        })
+        };
+        // The conditions of the first append need the indexes. A store without any leaves its state log closed.
+        if !store.follows() && store.raw.has_value_files() {
+            let _ = store.state().load_indexes();
+        }
+        Ok(store)
     }
 }

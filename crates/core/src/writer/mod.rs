@@ -233,7 +233,7 @@ impl Writer {
         self.backlog.as_ref()
     }
 
-    pub(crate) fn maintenance(&self) -> &MaintenanceThread {
+    pub(crate) fn maintenance(&self) -> &Arc<MaintenanceThread> {
         &self.maintenance
     }
 

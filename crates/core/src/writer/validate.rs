@@ -26,6 +26,10 @@ const GROUP_BYTES: u64 = 4 << 20;
 /// Entities of an append's conditions up to which their heads are looked at. They stay in memory.
 const FEW_ENTITIES: usize = 16;
 
+/// Events of the open group that a condition on payloads checks one by one. Declared indexes have only committed
+/// events, so a larger group is committed first.
+const UNINDEXED_EVENTS: u64 = 256;
+
 impl Sequencer {
     /// Validates one append, with what it hides from readers or shows again. It leaves no trace unless the
     /// verdict is `Accepted`.
@@ -44,6 +48,10 @@ impl Sequencer {
         }
         let given_ids = append.events.first().is_some_and(|event| event.id.is_some());
         let needs_search = !append.unless.is_empty() && !self.hold_by_heads(append)?;
+        if needs_search && self.group.count() > UNINDEXED_EVENTS && self.uses_declared_index(append)
+        {
+            return Ok(Verdict::CommitFirst);
+        }
         if given_ids || needs_search {
             self.index_group();
         }
@@ -78,6 +86,15 @@ impl Sequencer {
             self.group.set_tombstone(tombstone.encode());
         }
         self.add_to_group(append, &slots)
+    }
+
+    fn uses_declared_index(&self, append: &Append<'_>) -> bool {
+        let mut filters = append.unless.iter().flat_map(|condition| &condition.filters);
+        let layout = self.shared.layout();
+        layout
+            .declared
+            .as_ref()
+            .is_some_and(|all| filters.any(|filter| all.serving(filter).next().is_some()))
     }
 
     /// The log with every event that was sequenced so far, also those that no reader sees yet.
@@ -288,7 +305,9 @@ impl Sequencer {
             let from = condition.after.map_or(0, |after| after + 1);
             let filters = &condition.filters;
             let in_group = |position| self.matches_in_group(position, filters);
-            if let Some(position) = first_match(view, filters, from, in_group)? {
+            if let Some(position) =
+                first_match(view, filters, from, self.shared.watermark(), in_group)?
+            {
                 return Err(Error::ConditionFailed { position, index: index as u32 });
             }
         }
@@ -309,6 +328,7 @@ impl Sequencer {
             fact: dictionary.text(planned.fact),
             scope: dictionary.text(planned.scope),
             clock: record.clock,
+            id: record.id,
             tags: &tags,
             payload: is_json.then_some(record.payload),
             metadata: (record.metadata_kind == MetadataKind::Json).then_some(record.metadata),

@@ -26,7 +26,7 @@ fn entity(name: &str) -> Subject {
 }
 
 fn fact(name: &str) -> Filter {
-    Filter { fact: Some(vec![name.to_owned()]), ..Filter::default() }
+    Filter { fact: Some(vec![name.into()]), ..Filter::default() }
 }
 
 fn positions(events: &[BatchEvent]) -> Vec<u64> {

@@ -30,9 +30,9 @@ fn wanted() -> Vec<(Subject, bool)> {
     let filters = [
         (Filter { entity: exact("a"), ..Filter::default() }, true),
         (Filter { entity: exact("b"), ..Filter::default() }, false),
-        (Filter { entity: exact("a"), fact: names(&["other"]), ..Filter::default() }, false),
+        (Filter { entity: exact("a"), fact: exact("other"), ..Filter::default() }, false),
         (Filter { entity: Some(vec![Pattern::entity("a*")]), ..Filter::default() }, true),
-        (Filter { fact: names(&["other", "placed"]), ..Filter::default() }, true),
+        (Filter { fact: Some(vec!["other".into(), "placed".into()]), ..Filter::default() }, true),
         (Filter { scope: exact("org:acme/eng"), ..Filter::default() }, true),
         (Filter { scope: exact("org:acme"), ..Filter::default() }, false),
         (Filter { tags_all: names(&["vip", "new"]), ..Filter::default() }, true),

@@ -51,7 +51,7 @@ fn exact(names: &[&str]) -> Vec<Pattern> {
 }
 
 fn filters() -> Vec<Filter> {
-    let fact = Some(vec!["fact2".to_owned()]);
+    let fact = Some(vec!["fact2".into()]);
     let scope = Some(vec![Pattern::Exact("org/1".to_owned())]);
     let clock = ClockRange { from: Some(vec![0, 0, 0, 0, 0x80]), ..ClockRange::default() };
     let plain = Filter::default;
@@ -73,7 +73,10 @@ fn naive(events: &[BatchEvent], filter: &Filter) -> Vec<BatchEvent> {
     let wanted = |event: &&BatchEvent| {
         any(&filter.entity, &event.entity)
             && any(&filter.scope, &event.scope)
-            && filter.fact.as_ref().is_none_or(|facts| facts.contains(&event.fact))
+            && filter
+                .fact
+                .as_ref()
+                .is_none_or(|facts| facts.iter().any(|fact| fact.matches(&event.fact)))
             && filter.clock.as_ref().is_none_or(|range| range.contains(&event.clock))
             && filter
                 .tags_any
@@ -111,7 +114,7 @@ fn an_explanation_names_the_access_and_the_records_that_it_took() {
     let explain = |filter: Filter| {
         store.read(ReadSpec::new(Subject::Query(vec![filter]))).unwrap().explain().unwrap()
     };
-    let fact = Some(vec!["fact0".to_owned()]);
+    let fact = Some(vec!["fact0".into()]);
     let few = explain(Filter {
         entity: Some(exact(&["none", "nobody"])),
         fact: fact.clone(),
@@ -125,7 +128,7 @@ fn an_explanation_names_the_access_and_the_records_that_it_took() {
     let by_clock = ReadSpec {
         order: Order::Clock,
         ..ReadSpec::new(Subject::Query(vec![Filter {
-            fact: Some(vec!["fact0".to_owned()]),
+            fact: Some(vec!["fact0".into()]),
             ..Filter::default()
         }]))
     };

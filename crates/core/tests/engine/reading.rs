@@ -37,7 +37,7 @@ fn filled(options: StoreOptions, events: usize) -> (tempfile::TempDir, Store) {
 }
 
 fn by_fact(fact: &str) -> Subject {
-    Subject::Query(vec![Filter { fact: Some(vec![fact.to_owned()]), ..Filter::default() }])
+    Subject::Query(vec![Filter { fact: Some(vec![fact.into()]), ..Filter::default() }])
 }
 
 fn specs() -> Vec<ReadSpec> {
@@ -195,7 +195,7 @@ fn a_query_that_could_go_through_much_of_an_index_is_not_begun_at_once() {
         let spec = ReadSpec { limit, ..ReadSpec::new(subject) };
         now(&store.read(spec).unwrap()).unwrap().is_some()
     };
-    let named = || Filter { fact: Some(vec!["f1".to_owned()]), ..Filter::default() };
+    let named = || Filter { fact: Some(vec!["f1".into()]), ..Filter::default() };
     let pattern = Some(vec![Pattern::Prefix("e".to_owned())]);
     assert!((0..1000).any(|_| at_once(named(), Some(10))));
     assert!(!at_once(named(), None));

@@ -163,7 +163,7 @@ fn a_proposal_that_loses_is_validated_again_with_its_refusals() {
 #[test]
 fn conditions_and_ids_see_the_events_of_the_same_proposal_and_not_those_of_a_lost_one() {
     let one = Member::new();
-    let filters = vec![Filter { fact: Some(vec!["taken".to_owned()]), ..Filter::default() }];
+    let filters = vec![Filter { fact: Some(vec!["taken".into()]), ..Filter::default() }];
     let unless =
         AppendOptions { unless: vec![Condition { filters, after: None }], ..Default::default() };
     let named = NewEvent { id: Some([1; 16]), ..event("c", "f", b"") };

@@ -29,10 +29,7 @@ fn fill(directory: &Path) {
 }
 
 fn facts(names: &[&str]) -> Filter {
-    Filter {
-        fact: Some(names.iter().map(|name| (*name).to_owned()).collect()),
-        ..Filter::default()
-    }
+    Filter { fact: Some(names.iter().map(|name| (*name).into()).collect()), ..Filter::default() }
 }
 
 fn delete(store: &Store, position: u64) {

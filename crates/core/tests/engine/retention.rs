@@ -136,7 +136,7 @@ fn rule() -> Retention {
 
 /// Applies a rule to the events with a fact, or to all, and returns what is left.
 fn kept(store: &Arc<Store>, fact: Option<&str>, rule: &Retention) -> Vec<u64> {
-    let fact = fact.map(|fact| vec![fact.to_owned()]);
+    let fact = fact.map(|fact| vec![fact.into()]);
     let filters = vec![Filter { fact, ..Filter::default() }];
     let before = all(store).unwrap().len() as u64;
     let mut expiry = store.expiry(filters, rule.clone()).unwrap();
@@ -305,7 +305,7 @@ fn events_that_a_follower_misses_are_counted_as_before_when_they_are_compacted()
         let subject = Subject::Query(vec![filter]);
         store.missed(&ReadSpec { after, ..ReadSpec::new(subject) }).unwrap()
     };
-    let fact = |name: &str| Filter { fact: Some(vec![name.to_owned()]), ..Filter::default() };
+    let fact = |name: &str| Filter { fact: Some(vec![name.into()]), ..Filter::default() };
     let of_a = Filter { entity: Some(vec![Pattern::entity("a")]), ..Filter::default() };
     let count = || {
         let whole = Filter::default();

@@ -28,7 +28,7 @@ enum Step {
 }
 
 fn hide(store: &Store, fact: usize, limit: u64, removal: &Removal) {
-    let filter = Filter { fact: Some(vec![FACTS[fact].to_owned()]), ..Filter::default() };
+    let filter = Filter { fact: Some(vec![FACTS[fact].into()]), ..Filter::default() };
     let spec = ReadSpec { limit: Some(limit), ..ReadSpec::new(Subject::Query(vec![filter])) };
     let nothing = packed(&[], &AppendOptions::default());
     store.delete(&store.read(spec).unwrap(), removal, nothing).unwrap();

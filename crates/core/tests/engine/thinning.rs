@@ -56,7 +56,7 @@ fn expire(store: &Arc<Store>, count: u64) -> u64 {
         max_count: Some(count),
         behind_snapshot: None,
     };
-    let measured = Filter { fact: Some(vec!["measured".to_owned()]), ..Filter::default() };
+    let measured = Filter { fact: Some(vec!["measured".into()]), ..Filter::default() };
     let mut expiry = store.expiry(vec![measured], rule).unwrap();
     let mut hidden = 0;
     while std::iter::repeat_with(|| expiry.search().unwrap()).flatten().next() != Some(0) {

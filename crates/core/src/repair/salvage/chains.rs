@@ -193,7 +193,7 @@ fn previous_events(
 /// The names of a coordinate in a part, up to about `most`.
 pub(super) fn names_in(part: &Part, of: Coordinate, most: usize) -> Result<Vec<String>> {
     let nothing = Positions::default();
-    let counted = Counted::new(part, 0..part.count(), &nothing);
+    let counted = Counted::new(part, 0..part.count(), &nothing, None);
     let mut names: Vec<String> = Vec::new();
     while names.len() < most {
         let after = names.last().map(String::as_str);

@@ -302,7 +302,10 @@ impl Ask {
                 let short = name[..name.len() - 1].to_owned();
                 vec![if prefix { Pattern::Prefix(short) } else { Pattern::Exact(name) }]
             }),
-            fact: self.fact.as_ref().map(|list| names(list, fact)),
+            fact: self
+                .fact
+                .as_ref()
+                .map(|list| names(list, fact).iter().map(Pattern::from).collect()),
             scope: self.scope.map(|(n, below)| {
                 let scope = SCOPES[n].to_owned();
                 vec![if below { Pattern::Below(scope) } else { Pattern::Exact(scope) }]

@@ -211,7 +211,7 @@ fn answers(store: &Store) -> Answers {
     }
     let fee = JsonMatch::parse(r#"{"fee":1}"#, FilterField::Payload).unwrap();
     let filters = [
-        Filter { fact: Some(vec!["paid".to_owned()]), ..Filter::default() },
+        Filter { fact: Some(vec!["paid".into()]), ..Filter::default() },
         Filter { tags_any: Some(vec!["even".to_owned()]), ..Filter::default() },
         Filter { payload: Some(fee), ..Filter::default() },
     ];

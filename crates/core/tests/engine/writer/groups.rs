@@ -298,7 +298,7 @@ fn a_condition_on_entities_sees_the_events_of_its_own_group() {
     let unless = |entities: &[&str], fact: &str, after| {
         let entity = entities.iter().map(|name| Pattern::Exact((*name).to_owned())).collect();
         let filter =
-            Filter { entity: Some(entity), fact: Some(vec![fact.to_owned()]), ..Filter::default() };
+            Filter { entity: Some(entity), fact: Some(vec![fact.into()]), ..Filter::default() };
         AppendOptions {
             unless: vec![Condition { filters: vec![filter], after }],
             ..AppendOptions::default()

@@ -1,0 +1,83 @@
+//! Makes the value files of parts, from the log or from the files of smaller parts.
+
+use std::sync::Arc;
+
+use super::file::ValueWriter;
+use super::{DeclaredIndexes, IndexDefinition, each_hash_at};
+use crate::error::{AtPath, Result};
+use crate::fs::{Moment, borrowing};
+use crate::index::IndexFile;
+use crate::index::keys::Pace;
+
+/// Bytes of log that are read between two calls of the pace, and requested from the disk at a time.
+const STEP_BYTES: u64 = 2 << 20;
+
+impl DeclaredIndexes {
+    /// Writes the value files that a part lacks. `sources` are the parts that it was merged from, if any. An index
+    /// that one of them lacks is left to a later call.
+    pub(crate) fn write_files(
+        &self,
+        part: &IndexFile,
+        sources: &[Arc<IndexFile>],
+        pace: Pace<'_>,
+    ) -> Result<()> {
+        for definition in &self.definitions {
+            let lacks = |part: &IndexFile| self.lacks(part, definition);
+            if !lacks(part) || sources.iter().any(|source| lacks(source)) {
+                continue;
+            }
+            self.fs.create_dir_all(&self.directory).at(&self.directory)?;
+            let mut out = ValueWriter::new(&*self.fs, &self.directory, part, definition.key)?;
+            borrowing(|| match sources {
+                [] => add_records(part, definition, &mut out, pace),
+                _ => sources
+                    .iter()
+                    .try_for_each(|source| self.add_rows(source, definition, &mut out, pace)),
+            })?;
+            out.finish()?;
+        }
+        Ok(())
+    }
+
+    fn add_rows(
+        &self,
+        source: &IndexFile,
+        definition: &IndexDefinition,
+        out: &mut ValueWriter<'_>,
+        pace: Pace<'_>,
+    ) -> Result<()> {
+        let Some(file) = self.file_of(source, definition) else {
+            return add_records(source, definition, out, pace);
+        };
+        pace()?;
+        let own = source.base()..source.summary().next_position();
+        file.each_row(
+            |hash, position| {
+                if own.contains(&position) { out.push(hash, position) } else { Ok(()) }
+            },
+        )
+    }
+}
+
+fn add_records(
+    part: &IndexFile,
+    definition: &IndexDefinition,
+    out: &mut ValueWriter<'_>,
+    pace: Pace<'_>,
+) -> Result<()> {
+    let (segment, end) = (part.segment(), part.extent().end);
+    let (mut hashes, mut next_step) = (Vec::new(), 0);
+    for local in 0..part.count() {
+        let Some(offset) = part.offset(local)?.map(u64::from) else { continue };
+        if offset >= next_step {
+            pace()?;
+            next_step = offset + STEP_BYTES;
+            segment.ask_ahead(offset..end.min(next_step + STEP_BYTES), Moment::now());
+        }
+        each_hash_at(segment, offset, definition, |hash| hashes.push(hash))?;
+        for hash in hashes.drain(..) {
+            out.push(hash, part.base() + u64::from(local))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,132 @@
+//! What a declared index is on, and the hashes under which it lists events.
+
+use std::hash::Hasher;
+
+use siphasher::sip::SipHasher13;
+
+use crate::chain::MetadataKind;
+use crate::codec::Reader;
+use crate::error::Result;
+use crate::filter::{Filter, Pattern};
+use crate::format::record::{Kept, Record};
+use crate::json::{Scalar, each_value};
+use crate::limits::FILTER_MAX_DEPTH;
+use crate::segment::Segment;
+
+/// The part of an event that has the indexed values.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Field {
+    Payload,
+    Metadata,
+    Id,
+}
+
+/// The definition of a declared index.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IndexDefinition {
+    /// Its name.
+    pub name: String,
+    /// `payload`, `metadata` or `id`, and the path of members below it.
+    pub on: Vec<String>,
+    /// The facts of the events that it has; empty for all.
+    pub facts: Vec<String>,
+    field: Field,
+    /// The path of members, and the same with other spellings of the last one.
+    paths: Vec<Vec<String>>,
+    /// Identifies its files. Definitions that differ only in their names share them.
+    pub(super) key: u64,
+    store_id: [u8; 16],
+}
+
+impl IndexDefinition {
+    /// Reads a value of the state log: three lists of texts, which are `on`, `facts`, and other spellings of the
+    /// last member. `None` if it is of a later version.
+    pub(crate) fn decode(store_id: [u8; 16], name: &str, value: &[u8]) -> Option<Self> {
+        let mut reader = Reader::new(value);
+        let mut texts = || {
+            let count = reader.u32()?;
+            let text = |_| String::from_utf8(reader.bytes32()?.to_vec()).ok();
+            (0..count).map(text).collect::<Option<Vec<_>>>()
+        };
+        let (on, facts, aliases) = (texts()?, texts()?, texts()?);
+        let path = on.get(1..)?;
+        let parents = path.split_last().map_or(path, |(_, parents)| parents);
+        let others = aliases.into_iter().map(|alias| [parents, &[alias]].concat());
+        let paths = std::iter::once(path.to_vec()).chain(others).collect();
+        let field = match (on.first()?.as_str(), path.len()) {
+            ("payload", 1..=FILTER_MAX_DEPTH) => Field::Payload,
+            ("metadata", 1..=FILTER_MAX_DEPTH) => Field::Metadata,
+            ("id", 0) => Field::Id,
+            _ => return None,
+        };
+        let key = SipHasher13::new_with_key(&store_id).hash(value);
+        let name = name.to_owned();
+        (reader.remaining() == 0).then_some(Self { name, on, facts, field, paths, key, store_id })
+    }
+
+    fn has_fact(&self, fact: &str) -> bool {
+        self.facts.iter().any(|own| own == fact)
+    }
+
+    /// The hashes under which all events that match a filter are listed. `None` if the index does not serve it.
+    pub(super) fn wanted_by(&self, filter: &Filter) -> Option<Vec<u32>> {
+        let is_indexed = |fact: &Pattern| fact.is_exact() && self.has_fact(fact.prefix());
+        if !self.facts.is_empty() && !filter.fact.as_ref()?.iter().all(is_indexed) {
+            return None;
+        }
+        let members = match self.field {
+            Field::Payload => filter.payload.as_ref()?,
+            Field::Metadata => filter.metadata.as_ref()?,
+            Field::Id => {
+                return Some(filter.id.as_ref()?.iter().map(|id| self.hash(0, id)).collect());
+            }
+        };
+        let values = self.paths.iter().find_map(|path| members.values_at(path))?;
+        Some(values.map(|value| self.hash_of(&value)).collect())
+    }
+
+    /// Calls `each` with the hashes of a record. Its content type is left to the check of the filter.
+    pub(super) fn each_hash(
+        &self,
+        segment: &Segment,
+        record: &Record<'_>,
+        mut each: impl FnMut(u32),
+    ) -> Result<()> {
+        let is_purged = record.kept == Kept::Place;
+        if is_purged || !self.facts.is_empty() && !self.has_fact(&segment.string(record.fact)?) {
+            return Ok(());
+        }
+        let mut of_json = |json| {
+            for path in &self.paths {
+                each_value(json, path, &mut |value| each(self.hash_of(&value)));
+            }
+        };
+        match self.field {
+            Field::Payload => of_json(record.payload),
+            Field::Metadata if record.metadata_kind == MetadataKind::Json => {
+                of_json(record.metadata);
+            }
+            Field::Metadata => {}
+            Field::Id => each(self.hash(0, record.id)),
+        }
+        Ok(())
+    }
+
+    fn hash_of(&self, value: &Scalar<'_>) -> u32 {
+        match value {
+            Scalar::Text(text) => self.hash(0, text),
+            Scalar::Number(bits) => self.hash(1, &bits.to_le_bytes()),
+            Scalar::True => self.hash(2, &[]),
+            Scalar::False => self.hash(3, &[]),
+            Scalar::Null => self.hash(4, &[]),
+        }
+    }
+
+    /// 32 bits are enough, because a collision only makes a query check one more record.
+    fn hash(&self, kind: u8, bytes: &[u8]) -> u32 {
+        let mut hasher = SipHasher13::new_with_key(&self.store_id);
+        hasher.write(bytes);
+        hasher.write_u8(kind);
+        hasher.finish() as u32
+    }
+}

@@ -1,0 +1,233 @@
+//! Declared indexes, which list events by the hash of a member's value, or of their id.
+//!
+//! Invariant: an index only narrows. Every candidate is still checked on its record, and a part whose file is
+//! missing or damaged has all its events as candidates. So no result depends on an index.
+
+mod build;
+mod definition;
+mod file;
+
+use std::fmt::Debug;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+
+use hashbrown::HashMap;
+use parking_lot::Mutex;
+use roaring::RoaringBitmap;
+use smallvec::SmallVec;
+
+use super::{IndexFile, Part, Tail};
+use crate::error::{Error, Result};
+use crate::filter::Filter;
+use crate::format::record::Record;
+use crate::fs::{Fs, borrowing, wait_policy};
+use crate::segment::Segment;
+
+pub use definition::IndexDefinition;
+use file::{Coverage, ValueFile};
+pub(crate) use file::{VALUE_FILE_ENDING, value_files_of};
+
+/// The open value files of a part, by the keys of their definitions.
+pub(super) type ValueFiles = Mutex<HashMap<u64, Arc<ValueFile>>>;
+/// The same for a tail, which is indexed in memory when a query needs it.
+pub(super) type TailValues = Mutex<HashMap<u64, InMemory>>;
+
+/// One declared index of a tail.
+#[derive(Debug, Default)]
+pub(super) struct InMemory {
+    /// Number of events that it has.
+    count: u32,
+    events: HashMap<u32, SmallVec<[u32; 4]>>,
+}
+
+/// Writes the value files that are missing, in the background.
+pub(crate) trait IndexBuilder: Send + Sync + Debug {
+    fn wake(&self);
+}
+
+/// The declared indexes of a store.
+#[derive(Debug)]
+pub(crate) struct DeclaredIndexes {
+    pub(crate) definitions: Vec<IndexDefinition>,
+    pub(crate) fs: Arc<dyn Fs>,
+    /// The directory of their files.
+    pub(crate) directory: PathBuf,
+    /// Set in the process that writes the store.
+    pub(crate) builder: Option<Weak<dyn IndexBuilder>>,
+}
+
+/// A declared index, and how far it is built.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IndexStatus {
+    /// What it is on.
+    pub definition: IndexDefinition,
+    /// The first position that it lacks.
+    pub next_position: u64,
+    /// Bytes of its rows.
+    pub size_bytes: u64,
+    /// Bytes of log that it has.
+    pub indexed_bytes: u64,
+    /// Bytes of log that it lacks.
+    pub missing_bytes: u64,
+}
+
+/// The declared indexes as a search uses them.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Narrowing<'a> {
+    pub(crate) indexes: &'a DeclaredIndexes,
+    /// Events from this position on may still be taken back, so they are not indexed.
+    pub(crate) watermark: u64,
+}
+
+impl Narrowing<'_> {
+    /// The events of a range that may match a filter. `None` if no index can tell.
+    pub(super) fn candidates(
+        self,
+        part: &Part,
+        filter: &Filter,
+        range: &Range<u32>,
+    ) -> Option<RoaringBitmap> {
+        if !filter.reads_content() || wait_policy::must_not_wait() {
+            return None;
+        }
+        let sets = self.indexes.definitions.iter().filter_map(|definition| {
+            let hashes = definition.wanted_by(filter)?;
+            match part {
+                Part::File(file) => self.indexes.find(file, definition, &hashes, range),
+                Part::Tail(tail) => self.find_in_tail(tail, definition, &hashes, range),
+            }
+        });
+        sets.reduce(|one, other| one & other)
+    }
+
+    fn find_in_tail(
+        self,
+        tail: &Tail,
+        definition: &IndexDefinition,
+        hashes: &[u32],
+        range: &Range<u32>,
+    ) -> Option<RoaringBitmap> {
+        let published = self.watermark.saturating_sub(tail.base()).min(range.end.into()) as u32;
+        let mut values = tail.values.lock();
+        let InMemory { count, events } = values.entry(definition.key).or_default();
+        for local in *count..published {
+            if let Some(offset) = tail.offset(local) {
+                let add = |hash| events.entry(hash).or_default().push(local);
+                each_hash_at(tail.segment(), offset.into(), definition, add).ok()?;
+            }
+            *count = local + 1;
+        }
+        let listed = hashes.iter().filter_map(|hash| events.get(hash)).flat_map(|locals| {
+            let before = locals.partition_point(|local| *local < range.start);
+            locals.iter().skip(before).take_while(|local| **local < range.end)
+        });
+        let mut found: RoaringBitmap = listed.collect();
+        found.insert_range(range.start.max(*count).min(range.end)..range.end);
+        Some(found)
+    }
+}
+
+impl DeclaredIndexes {
+    /// The indexes that serve a filter.
+    pub(crate) fn serving<'a>(
+        &'a self,
+        filter: &'a Filter,
+    ) -> impl Iterator<Item = &'a IndexDefinition> {
+        self.definitions.iter().filter(|definition| definition.wanted_by(filter).is_some())
+    }
+
+    fn find(
+        &self,
+        part: &IndexFile,
+        definition: &IndexDefinition,
+        hashes: &[u32],
+        range: &Range<u32>,
+    ) -> Option<RoaringBitmap> {
+        let (file, base) = (self.file_of(part, definition)?, part.base());
+        let positions = base + u64::from(range.start)..base + u64::from(range.end);
+        let mut found = RoaringBitmap::new();
+        let mut add = |position| _ = found.insert((position - base) as u32);
+        let result = hashes.iter().try_for_each(|hash| file.find(*hash, &positions, &mut add));
+        if let Err(Error::StaleIndex { .. }) = result {
+            let mut files = part.values.lock();
+            files.remove(&definition.key);
+            if let Some(builder) = self.builder.as_ref().and_then(Weak::upgrade) {
+                let _ = self.fs.remove(&file.path);
+                builder.wake();
+            }
+        }
+        result.ok().map(|()| found)
+    }
+
+    /// The value file of a part. For a run it may be a wider one, because a reader in another process keeps runs
+    /// that the writer has merged since.
+    fn file_of(&self, part: &IndexFile, definition: &IndexDefinition) -> Option<Arc<ValueFile>> {
+        let mut files = part.values.lock();
+        if let Some(file) = files.get(&definition.key) {
+            return Some(Arc::clone(file));
+        }
+        let own = Coverage::of(part, definition.key);
+        let open = |coverage| borrowing(|| ValueFile::open(&self.fs, &self.directory, coverage));
+        let mut found = open(own.clone());
+        if found.is_none() && !part.is_of_whole_segment() {
+            found = own.wider(self.fs.list(&self.directory).ok()?).find_map(open);
+        }
+        let file = Arc::new(found?);
+        files.insert(definition.key, Arc::clone(&file));
+        Some(file)
+    }
+
+    fn lacks(&self, part: &IndexFile, definition: &IndexDefinition) -> bool {
+        part.count() > 0 && self.file_of(part, definition).is_none()
+    }
+
+    /// Whether a part has all its value files.
+    pub(crate) fn covers(&self, part: &IndexFile) -> bool {
+        !self.definitions.iter().any(|definition| self.lacks(part, definition))
+    }
+
+    /// Closes a part's files of indexes that were deleted, and returns the paths of the others.
+    pub(crate) fn files_in_use(&self, part: &IndexFile) -> Vec<PathBuf> {
+        part.values.lock().retain(|key, _| self.definitions.iter().any(|one| one.key == *key));
+        let files = self.definitions.iter().filter_map(|definition| self.file_of(part, definition));
+        files.map(|file| file.path.clone()).collect()
+    }
+
+    /// How far each index is built, in a log that ends before a position. Tails count as indexed.
+    pub(crate) fn status(&self, parts: &[Part], end: u64) -> Vec<IndexStatus> {
+        let status = |definition: &IndexDefinition| {
+            let (mut next_position, mut indexed_bytes, mut missing_bytes) = (end, 0, 0);
+            let mut sizes = HashMap::new();
+            for part in parts {
+                let bytes = part.extent().end - part.extent().start;
+                if let Part::File(part) = part {
+                    if self.lacks(part, definition) {
+                        next_position = next_position.min(part.base());
+                        missing_bytes += bytes;
+                        continue;
+                    }
+                    sizes.extend(
+                        self.file_of(part, definition).map(|file| (file.path.clone(), file.bytes)),
+                    );
+                }
+                indexed_bytes += bytes;
+            }
+            let (definition, size_bytes) = (definition.clone(), sizes.values().sum());
+            IndexStatus { definition, next_position, size_bytes, indexed_bytes, missing_bytes }
+        };
+        self.definitions.iter().map(status).collect()
+    }
+}
+
+/// Calls `each` with the hashes of the record at an offset, which is checked like any other.
+fn each_hash_at(
+    segment: &Segment,
+    offset: u64,
+    definition: &IndexDefinition,
+    each: impl FnMut(u32),
+) -> Result<()> {
+    let bytes = segment.record(offset)?;
+    let damaged = || segment.damaged(offset, bytes.len() as u64, "a record cannot be parsed");
+    definition.each_hash(segment, &Record::parse(&bytes).ok_or_else(damaged)?, each)
+}

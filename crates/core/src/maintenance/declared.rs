@@ -1,0 +1,83 @@
+//! Keeps the files of declared indexes in step with the parts of the log.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use super::{rebuild, remove_runs_with_prefix};
+use crate::error::{Error, Result};
+use crate::index::keys::Pace;
+use crate::index::{IndexFile, Part, VALUE_FILE_ENDING, value_files_of};
+use crate::log::{Layout, Shared};
+use crate::progress::Unobserved;
+use crate::segment::Segment;
+
+/// Gives a new part its value files before it is used, so that no query has to scan it. What fails is left to
+/// [`build_missing`].
+pub(crate) fn add_value_files(
+    shared: &Shared,
+    part: &IndexFile,
+    sources: &[Arc<IndexFile>],
+    pace: Pace<'_>,
+) {
+    if let Some(indexes) = &shared.layout().declared {
+        let _ = indexes.write_files(part, sources, pace);
+    }
+}
+
+/// Writes the value files that are missing, and removes those that nothing uses.
+pub(super) fn build_missing(shared: &Shared, pace: Pace<'_>) -> Result<()> {
+    let mut from = 0;
+    remove_unused(shared);
+    loop {
+        let layout = shared.layout();
+        let Some(indexes) = layout.declared.clone() else { return Ok(()) };
+        let lacking = files_of(&layout).find(|part| part.base() >= from && !indexes.covers(part));
+        let Some(part) = lacking.cloned() else { break };
+        // It would keep the files that a compaction replaces meanwhile.
+        drop(layout);
+        let is_current = || {
+            let layout = shared.layout();
+            layout.declared.as_ref().is_some_and(|current| Arc::ptr_eq(current, &indexes))
+                && files_of(&layout).any(|current| Arc::ptr_eq(current, &part))
+        };
+        let mut unless_replaced = || pace().and(is_current().then_some(()).ok_or(Error::Cancelled));
+        match indexes.write_files(&part, &[], &mut unless_replaced) {
+            Err(Error::Closed) => return Ok(()),
+            _ if !is_current() => from = 0,
+            Ok(()) => from = part.base() + 1,
+            Err(Error::StaleIndex { path }) if path == part.path() => {
+                rebuild(shared, &shared.view(), &path, &Unobserved)?;
+            }
+            Err(error) => return Err(shared.report_error(error)),
+        }
+    }
+    remove_unused(shared);
+    Ok(())
+}
+
+fn files_of(layout: &Layout) -> impl Iterator<Item = &Arc<IndexFile>> {
+    layout.parts.iter().filter_map(|part| match part {
+        Part::File(file) => Some(file),
+        Part::Tail(_) => None,
+    })
+}
+
+fn remove_unused(shared: &Shared) {
+    // The files of a rewritten segment are there before the segment is in use.
+    let Some(_no_compaction) = shared.exchanging.try_lock() else { return };
+    let layout = shared.layout();
+    let Some(indexes) = &layout.declared else { return };
+    let in_use: HashSet<_> =
+        files_of(&layout).flat_map(|part| indexes.files_in_use(part)).collect();
+    for name in shared.fs.list(&indexes.directory).unwrap_or_default() {
+        let path = indexes.directory.join(&name);
+        if name.ends_with(VALUE_FILE_ENDING) && !in_use.contains(&path) {
+            let _ = shared.fs.remove(&path);
+        }
+    }
+}
+
+/// Removes the value files of a segment that was replaced, because they have the hashes of purged values.
+pub(crate) fn remove_value_files(shared: &Shared, segment: &Segment) {
+    remove_runs_with_prefix(shared, &value_files_of(segment));
+}

@@ -1,0 +1,65 @@
+//! Appends of callers with a limited token. The server puts the restriction into the append, so that every node
+//! gives the same verdict.
+
+use std::sync::Arc;
+
+use super::Append;
+use crate::codec::Reader;
+use crate::derived_id::{derive_ids, is_derived};
+use crate::error::{Error, Result};
+use crate::filter::Restriction;
+use crate::layouts::expect;
+
+/// The restriction of an append.
+#[derive(Debug)]
+pub(super) struct Restricted<'a> {
+    restriction: Arc<Restriction>,
+    packed: &'a [u8],
+}
+
+impl<'a> Restricted<'a> {
+    /// Reads the first entry of the expected versions by entity, if it is a restriction.
+    pub(super) fn read(reader: &mut Reader<'a>) -> Result<Option<Self>> {
+        let mut after = *reader;
+        let kind = after.bytes32().and_then(|_| after.u8());
+        let Some(packed) = after.bytes32().filter(|_| kind == Some(expect::RESTRICTION)) else {
+            return Ok(None);
+        };
+        *reader = after;
+        Ok(Some(Self { restriction: Restriction::decode(&mut Reader::new(packed))?, packed }))
+    }
+
+    /// Refuses an append that names anything outside, and narrows its conditions.
+    pub(super) fn apply(&self, append: &mut Append<'_>) -> Result<()> {
+        let within = &self.restriction;
+        let refuse = |what: String| Err(Error::Forbidden { what });
+        for (index, event) in append.events.iter().enumerate() {
+            if !within.has_entity(event.entity) {
+                return refuse(format!("the entity of events[{index}]"));
+            }
+            if !within.has_scope(event.scope) {
+                return refuse(format!("the scope of events[{index}]"));
+            }
+            // Such an id could stand for an idempotency key of somebody else.
+            if !append.once && event.id.is_some_and(|id| is_derived(&id)) {
+                return refuse(format!("the id of events[{index}], a UUID of version 8,"));
+            }
+        }
+        if !append.expected_by_entity.iter().all(|(entity, _)| within.has_entity(entity)) {
+            return refuse("an entity with an expected version".to_owned());
+        }
+        for condition in &mut append.unless {
+            within.narrow(&mut condition.filters);
+        }
+        // Callers with other limits may use the same idempotency key.
+        if let Some(first) =
+            append.events.first().and_then(|event| event.id).filter(|_| append.once)
+        {
+            let key = [self.packed, &first].concat();
+            for (event, id) in append.events.iter_mut().zip(derive_ids(&key, u32::MAX)) {
+                event.id = Some(id);
+            }
+        }
+        Ok(())
+    }
+}

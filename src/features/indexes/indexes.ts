@@ -1,0 +1,33 @@
+// store.indexes: declared indexes, for the application.
+
+import { optionalSignal, progressListener, readFields } from '../../base/validate/options.js'
+import type { StoreContext } from '../../log/context.js'
+import { withProgress } from '../../log/progress-call.js'
+import { Listing } from '../../log/read/listing.js'
+import type { Indexes, Progress } from '../../types/index.js'
+import { AWAIT_INDEX, DECLARE_INDEX, DELETE_INDEX, LIST_INDEXES } from './calls.js'
+import { checkIndex, indexName } from './definition.js'
+
+export function indexesOf({ session, writer, order }: StoreContext): Indexes {
+  return {
+    async create(index, options) {
+      const checked = checkIndex(index)
+      const given = readFields(options ?? {}, 'options', ['signal', 'onProgress'])
+      const signal = optionalSignal(given.signal)
+      const onProgress = progressListener<Progress>(given.onProgress)
+      signal?.throwIfAborted()
+      // Later calls wait for the declaration, but not for the build.
+      await order.run(() => writer.call(DECLARE_INDEX, checked), { signal })
+      await withProgress(signal, onProgress, (call) => writer.call(AWAIT_INDEX, checked.name, call))
+    },
+    list: () =>
+      new Listing('indexes', async function* () {
+        session.refuseIfClosed()
+        yield await writer.call(LIST_INDEXES, undefined)
+      }),
+    async delete(name) {
+      const checked = indexName(name, 'name')
+      return order.run(() => writer.call(DELETE_INDEX, checked))
+    },
+  }
+}

@@ -1,0 +1,35 @@
+// Writer calls that report their progress.
+import { offAbort, onAbort } from '../base/loop/abort.js'
+import type { Progress } from '../types/index.js'
+import type { Call } from './writer.js'
+
+/** Makes a call that stops on an abort, and if the listener throws. */
+export async function withProgress<T>(
+  signal: AbortSignal | undefined,
+  onProgress: ((progress: Progress) => void) | undefined,
+  work: (call: Call<Progress>) => Promise<T>,
+): Promise<T> {
+  signal?.throwIfAborted()
+  const stop = new AbortController()
+  const abort = (): void => stop.abort(signal?.reason)
+  const ask = (progress: Progress): void => {
+    try {
+      if (!stop.signal.aborted) onProgress?.(progress)
+    } catch (error) {
+      stop.abort(error)
+    }
+  }
+  onAbort(signal, abort)
+  try {
+    const result = await work({ signal: stop.signal, ask })
+    stop.signal.throwIfAborted()
+    return result
+  } finally {
+    offAbort(signal, abort)
+  }
+}
+
+/** The handler's side. A caller that has gone hears of no progress. */
+export function reportProgress(call: Call<Progress>, progress: Progress): void {
+  Promise.resolve(call.ask?.(progress)).catch(() => {})
+}

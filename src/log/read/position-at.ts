@@ -1,0 +1,13 @@
+// store.positionAt(): finds a position by recorded time.
+import { eventRequest } from './event-request.js'
+import { Cursor } from './reading.js'
+import type { Session } from './session.js'
+import { allSpec } from './spec.js'
+
+/** Returns the position of the last event that was recorded by a time, or -1. That is the head of a read as of then. */
+export async function positionAt(session: Session, asOf: Date): Promise<number> {
+  const nothing = () => allSpec({ asOf, from: Number.MAX_SAFE_INTEGER }, 1)
+  const cursor = new Cursor(eventRequest(session, {}, nothing))
+  await cursor.pull()
+  return cursor.head
+}

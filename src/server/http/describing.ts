@@ -1,0 +1,25 @@
+// Shorthands for the descriptions of routes.
+import type { Answer, Parameter, Schema } from './route.js'
+import { TEXT } from './schemas.js'
+
+export const JSON_TYPE = 'application/json'
+
+export const json = (description: string, schema: Schema): Answer => ({
+  description,
+  content: { [JSON_TYPE]: schema },
+})
+
+export const text = (description: string): Answer => ({
+  description,
+  content: { 'text/plain': TEXT },
+})
+
+const parameter =
+  (location: Parameter['in']) =>
+  (name: string, schema: Schema, description: string): Parameter => ({
+    name,
+    in: location,
+    description,
+    schema,
+  })
+export const [query, inPath, header] = [parameter('query'), parameter('path'), parameter('header')]

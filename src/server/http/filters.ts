@@ -1,0 +1,70 @@
+// The parameters that select events.
+import { describe } from '../../base/describe.js'
+import { invalidArgument } from '../../base/errors.js'
+import { parseJson } from '../../base/platform.js'
+import { dateOfTime, readTime } from '../../base/validate/time.js'
+import type { Filter } from '../../types/index.js'
+import { query } from './describing.js'
+import type { Parameter } from './route.js'
+import { listOf, TEXT, UUID } from './schemas.js'
+
+const NAMED = ['entity', 'fact', 'scope'] as const
+
+export const FILTER_PARAMETERS: readonly Parameter[] = [
+  query('entity', listOf(TEXT), 'One of these entities. Each may end in a star.'),
+  query('fact', listOf(TEXT), 'One of these facts.'),
+  query('scope', listOf(TEXT), "One of these scopes. 'a/*' includes the scopes below 'a'."),
+  ...NAMED.map((name) =>
+    query(
+      `${name}Glob`,
+      listOf(TEXT),
+      `More choices for ${name}, in which * is any text and ? one character.`,
+    ),
+  ),
+  query('tag', listOf(TEXT), 'All of these tags.'),
+  query('id', listOf(UUID), 'One of these ids.'),
+  query('payload', TEXT, 'A JSON object with members that the payload must have.'),
+  query('metadata', TEXT, 'The same for the metadata.'),
+  query('since', TEXT, 'The earliest clock, as a date or time of ISO 8601. Default zone: UTC.'),
+  query('until', TEXT, 'The latest clock. A date includes its whole day.'),
+]
+
+/** The store validates the result. */
+export function filterOf(parameters: URLSearchParams): Filter {
+  const filter: Record<string, unknown> = {}
+  for (const name of NAMED) {
+    const globs = parameters.getAll(`${name}Glob`).map((glob) => ({ glob }))
+    if (globs.length > 0 || parameters.has(name))
+      filter[name] = [...parameters.getAll(name), ...globs]
+  }
+  if (parameters.has('tag')) filter.tags = { all: parameters.getAll('tag') }
+  if (parameters.has('id')) filter.id = parameters.getAll('id')
+  for (const name of ['payload', 'metadata']) {
+    const text = parameters.get(name)
+    if (text !== null) filter[name] = jsonOf(text, name)
+  }
+  const [from, to] = [timeOf(parameters, 'since'), timeOf(parameters, 'until')]
+  if (from || to) filter.clock = { ...(from && { from }), ...(to && { to }) }
+  return filter
+}
+
+function jsonOf(text: string, name: string): unknown {
+  try {
+    return parseJson(text)
+  } catch {
+    throw invalidArgument(name, `must be JSON like {"customer":"ada"}, not ${describe(text)}`)
+  }
+}
+
+export function timeOf(
+  parameters: URLSearchParams,
+  name: 'since' | 'until' | 'asOf',
+): Date | undefined {
+  const text = parameters.get(name)
+  if (text === null) return undefined
+  // The plus of a zone becomes a space unless it is escaped.
+  const time = readTime(text.replace(/(:\d\d(?:\.\d+)?) (\d\d:?\d\d)$/, '$1+$2'))
+  if (typeof time !== 'string') return dateOfTime(time, name !== 'since')
+  const wanted = `${name === 'asOf' ? 'a position, or ' : ''}a time like 2026-03-03 or 2026-03-03T08:00Z`
+  throw invalidArgument(name, `must be ${wanted}, not ${describe(text)}${time && `: ${time}`}`)
+}
