@@ -14,4 +14,5 @@ export declare const TetralogError: typeof tetralog.TetralogError
 export type TetralogError<C extends tetralog.ErrorCode = tetralog.ErrorCode> =
   tetralog.TetralogError<C>
 export declare const uuidFrom: typeof tetralog.uuidFrom
+export declare const uuidV7: typeof tetralog.uuidV7
 export declare const verifyLinks: typeof tetralog.verifyLinks

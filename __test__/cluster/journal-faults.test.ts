@@ -1,11 +1,11 @@
 // A node whose journal is away, answers badly, or has lost items.
-import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { describe, expect, onTestFinished, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import type { JournalItem, Store } from '../../index.js'
 import { decodeItem, type Item } from '../../src/cluster/items.js'
+import { messagesOf } from '../helpers/channels.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, OUTAGE_WARNINGS, warningsOf } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
@@ -28,14 +28,6 @@ allowWarnings(...OUTAGE_WARNINGS)
 
 const AWAY = { code: 'ERR_JOURNAL', reason: 'away', retryable: true }
 const SHORT = { journalTimeoutMs: 500 }
-
-function messagesOf(channel: string): unknown[] {
-  const messages: unknown[] = []
-  const listen = (message: unknown): void => void messages.push(message)
-  subscribe(channel, listen)
-  onTestFinished(() => void unsubscribe(channel, listen))
-  return messages
-}
 
 describe('while the journal is away', () => {
   test('the item under way is unknown, what waits behind it is not written, and reads go on', async () => {

@@ -63,14 +63,20 @@ test('every method refuses an argument after its last one', async () => {
   }
 })
 
-test('a dry run that a rule does not have rejects, and hides nothing', async () => {
+test('a mistaken dry run of a rule rejects, and hides nothing', async () => {
   const store = await memoryStore()
   await store.append([placed, placed])
   const set = store.retention.set as Calls[string]
-  await expect(set({ name: 'one', match: {}, maxCount: 1 }, { dryRun: true })).rejects.toThrow(
-    'set() takes one argument, but argument 2 is an object',
-  )
+  for (const options of [{ dryrun: true }, { dryRun: 'yes' }, true])
+    await expect(set({ name: 'one', match: {}, maxCount: 1 }, options)).rejects.toThrow(/^options/)
   expect(await store.all().count()).toBe(2)
+})
+
+test('retention.set() can be given to map()', async () => {
+  const { retention } = await memoryStore()
+  const rules = ['a', 'b'].map((name) => ({ name, match: {}, maxCount: 1 }))
+  await Promise.all(rules.map(retention.set))
+  expect(await retention.list().count()).toBe(2)
 })
 
 test('every object of options refuses a member that it does not have', async () => {

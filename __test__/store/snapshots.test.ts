@@ -25,6 +25,25 @@ describe('store.snapshots', () => {
     expect(await snapshots.load('a', { name: 'other' })).toBeUndefined()
   })
 
+  test('lists those of all entities, except deleted ones', async () => {
+    const store = await memoryStore()
+    const fold = { name: 'n', snapshotEvery: 1, initial: () => 0, apply: (n: number) => n + 1 }
+    for (const entity of ['b', 'gone', 'a']) {
+      await store.append(eventsOf(entity, 2))
+      await store.snapshots.save(entity, { version: 1, state: 0, name: 'n' })
+    }
+    for (const version of [0, 1]) await store.snapshots.save('a', { version, state: 0 })
+    await store.delete('gone')
+    await store.load(fold, [{ entity: 'a' }])
+    const listed = async (name?: string) =>
+      (await store.snapshots.list(undefined, { name }).toArray()).map(
+        (one) => `${one.entity}/${one.name}/${one.version}`,
+      )
+    expect(await listed()).toEqual(['a//1', 'a//0', 'a/n/1', 'b/n/1'])
+    expect(await listed('n')).toEqual(['a/n/1', 'b/n/1'])
+    expect(await store.snapshots.list().count()).toBe(4)
+  })
+
   test('keeps every version that was saved, and lists the newest first', async () => {
     const { append, snapshots } = await bound()
     await append(eventsOf('a', 12))

@@ -2,7 +2,8 @@
 import { subscribe, tracingChannel, unsubscribe } from 'node:diagnostics_channel'
 import { join } from 'node:path'
 import { afterEach, describe, expect, test, vi } from 'vitest'
-import { type ConsumerChange, Store } from '../../index.js'
+import { type ConsumerChange, Store, type SubscriptionChange } from '../../index.js'
+import { messagesOf } from '../helpers/channels.js'
 import { rejected } from '../helpers/refusals.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
@@ -236,4 +237,28 @@ test('what happens to a consumer is told: its begin and end, pauses, and what it
     error: problem,
   })
   expect(changes.at(-1)).toEqual({ ...about, change: 'end', position: 40 })
+})
+
+test('a subscription publishes its beginning and one end, however it ends', async () => {
+  const [store, stop] = [await memoryStore(), new AbortController()]
+  await store.append({ entity: 'e', fact: 'f' })
+  const changes = messagesOf<SubscriptionChange>('tetralog:subscription-change')
+  const expectEnded = (end: object = {}): void => {
+    const id = changes[0]?.id
+    expect(changes.splice(0)).toMatchObject([{ change: 'begin' }, { change: 'end', id, ...end }])
+  }
+  for await (const _ of store.subscribe()) break
+  expectEnded({ position: 0 })
+  for (const _ of ['aborted later', 'aborted before']) {
+    store.subscribe({}, { signal: stop.signal })
+    stop.abort()
+    expectEnded()
+  }
+  const diverged = store.subscribe({}, { after: `${'0'.repeat(16)}:${'0'.repeat(16)}` })
+  expectEnded({
+    error: await rejected(() => diverged[Symbol.asyncIterator]().next(), 'ERR_CHECKPOINT_DIVERGED'),
+  })
+  store.subscribe()
+  await store.close()
+  expectEnded()
 })

@@ -57,3 +57,14 @@ const plain = await Store.open('data')
 await plain.load({ facts: ['moved'], initial: () => 0, apply: (n) => n + 1 }, 'sensor:1')
 await plain.load(declared, 'sensor:1')
 await plain.execute(declared, 'sensor:1', () => ({ fact: 'moved', payload: { to: 'roof' } }))
+
+// A glob may match any fact, and names beside it are still checked.
+for (const query of [
+  store.query({ fact: ['moved', { glob: 'm*' }] }),
+  store.query().fact({ glob: 'm*' }),
+]) {
+  for await (const event of query.asOf(new Date()))
+    if (event.fact === 'measured') event.payload.celsius.toFixed()
+}
+// @ts-expect-error there is no such fact
+store.query({ fact: ['mvoed', { glob: 'm*' }] })

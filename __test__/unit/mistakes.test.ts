@@ -167,7 +167,7 @@ const reads: [string, (store: Loose) => unknown, RegExp][] = [
   [
     'an entity as a pattern of another kind',
     (s) => s.query({ entity: /a/ }),
-    /\{ prefix \}, not a RegExp/,
+    /\{ glob \}, not a RegExp/,
   ],
   ['since as a bigint', (s) => s.query().since(5n), /use clock\.fromNs\(5n\)/],
   ['a boxed name', (s) => s.stream(new String('a')), /a String object \(take its valueOf\(\)\)/],

@@ -17,7 +17,7 @@ const calls: [string, (store: Store) => unknown, string][] = [
   ['snapshots', (s) => s.snapshots.load('o*'), "store.entities({ prefix: 'o' })"],
   ['verify', (s) => s.verify({ entity: 'o*' }), 'leave it out'],
   ['entities', (s) => s.entities({ prefix: 'o*' }), "leave out the '*'"],
-  ['query with a fact', (s) => s.query({ fact: ['a', 'o*'] }), 'list each fact'],
+  ['query with a fact', (s) => s.query({ fact: ['a', 'o*'] }), "{ glob: 'o*' }"],
   [
     'an expected version',
     (s) => s.append({ entity: 'a', fact: 'f' }, { expect: { 'o*': 'none' } }),

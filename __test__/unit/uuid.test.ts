@@ -1,6 +1,12 @@
-// UUIDs that are made from text.
-import { expect, test } from 'vitest'
-import { Store, uuidFrom } from '../../index.js'
+// UUIDs that are made from text or time.
+import { expect, test, vi } from 'vitest'
+import { Store, uuidFrom, uuidV7 } from '../../index.js'
+import { dateNow } from '../../src/base/platform.js'
+
+vi.mock(import('../../src/base/platform.js'), async (original) => ({
+  ...(await original()),
+  dateNow: vi.fn(Date.now),
+}))
 
 test('a text gives the UUID that other languages make of it', () => {
   // uuid.uuid5(uuid.UUID('6f0b8f2c-5a3d-4e0c-9b1f-7d2a4c6e8135'), text) in Python.
@@ -24,4 +30,18 @@ test('an id that is no UUID is refused with the way to make one', async () => {
   await store.append({ ...event, id: uuidFrom('order-17') })
   expect((await store.append({ ...event, id: uuidFrom('order-17') })).duplicate).toBe(true)
   await store.close()
+})
+
+test('UUIDs of version 7 begin with the time, and sort although it stands still or goes back', () => {
+  const made = [0x0200_0000_0000, 0x0100_0000_0000, 0x0300_0000_0000].flatMap((ms) => {
+    vi.mocked(dateNow).mockReturnValue(ms)
+    return Array.from({ length: 5000 }, uuidV7)
+  })
+  vi.mocked(dateNow).mockReset()
+  const form = /^[\da-f]{8}-[\da-f]{4}-7[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/
+  expect(made.filter((id, nth) => !form.test(id) || id <= (made[nth - 1] ?? ''))).toEqual([])
+  expect([made[0]?.slice(0, 13), made[10_000]?.slice(0, 13)]).toEqual([
+    '02000000-0000',
+    '03000000-0000',
+  ])
 })

@@ -1,5 +1,6 @@
 // A process of one release. It runs the commands that it gets as messages, on one store.
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { pathToFileURL } from 'node:url'
 
 const load = (path) => import(pathToFileURL(`${process.argv[2]}/dist/${path}`).href)
@@ -28,6 +29,17 @@ const commands = {
   backup: async (folder) => void (await store.backup(folder)),
   close: () => store.close(),
   call: (method, ...given) => store[method](...given),
+  count: (filter) => store.query(filter).count(),
+  project: (filter) => store.project(count, filter).upTo(),
+  keepOne: (match) => store.retention.set({ name: 'one', match, maxCount: 1 }),
+  positionNow: () => store.positionAt(new Date()),
+
+  /** Opens a store, and returns the code of the first warning. */
+  async openUntilWarning(folder) {
+    process.removeAllListeners('warning')
+    const [[{ code }]] = await Promise.all([once(process, 'warning'), commands.open(folder)])
+    return code
+  },
 
   /** Appends events that fill many batches. */
   async fill(count) {

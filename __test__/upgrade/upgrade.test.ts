@@ -93,6 +93,34 @@ describe.runIf(existsSync(join(OLD, 'dist/built-from')))('beside the release 575
       await expect(newer('call', ...call)).rejects.toThrow(/older version/)
   })
 
+  test('as a server it is refused for globs, ids and times', async () => {
+    const [older, newer] = [member('old'), member('new')]
+    await older('open', temporaryFolder())
+    await newer('connect', await older('serve', tokensFile()), TOKENS.admin)
+    const globs = [{ entity: { glob: '*a' } }, { fact: { glob: '*a' } }]
+    const commands = [...globs, { id: crypto.randomUUID() }].flatMap((match) => [
+      ['count', match],
+      ['project', match],
+      ['call', 'delete', match],
+      ['call', 'append', [{ entity: 'a', fact: 'a' }], { unless: { match } }],
+    ])
+    for (const command of [...commands, ...globs.map((one) => ['keepOne', one]), ['positionNow']])
+      await expect(newer(...command)).rejects.toThrow(/older version.*upgrade it/)
+  })
+
+  test.each(['entity', 'fact'])(
+    'it warns of a rule with a glob as %s, and hides nothing',
+    async (key) => {
+      const [older, newer, folder] = [member('old'), member('new'), temporaryFolder()]
+      await newer('open', folder)
+      await newer('fill', 100)
+      await newer('keepOne', { [key]: { glob: '*x' } })
+      await newer('close')
+      expect(await older('openUntilWarning', folder)).toBe('TETRALOG_RETENTION_FAILED')
+      expect(await older('count', {})).toBe(100)
+    },
+  )
+
   test.each(PAIRS)(
     'clients of both go on when the %s server gives way to the %s one',
     async (from, to) => {

@@ -1,6 +1,6 @@
 // RPC errors, and the serialization of errors for RPC.
 import { messageOf } from './describe.js'
-import { CodedError, type ErrorFields, fromNative } from './errors.js'
+import { CodedError, type ErrorFields, explainOlderWriter, fromNative } from './errors.js'
 
 export interface ErrorData extends ErrorFields {
   readonly [field: string]: unknown
@@ -19,7 +19,8 @@ export function toData(thrown: unknown): ErrorData {
   }
 }
 
-export function fromData({ code, message, written, retryable, ...details }: ErrorData): Error {
+export function fromData(error: ErrorData): Error {
+  const { code, message, written, retryable, ...details } = explainOlderWriter(error)
   return new CodedError({ code, message, written, retryable }, details)
 }
 

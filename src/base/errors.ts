@@ -171,9 +171,11 @@ export function limitExceeded(
 /** The largest `maxPayloadBytes`. */
 export const PAYLOAD_MAX_BYTES = 48 * 1024 * 1024
 
-/** Says how to store a value that is too large all the same, if there is a way. */
+/** Says what to do about a limit, if there is a way. */
 function limitAdvice(argument: string, actual: number): string {
   if (argument === 'events') return ': append them in several parts'
+  if (argument === 'store') return ': delete an index first'
+  if (argument === 'correlation') return ': read them with a query on their metadata'
   if (!argument.endsWith('.payload')) return ''
   return actual > PAYLOAD_MAX_BYTES
     ? ': no payload can have more than 48 MiB, so store it in parts, or elsewhere'
@@ -257,6 +259,14 @@ export function forbidden(
 ): TetralogError {
   const given = has === undefined ? 'no known token was sent' : `the caller has '${has}'`
   const message = `${call} needs the permission '${needed}', but ${given}: use a token that has it.`
+  return coded('ERR_FORBIDDEN', message, { needed })
+}
+
+export function forbiddenIfLimited(
+  call: string,
+  needed: ErrorDetails['ERR_FORBIDDEN']['needed'],
+): TetralogError {
+  const message = `${call} is not allowed with a token that is limited to entities or scopes: use one without limits.`
   return coded('ERR_FORBIDDEN', message, { needed })
 }
 
@@ -463,8 +473,20 @@ const REMEDIES: Readonly<Record<string, string>> = {
   Repair: 'Store.repair() writes it again from the segments',
 }
 
+/** What releases without globs and `id` say of them: in a packed filter, and in that of a rule or projection. */
+const UNKNOWN_FILTER =
+  /^(?:filter is cut off or malformed|(?:rule\.match|over)\[\d+\]\S*\.(?:(?:glob|id) is not known|fact\[\d+\] must be a string, not an object))/
+
+/** Explains an older writer's refusal of a filter that was valid here. Other errors stay as they are. */
+export function explainOlderWriter(error: NativeDetails): NativeDetails {
+  if (error.code !== 'ERR_INVALID_ARGUMENT' || !UNKNOWN_FILTER.test(error.message)) return error
+  const message =
+    'The process that writes the store runs an older version, without globs and ids in filters: upgrade it.'
+  return { code: 'ERR_FORMAT', message, written: error.written, path: '' }
+}
+
 function fromDetails(native: NativeDetails): TetralogError {
-  const { code, message, written, retryable, remedy, ...fields } = native
+  const { code, message, written, retryable, remedy, ...fields } = explainOlderWriter(native)
   const optional = OPTIONAL_FIELDS[code]
   if (optional !== undefined) fields[optional] ??= undefined
   if (Array.isArray(fields.damage)) fields.damage = fields.damage.map(toDamage)

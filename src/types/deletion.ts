@@ -96,16 +96,18 @@ export interface Retention<Events extends EventType = AnyEvents> {
     rule: RetentionRule<Own<Events>>,
     options: { readonly dryRun: true },
   ): Promise<{ readonly events: number }>
+  /** Counts with `dryRun`, and otherwise sets the rule. */
+  set(
+    rule: RetentionRule<Own<Events>>,
+    options: { readonly dryRun?: boolean | undefined } | undefined,
+  ): Promise<{ readonly events: number } | undefined>
   /**
    * Sets a rule, or replaces the one of its name. Resolves when it is applied. If that fails, the rule is still set, and
    * applied later. A rule that is set already is left as it is.
    *
    * @throws {TetralogError} ERR_INVALID_ARGUMENT, ERR_READ_ONLY, ERR_DISK_FULL, ERR_IO, ERR_CLOSED.
    */
-  set(
-    rule: RetentionRule<Own<Events>>,
-    options?: { readonly dryRun?: false | undefined },
-  ): Promise<void>
+  set(rule: RetentionRule<Own<Events>>): Promise<void>
   /** Lists the rules by name. */
   list(): Reading<RetentionRule>
   /** Removes a rule. What it has hidden stays hidden. Returns whether there was one. */

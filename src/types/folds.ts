@@ -60,7 +60,7 @@ export type FoldAbout<S, E extends EventType, F extends E['fact']> = Fold<
 > & { readonly facts: readonly F[] }
 
 export interface LoadOptions {
-  /** Loads the state as if the log ended with this position. Default: the head. */
+  /** Loads the state as if the log ended with this position, or with what was recorded by this time. Default: the head. */
   readonly asOf?: number | Date | undefined
   /**
    * Builds the state from the remaining events if retention rules have hidden others of the entity or query that no snapshot

@@ -42,7 +42,9 @@ export interface Readers {
 export function retentionOf({ session, state, writer, order, ownModels }: StoreContext): Retention {
   async function set(rule: unknown, options: unknown): Promise<unknown> {
     const checked = retentionRule(rule)
-    const { dryRun = false } = readFields(options ?? {}, 'options', ['dryRun'])
+    // map() and forEach() pass an index.
+    const given = options === undefined || Number.isInteger(options) ? {} : options
+    const { dryRun = false } = readFields(given, 'options', ['dryRun'])
     refuseInvalid(session, checked.match)
     if (boolean(dryRun, 'options.dryRun')) {
       await order.run(async () => {})

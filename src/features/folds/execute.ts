@@ -7,6 +7,7 @@ import { inPresentContext } from '../../base/loop/context.js'
 import { stringifyJson } from '../../base/platform.js'
 import { extraArgumentError } from '../../base/validate/arity.js'
 import { boolean, integer, optionalSignal, readFields } from '../../base/validate/options.js'
+import { withFields } from '../../log/append/event-packer.js'
 import { appendOnce, receiptFor } from '../../log/append/idempotency.js'
 import { readUuid, writeUuid } from '../../log/codec/uuid.js'
 import type { StoreContext } from '../../log/context.js'
@@ -197,7 +198,7 @@ function decided(decision: unknown, entity: string | undefined): readonly unknow
     // The append says what is wrong with others.
     if (!isRecord(event)) return event
     const given = (event as { readonly entity?: unknown }).entity
-    if (given === undefined || given === entity) return { ...event, entity }
+    if (given === undefined || given === entity) return withFields(event, { entity })
     throw invalidArgument(
       `events[${index}].entity`,
       `is not '${entity}', on which this was decided: leave it out, or decide over a query`,

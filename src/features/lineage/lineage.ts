@@ -22,8 +22,11 @@ export async function lineageOf<E extends EventType>(
     )
   }
   const correlation = correlationOf({ id, metadata })
+  const spellings = isUuid(correlation)
+    ? [...new Set([correlation, correlation.toLowerCase(), correlation.toUpperCase()])]
+    : correlation
   const filters: CheckedFilter[] = CORRELATION_MEMBERS.map((name) => ({
-    metadata: { [name]: correlation },
+    metadata: { [name]: spellings },
   }))
   if (isUuid(correlation)) filters.push({ id: [correlation] })
   const events = await new LogQuery<E>(session, filters, { limit: MAX_EVENTS + 1 }).toArray()
@@ -44,7 +47,8 @@ function edgesOf(events: readonly RecordedEvent[]): Lineage['edges'] {
   const positions = new Map(events.map(({ id, position }) => [id, position] as const).reverse())
   return events.flatMap((event) => {
     const cause = positions.get(causeOf(event) ?? '')
-    return cause === undefined ? [] : [[cause, event.position] as const]
+    // By a common convention, the first event names itself.
+    return cause === undefined || cause === event.position ? [] : [[cause, event.position] as const]
   })
 }
 

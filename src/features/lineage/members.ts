@@ -1,5 +1,6 @@
 // The members of metadata that say what has caused an event, and which correlation it belongs to.
 import { isRecord } from '../../base/describe.js'
+import { withFields } from '../../log/append/event-packer.js'
 import type { RecordedEvent } from '../../types/index.js'
 
 /** Our spelling first, then those of KurrentDB and of other stores. */
@@ -38,7 +39,7 @@ export function asEffects(events: unknown, cause: Identified): unknown {
       ...(lacks(CAUSATION_MEMBERS) && { causationId: cause.id }),
       ...(lacks(CORRELATION_MEMBERS) && { correlationId: correlationOf(cause) }),
     }
-    return { ...event, metadata: marked }
+    return withFields(event, { metadata: marked })
   }
   return Array.isArray(events) ? events.map(mark) : mark(events)
 }

@@ -22,17 +22,27 @@ const KINDS: readonly [start: string, problem: string][] = [
   ['0000feff', 'this is UTF-32: save the file as UTF-8'],
 ]
 const GZIP = Buffer.from([0x1f, 0x8b])
+/** A download may compress a file again. Without a limit, a file that contains itself would take all memory. */
+const MAX_GZIP_DEPTH = 4
 
 /** As many bytes as it takes to distinguish the kinds, and UTF-16 from others. */
 const START_BYTES = 4
 
 /** Returns the text of a file in UTF-8. */
-export async function* textOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Buffer, void> {
+export async function* textOf(
+  chunks: AsyncIterable<Uint8Array>,
+  depth = 0,
+): AsyncGenerator<Buffer, void> {
   const whole = startingWhole(chunks)
   const { value: start, done } = await whole.next()
   if (done) return
   const rest = startingWith(start, whole)
-  if (start.subarray(0, GZIP.length).equals(GZIP)) return yield* textOf(gunzipped(rest))
+  if (start.subarray(0, GZIP.length).equals(GZIP)) {
+    if (depth < MAX_GZIP_DEPTH) return yield* textOf(gunzipped(rest), depth + 1)
+    throw new Unreadable(
+      `this is compressed more than ${MAX_GZIP_DEPTH} times: decompress it with gunzip`,
+    )
+  }
   const hex = start.toString('hex', 0, 16)
   const kind = KINDS.find(([begins]) => hex.startsWith(begins))
   if (kind !== undefined) throw new Unreadable(kind[1])

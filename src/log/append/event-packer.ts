@@ -33,6 +33,14 @@ const KEYS = [
   'encrypt',
 ] as const
 
+/** Copies a new event with some other fields. A spread alone would lose the getters of its class. */
+export function withFields(event: object, fields: Fields<(typeof KEYS)[number]>): object {
+  const copy: Record<string, unknown> = { ...event, ...fields }
+  if (Object.getPrototypeOf(event) === Object.prototype) return copy
+  for (const key of KEYS) if (key in event && !(key in copy)) copy[key] = Reflect.get(event, key)
+  return copy
+}
+
 /** A large payload that belongs right after the packed bytes, but is still where the caller has it. */
 export interface UncopiedPayload {
   readonly bytes: Uint8Array

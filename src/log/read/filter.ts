@@ -10,6 +10,7 @@ import { wellFormed } from '../../base/validate/text.js'
 import type { Bytes, ClockRange, Filter, Glob, Pattern } from '../../types/index.js'
 import { writeUuid } from '../codec/uuid.js'
 import { checkJsonMatch } from './json-match.js'
+import { refuseInvalidGlob } from './patterns.js'
 
 export const FILTER_KEYS = [
   'entity',
@@ -154,9 +155,9 @@ function objectPattern(value: unknown, argument: string): Pattern {
   const given = Object.entries(givenFields(value, argument, ['exact', 'prefix', 'glob']))
   const [kind, text] = given[0] ?? []
   if (given.length !== 1) throw invalidArgument(argument, 'must have one of exact, prefix and glob')
-  return Object.freeze({
-    [kind as string]: wellFormed(text, `${argument}.${kind}`),
-  }) as unknown as Pattern
+  const checked = wellFormed(text, `${argument}.${kind}`)
+  if (kind === 'glob') refuseInvalidGlob(checked, argument)
+  return Object.freeze({ [kind as string]: checked }) as unknown as Pattern
 }
 
 export function checkFactPatterns(value: unknown, argument: string): readonly (string | Glob)[] {

@@ -1,5 +1,6 @@
 // Matches a name against patterns. The engine does it, so that patterns have one meaning.
-import { fromNative } from '../../base/errors.js'
+import { messageOf } from '../../base/describe.js'
+import { fromNative, invalidArgument } from '../../base/errors.js'
 import { matchesName } from '../../native/binding.js'
 import type { CheckedFilter } from './filter.js'
 import { querySpec } from './spec.js'
@@ -18,5 +19,14 @@ export function admits(
     )
   } catch (error) {
     throw fromNative(error)
+  }
+}
+
+/** Throws at the call what the engine would say of a glob later, under the caller's name for it. */
+export function refuseInvalidGlob(glob: string, argument: string): void {
+  try {
+    admits({ entity: [{ glob }] }, 'entity', '')
+  } catch (error) {
+    throw invalidArgument(argument, messageOf(error).replace(/^\S+ /, ''))
   }
 }

@@ -33,8 +33,9 @@ export function publishBegin(
   }
   // An abort and the store's close() end it too, even if no loop is there to notice.
   const stopping = { fail: () => end() }
-  publish({ change: 'begin' })
   session.wait(stopping)
   onAbort(signal, stopping.fail)
+  publish({ change: 'begin' })
+  if (signal?.aborted) end()
   return end
 }

@@ -24,19 +24,25 @@ export function conditionsOf(unless: unknown): unknown {
 export async function refuseCostlyConditions(store: Store, unless: unknown): Promise<void> {
   const starts = listOf(unless).flatMap((condition) => {
     const { match, after } = (condition ?? {}) as Fields<'match' | 'after'>
-    const searches = listOf(match).filter(isSearch)
+    const searches = [...listOf(match).filter(isSearch), ...listOf(match).flatMap(entityGlobsOf)]
     return searches.map(() => (typeof after === 'number' ? after : -1))
   })
   if (starts.length <= FREE_SEARCHES) return
   const head = await store.head()
   const actual = starts.reduce((sum, after) => sum + Math.max(head - after, 0), 0)
   if (actual <= MAX_SEARCHED_EVENTS) return
-  const detail = `unless would search the payloads of ${actual} events, over the limit of ${MAX_SEARCHED_EVENTS}: add entity or tags to its filters, or a later after.`
+  const detail = `unless would search the payloads or names of ${actual} events, over the limit of ${MAX_SEARCHED_EVENTS}: add entity or tags to its filters, use fewer globs, or give a later after.`
   const fields = { argument: 'unless', limit: MAX_SEARCHED_EVENTS, actual }
   throw new HttpError(413, 'ERR_LIMIT_EXCEEDED', detail, fields)
 }
 
-/** Whether a filter asks for members of payloads or metadata, and neither names nor tags narrow it down. */
+/** Each may pass over the names of all entities. */
+function entityGlobsOf(filter: unknown): unknown[] {
+  const { entity } = (filter ?? {}) as Fields<'entity'>
+  return listOf(entity).filter((one) => isRecord(one) && 'glob' in one)
+}
+
+/** Whether a filter asks for ids, or members of payloads or metadata, and neither names nor tags narrow it down. */
 function isSearch(filter: unknown): boolean {
   const { entity, tags, payload, metadata, id } = (filter ?? {}) as Fields<string>
   const isName = (one: unknown): boolean =>

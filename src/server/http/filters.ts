@@ -63,7 +63,7 @@ export function timeOf(
   const text = parameters.get(name)
   if (text === null) return undefined
   // The plus of a zone becomes a space unless it is escaped.
-  const time = readTime(text.replace(/(:\d\d(?:\.\d+)?) (\d\d:?\d\d)$/, '$1+$2'))
+  const time = readTime(text.replace(/(:\d\d(?:\.\d+)?) (\d\d(?::?\d\d)?)$/, '$1+$2'))
   if (typeof time !== 'string') return dateOfTime(time, name !== 'since')
   const wanted = `${name === 'asOf' ? 'a position, or ' : ''}a time like 2026-03-03 or 2026-03-03T08:00Z`
   throw invalidArgument(name, `must be ${wanted}, not ${describe(text)}${time && `: ${time}`}`)

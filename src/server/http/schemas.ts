@@ -31,7 +31,8 @@ const HEX: Schema = { type: 'string', pattern: '^([0-9a-f]{2})*$' }
 export const nameOf = (maxLength: number): Schema => ({ type: 'string', minLength: 1, maxLength })
 const orNull = (schema: Schema): Schema => ({ ...schema, type: [schema.type, 'null'] })
 const NULL: Schema = { type: 'null' }
-const PATTERN: Schema = { anyOf: [TEXT, onlyOf({ exact: TEXT }), onlyOf({ prefix: TEXT })] }
+const GLOB = onlyOf({ glob: TEXT })
+const PATTERN: Schema = { anyOf: [TEXT, onlyOf({ exact: TEXT }), onlyOf({ prefix: TEXT }), GLOB] }
 const IGNORED: Schema = { description: 'Ignored, so that events which were read can be sent.' }
 const PAYLOAD: Schema = {
   description: 'Any JSON, kept as it is written. A string is text, and {"base64":"…"} are bytes.',
@@ -72,8 +73,9 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
   },
   Filter: onlyOf({
     'entity?': oneOrMore(PATTERN),
-    'fact?': oneOrMore(TEXT),
+    'fact?': oneOrMore({ anyOf: [TEXT, GLOB] }),
     'scope?': oneOrMore(PATTERN),
+    'id?': oneOrMore(UUID),
     'tags?': onlyOf({ 'any?': listOf(TEXT), 'all?': listOf(TEXT) }),
     'payload?': { type: 'object', minProperties: 1, description: 'Members that it must have.' },
     'metadata?': { type: 'object', minProperties: 1, description: 'Members that it must have.' },
@@ -190,7 +192,11 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
     error: TEXT,
     parkedAt: TIME,
   }),
-  Session: objectOf({ right: { type: ['string', 'null'], enum: [...PERMISSIONS, null] } }),
+  Session: objectOf({
+    right: { type: ['string', 'null'], enum: [...PERMISSIONS, null] },
+    'isLimited?': FLAG,
+    'name?': TEXT,
+  }),
   Problem: about(
     objectOf({
       title: TEXT,

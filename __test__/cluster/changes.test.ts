@@ -1,0 +1,21 @@
+// The channel tetralog:cluster-change.
+import { expect, test } from 'vitest'
+import type { ClusterChange } from '../../index.js'
+import { messagesOf } from '../helpers/channels.js'
+import { eventually } from '../server/servers.js'
+import { EVENT, twoNodes } from './nodes.js'
+
+test('a node publishes that another one is up, writes, and is down', async () => {
+  const messages = messagesOf<ClusterChange>('tetralog:cluster-change')
+  const { a, b } = await twoNodes()
+  const other = (await b.store.stats()).cluster?.node
+  const seen = () =>
+    messages
+      .filter(({ path, node }) => path === a.folder && node === other)
+      .map(({ change }) => change)
+  await eventually(() => expect(seen()).toEqual(['up']))
+  for (const _ of [1, 2]) await b.store.append(EVENT)
+  await a.store.sync()
+  await b.store.close()
+  await eventually(() => expect(seen()).toEqual(['up', 'writer', 'down']))
+})

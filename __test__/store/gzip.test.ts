@@ -1,0 +1,45 @@
+// Compressed exports and imports.
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { gunzipSync, gzipSync } from 'node:zlib'
+import { expect, test } from 'vitest'
+import { writeTo } from '../../src/features/transfer/target.js'
+import { rejected } from '../helpers/refusals.js'
+import { eventsOf, memoryStore, temporaryFolder } from '../helpers/stores.js'
+
+test.each([0, 2000])(
+  'an export or archive of %i events to a .gz file is compressed',
+  async (count) => {
+    const [store, plain] = [await memoryStore(), join(temporaryFolder(), 'events')]
+    await store.append(eventsOf('e', count))
+    await store.export(plain)
+    await store.export(`${plain}.gz`)
+    await store.delete('e', { archive: `${plain}.archive.gz` })
+    for (const file of [`${plain}.gz`, `${plain}.archive.gz`])
+      expect(gunzipSync(readFileSync(file)).equals(readFileSync(plain))).toBe(true)
+    expect(await (await memoryStore()).import(`${plain}.gz`)).toEqual({ events: count, skipped: 0 })
+  },
+)
+
+test('an export that fails midway leaves no compressed file', async () => {
+  const folder = temporaryFolder()
+  async function* chunks() {
+    yield Buffer.from('{}\n')
+    throw new Error('unreadable')
+  }
+  const { signal } = new AbortController()
+  await expect(writeTo(join(folder, 'a.gz'), chunks(), signal)).rejects.toThrow('unreadable')
+  expect(readdirSync(folder)).toEqual([])
+})
+
+test('an import unpacks four layers of gzip, and no more', async () => {
+  const [store, file] = [await memoryStore(), join(temporaryFolder(), 'events')]
+  const packed = (times: number): Buffer =>
+    times === 0 ? Buffer.from('{"entity":"e","fact":"f"}') : gzipSync(packed(times - 1))
+  writeFileSync(file, packed(4))
+  expect((await store.import(file)).events).toBe(1)
+  writeFileSync(file, packed(5))
+  expect((await rejected(() => store.import(file), 'ERR_IMPORT')).message).toContain(
+    'more than 4 times',
+  )
+})
