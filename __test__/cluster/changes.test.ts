@@ -17,5 +17,6 @@ test('a node publishes that another one is up, writes, and is down', async () =>
   for (const _ of [1, 2]) await b.store.append(EVENT)
   await a.store.sync()
   await b.store.close()
-  await eventually(() => expect(seen()).toEqual(['up', 'writer', 'down']))
-})
+  // A busy node may close without its last report, and is then down after 30 seconds of silence.
+  await expect.poll(seen, { timeout: 60_000 }).toEqual(['up', 'writer', 'down'])
+}, 90_000)

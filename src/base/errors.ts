@@ -174,7 +174,6 @@ export const PAYLOAD_MAX_BYTES = 48 * 1024 * 1024
 /** Says what to do about a limit, if there is a way. */
 function limitAdvice(argument: string, actual: number): string {
   if (argument === 'events') return ': append them in several parts'
-  if (argument === 'store') return ': delete an index first'
   if (argument === 'correlation') return ': read them with a query on their metadata'
   if (!argument.endsWith('.payload')) return ''
   return actual > PAYLOAD_MAX_BYTES
