@@ -4,12 +4,15 @@ import { rmSync } from 'node:fs'
 export const stores = new Set<{ close(): Promise<void> }>()
 export const folders = new Set<string>()
 
-export async function cleanUp(): Promise<void> {
+export async function closeStores(): Promise<void> {
   // A client goes before its server.
   if (process.env.TETRALOG_WAY === 'connected')
     for (const store of [...stores].reverse()) await store.close().catch(() => {})
   await Promise.allSettled([...stores].map((store) => store.close()))
   stores.clear()
+}
+
+export function removeFolders(): void {
   for (const folder of folders) rmSync(folder, { recursive: true, force: true })
   folders.clear()
 }
