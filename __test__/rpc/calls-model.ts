@@ -26,6 +26,7 @@ export class Lane {
   /** Deletions that can be taken back. */
   #deletions: { id?: string }[] = []
   #value: number | undefined
+  #hasIndex = false
   #maxCount: number | undefined
   readonly #snapshots = new Map<number, number>()
   /** The position of the consumer that does not run; undefined if it is deleted. */
@@ -87,6 +88,7 @@ export class Lane {
     const calls = Array.from({ length: 1 + this.#random(4) }, () =>
       (steps[this.#random(steps.length)] as Step)(store),
     )
+    if (this.#random(3) === 0) calls.push(this.#toggleIndex(store))
     if (this.#random(3) === 0) calls.push(this.#unpark(store))
     // The client reads without sync(), so this write is all that makes its node current.
     await Promise.all([...calls, this.#setValue(store)])
@@ -146,6 +148,12 @@ export class Lane {
     expect(await store.retention.delete(this.name)).toBe(wasThere)
   }
 
+  readonly #toggleIndex: Step = async (store) => {
+    this.#hasIndex = !this.#hasIndex
+    if (this.#hasIndex) await store.indexes.create({ name: this.name, on: 'id' })
+    else expect(await store.indexes.delete(this.name)).toBe(true)
+  }
+
   readonly #saveSnapshot: Step = (store) => {
     const snapshot = { version: this.#random(VERSIONS), state: ++this.#last }
     this.#snapshots.set(snapshot.version, snapshot.state)
@@ -197,6 +205,7 @@ export class Lane {
       name,
       payloads: (await store.stream(name).toArray()).map(({ payload }) => payload),
       value: await store.meta.get(name),
+      hasIndex: (await store.indexes.list().toArray()).some((index) => index.name === name),
       maxCount: (await store.retention.list().toArray()).find((rule) => rule.name === name)
         ?.maxCount,
       snapshots,
@@ -208,6 +217,7 @@ export class Lane {
         .filter(({ deletedBy }) => deletedBy.size === 0)
         .map(({ payload, isRedacted }) => (isRedacted ? undefined : payload)),
       value: this.#value,
+      hasIndex: this.#hasIndex,
       maxCount: this.#maxCount,
       snapshots: [...this.#snapshots].sort(([a], [b]) => b - a),
       stoppedAt: this.#stoppedAt,

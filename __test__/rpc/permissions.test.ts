@@ -27,10 +27,11 @@ const TABLE: Record<Permission, string> = {
   read: `head newest versionAsync appended entitiesFor identify missed isChangedSince newestExpired mayHaveExpired
     newestLost hasExpiredBy linkStart stats stateGet stateList count explain read readGroup next verify end follow
     catchUp cluster savedPlace unsettled wouldForget refuseLostState awaitConsumer getConsumer listParked
-    recomputeRoot signHead proveEvent treeHead consistency`,
+    recomputeRoot signHead proveEvent treeHead consistency listIndexes ruleDryRun`,
   append: `append sync setValues turn saveState deleteSnapshots runModel beginModel saveModel touchModel
     holdConsumer saveConsumer saveConsumers noteHandover`,
-  admin: `inclusion forward noteBackup forget unforget compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer`,
+  admin: `inclusion forward noteBackup forget unforget compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer
+    declareIndex awaitIndex deleteIndex`,
 }
 const ROWS = PERMISSIONS.flatMap((needed) =>
   TABLE[needed].split(/\s+/).map((name) => ({ name, needed })),
@@ -72,6 +73,9 @@ const METHODS: [Permission, (store: Store) => Promise<unknown>][] = [
   ['admin', async (store) => store.undelete((await store.delete('b')).id)],
   ['admin', (store) => store.retention.set({ name: 'rule', match: { entity: 'b' }, maxCount: 9 })],
   ['admin', (store) => store.retention.delete('rule')],
+  ['admin', (store) => store.indexes.create({ name: 'id', on: 'id' })],
+  ['read', (store) => store.indexes.list().toArray()],
+  ['admin', (store) => store.indexes.delete('id')],
   ['admin', (store) => store.compact()],
 ]
 

@@ -198,7 +198,7 @@ function bareCall(session: ClientHttp2Session, name: Name, given?: OutgoingHttpH
 /** The header `right` says what a caller may do; without it, everything. */
 export async function served(limits?: Partial<Limits & { heldBytes: number }>, given?: Store) {
   const store = given ?? (await memoryStore())
-  const service = new GrpcService(store, [EVENTFOLD], {
+  const service = new GrpcService([EVENTFOLD], {
     limits: { ...LIMITS, ...limits },
     memory: new MemoryBudget(limits?.heldBytes ?? 2 ** 28),
     gate: new AcceptGate(),
@@ -213,7 +213,7 @@ export async function served(limits?: Partial<Limits & { heldBytes: number }>, g
   server.on('stream', (stream, headers) => {
     streams.add(stream)
     const right = PERMISSIONS.find((right) => right === (headers.right ?? 'admin'))
-    void service.handle(stream, headers, { right, connection })
+    void service.handle(stream, headers, { right, store, connection })
     stream.on('close', () => streams.delete(stream))
   })
   await once(server.listen(0, '127.0.0.1'), 'listening')

@@ -91,12 +91,18 @@ export function filterOf(given: Given): Filter {
 
 const UNITS: Readonly<Record<string, number>> = { s: 1, m: 60, h: 3600, d: 86_400 }
 
+/** Reads a duration like '90m'. */
+export function secondsOf(text: string): number | undefined {
+  const [, count, unit = ''] = /^(\d+)([smhd])$/.exec(text) ?? []
+  return count === undefined ? undefined : Number(count) * (UNITS[unit] ?? 0)
+}
+
 /** Reads a time, in UTC unless it has a zone, or one so long ago. */
 export function timeOf(text: string, isEnd: boolean): Date {
-  const [, count, unit = ''] = /^(\d+)([smhd])$/.exec(text) ?? []
-  const ago = Date.now() - Number(count) * (UNITS[unit] ?? 0) * 1000
-  if (count !== undefined && ago >= 0) return new Date(ago)
-  const time = count === undefined ? readTime(text) : 'that is before 1970'
+  const seconds = secondsOf(text)
+  if (seconds !== undefined && seconds * 1000 <= Date.now())
+    return new Date(Date.now() - seconds * 1000)
+  const time = seconds === undefined ? readTime(text) : 'that is before 1970'
   if (typeof time === 'string') {
     const reason = time === '' ? '' : `: ${time}`
     throw new UsageError(

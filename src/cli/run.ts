@@ -26,6 +26,7 @@ import { read } from './commands/read.js'
 import { redact } from './commands/redact.js'
 import { repair } from './commands/repair.js'
 import { serve } from './commands/serve.js'
+import { token } from './commands/token.js'
 import { verify } from './commands/verify.js'
 import { completionOf } from './completion.js'
 import { helpOf, overview } from './help.js'
@@ -41,6 +42,7 @@ const COMMANDS: Readonly<Record<string, Command>> = {
   lineage,
   browse,
   serve,
+  token,
   entities,
   facts,
   scopes,
@@ -66,6 +68,15 @@ const COMMANDS: Readonly<Record<string, Command>> = {
   completion: completionOf(() => COMMANDS),
 }
 
+/** Flags whose URL is not that of a store. */
+const URL_FLAGS = [
+  '--node-url',
+  '--journal',
+  '--jwks',
+  '--jwt-issuer',
+  '--jwt-audience',
+  '--allow-origin',
+]
 const WRONG_USAGE = 2
 
 /** A signal has ended the command. */
@@ -126,7 +137,7 @@ async function runCommand(
     return 0
   }
   const isServer = (word: string, nth: number): boolean =>
-    isServerUrl(word) && !['--node-url', '--journal'].includes(given[nth - 1] ?? '')
+    isServerUrl(word) && !URL_FLAGS.includes(given[nth - 1] ?? '')
   if (command.needsFiles && given.some(isServer)) {
     throw new UsageError(
       `'tetralog ${name}' works on files, and takes no URL: run it on the machine that has the store, with its directory`,

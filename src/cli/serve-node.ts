@@ -1,4 +1,5 @@
 // The node mode of `serve`: reads the node's options, and reports its status.
+
 import { env } from 'node:process'
 import { clearInterval, setInterval } from '../base/platform.js'
 import { checkedAddress } from '../rpc/address.js'
@@ -6,6 +7,7 @@ import { entriesOf, TOKEN } from '../server/core/tokens.js'
 import { readTexts } from '../server/core/watched-files.js'
 import type { Store } from '../store.js'
 import type { ClusterStats, NodeLink, StoreOptions } from '../types/index.js'
+import type { ServeOptions } from '../types/serving.js'
 import { type Options, UsageError, type Values, wholeNumber } from './command.js'
 import { JOURNAL, journalOf } from './journals.js'
 import type { Terminal } from './terminal.js'
@@ -29,7 +31,10 @@ export const NODE = {
 
 type NodeOptions = Pick<StoreOptions, 'journal' | 'journalTimeoutMs' | 'link'>
 
-export async function nodeOptionsOf(values: Values<typeof NODE>): Promise<NodeOptions> {
+export async function nodeOptionsOf(
+  values: Values<typeof NODE>,
+  tls: ServeOptions['tls'],
+): Promise<NodeOptions> {
   const journal = await journalOf(values)
   if (journal === undefined) {
     const given = Object.keys(NODE).find((name) => name in values)
@@ -37,7 +42,11 @@ export async function nodeOptionsOf(values: Values<typeof NODE>): Promise<NodeOp
     throw new UsageError(`--${given} is for a node of a cluster: give --journal too`)
   }
   const journalTimeoutMs = wholeNumber(values['journal-timeout'], 'journal-timeout', 2 ** 31 - 1)
-  return { journal, journalTimeoutMs, link: linkOf(values) }
+  const link = linkOf(values)
+  if (link === undefined || tls?.ca === undefined) return { journal, journalTimeoutMs, link }
+  // The other nodes ask for a client certificate too.
+  const [cert, key] = await readTexts([tls.cert, tls.key])
+  return { journal, journalTimeoutMs, link: { ...link, cert, key } }
 }
 
 function linkOf({

@@ -48,8 +48,10 @@ export interface StoreContext {
   readonly ownModels: Set<OwnModel>
   /** Names of this open store's consumers, running or on standby. */
   readonly ownConsumers: Set<string>
-  /** False if it was opened to be read, or with a token that may only read. */
-  readonly mayAppend: boolean
+  /** False if it was opened to be read, or with a token that is limited or may only read. */
+  readonly maySaveState: boolean
+  /** Whether its token is limited to some events. */
+  readonly isLimited?: boolean | undefined
   /** The directory; undefined for a store in memory or on a server. */
   readonly path: string | undefined
   /** Set if it was opened with the keys of a protected store. */

@@ -146,7 +146,7 @@ export async function openOwn(
     time,
     state,
     path,
-    mayAppend: !readOnly,
+    maySaveState: !readOnly,
     integrity,
     addon: native,
     retention,

@@ -36,7 +36,9 @@ export function remoteContext(
   session: Session,
   queue: AppendQueue,
   writer: Writer,
-  appends: Omit<RemoteAppendsOptions, 'newest' | 'onOutcomes'>,
+  appends: Omit<RemoteAppendsOptions, 'rpc' | 'newest' | 'onOutcomes'> & {
+    readonly rpc: RpcClient
+  },
 ): StoreContext {
   const { rpc } = appends
   const { native, path } = session
@@ -62,7 +64,8 @@ export function remoteContext(
   return {
     ...{ session, queue, writer, path, info, time: systemTime, ...context },
     state: new StateLog(session, overRpc(writer)),
-    mayAppend: rpc.peer.right !== 'read',
+    maySaveState: rpc.peer.right !== 'read' && !rpc.peer.isLimited,
+    isLimited: rpc.peer.isLimited,
   }
 }
 

@@ -7,15 +7,27 @@ import { invalidArgument } from '../base/errors.js'
 import { boolean, integer, readFields } from '../base/validate/options.js'
 
 const DEFAULT_PORT = 2113
+const MAX_NAME_LENGTH = 100
 
 /** Plain data, so that it can go to another thread. Paths are absolute. */
 export interface ServeSettings {
   /** `undefined` stands for both loopbacks. */
   readonly host: string | undefined
   readonly port: number
-  readonly tls: { readonly cert: string; readonly key: string } | undefined
+  readonly tls:
+    | { readonly cert: string; readonly key: string; readonly ca: string | undefined }
+    | undefined
   readonly tokens: string | undefined
+  readonly jwt: JwtSettings | undefined
+  readonly origins: readonly string[]
+  readonly name: string | undefined
   readonly insecure: boolean
+}
+
+export interface JwtSettings {
+  readonly secret: string | undefined
+  /** `jwks` is a path or a URL. */
+  readonly provider: Readonly<Record<'jwks' | 'issuer' | 'audience', string>> | undefined
 }
 
 const LOOPBACK = new BlockList()
@@ -30,16 +42,29 @@ export function isLoopback(host: string): boolean {
 }
 
 export function serveOptions(options: unknown = {}): ServeSettings {
-  const given = readFields(options, 'options', ['host', 'port', 'tls', 'tokens', 'insecure'])
+  const given = readFields(options, 'options', [
+    'host',
+    'port',
+    'tls',
+    'tokens',
+    'jwt',
+    'origins',
+    'name',
+    'insecure',
+  ])
   const settings: ServeSettings = {
     host: given.host === undefined ? undefined : hostOf(given.host),
     port: integer(given.port ?? DEFAULT_PORT, 'options.port', 0, 65535),
     tls: given.tls === undefined ? undefined : tlsOf(given.tls),
     tokens: given.tokens === undefined ? undefined : pathOf(given.tokens, 'options.tokens'),
+    jwt: given.jwt === undefined ? undefined : jwtOf(given.jwt),
+    origins: [given.origins ?? []].flat().map(originOf),
+    name: given.name === undefined ? undefined : nameOf(given.name),
     insecure: boolean(given.insecure ?? false, 'options.insecure'),
   }
-  const { host, insecure } = settings
-  const missing = (['tls', 'tokens'] as const).filter((name) => settings[name] === undefined)
+  const { host, tls, tokens, jwt, insecure } = settings
+  const needed = { tls, tokens: tokens ?? jwt ?? tls?.ca }
+  const missing = (['tls', 'tokens'] as const).filter((name) => needed[name] === undefined)
   if (host !== undefined && !isLoopback(host) && missing.length > 0 && !insecure) {
     throw invalidArgument(
       'options.host',
@@ -61,8 +86,61 @@ function hostOf(value: unknown): string | undefined {
 }
 
 function tlsOf(value: unknown): ServeSettings['tls'] {
-  const { cert, key } = readFields(value, 'options.tls', ['cert', 'key'])
-  return { cert: pathOf(cert, 'options.tls.cert'), key: pathOf(key, 'options.tls.key') }
+  const { cert, key, ca } = readFields(value, 'options.tls', ['cert', 'key', 'ca'])
+  return {
+    cert: pathOf(cert, 'options.tls.cert'),
+    key: pathOf(key, 'options.tls.key'),
+    ca: ca === undefined ? undefined : pathOf(ca, 'options.tls.ca'),
+  }
+}
+
+function jwtOf(value: unknown): JwtSettings {
+  // Text would be quoted by the next check, and may be the secret.
+  if (typeof value === 'string')
+    throw invalidArgument('options.jwt', 'must be an object, like { secret: path }')
+  const given = readFields(value, 'options.jwt', ['secret', 'jwks', 'issuer', 'audience'])
+  const secret = given.secret === undefined ? undefined : pathOf(given.secret, 'options.jwt.secret')
+  if ((given.jwks ?? given.issuer ?? given.audience) === undefined) {
+    if (secret !== undefined) return { secret, provider: undefined }
+    throw invalidArgument('options.jwt', 'needs secret, or jwks with issuer and audience')
+  }
+  const required = (name: 'jwks' | 'issuer' | 'audience'): string => {
+    const text = given[name]
+    if (typeof text === 'string' && text !== '') return text
+    const problem =
+      'must be given as text: an identity provider needs a key set, an issuer and an audience'
+    throw invalidArgument(`options.jwt.${name}`, problem)
+  }
+  const jwks = keySetOf(required('jwks'))
+  return { secret, provider: { jwks, issuer: required('issuer'), audience: required('audience') } }
+}
+
+export const isKeySetUrl = (source: string): boolean => /^https?:\/\//i.test(source)
+
+function keySetOf(source: string): string {
+  if (!isKeySetUrl(source)) return pathOf(source, 'options.jwt.jwks')
+  const url = URL.canParse(source) ? new URL(source) : undefined
+  const isSafe = url?.protocol === 'https:' || isLoopback(url?.hostname.replace(/[[\]]/g, '') ?? '')
+  if (isSafe && url?.username === '' && url.password === '') return url.href
+  const problem =
+    'must be a file or an https:// URL without a password; http:// is only for loopback'
+  throw invalidArgument('options.jwt.jwks', problem)
+}
+
+function originOf(value: unknown): string {
+  const url = typeof value === 'string' && URL.canParse(value) ? new URL(value) : undefined
+  if (url?.href === `${url?.origin}/` && !url.host.includes('*')) return url.origin
+  throw invalidArgument(
+    'options.origins',
+    `must name each origin, like 'https://app.example.org', without a path or a wildcard, not ${describe(value)}`,
+  )
+}
+
+function nameOf(value: unknown): string {
+  if (typeof value === 'string' && value.trim() !== '' && value.length <= MAX_NAME_LENGTH)
+    return value
+  const problem = `must have 1 to ${MAX_NAME_LENGTH} characters, like 'staging', not ${describe(value)}`
+  throw invalidArgument('options.name', problem)
 }
 
 /** The value is never shown: it may be the secret itself, given instead of its file. */

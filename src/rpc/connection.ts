@@ -193,13 +193,14 @@ export class Connection implements Receiver {
         return this.#channel.authenticate(records)
       }
       if (typeof handshakeRequest.client === 'string') await replace?.(handshakeRequest.client)
-      const { session } = this.#options.open
+      const { session, isLimited } = this.#options.open
       const hasDiverged =
         handshakeRequest.seen !== undefined && !(await reachSeen(session, handshakeRequest.seen))
       const version = Math.min(handshakeRequest.version, VERSION)
       const peer = {
         version,
         right,
+        isLimited,
         status: this.#status(),
         node: session.health.node,
         canResign: resign !== undefined,

@@ -55,6 +55,8 @@ export interface HandshakeResponse {
   readonly version: number
   /** The client's permission. */
   readonly right: Permission
+  /** Whether the client's token is limited to some events. */
+  readonly isLimited?: boolean | undefined
   readonly status: Status & { readonly info: string }
   /** Between processes of a directory: the proof from `LINK`, and the key for threads of the writer's own process. */
   readonly proof?: string | undefined

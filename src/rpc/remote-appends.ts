@@ -18,7 +18,13 @@ import type { OnOutcomes } from '../native/binding.js'
 import type { RpcClient } from './client.js'
 
 export interface RemoteAppendsOptions {
-  readonly rpc: RpcClient
+  readonly rpc: Pick<RpcClient, 'drop'> & {
+    call(
+      declared: typeof APPEND_CALL,
+      packed: Uint8Array,
+      options: { onSend(): void },
+    ): Promise<unknown>
+  }
   readonly settings: AppendSettings
   readonly maxInFlightBytes: number
   /** Returns a position that the log has reached. */

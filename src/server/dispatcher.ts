@@ -8,25 +8,30 @@ import {
   type ServerHttp2Stream,
 } from 'node:http2'
 import type { Socket } from 'node:net'
+import { forbiddenIfLimited } from '../base/errors.js'
 import type { AcceptGate } from '../base/loop/accept-gate.js'
 import { MemoryBudget } from '../base/loop/memory-budget.js'
-import { demand, PERMISSIONS, type Permission } from '../base/permissions.js'
+import { demand, type Permission } from '../base/permissions.js'
 import { now } from '../base/platform.js'
+import type { ListenSettings } from '../open/serve-options.js'
 import type { Store } from '../store.js'
-import type { Access, Caller, Credentials } from './core/access.js'
+import type { Access, Caller } from './core/access.js'
+import { Admission } from './core/admission.js'
 import type { Connection } from './core/connection.js'
 import type { Limits } from './core/limits.js'
 import type { Responder } from './core/port.js'
-import { HttpError, httpErrorOf, refuseSocket, stopping, tooMany } from './core/problem.js'
+import { HttpError, httpErrorOf, refuseSocket } from './core/problem.js'
+import { RestrictedStores } from './core/restricted-store.js'
 import { SESSION_HEADER, SessionReads } from './core/session-reads.js'
 import { EVENTFOLD } from './eventfold/methods.js'
 import { LIMITS as GRPC_LIMITS } from './grpc/limits.js'
 import { GrpcService } from './grpc/service.js'
+import { preflightHeaders } from './http/cors.js'
 import { Exchange } from './http/exchange.js'
 import { Followers } from './http/followers.js'
 import { Metrics } from './http/metrics.js'
 import { readParameters, refusePreconditions } from './http/parameters.js'
-import type { Load, Route, Shared } from './http/route.js'
+import type { Route, Shared } from './http/route.js'
 import { findRoute, LINK } from './http/routes.js'
 import { RpcService } from './rpc-service.js'
 
@@ -34,21 +39,14 @@ const GRPC_UNAVAILABLE = 14
 
 const ignore = (): void => {}
 
-/** A call under way that has a permission. */
-interface AuthorizedCall {
-  readonly asking: Credentials
-  /** The caller's permission. */
-  readonly right: Permission
-  cut(): void
-}
-
 export class Dispatcher implements Responder {
   readonly #shared: Shared
   readonly #grpc: GrpcService
   readonly #link: RpcService
   readonly #gate: AcceptGate
   readonly #sessions: SessionReads | undefined
-  readonly #granted = new Set<AuthorizedCall>()
+  readonly #admission: Admission
+  readonly #stores: RestrictedStores
   readonly #stop = new AbortController()
 
   constructor(
@@ -57,27 +55,28 @@ export class Dispatcher implements Responder {
     limits: Limits,
     gate: AcceptGate,
     connections: () => number,
-    erasures: Shared['erasures'],
+    { erasures, name, origins }: ListenSettings,
   ) {
     const memory = new MemoryBudget(limits.allBodyBytes)
     this.#gate = gate
     const sessions = SessionReads.of(store)
     this.#sessions = sessions
-    this.#grpc = new GrpcService(store, [EVENTFOLD], {
+    this.#grpc = new GrpcService([EVENTFOLD], {
       limits: GRPC_LIMITS,
       memory,
       gate,
       sessions,
     })
     this.#link = new RpcService(store, gate, memory)
-    const load = { requests: 0, streams: 0, anonymous: 0 }
-    const metrics = new Metrics(load, memory, connections)
+    this.#stores = new RestrictedStores(store)
     const { signal: stopping } = this.#stop
+    this.#admission = new Admission(access, limits, stopping, (limit) => metrics.refused(limit))
+    const metrics: Metrics = new Metrics(this.#admission.load, memory, connections)
     this.#shared = {
-      store,
+      name,
+      origins,
       access,
       limits,
-      load,
       memory,
       metrics,
       stopping,
@@ -97,7 +96,7 @@ export class Dispatcher implements Responder {
     rawHeaders: string[],
   ): void {
     if (headers['content-type']?.startsWith('application/grpc')) {
-      this.#callGrpc(connection, stream, headers)
+      void this.#callGrpc(connection, stream, headers)
       return
     }
     const request = new Http2ServerRequest(stream, headers, {}, rawHeaders)
@@ -111,31 +110,17 @@ export class Dispatcher implements Responder {
   }
 
   webSocket(connection: Connection, request: IncomingMessage, socket: Socket, head: Buffer): void {
-    const { method = '', url = '', headers } = request
-    const asking = { method, headers, isHttp2: false }
-    try {
-      if (findRoute(method, url).route !== LINK) {
-        throw new HttpError(404, 'ERR_NOT_FOUND', 'The only WebSocket is at /link.')
-      }
-      const right = authorize(this.#shared.access.callerOf(asking), LINK) as Permission
-      const release = this.#admit(connection, 'streams', asking, right, () => connection.cut())
-      connection.begin(release)
-      this.#link.accept(request, socket, head, right)
-    } catch (error) {
-      refuseSocket(socket, httpErrorOf(error, method))
-    }
+    this.#acceptRpc(connection, request, socket, head).catch((error: unknown) =>
+      refuseSocket(socket, httpErrorOf(error, 'GET')),
+    )
   }
 
-  /** Ends the calls whose tokens no longer grant the permission that they began with. */
   cutRevoked(): void {
-    for (const { asking, right, cut } of this.#granted) {
-      const present = this.#shared.access.callerOf(asking).right
-      if (present === undefined || PERMISSIONS.indexOf(present) < PERMISSIONS.indexOf(right)) cut()
-    }
+    this.#admission.cutRevoked()
   }
 
   resetStreams(): void {
-    for (const { asking, cut } of this.#granted) if (asking.isHttp2) cut()
+    this.#admission.resetStreams()
   }
 
   /** Refuses further calls, and ends streams. */
@@ -143,6 +128,27 @@ export class Dispatcher implements Responder {
     this.#stop.abort()
     this.#shared.followers.endAll()
     await Promise.all([this.#grpc.close(), this.#link.close()])
+  }
+
+  async #acceptRpc(
+    connection: Connection,
+    request: IncomingMessage,
+    socket: Socket,
+    head: Buffer,
+  ): Promise<void> {
+    const { method = '', url = '', headers } = request
+    const asking = { method, headers, isHttp2: false }
+    if (findRoute(method, url).route !== LINK) {
+      throw new HttpError(404, 'ERR_NOT_FOUND', 'The only WebSocket is at /link.')
+    }
+    const caller =
+      this.#shared.access.callerOf(asking) ?? (await this.#admission.verify(connection, asking))
+    if (socket.destroyed) return
+    const right = authorize(caller, LINK) as Permission
+    connection.begin(
+      this.#admission.admit(connection, 'streams', asking, caller, () => connection.cut()),
+    )
+    this.#link.accept(request, socket, head, this.#stores.of(caller.restriction), right)
   }
 
   async #answer(connection: Connection, exchange: Exchange): Promise<void> {
@@ -168,43 +174,61 @@ export class Dispatcher implements Responder {
       }),
     )
     try {
+      const preflight =
+        exchange.method === 'OPTIONS' && preflightHeaders(shared.origins, exchange.headers)
+      if (preflight) return exchange.send(204, '', preflight)
       const { route, path, inPath, search } = findRoute(exchange.method, exchange.url)
       name = `${route.method} ${route.path}`
       isStream = route.isStream?.(exchange) ?? false
-      const caller = shared.access.callerOf(exchange)
+      const caller =
+        shared.access.callerOf(exchange) ?? (await this.#admission.verify(connection, exchange))
       const right = authorize(caller, route)
+      const authorized = route.right === null ? undefined : caller
       // Probes are answered under any load: a server that is killed for being busy makes the others busier.
       if (!route.isProbe) {
         const pool = isStream ? 'streams' : 'requests'
-        const held = route.right === null ? undefined : right
-        release = this.#admit(connection, pool, exchange, held, () => exchange.cut())
+        release = this.#admission.admit(connection, pool, exchange, authorized, () =>
+          exchange.cut(),
+        )
         if (this.#gate.isClosed && connection.isReused) await this.#gate.opened()
       }
       if (route.right !== null)
         exchange.session = this.#sessions?.begin(exchange.headers[SESSION_HEADER])
       refusePreconditions(route, exchange.headers)
       const parameters = readParameters(route, inPath, search)
+      const store = this.#stores.of(authorized?.restriction)
+      const isLimited = caller.restriction !== undefined
       if (!exchange.isAbandoned)
-        await route.answer({ ...shared, exchange, right, path, parameters })
+        await route.answer({ ...shared, store, exchange, right, isLimited, path, parameters })
     } catch (error) {
       if (!exchange.isAbandoned) exchange.refuse(httpErrorOf(error, exchange.method))
+    } finally {
+      if (connection.isSurplus) connection.leave()
+      isWorking = false
+      settle()
     }
-    if (connection.isSurplus) connection.leave()
-    isWorking = false
-    settle()
   }
 
-  #callGrpc(connection: Connection, stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
+  async #callGrpc(
+    connection: Connection,
+    stream: ServerHttp2Stream,
+    headers: IncomingHttpHeaders,
+  ): Promise<void> {
     const asking = { method: 'POST', headers, isHttp2: true }
-    const { right } = this.#shared.access.callerOf(asking)
     try {
+      const caller = this.#grpc.isPublic(headers)
+        ? undefined
+        : (this.#shared.access.callerOf(asking) ??
+          (await this.#admission.verify(connection, asking)))
+      if (stream.destroyed) return
+      const { right, reason, restriction } = caller ?? {}
+      const store = this.#stores.of(restriction)
       const cut = (): void => void stream.destroy(new Error('The call was cut.'))
-      const held = this.#grpc.isPublic(headers) ? undefined : right
-      const release = this.#admit(connection, 'streams', asking, held, cut)
+      const release = this.#admission.admit(connection, 'streams', asking, caller, cut)
       stream.once('close', connection.begin(ignore))
-      void this.#grpc.handle(stream, headers, { right, connection }).then(release)
+      void this.#grpc.handle(stream, headers, { right, reason, store, connection }).then(release)
     } catch (error) {
-      if (stream.destroyed || stream.headersSent) return void stream.destroy()
+      if (stream.destroyed || stream.closed || stream.headersSent) return void stream.destroy()
       const refusal = {
         ':status': 200,
         'content-type': 'application/grpc',
@@ -216,39 +240,11 @@ export class Dispatcher implements Responder {
       if (connection.isSurplus) connection.leave()
     }
   }
-
-  /** Reserves a slot for a call within the limits, or throws. Returns the function that frees the slot. */
-  #admit(
-    connection: Connection,
-    kind: 'requests' | 'streams',
-    asking: Credentials,
-    right: Permission | undefined,
-    cut: () => void,
-  ): () => void {
-    const { limits, load, metrics } = this.#shared
-    if (this.#stop.signal.aborted) throw stopping()
-    const pool: keyof Load = right === undefined ? 'anonymous' : kind
-    const full = connection.isSurplus ? 'connections' : load[pool] >= limits[pool] && pool
-    if (full) {
-      metrics.refused(full)
-      throw tooMany(
-        `${limits[full]} ${full === 'anonymous' ? 'anonymous calls' : full}`,
-        limits[full],
-      )
-    }
-    load[pool]++
-    const granted = right && { asking, right, cut }
-    if (granted) this.#granted.add(granted)
-    return () => {
-      load[pool]--
-      if (granted) this.#granted.delete(granted)
-    }
-  }
 }
 
 /** Returns the permission of a caller who may take a route, or throws. */
 function authorize(
-  { right, reason = '', isForeign }: Caller,
+  { right, restriction, reason = '', isForeign }: Caller,
   route: Route,
 ): Permission | undefined {
   const { right: needed, method, path } = route
@@ -258,5 +254,7 @@ function authorize(
   if (needed === null) return right
   if (right === undefined) throw new HttpError(401, 'ERR_FORBIDDEN', reason, { needed })
   demand(right, needed, `${method} ${path}`)
+  if (restriction !== undefined && !route.allowsLimited)
+    throw forbiddenIfLimited(`${method} ${path}`, needed)
   return right
 }

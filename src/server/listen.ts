@@ -19,7 +19,9 @@ export async function listen(
   limits: Limits = LIMITS,
 ): Promise<Serving> {
   const tokens = new Tokens(settings.ownToken ?? newToken(), settings.nodeToken)
-  const access = new Access(tokens, settings, store.id)
+  const signed =
+    settings.jwt && new (await import('./core/signed-tokens.js')).SignedTokens(settings.jwt)
+  const access = new Access(tokens, signed, settings, store.id)
   const gate = new AcceptGate()
   const dispatcher = new Dispatcher(
     store,
@@ -27,21 +29,24 @@ export async function listen(
     limits,
     gate,
     () => port?.connections ?? 0,
-    settings.erasures,
+    settings,
   )
   const watches: (() => void)[] = []
   let port: Port | undefined
   let closing: Promise<void> | undefined
   const close = (): Promise<void> => {
     for (const stop of watches.splice(0)) stop()
+    signed?.close()
     closing ??= Promise.all([dispatcher.close(), port?.close()]).then(() => {})
     return closing
   }
   try {
-    if (settings.tokens !== undefined) {
-      const onChange = (): void => dispatcher.cutRevoked()
-      watches.push(await tokens.follow(settings.tokens, limits.pollMs, onChange))
-    }
+    const onChange = (): void => dispatcher.cutRevoked()
+    if (settings.tokens !== undefined)
+      watches.push(
+        await tokens.follow(settings.tokens, limits.pollMs, signed !== undefined, onChange),
+      )
+    await signed?.follow(limits, onChange)
     const tls = settings.tls && (await tlsServer(settings.tls, limits.pollMs))
     if (tls !== undefined) watches.push(tls.stop)
     port = new Port(dispatcher, limits, gate, tls?.server)

@@ -7,17 +7,17 @@ import type { AcceptGate } from '../base/loop/accept-gate.js'
 import type { MemoryBudget } from '../base/loop/memory-budget.js'
 import type { Permission } from '../base/permissions.js'
 import { WRITER_CALLS } from '../open/handlers.js'
-import { appendSettingsOf } from '../open/shared/open.js'
 import { Channel, NETWORK_MAX_BYTES, type Transport } from '../rpc/channel.js'
 import { type ConnectionOptions, Connections, HANDSHAKE_BYTES } from '../rpc/connection.js'
 import { FRAME_BYTES, overWebSocket, SUBPROTOCOL } from '../rpc/web-socket.js'
 import type { Store } from '../store.js'
 import { contextOf } from '../store.js'
+import { clientSettingsOf } from './core/restricted-store.js'
 import { ServedSockets } from './rpc-sockets.js'
 
 /** Takes the clients of `Store.connect()`. */
 export class RpcService {
-  readonly #options: Omit<ConnectionOptions, 'right'>
+  readonly #options: Omit<ConnectionOptions, 'open' | 'right'>
   readonly #gate: AcceptGate
   readonly #sockets: ServedSockets
   readonly #connections = new Connections()
@@ -31,15 +31,19 @@ export class RpcService {
   constructor(store: Store, gate: AcceptGate, memory: MemoryBudget) {
     this.#gate = gate
     this.#sockets = new ServedSockets(memory)
-    const open = contextOf(store, 'serve')
-    const settings =
-      open.shared === undefined
-        ? { maxPayloadBytes: 0, durability: 0 }
-        : appendSettingsOf(open.shared)
-    this.#options = { open, calls: WRITER_CALLS, settings, memory, maxBytes: NETWORK_MAX_BYTES }
+    const settings = clientSettingsOf(contextOf(store, 'serve'))
+    this.#options = { calls: WRITER_CALLS, settings, memory, maxBytes: NETWORK_MAX_BYTES }
   }
 
-  accept(request: IncomingMessage, socket: Socket, head: Buffer, right: Permission): void {
+  /** `store` is the store as this client sees it. */
+  accept(
+    request: IncomingMessage,
+    socket: Socket,
+    head: Buffer,
+    store: Store,
+    right: Permission,
+  ): void {
+    const open = contextOf(store, 'serve')
     this.#server.handleUpgrade(request, socket, head, (client) => {
       const channel = new Channel(
         behind(this.#gate, overWebSocket(client, socket)),
@@ -47,7 +51,7 @@ export class RpcService {
       )
       if (client.protocol !== SUBPROTOCOL)
         return client.close(1002, `the subprotocol is ${SUBPROTOCOL}`)
-      const connection = this.#connections.add(channel, { ...this.#options, right })
+      const connection = this.#connections.add(channel, { ...this.#options, open, right })
       this.#sockets.add(client, socket, channel, connection)
     })
   }

@@ -1,17 +1,35 @@
 // Serving a store to other processes and machines.
 
 export interface ServeOptions {
-  /** The address to listen on. Default: `127.0.0.1` and `::1`. Any beyond loopback needs `tls` and `tokens`, or `insecure`. */
+  /** The address to listen on. Default: `127.0.0.1` and `::1`. Any beyond loopback needs `tls` and authentication, or `insecure`. */
   readonly host?: string | undefined
   /** Default: 2113. With 0 the system chooses one. */
   readonly port?: number | undefined
-  /** Paths of the certificate chain and of its key, in PEM. The files are read again when they change. */
-  readonly tls?: { readonly cert: string; readonly key: string } | undefined
+  /**
+   * Paths of the certificate chain and of its key, in PEM. With `ca`, only clients with a certificate of that authority can connect
+   * (mTLS). The files are read again when they change.
+   */
+  readonly tls?: { readonly cert: string; readonly key: string; readonly ca?: string | undefined } | undefined
   /**
    * The path of a file with a line for each token: its permission, the token, and a name, as in `append Zk3v… shop`. It is read
    * again when it changes. With this file, every caller needs a token.
    */
   readonly tokens?: string | undefined
+  /** Accepts signed tokens (JWT). Then every caller needs a token. */
+  readonly jwt?:
+    | {
+        /** The path of a file with the secret for HS256. */
+        readonly secret?: string | undefined
+        /** The path or URL of an identity provider's key set. It needs `issuer` and `audience`. */
+        readonly jwks?: string | undefined
+        readonly issuer?: string | undefined
+        readonly audience?: string | undefined
+      }
+    | undefined
+  /** The origins whose pages may call with a bearer token (CORS), like `https://app.example.org`. */
+  readonly origins?: readonly string[] | undefined
+  /** What the console calls the store, like `staging`. Callers see it without a token. */
+  readonly name?: string | undefined
   /** Serves beyond loopback without `tls` or without `tokens`. Without `tokens`, whoever reaches the port may read and append. */
   readonly insecure?: boolean | undefined
 }

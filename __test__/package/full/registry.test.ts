@@ -107,15 +107,16 @@ test('a release is installed with the addon for this platform, and without Rust'
   await expect(release()).rejects.toThrow('Nothing was published: run "npm run build:all"')
   await run(folder, process.execPath, '--input-type=module', '--eval', MARK)
   await release()
-  await run(
-    folder,
-    'env',
-    ...variables,
-    'npm',
-    'publish',
-    '--ignore-scripts',
-    `${root}node_modules/ws`,
-  )
+  for (const name of ['jose', 'ws'])
+    await run(
+      folder,
+      'env',
+      ...variables,
+      'npm',
+      'publish',
+      '--ignore-scripts',
+      `${root}node_modules/${name}`,
+    )
   expect((await release()).match(/is published already/g)).toHaveLength(8)
 
   const withNpm = project()

@@ -21,6 +21,30 @@ const OPTIONS = {
   },
   'tls-cert': { type: 'string', value: 'FILE', help: 'the certificate chain, in PEM' },
   'tls-key': { type: 'string', value: 'FILE', help: 'its key' },
+  'tls-ca': {
+    type: 'string',
+    value: 'FILE',
+    help: 'accept only clients with a certificate of this authority',
+  },
+  'jwt-secret': {
+    type: 'string',
+    value: 'FILE',
+    help: 'accept tokens signed with this secret (HS256)',
+  },
+  jwks: {
+    type: 'string',
+    value: 'FILE',
+    help: 'accept tokens of the identity provider with these keys; also a URL',
+  },
+  'jwt-issuer': { type: 'string', value: 'NAME', help: "the 'iss' of its tokens" },
+  'jwt-audience': { type: 'string', value: 'NAME', help: "the 'aud' of its tokens" },
+  'allow-origin': {
+    type: 'string',
+    multiple: true,
+    value: 'URL',
+    help: 'pages of this origin may call with a token (CORS)',
+  },
+  name: { type: 'string', value: 'NAME', help: "what the console calls the store, like 'staging'" },
   insecure: { type: 'boolean', help: 'serve beyond loopback without TLS, or without tokens' },
   'hide-token': { type: 'boolean', help: 'do not print the token for admin, as into a log' },
   create: { type: 'boolean', help: 'make the store if there is none' },
@@ -61,7 +85,7 @@ The files are read again when they change. With --journal the store is a node of
     if (isUnfinishedClone(directory)) throw new Error(unfinishedClone(directory))
     if (values.vault !== undefined && !isStore(values.vault))
       throw new Error(`there is no vault in ${values.vault}`)
-    const node = await nodeOptionsOf(values)
+    const node = await nodeOptionsOf(values, options.tls)
     if (!create && !isStore(directory)) {
       const orClone = node.journal === undefined ? '' : ", and 'tetralog clone' copies another node"
       throw new Error(`there is no store in ${directory}: --create makes one${orClone}`)
@@ -140,15 +164,33 @@ function explain(directory: string, error: unknown, hasJournal: boolean): never 
 
 /** Checks the options before a store is made. */
 function optionsOf(values: Values<typeof OPTIONS>): ServeOptions {
-  const { host, port, tokens, insecure, 'tls-cert': cert, 'tls-key': key } = values
+  const { host, port, tokens, name, insecure, 'allow-origin': origins } = values
+  const { 'tls-cert': cert, 'tls-key': key, 'tls-ca': ca } = values
+  const { 'jwt-secret': secret, jwks, 'jwt-issuer': issuer, 'jwt-audience': audience } = values
+  if (ca !== undefined && cert === undefined) {
+    throw new UsageError('--tls-ca needs TLS: give --tls-cert and --tls-key too')
+  }
   if ((cert === undefined) !== (key === undefined)) {
     throw new UsageError('--tls-cert and --tls-key go together: give both')
   }
   if (port !== undefined && !/^\d+$/.test(port)) {
     throw new UsageError(`--port must be a number, not '${port}'`)
   }
-  const tls = cert === undefined || key === undefined ? undefined : { cert, key }
-  const options = { host, port: port === undefined ? port : Number(port), tls, tokens, insecure }
+  const tls = cert === undefined || key === undefined ? undefined : { cert, key, ca }
+  const jwt =
+    (secret ?? jwks ?? issuer ?? audience) === undefined
+      ? undefined
+      : { secret, jwks, issuer, audience }
+  const options = {
+    host,
+    port: port === undefined ? port : Number(port),
+    tls,
+    tokens,
+    jwt,
+    origins,
+    name,
+    insecure,
+  }
   try {
     serveOptions(options)
   } catch (error) {
@@ -162,6 +204,9 @@ function problemOf(error: unknown): string {
   const { message } = error as Error
   if (!(error instanceof TetralogError) || error.code !== 'ERR_INVALID_ARGUMENT') return message
   return message
+    .replace(/^options\.jwt\.jwks/, '--jwks')
+    .replace(/^options\.jwt\./, '--jwt-')
+    .replace(/^options\.origins/, '--allow-origin')
     .replace(/^options\.tls\./, '--tls-')
     .replace(/^options\.tls /, '--tls-cert and --tls-key ')
     .replace(/^options\./, '--')

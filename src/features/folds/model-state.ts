@@ -100,7 +100,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
     this.key = fold.name === undefined ? undefined : input.stateKey(fold.name)
     this.fold = fold.name ?? ''
     this.functions = fingerprintOf(fold, open.session.hasUpcast).functions
-    this.#maySave = open.mayAppend
+    this.#maySave = open.maySaveState
     const isOther = ({ key, functions }: OwnModel): boolean =>
       key !== undefined && key === this.key && functions !== this.functions
     if ([...open.ownModels].some(isOther)) warnOfDoubt(this.fold, OTHER_FUNCTIONS, false)

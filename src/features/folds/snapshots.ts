@@ -203,7 +203,7 @@ export function keepState<S, E extends EventType>(
   if (unsavable.has(key) || hasErased(keys)) return
   try {
     const copy = copyState(open, fold, input, made, deletionEpoch)
-    const mustSave = isSaved && open.mayAppend && !open.info.readOnly
+    const mustSave = isSaved && open.maySaveState && !open.info.readOnly
     const { head, state } = mustSave && keys ? encryptState(key, copy, keys) : copy
     if (state.length > MAX_BYTES) throw new Error('one has more than 8 MiB')
     const recent = { ...copy, unsaved: isSaved ? 0 : unsaved, expiries, keys: keys && [...keys] }

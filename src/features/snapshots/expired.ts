@@ -31,7 +31,7 @@ export async function newestExpired(
 
 /** Returns the same of events without which a state would be another one: docs/internals/folds.md says which these are. */
 export async function newestNeeded(
-  open: Pick<StoreContext, 'session' | 'state'>,
+  open: Pick<StoreContext, 'session' | 'state' | 'isLimited'>,
   entity: string,
   state: StateDependencies,
   after = -1,
@@ -44,7 +44,8 @@ export async function newestNeeded(
     return newestExpired(session, entity, after, asOf, needs)
   }
   const version = await find([])
-  if (version < 0) return version
+  // A limited token cannot read the rules, so all of them count.
+  if (version < 0 || open.isLimited) return version
   const unrelated = await ruleRecords(session, open.state).unrelatedTo(state)
   return unrelated.length === 0 ? version : find(unrelated)
 }

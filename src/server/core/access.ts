@@ -1,9 +1,14 @@
 // Authentication: the permission of a request, from its token, its cookie, or where it comes from.
+
 import type { IncomingHttpHeaders } from 'node:http'
 import { isIP } from 'node:net'
+import { invalidArgument } from '../../base/errors.js'
 import type { Permission } from '../../base/permissions.js'
+import { dateNow } from '../../base/platform.js'
 import { isLoopback, type ServeSettings } from '../../open/serve-options.js'
-import { cookieValueOf, type Tokens } from './tokens.js'
+import type { Restriction } from './claim.js'
+import type { SignedTokens, Verdict } from './signed-tokens.js'
+import { cookieValueOf, SIGNED_TOKEN, type Tokens } from './tokens.js'
 
 /** What identifies a caller. */
 export interface Credentials {
@@ -15,6 +20,10 @@ export interface Credentials {
 export interface Caller {
   /** The caller's permission. */
   readonly right: Permission | undefined
+  /** Set if its token is limited to some events. */
+  readonly restriction?: Restriction | undefined
+  /** When its token expires, in milliseconds since 1970. */
+  readonly expiresAt?: number
   /** Why there is no permission, and what to do. */
   readonly reason?: string
   /** Whether a page of another site has made the request. */
@@ -22,58 +31,115 @@ export interface Caller {
 }
 
 const SEND = "send 'Authorization: Bearer TOKEN'"
+/** Browsers drop larger cookies without a word. */
+const MAX_COOKIE_LENGTH = 4000
 const OF_PROXY = /^(?:forwarded|via|x-real-ip|x-forwarded-.*)$/
 /** Names that nobody can register, and so nobody can point at this machine from outside. */
 const PRIVATE_NAME = /^[^.]+$|\.(?:local|internal|svc|home\.arpa)$/
 
 export class Access {
-  readonly tokens: Tokens
+  readonly #tokens: Tokens
+  readonly #signed: SignedTokens | undefined
   readonly #settings: ServeSettings
   /** Browsers keep cookies by host, whatever the port, so each store has a name of its own. */
   readonly #cookieName: string
 
-  constructor(tokens: Tokens, settings: ServeSettings, storeId: string) {
-    this.tokens = tokens
+  constructor(
+    tokens: Tokens,
+    signed: SignedTokens | undefined,
+    settings: ServeSettings,
+    storeId: string,
+  ) {
+    this.#tokens = tokens
+    this.#signed = signed
     this.#settings = settings
     this.#cookieName = `tetralog-${storeId.slice(-12)}`
   }
 
-  callerOf(asking: Credentials): Caller {
-    const { headers } = asking
-    // No page can send this header to another site, because the server allows nothing by CORS.
-    const token = /^bearer(?: +|$)(.*)/i.exec(headers.authorization ?? '')?.[1]
-    if (token !== undefined) {
-      const right = this.tokens.ofToken(token)
-      if (right !== undefined) return { right }
-      return nobody('The server does not know the token: use one that it has')
-    }
+  /** Returns undefined for a signed token that needs `verify()` first. */
+  callerOf(asking: Credentials): Caller | undefined {
+    // A browser never adds this header by itself, so a page of another site can send only a token that it has.
+    const token = bearerOf(asking)
+    if (token !== undefined) return this.#ofToken(token)
     if (isForeign(asking)) {
-      const reason = 'A page of another site has made the request: call from its server instead'
-      return { ...nobody(reason), isForeign: true }
+      const instead = this.#settings.origins.includes(asking.headers.origin ?? '')
+        ? SEND
+        : 'call from its server instead'
+      return {
+        ...nobody(`A page of another site has made the request: ${instead}`),
+        isForeign: true,
+      }
     }
-    const right = this.#ofCookie(headers.cookie)
+    const cookie = this.#cookieOf(asking)
+    if (cookie === undefined) return this.#withoutToken(asking)
+    if (this.#isSigned(cookie)) return this.#ofToken(cookie)
+    const right = this.#tokens.ofCookie(cookie)
     return right === undefined ? this.#withoutToken(asking) : { right }
+  }
+
+  /** `mayFetch` allows asking the identity provider for an unknown key. It rejects if the provider does not answer. */
+  verify(asking: Credentials, mayFetch = true): Promise<Caller> {
+    return this.verifyToken(bearerOf(asking) ?? this.#cookieOf(asking) ?? '', mayFetch)
+  }
+
+  async verifyToken(token: string, mayFetch = true): Promise<Caller> {
+    return (
+      this.#ofToken(token) ??
+      this.#ofVerdict(await (this.#signed as SignedTokens).verify(token, mayFetch))
+    )
   }
 
   /** Returns the header that sets the cookie for a token, or removes it. */
   cookie(token: string | undefined, { headers }: Credentials): string {
     const isSecure = this.#settings.tls !== undefined || headers['x-forwarded-proto'] === 'https'
-    const value = token === undefined ? '; Max-Age=0' : cookieValueOf(token)
+    const value = token === undefined ? '; Max-Age=0' : this.#cookieFor(token)
     return `${this.#cookieName}=${value}; Path=/; HttpOnly; SameSite=Strict${isSecure ? '; Secure' : ''}`
   }
 
-  #ofCookie(header: string | undefined): Permission | undefined {
+  /** The server keeps no list of signed tokens, so their cookie is the token itself. */
+  #cookieFor(token: string): string {
+    if (this.#tokens.ofToken(token) !== undefined) return cookieValueOf(token)
+    if (token.length <= MAX_COOKIE_LENGTH) return token
+    throw invalidArgument('body.token', `is too long for a cookie: ${SEND} instead`)
+  }
+
+  #cookieOf({ headers }: Credentials): string | undefined {
     const start = `${this.#cookieName}=`
-    const pair = header?.split(/; */).find((pair) => pair.startsWith(start))
-    return pair === undefined ? undefined : this.tokens.ofCookie(pair.slice(start.length))
+    return headers.cookie
+      ?.split(/; */)
+      .find((pair) => pair.startsWith(start))
+      ?.slice(start.length)
+  }
+
+  #isSigned(token: string): boolean {
+    return this.#signed !== undefined && SIGNED_TOKEN.test(token)
+  }
+
+  #ofToken(token: string): Caller | undefined {
+    const cached = this.#signed?.cached(token)
+    if (cached !== undefined) return this.#ofVerdict(cached)
+    const right = this.#tokens.ofToken(token)
+    if (right !== undefined) return { right }
+    if (this.#isSigned(token)) return undefined
+    return nobody('The server does not know the token: use one that it has')
+  }
+
+  #ofVerdict(verdict: Verdict): Caller {
+    if (typeof verdict === 'string') return nobody(`The signed token is refused: ${verdict}`)
+    if (verdict.expiresAt <= dateNow()) return nobody('The token has expired: get a new one')
+    if (verdict.jti !== undefined && this.#tokens.revoked.has(verdict.jti))
+      return nobody('The token is revoked: get a new one')
+    return verdict
   }
 
   #withoutToken({ headers, isHttp2 }: Credentials): Caller {
-    const { tokens, insecure, host: own } = this.#settings
-    if (tokens !== undefined) return nobody(`This server needs a token: ${SEND}`)
+    const { tokens, jwt, tls, insecure, host: own } = this.#settings
+    if ((tokens ?? jwt) !== undefined) return nobody(`This server needs a token: ${SEND}`)
     if (Object.keys(headers).some((name) => OF_PROXY.test(name))) {
       return nobody(`A request that a proxy has passed on needs a token: ${SEND}`)
     }
+    // The TLS handshake has checked the client's certificate.
+    if (tls?.ca !== undefined) return { right: 'append' }
     // A site can point its own name at this machine. Its pages then count as ours, and only the name gives them away.
     const name = nameOf(hostOf(headers))
     if (isLoopback(name) || name.endsWith('.localhost')) return { right: 'append' }
@@ -87,6 +153,9 @@ export class Access {
 }
 
 const nobody = (reason: string): Caller => ({ right: undefined, reason: `${reason}.` })
+
+const bearerOf = ({ headers }: Credentials): string | undefined =>
+  /^bearer(?: +|$)(.*)/i.exec(headers.authorization ?? '')?.[1]
 
 function hostOf(headers: IncomingHttpHeaders): string {
   return String(headers[':authority'] ?? headers.host ?? '').toLowerCase()

@@ -1,18 +1,24 @@
-// The certificate of a server and its key.
+// The certificate of a server, its key, and the authority of its clients' certificates.
+
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { createServer, type Server } from 'node:tls'
 import { invalidArgument } from '../../base/errors.js'
 import { clearInterval, dateNow, setInterval } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
+import type { ServeSettings } from '../../open/serve-options.js'
 import { readTexts, watchTexts } from './watched-files.js'
 
 /** Returns a server that makes handshakes with the files as they are by then, and the function that ends this. */
 export async function tlsServer(
-  files: { readonly cert: string; readonly key: string },
+  files: NonNullable<ServeSettings['tls']>,
   pollMs: number,
 ): Promise<{ server: Server; stop: () => void }> {
-  const paths = [files.cert, files.key]
-  const server = createServer({ ALPNProtocols: ['h2', 'http/1.1'] })
+  const paths = [files.cert, files.key, files.ca].filter((path) => path !== undefined)
+  const server = createServer({
+    ALPNProtocols: ['h2', 'http/1.1'],
+    requestCert: files.ca !== undefined,
+    rejectUnauthorized: true,
+  })
   /** The dates of the certificate in use, until they have been warned of. */
   let validity: { from: number; to: number } | undefined
   const checkDates = (): void => {
@@ -25,7 +31,8 @@ export async function tlsServer(
     validity = undefined
     warn('TETRALOG_SERVER_FILE', `The certificate in ${files.cert} ${problem}. Clients refuse it.`)
   }
-  const use = ([cert = '', key = '']: readonly string[]): void => {
+  const use = ([cert = '', key = '', ca]: readonly string[]): void => {
+    if (ca !== undefined) checkAuthority(ca, files.ca)
     try {
       if (cert === '' || key === '') throw new Error('a file is empty')
       const leaf = new X509Certificate(cert)
@@ -33,10 +40,10 @@ export async function tlsServer(
       if (!leaf.checkPrivateKey(createPrivateKey({ key, passphrase: '' }))) {
         throw new Error('the key does not belong to the certificate')
       }
-      server.setSecureContext({ cert, key })
+      server.setSecureContext({ cert, key, ca })
       validity = { from: Date.parse(leaf.validFrom), to: Date.parse(leaf.validTo) }
     } catch (cause) {
-      const problem = `must name a certificate and its key, in PEM and without a password, but ${paths.join(' and ')} are not (${(cause as Error).message})`
+      const problem = `must name a certificate and its key, in PEM and without a password, but ${files.cert} and ${files.key} are not (${(cause as Error).message})`
       throw invalidArgument('options.tls', problem, undefined, { cause })
     }
     checkDates()
@@ -50,4 +57,17 @@ export async function tlsServer(
     clearInterval(timer)
   }
   return { server, stop }
+}
+
+/** Node.js ignores what is no certificate, and with an empty file it would trust all public authorities. */
+function checkAuthority(text: string, path: string | undefined): void {
+  try {
+    for (const pem of text.match(
+      /-----BEGIN CERTIFICATE-----[^-]*(?:-----END CERTIFICATE-----)?/g,
+    ) ?? [''])
+      new X509Certificate(pem)
+  } catch (cause) {
+    const problem = `must name the certificates of an authority, in PEM, but ${path} has something else`
+    throw invalidArgument('options.tls.ca', problem, undefined, { cause })
+  }
 }

@@ -34,6 +34,10 @@ export const LIMITS = {
   stopMs: 8000,
   /** Time between two checks of the files of tokens and certificates. */
   pollMs: 500,
+  /** The keys of an identity provider are fetched at least this often, and at most once per cooldown. */
+  keySetMaxAgeMs: 60_000,
+  keySetCooldownMs: 1000,
+  keySetTimeoutMs: 5000,
 }
 
 export type Limits = Readonly<typeof LIMITS>

@@ -85,7 +85,7 @@ export function httpErrorOf(error: unknown, method: string): HttpError {
     warn('TETRALOG_SERVER_FAILED', `A request has failed: ${(error as Error)?.stack ?? error}`)
     const detail = 'The server has failed; its standard error says why.'
     return new HttpError(500, 'ERR_INTERNAL', detail, {
-      written: method === 'POST' ? 'unknown' : false,
+      written: method === 'GET' || method === 'HEAD' ? false : 'unknown',
     })
   }
   const { code, path: _, ...fields } = error as TetralogError & { path?: string }

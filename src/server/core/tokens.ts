@@ -6,6 +6,8 @@ import { warn } from '../../base/warnings.js'
 import { readTexts, watchTexts } from './watched-files.js'
 
 export const TOKEN = /^[\w.~+/=-]{16,512}$/
+/** The form of a JWT. Its first part is a JSON object in base64. */
+export const SIGNED_TOKEN = /^e[\w-]{15,}\.[\w-]+\.[\w-]*$/
 
 /** Words, each with a short number at most, as in `billing-k8s-eu1`. Random tokens do not look so. */
 const WORD = /^(?:[A-Z]+|[A-Z]?[a-z]*)(?:\d{1,4}[a-z]*)?$/
@@ -24,6 +26,8 @@ export class Tokens {
   readonly own: string
   /** By a digest of the cookie's value, so that the time of a search says nothing of a secret. */
   #rights = new Map<string, Permission>()
+  /** The ids (`jti`) of the signed tokens that are revoked. */
+  revoked: ReadonlySet<string> = new Set()
 
   /** `ofNodes` has `admin` permission unless a file is followed. */
   constructor(own: string, ofNodes: string | undefined) {
@@ -40,9 +44,14 @@ export class Tokens {
   }
 
   /** Reads a file, now and whenever it changes. Returns the function that ends this. */
-  async follow(path: string, pollMs: number, onChange: () => void): Promise<() => void> {
+  async follow(
+    path: string,
+    pollMs: number,
+    mayBeEmpty: boolean,
+    onChange: () => void,
+  ): Promise<() => void> {
     const texts = await readTexts([path])
-    const { entries, mistakes, doubts } = entriesOf(texts.join())
+    const { entries, revoked, mistakes, doubts } = entriesOf(texts.join(), mayBeEmpty)
     if (mistakes.length > 0) {
       throw invalidArgument('options.tokens', `names ${path}, where ${mistakes[0]}`)
     }
@@ -50,11 +59,13 @@ export class Tokens {
       if (problem !== undefined) warn('TETRALOG_SERVER_FILE', `In ${path}, ${problem}.`)
     }
     this.#take(entries)
+    this.revoked = revoked
     warnOf(doubts[0])
     return watchTexts([path], texts, pollMs, (changed) => {
       // The other lines count, or a mistake would keep a token alive that was taken out with it.
-      const { entries, mistakes, doubts } = entriesOf(changed.join())
+      const { entries, revoked, mistakes, doubts } = entriesOf(changed.join(), mayBeEmpty)
       this.#take(entries)
+      this.revoked = revoked
       onChange()
       warnOf(mistakes.length > 0 ? `${mistakes[0]}. Such lines do not count` : doubts[0])
     })
@@ -67,12 +78,17 @@ export class Tokens {
 }
 
 /** Mistakes, and doubts about lines that count, quote nothing: any word may be a secret. */
-export function entriesOf(text: string): {
+export function entriesOf(
+  text: string,
+  mayBeEmpty = false,
+): {
+  revoked: Set<string>
   entries: Map<string, Permission>
   mistakes: string[]
   doubts: string[]
 } {
   const entries = new Map<string, Permission>()
+  const revoked = new Set<string>()
   const mistakes: string[] = []
   const doubts: string[] = []
   for (const [index, line] of text.split('\n').entries()) {
@@ -83,7 +99,11 @@ export function entriesOf(text: string): {
     // `echo "admin $TOKEN deployment-pipeline"` with an empty variable leaves a name alone, after two spaces.
     const isNameAlone = name === undefined && looksLikeName(token)
     const noToken = `${location} seems to have a name but no token, as after an empty variable: put a token from 'openssl rand -hex 24' before the name`
-    if (right === undefined) {
+    if (word === 'revoked') {
+      if (token === '' || SIGNED_TOKEN.test(token))
+        mistakes.push(`${location} must have the id (jti) of a signed token after 'revoked'`)
+      else revoked.add(token)
+    } else if (right === undefined) {
       mistakes.push(`${location} must begin with read, append or admin, as in 'append TOKEN shop'`)
     } else if (!TOKEN.test(token)) {
       mistakes.push(
@@ -96,8 +116,8 @@ export function entriesOf(text: string): {
       if (isNameAlone) doubts.push(noToken)
     }
   }
-  if (entries.size === 0) {
+  if (entries.size === 0 && !mayBeEmpty) {
     doubts.push("there is no token, so callers are refused: add a line like 'append TOKEN shop'")
   }
-  return { entries, mistakes, doubts }
+  return { entries, revoked, mistakes, doubts }
 }

@@ -16,11 +16,14 @@ import { GrpcError, stopping } from './status.js'
 interface Caller {
   /** Is undefined for a caller that the server does not know. */
   readonly right: Permission | undefined
+  /** Why it has no permission. */
+  readonly reason?: string | undefined
+  /** The store as it sees it. */
+  readonly store: Store
   readonly connection: { readonly bytesRead: number; readonly isReused: boolean }
 }
 
 export class GrpcService {
-  readonly #store: Store
   readonly #shared: Shared
   /** By their paths. */
   readonly #methods = new Map<string, Method>()
@@ -30,13 +33,12 @@ export class GrpcService {
   #onIdle: (() => void) | undefined
 
   /** Serves the tables, and the health service for them. */
-  constructor(store: Store, tables: readonly MethodTable[], shared: Omit<Shared, 'isStopping'>) {
+  constructor(tables: readonly MethodTable[], shared: Omit<Shared, 'isStopping'>) {
     const all = [...tables, healthOf(tables.map(({ service }) => service))]
     for (const { service, methods } of all)
       for (const [name, method] of Object.entries(methods))
         this.#methods.set(`/${service}/${name}`, method)
     this.#services = all.map(({ service }) => service)
-    this.#store = store
     this.#shared = { ...shared, isStopping: false }
   }
 
@@ -84,11 +86,8 @@ export class GrpcService {
     return this.#closing
   }
 
-  async #run(
-    exchange: Exchange,
-    headers: IncomingHttpHeaders,
-    { right, connection }: Caller,
-  ): Promise<void> {
+  async #run(exchange: Exchange, headers: IncomingHttpHeaders, caller: Caller): Promise<void> {
+    const { store, connection } = caller
     const status = httpRefusal(headers)
     if (status !== undefined) return exchange.refuse(status)
     const path = headers[':path'] ?? ''
@@ -100,7 +99,7 @@ export class GrpcService {
     const { limits, gate, sessions, isStopping } = this.#shared
     const { needs, run } = call
     if (needs !== 'nothing') {
-      admit(right, needs, path.slice(1))
+      admit(caller, needs, path.slice(1))
       if (isStopping) throw stopping()
       exchange.session = sessions?.begin(headers[SESSION_HEADER])
     }
@@ -112,14 +111,14 @@ export class GrpcService {
     if (gate.isClosed && connection.isReused) await gate.opened()
     // Reading a large request takes long, so each gets a turn of the event loop.
     if (request.length > PIECE_BYTES && answering.isSpent()) await answering.nextTurn()
-    if (!exchange.isOver) await run(this.#store, request, exchange)
+    if (!exchange.isOver) await run(store, request, exchange)
   }
 }
 
-function admit(right: Permission | undefined, needed: Permission, call: string): void {
+function admit({ right, reason }: Caller, needed: Permission, call: string): void {
   if (right === undefined) {
     const { code, message } = forbidden(call, needed, right)
-    throw new GrpcError('UNAUTHENTICATED', `${code}: ${message}`)
+    throw new GrpcError('UNAUTHENTICATED', `${code}: ${reason ?? message}`)
   }
   demand(right, needed, call)
 }

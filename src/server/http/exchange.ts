@@ -1,4 +1,5 @@
 // A request and its response, the same over HTTP/1 and HTTP/2.
+
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
 import type { Http2ServerRequest, Http2ServerResponse, ServerHttp2Stream } from 'node:http2'
 import { Reservation } from '../../base/loop/memory-budget.js'
@@ -7,6 +8,7 @@ import type { Connection } from '../core/connection.js'
 import { HttpError, LINGER_MS, tooMany } from '../core/problem.js'
 import type { SessionRequest } from '../core/session-reads.js'
 import { watchSender } from '../core/slow-sender.js'
+import { corsHeaders } from './cors.js'
 import type { Shared } from './route.js'
 
 type Headers = Readonly<Record<string, string | number>>
@@ -210,6 +212,7 @@ export class Exchange {
       ...OF_DATA,
       ...this.session?.headers(),
       ...headers,
+      ...corsHeaders(this.#shared.origins, this.headers),
       ...(isLast && { connection: 'close' }),
     })
   }

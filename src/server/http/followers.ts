@@ -23,9 +23,9 @@ export class Followers {
     for (const end of this.#ends) end.abort()
   }
 
-  messageOf(event: RecordedEvent): string {
-    // Only a redaction changes what stands at a position.
-    const isShared = this.#ends.size > 1 && !event.redacted
+  messageOf(event: RecordedEvent, isLimited: boolean): string {
+    // Only a redaction changes what stands at a position. A limited token may see another previous link.
+    const isShared = this.#ends.size > 1 && !event.redacted && !isLimited
     const kept = isShared ? this.#messages.get(event.position) : undefined
     if (kept !== undefined) return kept
     const message = `id: ${event.checkpoint}\ndata: ${writeLine(event)}\n\n`

@@ -4,8 +4,8 @@ import { memoryUsage } from 'node:process'
 import type { MemoryBudget } from '../../base/loop/memory-budget.js'
 import type { Store } from '../../store.js'
 import type { ClusterStats, ConsumerInfo } from '../../types/index.js'
+import type { Load } from '../core/admission.js'
 import { NODE_PROBLEMS } from '../core/readiness.js'
-import type { Load } from './route.js'
 
 export const METRICS_TYPE = 'text/plain; version=0.0.4; charset=utf-8'
 

@@ -115,7 +115,7 @@ export async function followEvents(call: Call): Promise<void> {
     textOf(event) {
       after = event.position
       left--
-      return followers.messageOf(event)
+      return followers.messageOf(event, call.isLimited)
     },
     // An id without data moves the position of a browser, and is no event for it.
     textOfNone: () => `id: ${after}\n\n`,

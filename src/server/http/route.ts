@@ -1,7 +1,9 @@
 // What a route is, and what its handler receives.
+
 import type { MessagePort } from 'node:worker_threads'
 import type { MemoryBudget } from '../../base/loop/memory-budget.js'
 import type { Permission } from '../../base/permissions.js'
+import type { ServeSettings } from '../../open/serve-options.js'
 import type { Store } from '../../store.js'
 import type { Access } from '../core/access.js'
 import type { Limits } from '../core/limits.js'
@@ -35,6 +37,8 @@ export interface Route {
   readonly path: string
   /** The permission that it needs; `null` if everybody may call it. */
   readonly right: Permission | null
+  /** Whether a limited token may call it. Such a route must take all that it shows from `Call.store`. */
+  readonly allowsLimited?: true
   readonly summary: string
   /** Its name in OpenAPI. A route without one is no part of the API, and takes any parameters. */
   readonly id?: string
@@ -49,19 +53,10 @@ export interface Route {
   answer(call: Call): Promise<void> | void
 }
 
-/** What is under way. */
-export interface Load {
-  requests: number
-  streams: number
-  anonymous: number
-}
-
 /** What all calls of a server have in common. */
-export interface Shared {
-  readonly store: Store
+export interface Shared extends Pick<ServeSettings, 'name' | 'origins'> {
   readonly access: Access
   readonly limits: Limits
-  readonly load: Load
   readonly memory: MemoryBudget
   readonly metrics: Metrics
   readonly stopping: AbortSignal
@@ -71,6 +66,10 @@ export interface Shared {
 }
 
 export interface Call extends Shared {
+  /** The store as the caller sees it. */
+  readonly store: Store
+  /** Whether the caller's token is limited to some events. */
+  readonly isLimited: boolean
   readonly exchange: Exchange
   /** The caller's permission. */
   readonly right: Permission | undefined

@@ -51,6 +51,7 @@ export const LINK: Route = {
   method: 'GET',
   path: '/link',
   right: 'read',
+  allowsLimited: true,
   summary: 'The WebSocket of Store.connect()',
   answer({ exchange }) {
     const detail =
@@ -66,6 +67,7 @@ export const ROUTES: readonly Route[] = [
     method: 'POST',
     path: '/events',
     right: 'append',
+    allowsLimited: true,
     id: 'append',
     summary: 'Appends events, all or none',
     parameters: [
@@ -106,6 +108,7 @@ export const ROUTES: readonly Route[] = [
     method: 'GET',
     path: '/events',
     right: 'read',
+    allowsLimited: true,
     id: 'read',
     summary: 'Reads events, or follows the log with Accept: text/event-stream',
     parameters: [
@@ -141,6 +144,7 @@ export const ROUTES: readonly Route[] = [
     method: 'GET',
     path: '/events/{position}',
     right: 'read',
+    allowsLimited: true,
     id: 'event',
     summary: 'Reads one event',
     parameters: [inPath('position', COUNT, 'Its position in the log.')],
@@ -152,6 +156,7 @@ export const ROUTES: readonly Route[] = [
     method: 'GET',
     path: '/events/{position}/lineage',
     right: 'read',
+    allowsLimited: true,
     id: 'lineage',
     summary: "Reads an event's correlation, with its causes and effects",
     parameters: [inPath('position', COUNT, 'Its position in the log.')],
@@ -402,6 +407,7 @@ function namesRoute(list: keyof typeof NAMES, row: string): Route {
     method: 'GET',
     path: `/${list}`,
     right: 'read',
+    allowsLimited: true,
     id: list,
     summary: `Lists the ${list}, with their numbers of events`,
     parameters: [

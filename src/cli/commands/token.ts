@@ -1,0 +1,62 @@
+import { randomUUID } from 'node:crypto'
+import { PERMISSIONS } from '../../base/permissions.js'
+import { stringifyJson } from '../../base/platform.js'
+import { checkClaim } from '../../server/core/claim.js'
+import { hidePath, secretIn } from '../../server/core/signing-keys.js'
+import { readTexts } from '../../server/core/watched-files.js'
+import { command, UsageError } from '../command.js'
+import { FILTERS, filterOf, secondsOf } from '../filters.js'
+
+export const token = command({
+  summary: 'print a signed token (JWT) for a server',
+  words: '',
+  options: {
+    'jwt-secret': { type: 'string', value: 'FILE', help: 'the secret that the server has' },
+    right: {
+      type: 'string',
+      value: 'PERMISSION',
+      help: "'read' (default), 'append' or 'admin'",
+      words: PERMISSIONS,
+    },
+    entity: FILTERS.entity,
+    scope: FILTERS.scope,
+    'entity-glob': FILTERS['entity-glob'],
+    'scope-glob': FILTERS['scope-glob'],
+    expires: { type: 'string', value: 'DURATION', help: "like '90s', '15m' or '7d'; default: 1h" },
+    subject: { type: 'string', value: 'NAME', help: "whom it is for; default: 'tetralog'" },
+    json: { type: 'boolean', help: 'also print its expiry, and its id for revoking it' },
+  },
+  examples: ["tetralog token --jwt-secret secret --right read --entity 'acme/*' --expires 1h"],
+  notes: `--entity and --scope limit the token to these events. A line 'revoked JTI' in the server's token file revokes it.`,
+  async run({ values, terminal }) {
+    const { 'jwt-secret': path, right = 'read', expires = '1h', subject = 'tetralog' } = values
+    if (path === undefined)
+      throw new UsageError('--jwt-secret is missing: give the file of the secret')
+    const seconds = secondsOf(expires) ?? 0
+    const expiresAt = new Date((Math.ceil(Date.now() / 1000) + seconds) * 1000)
+    if (seconds === 0 || Number.isNaN(expiresAt.getTime()))
+      throw new UsageError(
+        `--expires must be a duration like '90s', '15m', '1h' or '7d', not '${expires}'`,
+      )
+    const tetralog = { right, ...filterOf(values) }
+    let secret: Uint8Array
+    try {
+      checkClaim(tetralog)
+      secret = secretIn((await readTexts([path]).catch(hidePath)).join(), path)
+    } catch (error) {
+      const { message } = error as Error
+      throw new UsageError(
+        message.replace(/^tetralog\./, '--').replace(/^options\.jwt\./, '--jwt-'),
+      )
+    }
+    const { SignJWT } = await import('jose')
+    const jti = randomUUID()
+    const signed = await new SignJWT({ sub: subject, jti, tetralog })
+      .setProtectedHeader({ alg: 'HS256', typ: 'JWT' })
+      .setIssuedAt()
+      .setExpirationTime(expiresAt)
+      .sign(secret)
+    await terminal.line(values.json ? stringifyJson({ token: signed, jti, expiresAt }) : signed)
+    return undefined
+  },
+})

@@ -1,0 +1,123 @@
+// The calls under way: keeps them within the server's limits, and ends them when their tokens expire or are revoked.
+import { PERMISSIONS, type Permission } from '../../base/permissions.js'
+import { clearTimeout, dateNow, setTimeout } from '../../base/platform.js'
+import type { Access, Caller, Credentials } from './access.js'
+import type { Connection } from './connection.js'
+import type { Limits } from './limits.js'
+import { stopping, tooMany } from './problem.js'
+
+/** The numbers of calls under way. */
+export interface Load {
+  requests: number
+  streams: number
+  anonymous: number
+}
+
+/** A call under way that has a permission. */
+interface AuthorizedCall {
+  readonly asking: Credentials
+  readonly right: Permission
+  cut(): void
+}
+
+/** The longest wait before the clock is read again, because it may be set meanwhile. */
+const CLOCK_CHECK_MS = 60_000
+
+export class Admission {
+  readonly load: Load = { requests: 0, streams: 0, anonymous: 0 }
+  readonly #access: Access
+  readonly #limits: Limits
+  readonly #stopping: AbortSignal
+  readonly #onRefused: (limit: keyof Load | 'connections') => void
+  readonly #authorized = new Set<AuthorizedCall>()
+
+  constructor(
+    access: Access,
+    limits: Limits,
+    stopping: AbortSignal,
+    onRefused: (limit: keyof Load | 'connections') => void,
+  ) {
+    this.#access = access
+    this.#limits = limits
+    this.#stopping = stopping
+    this.#onRefused = onRefused
+  }
+
+  /** Verifies a signed token that is not cached. Meanwhile its call counts as anonymous. */
+  async verify(connection: Connection, asking: Credentials): Promise<Caller> {
+    const release = this.#reserve(connection, 'anonymous')
+    try {
+      return await this.#access.verify(asking)
+    } finally {
+      release()
+    }
+  }
+
+  /** Reserves a slot for a call, or throws. Returns the function that frees the slot. A public call has no `caller`. */
+  admit(
+    connection: Connection,
+    pool: 'requests' | 'streams',
+    asking: Credentials,
+    caller: Caller | undefined,
+    cut: () => void,
+  ): () => void {
+    if (caller?.right === undefined) return this.#reserve(connection, 'anonymous')
+    const { right, expiresAt } = caller
+    const release = this.#reserve(connection, pool)
+    const call = { asking, right, cut }
+    this.#authorized.add(call)
+    // A request that began in time gets its answer.
+    const graceMs = pool === 'requests' ? this.#limits.sendMs : 0
+    const cancel = expiresAt === undefined ? undefined : callAt(expiresAt + graceMs, cut)
+    return () => {
+      release()
+      cancel?.()
+      this.#authorized.delete(call)
+    }
+  }
+
+  /** Ends the calls whose tokens no longer grant the permission that they began with. */
+  cutRevoked(): void {
+    for (const call of this.#authorized) void this.#cutIfRevoked(call)
+  }
+
+  resetStreams(): void {
+    for (const { asking, cut } of this.#authorized) if (asking.isHttp2) cut()
+  }
+
+  async #cutIfRevoked(call: AuthorizedCall): Promise<void> {
+    const { right } =
+      this.#access.callerOf(call.asking) ?? (await this.#access.verify(call.asking, false))
+    const isRevoked =
+      right === undefined || PERMISSIONS.indexOf(right) < PERMISSIONS.indexOf(call.right)
+    if (isRevoked && this.#authorized.has(call)) call.cut()
+  }
+
+  #reserve({ isSurplus }: Connection, pool: keyof Load): () => void {
+    const [limits, load] = [this.#limits, this.load]
+    if (this.#stopping.aborted) throw stopping()
+    const full = isSurplus ? 'connections' : load[pool] >= limits[pool] && pool
+    if (full) {
+      this.#onRefused(full)
+      throw tooMany(
+        `${limits[full]} ${full === 'anonymous' ? 'anonymous calls' : full}`,
+        limits[full],
+      )
+    }
+    load[pool]++
+    return () => {
+      load[pool]--
+    }
+  }
+}
+
+/** Returns the function that cancels the call. */
+function callAt(time: number, callback: () => void): () => void {
+  let timer: NodeJS.Timeout
+  const wait = (): void => {
+    const ms = Math.min(Math.max(time - dateNow(), 1), CLOCK_CHECK_MS)
+    timer = setTimeout(() => (dateNow() < time ? wait() : callback()), ms).unref()
+  }
+  wait()
+  return () => clearTimeout(timer)
+}

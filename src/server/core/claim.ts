@@ -1,0 +1,37 @@
+// The claim `tetralog` of a signed token: a permission, and the events to which it is limited.
+import { invalidArgument } from '../../base/errors.js'
+import { PERMISSIONS, type Permission } from '../../base/permissions.js'
+import { oneOf, readFields } from '../../base/validate/options.js'
+import { type CheckedFilter, checkPatterns, checkScopes } from '../../log/read/filter.js'
+import { admits } from '../../log/read/patterns.js'
+
+/** The events that exist for a limited token. */
+export type Restriction = Pick<CheckedFilter, 'entity' | 'scope'>
+
+export interface Claim {
+  readonly right: Permission
+  readonly restriction?: Restriction | undefined
+}
+
+/** Unknown members are refused, because a misspelt limit would open the whole store. */
+export function checkClaim(value: unknown): Claim {
+  const { entity, scope, ...given } = readFields(value, 'tetralog', ['right', 'entity', 'scope'])
+  const right = oneOf(given.right, 'tetralog.right', PERMISSIONS)
+  if (entity === undefined && scope === undefined) return { right }
+  if (right === 'admin')
+    throw invalidArgument('tetralog.right', "must be 'read' or 'append' in a limited token")
+  if (right === 'append' && entity === undefined) {
+    throw invalidArgument(
+      'tetralog.entity',
+      "is needed to append: with a scope alone, the token could write into another tenant's stream",
+    )
+  }
+  const restriction = {
+    ...(entity !== undefined && { entity: checkPatterns(entity, 'tetralog.entity') }),
+    ...(scope !== undefined && { scope: checkScopes(scope, 'tetralog.scope') }),
+  }
+  // The engine has the last word on patterns, such as on their number.
+  admits(restriction, 'entity', '')
+  admits(restriction, 'scope', '')
+  return { right, restriction }
+}

@@ -1,0 +1,183 @@
+// The reads of a limited token. Each call of the engine is narrowed or refused here, so a new call does not compile without a rule.
+import { fromData, toData } from '../../base/error-data.js'
+import { forbiddenIfLimited, fromNative, TetralogError } from '../../base/errors.js'
+import { parseJson, stringifyJson } from '../../base/platform.js'
+import type { Info } from '../../log/info.js'
+import type { Health } from '../../log/read/health.js'
+import { admits } from '../../log/read/patterns.js'
+import { Session, type WaitingRead } from '../../log/read/session.js'
+import { readLatest } from '../../log/read/single-events.js'
+import type { WakeUps } from '../../log/read/wake-ups.js'
+import { type AddonRead, deriveIds, type NativeStore } from '../../native/binding.js'
+import type { Engine } from '../../native/engine.js'
+import { SPEC_KIND } from '../../native/layouts.js'
+import type { Restriction } from './claim.js'
+
+/** Like the session of a remote store, it makes no point reads: every event comes from a read that the engine narrows. */
+export class RestrictedSession extends Session {
+  override readonly health: Health
+  readonly #whole: Session
+
+  /** `packed` is the restriction as a packed filter. */
+  constructor(whole: Session, restriction: Restriction, packed: Uint8Array) {
+    const newestOf = async (entity: string): Promise<number> =>
+      (await readLatest(this, entity))?.version ?? -1
+    super(
+      restrictedEngine(whole, restriction, packed, newestOf),
+      undefined,
+      undefined,
+      restrictedWakeUps(whole.wakeUps, packed),
+    )
+    this.#whole = whole
+    this.health = whole.health
+    this.catchUp = whole.catchUp
+  }
+
+  /** It has only the calls of `Engine`. */
+  override get addon(): NativeStore {
+    return this.native as NativeStore
+  }
+
+  override get closed(): boolean {
+    return this.#whole.closed
+  }
+
+  override get answer(): Uint8Array {
+    return this.#whole.answer
+  }
+
+  override takeAnswer(length: number): Uint8Array {
+    return this.#whole.takeAnswer(length)
+  }
+
+  override refuseIfClosed(): void {
+    this.#whole.refuseIfClosed()
+  }
+
+  override wait(read: WaitingRead): void {
+    this.#whole.wait(read)
+  }
+
+  override done(read: WaitingRead): void {
+    this.#whole.done(read)
+  }
+}
+
+const RESTRICTED = Uint8Array.of(SPEC_KIND.restricted)
+
+const narrowed = (spec: Uint8Array, packed: Uint8Array): Uint8Array =>
+  Buffer.concat([RESTRICTED, packed, spec])
+
+const refuse = (action: string) => (): never => {
+  throw forbiddenIfLimited(action, 'read')
+}
+
+const reject = (action: string) => async (): Promise<never> => refuse(action)()
+
+/** An error about damage lists the entities that it affects, whoever owns them. */
+function throwWithoutNames(thrown: unknown): never {
+  const error = fromNative(thrown)
+  if (!(error instanceof TetralogError) || error.code !== 'ERR_CORRUPT') throw error
+  const damage = error.damage.map((one) => ({ ...one, entities: [] }))
+  throw fromData({ ...toData(error), damage })
+}
+
+/** Passes the errors of all methods of an object through `throwWithoutNames`. */
+function withoutNamesInErrors<T extends object>(methods: T): T {
+  for (const [name, method] of Object.entries(methods)) {
+    if (typeof method !== 'function') continue
+    Reflect.set(methods, name, (...args: unknown[]): unknown => {
+      try {
+        const result: unknown = method(...args)
+        return result instanceof Promise ? result.catch(throwWithoutNames) : result
+      } catch (error) {
+        return throwWithoutNames(error)
+      }
+    })
+  }
+  return methods
+}
+
+const restrictedRead = (read: AddonRead): AddonRead =>
+  withoutNamesInErrors({
+    next: () => read.next(),
+    nextNative: () => read.nextNative(),
+    wantPreviousLinks: () => read.wantPreviousLinks(),
+    count: () => read.count(),
+    // A plan has the sizes of whole indexes.
+    explain: reject('explain()'),
+    cancel: () => read.cancel(),
+  })
+
+function restrictedEngine(
+  { addon }: Session,
+  restriction: Restriction,
+  packed: Uint8Array,
+  newestOf: (entity: string) => Promise<number>,
+): Engine {
+  const hasAllOf = (entity: string): boolean =>
+    restriction.scope === undefined && admits(restriction, 'entity', entity)
+  const rejectValues = reject('Reading values, snapshots, rules and consumers')
+  return withoutNamesInErrors<Engine>({
+    read: (spec) => restrictedRead(addon.read(narrowed(spec, packed)) as AddonRead),
+    readNow: (spec, out) => addon.readNow(narrowed(spec, packed), out),
+    begun: () => restrictedRead(addon.begun()),
+    countNow: (spec) => addon.countNow(narrowed(spec, packed)),
+    missed: (spec) => addon.missed(narrowed(spec, packed)),
+    mayHaveExpired: (spec) => addon.mayHaveExpired(narrowed(spec, packed)),
+    newestLost: (spec) => addon.newestLost(narrowed(spec, packed)),
+    versionAsync: async (entity) =>
+      hasAllOf(entity) ? addon.versionAsync(entity) : newestOf(entity),
+    newestExpired: async (entity, ...rest) =>
+      hasAllOf(entity) || (await newestOf(entity)) >= 0 ? addon.newestExpired(entity, ...rest) : -1,
+    // Any deletion counts, because the exact answer would say whose events it took.
+    isChangedSince: async (_, since) => since !== addon.deletionEpoch,
+    // Each restriction has its own idempotency keys: see crates/core/src/submission/restricted.rs.
+    appended: (id) => addon.appended(deriveIds(Buffer.concat([packed, id]), 1)),
+    entitiesFor: async () => [],
+    info: () => stringifyJson({ ...(parseJson(addon.info()) as Info), damage: [] }),
+
+    // These show only how busy the store is.
+    head: () => addon.head(),
+    newest: () => addon.newest(),
+    linkStart: (position) => addon.linkStart(position),
+    catchUpNow: () => addon.catchUpNow(),
+    get deletionEpoch() {
+      return addon.deletionEpoch
+    },
+    get expiries() {
+      return addon.expiries
+    },
+    get hasExpired() {
+      return addon.hasExpired
+    },
+    get hasLost() {
+      return addon.hasLost
+    },
+
+    stateGet: rejectValues,
+    stateList: rejectValues,
+    hasExpiredBy: rejectValues,
+    stats: reject('stats()'),
+    identify: reject('import()'),
+    verify: refuse('verify()'),
+    recomputeRoot: reject('verify()'),
+    server: { signHead: reject('Signing a head'), proveEvent: reject('Proving an event') },
+    close: reject('close()'),
+  })
+}
+
+function restrictedWakeUps(whole: WakeUps, packed: Uint8Array): WakeUps {
+  return withoutNamesInErrors<WakeUps>({
+    wait: (one, spec) => whole.wait(one, narrowed(spec, packed)),
+    get upTo() {
+      return whole.upTo
+    },
+    newId: () => whole.newId(),
+    stop: (one) => whole.stop(one),
+    keepProcessAlive: () => whole.keepProcessAlive(),
+    release: () => whole.release(),
+    notify: (isElsewhere) => whole.notify(isElsewhere),
+    updatePosition: (one) => whole.updatePosition(one),
+  })
+}

@@ -1,0 +1,150 @@
+// Verifies signed tokens (JWT). Only a server that accepts them loads this file, and with it `jose`.
+import { hash } from 'node:crypto'
+import {
+  createLocalJWKSet,
+  decodeProtectedHeader,
+  errors,
+  type JWTPayload,
+  type JWTVerifyGetKey,
+  jwtVerify,
+} from 'jose'
+import { isKeySetUrl, type JwtSettings } from '../../open/serve-options.js'
+import { type Claim, checkClaim } from './claim.js'
+import type { Limits } from './limits.js'
+import { HttpError } from './problem.js'
+import { hidePath, KeySetFetcher, keySetIn, secretIn } from './signing-keys.js'
+import { readTexts, watchTexts } from './watched-files.js'
+
+const MAX_CACHED_TOKENS = 20_000
+/** Seconds by which the issuer's clock may be ahead. `Access` checks the expiry, without this tolerance. */
+const CLOCK_TOLERANCE = 30
+
+export interface VerifiedToken extends Claim {
+  /** In milliseconds since 1970. */
+  readonly expiresAt: number
+  readonly jti: string | undefined
+}
+
+/** A token, or what is wrong with it. */
+export type Verdict = VerifiedToken | string
+
+export class SignedTokens {
+  readonly #settings: JwtSettings
+  #secret: Uint8Array | undefined
+  #keySet: JWTVerifyGetKey | undefined
+  #fetcher: KeySetFetcher | undefined
+  /** By a digest of the token. It is replaced whenever the keys change. */
+  #cache = new Map<string, VerifiedToken>()
+  readonly #watches: (() => void)[] = []
+
+  constructor(settings: JwtSettings) {
+    this.#settings = settings
+  }
+
+  /** Reads the keys, now and whenever they change. A provider that is unavailable does not keep the server from starting. */
+  async follow(limits: Limits, onChange: () => void): Promise<void> {
+    const { secret, provider } = this.#settings
+    const load = async (source: string, use: (text: string) => void): Promise<void> => {
+      const take = (text: string): void => {
+        use(text)
+        this.#cache = new Map()
+        onChange()
+      }
+      if (isKeySetUrl(source)) {
+        this.#fetcher = new KeySetFetcher(source, limits, take)
+        void this.#fetcher.refresh()
+        return
+      }
+      const texts = await readTexts([source])
+      take(texts.join())
+      this.#watches.push(watchTexts([source], texts, limits.pollMs, (all) => take(all.join())))
+    }
+    if (secret !== undefined) {
+      await load(secret, (text) => {
+        this.#secret = secretIn(text, secret)
+      }).catch(hidePath)
+    }
+    if (provider !== undefined) {
+      await load(provider.jwks, (text) => {
+        this.#keySet = createLocalJWKSet(keySetIn(text, provider.jwks))
+      })
+    }
+  }
+
+  close(): void {
+    for (const stop of this.#watches.splice(0)) stop()
+    this.#fetcher?.close()
+  }
+
+  /** Returns a token that was verified with the present keys. It may have expired since. */
+  cached(token: string): VerifiedToken | undefined {
+    return this.#cache.get(digest(token))
+  }
+
+  /** Rejects if the token's key is unknown, and the provider cannot be asked for it. */
+  async verify(token: string, mayFetch = true): Promise<Verdict> {
+    const cache = this.#cache
+    let verified: VerifiedToken
+    try {
+      const { tetralog, exp = 0, jti } = await this.#payloadOf(token)
+      const claim = checkClaim(tetralog === undefined ? { right: 'append' } : tetralog)
+      verified = { ...claim, expiresAt: exp * 1000, jti: jti?.toString() }
+    } catch (error) {
+      if (error instanceof errors.JWTExpired) return 'it has expired, so get a new one'
+      if (!mayFetch || !(error instanceof UnknownKey) || this.#fetcher === undefined)
+        return (error as Error).message.replace(/\.$/, '')
+      if (await this.#fetcher.refresh()) return this.verify(token, false)
+      const detail =
+        "The server does not know the token's key, and cannot fetch the keys of the identity provider: try again later."
+      throw new HttpError(503, 'ERR_UNREACHABLE', detail)
+    }
+    if (cache !== this.#cache) return this.verify(token, mayFetch)
+    if (cache.size >= MAX_CACHED_TOKENS) cache.delete(cache.keys().next().value as string)
+    cache.set(digest(token), verified)
+    return verified
+  }
+
+  async #payloadOf(token: string): Promise<JWTPayload> {
+    const { provider } = this.#settings
+    const { alg } = decodeProtectedHeader(token)
+    const common = { clockTolerance: CLOCK_TOLERANCE }
+    if (alg === 'HS256' && this.#secret !== undefined) {
+      const options = { ...common, algorithms: [alg], requiredClaims: ['exp', 'sub'] }
+      return (await jwtVerify(token, this.#secret, options)).payload
+    }
+    if (provider === undefined || !/^(?:RS|PS|ES|Ed)/.test(String(alg)))
+      throw new Error('the server does not accept its algorithm')
+    if (this.#keySet === undefined) throw new UnknownKey()
+    const { issuer, audience } = provider
+    const options = { ...common, issuer, audience, requiredClaims: ['exp', 'tetralog'] }
+    const unlessWrongKey = (error: unknown): undefined => {
+      if (!isWrongKey(error)) throw error
+    }
+    try {
+      return (await jwtVerify(token, this.#keySet, options)).payload
+    } catch (error) {
+      // A token without `kid` fits several keys while they rotate.
+      if (!(error instanceof errors.JWKSMultipleMatchingKeys)) unlessWrongKey(error)
+      else {
+        for await (const key of error) {
+          const verified = await jwtVerify(token, key, options).catch(unlessWrongKey)
+          if (verified !== undefined) return verified.payload
+        }
+      }
+      const isNamedKey =
+        error instanceof errors.JWSSignatureVerificationFailed &&
+        'kid' in decodeProtectedHeader(token)
+      throw isNamedKey ? error : new UnknownKey()
+    }
+  }
+}
+
+class UnknownKey extends Error {
+  override readonly message = 'no key of the identity provider has signed it'
+}
+
+const isWrongKey = (error: unknown): boolean =>
+  error instanceof errors.JWKSNoMatchingKey ||
+  error instanceof errors.JWSSignatureVerificationFailed
+
+const digest = (token: string): string => hash('sha256', token, 'base64url')

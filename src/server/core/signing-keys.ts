@@ -1,0 +1,138 @@
+// The keys that verify signed tokens: a shared secret, and the public keys of an identity provider (JWKS).
+import type { JSONWebKeySet } from 'jose'
+import { hasCode, invalidArgument } from '../../base/errors.js'
+import { clearTimeout, now, parseJson, pause, setTimeout } from '../../base/platform.js'
+import { warn } from '../../base/warnings.js'
+import type { Limits } from './limits.js'
+
+const MIN_SECRET_BYTES = 16
+/** What RFC 7518 asks for. Shorter secrets are accepted with a warning, for existing clients of EventfoldDB. */
+const GOOD_SECRET_BYTES = 32
+const MAX_KEY_SET_BYTES = 1 << 20
+
+/** Returns the secret in the text of a file. The line break at its end is no part of it. */
+export function secretIn(text: string, path: string): Uint8Array {
+  const secret = Buffer.from(text.replace(/[\r\n]+$/, ''))
+  const refuse = (problem: string): Error =>
+    invalidArgument('options.jwt.secret', `names ${path}, which ${problem}: ${MAKE_SECRET}`)
+  if (secret.length < MIN_SECRET_BYTES) throw refuse(`has fewer than ${MIN_SECRET_BYTES} bytes`)
+  // With a public key as the secret, anybody could sign.
+  if (/-----BEGIN|"kty"/.test(text)) throw refuse('has a key or certificate, not a shared secret')
+  if (text.includes('\ufffd')) throw refuse('is not text')
+  if (secret.length < GOOD_SECRET_BYTES) {
+    warn(
+      'TETRALOG_SERVER_FILE',
+      `The secret in ${path} has fewer than ${GOOD_SECRET_BYTES} bytes, so it may be guessed: ${MAKE_SECRET}.`,
+    )
+  }
+  return secret
+}
+
+const MAKE_SECRET = "'openssl rand -hex 32' makes a good one"
+
+/** Its errors quote nothing, because the text may be a private key. */
+export function keySetIn(text: string, source: string): JSONWebKeySet {
+  const refuse = (problem: string): Error =>
+    invalidArgument('options.jwt.jwks', `names ${source}, which ${problem}`)
+  let keys: JSONWebKeySet['keys'] | undefined
+  try {
+    keys = (parseJson(text) as JSONWebKeySet).keys
+  } catch {
+    // Refused below.
+  }
+  if (!Array.isArray(keys) || keys.length === 0 || !keys.every((key) => key?.kty))
+    throw refuse(`is not a key set like {"keys":[{"kty":"RSA",…}]}: give the provider's jwks_uri`)
+  if (keys.some((key) => 'd' in key)) throw refuse('has a private key: give only public keys')
+  return { keys }
+}
+
+/** Fetches a provider's key set, regularly and on demand. While that fails, the keys from before stay in use. */
+export class KeySetFetcher {
+  readonly #url: string
+  readonly #limits: Limits
+  readonly #take: (text: string) => void
+  readonly #stop = new AbortController()
+  #timer: NodeJS.Timeout | undefined
+  #fetching: Promise<boolean> | undefined
+  #endedAt = Number.NEGATIVE_INFINITY
+  #text: string | undefined
+  #isFailing = false
+
+  /** `take` gets each text that differs from the last one, and throws if it is invalid. */
+  constructor(url: string, limits: Limits, take: (text: string) => void) {
+    this.#url = url
+    this.#limits = limits
+    this.#take = take
+  }
+
+  /** Resolves with whether the provider has answered. Callers share a request, so made-up tokens cannot flood the provider. */
+  refresh(): Promise<boolean> {
+    this.#fetching ??= this.#fetch().finally(() => {
+      this.#fetching = undefined
+      this.#endedAt = now()
+      clearTimeout(this.#timer)
+      if (!this.#stop.signal.aborted)
+        this.#timer = setTimeout(() => this.refresh(), this.#limits.keySetMaxAgeMs).unref()
+    })
+    return this.#fetching
+  }
+
+  close(): void {
+    this.#stop.abort()
+    clearTimeout(this.#timer)
+  }
+
+  async #fetch(): Promise<boolean> {
+    const { keySetCooldownMs, keySetTimeoutMs } = this.#limits
+    await pause(Math.max(this.#endedAt + keySetCooldownMs - now(), 0))
+    const request = new AbortController()
+    const abort = (): void => request.abort(new Error(`no answer within ${keySetTimeoutMs} ms`))
+    const timeout = setTimeout(abort, keySetTimeoutMs)
+    const { signal: stopped } = this.#stop
+    stopped.addEventListener('abort', abort)
+    try {
+      stopped.throwIfAborted()
+      const text = await download(this.#url, request.signal)
+      if (text !== this.#text) this.#take(text)
+      this.#text = text
+      this.#isFailing = false
+    } catch (error) {
+      const { message } = ((error as Error).cause ?? error) as Error
+      if (!this.#isFailing && !stopped.aborted) {
+        warn(
+          'TETRALOG_SERVER_FILE',
+          `The keys at ${this.#url} cannot be fetched (${message}). The server keeps using those that it has, and tries again.`,
+        )
+      }
+      this.#isFailing = true
+    } finally {
+      clearTimeout(timeout)
+      stopped.removeEventListener('abort', abort)
+      request.abort()
+    }
+    return !this.#isFailing
+  }
+}
+
+async function download(url: string, signal: AbortSignal): Promise<string> {
+  // A redirect could lead from https to http.
+  const { status, body } = await fetch(url, { signal, redirect: 'manual' })
+  if (status !== 200 || body === null) throw new Error(`status ${status}`)
+  const chunks: Uint8Array[] = []
+  let length = 0
+  for await (const chunk of body) {
+    length += chunk.length
+    if (length > MAX_KEY_SET_BYTES) throw new Error(`more than ${MAX_KEY_SET_BYTES} bytes`)
+    chunks.push(chunk)
+  }
+  return Buffer.concat(chunks).toString()
+}
+
+/** Rethrows the error of reading a secret's file without its path, which may be the secret itself. */
+export function hidePath(error: unknown): never {
+  if (hasCode(error, 'ERR_INVALID_ARGUMENT')) throw error
+  throw invalidArgument(
+    'options.jwt.secret',
+    'must be the path of a readable file that has the secret',
+  )
+}

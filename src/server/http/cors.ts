@@ -1,0 +1,37 @@
+// CORS for pages that send a bearer token. Credentials are never allowed, so the cookie stays with the server's own origin.
+import type { IncomingHttpHeaders } from 'node:http'
+import { HttpError } from '../core/problem.js'
+
+type Headers = Readonly<Record<string, string | number>>
+
+const PREFLIGHT: Headers = {
+  'access-control-allow-methods': 'GET, POST, PUT, DELETE',
+  'access-control-allow-headers':
+    'authorization, cache-control, content-type, idempotency-key, last-event-id, tetralog-session, traceparent, tracestate',
+  'access-control-max-age': 600,
+}
+
+/** Returns the headers that let a page read a response, if its origin is allowed. */
+export function corsHeaders(
+  origins: readonly string[],
+  { origin }: IncomingHttpHeaders,
+): Headers | undefined {
+  if (origin === undefined || !origins.includes(origin)) return undefined
+  return {
+    'access-control-allow-origin': origin,
+    'access-control-expose-headers':
+      'location, retry-after, tetralog-head, tetralog-session, tetralog-stale',
+    vary: 'origin, accept',
+  }
+}
+
+/** Returns the answer to an OPTIONS request, or undefined if it is no preflight. */
+export function preflightHeaders(
+  origins: readonly string[],
+  headers: IncomingHttpHeaders,
+): Headers | undefined {
+  if (origins.length === 0 || !('access-control-request-method' in headers)) return undefined
+  if (corsHeaders(origins, headers) !== undefined) return PREFLIGHT
+  const detail = 'The server does not allow this origin: add it with --allow-origin.'
+  throw new HttpError(403, 'ERR_FORBIDDEN', detail, { needed: 'read' })
+}
