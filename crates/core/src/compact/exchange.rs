@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::rewrite::RemovalPlan;
 use crate::error::{AtPath, Error, Result};
 use crate::fs::OpenMode;
-use crate::index::Part;
+use crate::index::{IndexFile, Part};
 use crate::log::View;
 use crate::maintenance;
 use crate::positions::Positions;
@@ -54,8 +54,24 @@ pub(super) fn use_rewritten(
 ) -> Result<bool> {
     let index = maintenance::index_rewritten(store.shared(), new, watch);
     let index = index.inspect_err(|_| remove_files(store, new))?;
-    let _keeps_value_files = store.shared().exchanging.lock();
+    let keeps_value_files = store.shared().exchanging.lock();
     maintenance::add_value_files(store.shared(), &index, &[], &mut || watch.report());
+    let exchanged = exchange(store, sources, view, new, index);
+    drop(keeps_value_files);
+    // Indexes may have been declared or deleted meanwhile.
+    if let Some(indexes) = &store.shared().layout().declared {
+        indexes.wake_builder();
+    }
+    exchanged
+}
+
+fn exchange(
+    store: &RawStore,
+    sources: &[RemovalPlan],
+    view: &View,
+    new: &Arc<Segment>,
+    index: IndexFile,
+) -> Result<bool> {
     let _no_deletion_meanwhile = (store.lock_deletions(), store.node.hold_changes());
     let fresh = store.shared().view();
     for source in sources {

@@ -500,7 +500,7 @@ impl Part {
         range: &Range<u32>,
         narrowing: Option<Narrowing<'_>>,
     ) -> Result<Option<Vec<AnyOf<'_>>>> {
-        match narrowing.and_then(|narrowing| narrowing.candidates(self, filter, range)) {
+        match narrowing.map_or(Ok(None), |narrowing| narrowing.candidates(self, filter, range))? {
             None => self.matching_sets(filter),
             Some(left) if left.is_empty() => Ok(None),
             Some(left) => Ok(self

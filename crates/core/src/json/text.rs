@@ -33,6 +33,7 @@ impl<'a> Text<'a> {
     }
 
     /// The string that it stands for.
+    #[inline]
     pub(super) fn decoded(&self) -> Cow<'a, [u8]> {
         if self.has_escapes { Cow::Owned(self.unescaped()) } else { Cow::Borrowed(self.raw) }
     }
@@ -68,6 +69,18 @@ impl<'a> Text<'a> {
 /// Number of bytes before the next quote, backslash or control character.
 fn plain_len(bytes: &[u8]) -> Option<usize> {
     let is_special = |byte: &u8| *byte < 0x20 || *byte == b'"' || *byte == b'\\';
+    // Most strings are short, and a loop over their bytes would mispredict its end.
+    if let Some(start) = bytes.first_chunk() {
+        const ONES: u128 = u128::MAX / 0xff;
+        let word = u128::from_le_bytes(*start);
+        // Sets the high bit of the first byte that is below a limit, and of none before it.
+        let below = |word: u128, limit: u128| word.wrapping_sub(ONES * limit) & !word;
+        let equal = |byte: u8| below(word ^ (ONES * u128::from(byte)), 1);
+        let special = (below(word, 0x20) | equal(b'"') | equal(b'\\')) & (ONES << 7);
+        if special != 0 {
+            return Some(special.trailing_zeros() as usize / 8);
+        }
+    }
     // The compiler compares the bytes of a block all at once.
     let is_plain = |block: &&[u8; 16]| !block.iter().fold(false, |any, b| any | is_special(b));
     let plain = bytes.as_chunks().0.iter().take_while(is_plain).count() * 16;
@@ -102,5 +115,20 @@ fn put(out: &mut Vec<u8>, code: u32) {
     } else {
         let tail = |shift: u32| 0x80 | (code >> shift & 0x3f) as u8;
         out.extend_from_slice(&[0xe0 | (code >> 12) as u8, tail(6), tail(0)]);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::plain_len;
+
+    #[test]
+    fn the_first_special_byte_is_found_at_every_offset() {
+        for (at, byte) in (0..40).flat_map(|at| (0..=255).map(move |byte| (at, byte))) {
+            let mut bytes = [&[b'#'; 40][..], b"\""].concat();
+            bytes[at] = byte;
+            let is_special = matches!(byte, ..0x20 | b'"' | b'\\');
+            assert_eq!(plain_len(&bytes), Some(if is_special { at } else { 40 }));
+        }
     }
 }

@@ -67,6 +67,10 @@ fn remove_unused(shared: &Shared) {
     let Some(_no_compaction) = shared.exchanging.try_lock() else { return };
     let layout = shared.layout();
     let Some(indexes) = &layout.declared else { return };
+    // A read that began before a deletion may have opened a file again.
+    for part in &layout.parts {
+        indexes.release_deleted(part);
+    }
     let in_use: HashSet<_> =
         files_of(&layout).flat_map(|part| indexes.files_in_use(part)).collect();
     for name in shared.fs.list(&indexes.directory).unwrap_or_default() {
@@ -75,6 +79,24 @@ fn remove_unused(shared: &Shared) {
             let _ = shared.fs.remove(&path);
         }
     }
+}
+
+/// Removes the value files of all segments that the log no longer has, as a crash or an earlier release leaves
+/// them. Returns the number of those that stay.
+pub(super) fn remove_orphaned(shared: &Shared) -> u64 {
+    let directory = shared.runs_directory();
+    // Listed first, so that the layout has the segment of every new file.
+    let names = shared.fs.list(&directory).unwrap_or_default();
+    let own: HashSet<_> = shared.layout().segments.iter().map(|one| value_files_of(one)).collect();
+    let is_orphaned = |name: &&String| {
+        name.ends_with(VALUE_FILE_ENDING)
+            && !own.contains(&name.split_inclusive('-').take(2).collect::<String>())
+    };
+    let stays = |name: &&String| {
+        let removed = shared.fs.remove(&directory.join(name));
+        removed.is_err_and(|error| error.kind() != std::io::ErrorKind::NotFound)
+    };
+    names.iter().filter(is_orphaned).filter(stays).count() as u64
 }
 
 /// Removes the value files of a segment that was replaced, because they have the hashes of purged values.

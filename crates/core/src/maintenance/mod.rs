@@ -436,7 +436,7 @@ pub(crate) fn remove_replaced(shared: &Shared) -> Result<u64> {
     let stays = |name: &&String| {
         may_have_lost_events(name, &layout) || shared.fs.remove(&directory.join(name)).is_err()
     };
-    Ok(old.filter(stays).count() as u64)
+    Ok(old.filter(stays).count() as u64 + declared::remove_orphaned(shared))
 }
 
 /// Like [`with_view`], in a store that is open, with all that the writer of another process has published.

@@ -237,15 +237,19 @@ impl Read {
             Subject::Latest(entities) => entities.iter().nth(FEW_ENTITIES).is_none(),
             Subject::All => most.min(self.shared.watermark()) <= SMALL_ANSWER,
             Subject::Query(filters) => {
-                // Events may be large, and any number of them may have to be looked into.
-                if filters.iter().any(Filter::reads_content) {
-                    return false;
-                }
                 let strings = filters.iter().map(Filter::exact_strings).sum::<Option<usize>>();
                 let narrow = strings.is_some_and(|strings| strings <= FEW_STRINGS);
                 // The others have to be sorted.
                 let in_order = self.spec.order == Order::Position
                     || filters.iter().all(|filter| filter.entity.is_some());
+                // Without a declared index, any number of events may have to be looked into.
+                if filters.iter().any(Filter::reads_content) {
+                    let is_indexed =
+                        self.shared.layout().declared.as_ref().is_some_and(|indexes| {
+                            filters.iter().all(|filter| indexes.serves(filter, FEW_STRINGS))
+                        });
+                    return in_order && narrow && is_indexed;
+                }
                 (in_order && narrow && most <= SMALL_ANSWER) || self.shared.watermark() <= SMALL_LOG
             }
             Subject::Names { .. } | Subject::Deletions => false,

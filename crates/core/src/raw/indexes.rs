@@ -31,6 +31,9 @@ impl RawStore {
             directory: self.shared.runs_directory(),
             builder: builder.map(|builder| Arc::downgrade(builder) as _),
         };
+        for part in &self.shared.layout().parts {
+            indexes.release_deleted(part);
+        }
         self.shared.change_layout(|layout| layout.declared = Some(Arc::new(indexes)));
         if let Some(builder) = builder {
             builder.wake();

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use crate::codec::{Reader, put_u32, put_u64};
 use crate::error::{Error, Result};
-use crate::fs::{Fs, OnDemand, Resource};
+use crate::fs::{Fs, OnDemand, Resource, wait_policy};
 use crate::index::IndexFile;
 use crate::index::blocks::{BlockWriter, Blocks, beside};
-use crate::index::hash::first_from;
+use crate::index::hash::{first_near, scaled};
 use crate::index::header::salt;
 use crate::index::sorter::Sorter;
 use crate::segment::Segment;
@@ -101,7 +101,12 @@ impl ValueFile {
         let (blocks, base) = (self.blocks()?, self.coverage.positions.start);
         let (words, count) = (blocks.words(), blocks.length() / ROW);
         let wanted = row(hash, positions.start - base)..row(hash, positions.end - base);
-        for nth in first_from(count, wanted.start, |nth| words.at(nth * ROW))?..count {
+        let Some(last) = count.checked_sub(1) else { return Ok(()) };
+        // The first guess is hundreds of rows off. The row there tells by how many, which saves cache misses.
+        let first = scaled(wanted.start, count);
+        let guess = (2 * first).saturating_sub(scaled(words.at(first * ROW)?, count)).min(last);
+        for nth in first_near(count, guess, wanted.start, |nth| words.at(nth * ROW))?..count {
+            wait_policy::check_allowance()?;
             let found = words.at(nth * ROW)?;
             if !wanted.contains(&found) {
                 break;

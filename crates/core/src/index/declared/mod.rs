@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
 use hashbrown::HashMap;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use roaring::RoaringBitmap;
 use smallvec::SmallVec;
 
@@ -87,18 +87,20 @@ impl Narrowing<'_> {
         part: &Part,
         filter: &Filter,
         range: &Range<u32>,
-    ) -> Option<RoaringBitmap> {
-        if !filter.reads_content() || wait_policy::must_not_wait() {
-            return None;
-        }
-        let sets = self.indexes.definitions.iter().filter_map(|definition| {
-            let hashes = definition.wanted_by(filter)?;
-            match part {
+    ) -> Result<Option<RoaringBitmap>> {
+        let mut left: Option<RoaringBitmap> = None;
+        for definition in &self.indexes.definitions {
+            let Some(hashes) = definition.wanted_by(filter) else { continue };
+            let found = match part {
                 Part::File(file) => self.indexes.find(file, definition, &hashes, range),
                 Part::Tail(tail) => self.find_in_tail(tail, definition, &hashes, range),
+            };
+            if found.is_none() && wait_policy::must_not_wait() {
+                return Err(Error::WouldWait);
             }
-        });
-        sets.reduce(|one, other| one & other)
+            left = left.into_iter().chain(found).reduce(|one, other| one & other);
+        }
+        Ok(left)
     }
 
     fn find_in_tail(
@@ -109,7 +111,7 @@ impl Narrowing<'_> {
         range: &Range<u32>,
     ) -> Option<RoaringBitmap> {
         let published = self.watermark.saturating_sub(tail.base()).min(range.end.into()) as u32;
-        let mut values = tail.values.lock();
+        let mut values = lock(&tail.values)?;
         let InMemory { count, events } = values.entry(definition.key).or_default();
         for local in *count..published {
             if let Some(offset) = tail.offset(local) {
@@ -122,19 +124,35 @@ impl Narrowing<'_> {
             let before = locals.partition_point(|local| *local < range.start);
             locals.iter().skip(before).take_while(|local| **local < range.end)
         });
-        let mut found: RoaringBitmap = listed.collect();
+        let mut found = RoaringBitmap::new();
+        for local in listed {
+            wait_policy::check_allowance().ok()?;
+            found.insert(*local);
+        }
         found.insert_range(range.start.max(*count).min(range.end)..range.end);
         Some(found)
     }
 }
 
 impl DeclaredIndexes {
+    pub(crate) fn wake_builder(&self) {
+        if let Some(builder) = self.builder.as_ref().and_then(Weak::upgrade) {
+            builder.wake();
+        }
+    }
+
     /// The indexes that serve a filter.
     pub(crate) fn serving<'a>(
         &'a self,
         filter: &'a Filter,
     ) -> impl Iterator<Item = &'a IndexDefinition> {
         self.definitions.iter().filter(|definition| definition.wanted_by(filter).is_some())
+    }
+
+    /// Whether an index serves a filter with at most so many lookups in each part.
+    pub(crate) fn serves(&self, filter: &Filter, lookups: usize) -> bool {
+        let wanted = self.definitions.iter().filter_map(|definition| definition.wanted_by(filter));
+        wanted.map(|hashes| hashes.len()).max().is_some_and(|most| most <= lookups)
     }
 
     fn find(
@@ -149,12 +167,12 @@ impl DeclaredIndexes {
         let mut found = RoaringBitmap::new();
         let mut add = |position| _ = found.insert((position - base) as u32);
         let result = hashes.iter().try_for_each(|hash| file.find(*hash, &positions, &mut add));
-        if let Err(Error::StaleIndex { .. }) = result {
+        if matches!(result, Err(Error::StaleIndex { .. })) && !wait_policy::must_not_wait() {
             let mut files = part.values.lock();
             files.remove(&definition.key);
-            if let Some(builder) = self.builder.as_ref().and_then(Weak::upgrade) {
+            if self.builder.is_some() {
                 let _ = self.fs.remove(&file.path);
-                builder.wake();
+                self.wake_builder();
             }
         }
         result.ok().map(|()| found)
@@ -163,9 +181,10 @@ impl DeclaredIndexes {
     /// The value file of a part. For a run it may be a wider one, because a reader in another process keeps runs
     /// that the writer has merged since.
     fn file_of(&self, part: &IndexFile, definition: &IndexDefinition) -> Option<Arc<ValueFile>> {
-        let mut files = part.values.lock();
-        if let Some(file) = files.get(&definition.key) {
-            return Some(Arc::clone(file));
+        let mut files = lock(&part.values)?;
+        let known = files.get(&definition.key);
+        if known.is_some() || wait_policy::must_not_wait() {
+            return known.cloned();
         }
         let own = Coverage::of(part, definition.key);
         let open = |coverage| borrowing(|| ValueFile::open(&self.fs, &self.directory, coverage));
@@ -187,9 +206,17 @@ impl DeclaredIndexes {
         !self.definitions.iter().any(|definition| self.lacks(part, definition))
     }
 
-    /// Closes a part's files of indexes that were deleted, and returns the paths of the others.
+    /// Frees what a part has of indexes that were deleted.
+    pub(crate) fn release_deleted(&self, part: &Part) {
+        let is_declared = |key: &u64| self.definitions.iter().any(|one| one.key == *key);
+        match part {
+            Part::File(file) => file.values.lock().retain(|key, _| is_declared(key)),
+            Part::Tail(tail) => tail.values.lock().retain(|key, _| is_declared(key)),
+        }
+    }
+
+    /// The paths of a part's value files.
     pub(crate) fn files_in_use(&self, part: &IndexFile) -> Vec<PathBuf> {
-        part.values.lock().retain(|key, _| self.definitions.iter().any(|one| one.key == *key));
         let files = self.definitions.iter().filter_map(|definition| self.file_of(part, definition));
         files.map(|file| file.path.clone()).collect()
     }
@@ -218,6 +245,11 @@ impl DeclaredIndexes {
         };
         self.definitions.iter().map(status).collect()
     }
+}
+
+/// `None` if the thread must not wait, and would have to: the holder may be reading the disk.
+fn lock<T>(mutex: &Mutex<T>) -> Option<MutexGuard<'_, T>> {
+    if wait_policy::must_not_wait() { mutex.try_lock() } else { Some(mutex.lock()) }
 }
 
 /// Calls `each` with the hashes of the record at an offset, which is checked like any other.
