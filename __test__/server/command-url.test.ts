@@ -5,6 +5,7 @@ import { beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import type { ServeOptions } from '../../index.js'
 import { startCommand, tetralog } from '../helpers/command.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { limitedAccess } from './limited-access.js'
 import { certificate, eventually, isInstalled, PLACED, TOKENS, tokensFile } from './servers.js'
 
 beforeEach(() => {
@@ -90,6 +91,12 @@ test('a server that is not at a URL is named', async () => {
   expect(await tetralog(['info', url.replace('http', 'https')])).toMatchObject(
     failure(1, /http:\/\//),
   )
+})
+
+test('an expired token is called so', async () => {
+  const { jwt, token } = await limitedAccess('acme/*', 1)
+  const { url } = await server({ jwt })
+  expect(await tetralog(['read', url, '--token', token])).toMatchObject(failure(1, /has expired/))
 })
 
 test.skipIf(!isInstalled('openssl'))('a certificate is trusted with --ca only', async () => {

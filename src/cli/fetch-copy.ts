@@ -4,9 +4,10 @@ import { get as getPlain, type IncomingMessage } from 'node:http'
 import { get as getSecure } from 'node:https'
 import { parseJson } from '../base/platform.js'
 import { COPY_TYPE } from '../cluster/copy-stream.js'
+import { certificateRefusal } from '../rpc/certificate-refusal.js'
 import { receiveCopy } from './cluster/copy-receiver.js'
 import type { Call } from './command.js'
-import { type SERVER, type Servers, serversOf } from './servers.js'
+import { inFlags, type SERVER, type Servers, serversOf } from './servers.js'
 
 /** A server gives a sign every second. */
 const SILENCE_MS = 30_000
@@ -49,12 +50,20 @@ export async function copyFromServer(
 /** Its errors follow the name of the server. */
 async function ask(
   server: string,
-  { token, ca }: Servers,
+  { token, ca, cert, key }: Servers,
   signal: AbortSignal,
 ): Promise<IncomingMessage> {
   const headers = token === undefined ? {} : { authorization: `Bearer ${token}` }
   const get = server.startsWith('https:') ? getSecure : getPlain
-  const request = get(`${server}/copy`, { headers, ca, signal, agent: false, timeout: SILENCE_MS })
+  const request = get(`${server}/copy`, {
+    headers,
+    ca,
+    cert,
+    key,
+    signal,
+    agent: false,
+    timeout: SILENCE_MS,
+  })
   let answer: IncomingMessage | undefined
   // Those after the head of the answer reach its reader too.
   request.on('error', () => {})
@@ -64,6 +73,8 @@ async function ask(
   try {
     answer = (await once(request, 'response'))[0] as IncomingMessage
   } catch (error) {
+    const refusal = certificateRefusal(server, error as Error, request.socket, cert)
+    if (refusal !== undefined) throw new Error(`sends no copy. ${inFlags(refusal.message)}`)
     const { message, code } = error as NodeJS.ErrnoException
     const why = (message || code || '').split(';')[0] as string
     const cure = /certificate/.test(why)

@@ -2,7 +2,8 @@
 import { readFile } from 'node:fs/promises'
 import { env } from 'node:process'
 import { TetralogError } from '../base/errors.js'
-import { isServerUrl } from '../rpc/address.js'
+import { checkedCredentials, isServerUrl, type TlsSettings } from '../rpc/address.js'
+import { isAboutCertificate } from '../rpc/certificate-refusal.js'
 import { Store } from '../store.js'
 import { type Call, type Options, UsageError } from './command.js'
 
@@ -18,6 +19,12 @@ export const SERVER = {
     value: 'FILE',
     help: "if DIR is a URL: the certificate that the server's is signed with, in PEM",
   },
+  cert: {
+    type: 'string',
+    value: 'FILE',
+    help: 'if DIR is a URL: a client certificate, in PEM',
+  },
+  key: { type: 'string', value: 'FILE', help: 'the private key of --cert, in PEM' },
 } as const satisfies Options
 
 type ServerCall = Call<typeof SERVER>
@@ -25,16 +32,17 @@ type ServerCall = Call<typeof SERVER>
 export function refuseServerOptions({ values }: ServerCall): void {
   const given = Object.keys(SERVER).find((name) => name in values)
   if (given === undefined) return
+  if (given === 'key')
+    throw new UsageError('--key goes with --cert and a URL. Did you mean --keys?')
   throw new UsageError(
     `--${given} is for a server: give its URL for DIR, like http://localhost:2113, or leave --${given} out`,
   )
 }
 
 /** The servers that the first word names, and what it takes to call them. */
-export interface Servers {
+export interface Servers extends TlsSettings {
   readonly urls: readonly URL[]
   readonly token: string | undefined
-  readonly ca: string | undefined
 }
 
 export async function serversOf(call: ServerCall): Promise<Servers> {
@@ -44,15 +52,31 @@ export async function serversOf(call: ServerCall): Promise<Servers> {
   if (token !== undefined && !/^[!-~]+$/.test(token)) {
     throw new UsageError(`${source} must be the token alone: text without spaces, and not empty`)
   }
-  if (values.ca !== undefined && !urls.some(({ protocol }) => protocol === 'https:')) {
-    throw new UsageError('--ca is for a URL that begins with https://')
+  const pems: Partial<Record<keyof TlsSettings, string>> = {}
+  for (const name of ['ca', 'cert', 'key'] as const) {
+    const file = values[name]
+    if (file === undefined) continue
+    if (!urls.some(({ protocol }) => protocol === 'https:'))
+      throw new UsageError(`--${name} is for a URL that begins with https://`)
+    pems[name] = await pemIn(file, name)
   }
-  return { urls, token, ca: values.ca === undefined ? undefined : await certificateIn(values.ca) }
+  try {
+    return { urls, ...checkedCredentials({ token, ...pems }, 'options') }
+  } catch (error) {
+    throw new UsageError(inFlags((error as Error).message))
+  }
 }
 
+/** Rewords a message about the options for TLS. */
+export const inFlags = (message: string): string =>
+  message
+    .replace('the options cert and key', '--cert FILE and --key FILE')
+    .replace(/options\.(ca|cert|key)\b/g, '--$1')
+    .replace(': read its file first', '')
+
 export async function connect(call: ServerCall): Promise<Store> {
-  const { urls, token, ca } = await serversOf(call)
-  return Store.connect(urls, { token, ca, signal: call.signal }).catch((error: unknown) => {
+  const { urls, ...credentials } = await serversOf(call)
+  return Store.connect(urls, { ...credentials, signal: call.signal }).catch((error: unknown) => {
     if (!(error instanceof TetralogError)) throw error
     throw new Error(problemOfServer(call, error), { cause: error })
   })
@@ -78,23 +102,29 @@ function tokenOf({ values }: ServerCall): { token: string | undefined; source: s
     : { token: values.token, source: '--token' }
 }
 
-async function certificateIn(file: string): Promise<string> {
+async function pemIn(file: string, option: keyof TlsSettings): Promise<string> {
   const text = await readFile(file, 'utf8').catch((error: Error) => {
-    throw new Error(`the file of --ca cannot be read: ${error.message}`, { cause: error })
+    throw new Error(`the file of --${option} cannot be read: ${error.message}`, { cause: error })
   })
-  if (text.includes('CERTIFICATE-----')) return text
-  throw new Error(`the file of --ca has no certificate in PEM: ${file}`)
+  const kind = option === 'key' ? 'private key' : 'certificate'
+  if (text.includes(`${kind.toUpperCase()}-----`)) return text
+  throw new Error(`the file of --${option} has no ${kind} in PEM: ${file}`)
 }
 
 /** Says an error of a connection in the words of this command. */
 export function problemOfServer(call: ServerCall, error: TetralogError): string {
   const url = call.words[0] as string
+  if (isAboutCertificate(error.message)) return inFlags(error.message)
   if (error.code === 'ERR_FORBIDDEN') {
+    // The token is limited, expired or revoked, and the message says which.
+    if (error.message.includes(' is not allowed')) return error.message
     const { token, source } = tokenOf(call)
     const needs = `this needs the permission '${error.needed}' at ${url}`
     if (token === undefined)
       return `${needs}: give a token that has it with --token or TETRALOG_TOKEN`
-    // Every token that a server knows may read.
+    // The server has said why it refuses a signed token, or what that is limited to.
+    if (/^ey[\w-]+\.[\w-]+\.[\w-]*$/.test(token)) return error.message
+    // Every other token that a server knows may read.
     const lack = error.needed === 'read' ? 'is not known there' : 'does not have it'
     return `${needs}, and the token in ${source} ${lack}: give another one with --token`
   }

@@ -9,6 +9,7 @@ import { Outcomes } from '../log/append/receipt.js'
 import type { PeerAddress } from '../log/node-settings.js'
 import type { NativeNode } from '../native/binding.js'
 import type { Address } from '../rpc/address.js'
+import { isAboutCertificate } from '../rpc/certificate-refusal.js'
 import { RpcClient } from '../rpc/client.js'
 import { singleConnection } from '../rpc/dialer.js'
 import { NetworkDialer } from '../rpc/network-dialer.js'
@@ -81,7 +82,10 @@ export class Forwarding {
   /** Warns once of a configuration mistake. A node that is down is not one. */
   #warn(url: string, { code, message }: TetralogError): void {
     const isMistake =
-      code === 'ERR_FORBIDDEN' || code === 'ERR_FORMAT' || code === 'ERR_INVALID_ARGUMENT'
+      code === 'ERR_FORBIDDEN' ||
+      code === 'ERR_FORMAT' ||
+      code === 'ERR_INVALID_ARGUMENT' ||
+      isAboutCertificate(message)
     if (!isMistake || this.#warned.has(url)) return
     this.#warned.add(url)
     warn(

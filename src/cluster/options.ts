@@ -4,7 +4,7 @@ import { describe } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import { type Fields, integer, readFields } from '../base/validate/options.js'
 import type { NodeSettings } from '../log/node-settings.js'
-import { checkedAddress, checkedCredentials } from '../rpc/address.js'
+import { CREDENTIAL_KEYS, checkedAddress, checkedCredentials } from '../rpc/address.js'
 import type { Journal } from '../types/index.js'
 
 export const NODE_KEYS = ['journal', 'journalTimeoutMs', 'link'] as const
@@ -49,7 +49,7 @@ export function nodeSettings({
     )
   }
   const fields =
-    link === undefined ? undefined : readFields(link, 'options.link', ['url', 'token', 'ca'])
+    link === undefined ? undefined : readFields(link, 'options.link', ['url', ...CREDENTIAL_KEYS])
   return {
     journal: checkedJournal(journal, 'options.journal'),
     timeoutMs:

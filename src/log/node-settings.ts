@@ -4,8 +4,10 @@ import type { Journal } from '../types/index.js'
 export interface PeerAddress {
   readonly url: URL
   readonly token: string | undefined
-  /** In PEM. */
+  /** These three are in PEM. */
   readonly ca: string | undefined
+  readonly cert: string | undefined
+  readonly key: string | undefined
 }
 
 /** The validated options that make a store a node. */

@@ -2,8 +2,8 @@
 
 import { describe } from '../base/describe.js'
 import { invalidArgument, wrapThrown } from '../base/errors.js'
-import { integer, optionalSignal, readFields } from '../base/validate/options.js'
-import { checkedAddress, checkedCredentials } from '../rpc/address.js'
+import { boolean, integer, optionalSignal, readFields } from '../base/validate/options.js'
+import { CREDENTIAL_KEYS, checkedAddress, checkedCredentials } from '../rpc/address.js'
 import type { Servers } from '../rpc/network-dialer.js'
 import type { ConnectOptions } from '../types/index.js'
 import { type EngineOptions, settings } from './options.js'
@@ -12,6 +12,7 @@ export interface CheckedConnectOptions
   extends Pick<EngineOptions, 'upcast' | 'schemas' | 'encryption'>,
     Servers,
     Pick<ConnectOptions, 'onConnectionChange'> {
+  readonly discover: boolean
   readonly signal: AbortSignal | undefined
 }
 
@@ -26,8 +27,8 @@ function checkedAddresses(value: unknown): URL[] {
 }
 
 const KEYS = [
-  'token',
-  'ca',
+  ...CREDENTIAL_KEYS,
+  'discover',
   'timeoutMs',
   'connectTimeoutMs',
   'onConnectionChange',
@@ -43,11 +44,10 @@ const optionalTimeout = (value: unknown, argument: string): number | undefined =
 export function connectOptions(address: unknown, options: unknown): CheckedConnectOptions {
   const urls = checkedAddresses(address)
   if (urls.length === 0) throw invalidArgument('url', 'is an empty list: name at least one server')
-  const { token, ca, signal, timeoutMs, connectTimeoutMs, onConnectionChange, ...own } = readFields(
-    options ?? {},
-    'options',
-    KEYS,
-  )
+  const { token, ca, cert, key, ...others } = readFields(options ?? {}, 'options', KEYS)
+  const { discover, signal, timeoutMs, connectTimeoutMs, onConnectionChange, ...own } = others
+  if (cert !== undefined && !urls.some(({ protocol }) => protocol === 'https:'))
+    throw invalidArgument('options.cert', 'is for an address that begins with https://')
   const isAsked = typeof token === 'function'
   if (onConnectionChange !== undefined && typeof onConnectionChange !== 'function') {
     throw invalidArgument(
@@ -58,7 +58,8 @@ export function connectOptions(address: unknown, options: unknown): CheckedConne
   const { upcast, schemas, encryption } = settings(own)
   return {
     ...{ urls, upcast, schemas, encryption, signal: optionalSignal(signal) },
-    ...checkedCredentials({ token: isAsked ? undefined : token, ca }, 'options'),
+    ...checkedCredentials({ token: isAsked ? undefined : token, ca, cert, key }, 'options'),
+    discover: discover !== undefined && boolean(discover, 'options.discover'),
     ...(isAsked && { token: token as () => string }),
     timeoutMs: optionalTimeout(timeoutMs, 'options.timeoutMs'),
     connectTimeoutMs: optionalTimeout(connectTimeoutMs, 'options.connectTimeoutMs'),

@@ -7,6 +7,7 @@ import { AppendQueue } from '../log/append/append-queue.js'
 import type { StoreContext } from '../log/context.js'
 import { Session } from '../log/read/session.js'
 import { RpcClient } from '../rpc/client.js'
+import { discoverNodes } from '../rpc/discovery.js'
 import { NetworkDialer } from '../rpc/network-dialer.js'
 import { RemoteWakeUps, remoteEngine } from '../rpc/remote-engine.js'
 import type { Connection } from '../types/index.js'
@@ -19,6 +20,12 @@ const WARN_MS = 10_000
 export async function connectTo(to: CheckedConnectOptions): Promise<StoreContext> {
   const dialer = new NetworkDialer(to)
   const rpc = new RpcClient(dialer, await dialer.tryEach(to.signal))
+  if (to.discover) {
+    await discoverNodes(rpc, dialer.endpoints, to.signal).catch(async (error: unknown) => {
+      await rpc.close()
+      throw error
+    })
+  }
   const session = new Session(remoteEngine(rpc), to.upcast, undefined, new RemoteWakeUps(rpc))
   const context = remoteContext(
     session,

@@ -1,17 +1,22 @@
 // Validates a server's address and the settings for connecting to it.
 
-import { describe } from '../base/describe.js'
+import { describe, messageOf } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import { getBuiltinModule } from '../base/platform.js'
 import { isUint8 } from '../base/validate/bytes.js'
 import type { Fields } from '../base/validate/options.js'
 
-export interface Address {
+/** All in PEM. */
+export interface TlsSettings {
+  readonly ca: string | undefined
+  readonly cert: string | undefined
+  readonly key: string | undefined
+}
+
+export interface Address extends TlsSettings {
   /** The server's address, without anything after its path. */
   readonly url: URL
   readonly token: string | undefined
-  /** In PEM. */
-  readonly ca: string | undefined
 }
 
 /** Whether a word is the address of a server, and no path. */
@@ -42,17 +47,21 @@ export function checkedToken(token: unknown, argument: string): string | undefin
   throw invalidArgument(argument, 'must be a string without spaces or line breaks, and not empty')
 }
 
+/** Returns the text of a file, if that is in PEM. */
+function pemOf(given: unknown): string | undefined {
+  const bytes = isUint8(given) ? Buffer.from(given) : undefined
+  const text = bytes?.toString(bytes[0] === 0xff && bytes[1] === 0xfe ? 'utf16le' : 'utf8') ?? given
+  return typeof text === 'string' && text.includes('-----BEGIN')
+    ? text.replace(/^\ufeff/, '')
+    : undefined
+}
+
 /** Returns certificates in PEM. Node.js ignores all other forms without an error. */
-function checkedAuthority(ca: unknown, argument: string): string | undefined {
-  if (ca === undefined) return undefined
-  const bytes = isUint8(ca) ? Buffer.from(ca) : undefined
-  const text = bytes?.toString(bytes[0] === 0xff && bytes[1] === 0xfe ? 'utf16le' : 'utf8') ?? ca
-  const pem =
-    typeof text === 'string' && text.includes('-----BEGIN')
-      ? text.replace(/^\ufeff/, '')
-      : undefined
+function checkedCertificates(given: unknown, argument: string): string | undefined {
+  if (given === undefined) return undefined
+  const pem = pemOf(given)
   try {
-    const first = new (getBuiltinModule('node:crypto').X509Certificate)(pem ?? (bytes as Buffer))
+    const first = new (getBuiltinModule('node:crypto').X509Certificate)(pem ?? (given as Buffer))
     return pem ?? first.toString()
   } catch {
     throw invalidArgument(
@@ -62,12 +71,50 @@ function checkedAuthority(ca: unknown, argument: string): string | undefined {
   }
 }
 
+/** No message shows the key. */
+function checkedKey(given: unknown, cert: string, options: string): string {
+  const { createPrivateKey, X509Certificate } = getBuiltinModule('node:crypto')
+  const key = pemOf(given) ?? ''
+  let isOwn: boolean
+  try {
+    isOwn = new X509Certificate(cert).checkPrivateKey(createPrivateKey({ key, passphrase: '' }))
+  } catch {
+    throw invalidArgument(
+      `${options}.key`,
+      'must be a private key in PEM, without a password: read its file first',
+    )
+  }
+  if (!isOwn) {
+    throw invalidArgument(
+      `${options}.key`,
+      `does not belong to the first certificate in ${options}.cert`,
+    )
+  }
+  try {
+    getBuiltinModule('node:tls').createSecureContext({ cert, key })
+  } catch (error) {
+    throw invalidArgument(`${options}.cert`, `cannot be used for TLS (${messageOf(error)})`)
+  }
+  return key
+}
+
+export const CREDENTIAL_KEYS = ['token', 'ca', 'cert', 'key'] as const
+
 export function checkedCredentials(
-  { token, ca }: Fields<'token' | 'ca'>,
+  given: Fields<(typeof CREDENTIAL_KEYS)[number]>,
   options: string,
 ): Omit<Address, 'url'> {
+  const cert = checkedCertificates(given.cert, `${options}.cert`)
+  if ((cert === undefined) !== (given.key === undefined)) {
+    throw invalidArgument(
+      `${options}.${cert === undefined ? 'cert' : 'key'}`,
+      'is missing: a client certificate and its key go together',
+    )
+  }
   return {
-    token: checkedToken(token, `${options}.token`),
-    ca: checkedAuthority(ca, `${options}.ca`),
+    token: checkedToken(given.token, `${options}.token`),
+    ca: checkedCertificates(given.ca, `${options}.ca`),
+    cert,
+    key: cert && checkedKey(given.key, cert, options),
   }
 }

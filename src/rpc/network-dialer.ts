@@ -1,18 +1,20 @@
 // Makes connections to a server, or to one of several nodes.
 
 import type { IncomingMessage } from 'node:http'
-import type { Socket } from 'node:net'
+import type { LookupFunction, Socket } from 'node:net'
 import type { ClientOptions, WebSocket } from 'ws'
 import { messageOf } from '../base/describe.js'
-import { type ErrorData, fromData, otherStore, unreachable } from '../base/error-data.js'
+import { type ErrorData, fromData, otherStore, toData, unreachable } from '../base/error-data.js'
 import { forbidden, hasCode, overloaded } from '../base/errors.js'
 import { offAbort, onAbort, unlessAborted } from '../base/loop/abort.js'
 import { clearTimeout, now, parseJson, pause, setTimeout } from '../base/platform.js'
 import type { Info } from '../log/info.js'
 import type { ConnectOptions } from '../types/index.js'
-import { type Address, checkedToken } from './address.js'
+import { checkedToken, type TlsSettings } from './address.js'
+import { certificateRefusal } from './certificate-refusal.js'
 import { Channel, NETWORK_MAX_BYTES } from './channel.js'
 import type { Dialer } from './dialer.js'
+import { type Endpoint, Endpoints, lookupOf } from './endpoints.js'
 import { type Established, type HandshakeRequest, handshake, type Seen } from './handshake.js'
 import { FRAME_BYTES, loadWebSocket, overWebSocket, SUBPROTOCOL } from './web-socket.js'
 
@@ -31,7 +33,7 @@ const NO_TLS = 'it does not speak TLS, so its address may begin with http://'
 const SILENT = 'it does not answer'
 
 export interface Servers
-  extends Pick<Address, 'ca'>,
+  extends TlsSettings,
     Pick<ConnectOptions, 'token' | 'timeoutMs' | 'connectTimeoutMs'> {
   /** One server, or some nodes of a cluster. */
   readonly urls: readonly URL[]
@@ -46,31 +48,30 @@ export class NetworkDialer implements Dialer {
   readonly timeoutMs: number
   readonly isNetwork = true
   readonly canTakeOver = false
-  readonly hasAlternatives: boolean
+  readonly endpoints: Endpoints
   /** The server that is connected, or was tried last. */
   url: URL
   readonly #to: Servers
-  readonly #connectMs: number
   readonly #Socket: typeof WebSocket = loadWebSocket()
   readonly #client = crypto.randomUUID()
   #storeId: string | undefined
-  /** The address that is tried first. */
-  #next = 0
   #connectedAt = 0
   /** The connections in a row that have ended soon. */
   #shortLived = 0
   /** Why the last try has failed. */
   #failure: ErrorData | undefined
   /** Why each server has failed last, since the last connection. */
-  readonly #reasons = new Map<URL, string>()
+  readonly #reasons = new Map<string, string>()
 
   constructor(to: Servers) {
     this.#to = to
     this.url = to.urls[0] as URL
-    this.hasAlternatives = to.urls.length > 1
+    this.endpoints = new Endpoints(to.urls)
     this.timeoutMs = to.timeoutMs ?? TIMEOUT_MS
-    const usualMs = this.hasAlternatives ? CONNECT_MS.amongOthers : CONNECT_MS.alone
-    this.#connectMs = to.connectTimeoutMs ?? Math.min(usualMs, this.timeoutMs)
+  }
+
+  get hasAlternatives(): boolean {
+    return this.endpoints.hasAlternatives
   }
 
   silence(): ErrorData {
@@ -96,91 +97,120 @@ export class NetworkDialer implements Dialer {
 
   /** Tries each server once. A node that does not follow its journal is taken only if no other one answers. */
   async tryEach(signal: AbortSignal | undefined, seen?: Seen): Promise<Established> {
-    const { urls } = this.#to
-    let degraded: { readonly established: Established; readonly url: URL } | undefined
+    let degraded: { readonly established: Established; readonly endpoint: Endpoint } | undefined
     let failure: unknown
-    for (const url of [...urls.slice(this.#next), ...urls.slice(0, this.#next)]) {
+    const fail = (url: URL, error: unknown): void => {
+      // Another node may know a token that one has refused, as while their files of tokens are being changed.
+      if (failure === undefined || mayPass(error)) failure = error
+      if (signal?.aborted) return
+      this.url = url
+      if (mayPass(error)) this.#noteFailure(url, error)
+    }
+    for await (const endpoint of this.#resolveEach(signal, fail)) {
       try {
-        const established = await this.#connect(url, signal, { client: this.#client, seen })
+        const established = await this.#connect(endpoint, signal, { client: this.#client, seen })
         degraded?.established.channel.destroy()
-        if (isHealthy(established)) return this.#take(established, url)
-        degraded = { established, url }
+        if (isHealthy(established)) return this.#take(established, endpoint)
+        degraded = { established, endpoint }
       } catch (error) {
-        // Another node may know a token that one has refused, as while their files of tokens are being changed.
-        if (failure === undefined || mayPass(error)) failure = error
-        if (signal?.aborted) break
-        this.url = url
-        if (mayPass(error)) this.#noteFailure(url, error)
+        fail(endpoint.url, error)
       }
     }
     if (degraded !== undefined && !signal?.aborted)
-      return this.#take(degraded.established, degraded.url)
+      return this.#take(degraded.established, degraded.endpoint)
     degraded?.established.channel.destroy()
     signal?.throwIfAborted()
     throw failure
   }
 
+  /** Resolves each name when its turn comes, so that a slow one delays none before it. */
+  async *#resolveEach(
+    signal: AbortSignal | undefined,
+    onFailure?: (url: URL, error: Error) => void,
+  ): AsyncGenerator<Endpoint> {
+    for (const url of this.endpoints.urls) {
+      if (signal?.aborted) return
+      yield* await this.#inTime(signal, async (stop) => {
+        try {
+          return await unlessAborted(this.endpoints.resolve(url), stop)
+        } catch (error) {
+          const reason = stop.aborted ? 'its name was not resolved in time' : messageOf(error)
+          onFailure?.(url, fromData(unreachable(url.href, reason)))
+          return []
+        }
+      })
+    }
+  }
+
   /** Names the reason of each server. Otherwise one that is down would hide why another one refuses. */
   #noteFailure(url: URL, error: unknown): void {
-    this.#reasons.set(url, messageOf(error))
+    this.#reasons.set(url.href, messageOf(error))
     const message = [...new Set(this.#reasons.values())].join(' ')
     this.#failure = { ...unreachable(url.href, ''), message }
   }
 
-  #take(established: Established, url: URL): Established {
-    const { urls } = this.#to
-    this.url = url
+  #take(established: Established, endpoint: Endpoint): Established {
+    this.url = endpoint.url
     this.#failure = undefined
     this.#reasons.clear()
     this.#connectedAt = now()
-    // When this connection is lost, its server comes last.
-    this.#next = (urls.indexOf(url) + 1) % urls.length
+    this.endpoints.use(endpoint)
     return established
   }
 
   async findHealthy(signal: AbortSignal, seen: Seen): Promise<void> {
-    const { urls } = this.#to
-    // A single address may be that of a load balancer.
-    const others = urls.filter((url) => url !== this.url || !this.hasAlternatives)
     for (const pauseMs of backoff(PAUSES_MS[1] / 4)) {
-      for (const url of others) {
+      signal.throwIfAborted()
+      for await (const endpoint of this.#resolveEach(signal)) {
+        // A single address may be that of a load balancer.
+        if (this.hasAlternatives && this.endpoints.isCurrent(endpoint)) continue
         // Without the client's id, this replaces no connection. A node answers only when it has caught up.
-        const established = await this.#connect(url, signal, { seen }).catch(() => undefined)
+        const established = await this.#connect(endpoint, signal, { seen }).catch(() => undefined)
         established?.channel.destroy()
         signal.throwIfAborted()
         if (established === undefined || !isHealthy(established)) continue
-        this.#next = urls.indexOf(url)
+        this.endpoints.prefer(endpoint)
         return
       }
       await pause(pauseMs)
     }
   }
 
-  async #connect(
-    url: URL,
+  /** Runs a step of connecting, with a signal that also ends at its timeout. */
+  async #inTime<T>(
     signal: AbortSignal | undefined,
-    handshakeRequest: Omit<HandshakeRequest, 'version'>,
-  ): Promise<Established> {
+    step: (stop: AbortSignal) => Promise<T>,
+  ): Promise<T> {
     signal?.throwIfAborted()
     const stop = new AbortController()
     const abort = (): void => stop.abort()
-    const timer = setTimeout(abort, this.#connectMs)
+    const usualMs = this.hasAlternatives ? CONNECT_MS.amongOthers : CONNECT_MS.alone
+    const timer = setTimeout(abort, this.#to.connectTimeoutMs ?? Math.min(usualMs, this.timeoutMs))
     // The first try is what the program waits for. Later ones are made for calls, which keep it alive themselves.
     if (this.#storeId !== undefined) timer.unref()
     onAbort(signal, abort)
     try {
-      const channel = await this.#open(url, await this.#token(url, stop.signal), stop.signal)
-      const established = await handshake(channel, handshakeRequest, stop.signal).catch(
-        (error: unknown) => {
-          throw fromData(unreachable(url.href, messageOf(error)))
-        },
-      )
-      if (established !== undefined) return this.#ofSameStore(established, url)
-      throw fromData(unreachable(url.href, SILENT))
+      return await step(stop.signal)
     } finally {
       clearTimeout(timer)
       offAbort(signal, abort)
     }
+  }
+
+  #connect(
+    endpoint: Endpoint,
+    signal: AbortSignal | undefined,
+    request: Omit<HandshakeRequest, 'version'>,
+  ): Promise<Established> {
+    const { url } = endpoint
+    return this.#inTime(signal, async (stop) => {
+      const channel = await this.#open(endpoint, await this.#token(url, stop), stop)
+      const established = await handshake(channel, request, stop).catch((error: unknown) => {
+        throw fromData(unreachable(url.href, messageOf(error)))
+      })
+      if (established !== undefined) return this.#ofSameStore(established, url)
+      throw fromData(unreachable(url.href, SILENT))
+    })
   }
 
   /** A function that fails counts as an outage, because the service that issues tokens may have one. */
@@ -200,12 +230,15 @@ export class NetworkDialer implements Dialer {
     return checkedToken(given ?? null, 'options.token()')
   }
 
-  #open(url: URL, token: string | undefined, signal: AbortSignal): Promise<Channel> {
-    const { ca } = this.#to
+  #open(endpoint: Endpoint, token: string | undefined, signal: AbortSignal): Promise<Channel> {
+    const { url } = endpoint
+    const { ca, cert, key } = this.#to
     let raw: Socket
-    const options: ClientOptions & { readonly closeTimeout: number } = {
+    const options: ClientOptions & { closeTimeout: number; lookup: LookupFunction } = {
       headers: token === undefined ? {} : { authorization: `Bearer ${token}` },
       ...(ca !== undefined && { ca }),
+      ...(cert !== undefined && { cert, key }),
+      lookup: lookupOf(endpoint),
       perMessageDeflate: false,
       maxPayload: FRAME_BYTES,
       closeTimeout: CLOSE_MS,
@@ -224,13 +257,15 @@ export class NetworkDialer implements Dialer {
       onAbort(signal, () => socket.terminate())
       socket.on('open', () => resolve(new Channel(overWebSocket(socket, raw), NETWORK_MAX_BYTES)))
       socket.on('unexpected-response', async (_, response) => {
-        reject(refusalOf(url, response, await problemIn(response)))
+        reject(refusalOf(url, response, await problemIn(response), token !== undefined))
         socket.terminate()
       })
-      socket.on('error', ({ message, code = '' }: NodeJS.ErrnoException) => {
+      socket.on('error', (error: NodeJS.ErrnoException) => {
+        const { message, code = '' } = error
         const advice = UNTRUSTED.test(code) ? ' (options.ca takes a certificate to trust)' : ''
         const reason = code === 'EPROTO' ? NO_TLS : `${message || code}${advice}`
-        reject(fromData(unreachable(url.href, signal.aborted ? SILENT : reason)))
+        const refusal = certificateRefusal(url.href, error, raw, cert)
+        reject(fromData(refusal ?? unreachable(url.href, signal.aborted ? SILENT : reason)))
       })
     })
   }
@@ -279,6 +314,7 @@ function refusalOf(
   { href }: URL,
   { statusCode = 0, statusMessage }: IncomingMessage,
   problem: Problem | undefined,
+  hasToken: boolean,
 ): Error {
   const status = `it answers ${statusCode} ${statusMessage}`
   if (problem === undefined) {
@@ -289,9 +325,20 @@ function refusalOf(
         : `${status}, and does not look like a Tetralog server. A proxy has to pass on WebSockets${scheme}`
     return fromData(unreachable(href, reason))
   }
-  if (statusCode === 401 || statusCode === 403)
-    return forbidden(`Connecting to ${href}`, 'read', undefined)
-  if (statusCode === 429 || statusCode === 503)
+  if (statusCode === 401 && hasToken) {
+    // The server says whether the token is unknown, expired or revoked.
+    const message = `Connecting to ${href} needs the permission 'read'. ${problem.detail}`
+    return fromData({ code: 'ERR_FORBIDDEN', message, needed: 'read' })
+  }
+  if (statusCode === 401 || statusCode === 403) {
+    const error = forbidden(`Connecting to ${href}`, 'read', undefined)
+    if (!/^The (?:signed )?token /.test(String(problem.detail))) return error
+    return fromData({
+      ...toData(error),
+      message: `Connecting to ${href} is not allowed. ${problem.detail}`,
+    })
+  }
+  if (statusCode === 429 || (statusCode === 503 && problem.code !== 'ERR_UNREACHABLE'))
     return overloaded(`The server at ${href} takes no more connections: try again later.`)
   return fromData(unreachable(href, `${status}. ${String(problem.detail).replace(/\.$/, '')}`))
 }

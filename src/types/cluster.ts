@@ -63,6 +63,10 @@ export interface NodeLink {
   readonly token?: string | undefined
   /** The CA certificate of the other nodes, in PEM. Default: those that Node.js trusts. */
   readonly ca?: string | Uint8Array | undefined
+  /** The client certificate for nodes that require one, in PEM or DER. */
+  readonly cert?: string | Uint8Array | undefined
+  /** The private key of `cert`, in PEM and without a password. */
+  readonly key?: string | Uint8Array | undefined
 }
 
 /**

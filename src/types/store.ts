@@ -121,6 +121,12 @@ export interface ConnectOptions extends Pick<MemoryOptions, 'upcast' | 'schemas'
   readonly token?: string | (() => string | PromiseLike<string>) | undefined
   /** The CA certificate that signed the server's, in PEM or DER. Default: those that Node.js trusts. */
   readonly ca?: string | Uint8Array | undefined
+  /** The client certificate for a server that requires one, in PEM or DER. In PEM, intermediate certificates may follow it. */
+  readonly cert?: string | Uint8Array | undefined
+  /** The private key of `cert`, in PEM and without a password. */
+  readonly key?: string | Uint8Array | undefined
+  /** Learns the other nodes' addresses (their `link.url`) from the connected one, for failover. Default: false. */
+  readonly discover?: boolean | undefined
   /** A call's timeout while the server is silent. A transfer that makes progress never times out. Default: 30000. */
   readonly timeoutMs?: number | undefined
   /** The timeout per connection attempt and address. Default: 10000, or 4000 with several addresses, and at most `timeoutMs`. */

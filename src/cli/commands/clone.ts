@@ -21,6 +21,8 @@ export const clone = command({
       help: 'if SOURCE is a URL: a token for admin; default: TETRALOG_TOKEN',
     },
     ca: { ...SERVER.ca, help: SERVER.ca.help.replace('DIR', 'SOURCE') },
+    cert: { ...SERVER.cert, help: SERVER.cert.help.replace('DIR', 'SOURCE') },
+    key: SERVER.key,
   },
   examples: [
     'tetralog clone https://one.example.com:2113 data',

@@ -1,0 +1,49 @@
+// Keeps a client informed of the nodes of its cluster.
+
+import { fromData, toData } from '../base/error-data.js'
+import { unlessAborted } from '../base/loop/abort.js'
+import { clearInterval, setInterval } from '../base/platform.js'
+import { CLUSTER_STATS } from '../log/calls.js'
+import type { RpcClient } from './client.js'
+import type { Endpoints } from './endpoints.js'
+
+/** As often as nodes report. */
+export const DISCOVER_MS = 10_000
+const FORBIDDEN =
+  "options.discover needs a token that may read the store's statistics, which a limited one may not: list the nodes' addresses instead, or use another token."
+
+/** Resolves when the nodes are known. Asks again at intervals and after each reconnection, until the client closes. */
+export async function discoverNodes(
+  rpc: RpcClient,
+  endpoints: Endpoints,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  const ask = async (stop?: AbortSignal): Promise<void> => {
+    const stats = await rpc.call(CLUSTER_STATS, undefined, { signal: stop })
+    if (stats !== undefined) endpoints.learn(stats)
+  }
+  const first = ask().catch((error: unknown) => {
+    const data = toData(error)
+    if (data.code === 'ERR_FORBIDDEN') throw fromData({ ...data, message: FORBIDDEN })
+    // A release without this call has no clusters.
+    if (data.isUnknownCall !== true) throw error
+  })
+  await unlessAborted(first, signal)
+
+  /** Ends with the connection, because a call that waits for the next one keeps the process alive. */
+  let connection: AbortController | undefined = new AbortController()
+  // After a failure, the nodes that are known stay.
+  const refresh = (): void => void (connection && ask(connection.signal).catch(() => {}))
+  const timer = setInterval(refresh, DISCOVER_MS).unref()
+  rpc.watch(() => {
+    const { state } = rpc
+    if (state === 'closed') clearInterval(timer)
+    if (state !== 'connected' && state !== 'degraded') {
+      connection?.abort()
+      connection = undefined
+    } else if (connection === undefined) {
+      connection = new AbortController()
+      refresh()
+    }
+  })
+}

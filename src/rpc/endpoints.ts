@@ -1,0 +1,131 @@
+// The servers that a client knows and the addresses of their names, in the order in which it tries them.
+
+import type { LookupAddress } from 'node:dns'
+import type { LookupFunction } from 'node:net'
+import { getBuiltinModule, platform, setImmediate } from '../base/platform.js'
+import type { ClusterStats } from '../types/index.js'
+import { isServerUrl } from './address.js'
+
+/** A node that is away may be restarting. After this long, its address is more likely somebody else's. */
+const FORGET_MS = 3_600_000
+
+/** What one attempt connects to. */
+export interface Endpoint {
+  readonly url: URL
+  /** At most one of each family. Node.js chooses among them, so a broken route for IPv6 costs no timeout. */
+  readonly addresses: readonly LookupAddress[]
+}
+
+const keyOf = ({ url, addresses }: Endpoint): string =>
+  `${url.href} ${addresses.map(({ address }) => address)}`
+
+export class Endpoints {
+  readonly #given: readonly string[]
+  /** By URL, with the addresses that its name had last. */
+  #known: Map<string, readonly LookupAddress[]>
+  #current: Endpoint | undefined
+
+  constructor(urls: readonly URL[]) {
+    this.#given = urls.map(({ href }) => href)
+    this.#known = new Map(this.#given.map((href) => [href, []]))
+  }
+
+  get urls(): URL[] {
+    return [...this.#known.keys()].map((href) => new URL(href))
+  }
+
+  get hasAlternatives(): boolean {
+    return this.#known.size > 1 || [...this.#known.values()].some((all) => pairsOf(all).length > 1)
+  }
+
+  isCurrent(endpoint: Endpoint): boolean {
+    return this.#current !== undefined && keyOf(endpoint) === keyOf(this.#current)
+  }
+
+  /** Resolves a URL's name again. New addresses come first, and the others keep their turn. */
+  async resolve(url: URL): Promise<Endpoint[]> {
+    const found = await addressesOf(url)
+    const before = this.#known.get(url.href)?.map(({ address }) => address)
+    if (before !== undefined) {
+      found.sort((one, other) => before.indexOf(one.address) - before.indexOf(other.address))
+      this.#known.set(url.href, found)
+    }
+    return pairsOf(found).map((addresses) => ({ url, addresses }))
+  }
+
+  /** Notes a connection. When it is lost, its endpoint comes last. */
+  use(endpoint: Endpoint): void {
+    this.#current = endpoint
+    this.#rotate(endpoint, 1)
+  }
+
+  prefer(endpoint: Endpoint): void {
+    this.#rotate(endpoint, 0)
+  }
+
+  #rotate({ url, addresses }: Endpoint, past: 0 | 1): void {
+    const rotated = <T>(all: readonly T[], isIt: (one: T) => boolean): T[] => {
+      const at = Math.max(all.findIndex(isIt) + past, 0)
+      return [...all.slice(at), ...all.slice(0, at)]
+    }
+    const own = familiesOf(this.#known.get(url.href) ?? []).flatMap((family) =>
+      rotated(family, (one) => addresses.some(({ address }) => address === one.address)),
+    )
+    this.#known.set(url.href, own)
+    this.#known = new Map(rotated([...this.#known], ([href]) => href === url.href))
+  }
+
+  /** Replaces the discovered URLs with those that the connected node reports. The given ones stay. */
+  learn({ node, nodes }: Pick<ClusterStats, 'node' | 'nodes'>): void {
+    const current = (this.#current as Endpoint).url
+    const time = nodes.find(({ id }) => id === node)?.reportedAt ?? 0
+    // Other nodes come before the connected one, and that before those that are away.
+    const ranks = new Map<string, number>()
+    for (const { id, url = '', away, reportedAt } of nodes) {
+      if (!isServerUrl(url) || !URL.canParse(url) || (away && time - reportedAt > FORGET_MS))
+        continue
+      const { href, protocol } = new URL(url)
+      if (current.protocol === 'https:' && protocol !== 'https:') continue
+      // A node that was made again has the URL of the one that it replaces.
+      if (!away || !ranks.has(href)) ranks.set(href, away ? 2 : Number(id === node))
+    }
+    ranks.set(current.href, 1)
+    const hrefs = [...new Set([...this.#known.keys(), ...ranks.keys()])]
+      .filter((href) => ranks.has(href) || this.#given.includes(href))
+      .sort((one, other) => (ranks.get(one) ?? 0) - (ranks.get(other) ?? 0))
+    this.#known = new Map(hrefs.map((href) => [href, this.#known.get(href) ?? []]))
+  }
+}
+
+/** Asks the system as net.connect() would. */
+function addressesOf({ hostname }: URL): Promise<LookupAddress[]> {
+  const dns = getBuiltinModule('node:dns')
+  const hints = platform === 'win32' ? 0 : dns.ADDRCONFIG
+  return new Promise((resolve, reject) => {
+    dns.lookup(hostname.replace(/^\[|\]$/g, ''), { all: true, hints }, (error, found) => {
+      if (error || found.length === 0) reject(error ?? new Error('its name has no address'))
+      else resolve([...new Map(found.map((one) => [one.address, one])).values()])
+    })
+  })
+}
+
+const familiesOf = (all: readonly LookupAddress[]): LookupAddress[][] =>
+  [...new Set(all.map(({ family }) => family))].map((family) =>
+    all.filter((one) => one.family === family),
+  )
+
+/** One address of each family counts as one machine, as with localhost. */
+function pairsOf(all: readonly LookupAddress[]): LookupAddress[][] {
+  const families = familiesOf(all)
+  const length = Math.max(0, ...families.map((family) => family.length))
+  return Array.from({ length }, (_, nth) =>
+    families.map((family) => family[nth % family.length] as LookupAddress),
+  )
+}
+
+/** Leads a socket to an endpoint. The URL keeps its name, which TLS verifies. */
+export function lookupOf({ addresses }: Endpoint): LookupFunction {
+  const { address, family } = addresses[0] as LookupAddress
+  return (_name, { all }, answer) =>
+    setImmediate(() => (all ? answer(null, [...addresses]) : answer(null, address, family)))
+}
