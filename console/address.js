@@ -3,7 +3,18 @@
 
 /** @typedef {Record<string, string | number | undefined>} Values */
 
-export const FILTERS = /** @type {const} */ (['entity', 'fact', 'scope', 'tag'])
+/** The filters that go with a stream. */
+export const LIVE_FILTERS = /** @type {const} */ ([
+  'entity',
+  'fact',
+  'scope',
+  'tag',
+  'payload',
+  'metadata',
+])
+export const FILTERS = /** @type {const} */ ([...LIVE_FILTERS, 'id', 'since', 'until', 'asOf'])
+
+/** @typedef {(typeof FILTERS)[number]} FilterName */
 
 export function here() {
   const [, path = '', query = ''] = /^#?\/?([^?]*)\??(.*)$/.exec(location.hash) ?? []
@@ -35,9 +46,14 @@ export function to(path, values = {}, query = undefined) {
   return text === '' ? `#/${path}` : `#/${path}?${text}`
 }
 
-/** @param {URLSearchParams} query */
-export function filtersOf(query) {
-  return new URLSearchParams([...query].filter(([name]) => FILTERS.some((one) => one === name)))
+/**
+ * @param {URLSearchParams} query
+ * @param {readonly string[]} [names] Each includes its globs.
+ */
+export function filtersOf(query, names = FILTERS) {
+  return new URLSearchParams(
+    [...query].filter(([name]) => names.includes(name.replace(/Glob$/, ''))),
+  )
 }
 
 /**

@@ -20,6 +20,7 @@ export function eventTable(rows) {
     ['Position', 'at'],
     ['Recorded', 'when'],
     ['Entity', 'who'],
+    ['Version', 'nth'],
     ['Fact', 'what'],
     ['Payload', 'preview'],
   ]
@@ -40,6 +41,7 @@ export function eventRow(event) {
     h('td', { class: 'at' }, link),
     h('td', { class: 'when' }, recorded(event)),
     h('td', { class: 'who' }, nameLink('entity', event.entity)),
+    h('td', { class: 'nth' }, `v${event.version}`),
     h('td', { class: 'what' }, nameLink('fact', event.fact)),
     h('td', { class: 'preview' }, marks(event), preview(event)),
   )

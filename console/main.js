@@ -3,6 +3,7 @@
 import { here, showAgain, to } from './address.js'
 import { isOutage, needsToken } from './api.js'
 import { fill, h, part, showing } from './dom.js'
+import { hueOf, visible } from './format.js'
 import { badge, failure, heading, loading, messageOf, step } from './parts.js'
 import { beat, onBeat, pulse } from './pulse.js'
 import { readSession, session } from './session.js'
@@ -40,6 +41,9 @@ const unknown = () => ({
   body: h('a', { class: 'button', href: to('') }, 'Go to the overview'),
 })
 
+/** The sections about the whole store. A limited token gets its events in their place. */
+const OF_WHOLE_STORE = ['overview', 'consumers']
+
 const RIGHTS = { read: 'May read', append: 'May append', admin: 'Admin' }
 
 const main = part('main')
@@ -59,13 +63,16 @@ async function show(movesFocus) {
     if (session.right === undefined) {
       fill(main, body)
       await readSession(signal)
+      if (session.isLimited) pulse.stats = undefined
     }
     const { path, query } = here()
     // The address stays, so a link from a colleague leads to its view after signing in.
-    const [view, section] = session.right === null ? [signInView] : (VIEWS.get(path) ?? [unknown])
+    const [view, section] = session.right === null ? [signInView] : viewAt(path)
     showBar(section)
     const shown = view(query, signal)
-    document.title = `${shown.title} · Tetralog`
+    document.title = [shown.title, visible(session.name ?? ''), 'Tetralog']
+      .filter(Boolean)
+      .join(' · ')
     fill(main, shown.top, body)
     const title = main.querySelector('h1')
     const staying = () => (focused ? document.getElementById(focused) : null)
@@ -87,6 +94,19 @@ async function show(movesFocus) {
   }
 }
 
+/** @param {string | null} section */
+const isClosed = (section) => session.isLimited && OF_WHOLE_STORE.includes(section ?? '')
+
+/**
+ * @param {string} path
+ * @returns {[view: View, section?: string]}
+ */
+function viewAt(path) {
+  const found = VIEWS.get(path)
+  if (found === undefined) return [unknown]
+  return isClosed(found[1]) ? [events, 'events'] : found
+}
+
 function askForToken() {
   session.right = null
   showAgain()
@@ -95,14 +115,20 @@ function askForToken() {
 /** @param {string | undefined} section */
 function showBar(section) {
   for (const link of document.querySelectorAll('[data-section]')) {
-    link.ariaCurrent = link.getAttribute('data-section') === section ? 'page' : null
+    const own = link.getAttribute('data-section')
+    link.ariaCurrent = own === section ? 'page' : null
+    link.toggleAttribute('hidden', isClosed(own))
   }
-  const { right, isSignedIn } = session
+  const { right, isSignedIn, isLimited, name } = session
+  const store = part('store')
+  store.title = visible(name ?? '')
+  store.textContent = store.title
+  store.style.setProperty('--hue', String(hueOf(store.title)))
   if (!right || section === '') return fill(part('session'))
   const action = isSignedIn
     ? signOutButton()
     : step('Sign in', to('sign-in', { next: location.hash }))
-  fill(part('session'), badge(RIGHTS[right], 'plain'), action)
+  fill(part('session'), badge(`${RIGHTS[right]}${isLimited ? ' (limited)' : ''}`, 'plain'), action)
 }
 
 function showConnection() {
@@ -120,9 +146,9 @@ function showConnection() {
 
 async function goOn() {
   // A server that has started again has a new token for admin, and the cookie has the old one.
-  const before = session.right
+  const before = JSON.stringify(session)
   await readSession(leaving.signal).catch(() => {})
-  if (waitsForServer || session.right !== before) showAgain()
+  if (waitsForServer || JSON.stringify(session) !== before) showAgain()
 }
 
 /** @param {KeyboardEvent} pressed */

@@ -1,6 +1,6 @@
 // @ts-check
 // Parts that several views have.
-import { showAgain, to } from './address.js'
+import { here, showAgain, to } from './address.js'
 import { isOutage, Problem } from './api.js'
 import { h, say } from './dom.js'
 import { hueOf, visible } from './format.js'
@@ -108,13 +108,15 @@ export function copyButton(text, content) {
 }
 
 /**
- * A name that leads to its events.
+ * A name that leads to its events, as of the same time as this view.
  * @param {'entity' | 'fact' | 'scope' | 'tag'} kind
  * @param {string} name
  */
 export function nameLink(kind, name) {
   if (name === '') return h('span', { class: 'faint' }, `no ${kind}`)
-  const href = kind === 'entity' ? to('entity', { name }) : to('events', { [kind]: name })
+  const asOf = here().query.get('asOf') ?? undefined
+  const href =
+    kind === 'entity' ? to('entity', { name, asOf }) : to('events', { [kind]: name, asOf })
   const text = visible(name)
   const link = h('a', { class: `name ${kind}`, href, title: text.length > 24 && text }, text)
   if (kind === 'fact') link.style.setProperty('--hue', String(hueOf(name)))

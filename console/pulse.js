@@ -1,6 +1,7 @@
 // @ts-check
 // The store's figures, asked for again and again. They feed the plots, and show whether the server is there.
-import { getJson } from './api.js'
+import { getJson, Problem } from './api.js'
+import { session } from './session.js'
 
 /** @import { Stats } from './api.js' */
 /** @typedef {{ time: number, head: number, bytes: number }} Sample */
@@ -60,12 +61,23 @@ export async function readStats(signal) {
   return stats
 }
 
+/**
+ * A limited token gets no figures, so it asks whether it is still valid. A session that is not known yet may have one.
+ * @param {AbortSignal} signal
+ */
+async function ask(signal) {
+  if (session.right === undefined) await getJson('session', signal)
+  else if (!session.isLimited) await readStats(signal)
+  else if (!(await getJson('session', signal)).isLimited)
+    throw new Problem(401, 'The token is no longer valid.')
+}
+
 /** @param {() => boolean} isWanted */
 export async function beat(isWanted) {
   for (;;) {
     await new Promise((resolve) => setTimeout(resolve, EVERY_MS))
     if (document.hidden || !isWanted()) continue
-    pulse.error = await readStats(AbortSignal.timeout(PATIENCE_MS)).then(
+    pulse.error = await ask(AbortSignal.timeout(PATIENCE_MS)).then(
       () => undefined,
       (error) => error,
     )

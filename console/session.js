@@ -8,6 +8,10 @@ export const session = {
   /** @type {Right | null | undefined} `null` if a token is needed, `undefined` until the server has told. */
   right: undefined,
   isSignedIn: false,
+  /** Whether the token reads only some events, and nothing about the whole store. */
+  isLimited: false,
+  /** @type {string | undefined} What the server calls its store. */
+  name: undefined,
 }
 
 /** @param {AbortSignal} signal */
@@ -18,7 +22,9 @@ export async function readSession(signal) {
     getJson('session', signal, 'omit').catch(() => ({ right: null })),
   ])
   session.right = own.right
-  session.isSignedIn = own.right !== anybodys.right
+  session.name = own.name
+  session.isLimited = own.isLimited === true
+  session.isSignedIn = session.isLimited || own.right !== anybodys.right
 }
 
 /** @param {string} token */

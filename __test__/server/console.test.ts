@@ -1,12 +1,19 @@
 // The console in Chromium, behind a proxy that puts it under a path.
+import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { createServer, request } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { delimiter, join } from 'node:path'
-import { type Browser, type BrowserContextOptions, chromium, type Page } from 'playwright-core'
+import {
+  type Browser,
+  type BrowserContextOptions,
+  chromium,
+  type Page,
+  type Route,
+} from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
-import { Store } from '../../index.js'
+import { type ServeOptions, Store } from '../../index.js'
 import { serveOptions } from '../../src/open/serve-options.js'
 import { verifyEvent } from '../../src/proof/index.js'
 import { consoleFile } from '../../src/server/http/console.js'
@@ -16,6 +23,7 @@ import { SIGNING, verifier } from '../helpers/keys.js'
 import { eventsOf, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { journalOnFiles } from './journal-on-files.js'
+import { limitedAccess } from './limited-access.js'
 
 const PATIENCE = { timeout: 40_000 }
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
@@ -49,10 +57,10 @@ let browser: Browser
 
 /** Serves a store, by default one in memory, under /store/ of a proxy, whose address outlasts a restart of the server. */
 async function visit(
-  options: { tokens?: string; context?: BrowserContextOptions; store?: Store } = {},
+  options: ServeOptions & { context?: BrowserContextOptions; store?: Store } = {},
 ) {
-  const store = options.store ?? (await Store.memory())
-  const settings = serveOptions({ host: '127.0.0.1', port: 0, tokens: options.tokens })
+  const { store = await Store.memory(), context: ofBrowser, ...ofServer } = options
+  const settings = serveOptions({ host: '127.0.0.1', port: 0, ...ofServer })
   let serving = await listen(store, settings)
   let outage: 'cut' | 502 | undefined
   const refused: string[] = []
@@ -79,7 +87,7 @@ async function visit(
   await once(proxy.listen(0, '127.0.0.1'), 'listening')
   const root = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}/store/`
 
-  const context = await browser.newContext(options.context)
+  const context = await browser.newContext(ofBrowser)
   context.setDefaultTimeout(PATIENCE.timeout)
   const page = await context.newPage()
   page.on('pageerror', (error) => complaints.push(error.message))
@@ -119,6 +127,14 @@ const button = (page: Page, name: string) => page.getByRole('button', { name, ex
 async function lists(page: Page, positions: number[]): Promise<void> {
   const shown = () => page.locator('.events td.at').allTextContents()
   await expect.poll(shown, PATIENCE).toEqual(positions.map(String))
+}
+
+/** Types into a field, and waits for the view that follows. */
+async function search(page: Page, label: string, text: string): Promise<void> {
+  const field = await page.getByLabel(label, { exact: true }).elementHandle()
+  await field?.fill(text)
+  await field?.press('Enter')
+  await field?.waitForElementState('hidden')
 }
 
 const down = (from: number, to: number, by = 1) =>
@@ -240,13 +256,14 @@ describe.skipIf(executablePath === undefined)('the console (needs chromium on PA
 
   test("what users wrote is text in every view, and none is wider than a phone's", async () => {
     const { store, page, open } = await visit({
+      name: `<b id="made">${'n'.repeat(40)}`,
       context: { viewport: { width: 320, height: 640 } },
     })
     const text = `<b id="made">${'x'.repeat(90)}`
     const fields = { entity: text, fact: text, scope: text, tags: [text] }
     await store.append([
-      { ...fields, payload: { [text]: text }, metadata: { text } },
-      { ...fields, payload: text, contentType: 'text/html' },
+      { ...fields, payload: { [text]: text }, metadata: { text, correlationId: 1 } },
+      { ...fields, payload: text, contentType: 'text/html', metadata: { correlationId: 1 } },
       { entity: 'order:12345', fact: 'fine' },
     ])
     await park(store, text, new Set([text]), text)
@@ -257,6 +274,7 @@ describe.skipIf(executablePath === undefined)('the console (needs chromium on PA
       await open(view)
       await expect.poll(() => page.title(), PATIENCE).not.toBe(before)
       await page.locator('main > .stack').getByText(text).first().waitFor()
+      if (view.startsWith('event?')) await page.locator('.lineage [aria-current]').waitFor()
       expect(await page.locator('#made').count(), view).toBe(0)
       expect(await page.evaluate('document.documentElement.scrollWidth'), view).toBe(320)
     }
@@ -287,6 +305,153 @@ describe.skipIf(executablePath === undefined)('the console (needs chromium on PA
       button(page, 'Download the payload').click(),
     ])
     expect(readFileSync(await download.path())).toEqual(bytes)
+  })
+
+  test('events are found by glob, member, id and local time, and the fields keep what was typed', async () => {
+    const { store, page, open } = await visit({ context: { timezoneId: 'Asia/Tokyo' } })
+    const id = randomUUID()
+    const at = (time: string) => ({ clock: new Date(`2020-03-${time}+09:00`) })
+    await store.append([
+      { entity: 'order-1-eu', fact: 'placed', payload: { to: { zip: 17 } }, ...at('03T00:00') },
+      { entity: 'order-2-us', fact: 'p*d', payload: { to: { zip: '17' } }, ...at('03T23:59:30') },
+    ])
+    await store.append({
+      entity: 'order-3-eu',
+      fact: 'lost',
+      id,
+      metadata: { by: 'a=b', n: 1 },
+      ...at('04T00:00'),
+    })
+    await open('events')
+    for (const [label, text, positions] of [
+      ['Entity', 'order-*-eu', [2, 0]],
+      ['Fact', 'p*', [1, 0]],
+      ['Payload', 'to.zip = 17', [0]],
+      ['Payload', 'to.zip = "17"', [1]],
+      ['Metadata', 'by = a=b', [2]],
+      ['Metadata', '{"by":"a=b","n":1}', [2]],
+      ['Id', id, [2]],
+      ['Since', '2020-03-04', [2]],
+      ['Until', '2020-03-03', [1, 0]],
+      ['Until', '2020-03-03 23:58', [0]],
+    ] as const) {
+      await search(page, label, text)
+      await lists(page, [...positions])
+      const field = page.getByLabel(label, { exact: true })
+      expect(await field.inputValue()).toBe(text)
+      await field.clear()
+    }
+    await search(page, 'Since', '2020-02-30')
+    await sees(page, 'there is no day 2020-02-30')
+    await open('events?fact=p*d')
+    await lists(page, [1])
+    await search(page, 'Entity', 'order*')
+    await lists(page, [1])
+    await search(page, 'Payload', 'ada')
+    await sees(page, 'must be JSON')
+  })
+
+  test('a view as of a time stays in the past when it leads to an entity, but not to the live tail', async () => {
+    const { store, page, open } = await visit()
+    await store.append(eventsOf('e', 2))
+    const time = new Date(JSON.parse(JSON.stringify(await store.event(1))).recordedAt)
+    await expect.poll(() => Date.now(), PATIENCE).toBeGreaterThan(time.getTime() + 20)
+    await store.append(eventsOf('e', 1))
+    await open('events')
+    await search(page, 'As of', new Date(time.getTime() + 1).toISOString())
+    await lists(page, [1, 0])
+    expect(await link(page, 'Follow live').getAttribute('href')).toBe('#/live')
+    await link(page, 'e').first().click()
+    await sees(page, 'An entity at version 1')
+    await search(page, 'As of', '2020-03-03')
+    await sees(page, 'This entity had no events yet')
+    await link(page, 'Show the present').click()
+    await sees(page, 'An entity at version 2')
+  })
+
+  test('an event does not wait for its causes and effects, which may have cycles or be many', async () => {
+    const { store, page, open } = await visit()
+    const causes = [-1, 0, 0, 1, 5, 4, ...Array<number>(50).fill(0), 55]
+    const ids = causes.map(() => randomUUID())
+    const events = causes.map((cause, nth) => ({
+      ...{ entity: 'e', fact: 'f', id: ids[nth] as string },
+      metadata: { correlationId: 'c', causationId: ids[cause] ?? null },
+    }))
+    await store.append(events.slice(0, 6))
+    const held: Route[] = []
+    await page.route('**/1/lineage', (route) => void held.push(route))
+    await open('event?position=1')
+    await sees(page, ids[1] as string)
+    await sees(page, 'Searching the log…')
+    await expect.poll(() => held.length, PATIENCE).toBe(1)
+    await held[0]?.continue()
+    const below = (position: number) =>
+      page
+        .getByLabel(`Effects of event ${position}`, { exact: true })
+        .locator('.position')
+        .allTextContents()
+    expect(await page.locator('.lineage [aria-current] .position').textContent()).toBe('1')
+    expect(await Promise.all([0, 1, 4].map(below))).toEqual([['1', '3', '2'], ['3'], ['5']])
+    await store.append(events.slice(6))
+    await open('event?position=56')
+    await sees(page, 'These are 40 of 57')
+    expect(await below(55)).toEqual(['56'])
+  })
+
+  test('the store has its name, lists have versions and whole names, and a parked event says so', async () => {
+    const { store, page, open } = await visit({ name: 'staging' })
+    const entity = 'customer:6f9088fc-7dab-48c4-be2a-91748ae31281'
+    const event = { entity, fact: 'delivery-address-corrected', payload: 'x'.repeat(500) }
+    await store.append([{ entity: 'fine', fact: 'f' }, event, event])
+    await park(store, 'mail/eu', new Set([entity]), 'no such mailbox')
+    await open('events')
+    await lists(page, [2, 1, 0])
+    expect(await page.title()).toBe('Events · staging · Tetralog')
+    expect(await page.locator('header #store').textContent()).toBe('staging')
+    expect(await page.locator('td.nth').allTextContents()).toEqual(['v1', 'v0', 'v0'])
+    const cut =
+      "[...document.querySelectorAll('.events .name')].map((a) => a.scrollWidth - a.clientWidth)"
+    expect(await page.evaluate(cut)).toEqual(Array(6).fill(0))
+    await link(page, 'Event 1').click()
+    await sees(page, /parked by mail\/eu .* after 1 attempt\..*no such mailbox/)
+    await sees(page, 'No other event is correlated')
+  })
+
+  test('a limited token sees its events, and asks for nothing that it may not have', async () => {
+    const { jwt, token } = await limitedAccess('acme/*')
+    const { store, page, open } = await visit({
+      jwt,
+      context: { extraHTTPHeaders: { via: '1.1 proxy' } },
+    })
+    const both = ['acme/1', 'other/1'].map((entity) => ({
+      entity,
+      fact: 'f',
+      metadata: { correlationId: 'c' },
+    }))
+    await store.append(both)
+    const forbidden: string[] = []
+    page.on('response', (response) => response.status() === 403 && forbidden.push(response.url()))
+    await open('')
+    await search(page, 'Token', token)
+    await lists(page, [0])
+    expect(await page.locator('header nav a:visible').allTextContents()).toEqual([
+      'Events',
+      'Live',
+      'Names',
+    ])
+    await link(page, 'Event 0').click()
+    await sees(page, 'No other event is correlated')
+    for (const kind of ['entities', 'facts']) {
+      await open(kind)
+      await page.getByRole('table', { name: kind }).waitFor()
+    }
+    await open('live')
+    await sees(page, 'Following')
+    await store.append(both)
+    await lists(page, [2, 0])
+    await page.context().clearCookies()
+    await sees(page, 'This store is only shown with a token.')
+    expect(forbidden).toEqual([])
   })
 
   test('the live tail pauses, and keeps no more than 200 events', async () => {
@@ -374,7 +539,7 @@ describe.skipIf(executablePath === undefined)('the console (needs chromium on PA
     await open('events?entity=b')
     await page.getByLabel('Token').fill('mistyped')
     await page.keyboard.press('Enter')
-    await sees(page, 'The server does not know this token.')
+    await sees(page, 'The server does not know the token')
     await page.keyboard.type(`${token}\n`)
     await lists(page, [1])
     await button(page, 'Sign out').click()

@@ -26,6 +26,34 @@ export function consumers(_query, signal) {
   return { title: 'Consumers', top: heading('Consumers', note), body: read(signal) }
 }
 
+/**
+ * Returns a notice for each consumer that has parked an event.
+ * @param {number} position
+ * @param {AbortSignal} signal
+ */
+export async function parkedNotices(position, signal) {
+  /** @type {ConsumerInfo[]} */
+  const all = await getJson('consumers', signal)
+  const noticeOf = async (/** @type {ConsumerInfo} */ { name }) => {
+    /** @type {Parked[]} */
+    const events = await getJson(`${pathOf(name)}/parked`, signal)
+    const parked = events.find((event) => event.position === position)
+    if (parked === undefined) return undefined
+    return h(
+      'p',
+      { class: 'notice bad' },
+      'This event is parked by ',
+      h('a', { href: to('consumers') }, h('bdi', {}, visible(name))),
+      ' since ',
+      h('time', {}, moment(parked.parkedAt)),
+      `, after ${counted(parked.attempts, 'attempt')}.`,
+      parked.waiting > 0 && ` ${counted(parked.waiting, 'event waits', 'events wait')} behind it.`,
+      h('code', { class: 'below' }, visible(parked.error)),
+    )
+  }
+  return Promise.all(all.filter(({ parked }) => parked > 0).map(noticeOf))
+}
+
 /** @param {AbortSignal} signal */
 async function read(signal) {
   const list = h('div', { class: 'card' })

@@ -1,10 +1,11 @@
 // @ts-check
 // The history of one entity, from its first event on.
-import { to } from '../address.js'
+import { changed, to } from '../address.js'
 import { getEvents, Problem } from '../api.js'
 import { inFull, payloadOf, preview } from '../content.js'
 import { fill, h } from '../dom.js'
 import { marks, readPage, recorded } from '../event-list.js'
+import { asOfForm, asOfNotice } from '../filter-form.js'
 import { counted, hueOf, moment, visible } from '../format.js'
 import { heading, nameLink, nothing, step } from '../parts.js'
 
@@ -17,8 +18,10 @@ const SHORT = 160
 export function entity(query, signal) {
   const name = query.get('name') ?? ''
   const note = h('span', {}, 'The history of an entity, the oldest event first.')
+  const asOf = query.get('asOf') ?? undefined
   const actions = [
-    step('Newest first', to('events', { entity: name })),
+    asOfForm(asOf, (other) => to('entity', { name, asOf: other })),
+    step('Newest first', to('events', { entity: name, asOf })),
     step('Follow live', to('live', { entity: name })),
   ]
   const title = visible(name) || 'Entity'
@@ -34,22 +37,26 @@ export function entity(query, signal) {
 async function read(name, query, note, signal) {
   if (name === '' || name.endsWith('*'))
     throw new Problem(400, 'The address names no single entity.')
-  const filters = new URLSearchParams({ entity: name })
+  const asOf = query.get('asOf') ?? undefined
+  const notice = asOfNotice(asOf, to('entity', { name }))
+  const filters = changed(undefined, { entity: name, asOf })
   const addressOf = (/** @type {import('../address.js').Values} */ place) =>
-    to('entity', { name, ...place })
+    to('entity', { name, asOf, ...place })
   const [{ events, pager }, newest] = await Promise.all([
     readPage({ filters, query, isNewestFirst: false, addressOf }, signal),
-    getEvents(new URLSearchParams({ entity: name, backwards: 'true' }), 1, signal),
+    getEvents(changed(filters, { backwards: 'true' }), 1, signal),
   ])
   const last = newest.events[0]
   if (last === undefined) {
     const similar = h('a', { href: to('entities', { prefix: name }) }, 'Entities with this prefix')
-    return h('div', { class: 'card' }, nothing('This entity has no events', similar))
+    const title = notice ? 'This entity had no events yet' : 'This entity has no events'
+    return [notice, h('div', { class: 'card' }, nothing(title, similar))]
   }
   fill(note, `An entity at version ${last.version}, last changed ${moment(last.recordedAt)}.`)
   const label = `History: ${counted(events.length, 'event')}`
   const list = h('ol', { class: 'history', 'aria-label': label }, events.map(entry))
   return [
+    notice,
     h('div', { class: 'card' }, events.length > 0 ? list : nothing('No events on this page')),
     pager,
   ]

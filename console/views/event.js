@@ -3,12 +3,15 @@
 import { changed, to } from '../address.js'
 import { eventOf, getEvents, getText, Problem } from '../api.js'
 import { blobOf, inFull, lengthOf, metadataOf, payloadOf, textOf } from '../content.js'
-import { h, say } from '../dom.js'
+import { fill, h, say } from '../dom.js'
 import { isEncrypted, subjectOf } from '../envelope.js'
 import { erasedAmong } from '../erasures.js'
 import { moment, size, visible } from '../format.js'
+import { lineageCard } from '../lineage.js'
 import { card, copyButton, heading, messageOf, nameLink, nothing, step, terms } from '../parts.js'
 import { pulse, readStats } from '../pulse.js'
+import { session } from '../session.js'
+import { parkedNotices } from './consumers.js'
 
 /** @import { StoredEvent } from '../api.js' */
 
@@ -41,7 +44,7 @@ async function read(position, actions, signal) {
   const [earlier, later, stats] = await Promise.all([
     neighbour({ before: position, backwards: 'true' }),
     neighbour({ after: position }),
-    pulse.stats ?? readStats(signal).catch(() => undefined),
+    session.isLimited ? undefined : (pulse.stats ?? readStats(signal).catch(() => undefined)),
   ])
   actions.append(
     step('Previous version', earlier, 'earlier'),
@@ -52,6 +55,7 @@ async function read(position, actions, signal) {
   const [payload, metadata] = [payloadOf(found), metadataOf(found)]
   const redacted = 'Payload or metadata of this event were redacted, in whole or in part.'
   return [
+    !session.isLimited && parkedPart(found.position, signal),
     found.redacted && h('p', { class: 'notice warning' }, redacted),
     isEncrypted(found) && (await encryptionNotice(found)),
     h(
@@ -70,8 +74,31 @@ async function read(position, actions, signal) {
           : card('Payload', undefined, nothing('No payload')),
         metadata && contentCard('Metadata', metadata, position),
       ),
+      lineageCard(found.position, signal),
     ),
   ]
+}
+
+/**
+ * Fills itself later, because the writer has to be asked, and may be away.
+ * @param {number} position
+ * @param {AbortSignal} signal
+ */
+function parkedPart(position, signal) {
+  const element = h('div', { class: 'stack' })
+  parkedNotices(position, signal).then(
+    (notices) => fill(element, notices),
+    (error) =>
+      fill(
+        element,
+        h(
+          'p',
+          { class: 'faint' },
+          `Whether this event is parked is not known. ${messageOf(error)}`,
+        ),
+      ),
+  )
+  return element
 }
 
 /** @param {StoredEvent} event */
@@ -87,7 +114,11 @@ async function encryptionNotice(event) {
   }
   const doubt =
     ' This server has no vault at hand, so it cannot tell whether the subject was erased.'
-  return h('p', { class: 'notice' }, `The payload is encrypted.${erased === null ? doubt : ''}`)
+  return h(
+    'p',
+    { class: 'notice' },
+    `The payload is encrypted.${erased === null && !session.isLimited ? doubt : ''}`,
+  )
 }
 
 /**

@@ -1,9 +1,9 @@
 // @ts-check
 // The events that match the filters, the newest first.
-import { filtersOf, go, to } from '../address.js'
+import { FILTERS, filtersOf, go, LIVE_FILTERS, to } from '../address.js'
 import { h } from '../dom.js'
 import { eventRow, eventTable, readPage } from '../event-list.js'
-import { filterForm } from '../filter-form.js'
+import { asOfNotice, filterForm } from '../filter-form.js'
 import { heading, nothing, step } from '../parts.js'
 
 /** @type {import('../parts.js').View} */
@@ -14,9 +14,9 @@ export function events(query, signal) {
       'Events',
       'The newest first.',
       positionForm(),
-      step('Follow live', to('live', {}, filters)),
+      step('Follow live', to('live', {}, filtersOf(query, LIVE_FILTERS))),
     ),
-    filterForm('events', filters, signal),
+    filterForm('events', FILTERS, filters, signal),
   ]
   return { title: 'Events', top, body: read(filters, query, signal) }
 }
@@ -34,7 +34,8 @@ async function read(filters, query, signal) {
     page.events.length > 0
       ? eventTable(h('tbody', {}, page.events.map(eventRow)))
       : noEvents(page.isPlaced, String(filters) !== '')
-  return [h('div', { class: 'card' }, content), page.pager]
+  const notice = asOfNotice(filters.get('asOf'), to('events', { asOf: undefined }, filters))
+  return [notice, h('div', { class: 'card' }, content), page.pager]
 }
 
 /**
@@ -44,7 +45,8 @@ async function read(filters, query, signal) {
 function noEvents(isPlaced, isFiltered) {
   if (isPlaced) return nothing('No events on this page')
   if (!isFiltered) return nothing('This store has no events')
-  const advice = 'A name has to match in full. An entity may end in *, and a scope in /*.'
+  const advice =
+    'Names and values have to match in full. In an entity, fact or scope, * stands for any text. Digits that are text need quotes: zip = "10115".'
   return nothing('No event matches', h('p', {}, advice))
 }
 

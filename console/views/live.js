@@ -1,6 +1,6 @@
 // @ts-check
 // The live tail: the newest events, as they are appended.
-import { changed, filtersOf, to } from '../address.js'
+import { changed, filtersOf, LIVE_FILTERS, to } from '../address.js'
 import { eventOf, getEvents, isOutage } from '../api.js'
 import { fill, h } from '../dom.js'
 import { eventRow, eventTable } from '../event-list.js'
@@ -8,6 +8,7 @@ import { filterForm } from '../filter-form.js'
 import { counted } from '../format.js'
 import { badge, failure, heading, nothing, step } from '../parts.js'
 import { readStats } from '../pulse.js'
+import { session } from '../session.js'
 import { follow } from '../tail.js'
 
 const KEPT = 200
@@ -18,11 +19,11 @@ const AGAIN_MS = 2000
 
 /** @type {import('../parts.js').View} */
 export function live(query, signal) {
-  const filters = filtersOf(query)
+  const filters = filtersOf(query, LIVE_FILTERS)
   const note = `Events as they are appended. The newest ${KEPT} stay on the page.`
   const top = [
     heading('Live', note, step('Older events', to('events', {}, filters))),
-    filterForm('live', filters, signal),
+    filterForm('live', LIVE_FILTERS, filters, signal),
   ]
   return { title: 'Live', top, body: new Tail(filters, signal).start() }
 }
@@ -78,7 +79,7 @@ class Tail {
    * @param {AbortSignal} signal
    */
   async #connect(count, signal) {
-    const { head } = await readStats(signal)
+    const head = session.isLimited ? -1 : (await readStats(signal)).head
     const newest = changed(this.#filters, { backwards: 'true' })
     const { events } = await getEvents(newest, count, signal)
     if (signal.aborted) return

@@ -1,7 +1,6 @@
 // @ts-check
 // Signing in with a token, and out.
 import { go, here, showAgain, to } from '../address.js'
-import { needsToken } from '../api.js'
 import { fill, h, say } from '../dom.js'
 import { messageOf } from '../parts.js'
 import { session, signIn, signOut } from '../session.js'
@@ -23,7 +22,7 @@ export function signInView(query) {
     try {
       await signIn(input.value.trim())
     } catch (error) {
-      fill(refusal, needsToken(error) ? 'The server does not know this token.' : messageOf(error))
+      fill(refusal, messageOf(error))
       input.ariaInvalid = 'true'
       input.focus()
       return input.select()

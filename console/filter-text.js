@@ -1,0 +1,108 @@
+// @ts-check
+// Filters as people type them, and as the API takes them. What is not understood here goes to the server, which says what is wrong.
+import { dayAndTime } from './format.js'
+import { membersOf } from './json.js'
+
+/** The star that a plain name may end in. */
+const PLAIN_STAR = { entity: /\*$/, scope: /(^|\/)\*$/, fact: '' }
+const LOCAL_TIME = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d{3})?)?))?$/
+const WITH_ZONE = /T.*(Z|[+-]\d\d:\d\d)$/
+/** What completes a time: the end of a range includes its whole day, minute or second. */
+const TIME_OF_DAY = { since: '00:00:00.000', until: '23:59:59.999', asOf: '23:59:59.999' }
+
+/**
+ * @param {string} name
+ * @param {string} text
+ * @returns {[parameter: string, value: string]}
+ */
+export function parameterOf(name, text) {
+  switch (name) {
+    case 'entity':
+    case 'scope':
+    case 'fact':
+      return [text.replace(PLAIN_STAR[name], '').includes('*') ? `${name}Glob` : name, text]
+    case 'payload':
+    case 'metadata':
+      return [name, matchOf(text)]
+    case 'since':
+    case 'until':
+    case 'asOf':
+      return [name, instantOf(text.trim(), TIME_OF_DAY[name])]
+    default:
+      return [name, name === 'id' ? text.trim() : text]
+  }
+}
+
+/**
+ * @param {string} parameter
+ * @param {string} value
+ */
+export function typedOf(parameter, value) {
+  switch (parameter) {
+    case 'payload':
+    case 'metadata':
+      return isJson(value) ? equationOf(value) : value
+    case 'since':
+    case 'until':
+    case 'asOf': {
+      if (!WITH_ZONE.test(value) || Number.isNaN(Date.parse(value))) return value
+      const [day, time] = dayAndTime(value)
+      const isSame = (/** @type {string} */ text) =>
+        instantOf(text, TIME_OF_DAY[parameter]) === value
+      return [day, `${day} ${time.slice(0, 5)}`].find(isSame) ?? `${day} ${time}`
+    }
+    default:
+      return value
+  }
+}
+
+/**
+ * An address has UTC, so that it shows the same events in every zone.
+ * @param {string} text
+ * @param {string} completion
+ */
+function instantOf(text, completion) {
+  const [, day, time = ''] = LOCAL_TIME.exec(text) ?? []
+  const ms = Date.parse(`${day}T${time}${completion.slice(time.length)}`)
+  // Date takes 30 February for 2 March.
+  return Number.isNaN(ms) || dayAndTime(ms)[0] !== day ? text : new Date(ms).toISOString()
+}
+
+/** @param {string} text */
+function isJson(text) {
+  try {
+    JSON.parse(text)
+    return true
+  } catch {
+    return false
+  }
+}
+
+/**
+ * Turns `customer.id = c-17` into `{"customer":{"id":"c-17"}}`.
+ * @param {string} text
+ */
+function matchOf(text) {
+  const [, path, value = ''] = /^([^={]+)=(.*)$/.exec(text)?.map((part) => part.trim()) ?? []
+  if (path === undefined) return text
+  const json = isJson(value) ? value : JSON.stringify(value)
+  return path.split('.').reduceRight((inner, name) => `{${JSON.stringify(name)}:${inner}}`, json)
+}
+
+/**
+ * The way back, if there is one.
+ * @param {string} json
+ */
+function equationOf(json) {
+  /** @type {string[]} */
+  const path = []
+  let value = json
+  while (value.startsWith('{')) {
+    const [member] = membersOf(value)
+    if (member === undefined) break
+    path.push(member[0])
+    value = member[1]
+  }
+  const texts = [value.slice(1, -1), value].map((side) => `${path.join('.')} = ${side}`)
+  return texts.find((text) => matchOf(text) === json) ?? json
+}
