@@ -10,7 +10,6 @@ import { type Endpoint, Endpoints } from '../../src/rpc/endpoints.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { connected } from '../rpc/processes.js'
-import { limitedAccess } from '../server/limited-access.js'
 import {
   certificate,
   eventually,
@@ -19,6 +18,7 @@ import {
   TOKENS,
   tokensFile,
 } from '../server/servers.js'
+import { limitedAccess } from '../server/signing.js'
 import { MemoryJournal } from './memory-journal.js'
 import { EVENT, servedNode, twoNodes } from './nodes.js'
 
@@ -211,7 +211,7 @@ describe('discover', () => {
   })
 
   test('is refused with a limited token', async () => {
-    const { jwt, token } = await limitedAccess('acme/*')
+    const { jwt, token } = limitedAccess('acme/*')
     const { url } = await served({ jwt })
     const refusal = await rejected(() => connected(url, { ...DISCOVER, token }), 'ERR_FORBIDDEN')
     expect(refusal.message).toContain('options.discover')

@@ -1,4 +1,5 @@
 // Mutual TLS: a server with `tls.ca` takes only clients with a certificate of that authority, over every protocol.
+
 import { execFileSync } from 'node:child_process'
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
@@ -9,15 +10,17 @@ import { credentials } from '@grpc/grpc-js'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { clusterOf, EVENT, nodeOf } from '../cluster/nodes.js'
-import { tetralog } from '../helpers/command.js'
+import { startCommand, tetralog } from '../helpers/command.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { connected } from '../rpc/processes.js'
 import { clientOf, statusOf } from './grpc-clients.js'
+import { journalOnFiles } from './journal-on-files.js'
 import {
   certificate,
+  collected,
   eventually,
   isInstalled,
   replaceFile,
@@ -60,6 +63,26 @@ function setUp() {
 }
 
 describe.skipIf(!isInstalled('openssl'))('client certificates', () => {
+  test('are required by a served node with --tls-ca, and grant append where there are no tokens', async () => {
+    const { tls, ca, own } = setUp()
+    const { path, words } = await journalOnFiles()
+    const { process: child, ended } = startCommand([
+      ...['serve', path('node'), '--create', '--port', '0', ...words],
+      ...['--tls-cert', tls.cert, '--tls-key', tls.key, '--tls-ca', tls.ca],
+      ...['--node-url', 'https://127.0.0.1:1', '--node-token', TOKENS.admin],
+    ])
+    onTestFinished(async () => {
+      child.kill('SIGKILL')
+      await ended
+    })
+    const printed = collected(child.stdout as NodeJS.ReadableStream)
+    const { url } = await eventually(() => JSON.parse(printed()))
+    await expect(connected(url, { ca })).rejects.toThrow('client certificate')
+    const store = await connected(url, { ca, ...read(own) })
+    await store.append(EVENT)
+    await rejected(() => store.compact(), 'ERR_FORBIDDEN', { needed: 'admin' })
+  })
+
   test('let Store.connect() in, as text or bytes, and grant no permission', async () => {
     const { tls, ca, own } = setUp()
     const { url } = await served({ tls, tokens: tokensFile() })

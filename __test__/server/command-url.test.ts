@@ -5,8 +5,8 @@ import { beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import type { ServeOptions } from '../../index.js'
 import { startCommand, tetralog } from '../helpers/command.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { limitedAccess } from './limited-access.js'
 import { certificate, eventually, isInstalled, PLACED, TOKENS, tokensFile } from './servers.js'
+import { limitedAccess } from './signing.js'
 
 beforeEach(() => {
   vi.stubEnv('TETRALOG_TOKEN', '')
@@ -94,7 +94,7 @@ test('a server that is not at a URL is named', async () => {
 })
 
 test('an expired token is called so', async () => {
-  const { jwt, token } = await limitedAccess('acme/*', 1)
+  const { jwt, token } = limitedAccess('acme/*', 1)
   const { url } = await server({ jwt })
   expect(await tetralog(['read', url, '--token', token])).toMatchObject(failure(1, /has expired/))
 })

@@ -23,7 +23,7 @@ import { SIGNING, verifier } from '../helpers/keys.js'
 import { eventsOf, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { journalOnFiles } from './journal-on-files.js'
-import { limitedAccess } from './limited-access.js'
+import { limitedAccess } from './signing.js'
 
 const PATIENCE = { timeout: 40_000 }
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
@@ -418,7 +418,7 @@ describe.skipIf(executablePath === undefined)('the console (needs chromium on PA
   })
 
   test('a limited token sees its events, and asks for nothing that it may not have', async () => {
-    const { jwt, token } = await limitedAccess('acme/*')
+    const { jwt, token } = limitedAccess('acme/*')
     const { store, page, open } = await visit({
       jwt,
       context: { extraHTTPHeaders: { via: '1.1 proxy' } },

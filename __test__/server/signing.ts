@@ -67,3 +67,9 @@ export async function testIssuer(...keys: ReturnType<typeof providerKey>[]) {
   const jwks = `http://127.0.0.1:${(server.address() as AddressInfo).port}/keys`
   return Object.assign(state, { jwt: { ...PROVIDER, jwks } })
 }
+
+/** The option `jwt` of a server, and a token for it that reads only some entities. */
+export const limitedAccess = (entity: string, exp = inSeconds(3600)) => ({
+  jwt: { secret: fileWith(SECRET) },
+  token: signed({ exp, tetralog: { right: 'read', entity } }),
+})

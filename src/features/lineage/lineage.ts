@@ -13,6 +13,7 @@ const MAX_EVENTS = 10_000
 export async function lineageOf<E extends EventType>(
   session: Session,
   event: unknown,
+  signal?: AbortSignal,
 ): Promise<Lineage<E>> {
   const { id, metadata } = (event ?? {}) as Partial<RecordedEvent>
   if (!isUuid(id)) {
@@ -29,13 +30,16 @@ export async function lineageOf<E extends EventType>(
     metadata: { [name]: spellings },
   }))
   if (isUuid(correlation)) filters.push({ id: [correlation] })
-  const events = await new LogQuery<E>(session, filters, { limit: MAX_EVENTS + 1 }).toArray()
+  const events = await new LogQuery<E>(session, filters, {
+    limit: MAX_EVENTS + 1,
+    signal,
+  }).toArray()
   if (events.length > MAX_EVENTS) {
     throw limitExceeded(
       'correlation',
       'events',
       MAX_EVENTS,
-      await new LogQuery(session, filters, {}).count(),
+      await new LogQuery(session, filters, { signal }).count(),
     )
   }
   const edges = edgesOf(events)

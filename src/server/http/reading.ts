@@ -3,9 +3,11 @@
 import { invalidArgument } from '../../base/errors.js'
 import { answering } from '../../base/loop/turn-budget.js'
 import { clearInterval, setInterval, stringifyJson } from '../../base/platform.js'
+import { lineageOf } from '../../features/lineage/lineage.js'
 import { writeLine } from '../../features/transfer/ndjson.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import { checkWindow } from '../../log/read/window.js'
+import { contextOf } from '../../store.js'
 import type { Checkpoint, RecordedEvent } from '../../types/index.js'
 import { HttpError, httpErrorOf, stopping } from '../core/problem.js'
 import { JSON_TYPE } from './describing.js'
@@ -158,7 +160,8 @@ async function eventOf({ store, exchange, parameters }: Call): Promise<RecordedE
 
 export async function readLineage(call: Call): Promise<void> {
   const { store, exchange } = call
-  const { events, edges } = await store.lineage(await eventOf(call))
+  const { session } = contextOf(store, 'lineage')
+  const { events, edges } = await lineageOf(session, await eventOf(call), exchange.signal)
   if (exchange.isAbandoned) return
   exchange.begin(200, { 'content-type': JSON_TYPE })
   if (exchange.method === 'HEAD') return exchange.end()
