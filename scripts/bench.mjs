@@ -15,6 +15,7 @@ const SUITES = {
   compare: suite('the same, also beside better-sqlite3 and lmdb', 'compare', '--peers'),
   follow: suite('subscriptions', 'follow'),
   keep: suite('deletions, compaction and backups', 'keep'),
+  indexes: suite('a declared index beside a tag and better-sqlite3', 'indexes'),
   trust: suite('protected stores and encrypted payloads', 'trust'),
   link: suite('shared directories, and clients of a server', 'link'),
   cluster: suite('nodes over PostgreSQL and NATS', 'cluster'),

@@ -35,6 +35,12 @@ export function installedPeers(): Peers {
   return { peers, missing }
 }
 
+/** For a suite with tables of its own. */
+export function installedSqlite(): DatabaseClass {
+  if (!isInstalled()) install()
+  return require('better-sqlite3') as DatabaseClass
+}
+
 const loaders: Readonly<Record<string, (version: string) => readonly Peer[]>> = {
   'better-sqlite3': (version) => {
     const database = require('better-sqlite3') as DatabaseClass

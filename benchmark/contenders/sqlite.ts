@@ -9,6 +9,7 @@ import { type Peer, type PeerStore, wrongVersion } from './peer.js'
 interface Statement {
   run(...values: unknown[]): { readonly changes: number }
   get(...values: unknown[]): unknown
+  all(...values: unknown[]): unknown[]
   iterate(...values: unknown[]): IterableIterator<unknown>
   raw(isRaw: boolean): Statement
 }
@@ -33,6 +34,14 @@ const schema = `
 const fields = 'position, version, entity, fact, scope, clock, recorded_at, payload'
 
 const exclusive = 'locking_mode = EXCLUSIVE'
+export const tuning = [
+  'page_size = 8192',
+  exclusive,
+  'cache_size = -262144',
+  'mmap_size = 8589934592',
+  'wal_autocheckpoint = 8000',
+  'temp_store = MEMORY',
+]
 
 export function sqlitePeers(database: DatabaseClass, version: string): Peer[] {
   const peer = (name: string, setup: string, pragmas: readonly string[]): Peer => ({
@@ -48,14 +57,11 @@ export function sqlitePeers(database: DatabaseClass, version: string): Peer[] {
   })
   return [
     peer('better-sqlite3', 'WAL, synchronous FULL (OFF where not durable)', []),
-    peer('better-sqlite3, tuned', 'also exclusive, 8 KiB pages, 256 MiB cache, 8 GiB mapped', [
-      'page_size = 8192',
-      exclusive,
-      'cache_size = -262144',
-      'mmap_size = 8589934592',
-      'wal_autocheckpoint = 8000',
-      'temp_store = MEMORY',
-    ]),
+    peer(
+      'better-sqlite3, tuned',
+      'also exclusive, 8 KiB pages, 256 MiB cache, 8 GiB mapped',
+      tuning,
+    ),
   ]
 }
 

@@ -1,13 +1,15 @@
 // Makes stores of Tetralog and of its peers, fresh ones for appends and filled ones for reads.
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { Store, type StoreOptions } from 'tetralog'
+import { type NewEvent, Store, type StoreOptions } from 'tetralog'
 import type { Settings } from '../measurement.js'
-import { type Events, groupsOf, type WorkloadEvent } from '../workload.js'
+import { type Events, groupsOf } from '../workload.js'
 import { type Peer, type PeerOptions, type PeerStore, withPeerStore } from './peer.js'
 
 export const batchSize = 1000
 const inFlight = 4
+
+type Batches = Iterable<readonly NewEvent[]>
 
 /** Does the work with a new store, and closes and removes the store. */
 export function inFreshStore<T>(
@@ -43,18 +45,18 @@ export async function inFreshFolder<T>(
 }
 
 /** Fills a store with batches and closes it. */
-export async function fillStore(path: string, batches: Iterable<Events>): Promise<void> {
+export async function fillStore(path: string, batches: Batches): Promise<void> {
   await using store = await Store.open(path, { durability: 'none' })
   await appendAhead(store, batches)
   await store.sync()
 }
 
 /** Appends batches, several of them in flight at a time. */
-export async function appendAhead(store: Store, batches: Iterable<Events>): Promise<void> {
+export async function appendAhead(store: Store, batches: Batches): Promise<void> {
   const pending: Promise<unknown>[] = []
   for (const batch of batches) {
     if (pending.length === inFlight) await pending.shift()
-    pending.push(store.append<WorkloadEvent>(batch))
+    pending.push(store.append(batch))
   }
   await Promise.all(pending)
 }

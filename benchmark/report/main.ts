@@ -39,6 +39,7 @@ function makeReport(): Map<string, string> {
     link: suite('link'),
     cluster: suite('cluster'),
     keep: suite('keep'),
+    indexes: suite('indexes'),
     trust: suite('trust'),
   }
   const details = {

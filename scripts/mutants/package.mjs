@@ -4,6 +4,16 @@ const typescript = (target, test) => ({ target, test })
 
 export const packageMutants = [
   {
+    name: 'a damaged value file counts as empty',
+    ...typescript(
+      'store/index-files',
+      'missing and damaged files change no result, and are built again',
+    ),
+    edits: [
+      ['crates/core/src/index/declared/mod.rs', 'result.ok().map(|()| found)', 'Some(found)'],
+    ],
+  },
+  {
     name: 'the first link of a chain is not checked',
     ...typescript('links', 'a link does not hold if any field of its event is changed'),
     edits: [

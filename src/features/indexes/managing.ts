@@ -1,6 +1,6 @@
 // Declares and deletes indexes where the store is written. The engine notices their values in the state log, and builds them
 // in the background.
-import { limitExceeded } from '../../base/errors.js'
+import { CodedError } from '../../base/errors.js'
 import { parseJson, pause, wait } from '../../base/platform.js'
 import type { WriterContext } from '../../log/context.js'
 import { reportProgress } from '../../log/progress-call.js'
@@ -38,8 +38,13 @@ export async function declareIndex(
     const present = await open.state.get('node', name)
     if (present !== undefined && Buffer.compare(present, value) === 0) return
     const count = (await statusOf(open.session)).length + 1
-    if (present === undefined && count > MAX_INDEXES)
-      throw limitExceeded('store', 'indexes', MAX_INDEXES, count)
+    if (present === undefined && count > MAX_INDEXES) {
+      const message = `a store can have at most ${MAX_INDEXES} indexes: delete one first, or let one index serve several facts`
+      throw new CodedError(
+        { code: 'ERR_LIMIT_EXCEEDED', message },
+        { argument: 'index', limit: MAX_INDEXES, actual: count },
+      )
+    }
     await effect.commit([{ kind: 'node', name, value, restsOn: -1 }])
   })
 }
