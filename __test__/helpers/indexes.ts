@@ -18,12 +18,12 @@ export async function appendOrders(store: Store, each = 8, bytes = 4000): Promis
   for (let nth = 0; nth < each; nth++) await store.append(orders)
 }
 
-/** Expects that the orders of a customer are found without a scan. */
+/** Expects that the orders of a customer are found without a scan, once maintenance has caught up. */
 export async function expectIndexed(store: Store, each = 8): Promise<void> {
   const query = store.query(ofCustomer(7))
-  const { plan, recordsTouched } = await query.explain()
-  expect(plan).toContain("the index 'customer'")
-  expect(recordsTouched).toBe(each)
+  await expect
+    .poll(() => query.explain(), { timeout: 20_000 })
+    .toMatchObject({ plan: expect.stringContaining("the index 'customer'"), recordsTouched: each })
   const wanted = Array.from({ length: each }, (_, nth) => nth * 100 + 7)
   expect(positions(await query.toArray())).toEqual(wanted)
 }

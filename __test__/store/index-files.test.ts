@@ -51,7 +51,7 @@ describe.each([
     }
     const store = await openStore(folder, options)
     expect(await store.query(ofCustomer(7)).count()).toBe(8)
-    await eventually(() => expectIndexed(store))
+    await expectIndexed(store)
   })
 
   test('a restored backup builds its files unasked', async () => {
@@ -63,7 +63,7 @@ describe.each([
     expect(valueFiles(backup)).toEqual([])
     const restored = await openStore(backup, options)
     await eventually(() => expect(valueFiles(backup)).not.toEqual([]))
-    await eventually(() => expectIndexed(restored))
+    await expectIndexed(restored)
   })
 
   test('the hashes of redacted and deleted values are gone after a compaction', async () => {
@@ -105,11 +105,11 @@ test('an index outlasts protecting the store, and a change of keys', async () =>
   const [folder, newer] = [await indexedFolder(), generateKey()]
   await Store.protect(folder, { keys })
   const store = await openStore(folder, { integrity: { keys: `${newer}\n${keys}` } })
-  await eventually(() => expectIndexed(store))
+  await expectIndexed(store)
   await store.compact({ rekey: true })
   await store.close()
   const rekeyed = await openStore(folder, { integrity: { keys: newer } })
-  await eventually(() => expectIndexed(rekeyed))
+  await expectIndexed(rekeyed)
 })
 
 test('no use of an index reads the records of other values', async () => {

@@ -25,10 +25,13 @@ const found = async (store: Store, filter: Filter | Filter[]) =>
 const touched = async (store: Store, filter: Filter) =>
   (await store.query(filter).explain()).recordsTouched
 
+/** Returns a store that was opened again, so that no maintenance is under way. */
 async function withOrders(): Promise<Store> {
-  const store = await openStore(temporaryFolder(), SMALL_SEGMENTS)
+  const folder = temporaryFolder()
+  const store = await openStore(folder, SMALL_SEGMENTS)
   await appendOrders(store)
-  return store
+  await store.close()
+  return openStore(folder, SMALL_SEGMENTS)
 }
 
 describe('definitions', () => {
@@ -41,7 +44,7 @@ describe('definitions', () => {
       { ...CUSTOMER, fact: undefined, position: 799, sizeBytes: expect.any(Number) },
       { name: 'dotted', on: ['metadata', 'a.b'], fact: ['a', 'b'], position: 799, sizeBytes: 0 },
     ])
-    await expectIndexed(store)
+    expect(await touched(store, ofCustomer(7))).toBe(8)
     await store.indexes.create({ name: 'customer', on: 'id' })
     expect(await touched(store, ofCustomer(7))).toBe(800)
     expect(await store.indexes.delete('customer')).toBe(true)

@@ -13,7 +13,6 @@ import {
   valueFiles,
 } from '../helpers/indexes.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { eventually } from '../server/servers.js'
 
 const target =
   process.env.CARGO_TARGET_DIR ?? fileURLToPath(new URL('../../target', import.meta.url))
@@ -44,7 +43,7 @@ test.runIf(existsSync(join(OLD, 'built-from')))(
     expect(ended).toMatchObject({ code: 0, stdout: 'true\n' })
     const store = await openStore(folder)
     expect(await store.query(ofCustomer(1)).toArray()).toMatchObject([{ position: 800 }])
-    await eventually(() => expectIndexed(store))
+    await expectIndexed(store)
     expect(before.filter(existsSync)).toEqual([])
   },
   180_000,

@@ -9,9 +9,7 @@ export const packageMutants = [
       'store/index-files',
       'missing and damaged files change no result, and are built again',
     ),
-    edits: [
-      ['crates/core/src/index/declared/mod.rs', 'result.ok().map(|()| found)', 'Some(found)'],
-    ],
+    edits: [['index/declared/mod.rs', 'result.ok().map(|()| found)', 'Some(found)']],
   },
   {
     name: 'the first link of a chain is not checked',

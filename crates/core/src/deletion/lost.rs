@@ -22,9 +22,15 @@ impl Stub {
     /// filter has to select the entity, or select by no names at all. Otherwise every state would be refused.
     fn matches(&self, filter: &Filter) -> bool {
         let Filter { entity, fact, scope, tags_any, tags_all, within, .. } = filter;
-        let is_within = within
-            .as_ref()
-            .is_none_or(|own| own.has_entity(&self.entity) && own.has_scope(&self.scope));
+        // If the scope is unknown, a limit of entities decides alone.
+        let is_within = within.as_ref().is_none_or(|own| {
+            own.has_entity(&self.entity)
+                && if self.fact.is_empty() {
+                    own.entity.is_some()
+                } else {
+                    own.has_scope(&self.scope)
+                }
+        });
         if !is_within || !admits(entity.as_deref(), &self.entity) {
             return false;
         }
@@ -47,8 +53,9 @@ pub(crate) fn newest_lost(
     range: &Range<u64>,
 ) -> Result<Option<Found>> {
     let lost = view.lost();
-    let within = lost.iter().filter(|position| range.contains(position) && *position < view.end());
-    for position in within.collect::<Vec<_>>().into_iter().rev() {
+    let in_range =
+        lost.iter().filter(|position| range.contains(position) && *position < view.end());
+    for position in in_range.collect::<Vec<_>>().into_iter().rev() {
         let stub = view.with_record_left(position, |segment, record| {
             let text = |reference| segment.string(reference).map(String::from);
             Ok(Stub {

@@ -38,6 +38,10 @@ impl Restriction {
     /// Lets filters match nothing outside of it.
     pub(crate) fn narrow(self: &Arc<Self>, filters: &mut [Filter]) {
         for filter in filters {
+            // The records of other entities are not even read, or time and damage would show that they exist.
+            if let Some(patterns) = &mut filter.entity {
+                patterns.retain(|one| !one.is_exact() || self.has_entity(one.prefix()));
+            }
             filter.within = Some(Arc::clone(self));
         }
     }

@@ -13,6 +13,8 @@ use super::set::{Locals, Stored};
 const CHUNK_BITS: u32 = 16;
 /// Words with a bit for each event of a chunk.
 const WORDS: usize = (1 << CHUNK_BITS) / 64;
+/// Events that are checked one by one in less time than the bits of a chunk take.
+pub(super) const FEW: u64 = 16;
 
 /// A bit for each event of a chunk.
 pub(super) type ChunkBits = [u64; WORDS];
@@ -99,6 +101,14 @@ impl<'a> AnyOf<'a> {
         self.sets.iter().any(|set| set.contains(local))
     }
 
+    /// Its events, if they are at most [`FEW`] in one set in memory.
+    fn few(&self) -> Option<&RoaringBitmap> {
+        match self.sets.as_slice() {
+            [Set::Held(set)] if set.len() <= FEW => Some(set),
+            _ => None,
+        }
+    }
+
     fn count(&self, chunk: u16, among: &RangeInclusive<u32>) -> u64 {
         self.sets.iter().map(|set| set.count(chunk, among)).sum()
     }
@@ -166,6 +176,12 @@ fn cut(words: &mut ChunkBits, range: RangeInclusive<u32>) {
 
 /// The events of a range that are in all coordinates.
 pub(super) fn intersection(coordinates: &[AnyOf<'_>], range: Range<u32>) -> RoaringBitmap {
+    if let Some(few) = coordinates.iter().find_map(AnyOf::few) {
+        let is_in_all = |local: &u32| {
+            range.contains(local) && coordinates.iter().all(|any| any.contains(*local))
+        };
+        return few.iter().filter(is_in_all).collect();
+    }
     let mut hits = RoaringBitmap::new();
     intersect(coordinates, range, |first, words| {
         let bytes = words.map(u64::to_le_bytes);

@@ -503,6 +503,13 @@ impl Part {
         match narrowing.map_or(Ok(None), |narrowing| narrowing.candidates(self, filter, range))? {
             None => self.matching_sets(filter),
             Some(left) if left.is_empty() => Ok(None),
+            // The set of a fact is large, and the records are checked anyway.
+            Some(left)
+                if left.len() <= intersect::FEW
+                    && Criterion::of(filter).all(|one| matches!(one, Criterion::Fact(_))) =>
+            {
+                Ok(Some(vec![left.into()]))
+            }
             Some(left) => Ok(self
                 .matching_sets(filter)?
                 .map(|sets| sets.into_iter().chain([left.into()]).collect())),

@@ -30,6 +30,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Begins the next value.
+    #[inline]
     pub(super) fn begin(&mut self) -> Option<Begun<'a>> {
         self.skip_space();
         let (first, after) = self.rest.split_first()?;
@@ -52,6 +53,7 @@ impl<'a> Scanner<'a> {
 
     /// Whether an open object has another member, or an open array another item. Otherwise it is
     /// closed by the bracket `end`. `is_first` says that nothing was read since it began.
+    #[inline]
     pub(super) fn has_next(&mut self, end: u8, is_first: bool) -> Option<bool> {
         self.skip_space();
         if self.take(end) {
@@ -61,6 +63,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Reads the key of an object's next member, whose value can be begun then.
+    #[inline]
     pub(super) fn key(&mut self) -> Option<Text<'a>> {
         self.skip_space();
         let key = self.text()?;
@@ -160,6 +163,7 @@ impl<'a> Scanner<'a> {
         Some(())
     }
 
+    #[inline]
     fn text(&mut self) -> Option<Text<'a>> {
         let inside = self.rest.strip_prefix(b"\"")?;
         let (text, after) = Text::read(inside)?;

@@ -13,7 +13,19 @@ pub(super) struct Text<'a> {
 
 impl<'a> Text<'a> {
     /// Reads the string that begins after a quote. Returns what stands after it, too.
+    #[inline]
     pub(super) fn read(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
+        // Most strings are short, and have no escapes.
+        if let Some(length) = bytes.first_chunk().and_then(first_special)
+            && let Some((raw, [b'"', after @ ..])) = bytes.split_at_checked(length)
+        {
+            return Some((Self { raw, has_escapes: false }, after));
+        }
+        Self::read_any(bytes)
+    }
+
+    #[inline(never)]
+    fn read_any(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let mut has_escapes = false;
         let mut rest = bytes;
         loop {
@@ -66,21 +78,23 @@ impl<'a> Text<'a> {
     }
 }
 
+/// The offset of the first quote, backslash or control character, found without a branch for each byte.
+#[inline]
+fn first_special(block: &[u8; 16]) -> Option<usize> {
+    const ONES: u64 = u64::MAX / 0xff;
+    // Sets the high bit of the first byte that is below a limit, and of none before it.
+    let below = |word: u64, limit: u64| word.wrapping_sub(ONES * limit) & !word;
+    block.as_chunks().0.iter().enumerate().find_map(|(nth, bytes)| {
+        let word = u64::from_le_bytes(*bytes);
+        let equal = |byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
+        let special = (below(word, 0x20) | equal(b'"') | equal(b'\\')) & (ONES << 7);
+        (special != 0).then(|| nth * 8 + special.trailing_zeros() as usize / 8)
+    })
+}
+
 /// Number of bytes before the next quote, backslash or control character.
 fn plain_len(bytes: &[u8]) -> Option<usize> {
     let is_special = |byte: &u8| *byte < 0x20 || *byte == b'"' || *byte == b'\\';
-    // Most strings are short, and a loop over their bytes would mispredict its end.
-    if let Some(start) = bytes.first_chunk() {
-        const ONES: u128 = u128::MAX / 0xff;
-        let word = u128::from_le_bytes(*start);
-        // Sets the high bit of the first byte that is below a limit, and of none before it.
-        let below = |word: u128, limit: u128| word.wrapping_sub(ONES * limit) & !word;
-        let equal = |byte: u8| below(word ^ (ONES * u128::from(byte)), 1);
-        let special = (below(word, 0x20) | equal(b'"') | equal(b'\\')) & (ONES << 7);
-        if special != 0 {
-            return Some(special.trailing_zeros() as usize / 8);
-        }
-    }
     // The compiler compares the bytes of a block all at once.
     let is_plain = |block: &&[u8; 16]| !block.iter().fold(false, |any, b| any | is_special(b));
     let plain = bytes.as_chunks().0.iter().take_while(is_plain).count() * 16;
@@ -120,15 +134,15 @@ fn put(out: &mut Vec<u8>, code: u32) {
 
 #[cfg(test)]
 mod tests {
-    use super::plain_len;
+    use super::first_special;
 
     #[test]
     fn the_first_special_byte_is_found_at_every_offset() {
-        for (at, byte) in (0..40).flat_map(|at| (0..=255).map(move |byte| (at, byte))) {
-            let mut bytes = [&[b'#'; 40][..], b"\""].concat();
+        for (at, byte) in (0..16).flat_map(|at| (0..=255).map(move |byte| (at, byte))) {
+            let mut bytes = [b'#'; 16];
             bytes[at] = byte;
             let is_special = matches!(byte, ..0x20 | b'"' | b'\\');
-            assert_eq!(plain_len(&bytes), Some(if is_special { at } else { 40 }));
+            assert_eq!(first_special(&bytes), is_special.then_some(at));
         }
     }
 }

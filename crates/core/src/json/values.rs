@@ -38,19 +38,31 @@ pub(super) fn number(digits: &[u8]) -> Option<u64> {
 /// Calls `each` with all values that a filter on a path can match. It may get some more: those of duplicate
 /// members, and those before a syntax error.
 pub(crate) fn each_value(json: &[u8], path: &[String], each: &mut impl FnMut(Scalar<'_>)) {
-    let _ = visit(&mut Scanner::new(json), path, each);
+    let mut is_first = true;
+    let _ = visit(&mut Scanner::new(json), path, &mut |value, left| {
+        each(value);
+        // Most JSON has one value. Searching the rest after each of many would take quadratic time.
+        let rest = json.get(json.len() - left..)?;
+        (!std::mem::take(&mut is_first) || may_have(rest, path.last()?)).then_some(())
+    });
 }
 
-/// Reads the next value. The depth of the recursion is that of the path.
+/// Whether JSON may have a member. Searching for its name is much faster than reading all values.
+fn may_have(json: &[u8], name: &str) -> bool {
+    std::str::from_utf8(json).map_or(true, |text| text.contains(name) || text.contains('\\'))
+}
+
+/// Reads the next value. The depth of the recursion is that of the path. `each` also gets the number of unread
+/// bytes, and stops the reading with `None`.
 fn visit(
     scanner: &mut Scanner<'_>,
     path: &[String],
-    each: &mut impl FnMut(Scalar<'_>),
+    each: &mut impl FnMut(Scalar<'_>, usize) -> Option<()>,
 ) -> Option<()> {
     let value = scanner.begin()?;
     let Some((name, rest)) = path.split_first() else {
         if let Some(scalar) = Scalar::of(value) {
-            each(scalar);
+            each(scalar, scanner.left())?;
         }
         return scanner.finish(value);
     };

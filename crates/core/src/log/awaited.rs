@@ -1,6 +1,7 @@
 //! The names that waiting followers look for. New events are compared with them while they are
 //! indexed, when their names are at hand.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -28,16 +29,53 @@ pub(crate) struct Awaited {
 /// Followers by a name that an event needs to have for them.
 #[derive(Debug, Default)]
 struct AwaitedNames {
-    entities: HashMap<String, Ids>,
-    facts: HashMap<String, Ids>,
-    scopes: HashMap<String, Ids>,
-    tags: HashMap<String, Ids>,
+    entities: ByName,
+    facts: ByName,
+    scopes: ByName,
+    tags: ByName,
     /// Followers that no single name decides about.
     others: Ids,
     /// Positions of events that were compared with the names.
     compared: Range<u64>,
     /// Compared events that followers may want.
     found: Vec<(u64, Ids)>,
+}
+
+/// The followers of one coordinate.
+#[derive(Debug, Default)]
+struct ByName {
+    exact: HashMap<String, Ids>,
+    /// By the length of a prefix, so that a name is looked up once for each length.
+    prefixes: BTreeMap<usize, HashMap<String, Ids>>,
+}
+
+impl ByName {
+    fn add_followers_of(&self, name: &str, wanted: &mut Ids) {
+        if !self.exact.is_empty() {
+            wanted.extend(self.exact.get(name).into_iter().flatten().copied());
+        }
+        for (length, followers) in
+            self.prefixes.iter().take_while(|(length, _)| **length <= name.len())
+        {
+            let ids = name.get(..*length).and_then(|prefix| followers.get(prefix));
+            wanted.extend(ids.into_iter().flatten().copied());
+        }
+    }
+
+    fn change(&mut self, patterns: &[Pattern], change: &impl Fn(&mut Ids)) {
+        for pattern in patterns {
+            let text = pattern.prefix();
+            if pattern.is_exact() {
+                change_entry(&mut self.exact, text, change);
+                continue;
+            }
+            let followers = self.prefixes.entry(text.len()).or_default();
+            change_entry(followers, text, change);
+            if followers.is_empty() {
+                self.prefixes.remove(&text.len());
+            }
+        }
+    }
 }
 
 impl Awaited {
@@ -109,11 +147,8 @@ impl AwaitedNames {
 
     fn wanted_by(&self, event: &EventKeys<'_>) -> Ids {
         let mut wanted = self.others.clone();
-        let mut add = |map: &HashMap<String, Ids>, name: &str| {
-            if !map.is_empty() {
-                wanted.extend(map.get(name).into_iter().flatten().copied());
-            }
-        };
+        let mut add =
+            |followers: &ByName, name: &str| followers.add_followers_of(name, &mut wanted);
         add(&self.entities, event.entity);
         add(&self.facts, event.fact);
         add(&self.scopes, event.scope);
@@ -127,38 +162,71 @@ impl AwaitedNames {
             change(&mut self.others);
         }
         for filter in filters {
-            let (map, names) = match filter {
-                Filter { entity: Some(patterns), .. } if patterns.iter().all(Pattern::is_exact) => {
-                    (&mut self.entities, patterns.iter().map(Pattern::prefix).collect())
+            let is_exact = |patterns: &&[Pattern]| patterns.iter().all(Pattern::is_exact);
+            let has_prefix =
+                |patterns: &&[Pattern]| patterns.iter().all(|one| !one.prefix().is_empty());
+            // Tenants share facts and tags, so their limits tell them apart best.
+            let within = filter.within.as_deref();
+            let own_entities = within.and_then(|own| own.entity.as_deref()).filter(has_prefix);
+            let own_scopes = within.and_then(|own| own.scope.as_deref()).filter(has_prefix);
+            let first_tag = filter.tags_all.as_ref().map(|tags| tags.get(..1).unwrap_or_default());
+            if let Some(patterns) = filter.entity.as_deref().filter(is_exact).or(own_entities) {
+                self.entities.change(patterns, &change);
+            } else if let Some(patterns) = own_scopes {
+                self.scopes.change(patterns, &change);
+            } else if let Some(tags) = first_tag.or(filter.tags_any.as_deref()) {
+                for tag in tags {
+                    change_entry(&mut self.tags.exact, tag, &change);
                 }
-                Filter { tags_all: Some(tags), .. } => (&mut self.tags, first(tags)),
-                Filter { tags_any: Some(tags), .. } => (&mut self.tags, all(tags)),
-                Filter { fact: Some(patterns), .. } if patterns.iter().all(Pattern::is_exact) => {
-                    (&mut self.facts, patterns.iter().map(Pattern::prefix).collect())
-                }
-                Filter { scope: Some(patterns), .. } if patterns.iter().all(Pattern::is_exact) => {
-                    (&mut self.scopes, patterns.iter().map(Pattern::prefix).collect())
-                }
-                _ => {
-                    change(&mut self.others);
-                    continue;
-                }
-            };
-            for name in names {
-                let ids = map.entry_ref(name).or_default();
-                change(ids);
-                if ids.is_empty() {
-                    map.remove(name);
-                }
+            } else if let Some(patterns) = filter.fact.as_deref().filter(is_exact) {
+                self.facts.change(patterns, &change);
+            } else if let Some(patterns) = filter.scope.as_deref() {
+                self.scopes.change(patterns, &change);
+            } else if let Some(patterns) = filter.entity.as_deref() {
+                self.entities.change(patterns, &change);
+            } else {
+                change(&mut self.others);
             }
         }
     }
 }
 
-fn all(names: &[String]) -> Vec<&str> {
-    names.iter().map(String::as_str).collect()
+fn change_entry(followers: &mut HashMap<String, Ids>, name: &str, change: &impl Fn(&mut Ids)) {
+    let ids = followers.entry_ref(name).or_default();
+    change(ids);
+    if ids.is_empty() {
+        followers.remove(name);
+    }
 }
 
-fn first(names: &[String]) -> Vec<&str> {
-    all(names.get(..1).unwrap_or_default())
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::filter::Restriction;
+
+    #[test]
+    fn an_event_concerns_only_the_followers_of_its_tenant() {
+        let mut names = AwaitedNames::default();
+        let filters = ["a/*", "ab/*", "a/1", "ä*"].map(|entity| {
+            let own =
+                Arc::new(Restriction { entity: Some(vec![Pattern::entity(entity)]), scope: None });
+            [Filter { fact: Some(vec!["placed".into()]), ..own.filter() }]
+        });
+        for (id, filter) in (0..).zip(&filters) {
+            names.change(filter, |ids| ids.push(id));
+        }
+        assert!(names.others.is_empty() && names.facts.exact.is_empty());
+        for (entity, expected) in [("a/1", &[2, 0][..]), ("ab/", &[1]), ("ää", &[3]), ("a", &[])]
+        {
+            let mut wanted = Ids::new();
+            names.entities.add_followers_of(entity, &mut wanted);
+            assert_eq!(&wanted[..], expected);
+        }
+        for filter in &filters {
+            names.change(filter, Ids::clear);
+        }
+        assert!(names.entities.prefixes.is_empty());
+    }
 }

@@ -115,12 +115,21 @@ impl ClockOrder {
                 order.finished = true;
                 return Ok(order);
             }
-            let clock = view.with_record_left(position, |_, record| {
-                Ok(Some(Clock::new(record.clock)).filter(|_| record.kept != Kept::Place))
+            let clock = view.with_record_left(position, |segment, record| {
+                let mut has_clock = record.kept != Kept::Place;
+                if let Some(within) = spec.within.as_ref().filter(|_| has_clock) {
+                    has_clock = within.has_entity(&segment.string(record.entity)?)
+                        && within.has_scope(&segment.string(record.scope)?);
+                }
+                Ok(has_clock.then(|| Clock::new(record.clock)))
             })?;
             let clock = clock.flatten().ok_or_else(|| {
-                let reason = "is an event that compact() has removed, so it has no place in the order of \
-                              clocks: begin with another event";
+                let reason = if spec.within.is_some() {
+                    "is no event within the limits of the token: begin with another event"
+                } else {
+                    "is an event that compact() has removed, so it has no place in the order of \
+                     clocks: begin with another event"
+                };
                 let argument = if spec.from.is_some() { Argument::From } else { Argument::After };
                 Error::invalid(argument, reason)
             })?;

@@ -1,12 +1,13 @@
 //! Tells which hidden events a query may match.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use roaring::RoaringBitmap;
 
 use super::hit::matches_at;
 use crate::error::Result;
-use crate::filter::{Filter, Pattern};
+use crate::filter::{Filter, Pattern, Restriction};
 use crate::index::{Candidates, Part, STAND_IN_START, stand_in};
 use crate::log::View;
 use crate::positions::Positions;
@@ -89,9 +90,18 @@ fn by_entity(part: &Part, filters: &[Filter]) -> Vec<Filter> {
     let entity = |patterns: &Vec<Pattern>| {
         patterns.iter().flat_map(|pattern| [pattern.clone(), nameless(pattern)]).collect()
     };
+    // A limited token counts only what is known to be of its entities.
+    let own = |within: &Restriction| {
+        let patterns = within.entity.iter().flatten();
+        let stand_ins = patterns.clone().filter(|pattern| pattern.is_exact()).map(nameless);
+        Arc::new(Restriction {
+            entity: Some(patterns.cloned().chain(stand_ins).collect()),
+            scope: None,
+        })
+    };
     let only = |filter: &Filter| Filter {
         entity: filter.entity.as_ref().map(entity),
-        within: filter.within.clone(),
+        within: filter.within.as_deref().map(own),
         ..Filter::default()
     };
     filters.iter().map(only).collect()

@@ -154,7 +154,7 @@ impl ReadSpec {
             Subject::Deletions => {
                 return Err(Error::Forbidden { what: "the list of deletions".to_owned() });
             }
-            // A follower would learn of all events that it has missed.
+            // Followers send queries. Without filters, the missed events of all tenants would be counted.
             _ if self.follows => return Err(Error::invalid(Argument::Read, "is malformed")),
             Subject::Stream(entity) if !within.has_entity(entity) => {
                 self.subject =

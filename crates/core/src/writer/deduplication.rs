@@ -6,7 +6,9 @@
 use hashbrown::HashSet;
 
 use crate::error::Result;
+use crate::format::record::Kept;
 use crate::log::View;
+use crate::submission::Append;
 use crate::submission::{RetryHeader, TOKEN_MASK};
 
 /// Tokens of retries that are remembered, at least.
@@ -87,4 +89,28 @@ pub(super) fn find_by_token(
         }
         _ => Ok(None),
     }
+}
+
+/// The versions of the events of a repeated append, which is stored from `first` on. An event that the stored append
+/// does not have gets 0, so that a client cannot learn the versions of other entities by changing its repetition.
+pub(super) fn versions_of_repeated(
+    written: &View,
+    first: u64,
+    append: &Append<'_>,
+) -> Result<Vec<u64>> {
+    let mut versions = vec![0; append.events.len()];
+    for ((position, event), version) in
+        (first..written.end()).zip(&append.events).zip(&mut versions)
+    {
+        let is_other = written.with_record_left(position, |segment, record| {
+            Ok(record.kept != Kept::Place && *segment.string(record.entity)? != *event.entity)
+        })?;
+        if is_other != Some(true) {
+            *version = written.version_with_id(position)?;
+        }
+        if written.ends_append(position)? {
+            break;
+        }
+    }
+    Ok(versions)
 }

@@ -4,7 +4,7 @@
 
 use smallvec::SmallVec;
 
-use super::deduplication::find_by_token;
+use super::deduplication::{find_by_token, versions_of_repeated};
 use super::heads::WriterHead;
 use super::sequencer::{Sequencer, Verdict};
 use crate::chain::MetadataKind;
@@ -143,9 +143,8 @@ impl Sequencer {
         let Some(first) = find_by_token(&written, event.entity, retry_header)? else {
             return Ok(IdSearch::New);
         };
-        let positions = first..(first + append.events.len() as u64).min(written.end());
-        let versions = positions.map(|position| written.version_with_id(position));
-        Ok(IdSearch::Duplicate(receipt(append, first, versions.collect::<Result<_>>()?, false)))
+        let versions = versions_of_repeated(&written, first, append)?;
+        Ok(IdSearch::Duplicate(receipt(append, first, versions, false)))
     }
 
     /// Looks for an earlier append with the same ids.

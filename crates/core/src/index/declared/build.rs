@@ -6,8 +6,8 @@ use super::file::ValueWriter;
 use super::{DeclaredIndexes, IndexDefinition, each_hash_at};
 use crate::error::{AtPath, Result};
 use crate::fs::{Moment, borrowing};
-use crate::index::IndexFile;
 use crate::index::keys::Pace;
+use crate::index::{Criterion, IndexFile};
 
 /// Bytes of log that are read between two calls of the pace, and requested from the disk at a time.
 const STEP_BYTES: u64 = 2 << 20;
@@ -67,7 +67,10 @@ fn add_records(
 ) -> Result<()> {
     let (segment, end) = (part.segment(), part.extent().end);
     let (mut hashes, mut next_step) = (Vec::new(), 0);
-    for local in 0..part.count() {
+    let of_facts =
+        definition.fact_patterns().map(|facts| part.with(&Criterion::Fact(&facts))).transpose()?;
+    let is_indexed = |local: &u32| of_facts.as_ref().is_none_or(|set| set.contains(*local));
+    for local in (0..part.count()).filter(is_indexed) {
         let Some(offset) = part.offset(local)?.map(u64::from) else { continue };
         if offset >= next_step {
             pace()?;

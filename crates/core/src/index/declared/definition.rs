@@ -6,12 +6,10 @@ use siphasher::sip::SipHasher13;
 
 use crate::chain::MetadataKind;
 use crate::codec::Reader;
-use crate::error::Result;
 use crate::filter::{Filter, Pattern};
 use crate::format::record::{Kept, Record};
 use crate::json::{Scalar, each_value};
 use crate::limits::FILTER_MAX_DEPTH;
-use crate::segment::Segment;
 
 /// The part of an event that has the indexed values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,6 +62,11 @@ impl IndexDefinition {
         (reader.remaining() == 0).then_some(Self { name, on, facts, field, paths, key, store_id })
     }
 
+    /// The facts as a part looks them up. `None` for all.
+    pub(super) fn fact_patterns(&self) -> Option<Vec<Pattern>> {
+        (!self.facts.is_empty()).then(|| self.facts.iter().map(Pattern::from).collect())
+    }
+
     fn has_fact(&self, fact: &str) -> bool {
         self.facts.iter().any(|own| own == fact)
     }
@@ -86,15 +89,9 @@ impl IndexDefinition {
     }
 
     /// Calls `each` with the hashes of a record. Its content type is left to the check of the filter.
-    pub(super) fn each_hash(
-        &self,
-        segment: &Segment,
-        record: &Record<'_>,
-        mut each: impl FnMut(u32),
-    ) -> Result<()> {
-        let is_purged = record.kept == Kept::Place;
-        if is_purged || !self.facts.is_empty() && !self.has_fact(&segment.string(record.fact)?) {
-            return Ok(());
+    pub(super) fn each_hash(&self, record: &Record<'_>, mut each: impl FnMut(u32)) {
+        if record.kept == Kept::Place {
+            return;
         }
         let mut of_json = |json| {
             for path in &self.paths {
@@ -109,7 +106,6 @@ impl IndexDefinition {
             Field::Metadata => {}
             Field::Id => each(self.hash(0, record.id)),
         }
-        Ok(())
     }
 
     fn hash_of(&self, value: &Scalar<'_>) -> u32 {

@@ -17,7 +17,7 @@ use parking_lot::{Mutex, MutexGuard};
 use roaring::RoaringBitmap;
 use smallvec::SmallVec;
 
-use super::{IndexFile, Part, Tail};
+use super::{Criterion, IndexFile, Part, Tail};
 use crate::error::{Error, Result};
 use crate::filter::Filter;
 use crate::format::record::Record;
@@ -113,8 +113,12 @@ impl Narrowing<'_> {
         let published = self.watermark.saturating_sub(tail.base()).min(range.end.into()) as u32;
         let mut values = lock(&tail.values)?;
         let InMemory { count, events } = values.entry(definition.key).or_default();
+        let facts = (*count < published).then(|| definition.fact_patterns()).flatten();
+        let of_facts = facts.map(|facts| tail.with(&Criterion::Fact(&facts)));
         for local in *count..published {
-            if let Some(offset) = tail.offset(local) {
+            if of_facts.as_ref().is_none_or(|set| set.contains(local))
+                && let Some(offset) = tail.offset(local)
+            {
                 let add = |hash| events.entry(hash).or_default().push(local);
                 each_hash_at(tail.segment(), offset.into(), definition, add).ok()?;
             }
@@ -261,5 +265,6 @@ fn each_hash_at(
 ) -> Result<()> {
     let bytes = segment.record(offset)?;
     let damaged = || segment.damaged(offset, bytes.len() as u64, "a record cannot be parsed");
-    definition.each_hash(segment, &Record::parse(&bytes).ok_or_else(damaged)?, each)
+    definition.each_hash(&Record::parse(&bytes).ok_or_else(damaged)?, each);
+    Ok(())
 }
