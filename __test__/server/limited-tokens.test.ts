@@ -1,6 +1,9 @@
 // Every RPC call, HTTP route and gRPC method, sent with a limited token. A new one fails here until it has a row.
+
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
+import { updateRetryHeaders } from '../../src/log/append/packed.js'
+import { APPEND_CALL } from '../../src/log/calls.js'
 import {
   allSpec,
   deletionsSpec,
@@ -10,12 +13,15 @@ import {
   streamSpec,
 } from '../../src/log/read/spec.js'
 import { deriveIds } from '../../src/native/binding.js'
+import { RETRY_HEADER } from '../../src/native/layouts.js'
 import { WRITER_CALLS } from '../../src/open/handlers.js'
 import { KIND } from '../../src/rpc/messages.js'
 import { READING_CALLS } from '../../src/rpc/reading-calls.js'
+import { RestrictedStores } from '../../src/server/core/restricted-store.js'
 import { EVENTFOLD } from '../../src/server/eventfold/methods.js'
 import { healthOf } from '../../src/server/grpc/health.js'
 import { ROUTES } from '../../src/server/http/routes.js'
+import { contextOf } from '../../src/store.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { nodeOf } from '../cluster/nodes.js'
 import { overwrite } from '../helpers/damage.js'
@@ -408,5 +414,52 @@ test('damage does not name the entities of others', async () => {
     const { status, text } = await server.call('/events', { headers: bearer(token), body })
     expect(status).toBeGreaterThan(400)
     expect(text).not.toMatch(FOREIGN)
+  }
+})
+
+const restricted = (whole: Store) =>
+  new RestrictedStores(whole).of({ entity: [OWN], scope: ['acme'] })
+
+test('a repetition with more events does not show the versions of others', async () => {
+  const whole = await memoryStore()
+  await whole.append([THEIRS, THEIRS])
+  const store = restricted(whole)
+  const { writer } = contextOf(whole, 'test')
+  const call = writer.call.bind(writer)
+  let header: Uint8Array | undefined
+  vi.spyOn(writer, 'call').mockImplementation((_, args) => {
+    const submission = args as Uint8Array
+    updateRetryHeaders(submission, header !== undefined)
+    header ??= copy(submission.subarray(-RETRY_HEADER.bytes))
+    submission.set(header, submission.length - header.length)
+    return call(APPEND_CALL, submission)
+  })
+  await store.append(MINE)
+  await whole.append(THEIRS)
+  expect(await store.append([MINE, MINE])).toMatchObject({ position: 2, lastVersion: 0 })
+})
+
+test("a read by clock cannot begin at another's event", async () => {
+  const whole = await memoryStore()
+  await whole.append([MINE, THEIRS, MINE])
+  const read = (after: number) => restricted(whole).query({}, { orderBy: 'clock', after }).toArray()
+  expect(positions(await read(0))).toEqual([2])
+  await expect(read(1)).rejects.toThrow('within the limits')
+})
+
+test('a tenant knows of its expired events, also after a compaction', async () => {
+  const whole = await openStore(temporaryFolder())
+  await whole.append([MINE, THEIRS, MINE])
+  const store = restricted(whole)
+  await eventually(async () => {
+    await whole.retention.delete('all')
+    await whole.retention.set({ name: 'all', match: { entity: '*' }, maxAgeMs: 1 })
+    expect(await whole.all().count()).toBe(0)
+  })
+  for (const _ of ['before', 'after']) {
+    await rejected(() => store.load(count, OWN), 'ERR_HISTORY_HIDDEN')
+    expect((await store.load(count, OTHER)).state).toBe(0)
+    expect(await contextOf(store, 'test').session.native.missed(following)).toBe(2)
+    await whole.compact()
   }
 })

@@ -18,7 +18,6 @@ import {
   type Served,
   served,
   TOKENS,
-  tokensFile,
 } from './servers.js'
 import {
   fileWith,
@@ -97,6 +96,9 @@ describe('with a secret', () => {
       [jwt({ alg: 'none' }, { sub: 'a' }, () => Buffer.alloc(0)), 'algorithm'],
       [providerKey().sign(), 'algorithm'],
       ['eyJhbGciOiJIUzI1NiJ.e30.AAAA', 'refused'],
+      [signed({ exp: Date.now() }), 'milliseconds'],
+      [signed({ right: 'read', entity: 'a' }), 'not a known claim'],
+      [signed({ Tetralog: { right: 'read' } }), 'not a known claim'],
       [claiming(null), 'tetralog must'],
       [claiming('admin'), 'tetralog must'],
       [claiming({ entity: 'a' }), 'tetralog.right'],
@@ -245,7 +247,7 @@ describe('with an identity provider', () => {
     const issuer = await testIssuer(key)
     const server = await served({ jwt: issuer.jwt, limits: { ...limits, keySetMaxAgeMs: 50 } })
     const { ended } = await streamsOf(server, key.sign())
-    issuer.keys = [providerKey()]
+    issuer.keys = []
     await ended
     expect(await statusFor(server, key.sign())).toBe(401)
   })
@@ -256,7 +258,7 @@ describe('with an identity provider', () => {
     ['stalls', () => {}],
     ['stalls in its answer', (response) => response.write('{"keys":')],
     ['sends a page', (response) => response.end('<html>')],
-    ['sends no keys', (response) => response.end('{"keys":[]}')],
+    ['sends other JSON', (response) => response.end('{}')],
     ['sends too much', (response) => response.end(' '.repeat(2 << 20))],
     ['redirects', (response) => response.writeHead(302, { location: '/keys' }).end()],
   ])('while it %s, known keys go on working, and others are not let in', async (_, fault) => {
@@ -282,13 +284,12 @@ describe('with an identity provider', () => {
     const held: ServerResponse[] = []
     issuer.fault = (response) => held.push(response)
     const server = await served({
-      jwt: issuer.jwt,
-      tokens: tokensFile(),
-      limits: { keySetTimeoutMs: 80_000, anonymous: 20 },
+      jwt: { ...issuer.jwt, secret: fileWith(SECRET) },
+      limits: { keySetTimeoutMs: 80_000, anonymous: 42 },
     })
     const answers = Array.from({ length: 21 }, () => statusFor(server, key.sign()))
     expect(await Promise.race(answers)).toBe(503)
-    expect(await statusFor(server, TOKENS.read)).toBe(200)
+    expect(await statusFor(server, signed())).toBe(200)
     await eventually(() => expect(held).toHaveLength(1))
     held[0]?.end(JSON.stringify({ keys: [key.jwk] }))
     expect((await Promise.all(answers)).filter((status) => status === 200)).toHaveLength(20)

@@ -25,6 +25,11 @@ async function graphAt(store: Store, position: number) {
 }
 
 describe('lineage()', () => {
+  test('finds a cause by the text that its id was made from', async () => {
+    const store = await storeWith({ correlationId: 'a' }, { correlationId: 'a', causationId: '0' })
+    expect(await graphAt(store, 1)).toEqual([[0, 1], ['0>1']])
+  })
+
   test.each([false, true])(
     'is the same from each event, in all spellings (indexed: %s)',
     async (isIndexed) => {

@@ -1,10 +1,12 @@
 // A rolling upgrade from a real build of an earlier release. `node scripts/build-release.mjs` makes it, and so does `npm test`.
+
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { RestrictedStores } from '../../src/server/core/restricted-store.js'
 import {
   freePort,
   hasNats,
@@ -13,7 +15,7 @@ import {
   startPostgres,
 } from '../helpers/journal-servers.js'
 import { keys } from '../helpers/keys.js'
-import { temporaryFolder } from '../helpers/stores.js'
+import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
 import { atEnd } from '../rpc/processes.js'
 import { hasNginx, startNginx } from '../server/documented.js'
@@ -91,6 +93,17 @@ describe.runIf(existsSync(join(OLD, 'dist/built-from')))('beside the release 575
     const since = `example.com/shop\n0\n${'A'.repeat(43)}=\n\n`
     for (const call of [['signHead'], ['proveConsistency', 0, 0], ['verify', { since }]])
       await expect(newer('call', ...call)).rejects.toThrow(/older version/)
+  })
+
+  test('as the writer it refuses the appends of a limited token', async () => {
+    const folder = temporaryFolder()
+    await member('old')('open', folder, { shared: true })
+    const whole = await openStore(folder, { shared: true })
+    const limited = new RestrictedStores(whole).of({ entity: ['own'] })
+    await expect(limited.append({ entity: 'other', fact: 'f' })).rejects.toThrow(
+      /without limited tokens: upgrade/,
+    )
+    expect(await whole.head()).toBe(-1)
   })
 
   test('as a server it is refused for globs, ids and times', async () => {

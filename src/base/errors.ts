@@ -476,11 +476,16 @@ const REMEDIES: Readonly<Record<string, string>> = {
 const UNKNOWN_FILTER =
   /^(?:filter is cut off or malformed|(?:rule\.match|over)\[\d+\]\S*\.(?:(?:glob|id) is not known|fact\[\d+\] must be a string, not an object))/
 
-/** Explains an older writer's refusal of a filter that was valid here. Other errors stay as they are. */
+/** The name under which an append carries the restriction of a limited token. An older writer quotes it in its refusal. */
+export const RESTRICTION_ENTRY = 'limited token'
+
+/** Explains an older writer's refusal of something that was valid here. Other errors stay as they are. */
 export function explainOlderWriter(error: NativeDetails): NativeDetails {
-  if (error.code !== 'ERR_INVALID_ARGUMENT' || !UNKNOWN_FILTER.test(error.message)) return error
-  const message =
-    'The process that writes the store runs an older version, without globs and ids in filters: upgrade it.'
+  if (error.code !== 'ERR_INVALID_ARGUMENT') return error
+  const isOfToken = error.message.includes(`['${RESTRICTION_ENTRY}'] is of no known kind`)
+  if (!isOfToken && !UNKNOWN_FILTER.test(error.message)) return error
+  const feature = isOfToken ? 'limited tokens' : 'globs and ids in filters'
+  const message = `The process that writes the store runs an older version, without ${feature}: upgrade it.`
   return { code: 'ERR_FORMAT', message, written: error.written, path: '' }
 }
 

@@ -116,8 +116,6 @@ export function problemOfServer(call: ServerCall, error: TetralogError): string 
   const url = call.words[0] as string
   if (isAboutCertificate(error.message)) return inFlags(error.message)
   if (error.code === 'ERR_FORBIDDEN') {
-    // The token is limited, expired or revoked, and the message says which.
-    if (error.message.includes(' is not allowed')) return error.message
     const { token, source } = tokenOf(call)
     const needs = `this needs the permission '${error.needed}' at ${url}`
     if (token === undefined)

@@ -4,7 +4,7 @@ import type { IncomingMessage } from 'node:http'
 import type { LookupFunction, Socket } from 'node:net'
 import type { ClientOptions, WebSocket } from 'ws'
 import { messageOf } from '../base/describe.js'
-import { type ErrorData, fromData, otherStore, toData, unreachable } from '../base/error-data.js'
+import { type ErrorData, fromData, otherStore, unreachable } from '../base/error-data.js'
 import { forbidden, hasCode, overloaded } from '../base/errors.js'
 import { offAbort, onAbort, unlessAborted } from '../base/loop/abort.js'
 import { clearTimeout, now, parseJson, pause, setTimeout } from '../base/platform.js'
@@ -330,14 +330,8 @@ function refusalOf(
     const message = `Connecting to ${href} needs the permission 'read'. ${problem.detail}`
     return fromData({ code: 'ERR_FORBIDDEN', message, needed: 'read' })
   }
-  if (statusCode === 401 || statusCode === 403) {
-    const error = forbidden(`Connecting to ${href}`, 'read', undefined)
-    if (!/^The (?:signed )?token /.test(String(problem.detail))) return error
-    return fromData({
-      ...toData(error),
-      message: `Connecting to ${href} is not allowed. ${problem.detail}`,
-    })
-  }
+  if (statusCode === 401 || statusCode === 403)
+    return forbidden(`Connecting to ${href}`, 'read', undefined)
   if (statusCode === 429 || (statusCode === 503 && problem.code !== 'ERR_UNREACHABLE'))
     return overloaded(`The server at ${href} takes no more connections: try again later.`)
   return fromData(unreachable(href, `${status}. ${String(problem.detail).replace(/\.$/, '')}`))

@@ -9,7 +9,9 @@ export interface ServeOptions {
    * Paths of the certificate chain and of its key, in PEM. With `ca`, only clients with a certificate of that authority can connect
    * (mTLS). The files are read again when they change.
    */
-  readonly tls?: { readonly cert: string; readonly key: string; readonly ca?: string | undefined } | undefined
+  readonly tls?:
+    | { readonly cert: string; readonly key: string; readonly ca?: string | undefined }
+    | undefined
   /**
    * The path of a file with a line for each token: its permission, the token, and a name, as in `append Zk3v… shop`. It is read
    * again when it changes. With this file, every caller needs a token.

@@ -37,6 +37,8 @@ export const indexes = command({
     const { on, fact, delete: deletes } = values
     if (fact !== undefined && on === undefined) throw new UsageError('--fact goes with --on')
     const changes = [on, deletes].filter((one) => one !== undefined).length
+    if (changes > 0 && name === undefined)
+      throw new UsageError('NAME is missing: give the name of the index')
     if (changes !== (name === undefined ? 0 : 1))
       throw new UsageError('NAME goes with one of --on and --delete')
     if (name !== undefined) {

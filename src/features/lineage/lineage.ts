@@ -13,7 +13,7 @@ const MAX_EVENTS = 10_000
 export async function lineageOf<E extends EventType>(
   session: Session,
   event: unknown,
-  signal?: AbortSignal,
+  options: { readonly signal?: AbortSignal } = {},
 ): Promise<Lineage<E>> {
   const { id, metadata } = (event ?? {}) as Partial<RecordedEvent>
   if (!isUuid(id)) {
@@ -32,14 +32,14 @@ export async function lineageOf<E extends EventType>(
   if (isUuid(correlation)) filters.push({ id: [correlation] })
   const events = await new LogQuery<E>(session, filters, {
     limit: MAX_EVENTS + 1,
-    signal,
+    ...options,
   }).toArray()
   if (events.length > MAX_EVENTS) {
     throw limitExceeded(
       'correlation',
       'events',
       MAX_EVENTS,
-      await new LogQuery(session, filters, { signal }).count(),
+      await new LogQuery(session, filters, options).count(),
     )
   }
   const edges = edgesOf(events)

@@ -1,6 +1,8 @@
 // The members of metadata that say what has caused an event, and which correlation it belongs to.
+
 import { isRecord } from '../../base/describe.js'
 import { withFields } from '../../log/append/event-packer.js'
+import { isUuid, uuidFrom } from '../../log/codec/uuid.js'
 import type { RecordedEvent } from '../../types/index.js'
 
 /** Our spelling first, then those of KurrentDB and of other stores. */
@@ -23,8 +25,12 @@ const isId = (value: unknown): value is string | number =>
 export const correlationOf = ({ id, metadata }: Identified): string | number =>
   valuesOf(metadata, CORRELATION_MEMBERS).find(isId) ?? id
 
-export const causeOf = ({ metadata }: Identified): string | undefined =>
-  valuesOf(metadata, CAUSATION_MEMBERS).find(isId)?.toString().toLowerCase()
+/** Returns the id of an event's cause. HTTP and imports take any text as an id, and store `uuidFrom()` of it. */
+export function causeOf({ metadata }: Identified): string | undefined {
+  const cause = valuesOf(metadata, CAUSATION_MEMBERS).find(isId)?.toString().toWellFormed()
+  if (cause === undefined) return undefined
+  return isUuid(cause) ? cause.toLowerCase() : uuidFrom(cause)
+}
 
 /** Marks one new event, or a list, as effects of a cause. Metadata that is no object has no room for that. */
 export function asEffects(events: unknown, cause: Identified): unknown {

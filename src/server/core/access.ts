@@ -152,7 +152,10 @@ export class Access {
   }
 }
 
-const nobody = (reason: string): Caller => ({ right: undefined, reason: `${reason}.` })
+const nobody = (reason: string): Caller => ({
+  right: undefined,
+  reason: reason.endsWith('?') ? reason : `${reason}.`,
+})
 
 const bearerOf = ({ headers }: Credentials): string | undefined =>
   /^bearer(?: +|$)(.*)/i.exec(headers.authorization ?? '')?.[1]

@@ -13,6 +13,14 @@ export interface Claim {
   readonly restriction?: Restriction | undefined
 }
 
+/** Without the claim a token may append anything, as in EventfoldDB. So one that seems to have misplaced it is refused. */
+export function claimIn(payload: Readonly<Record<string, unknown>>): Claim {
+  if (payload.tetralog !== undefined) return checkClaim(payload.tetralog)
+  const misplaced = Object.keys(payload).find((name) => /^(?:right|entity)$|tetralog/i.test(name))
+  if (misplaced === undefined) return { right: 'append' }
+  throw invalidArgument(misplaced, 'is not a known claim: write tetralog: { right, entity, scope }')
+}
+
 /** Unknown members are refused, because a misspelt limit would open the whole store. */
 export function checkClaim(value: unknown): Claim {
   const { entity, scope, ...given } = readFields(value, 'tetralog', ['right', 'entity', 'scope'])

@@ -115,8 +115,8 @@ function restrictedEngine(
   packed: Uint8Array,
   newestOf: (entity: string) => Promise<number>,
 ): Engine {
-  const hasAllOf = (entity: string): boolean =>
-    restriction.scope === undefined && admits(restriction, 'entity', entity)
+  const ownsEntity = (entity: string): boolean =>
+    restriction.entity !== undefined && admits(restriction, 'entity', entity)
   const rejectValues = reject('Reading values, snapshots, rules and consumers')
   return withoutNamesInErrors<Engine>({
     read: (spec) => restrictedRead(addon.read(narrowed(spec, packed)) as AddonRead),
@@ -127,9 +127,14 @@ function restrictedEngine(
     mayHaveExpired: (spec) => addon.mayHaveExpired(narrowed(spec, packed)),
     newestLost: (spec) => addon.newestLost(narrowed(spec, packed)),
     versionAsync: async (entity) =>
-      hasAllOf(entity) ? addon.versionAsync(entity) : newestOf(entity),
+      restriction.scope === undefined && ownsEntity(entity)
+        ? addon.versionAsync(entity)
+        : newestOf(entity),
+    // Expired events count in any scope, because a compaction removes theirs.
     newestExpired: async (entity, ...rest) =>
-      hasAllOf(entity) || (await newestOf(entity)) >= 0 ? addon.newestExpired(entity, ...rest) : -1,
+      ownsEntity(entity) || (await newestOf(entity)) >= 0
+        ? addon.newestExpired(entity, ...rest)
+        : -1,
     // Any deletion counts, because the exact answer would say whose events it took.
     isChangedSince: async (_, since) => since !== addon.deletionEpoch,
     // Each restriction has its own idempotency keys: see crates/core/src/submission/restricted.rs.
@@ -137,7 +142,7 @@ function restrictedEngine(
     entitiesFor: async () => [],
     info: () => stringifyJson({ ...(parseJson(addon.info()) as Info), damage: [] }),
 
-    // These show only how busy the store is.
+    // These show how busy the store is, and the short hash that a checkpoint needs.
     head: () => addon.head(),
     newest: () => addon.newest(),
     linkStart: (position) => addon.linkStart(position),

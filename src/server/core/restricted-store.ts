@@ -1,8 +1,7 @@
-// The store as a limited token sees it. Every protocol gets this store instead of the whole one, so the limits are enforced here
-// alone. What is not listed is denied.
-
+// The store as a limited token sees it. Every protocol gets it instead of the whole store. It adds the token's restriction to
+// reads and appends, for the engine to apply, and denies the calls that it does not list.
 import { hash } from 'node:crypto'
-import { forbiddenIfLimited, overloaded } from '../../base/errors.js'
+import { forbiddenIfLimited, overloaded, RESTRICTION_ENTRY } from '../../base/errors.js'
 import { REFUSE_LOST_STATE } from '../../features/folds/calls.js'
 import { AppendQueue } from '../../log/append/append-queue.js'
 import { type AppendSettings, endsOf } from '../../log/append/packed.js'
@@ -84,47 +83,57 @@ function restrictedContext(whole: StoreContext, restriction: Restriction): Store
   }
 }
 
+/** The most bytes that a restriction may add to appends in flight. They are not counted in the server's memory budget. */
+const MAX_ADDED_BYTES = 64 << 20
+
 function restrictedWriter(whole: Writer, packed: Uint8Array): Writer {
   const entry = pack(() => {
-    // An older writer refuses the entry, with an error that quotes this name.
-    packer.lengthAndText('limited tokens need a newer writer: upgrade it', 'entity')
+    packer.lengthAndText(RESTRICTION_ENTRY, 'entity')
     packer.u8(EXPECT.restriction)
     packer.u32(packed.length)
     packer.raw(packed)
   })
   const tenant = hash('sha256', packed, 'base64url')
-  /** The calls that are allowed, each with the function that restricts its arguments. */
-  const allowed = new Map<object, (args: never) => unknown>([
-    [APPEND_CALL, (submission: Uint8Array) => withEntry(submission, entry)],
-    // Otherwise a tenant could hold the lock of another's entity.
-    [LOCK, (key: string) => `${tenant} ${key}`],
-    [SYNC, () => undefined],
-    [CATCH_UP, () => undefined],
+  let addedBytes = 0
+  const append = async (submission: Uint8Array): Promise<Uint8Array> => {
+    const bytes = endsOf(submission).length * entry.length
+    if (addedBytes + bytes > MAX_ADDED_BYTES)
+      throw overloaded(
+        'A limited token has too many appends in flight: send fewer at once.',
+        addedBytes,
+      )
+    addedBytes += bytes
+    try {
+      return await whole.call(APPEND_CALL, withEntry(submission, entry))
+    } finally {
+      addedBytes -= bytes
+    }
+  }
+  const allowed = new Map<object, (args: never, call: never) => Promise<unknown>>([
+    [APPEND_CALL, append],
+    // With the plain key, a tenant could hold the lock of another's entity.
+    [LOCK, (key, call) => whole.call(LOCK, `${tenant} ${key}`, call)],
+    [SYNC, (_, call) => whole.call(SYNC, undefined, call)],
+    [CATCH_UP, (_, call) => whole.call(CATCH_UP, undefined, call)],
+    // It has saved no state, so it has lost none.
+    [REFUSE_LOST_STATE, async () => {}],
   ])
   return {
     isOverRpc: true,
     async call(declared, args, call) {
-      // It has saved no state, so it has lost none.
-      if (declared.name === REFUSE_LOST_STATE.name) return undefined as never
-      const restrict = allowed.get(declared)
-      if (restrict === undefined) throw forbiddenIfLimited(declared.action, declared.right)
-      return await whole.call(declared, restrict(args as never) as typeof args, call)
+      const run = allowed.get(declared)
+      if (run === undefined) throw forbiddenIfLimited(declared.action, declared.right)
+      return (await run(args as never, call as never)) as never
     },
     beginClosing() {},
     async close() {},
   }
 }
 
-/** The most bytes that a restriction may add to one submission. Its sender has not paid for them. */
-const MAX_ADDED_BYTES = 64 << 20
-
 /** Copies a submission, with an entry before the expected versions of each append. */
 function withEntry(submission: Uint8Array, entry: Uint8Array): Uint8Array {
   const ends = endsOf(submission)
-  const added = ends.length * entry.length
-  if (added > MAX_ADDED_BYTES)
-    throw overloaded('A limited token has sent too many appends at once: send fewer.', added)
-  const out = Buffer.allocUnsafe(submission.length + added)
+  const out = Buffer.allocUnsafe(submission.length + ends.length * entry.length)
   let [start, at] = [0, 0]
   for (const end of ends) {
     const length = end - start + entry.length

@@ -9,7 +9,7 @@ import {
   jwtVerify,
 } from 'jose'
 import { isKeySetUrl, type JwtSettings } from '../../open/serve-options.js'
-import { type Claim, checkClaim } from './claim.js'
+import { type Claim, claimIn } from './claim.js'
 import type { Limits } from './limits.js'
 import { HttpError } from './problem.js'
 import { hidePath, KeySetFetcher, keySetIn, secretIn } from './signing-keys.js'
@@ -86,14 +86,16 @@ export class SignedTokens {
     const cache = this.#cache
     let verified: VerifiedToken
     try {
-      const { tetralog, exp = 0, jti } = await this.#payloadOf(token)
-      const claim = checkClaim(tetralog === undefined ? { right: 'append' } : tetralog)
-      verified = { ...claim, expiresAt: exp * 1000, jti: jti?.toString() }
+      const payload = await this.#payloadOf(token)
+      const { exp = 0, jti } = payload
+      if (exp >= 1e12 && exp < 1e13) return 'its "exp" is in milliseconds, but must be in seconds'
+      verified = { ...claimIn(payload), expiresAt: exp * 1000, jti: jti?.toString() }
     } catch (error) {
       if (error instanceof errors.JWTExpired) return 'it has expired, so get a new one'
       if (!mayFetch || !(error instanceof UnknownKey) || this.#fetcher === undefined)
         return (error as Error).message.replace(/\.$/, '')
-      if (await this.#fetcher.refresh()) return this.verify(token, false)
+      const { isDownloading } = this.#fetcher
+      if (await this.#fetcher.refresh()) return this.verify(token, isDownloading)
       const detail =
         "The server does not know the token's key, and cannot fetch the keys of the identity provider: try again later."
       throw new HttpError(503, 'ERR_UNREACHABLE', detail)

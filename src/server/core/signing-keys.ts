@@ -1,8 +1,10 @@
 // The keys that verify signed tokens: a shared secret, and the public keys of an identity provider (JWKS).
+
 import type { JSONWebKeySet } from 'jose'
 import { hasCode, invalidArgument } from '../../base/errors.js'
 import { clearTimeout, now, parseJson, pause, setTimeout } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
+import { isKeySetUrl } from '../../open/serve-options.js'
 import type { Limits } from './limits.js'
 
 const MIN_SECRET_BYTES = 16
@@ -40,7 +42,9 @@ export function keySetIn(text: string, source: string): JSONWebKeySet {
   } catch {
     // Refused below.
   }
-  if (!Array.isArray(keys) || keys.length === 0 || !keys.every((key) => key?.kty))
+  // A provider may withdraw its last key.
+  const fewest = isKeySetUrl(source) ? 0 : 1
+  if (!Array.isArray(keys) || keys.length < fewest || !keys.every((key) => key?.kty))
     throw refuse(`is not a key set like {"keys":[{"kty":"RSA",…}]}: give the provider's jwks_uri`)
   if (keys.some((key) => 'd' in key)) throw refuse('has a private key: give only public keys')
   return { keys }
@@ -57,6 +61,9 @@ export class KeySetFetcher {
   #endedAt = Number.NEGATIVE_INFINITY
   #text: string | undefined
   #isFailing = false
+  #waiting = 0
+  /** Whether a request is on its way. Its answer may lack a key that was published since. */
+  isDownloading = false
 
   /** `take` gets each text that differs from the last one, and throws if it is invalid. */
   constructor(url: string, limits: Limits, take: (text: string) => void) {
@@ -66,15 +73,19 @@ export class KeySetFetcher {
   }
 
   /** Resolves with whether the provider has answered. Callers share a request, so made-up tokens cannot flood the provider. */
-  refresh(): Promise<boolean> {
+  async refresh(): Promise<boolean> {
+    // Tokens with known keys need anonymous slots too, while they are verified.
+    if (++this.#waiting > this.#limits.anonymous / 2) return false
     this.#fetching ??= this.#fetch().finally(() => {
       this.#fetching = undefined
+      this.#waiting = 0
+      this.isDownloading = false
       this.#endedAt = now()
       clearTimeout(this.#timer)
       if (!this.#stop.signal.aborted)
         this.#timer = setTimeout(() => this.refresh(), this.#limits.keySetMaxAgeMs).unref()
     })
-    return this.#fetching
+    return await this.#fetching
   }
 
   close(): void {
@@ -85,6 +96,7 @@ export class KeySetFetcher {
   async #fetch(): Promise<boolean> {
     const { keySetCooldownMs, keySetTimeoutMs } = this.#limits
     await pause(Math.max(this.#endedAt + keySetCooldownMs - now(), 0))
+    this.isDownloading = true
     const request = new AbortController()
     const abort = (): void => request.abort(new Error(`no answer within ${keySetTimeoutMs} ms`))
     const timeout = setTimeout(abort, keySetTimeoutMs)

@@ -161,7 +161,9 @@ async function eventOf({ store, exchange, parameters }: Call): Promise<RecordedE
 export async function readLineage(call: Call): Promise<void> {
   const { store, exchange } = call
   const { session } = contextOf(store, 'lineage')
-  const { events, edges } = await lineageOf(session, await eventOf(call), exchange.signal)
+  const { events, edges } = await lineageOf(session, await eventOf(call), {
+    signal: exchange.signal,
+  })
   if (exchange.isAbandoned) return
   exchange.begin(200, { 'content-type': JSON_TYPE })
   if (exchange.method === 'HEAD') return exchange.end()
