@@ -358,16 +358,6 @@ impl Error {
         }
     }
 
-    /// The same error for a caller with a limited token, who must not learn the names of damaged entities.
-    pub(crate) fn without_names(mut self) -> Self {
-        if let Self::Corrupt { damage } = &mut self {
-            for one in damage {
-                one.entities.clear();
-            }
-        }
-        self
-    }
-
     /// Whether a failed append may have left something in the log.
     pub fn written(&self) -> Written {
         match self {

@@ -405,12 +405,7 @@ impl Read {
                     if let Some(running) = &mut *guard {
                         running.finished = true;
                     }
-                    let error = self.shared.report_error(error);
-                    return Err(if self.spec.within.is_some() {
-                        error.without_names()
-                    } else {
-                        error
-                    });
+                    return Err(self.shared.report_error(error));
                 }
                 Ok(value) => return Ok(value),
             }
