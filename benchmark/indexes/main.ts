@@ -34,10 +34,12 @@ async function measureAppends(settings: Settings, measure: Measure): Promise<voi
 }
 
 async function measureFilled({ events, folder, rounds }: Settings, measure: Measure) {
-  await fillStore(join(folder, 'store'), batchesOfOrders(events, true))
+  await fillStore(join(folder, 'store'), batchesOfOrders(events))
+  await fillStore(join(folder, 'tagged'), batchesOfOrders(events, true))
   // A smoke run installs nothing.
   const peers = events > smoke ? [ordersInSqlite(join(folder, 'orders.db'), events)] : []
   await using store = await Store.open(join(folder, 'store'))
+  await using tagged = await Store.open(join(folder, 'tagged'))
   const size = `${events} events`
 
   let builds = 0
@@ -73,14 +75,16 @@ async function measureFilled({ events, folder, rounds }: Settings, measure: Meas
         }
       }),
   })
-  const query = async (filter: Filter<Order>) =>
-    (await store.query<Order>(filter).toArray()).map(({ payload }) => payload)
+  const query = async (of: Store, filter: Filter<Order>) =>
+    (await of.query<Order>(filter).toArray()).map(({ payload }) => payload)
   await measure({
     name: `${ordersOfCustomer} events of a customer`,
     ...{ unit: 'reads/s', size, isWarmedUp: true, keepsGarbage: true },
     contenders: [
-      reader('by an indexed member', 'tetralog', (id) => query({ payload: { customer: { id } } })),
-      reader('by a tag', 'tetralog', (id) => query({ tags: { all: [id] } })),
+      reader('by an indexed member', 'tetralog', (id) =>
+        query(store, { payload: { customer: { id } } }),
+      ),
+      reader('by a tag', 'tetralog', (id) => query(tagged, { tags: { all: [id] } })),
       ...peers.map(({ name, find }) => reader(name, 'peer', find)),
     ],
   })

@@ -450,6 +450,27 @@ impl Part {
         Ok(all)
     }
 
+    /// The candidates of a filter in order, without regard to its clock. `None` if no declared index serves it.
+    pub(crate) fn indexed_candidates(
+        &self,
+        filter: &Filter,
+        range: &Range<u32>,
+        narrowing: Option<Narrowing<'_>>,
+    ) -> Result<Option<Vec<u32>>> {
+        let Some(narrowing) = narrowing else { return Ok(None) };
+        let Some(left) = narrowing.candidates(self, filter, range)? else { return Ok(None) };
+        // The set of a fact is large, and the records are checked anyway.
+        let are_few = left.len() as u64 <= intersect::FEW;
+        if left.is_empty()
+            || Criterion::of(filter).all(|one| are_few && matches!(one, Criterion::Fact(_)))
+        {
+            return Ok(Some(left));
+        }
+        let Some(mut sets) = self.matching_sets(filter)? else { return Ok(Some(Vec::new())) };
+        sets.push(RoaringBitmap::from_iter(left).into());
+        Ok(Some(intersect::intersection(&sets, range.clone()).iter().collect()))
+    }
+
     /// The events that satisfy a single filter.
     fn conjunction(
         &self,
@@ -493,26 +514,17 @@ impl Part {
         Ok(Some(all))
     }
 
-    /// The same, with the events of a range that declared indexes leave as one more set.
+    /// The same, or the one set that declared indexes leave of a range.
     fn narrowed_sets(
         &self,
         filter: &Filter,
         range: &Range<u32>,
         narrowing: Option<Narrowing<'_>>,
     ) -> Result<Option<Vec<AnyOf<'_>>>> {
-        match narrowing.map_or(Ok(None), |narrowing| narrowing.candidates(self, filter, range))? {
+        match self.indexed_candidates(filter, range, narrowing)? {
             None => self.matching_sets(filter),
             Some(left) if left.is_empty() => Ok(None),
-            // The set of a fact is large, and the records are checked anyway.
-            Some(left)
-                if left.len() <= intersect::FEW
-                    && Criterion::of(filter).all(|one| matches!(one, Criterion::Fact(_))) =>
-            {
-                Ok(Some(vec![left.into()]))
-            }
-            Some(left) => Ok(self
-                .matching_sets(filter)?
-                .map(|sets| sets.into_iter().chain([left.into()]).collect())),
+            Some(left) => Ok(Some(vec![RoaringBitmap::from_iter(left).into()])),
         }
     }
 

@@ -92,6 +92,8 @@ pub(crate) struct MaintenanceThread {
     changed: Condvar,
     /// The store closes. Work that can wait for the next opening is skipped.
     closing: AtomicBool,
+    /// A value file went missing, perhaps of a part that the present pass has left behind.
+    is_woken: AtomicBool,
     jobs: Mutex<Option<Sender<Job>>>,
     /// The other end of `jobs`, which the thread locks.
     receiver: Mutex<Receiver<Job>>,
@@ -100,6 +102,7 @@ pub(crate) struct MaintenanceThread {
 
 impl IndexBuilder for MaintenanceThread {
     fn wake(&self) {
+        self.is_woken.store(true, Ordering::SeqCst);
         self.queue_job(Job::Maintenance);
     }
 }
@@ -121,6 +124,7 @@ impl MaintenanceThread {
             state: Mutex::new(MaintenanceWork { spare, ..MaintenanceWork::default() }),
             changed: Condvar::new(),
             closing: AtomicBool::new(false),
+            is_woken: AtomicBool::new(false),
             jobs: Mutex::new(Some(sender)),
             receiver: Mutex::new(receiver),
             thread: Mutex::new(None),
@@ -435,12 +439,15 @@ impl MaintenanceThread {
     /// next job.
     fn maintain(&self, jobs: &Receiver<Job>) {
         loop {
+            self.is_woken.store(false, Ordering::SeqCst);
             let done = catch_unwind(AssertUnwindSafe(|| self.maintain_once(jobs)));
             if done.is_err() {
                 self.shared.poison("the maintenance thread stopped unexpectedly");
                 self.note_merged(usize::MAX);
             }
-            if self.state.lock().unmerged == 0 {
+            let is_due =
+                self.is_woken.load(Ordering::SeqCst) && !self.closing.load(Ordering::Acquire);
+            if self.state.lock().unmerged == 0 && !is_due {
                 return;
             }
         }

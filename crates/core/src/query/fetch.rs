@@ -166,6 +166,12 @@ impl Fetch {
             }
         };
         (0..PREFETCHED).for_each(prefetch);
+        // A few candidates, as of a declared index, seldom share frames and names.
+        if (located.len() as u64) < GROUP / 4 && located.first().is_some_and(|one| one.hit.check) {
+            for prefix in &prefixes {
+                prefix.segment.prefetch_references(prefix.offset, &prefix.preview());
+            }
+        }
         let mut packed = 0;
         for (nth, (prefix, one)) in prefixes.iter().zip(&located).enumerate() {
             if builder.length() >= limit || packed == most {

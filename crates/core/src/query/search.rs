@@ -46,8 +46,8 @@ enum PartHits {
         hits: bitmap::IntoIter,
         maybe: RoaringBitmap,
     },
-    /// The events of named entities. All have to be checked, unless the filter names nothing but
-    /// entities.
+    /// The events of named entities or indexed values. All have to be checked, unless the filter names
+    /// nothing but entities.
     Postings {
         hits: vec::IntoIter<u32>,
         check: bool,
@@ -143,8 +143,15 @@ impl Search {
             return Ok(PartHits::Postings { hits: hits.into_iter(), check });
         }
         self.used.bitmaps += 1;
-        let found =
-            part.narrowed_candidates(&self.filters, range, view.narrowing(self.watermark))?;
+        let narrowing = view.narrowing(self.watermark);
+        if let [filter] = self.filters.as_slice()
+            && filter.clock.is_none()
+            && part.holes().is_empty()
+            && let Some(hits) = part.indexed_candidates(filter, &range, narrowing)?
+        {
+            return Ok(PartHits::Postings { hits: hits.into_iter(), check: true });
+        }
+        let found = part.narrowed_candidates(&self.filters, range, narrowing)?;
         let hits = (&found.sure | &found.maybe).into_iter();
         Ok(PartHits::Bitmap { hits, maybe: found.maybe })
     }

@@ -229,6 +229,15 @@ impl Segment {
         }
     }
 
+    /// Prefetches what the record at an offset refers to: the header of its frame, and its entity's name.
+    pub(crate) fn prefetch_references(&self, offset: u64, record: &RecordPreview) {
+        if let Some(map) = self.map() {
+            for at in [offset.saturating_sub(record.distance.into()), record.entity.into()] {
+                map.prefetch(&(at as usize..at as usize + HEADER_LEN));
+            }
+        }
+    }
+
     /// Previews the record at an offset. Nothing is checked, so the result is good for prefetching
     /// only.
     pub(crate) fn preview(&self, offset: u64) -> Result<Option<RecordPreview>> {

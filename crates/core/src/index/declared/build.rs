@@ -78,6 +78,8 @@ fn add_records(
             segment.ask_ahead(offset..end.min(next_step + STEP_BYTES), Moment::now());
         }
         each_hash_at(segment, offset, definition, |hash| hashes.push(hash))?;
+        hashes.sort_unstable();
+        hashes.dedup();
         for hash in hashes.drain(..) {
             out.push(hash, part.base() + u64::from(local))?;
         }

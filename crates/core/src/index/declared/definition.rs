@@ -3,6 +3,7 @@
 use std::hash::Hasher;
 
 use siphasher::sip::SipHasher13;
+use smallvec::SmallVec;
 
 use crate::chain::MetadataKind;
 use crate::codec::Reader;
@@ -72,7 +73,7 @@ impl IndexDefinition {
     }
 
     /// The hashes under which all events that match a filter are listed. `None` if the index does not serve it.
-    pub(super) fn wanted_by(&self, filter: &Filter) -> Option<Vec<u32>> {
+    pub(super) fn wanted_by(&self, filter: &Filter) -> Option<SmallVec<[u32; 4]>> {
         let is_indexed = |fact: &Pattern| fact.is_exact() && self.has_fact(fact.prefix());
         if !self.facts.is_empty() && !filter.fact.as_ref()?.iter().all(is_indexed) {
             return None;

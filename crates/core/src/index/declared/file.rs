@@ -17,6 +17,8 @@ use crate::segment::Segment;
 
 const MAGIC: [u8; 8] = *b"TETRAVAL";
 const ROW: usize = size_of::<u64>();
+/// Rows by which the second guess of a search is usually off at most.
+const NEAR: usize = 32;
 /// Ends the name of every value file.
 pub(crate) const VALUE_FILE_ENDING: &str = ".values";
 
@@ -105,6 +107,7 @@ impl ValueFile {
         // The first guess is hundreds of rows off. The row there tells by how many, which saves cache misses.
         let first = scaled(wanted.start, count);
         let guess = (2 * first).saturating_sub(scaled(words.at(first * ROW)?, count)).min(last);
+        blocks.prefetch(guess.saturating_sub(NEAR) * ROW..(guess + NEAR) * ROW, None);
         for nth in first_near(count, guess, wanted.start, |nth| words.at(nth * ROW))?..count {
             wait_policy::check_allowance()?;
             let found = words.at(nth * ROW)?;

@@ -14,7 +14,6 @@ use std::sync::{Arc, Weak};
 
 use hashbrown::HashMap;
 use parking_lot::{Mutex, MutexGuard};
-use roaring::RoaringBitmap;
 use smallvec::SmallVec;
 
 use super::{Criterion, IndexFile, Part, Tail};
@@ -81,14 +80,14 @@ pub(crate) struct Narrowing<'a> {
 }
 
 impl Narrowing<'_> {
-    /// The events of a range that may match a filter. `None` if no index can tell.
+    /// The events of a range that may match a filter, in order. `None` if no index can tell.
     pub(super) fn candidates(
         self,
         part: &Part,
         filter: &Filter,
         range: &Range<u32>,
-    ) -> Result<Option<RoaringBitmap>> {
-        let mut left: Option<RoaringBitmap> = None;
+    ) -> Result<Option<Vec<u32>>> {
+        let mut left: Option<Vec<u32>> = None;
         for definition in &self.indexes.definitions {
             let Some(hashes) = definition.wanted_by(filter) else { continue };
             let found = match part {
@@ -98,7 +97,13 @@ impl Narrowing<'_> {
             if found.is_none() && wait_policy::must_not_wait() {
                 return Err(Error::WouldWait);
             }
-            left = left.into_iter().chain(found).reduce(|one, other| one & other);
+            let Some(mut found) = found else { continue };
+            found.sort_unstable();
+            found.dedup();
+            if let Some(left) = &left {
+                found.retain(|local| left.binary_search(local).is_ok());
+            }
+            left = Some(found);
         }
         Ok(left)
     }
@@ -109,7 +114,7 @@ impl Narrowing<'_> {
         definition: &IndexDefinition,
         hashes: &[u32],
         range: &Range<u32>,
-    ) -> Option<RoaringBitmap> {
+    ) -> Option<Vec<u32>> {
         let published = self.watermark.saturating_sub(tail.base()).min(range.end.into()) as u32;
         let mut values = lock(&tail.values)?;
         let InMemory { count, events } = values.entry(definition.key).or_default();
@@ -119,7 +124,12 @@ impl Narrowing<'_> {
             if of_facts.as_ref().is_none_or(|set| set.contains(local))
                 && let Some(offset) = tail.offset(local)
             {
-                let add = |hash| events.entry(hash).or_default().push(local);
+                let add = |hash| {
+                    let locals = events.entry(hash).or_default();
+                    if locals.last() != Some(&local) {
+                        locals.push(local);
+                    }
+                };
                 each_hash_at(tail.segment(), offset.into(), definition, add).ok()?;
             }
             *count = local + 1;
@@ -128,12 +138,12 @@ impl Narrowing<'_> {
             let before = locals.partition_point(|local| *local < range.start);
             locals.iter().skip(before).take_while(|local| **local < range.end)
         });
-        let mut found = RoaringBitmap::new();
+        let mut found = Vec::new();
         for local in listed {
             wait_policy::check_allowance().ok()?;
-            found.insert(*local);
+            found.push(*local);
         }
-        found.insert_range(range.start.max(*count).min(range.end)..range.end);
+        found.extend(range.start.max(*count).min(range.end)..range.end);
         Some(found)
     }
 }
@@ -165,11 +175,11 @@ impl DeclaredIndexes {
         definition: &IndexDefinition,
         hashes: &[u32],
         range: &Range<u32>,
-    ) -> Option<RoaringBitmap> {
+    ) -> Option<Vec<u32>> {
         let (file, base) = (self.file_of(part, definition)?, part.base());
         let positions = base + u64::from(range.start)..base + u64::from(range.end);
-        let mut found = RoaringBitmap::new();
-        let mut add = |position| _ = found.insert((position - base) as u32);
+        let mut found = Vec::new();
+        let mut add = |position| found.push((position - base) as u32);
         let result = hashes.iter().try_for_each(|hash| file.find(*hash, &positions, &mut add));
         if matches!(result, Err(Error::StaleIndex { .. })) && !wait_policy::must_not_wait() {
             let mut files = part.values.lock();
