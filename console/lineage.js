@@ -12,9 +12,6 @@ const SHOWN = 40
 const SHOWN_CAUSES = 12
 const TIMEOUT_MS = 120_000
 
-/** One search runs at a time, so that paging through versions does not start a scan for each. */
-let searching = Promise.resolve()
-
 /** @param {string} text */
 const note = (text) => h('p', { class: 'faint' }, text)
 
@@ -25,12 +22,7 @@ const note = (text) => h('p', { class: 'faint' }, text)
  */
 export function lineageCard(position, signal) {
   const content = h('div', { class: 'lineage' }, note('Searching the log…'))
-  const read = () => {
-    signal.throwIfAborted()
-    return getJson(`events/${position}/lineage`, AbortSignal.timeout(TIMEOUT_MS))
-  }
-  searching = searching
-    .then(read)
+  getJson(`events/${position}/lineage`, AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]))
     .then((lineage) => fill(content, graphOf(lineage, position)))
     .catch((error) => fill(content, h('p', { class: 'error' }, messageOf(error))))
   return card('Causes and effects', undefined, content)

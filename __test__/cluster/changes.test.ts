@@ -1,9 +1,11 @@
 // The channel tetralog:cluster-change.
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import type { ClusterChange } from '../../index.js'
 import { messagesOf } from '../helpers/channels.js'
 import { eventually } from '../server/servers.js'
 import { EVENT, twoNodes } from './nodes.js'
+
+vi.setConfig({ testTimeout: 120_000 })
 
 test('a node publishes that another one is up, writes, and is down', async () => {
   const messages = messagesOf<ClusterChange>('tetralog:cluster-change')

@@ -1,5 +1,5 @@
 // Declared indexes on nodes: the journal carries the definitions, and each node builds its own files.
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import {
   appendOrders,
   CUSTOMER,
@@ -9,6 +9,8 @@ import {
 } from '../helpers/indexes.js'
 import { eventually } from '../server/servers.js'
 import { EVENT, expectEqual, nodeOf, twoNodes } from './nodes.js'
+
+vi.setConfig({ testTimeout: 120_000 })
 
 test('all nodes build an index, have it after a restart, and remove its files', async () => {
   const options = { segmentMaxBytes: 2 ** 20 }

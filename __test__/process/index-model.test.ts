@@ -123,6 +123,15 @@ async function runModel(seed: number, options: StoreOptions): Promise<void> {
     expect(await read({ after }), step).toEqual(all.filter((position) => position > after))
     expect(await read({ backwards: true, limit: 3 }), step).toEqual(all.slice(-3).reverse())
     expect(await one.query(filters).count(), step).toBe(all.length)
+    expect(
+      (await read({ orderBy: 'clock' })).sort((a, b) => a - b),
+      step,
+    ).toEqual(all)
+    const ofSome = filters.map((filter) => ({ ...filter, entity: 'e1*' }))
+    const some = new Set(positions(events.filter(({ entity }) => entity.startsWith('e1'))))
+    expect(positions(await one.query(ofSome).toArray()), step).toEqual(
+      all.filter((position) => some.has(position)),
+    )
   }
   // Every round has each step once, in random order.
   for (let round = 0; round < 3; round++) {

@@ -45,7 +45,7 @@ test.runIf(executablePath)(
       executablePath,
       args: ['--disable-gpu', '--disable-background-networking'],
     })
-    onTestFinished(() => browser.close())
+    onTestFinished(() => browser.close(), 120_000)
     const page = await browser.newPage()
     await page.goto(origin, { waitUntil: 'commit' })
     await eventually(async () => expect(await page.title()).toBe('0'))

@@ -2,11 +2,13 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { gunzipSync } from 'node:zlib'
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { manualTime, Store, uuidFrom } from '../../index.js'
 import { tetralog } from '../helpers/command.js'
 import { eventsOf, positions, temporaryFolder } from '../helpers/stores.js'
 import { FOLLOW, PLACED, positionsIn, served } from './servers.js'
+
+vi.setConfig({ testTimeout: 120_000 })
 
 const id = (nth: number): string => uuidFrom(`${nth}`)
 

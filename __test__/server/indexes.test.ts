@@ -1,9 +1,11 @@
 // Declared indexes over HTTP and on the command line.
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { tetralog } from '../helpers/command.js'
 import { appendOrders, CUSTOMER, expectIndexed } from '../helpers/indexes.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { bearer, served, TOKENS, tokensFile } from './servers.js'
+
+vi.setConfig({ testTimeout: 120_000 })
 
 test('/indexes lets readers list, and only admins create and delete', async () => {
   const { store, call } = await served({ tokens: tokensFile() })

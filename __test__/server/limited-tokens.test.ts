@@ -408,8 +408,10 @@ test('damage does not name the entities of others', async () => {
   const token = signed({ tetralog: BY_ENTITY })
   const store = await connected(server.url, { token })
   expect(store.damage).toEqual([])
-  const { damage } = await rejected(() => store.stream(OWN).toArray(), 'ERR_CORRUPT')
-  expect(damage.flatMap(({ entities }) => entities)).toEqual([])
+  await expect(store.stream(OWN).toArray()).rejects.toMatchObject({
+    code: 'ERR_CORRUPT',
+    damage: [{ entities: [] }],
+  })
   for (const body of [undefined, MINE]) {
     const { status, text } = await server.call('/events', { headers: bearer(token), body })
     expect(status).toBeGreaterThan(400)

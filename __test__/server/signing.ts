@@ -1,5 +1,5 @@
 // Signs tokens with node:crypto alone, so that the server's library is checked against another implementation.
-import { createHmac, generateKeyPairSync, randomUUID, sign } from 'node:crypto'
+import { createHmac, createPublicKey, generateKeyPairSync, randomUUID, sign } from 'node:crypto'
 import { once } from 'node:events'
 import { createServer, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -30,15 +30,17 @@ export const signed = (claims: object = {}, secret = SECRET): string =>
 export const PROVIDER = { issuer: 'https://issuer.example', audience: 'events' }
 
 export function providerKey(alg: 'ES256' | 'RS256' | 'EdDSA' = 'ES256') {
+  const publicKeyEncoding = { type: 'spki', format: 'pem' } as const
+  const pem = { publicKeyEncoding, privateKeyEncoding: { type: 'pkcs8', format: 'pem' } } as const
   const { publicKey, privateKey } = {
-    ES256: () => generateKeyPairSync('ec', { namedCurve: 'P-256' }),
-    RS256: () => generateKeyPairSync('rsa', { modulusLength: 2048 }),
-    EdDSA: () => generateKeyPairSync('ed25519'),
+    ES256: () => generateKeyPairSync('ec', { namedCurve: 'P-256', ...pem }),
+    RS256: () => generateKeyPairSync('rsa', { modulusLength: 2048, ...pem }),
+    EdDSA: () => generateKeyPairSync('ed25519', pem),
   }[alg]()
   const kid = randomUUID()
   const usual = { iss: PROVIDER.issuer, aud: PROVIDER.audience, tetralog: { right: 'read' } }
   return {
-    jwk: { ...publicKey.export({ format: 'jwk' }), kid },
+    jwk: { ...createPublicKey(publicKey).export({ format: 'jwk' }), kid },
     sign: (claims?: object, header?: object) =>
       jwt({ alg, kid, ...header }, { ...usual, jti: randomUUID(), ...claims }, (text) =>
         sign(alg === 'EdDSA' ? null : 'sha256', Buffer.from(text), {

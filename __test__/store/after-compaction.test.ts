@@ -99,7 +99,7 @@ describe('the only snapshot of a fold with facts', () => {
     // Rules leave the newest file alone, so the engine is told to write it again.
     await watched(
       { signal: undefined, onProgress: undefined },
-      (opening) => session.addon.compact('all', false, opening),
+      (opening) => session.addon.compact('all', session.addon.deletionEpoch, false, opening),
       async () => {},
     )
     expect(await store.load(saved, 'a')).toMatchObject({ state: 5 })

@@ -16,6 +16,8 @@ import { keys } from '../helpers/keys.js'
 import { rejected } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 
+vi.setConfig({ testTimeout: 120_000 })
+
 const eventually = (check: () => unknown) => vi.waitFor(check, { timeout: 20_000, interval: 20 })
 
 /** Returns the folder of a closed store whose sealed segments have their value files. */

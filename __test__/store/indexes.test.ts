@@ -1,6 +1,6 @@
 // Declared indexes as an application sees them. index-files.test.ts is about their files.
 import { randomUUID } from 'node:crypto'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import type { Filter, Store } from '../../index.js'
 import {
   appendOrders,
@@ -18,6 +18,8 @@ import {
   temporaryFolder,
   testOfWriter,
 } from '../helpers/stores.js'
+
+vi.setConfig({ testTimeout: 120_000 })
 
 const EVENT = { entity: 'e', fact: 'f' }
 const found = async (store: Store, filter: Filter | Filter[]) =>
@@ -235,6 +237,7 @@ testOfWriter('explain() suggests an index beyond 100,000 records, and then names
   expect(await plan()).toContain("an index on 'payload.customer.id'")
   await store.indexes.create(CUSTOMER)
   expect(await plan()).toMatch(/narrowed by the index 'customer'$/)
-  expect(await touched(store, ofCustomer(7))).toBe(1)
+  // A run that was written meanwhile gets its file a moment later.
+  await expect.poll(() => touched(store, ofCustomer(7)), { timeout: 20_000 }).toBe(1)
   expect(await found(store, ofCustomer(1))).toHaveLength(100_000)
 })

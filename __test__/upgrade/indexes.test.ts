@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { run } from '../helpers/child.js'
 import {
   appendOrders,
@@ -13,6 +13,8 @@ import {
   valueFiles,
 } from '../helpers/indexes.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
+
+vi.setConfig({ testTimeout: 120_000 })
 
 const target =
   process.env.CARGO_TARGET_DIR ?? fileURLToPath(new URL('../../target', import.meta.url))

@@ -95,8 +95,8 @@ export class LogQuery<E extends EventType = EventType>
     })
   }
 
-  fact(...anyOf: readonly unknown[]): never {
-    return this.#coordinate('fact', checkFactPatterns(anyOf, 'fact')) as never
+  fact<N extends EventType = E>(...anyOf: readonly unknown[]): Query<N> {
+    return this.#coordinate('fact', checkFactPatterns(anyOf, 'fact')) as unknown as Query<N>
   }
 
   entity(...anyOf: readonly Pattern[]): Query<E> {
