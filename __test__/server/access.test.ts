@@ -29,6 +29,8 @@ test('only these routes are open, and only these change something', () => {
   ])
   expect(named(({ right, method }) => right !== null && method !== 'GET')).toEqual([
     'POST /events append',
+    'PUT /indexes/{name} admin',
+    'DELETE /indexes/{name} admin',
     'POST /consumers/{name}/retry admin',
     'POST /consumers/{name}/skip admin',
   ])
