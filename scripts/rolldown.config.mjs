@@ -25,7 +25,7 @@ const escaped = (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')
 const bundleOf = (entries) => ({
   input: Object.fromEntries(entries.map((name) => [name, `dist/${name}.js`])),
   platform: 'node',
-  external: ['#binding', 'jose', 'ws'],
+  external: ['#binding', 'jose', 're2js', 'ws'],
   logLevel: 'warn',
   output: { dir: 'dist', chunkFileNames: 'chunks/[hash].js', keepNames: true, comments: false },
   plugins: [
