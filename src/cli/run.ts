@@ -20,11 +20,13 @@ import { info } from './commands/info.js'
 import { journal } from './commands/journal.js'
 import { lineage } from './commands/lineage.js'
 import { entities, facts, scopes, tags } from './commands/names.js'
+import { nodes } from './commands/nodes.js'
 import { checkProof, head, prove } from './commands/proofs.js'
 import { keygen, protect } from './commands/protect.js'
 import { read } from './commands/read.js'
 import { redact } from './commands/redact.js'
 import { repair } from './commands/repair.js'
+import { scavenge } from './commands/scavenge.js'
 import { serve } from './commands/serve.js'
 import { token } from './commands/token.js'
 import { verify } from './commands/verify.js'
@@ -56,6 +58,7 @@ const COMMANDS: Readonly<Record<string, Command>> = {
   delete: deleteCommand,
   redact,
   compact,
+  scavenge,
   verify,
   repair,
   keygen,
@@ -64,6 +67,7 @@ const COMMANDS: Readonly<Record<string, Command>> = {
   prove,
   'check-proof': checkProof,
   clone,
+  nodes,
   journal,
   completion: completionOf(() => COMMANDS),
 }

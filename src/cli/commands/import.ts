@@ -1,15 +1,21 @@
 import { isServerUrl } from '../../rpc/address.js'
-import { command } from '../command.js'
+import { command, UsageError } from '../command.js'
 import { FORMAT, formatOf } from '../filters.js'
 import { isStore, STORE, withWriter } from '../stores.js'
 import { counted, grouped } from '../terminal.js'
 
 export const importCommand = command({
-  summary: 'append the events of files, or of the input',
+  summary: 'append the events of files, the input, or KurrentDB',
   words: 'DIR [FILE...]',
   options: {
     create: { type: 'boolean', short: 'c', help: 'make the store, if there is none' },
     format: FORMAT,
+    from: {
+      type: 'string',
+      value: 'URL',
+      help: 'copy a KurrentDB server, by its connection string',
+    },
+    follow: { type: 'boolean', help: 'with --from: go on copying new events, until ^C' },
     ...STORE,
   },
   examples: [
@@ -17,6 +23,7 @@ export const importCommand = command({
     'tetralog export old | tetralog import new --create',
     'tetralog import data acme.ndjson.gz',
     'curl -sN https://example.com/feed | tetralog import data',
+    "tetralog import data --create --from 'kurrentdb://old.example.com:2113?tls=false'",
   ],
   notes: `Events that are stored already are skipped, so run an import that was interrupted again. Deleted ones stay
 deleted. It makes no difference whether a file has one event on each line or a JSON array, whether it is UTF-8 or UTF-16, and
@@ -30,6 +37,20 @@ same event at the same number, the second one is skipped. So give events an 'id'
     if (values.create !== true && !isServerUrl(directory) && !isStore(directory)) {
       throw new Error(`there is no store in ${directory}; --create makes one`)
     }
+    if (values.from !== undefined) {
+      if (words.length > 1 || values.format !== undefined)
+        throw new UsageError('--from takes neither files nor --format')
+      const { Source } = await import('../kurrent/source.js')
+      const { KurrentImport } = await import('../kurrent/import.js')
+      const source = new Source(values.from, signal)
+      await withWriter(call, values.create === true, async (store) => {
+        const copy = new KurrentImport(store, source, terminal, signal)
+        await copy.catchUp()
+        if (values.follow) await copy.follow()
+      }).finally(() => source.close())
+      return undefined
+    }
+    if (values.follow) throw new UsageError('--follow goes only with --from')
     const files = words.length > 1 ? words.slice(1) : ['-']
     const format = formatOf(values.format)
     await withWriter(call, values.create === true, async (store) => {

@@ -20,6 +20,8 @@ export interface Credentials {
 export interface Caller {
   /** The caller's permission. */
   readonly right: Permission | undefined
+  /** The name or subject of its token. */
+  readonly tokenName?: string
   /** Set if its token is limited to some events. */
   readonly restriction?: Restriction | undefined
   /** When its token expires, in milliseconds since 1970. */
@@ -56,10 +58,14 @@ export class Access {
     this.#cookieName = `tetralog-${storeId.slice(-12)}`
   }
 
+  get needsToken(): boolean {
+    return (this.#settings.tokens ?? this.#settings.jwt) !== undefined
+  }
+
   /** Returns undefined for a signed token that needs `verify()` first. */
   callerOf(asking: Credentials): Caller | undefined {
     // A browser never adds this header by itself, so a page of another site can send only a token that it has.
-    const token = bearerOf(asking)
+    const token = bearerOf(asking) ?? this.#passwordOf(asking)
     if (token !== undefined) return this.#ofToken(token)
     if (isForeign(asking)) {
       const instead = this.#settings.origins.includes(asking.headers.origin ?? '')
@@ -73,13 +79,13 @@ export class Access {
     const cookie = this.#cookieOf(asking)
     if (cookie === undefined) return this.#withoutToken(asking)
     if (this.#isSigned(cookie)) return this.#ofToken(cookie)
-    const right = this.#tokens.ofCookie(cookie)
-    return right === undefined ? this.#withoutToken(asking) : { right }
+    return this.#tokens.ofCookie(cookie) ?? this.#withoutToken(asking)
   }
 
   /** `mayFetch` allows asking the identity provider for an unknown key. It rejects if the provider does not answer. */
   verify(asking: Credentials, mayFetch = true): Promise<Caller> {
-    return this.verifyToken(bearerOf(asking) ?? this.#cookieOf(asking) ?? '', mayFetch)
+    const token = bearerOf(asking) ?? this.#passwordOf(asking) ?? this.#cookieOf(asking)
+    return this.verifyToken(token ?? '', mayFetch)
   }
 
   async verifyToken(token: string, mayFetch = true): Promise<Caller> {
@@ -103,6 +109,17 @@ export class Access {
     throw invalidArgument('body.token', `is too long for a cookie: ${SEND} instead`)
   }
 
+  /**
+   * KurrentDB's clients send a token as the password of Basic. It counts only in gRPC, because browsers add that header by
+   * themselves. A server that needs no token ignores unknown ones, such as the `changeit` of many connection strings.
+   */
+  #passwordOf(asking: Credentials): string | undefined {
+    const isGrpc = asking.isHttp2 && asking.headers['content-type']?.startsWith('application/grpc')
+    const password = isGrpc && !isForeign(asking) ? basicOf(asking.headers)?.password : undefined
+    if (password === undefined) return undefined
+    return this.needsToken || this.#tokens.ofToken(password) !== undefined ? password : undefined
+  }
+
   #cookieOf({ headers }: Credentials): string | undefined {
     const start = `${this.#cookieName}=`
     return headers.cookie
@@ -118,8 +135,8 @@ export class Access {
   #ofToken(token: string): Caller | undefined {
     const cached = this.#signed?.cached(token)
     if (cached !== undefined) return this.#ofVerdict(cached)
-    const right = this.#tokens.ofToken(token)
-    if (right !== undefined) return { right }
+    const known = this.#tokens.ofToken(token)
+    if (known !== undefined) return known
     if (this.#isSigned(token)) return undefined
     return nobody('The server does not know the token: use one that it has')
   }
@@ -133,8 +150,8 @@ export class Access {
   }
 
   #withoutToken({ headers, isHttp2 }: Credentials): Caller {
-    const { tokens, jwt, tls, insecure, host: own } = this.#settings
-    if ((tokens ?? jwt) !== undefined) return nobody(`This server needs a token: ${SEND}`)
+    const { tls, insecure, host: own } = this.#settings
+    if (this.needsToken) return nobody(`This server needs a token: ${SEND}`)
     if (Object.keys(headers).some((name) => OF_PROXY.test(name))) {
       return nobody(`A request that a proxy has passed on needs a token: ${SEND}`)
     }
@@ -159,6 +176,15 @@ const nobody = (reason: string): Caller => ({
 
 const bearerOf = ({ headers }: Credentials): string | undefined =>
   /^bearer(?: +|$)(.*)/i.exec(headers.authorization ?? '')?.[1]
+
+export function basicOf(
+  headers: IncomingHttpHeaders,
+): { user: string; password: string } | undefined {
+  const encoded = /^basic +(.*)/i.exec(headers.authorization ?? '')?.[1]
+  if (encoded === undefined) return undefined
+  const [user = '', ...rest] = Buffer.from(encoded, 'base64').toString().split(':')
+  return { user, password: rest.join(':') }
+}
 
 function hostOf(headers: IncomingHttpHeaders): string {
   return String(headers[':authority'] ?? headers.host ?? '').toLowerCase()

@@ -1,13 +1,15 @@
-// One call on its HTTP/2 stream: a request comes in, messages go out, and a status ends it.
-import { constants, type ServerHttp2Stream } from 'node:http2'
+// One call on its HTTP/2 stream: requests come in, messages go out, and a status ends it.
+import { constants, type IncomingHttpHeaders, type ServerHttp2Stream } from 'node:http2'
 import { overloaded } from '../../base/errors.js'
 import type { AcceptGate } from '../../base/loop/accept-gate.js'
-import { type MemoryBudget, Reservation } from '../../base/loop/memory-budget.js'
+import { type MemoryBudget, Reservation, SMALL_CALL_BYTES } from '../../base/loop/memory-budget.js'
+import { answering } from '../../base/loop/turn-budget.js'
 import { clearTimeout, setImmediate, setTimeout } from '../../base/platform.js'
+import type { Restriction } from '../core/claim.js'
 import type { SessionReads, SessionRequest } from '../core/session-reads.js'
 import { watchSender } from '../core/slow-sender.js'
+import { cutShort, Frames } from './frames.js'
 import { type Limits, PIECE_BYTES } from './limits.js'
-import { PREFIX_BYTES, Writer } from './protobuf.js'
 import { GrpcError, grpcErrorOf, stopping, trailersOf } from './status.js'
 
 const HEADERS = {
@@ -32,12 +34,18 @@ export interface Shared {
 
 export class Exchange {
   readonly shared: Shared
+  readonly headers: IncomingHttpHeaders
+  /** Is set if the caller's token is limited. */
+  restriction: Restriction | undefined
   /** Resolves when the stream is closed. */
   readonly closed: Promise<void>
   /** Is set on a node, for callers with a permission. */
   session: SessionRequest | undefined
   readonly #stream: ServerHttp2Stream
   readonly #reservation: Reservation
+  /** The bytes that the method holds, and those of requests that it has not taken yet. */
+  #held = 0
+  #unread = 0
   #onStop: (() => void) | undefined
   #isOver = false
   #trailers: Record<string, string> = OK
@@ -47,8 +55,11 @@ export class Exchange {
   #timeout: NodeJS.Timeout | undefined
   /** Ends the wait for the request, or for a write. */
   #wake: (() => void) | undefined
+  /** Ends the wait for the next of many requests, during which the call may write. */
+  #wakeReader: (() => void) | undefined
 
-  constructor(stream: ServerHttp2Stream, shared: Shared) {
+  constructor(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, shared: Shared) {
+    this.headers = headers
     this.#reservation = new Reservation(shared.memory)
     this.#stream = stream
     this.shared = shared
@@ -72,6 +83,12 @@ export class Exchange {
     return this.#stream.closed || this.#stream.destroyed
   }
 
+  /** The caller's address. */
+  get peer(): string {
+    const socket = this.#isGone ? undefined : this.#stream.session?.socket
+    return socket === undefined ? '' : `${socket.remoteAddress}:${socket.remotePort}`
+  }
+
   /** Is aborted when the call is over. It is made on demand, because appends need none. */
   get signal(): AbortSignal {
     this.#aborter ??= new AbortController()
@@ -92,7 +109,17 @@ export class Exchange {
 
   /** Says how many bytes the call holds now. Throws if all calls together would hold too many. */
   hold(bytes: number): void {
-    if (this.isOver || this.#reservation.growTo(bytes)) return
+    this.#reserve(bytes, this.#unread)
+  }
+
+  #reserve(held: number, unread: number): void {
+    if (this.isOver) return
+    if (this.#reservation.growTo(held + unread)) {
+      this.#reservation.setTo(held + unread)
+      this.#held = held
+      this.#unread = unread
+      return
+    }
     const problem =
       'Too many large requests and responses are in progress: call again after a pause.'
     throw overloaded(problem, this.shared.memory.used)
@@ -107,7 +134,7 @@ export class Exchange {
   async request(maxBytes: number, connection: { bytesRead: number }): Promise<Buffer | undefined> {
     if (this.isOver) return undefined
     const stream = this.#stream
-    const arriving = new ArrivingMessage(maxBytes)
+    const frames = new Frames(maxBytes)
     this.#timeout = watchSender(connection, this.shared.limits, (message) =>
       this.fail(new GrpcError('DEADLINE_EXCEEDED', message)),
     )
@@ -118,7 +145,13 @@ export class Exchange {
       stream.on('data', (chunk: Buffer) => {
         if (this.#isOver) return
         try {
-          this.hold(arriving.add(chunk))
+          frames.add(chunk)
+          if (frames.surplus > 0)
+            throw new GrpcError(
+              'INTERNAL',
+              'The request has more than one message: send exactly one.',
+            )
+          this.hold(frames.length)
         } catch (error) {
           this.fail(error)
         }
@@ -128,7 +161,67 @@ export class Exchange {
     this.#onStop = undefined
     clearTimeout(this.#timeout)
     this.#timeout = undefined
-    return arriving.whole()
+    const message = frames.take()
+    if (message === undefined) throw cutShort()
+    return message
+  }
+
+  /**
+   * Yields the messages of a streamed request, and holds its sender back while they are not taken. It throws if the call is over
+   * first, so that a part is never taken for the whole.
+   */
+  async *requests(
+    maxBytes: number,
+    connection: { bytesRead: number },
+  ): AsyncGenerator<Buffer, void> {
+    const stream = this.#stream
+    const { limits } = this.shared
+    const frames = new Frames(maxBytes)
+    const regulate = (): void => {
+      const isFull = frames.surplus > limits.readAheadBytes
+      if (isFull) stream.pause()
+      else if (stream.isPaused()) stream.resume()
+      // Node.js goes on to collect a window of bytes for a paused stream.
+      this.#reserve(this.#held, frames.length + (isFull ? limits.windowBytes : 0))
+    }
+    stream.on('end', () => this.#wakeReader?.())
+    stream.on('data', (chunk: Buffer) => {
+      if (this.#isOver) return
+      try {
+        frames.add(chunk)
+        regulate()
+        this.#wakeReader?.()
+      } catch (error) {
+        this.fail(error)
+      }
+    })
+    // Such a call may be idle for hours, but not while it holds memory that others need.
+    const watch = watchSender(connection, limits, (message) => {
+      if (this.#held + this.#unread > SMALL_CALL_BYTES)
+        this.fail(new GrpcError('DEADLINE_EXCEEDED', message))
+    })
+    void this.closed.then(() => clearTimeout(watch))
+    this.#onStop ??= () => {
+      if (!stream.readableEnded) this.fail(stopping())
+    }
+    // What a caller has sent before it went away still counts, such as its last acknowledgements.
+    while (this.#trailers === OK) {
+      const message = frames.take()
+      if (message !== undefined) {
+        regulate()
+        yield message
+        if (answering.isSpent()) await answering.nextTurn()
+      } else if (this.isOver) break
+      else if (stream.readableEnded) {
+        if (frames.length > 0) throw cutShort()
+        return clearTimeout(watch)
+      } else {
+        await new Promise<void>((resolve) => {
+          this.#wakeReader = resolve
+        })
+      }
+    }
+    throw OVER
   }
 
   /**
@@ -146,7 +239,7 @@ export class Exchange {
     }
   }
 
-  /** Sends the only message of the response, and ends the call with OK. */
+  /** Sends the last messages of the response, and ends the call with OK. */
   async answer(bytes: Buffer): Promise<void> {
     if (this.isOver) return
     this.#awaitCaller()
@@ -195,10 +288,14 @@ export class Exchange {
   }
 
   #endWithHeaders(headers: Record<string, string | number>): void {
+    this.#stream.respond(headers, { endStream: true })
+    this.#stopSender()
+  }
+
+  /** Tells a caller that is still sending to stop, once the status is on its way. */
+  #stopSender(): void {
     const stream = this.#stream
-    stream.respond(headers, { endStream: true })
     stream.resume()
-    // A caller that is still sending is told to stop, once the status is on its way.
     if (!stream.readableEnded) setImmediate(() => stream.close())
   }
 
@@ -209,7 +306,9 @@ export class Exchange {
       waitForTrailers: true,
     })
     stream.on('wantTrailers', () => {
-      if (!this.#isGone) stream.sendTrailers(this.#trailers)
+      if (this.#isGone) return
+      stream.sendTrailers(this.#trailers)
+      this.#stopSender()
     })
   }
 
@@ -232,54 +331,9 @@ export class Exchange {
     clearTimeout(this.#deadline)
     this.#aborter?.abort(OVER)
     this.#wake?.()
+    this.#wakeReader?.()
   }
 }
 
 /** The reason of every abort. Nobody is told it, and making one for each would cost a stack trace. */
 const OVER = new GrpcError('CANCELLED', 'The call is over.')
-
-/** Collects the message of a request. Memory grows with the bytes that have come, not with the length that they claim. */
-class ArrivingMessage {
-  readonly #maxBytes: number
-  readonly #writer = new Writer()
-  /** The prefix, until it is whole. */
-  #prefix: Buffer | undefined
-  /** The length with the prefix, once it is known. */
-  #length = Number.POSITIVE_INFINITY
-
-  constructor(maxBytes: number) {
-    this.#maxBytes = maxBytes
-  }
-
-  /** Returns the number of bytes so far. A chunk is copied, because it keeps all that was read with it in memory. */
-  add(chunk: Buffer): number {
-    const writer = this.#writer
-    if (writer.length < PREFIX_BYTES) {
-      const start = this.#prefix === undefined ? chunk : Buffer.concat([this.#prefix, chunk])
-      if (start.length < PREFIX_BYTES) this.#prefix = start
-      else this.#length = PREFIX_BYTES + this.#lengthIn(start)
-    }
-    if (writer.length + chunk.length > this.#length) {
-      throw new GrpcError('INTERNAL', 'The request has more than one message: send exactly one.')
-    }
-    writer.raw(chunk)
-    return writer.length
-  }
-
-  whole(): Buffer {
-    if (this.#writer.length === this.#length) return this.#writer.take().subarray(PREFIX_BYTES)
-    throw new GrpcError('INTERNAL', 'The request ends before its message does: send a whole one.')
-  }
-
-  #lengthIn(prefix: Buffer): number {
-    if (prefix[0] !== 0) {
-      const message =
-        'The message is marked as compressed, without a grpc-encoding: turn compression off.'
-      throw new GrpcError('INTERNAL', message)
-    }
-    const length = prefix.readUInt32BE(1)
-    if (length <= this.#maxBytes) return length
-    const message = `The request has ${length} bytes, over the limit of ${this.#maxBytes}: send less in one call.`
-    throw new GrpcError('RESOURCE_EXHAUSTED', message)
-  }
-}

@@ -13,6 +13,9 @@ export const LIMITS = {
   openRequestBytes: 4 * KIB,
   /** Clients take 4 MiB unless they are told otherwise, and say so themselves. */
   answerBytes: 64 * MIB,
+  /** Of a streamed request, beyond the message that its method takes next. */
+  readAheadBytes: MIB,
+  windowBytes: SERVER.streamWindowBytes,
   sendMs: 60_000,
   sendBytes: SERVER.sendBytes,
   /** The time for each piece of an answer to be taken. */

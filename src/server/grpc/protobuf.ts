@@ -1,4 +1,4 @@
-// The wire format of Protocol Buffers, as far as the calls need it: integers without a sign, strings, bytes and messages.
+// The wire format of Protocol Buffers.
 import { isUtf8 } from 'node:buffer'
 import { GrpcError } from './status.js'
 
@@ -29,16 +29,19 @@ export class Reader {
   /** The number of the field that `next()` has come to. */
   field = 0
   readonly #bytes: Buffer
-  #at = 0
+  readonly #end: number
+  #at: number
   #wireType = 0
 
-  constructor(bytes: Buffer) {
+  constructor(bytes: Buffer, start = 0, end = bytes.length) {
     this.#bytes = bytes
+    this.#at = start
+    this.#end = end
   }
 
   /** Goes to the next field, whose value has to be read or skipped. Returns false at the end. */
   next(): boolean {
-    if (this.#at === this.#bytes.length) return false
+    if (this.#at === this.#end) return false
     const key = this.#varint()
     if (key < 8 || key > MAX_KEY) throw malformed('a field has no valid number')
     this.field = key >>> 3
@@ -50,6 +53,22 @@ export class Reader {
   uint64(): number {
     this.#expect(VARINT)
     return this.#varint()
+  }
+
+  /** Returns all 64 bits, as a number with a sign. */
+  int64(): bigint {
+    const start = this.#at
+    const rounded = this.uint64()
+    if (rounded < Number.MAX_SAFE_INTEGER) return BigInt(rounded)
+    let value = 0n
+    for (let at = this.#at - 1; at >= start; at--)
+      value = (value << 7n) | BigInt(this.#bytes.readUInt8(at) & 127)
+    return BigInt.asIntN(64, value)
+  }
+
+  double(): number {
+    this.#expect(FIXED_64)
+    return this.#bytes.readDoubleLE(this.#pass(8))
   }
 
   /** Returns a view, not a copy. */
@@ -70,7 +89,9 @@ export class Reader {
   }
 
   message(): Reader {
-    return new Reader(this.bytes())
+    this.#expect(DELIMITED)
+    const start = this.#pass(this.#varint())
+    return new Reader(this.#bytes, start, this.#at)
   }
 
   /** Passes a field that a newer client may know. */
@@ -106,8 +127,7 @@ export class Reader {
   /** Returns where the bytes begin that it has passed. */
   #pass(length: number): number {
     const start = this.#at
-    if (length > this.#bytes.length - start)
-      throw malformed(`it ends inside of field ${this.field}`)
+    if (length > this.#end - start) throw malformed(`it ends inside of field ${this.field}`)
     this.#at += length
     return start
   }
@@ -115,8 +135,8 @@ export class Reader {
   #varint(): number {
     let value = 0
     for (let index = 0, weight = 1; ; index++, weight *= 128) {
-      const byte = this.#bytes[this.#at++]
-      if (byte === undefined) throw malformed('it ends inside of a number')
+      if (this.#at === this.#end) throw malformed('it ends inside of a number')
+      const byte = this.#bytes[this.#at++] as number
       if (index === 9 && byte > 1) throw malformed('a number has more than 64 bits')
       value += (byte & 127) * weight
       if (byte < 128) return Math.min(value, Number.MAX_SAFE_INTEGER)
@@ -130,7 +150,7 @@ function varintBytes(value: number): number {
   return bytes
 }
 
-/** The size of a field with an integer. All fields here have numbers below 16, so a key has one byte. */
+/** The size of a field with an integer, if its number is below 16. */
 export function uint64Size(value: number): number {
   return 1 + varintBytes(value)
 }
@@ -173,6 +193,38 @@ export class Writer {
     this.#keyAndNumber((field << 3) | VARINT, value)
   }
 
+  int64(field: number, value: bigint): void {
+    this.reserve(varintBytes(field << 3) + 10)
+    this.#varint((field << 3) | VARINT)
+    let rest = BigInt.asUintN(64, value)
+    for (; rest >= 128n; rest >>= 7n) this.#bytes[this.#at++] = Number(rest & 127n) | 128
+    this.#bytes[this.#at++] = Number(rest)
+  }
+
+  double(field: number, value: number): void {
+    this.reserve(varintBytes(field << 3) + 8)
+    this.#varint((field << 3) | FIXED_64)
+    this.#at = this.#bytes.writeDoubleLE(value, this.#at)
+  }
+
+  /** Begins a field with a message of unknown length. Returns what `endField` needs. */
+  beginField(field: number): number {
+    this.delimited(field, 0)
+    return this.#at
+  }
+
+  endField(start: number): void {
+    const length = this.#at - start
+    const shift = varintBytes(length) - 1
+    if (shift > 0) {
+      this.reserve(shift)
+      this.#bytes.copyWithin(start + shift, start, this.#at)
+    }
+    this.#at = start - 1
+    this.#varint(length)
+    this.#at += length
+  }
+
   /** Begins a field whose `length` bytes are written next. */
   delimited(field: number, length: number): void {
     this.#keyAndNumber((field << 3) | DELIMITED, length)
@@ -210,9 +262,13 @@ export class Writer {
   }
 
   #keyAndNumber(key: number, value: number): void {
-    this.reserve(uint64Size(value))
+    this.reserve(varintBytes(key) + varintBytes(value))
+    this.#varint(key)
+    this.#varint(value)
+  }
+
+  #varint(value: number): void {
     const bytes = this.#bytes
-    bytes[this.#at++] = key
     let rest = value
     for (; rest >= 128; rest = Math.floor(rest / 128)) bytes[this.#at++] = (rest % 128) | 128
     bytes[this.#at++] = rest

@@ -5,6 +5,7 @@ import { forbidden } from '../../base/errors.js'
 import { answering } from '../../base/loop/turn-budget.js'
 import { demand, type Permission } from '../../base/permissions.js'
 import type { Store } from '../../store.js'
+import type { Restriction } from '../core/claim.js'
 import { SESSION_HEADER } from '../core/session-reads.js'
 import { Exchange, type Shared } from './exchange.js'
 import { httpRefusal, refuseCompression, timeoutOf } from './headers.js'
@@ -18,6 +19,7 @@ interface Caller {
   readonly right: Permission | undefined
   /** Why it has no permission. */
   readonly reason?: string | undefined
+  readonly restriction?: Restriction | undefined
   /** The store as it sees it. */
   readonly store: Store
   readonly connection: { readonly bytesRead: number; readonly isReused: boolean }
@@ -27,18 +29,19 @@ export class GrpcService {
   readonly #shared: Shared
   /** By their paths. */
   readonly #methods = new Map<string, Method>()
-  readonly #services: readonly string[]
+  /** By the names of their services. */
+  readonly #tables: ReadonlyMap<string, MethodTable>
   readonly #open = new Set<Exchange>()
   #closing: Promise<void> | undefined
   #onIdle: (() => void) | undefined
 
   /** Serves the tables, and the health service for them. */
   constructor(tables: readonly MethodTable[], shared: Omit<Shared, 'isStopping'>) {
-    const all = [...tables, healthOf(tables.map(({ service }) => service))]
+    const all = [...tables, healthOf(servedOf(tables))]
     for (const { service, methods } of all)
       for (const [name, method] of Object.entries(methods))
         this.#methods.set(`/${service}/${name}`, method)
-    this.#services = all.map(({ service }) => service)
+    this.#tables = new Map(all.map((table) => [table.service, table]))
     this.#shared = { ...shared, isStopping: false }
   }
 
@@ -57,7 +60,8 @@ export class GrpcService {
     caller: Caller,
   ): Promise<void> {
     if (stream.destroyed) return
-    const exchange = new Exchange(stream, this.#shared)
+    const exchange = new Exchange(stream, headers, this.#shared)
+    exchange.restriction = caller.restriction
     this.#open.add(exchange)
     const closed = exchange.closed.then(() => {
       this.#open.delete(exchange)
@@ -66,7 +70,7 @@ export class GrpcService {
     try {
       await this.#run(exchange, headers, caller)
     } catch (error) {
-      exchange.fail(error)
+      exchange.fail(this.#tableOf(headers)?.errorOf?.(error) ?? error)
     }
     await closed
     exchange.release()
@@ -86,6 +90,10 @@ export class GrpcService {
     return this.#closing
   }
 
+  #tableOf(headers: IncomingHttpHeaders): MethodTable | undefined {
+    return this.#tables.get(headers[':path']?.split('/')[1] ?? '')
+  }
+
   async #run(exchange: Exchange, headers: IncomingHttpHeaders, caller: Caller): Promise<void> {
     const { store, connection } = caller
     const status = httpRefusal(headers)
@@ -93,11 +101,14 @@ export class GrpcService {
     const path = headers[':path'] ?? ''
     const call = this.#methods.get(path)
     if (call === undefined) {
-      const message = `There is no call ${describe(path)}: the services are ${this.#services.join(' and ')}.`
+      const advice =
+        this.#tableOf(headers)?.instead ??
+        `the services are ${servedOf([...this.#tables.values()]).join(' and ')}`
+      const message = `There is no call ${describe(path)}: ${advice}.`
       throw new GrpcError('UNIMPLEMENTED', message)
     }
     const { limits, gate, sessions, isStopping } = this.#shared
-    const { needs, run } = call
+    const { needs, requestBytes = limits.requestBytes } = call
     if (needs !== 'nothing') {
       admit(caller, needs, path.slice(1))
       if (isStopping) throw stopping()
@@ -105,15 +116,20 @@ export class GrpcService {
     }
     refuseCompression(headers)
     exchange.endAfter(timeoutOf(headers))
-    const maxBytes = needs === 'nothing' ? limits.openRequestBytes : limits.requestBytes
+    const maxBytes = needs === 'nothing' ? limits.openRequestBytes : requestBytes
+    if ('runStreamed' in call)
+      return call.runStreamed(store, exchange.requests(maxBytes, connection), exchange)
     const request = await exchange.request(maxBytes, connection)
     if (request === undefined) return
     if (gate.isClosed && connection.isReused) await gate.opened()
     // Reading a large request takes long, so each gets a turn of the event loop.
     if (request.length > PIECE_BYTES && answering.isSpent()) await answering.nextTurn()
-    if (!exchange.isOver) await run(store, request, exchange)
+    if (!exchange.isOver) await call.run(store, request, exchange)
   }
 }
+
+const servedOf = (tables: readonly MethodTable[]): string[] =>
+  tables.filter(({ instead }) => instead === undefined).map(({ service }) => service)
 
 function admit({ right, reason }: Caller, needed: Permission, call: string): void {
   if (right === undefined) {

@@ -9,9 +9,11 @@ export const STATUS = {
   INVALID_ARGUMENT: 3,
   DEADLINE_EXCEEDED: 4,
   NOT_FOUND: 5,
+  ALREADY_EXISTS: 6,
   PERMISSION_DENIED: 7,
   RESOURCE_EXHAUSTED: 8,
   FAILED_PRECONDITION: 9,
+  ABORTED: 10,
   UNIMPLEMENTED: 12,
   INTERNAL: 13,
   UNAVAILABLE: 14,
@@ -84,15 +86,19 @@ export function stopping(): GrpcError {
 }
 
 /** Clients take 8 KiB of trailers, and an escaped byte has three characters. */
-const MESSAGE_BYTES = 1024
+export const MESSAGE_BYTES = 1024
+
+/** Makes any text fit into a trailer. */
+export function escaped(text: string): string {
+  return Buffer.from(text)
+    .toString('latin1', 0, MESSAGE_BYTES)
+    .replace(
+      /[^ -$&-~]|^ | $/g,
+      (byte) => `%${Buffer.from(byte, 'latin1').toString('hex').toUpperCase()}`,
+    )
+}
 
 /** Returns the trailers of a refusal. Its message is escaped, because it may quote the caller. */
 export function trailersOf({ status, message, details }: GrpcError): Record<string, string> {
-  const escaped = Buffer.from(message)
-    .toString('latin1', 0, MESSAGE_BYTES)
-    .replace(
-      /[^ -$&-~]| $/g,
-      (byte) => `%${Buffer.from(byte, 'latin1').toString('hex').toUpperCase()}`,
-    )
-  return { 'grpc-status': String(STATUS[status]), 'grpc-message': escaped, ...details }
+  return { 'grpc-status': String(STATUS[status]), 'grpc-message': escaped(message), ...details }
 }

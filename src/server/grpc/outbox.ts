@@ -1,0 +1,44 @@
+// The responses of a call that several tasks write to.
+import type { Exchange } from './exchange.js'
+import { Writer } from './protobuf.js'
+import type { Message } from './schema.js'
+
+/** Messages that are put while a write is under way leave together. Its user bounds them, by `bytes`. */
+export class Outbox<T> {
+  readonly #exchange: Exchange
+  readonly #type: Message<T>
+  readonly #onSent: () => void
+  readonly #writer = new Writer()
+  #sending = 0
+  /** Resolves when the connection has taken everything, or the call is over. */
+  drained: Promise<void> = Promise.resolve()
+
+  /** `onSent` is called whenever `bytes` has fallen. */
+  constructor(exchange: Exchange, type: Message<T>, onSent: () => void) {
+    this.#exchange = exchange
+    this.#type = type
+    this.#onSent = onSent
+  }
+
+  /** What the connection has not taken yet. */
+  get bytes(): number {
+    return this.#sending + this.#writer.length
+  }
+
+  put(message: T): void {
+    const isIdle = this.bytes === 0
+    this.#type.frame(message, this.#writer)
+    if (isIdle) this.drained = this.#send().catch((error: unknown) => this.#exchange.fail(error))
+  }
+
+  async #send(): Promise<void> {
+    // Lets the messages of the same tick join the first.
+    await undefined
+    while (this.#writer.length > 0) {
+      this.#sending = this.#writer.length
+      await this.#exchange.send(this.#writer.take())
+      this.#sending = 0
+      this.#onSent()
+    }
+  }
+}

@@ -1,0 +1,165 @@
+// Messages that are declared as tables of fields, with their types inferred. Unlike generated code, it bounds the lists, the
+// depth and the number of fields of a stranger's message while it reads them.
+import { Reader, Writer } from './protobuf.js'
+import { GrpcError } from './status.js'
+
+/** Enough for the largest append, with five properties on each event. */
+const MAX_FIELDS = 2 ** 21
+const MAX_DEPTH = 100
+
+/** What is left for the message that is being decoded. */
+interface Allowance {
+  fields: number
+  depth: number
+}
+
+export interface Type<T> {
+  read(reader: Reader, left: Allowance): T
+  write(writer: Writer, field: number, value: T): void
+}
+
+export interface Message<T> extends Type<T> {
+  decode(bytes: Buffer): T
+  encode(value: T): Buffer
+  /** Writes it as a message of a stream, with the prefix. */
+  frame(value: T, writer?: Writer): Writer
+}
+
+export type ValueOf<T> = T extends Type<infer V> ? V : never
+
+/** A field with a `max` is repeated, up to that many times. Packed lists of numbers are not supported. */
+type Field = readonly [number: number, type: Type<unknown>, max?: number]
+type Fields = Readonly<Record<string, Field>>
+
+/** A field that is missing is undefined. Of two that are not repeated, the last counts. */
+export type Values<F extends Fields> = {
+  -readonly [K in keyof F]?:
+    | (F[K]['length'] extends 3 ? ValueOf<F[K][1]>[] : ValueOf<F[K][1]>)
+    | undefined
+}
+
+const tooMany = (what: string): GrpcError =>
+  new GrpcError('INVALID_ARGUMENT', `The request has more than ${what}: send less in one call.`)
+
+export function message<const F extends Fields>(fields: F): Message<Values<F>> {
+  const all = Object.entries(fields).map(([name, [number, type, max]]) => ({
+    name,
+    number,
+    type,
+    max,
+  }))
+  const byNumber = new Map(all.map((field) => [field.number, field]))
+
+  function readFields(reader: Reader, left: Allowance): Values<F> {
+    if (--left.depth < 0) throw tooMany(`${MAX_DEPTH} levels`)
+    const values: Record<string, unknown> = {}
+    while (reader.next()) {
+      if (--left.fields < 0) throw tooMany(`${MAX_FIELDS} fields`)
+      const field = byNumber.get(reader.field)
+      if (field === undefined) reader.skip()
+      else if (field.max === undefined) values[field.name] = field.type.read(reader, left)
+      else {
+        values[field.name] ??= []
+        if ((values[field.name] as unknown[]).push(field.type.read(reader, left)) > field.max)
+          throw tooMany(`${field.max} ${field.name}`)
+      }
+    }
+    left.depth++
+    return values as Values<F>
+  }
+
+  function writeFields(writer: Writer, values: Record<string, unknown>): Writer {
+    for (const { name, number, type, max } of all) {
+      const value = values[name]
+      if (value === undefined) continue
+      if (max === undefined) type.write(writer, number, value)
+      else for (const item of value as unknown[]) type.write(writer, number, item)
+    }
+    return writer
+  }
+
+  return {
+    read: (reader, left) => readFields(reader.message(), left),
+    write(writer, field, values) {
+      const start = writer.beginField(field)
+      writeFields(writer, values).endField(start)
+    },
+    decode: (bytes) => readFields(new Reader(bytes), { fields: MAX_FIELDS, depth: MAX_DEPTH }),
+    encode: (values) => writeFields(new Writer(), values).take(),
+    frame(values, writer = new Writer()) {
+      const start = writer.beginMessage()
+      writeFields(writer, values).endMessage(start)
+      return writer
+    },
+  }
+}
+
+/** A type that travels as another one. */
+export function mapped<Wire, T>(
+  type: Type<Wire>,
+  from: (wire: Wire) => T,
+  to: (value: T) => Wire,
+): Type<T> {
+  return {
+    read: (reader, left) => from(type.read(reader, left)),
+    write: (writer, field, value) => type.write(writer, field, to(value)),
+  }
+}
+
+/** For a message that contains itself. */
+export function lazy<T>(type: () => Type<T>): Type<T> {
+  return {
+    read: (reader, left) => type().read(reader, left),
+    write: (writer, field, value) => type().write(writer, field, value),
+  }
+}
+
+export const string: Type<string> = {
+  read: (reader) => reader.string(),
+  write: (writer, field, text) => writer.string(field, text, Buffer.byteLength(text)),
+}
+
+export const bytes: Type<Uint8Array> = {
+  read: (reader) => reader.bytes(),
+  write: (writer, field, value) => writer.bytes(field, value),
+}
+
+/** uint32, uint64 and enums. What is above 2^53 − 1 is read as that number. */
+export const uint: Type<number> = {
+  read: (reader) => reader.uint64(),
+  write: (writer, field, value) => writer.uint64(field, value),
+}
+
+export const int64: Type<bigint> = {
+  read: (reader) => reader.int64(),
+  write: (writer, field, value) => writer.int64(field, value),
+}
+
+export const double: Type<number> = {
+  read: (reader) => reader.double(),
+  write: (writer, field, value) => writer.double(field, value),
+}
+
+/** int32 and int64, rounded beyond 2^53. */
+export const int = mapped<bigint, number>(int64, Number, BigInt)
+
+/** sint32 and sint64, rounded beyond 2^53. */
+export const sint = mapped<bigint, number>(
+  int64,
+  (zigzag) => Number((BigInt.asUintN(64, zigzag) >> 1n) ^ -(zigzag & 1n)),
+  (value) => (BigInt(value) << 1n) ^ (BigInt(value) >> 63n),
+)
+
+export const bool = mapped<number, boolean>(uint, Boolean, Number)
+
+export const Empty = message({})
+
+/** An empty message whose presence is the choice in a oneof. */
+export const flag = mapped(
+  Empty,
+  (): true => true,
+  () => ({}),
+)
+
+/** An entry of a map with strings as keys. */
+export const entryOf = <T>(type: Type<T>) => message({ key: [1, string], value: [2, type] })

@@ -1,0 +1,85 @@
+// What clients ask before their first call: the nodes, and the methods that are served.
+import { dateNow } from '../../base/platform.js'
+import { uuidFrom } from '../../log/codec/uuid.js'
+import { contextOf } from '../../store.js'
+import type { MethodTable } from '../grpc/methods.js'
+import { bool, int64, message, string, uint, type ValueOf } from '../grpc/schema.js'
+import type { Call } from './call.js'
+import { invalid } from './errors.js'
+import { ANY_NUMBER, Uuid, uuidOf } from './messages/shared.js'
+
+/** The version of KurrentDB whose protocol is served. Clients choose their calls by it. */
+const VERSION = '26.0.0'
+const FOLLOWER = 6
+const LEADER = 8
+const TICKS_PER_MS = 10_000n
+
+const Member = message({
+  id: [1, Uuid],
+  ticks: [2, int64],
+  state: [3, uint],
+  isAlive: [4, bool],
+  address: [5, message({ host: [1, string], port: [2, uint] })],
+})
+export const GossipResponse = message({ members: [1, Member, ANY_NUMBER] })
+
+const FeaturesResponse = message({
+  methods: [
+    1,
+    message({ name: [1, string], service: [2, string], features: [3, string, ANY_NUMBER] }),
+    ANY_NUMBER,
+  ],
+  version: [2, string],
+})
+
+const FEATURES: Readonly<Record<string, string[]>> = {
+  Read: ['position', 'events'],
+  BatchAppend: ['deadline_duration'],
+}
+
+export function supportedMethods(call: Call, tables: readonly MethodTable[]): Promise<void> {
+  const methods = tables.flatMap(({ service, methods }) =>
+    Object.keys(methods).map((name) => ({
+      name: name.toLowerCase(),
+      service: service.toLowerCase(),
+      features: service.endsWith('.PersistentSubscriptions') ? ['stream', 'all'] : FEATURES[name],
+    })),
+  )
+  return call.answer(FeaturesResponse, { methods, version: VERSION })
+}
+
+/**
+ * Any node takes writes, so the one that answers calls itself the leader. A leader that all agree on would be named for long
+ * after its death. Its address is the one at which the client has reached it.
+ */
+export async function gossip(call: Call): Promise<void> {
+  const {
+    whole,
+    exchange: { headers },
+  } = call
+  const scheme = headers['x-forwarded-proto'] ?? headers[':scheme']
+  const own = `${scheme === 'https' ? scheme : 'http'}://${headers[':authority'] ?? headers.host}`
+  if (!URL.canParse(own)) throw invalid('The request has no valid :authority.')
+  const cluster = contextOf(whole, 'stats').info.isNode ? (await whole.stats()).cluster : undefined
+  const members = [memberOf(cluster?.node ?? whole.id, own, LEADER)]
+  for (const { id, url, away } of cluster?.nodes ?? [])
+    if (id !== cluster?.node && url !== undefined && !away)
+      members.push(memberOf(id, url, FOLLOWER))
+  // A node that does not follow its journal sends its clients to the others, if it knows any.
+  const isCutOff = cluster?.problem !== undefined && members.length > 1
+  await call.answer(GossipResponse, { members: isCutOff ? members.slice(1) : members })
+}
+
+function memberOf(id: string, url: string, state: number): ValueOf<typeof Member> {
+  const { hostname, port, protocol } = new URL(url)
+  return {
+    id: uuidOf(uuidFrom(id), true),
+    ticks: BigInt(dateNow()) * TICKS_PER_MS,
+    state,
+    isAlive: true,
+    address: {
+      host: hostname,
+      port: Number(port) || (/^(?:https|wss):/.test(protocol) ? 443 : 80),
+    },
+  }
+}

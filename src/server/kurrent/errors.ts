@@ -1,0 +1,48 @@
+// Errors as KurrentDB's clients recognise them: the Node.js clients by trailers, the Python client by the words of the message.
+import { TetralogError } from '../../base/errors.js'
+import { escaped, GrpcError, grpcErrorOf } from '../grpc/status.js'
+
+export const invalid = (message: string): GrpcError => new GrpcError('INVALID_ARGUMENT', message)
+
+export const streamDeleted = (stream: string): GrpcError =>
+  new GrpcError('FAILED_PRECONDITION', `Event stream '${stream}' is deleted.`, {
+    exception: 'stream-deleted',
+    'stream-name': escaped(stream),
+  })
+
+export const accessDenied = (message: string): GrpcError =>
+  new GrpcError('PERMISSION_DENIED', message, { exception: 'access-denied' })
+
+/** An append, or its event at `index`, is over a limit. */
+export class TooLarge extends GrpcError {
+  readonly size: number
+  readonly limit: number
+  readonly index: number | undefined
+
+  constructor(message: string, size: number, limit: number, index?: number) {
+    super('INVALID_ARGUMENT', message, {
+      exception: 'maximum-append-size-exceeded',
+      'maximum-append-size': String(limit),
+    })
+    this.size = size
+    this.limit = limit
+    this.index = index
+  }
+}
+
+export function kurrentErrorOf(error: unknown): GrpcError {
+  const usual = grpcErrorOf(error)
+  if (!(error instanceof TetralogError)) return usual
+  if (usual.status === 'PERMISSION_DENIED') return accessDenied(usual.message)
+  if (error.code === 'ERR_DISK_FULL')
+    return new GrpcError('UNAVAILABLE', usual.message, usual.details)
+  if (error.code !== 'ERR_LIMIT_EXCEEDED') return usual
+  const size = /^events?(?:\[(\d+)\])?(?:\.payload|\.metadata)?$/.exec(error.argument)
+  if (size === null) return usual
+  return new TooLarge(
+    usual.message,
+    error.actual,
+    error.limit,
+    size[1] === undefined ? undefined : Number(size[1]),
+  )
+}

@@ -1,0 +1,116 @@
+// Converts between KurrentDB's events and the store's. Data and metadata keep their bytes.
+import { isUtf8 } from 'node:buffer'
+import { isJson } from '../../features/transfer/json-scanner.js'
+import { clock } from '../../log/codec/clock.js'
+import { JsonText } from '../../log/codec/json.js'
+import { BYTES_TYPE, JSON_TYPE, kindOf } from '../../log/codec/payload.js'
+import { uuidFrom } from '../../log/codec/uuid.js'
+import { storedBytes } from '../../log/read/event.js'
+import { PAYLOAD_KIND } from '../../native/layouts.js'
+import type { NewEvent, RecordedEvent } from '../../types/index.js'
+import { NO_BYTES } from '../grpc/protobuf.js'
+import { GrpcError } from '../grpc/status.js'
+import { commitOf, END, type EventRecord, propertyOf, textOf, uuidOf } from './messages/shared.js'
+import type { ProposedEvent } from './messages/streams.js'
+import { baseOf, isMetastream, LINK_TYPE, TOMBSTONE_TYPE } from './names.js'
+
+/** For bytes that a client calls JSON although they are not, which is the default of the Python client. */
+const DECLARED_JSON = `${BYTES_TYPE}; declared=json`
+
+export const NS_PER_TICK = 100n
+
+export const asBuffer = (bytes: Uint8Array): Buffer =>
+  Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
+
+const hasJson = (bytes: Uint8Array): boolean =>
+  bytes.length > 0 && isUtf8(bytes) && isJson(asBuffer(bytes))
+
+export function contentTypeOf(data: Uint8Array, isCalledJson: boolean): string {
+  if (!isCalledJson) return BYTES_TYPE
+  return hasJson(data) ? JSON_TYPE : DECLARED_JSON
+}
+
+export function newEventOf(entity: string, proposed: ProposedEvent): NewEvent {
+  const fact = propertyOf(proposed, 'type')
+  const contentType = propertyOf(proposed, 'content-type')
+  if (fact === undefined || contentType === undefined) {
+    throw new GrpcError('INVALID_ARGUMENT', "An event lacks 'type' or 'content-type': give both.", {
+      exception: 'missing-required-metadata-property',
+      'required-metadata-properties': 'type,content-type',
+    })
+  }
+  const { id, data = NO_BYTES, metadata = NO_BYTES } = proposed
+  const bytes = metadata.length > 0 ? metadata : undefined
+  return {
+    entity,
+    fact,
+    id: textOf(id),
+    payload: data,
+    contentType: contentTypeOf(data, contentType === JSON_TYPE),
+    metadata: hasJson(metadata) ? new JsonText(asBuffer(metadata).toString()) : bytes,
+  }
+}
+
+export const isTombstone = (event: Pick<RecordedEvent, 'entity' | 'fact'>): boolean =>
+  event.fact === TOMBSTONE_TYPE && isMetastream(event.entity)
+
+/** A tombstone is stored in the metastream, and shown as the last event of its stream. */
+export const streamOf = (event: RecordedEvent): string =>
+  isTombstone(event) ? baseOf(event.entity) : event.entity
+
+/** The time that clients see as `created`, in nanoseconds since 1970. */
+export function createdNs(event: RecordedEvent): bigint {
+  const bytes = event.clock
+  return bytes.length === 8 ? clock.toNs(bytes) : BigInt(event.recordedAtUs) * 1000n
+}
+
+const propertiesOf = (
+  event: RecordedEvent,
+  type: string,
+  isCalledJson: boolean,
+): EventRecord['properties'] => [
+  { key: 'type', value: type },
+  { key: 'content-type', value: isCalledJson ? JSON_TYPE : BYTES_TYPE },
+  { key: 'created', value: String(createdNs(event) / NS_PER_TICK) },
+]
+
+export function recordOf(event: RecordedEvent, hasStructuredIds: boolean): EventRecord {
+  const { payload, metadata } = storedBytes(event)
+  const { contentType } = event
+  const isCalledJson =
+    contentType === DECLARED_JSON ||
+    (payload.length > 0 && kindOf(contentType) === PAYLOAD_KIND.json)
+  const commit = commitOf(event.position)
+  return {
+    id: uuidOf(event.id, hasStructuredIds),
+    stream: streamOf(event),
+    revision: isTombstone(event) ? END : event.version,
+    prepare: commit,
+    commit,
+    properties: propertiesOf(event, event.fact, isCalledJson),
+    metadata,
+    data: payload,
+  }
+}
+
+/** Makes the link to an event that a computed stream has at a revision. */
+export function linkTo(
+  target: RecordedEvent,
+  stream: string,
+  revision: number,
+  hasStructuredIds: boolean,
+): EventRecord {
+  const { id, position, version, entity } = target
+  const commit = commitOf(position)
+  return {
+    // Events of two streams may share an id, and acks name the link's.
+    id: uuidOf(uuidFrom(`${id}@${position}`), hasStructuredIds),
+    stream,
+    revision,
+    prepare: commit,
+    commit,
+    properties: propertiesOf(target, LINK_TYPE, false),
+    metadata: Buffer.from(`{"$causedBy":"${id}"}`),
+    data: Buffer.from(`${version}@${entity}`),
+  }
+}

@@ -1,0 +1,218 @@
+// A group that has readers on this server. It receives as many events as they have room for, and deals them out.
+import { crc32 } from 'node:zlib'
+import { clearInterval, now, setInterval } from '../../../base/platform.js'
+import { storedBytes } from '../../../log/read/event.js'
+import type { Store } from '../../../store.js'
+import type { Lease, RecordedEvent } from '../../../types/index.js'
+import { kurrentErrorOf } from '../errors.js'
+import { textOf } from '../messages/shared.js'
+import { linkIn, present, revisionIn, type View } from '../read/views.js'
+import { objectIn } from '../stream-state.js'
+import { consumerOf, type Definition, groupDropped, groupIn, leaseMsOf } from './definition.js'
+import { InFlight } from './in-flight.js'
+import type { Reader } from './reader.js'
+import { Settlements, type Verdict } from './settlements.js'
+
+const MAX_RECEIVED = 1000
+const WAIT_MS = 60_000
+/** How often it looks for an Update or Delete through another server, and for events behind those of a full reader. */
+const CHECK_MS = 1000
+
+export class Dealer {
+  readonly definition: Definition
+  readonly readers: Reader[] = []
+  readonly #store: Store
+  readonly #name: string
+  readonly #view: View
+  readonly #inFlight: InFlight
+  readonly #settlements: Settlements
+  readonly #stop = new AbortController()
+  readonly #check: NodeJS.Timeout
+  /** The reader that round robin tries first. */
+  #next = 0
+  /** Whether a reader has got room since the last receive began. */
+  #hasNews = false
+  #onNews: (() => void) | undefined
+
+  constructor(store: Store, definition: Definition, view: View) {
+    this.definition = definition
+    this.#store = store
+    this.#name = consumerOf(definition)
+    this.#view = view
+    this.#inFlight = new InFlight(leaseMsOf(definition.settings), this.wake)
+    this.#settlements = new Settlements(store.consumers, this.#name, this.#fail)
+    this.#check = setInterval(() => this.#refuseIfChanged().then(this.wake, this.#fail), CHECK_MS)
+    this.#run().catch(this.#fail)
+  }
+
+  get isClosed(): boolean {
+    return this.#stop.signal.aborted
+  }
+
+  readonly wake = (): void => {
+    this.#hasNews = true
+    this.#onNews?.()
+  }
+
+  join(reader: Reader): void {
+    this.readers.push(reader)
+    this.wake()
+  }
+
+  /** Gives the reader's events back. That counts as an attempt, unless the server has ended the call. */
+  leave(reader: Reader): Promise<void> {
+    const index = this.readers.indexOf(reader)
+    if (index >= 0) this.readers.splice(index, 1)
+    const verdict = this.isClosed || reader.call.exchange.shared.isStopping ? 'release' : 'retry'
+    for (const { position } of this.#inFlight.of(reader))
+      this.#settle(position, verdict, 'Its subscriber has disconnected.')
+    if (this.readers.length === 0) this.close()
+    return this.#settlements.flushed
+  }
+
+  /** An answer counts only for the reader's own events, because the same id may mean another event elsewhere. */
+  answer(reader: Reader, id: string, verdict: Verdict, reason?: string): void {
+    const sent = this.#inFlight.withId(id).find((one) => one.reader === reader)
+    if (sent === undefined) return
+    reader.answeredIn(now() - sent.at)
+    this.#settle(sent.position, verdict, reason)
+  }
+
+  /** Resolves when the consumer has all answers so far. */
+  get flushed(): Promise<void> {
+    return this.#settlements.flushed
+  }
+
+  /** Ends the calls of all readers. */
+  close(error: unknown = groupDropped(this.definition)): void {
+    if (this.isClosed) return
+    this.#stop.abort(error)
+    clearInterval(this.#check)
+    this.#inFlight.close()
+    for (const { call } of this.readers) call.exchange.fail(kurrentErrorOf(error))
+    this.wake()
+  }
+
+  /** The cause may be that the group was deleted. */
+  readonly #fail = (error: unknown): void => {
+    if (this.isClosed) return
+    this.#refuseIfChanged().then(
+      () => this.close(error),
+      (cause) => this.close(cause),
+    )
+  }
+
+  async #refuseIfChanged(): Promise<void> {
+    const found = groupIn(await this.#store.consumers.get(this.#name))
+    if (found?.definition.id !== this.definition.id) throw groupDropped(this.definition)
+  }
+
+  #settle(position: number, verdict: Verdict, reason?: string): void {
+    this.#inFlight.remove(position)
+    this.#settlements.add(position, verdict, reason)
+    this.wake()
+  }
+
+  get #room(): number {
+    return this.readers.reduce((sum, { room }) => sum + room, 0)
+  }
+
+  async #run(): Promise<void> {
+    const { signal } = this.#stop
+    /** Events to receive beyond the room, to get past those that are filtered out or pinned to a full reader. */
+    let extra = 0
+    while (!this.isClosed) {
+      // Retries then come before new events.
+      await this.flushed
+      this.#hasNews = false
+      const room = this.#room
+      let isStuck = room === 0
+      if (room > 0) {
+        const limit = Math.min(room + extra, MAX_RECEIVED)
+        const leases = await this.#store.consumers.receive(this.#name, {
+          limit,
+          waitMs: WAIT_MS,
+          signal,
+        })
+        const { skipped, blocked } = await this.#deal(leases)
+        extra = 2 * (skipped + blocked)
+        isStuck =
+          blocked > 0 && blocked === leases.length && (blocked < limit || limit === MAX_RECEIVED)
+      }
+      if (isStuck && !this.#hasNews && !this.isClosed) {
+        await new Promise<void>((resolve) => {
+          this.#onNews = resolve
+        })
+      }
+    }
+  }
+
+  async #deal(leases: readonly Lease[]): Promise<{ skipped: number; blocked: number }> {
+    const {
+      first,
+      settings: { resolveLinks = false },
+    } = this.definition
+    const events = leases.map(({ event }) => event)
+    const left = new Set(events.map(({ position }) => position))
+    // An event that comes again has timed out.
+    for (const position of left) this.#inFlight.remove(position)
+    try {
+      const candidates = events.filter((event) => revisionIn(this.#view, event) >= first)
+      const wanted = new Set(await this.#view.select(candidates, this.#stop))
+      // A new group of the same name may want the others.
+      if (wanted.size < events.length) await this.#refuseIfChanged()
+      const full = new Set<Reader>()
+      let blocked = 0
+      for (const { event, attempt } of leases) {
+        if (!wanted.has(event)) {
+          left.delete(event.position)
+          this.#settlements.add(event.position, 'done')
+          continue
+        }
+        const reader = this.#readerFor(event)
+        if (reader === undefined) break
+        // A reader that has missed an event gets no later one in this round, which keeps its streams in order.
+        if (reader.room === 0 || full.has(reader)) {
+          full.add(reader)
+          if (this.#room === 0) break
+          blocked++
+          continue
+        }
+        const { call, hasStructuredIds } = reader
+        const presented = present(call, this.#view, event, { resolveLinks, hasStructuredIds })
+        const shown = presented instanceof Promise ? await presented : presented
+        if (this.isClosed || !this.readers.includes(reader)) break
+        left.delete(event.position)
+        this.#inFlight.add(event.position, textOf((shown.link ?? shown.event)?.id), reader)
+        shown.retryCount = attempt - 1
+        reader.send({ event: shown })
+      }
+      return { skipped: events.length - wanted.size, blocked }
+    } finally {
+      for (const position of left) this.#settlements.add(position, 'release')
+    }
+  }
+
+  /** Only a pinned event may get a reader without room. */
+  #readerFor(event: RecordedEvent): Reader | undefined {
+    const {
+      readers,
+      definition: {
+        settings: { strategy },
+      },
+    } = this
+    if (strategy === 'DispatchToSingle') return readers.find(({ room }) => room > 0)
+    if (strategy === 'RoundRobin') {
+      for (let tried = 0; tried < readers.length; tried++) {
+        const reader = readers[this.#next++ % readers.length] as Reader
+        if (reader.room > 0) return reader
+      }
+      return undefined
+    }
+    const correlation =
+      strategy === 'PinnedByCorrelation' && objectIn(storedBytes(event).metadata).$correlationId
+    const key =
+      typeof correlation === 'string' ? correlation : (linkIn(event)?.stream ?? event.entity)
+    return readers[crc32(key) % readers.length]
+  }
+}

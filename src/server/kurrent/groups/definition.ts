@@ -1,0 +1,158 @@
+// A group (persistent subscription) is a pull consumer. Its definition is that consumer's metadata.
+import { describe } from '../../../base/describe.js'
+import type { Store } from '../../../store.js'
+import type { ConsumerInfo } from '../../../types/index.js'
+import { escaped, GrpcError, type Status } from '../../grpc/status.js'
+import { invalid } from '../errors.js'
+import type { GivenSettings } from '../messages/groups.js'
+import type { FilterOptions } from '../messages/shared.js'
+import { ALL, streamName } from '../names.js'
+
+/** The first three have these numbers. */
+const STRATEGIES = ['DispatchToSingle', 'RoundRobin', 'Pinned', 'PinnedByCorrelation'] as const
+const TICKS_PER_MS = 10_000
+/** The Python client collects acks for a fifth of a second. */
+const MIN_LEASE_MS = 1000
+const MAX_LEASE_MS = 86_400_000
+const MAX_ATTEMPTS = 1_000_000
+
+export interface GroupName {
+  readonly stream: string
+  readonly group: string
+}
+
+/** Those of checkpoints and buffers are only kept and shown. */
+export interface Settings
+  extends Omit<GivenSettings, 'revision' | 'strategyNumber' | `${string}Ticks`> {
+  readonly strategy: (typeof STRATEGIES)[number]
+}
+
+export interface Definition extends GroupName {
+  /** Changes with every Create and Update, so that other servers notice them. */
+  readonly id: string
+  readonly settings: Settings
+  readonly filter?: FilterOptions | undefined
+  /** The revision or commit position that was given last, or `END`. It is only shown. */
+  readonly start: number
+  /** Events below this revision are skipped, because a stream may not have reached it at the Create. */
+  readonly first: number
+}
+
+export interface Found {
+  readonly definition: Definition
+  readonly consumer: ConsumerInfo
+}
+
+export function groupNameOf({
+  stream,
+  all,
+  group,
+}: {
+  stream?: string | undefined
+  all?: unknown
+  group?: string | undefined
+} = {}): GroupName {
+  if (!group) throw invalid('group_name is missing.')
+  return { stream: all ? ALL : streamName(stream), group }
+}
+
+export const consumerOf = ({ stream, group }: GroupName): string => `$kurrent/${stream}::${group}`
+
+export function groupIn(consumer: ConsumerInfo | undefined): Found | undefined {
+  const definition = consumer?.pull?.metadata as Definition | null | undefined
+  return definition?.settings && consumerOf(definition) === consumer?.name
+    ? { definition, consumer }
+    : undefined
+}
+
+export async function findGroup(store: Store, name: GroupName): Promise<Found> {
+  const found = groupIn(await store.consumers.get(consumerOf(name)))
+  // Either name may have '::' in it.
+  if (found?.definition.stream !== name.stream) throw noSuchGroup(name)
+  return found
+}
+
+export function settingsOf(name: GroupName, given: GivenSettings): Settings {
+  const {
+    revision: _,
+    strategyNumber = 0,
+    timeoutTicks = 0,
+    checkpointAfterTicks = 0,
+    ...kept
+  } = given
+  const refuse = (reason: string): GrpcError =>
+    groupError(
+      'INTERNAL',
+      'persistent-subscription-failed',
+      name,
+      `${about(name)} failed: ${reason}.`,
+      { reason: escaped(reason) },
+    )
+  const strategy = given.strategy
+    ? STRATEGIES.find((one) => one === given.strategy)
+    : STRATEGIES[strategyNumber]
+  if (strategy === undefined)
+    throw refuse(
+      `the strategy must be one of ${STRATEGIES.join(', ')}, not ${describe(given.strategy || strategyNumber)}`,
+    )
+  if ((given.readBatchSize ?? 0) >= (given.historyBufferSize ?? 0))
+    throw refuse('the read batch size must be below the history buffer size')
+  return {
+    ...kept,
+    strategy,
+    timeoutMs: given.timeoutMs ?? Math.round(timeoutTicks / TICKS_PER_MS),
+    checkpointAfterMs: given.checkpointAfterMs ?? Math.round(checkpointAfterTicks / TICKS_PER_MS),
+  }
+}
+
+/** A timeout of 0 means none. */
+export const leaseMsOf = ({ timeoutMs = 0 }: Settings): number =>
+  timeoutMs <= 0 ? MAX_LEASE_MS : Math.min(Math.max(timeoutMs, MIN_LEASE_MS), MAX_LEASE_MS)
+
+export const attemptsOf = ({ maxRetries = 0 }: Settings): number =>
+  Math.min(Math.max(maxRetries, 0) + 1, MAX_ATTEMPTS)
+
+const about = ({ stream, group }: GroupName): string =>
+  `Subscription group ${group} on stream ${stream}`
+
+function groupError(
+  status: Status,
+  exception: string,
+  { stream, group }: GroupName,
+  message: string,
+  more = {},
+): GrpcError {
+  return new GrpcError(status, message, {
+    exception,
+    'stream-name': escaped(stream),
+    'group-name': escaped(group),
+    ...more,
+  })
+}
+
+export const noSuchGroup = (name: GroupName): GrpcError =>
+  groupError(
+    'NOT_FOUND',
+    'persistent-subscription-does-not-exist',
+    name,
+    `${about(name)} does not exist.`,
+  )
+
+export const groupExists = (name: GroupName): GrpcError =>
+  groupError('ALREADY_EXISTS', 'persistent-subscription-exists', name, `${about(name)} exists.`)
+
+export const groupDropped = (name: GroupName): GrpcError =>
+  groupError(
+    'CANCELLED',
+    'persistent-subscription-dropped',
+    name,
+    `${about(name)} was updated or deleted.`,
+  )
+
+export const groupFull = (name: GroupName): GrpcError =>
+  groupError(
+    'FAILED_PRECONDITION',
+    'maximum-subscribers-reached',
+    name,
+    `Maximum subscriptions reached: ${about(name)} takes no more.`,
+  )

@@ -1,0 +1,186 @@
+// The calls that change groups, and the one that reads them.
+import { randomUUID } from 'node:crypto'
+import { Locks } from '../../../base/loop/locks.js'
+import type { Store } from '../../../store.js'
+import type { Requests } from '../../grpc/methods.js'
+import { NO_BYTES } from '../../grpc/protobuf.js'
+import { Empty } from '../../grpc/schema.js'
+import { cutOff, stopping } from '../../grpc/status.js'
+import type { Call } from '../call.js'
+import { invalid } from '../errors.js'
+import { CreateRequest, DeleteRequest, GroupRequest } from '../messages/groups.js'
+import { END, textOf } from '../messages/shared.js'
+import { positionFrom, refuseAhead } from '../read/positions.js'
+import { type View, viewOf } from '../read/views.js'
+import { Dealer } from './dealer.js'
+import {
+  attemptsOf,
+  consumerOf,
+  type Definition,
+  findGroup,
+  type GroupName,
+  groupExists,
+  groupFull,
+  groupNameOf,
+  leaseMsOf,
+  settingsOf,
+} from './definition.js'
+import { refuseFollowingParked } from './parked.js'
+import { Reader } from './reader.js'
+import type { Verdict } from './settlements.js'
+
+const DEFAULT_BUFFER_SIZE = 10
+const MAX_BUFFER_SIZE = 10_000
+/** By the action of a nack: unknown, park, retry, skip and stop. */
+const VERDICTS: readonly Verdict[] = ['retry', 'park', 'retry', 'done', 'done']
+
+export class Groups {
+  /** Both are by the name of the consumer. */
+  readonly #dealers = new Map<string, Dealer>()
+  readonly #locks = new Locks()
+
+  dealerOf(name: GroupName): Dealer | undefined {
+    return this.#dealers.get(consumerOf(name))
+  }
+
+  async create(call: Call, request: Buffer): Promise<void> {
+    const { store } = call
+    const given = definitionIn(request)
+    const { stream, filter, start } = given
+    refuseFollowingParked(stream)
+    const view = await viewOf(store, stream, filter)
+    await this.#locks.run(consumerOf(given), async () => {
+      if (await store.consumers.get(consumerOf(given))) throw groupExists(given)
+      const head = await store.head()
+      if (view.kind !== 'stream' && start !== END) refuseAhead(start, head)
+      const from = start === END ? head + 1 : await positionFrom(store, view, start, head)
+      await save(store, given, view, from)
+    })
+    await call.answer(Empty, {})
+  }
+
+  /** Keeps the checkpoint and the filter. */
+  async update(call: Call, request: Buffer): Promise<void> {
+    const { store } = call
+    const given = definitionIn(request)
+    await this.#locks.run(consumerOf(given), async () => {
+      const { filter, first } = (await findGroup(store, given)).definition
+      await this.#drop(given)
+      await save(store, { ...given, filter, first }, await viewOf(store, given.stream, filter))
+    })
+    await call.answer(Empty, {})
+  }
+
+  async delete(call: Call, request: Buffer): Promise<void> {
+    const name = groupNameOf(DeleteRequest.decode(request).options)
+    await this.#locks.run(consumerOf(name), async () => {
+      await findGroup(call.store, name)
+      await this.#drop(name)
+      await call.store.consumers.delete(consumerOf(name))
+    })
+    await call.answer(Empty, {})
+  }
+
+  async read(call: Call, requests: Requests): Promise<void> {
+    const { exchange } = call
+    const first = await requests.next()
+    const options = first.done ? undefined : GroupRequest.decode(first.value).options
+    if (options === undefined) throw invalid('The first message must have options.')
+    const name = groupNameOf(options)
+    const { bufferSize = 0, uuids } = options
+    const capacity = bufferSize > 0 ? Math.min(bufferSize, MAX_BUFFER_SIZE) : DEFAULT_BUFFER_SIZE
+    const [dealer, reader] = await this.#locks.run(consumerOf(name), () =>
+      this.#join(call, name, capacity, !uuids?.text),
+    )
+    try {
+      exchange.whenStopping(() => void dealer.leave(reader).then(() => exchange.fail(stopping())))
+      exchange.session?.whenCutOff(exchange.shared.limits.cutOffMs, exchange.signal, () =>
+        exchange.fail(cutOff()),
+      )
+      for await (const request of requests) {
+        const { ack = {}, nack = {} } = GroupRequest.decode(request)
+        const verdict = VERDICTS[nack.action ?? 0]
+        if (verdict === undefined) throw invalid(`A nack has no action ${nack.action}.`)
+        for (const id of ack.ids ?? []) dealer.answer(reader, textOf(id), 'done')
+        for (const id of nack.ids ?? [])
+          dealer.answer(reader, textOf(id), verdict, nack.reason || undefined)
+      }
+    } finally {
+      await dealer.leave(reader)
+      if (this.dealerOf(name)?.isClosed) this.#dealers.delete(consumerOf(name))
+    }
+    await reader.drained
+    await exchange.answer(NO_BYTES)
+  }
+
+  async #join(
+    call: Call,
+    name: GroupName,
+    capacity: number,
+    hasStructuredIds: boolean,
+  ): Promise<[Dealer, Reader]> {
+    const { store } = call
+    await this.dealerOf(name)?.flushed
+    const { definition } = await findGroup(store, name)
+    const view = await viewOf(store, name.stream, definition.filter)
+    let dealer = this.dealerOf(name)
+    if (dealer?.definition.id !== definition.id || dealer.isClosed) {
+      dealer?.close()
+      dealer = new Dealer(store, definition, view)
+      this.#dealers.set(consumerOf(name), dealer)
+    }
+    const { maxReaders = 0 } = definition.settings
+    if (maxReaders > 0 && dealer.readers.length >= maxReaders) throw groupFull(name)
+    const reader = new Reader(call, capacity, hasStructuredIds, dealer.wake)
+    reader.send({ confirmation: { id: `${name.stream}::${name.group}` } })
+    dealer.join(reader)
+    return [dealer, reader]
+  }
+
+  async #drop(name: GroupName): Promise<void> {
+    const dealer = this.dealerOf(name)
+    if (dealer === undefined) return
+    dealer.close()
+    await Promise.all([
+      dealer.flushed,
+      ...[...dealer.readers].map((reader) => dealer.leave(reader)),
+    ])
+  }
+}
+
+function definitionIn(request: Buffer): Definition {
+  const {
+    oldStream,
+    stream,
+    all,
+    group,
+    settings = {},
+  } = CreateRequest.decode(request).options ?? {}
+  const name = groupNameOf({ stream: stream?.name ?? oldStream, all, group })
+  const given = all ? all.position?.commit : (stream ?? settings).revision
+  const start = (all ?? stream)?.end ? END : (given ?? 0)
+  return {
+    ...name,
+    id: randomUUID(),
+    settings: settingsOf(name, settings),
+    filter: all?.filter,
+    start,
+    first: start === END ? 0 : start,
+  }
+}
+
+async function save(
+  store: Store,
+  definition: Definition,
+  view: View,
+  from?: number,
+): Promise<void> {
+  const { settings } = definition
+  await store.consumers.create(consumerOf(definition), view.filter, {
+    from,
+    order: 'none',
+    attempts: attemptsOf(settings),
+    leaseMs: leaseMsOf(settings),
+    metadata: definition,
+  })
+}

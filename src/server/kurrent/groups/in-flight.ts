@@ -1,0 +1,69 @@
+// The events of a group that readers have and have not answered.
+import { clearTimeout, now, setTimeout } from '../../../base/platform.js'
+import type { Reader } from './reader.js'
+
+export interface Sent {
+  readonly position: number
+  /** What an answer names. Events of different streams may share it. */
+  readonly id: string
+  readonly reader: Reader
+  readonly at: number
+}
+
+export class InFlight {
+  readonly #leaseMs: number
+  readonly #onExpired: () => void
+  /** The oldest comes first. */
+  readonly #byPosition = new Map<number, Sent>()
+  readonly #byId = new Map<string, Sent[]>()
+  #timer: NodeJS.Timeout | undefined
+
+  /** The consumer retries an event whose lease has expired. Here it only stops taking up its reader's room. */
+  constructor(leaseMs: number, onExpired: () => void) {
+    this.#leaseMs = leaseMs
+    this.#onExpired = onExpired
+  }
+
+  add(position: number, id: string, reader: Reader): void {
+    const sent = { position, id, reader, at: now() }
+    this.#byPosition.set(position, sent)
+    this.#byId.set(id, [...this.withId(id), sent])
+    reader.inFlight++
+    this.#timer ??= setTimeout(() => this.#expire(), this.#leaseMs)
+  }
+
+  remove(position: number): void {
+    const sent = this.#byPosition.get(position)
+    if (sent === undefined) return
+    this.#byPosition.delete(position)
+    const others = this.withId(sent.id).filter((one) => one !== sent)
+    if (others.length > 0) this.#byId.set(sent.id, others)
+    else this.#byId.delete(sent.id)
+    sent.reader.inFlight--
+  }
+
+  withId(id: string): readonly Sent[] {
+    return this.#byId.get(id) ?? []
+  }
+
+  of(reader: Reader): Sent[] {
+    return [...this.#byPosition.values()].filter((sent) => sent.reader === reader)
+  }
+
+  close(): void {
+    clearTimeout(this.#timer)
+  }
+
+  #expire(): void {
+    this.#timer = undefined
+    for (const { position, at } of this.#byPosition.values()) {
+      const leftMs = at + this.#leaseMs - now()
+      if (leftMs > 0) {
+        this.#timer = setTimeout(() => this.#expire(), Math.ceil(leftMs))
+        break
+      }
+      this.remove(position)
+    }
+    this.#onExpired()
+  }
+}

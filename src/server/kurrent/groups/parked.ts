@@ -1,0 +1,79 @@
+// The parked events of a group: their stream, and their replay. Revisions count the present list from 0, in the order of the log.
+import type { Store } from '../../../store.js'
+import type { Parked } from '../../../types/index.js'
+import { Empty } from '../../grpc/schema.js'
+import { GrpcError } from '../../grpc/status.js'
+import type { Call } from '../call.js'
+import { ReplayRequest } from '../messages/groups.js'
+import type { Request } from '../read/request.js'
+import { Responses } from '../read/responses.js'
+import { presentLink } from '../read/views.js'
+import { consumerOf, findGroup, type GroupName, groupNameOf } from './definition.js'
+
+/** Returns the group whose parked events a stream has. */
+export function parkedOf(name: string): GroupName | undefined {
+  const [, stream, group] = /^\$persistentsubscription-(.+)::(.+)-parked$/s.exec(name) ?? []
+  return stream === undefined || group === undefined ? undefined : { stream, group }
+}
+
+export function refuseFollowingParked(name: string): void {
+  if (parkedOf(name) === undefined) return
+  throw new GrpcError(
+    'UNIMPLEMENTED',
+    'Parked events cannot be subscribed to: read their stream, or watch their count in GetInfo.',
+  )
+}
+
+async function listParked({ consumers }: Store, name: GroupName): Promise<Parked[]> {
+  if ((await consumers.get(consumerOf(name))) === undefined) return []
+  const parked = await consumers.parked(consumerOf(name)).toArray()
+  return parked.sort((a, b) => a.position - b.position)
+}
+
+export async function readParked(
+  { store, exchange }: Call,
+  name: GroupName,
+  request: Request,
+): Promise<void> {
+  const {
+    view,
+    at = 0,
+    options: { backwards, count = 0 },
+  } = request
+  const positions = (await listParked(store, name)).map(({ position }) => position)
+  const responses = new Responses(exchange)
+  let revision = backwards ? Math.min(at, positions.length - 1) : at
+  let left = count
+  await responses.run(async () => {
+    while (left > 0 && revision in positions) {
+      const event = await store.event(positions[revision] as number)
+      if (event !== undefined) {
+        responses.put({ event: presentLink(event, view.name, revision, request) })
+        left--
+      }
+      revision += backwards ? -1 : 1
+      if (responses.isFull && !(await responses.flush())) return
+    }
+  })
+  if (positions.length === 0) responses.put({ notFound: { stream: view.name } })
+  await responses.end()
+}
+
+export async function replayParked(
+  call: Call,
+  request: Buffer,
+  flushed: (name: GroupName) => unknown,
+): Promise<void> {
+  const { store, exchange } = call
+  const { options = {} } = ReplayRequest.decode(request)
+  const name = groupNameOf(options)
+  await flushed(name)
+  const { consumer } = await findGroup(store, name)
+  const { stopAt = consumer.parked } = options
+  if (stopAt >= consumer.parked) await store.consumers.retry(consumer.name)
+  else {
+    for (const { key } of (await listParked(store, name)).slice(0, Math.max(stopAt, 0)))
+      if (!exchange.isOver) await store.consumers.retry(consumer.name, key)
+  }
+  await call.answer(Empty, {})
+}

@@ -1,0 +1,84 @@
+// One connection of a group, and its statistics.
+import { now } from '../../../base/platform.js'
+import { basicOf } from '../../core/access.js'
+import { Outbox } from '../../grpc/outbox.js'
+import type { Call } from '../call.js'
+import { GroupResponse, type ReaderInfo } from '../messages/groups.js'
+
+/** A reader gets no more events while its connection has this much to take. */
+const MAX_UNSENT_BYTES = 256 * 1024
+const KEPT_TIMES = 1000
+
+export class Reader {
+  readonly call: Call
+  readonly hasStructuredIds: boolean
+  /** The number of events that it has not answered. */
+  inFlight = 0
+  readonly #capacity: number
+  readonly #outbox: Outbox<GroupResponse>
+  readonly #joinedAt = now()
+  /** A ring of the times that its newest answers took. */
+  readonly #times: number[] = []
+  #answered = 0
+  #sent = 0
+  #sentAtLastInfo = 0
+
+  constructor(call: Call, capacity: number, hasStructuredIds: boolean, onRoom: () => void) {
+    this.call = call
+    this.#capacity = capacity
+    this.hasStructuredIds = hasStructuredIds
+    this.#outbox = new Outbox(call.exchange, GroupResponse, () => {
+      this.#account()
+      onRoom()
+    })
+  }
+
+  get room(): number {
+    const isBlocked = this.#outbox.bytes > MAX_UNSENT_BYTES || this.call.exchange.isOver
+    return isBlocked ? 0 : this.#capacity - this.inFlight
+  }
+
+  get drained(): Promise<void> {
+    return this.#outbox.drained
+  }
+
+  send(response: GroupResponse): void {
+    if (response.event !== undefined) this.#sent++
+    this.#outbox.put(response)
+    this.#account()
+  }
+
+  answeredIn(ms: number): void {
+    this.#times[this.#answered++ % KEPT_TIMES] = ms
+  }
+
+  info(withTimes: boolean): ReaderInfo {
+    const { headers, peer } = this.call.exchange
+    const sinceLastInfo = this.#sent - this.#sentAtLastInfo
+    this.#sentAtLastInfo = this.#sent
+    const times = withTimes ? this.#times.toSorted((a, b) => a - b) : []
+    const quintile = (nth: number) => ({
+      key: `Quintile ${nth}`,
+      value: Math.round(times[Math.ceil((times.length * nth) / 5) - 1] ?? 0),
+    })
+    return {
+      from: peer,
+      user: basicOf(headers)?.user,
+      name: headers['connection-name']?.toString(),
+      perSecond: Math.round(this.#sent / Math.max((now() - this.#joinedAt) / 1000, 1)),
+      total: this.#sent,
+      sinceLastInfo,
+      measurements: withTimes ? [1, 2, 3, 4, 5].map(quintile) : [],
+      room: this.#capacity - this.inFlight,
+      inFlight: this.inFlight,
+    }
+  }
+
+  #account(): void {
+    try {
+      this.call.exchange.hold(this.#outbox.bytes)
+    } catch (error) {
+      this.call.exchange.fail(error)
+    }
+  }
+}

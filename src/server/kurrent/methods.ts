@@ -1,0 +1,138 @@
+// KurrentDB's protocol. docs/moving.md says what callers see, and docs/internals/kurrent.md how it maps to the store.
+import type { Method, MethodTable, Requests } from '../grpc/methods.js'
+import { Empty, message, string } from '../grpc/schema.js'
+import { GrpcError } from '../grpc/status.js'
+import { Call, Server, type StoreOf } from './call.js'
+import { gossip, supportedMethods } from './discovery.js'
+import { accessDenied, kurrentErrorOf } from './errors.js'
+import { Groups } from './groups/groups.js'
+import { getInfo, list } from './groups/info.js'
+import { parkedOf, readParked, refuseFollowingParked, replayParked } from './groups/parked.js'
+import { ReadRequest } from './messages/streams.js'
+import { read } from './read/read.js'
+import { requestOf } from './read/request.js'
+import { subscribe } from './read/subscribe.js'
+import { append } from './write/append.js'
+import { batchAppend } from './write/batch-append.js'
+import { MAX_APPEND_BYTES } from './write/collected.js'
+import { softDelete, tombstone } from './write/delete.js'
+import { appendRecords, appendSession } from './write/multi-append.js'
+
+/** For messages without events. */
+const REQUEST_BYTES = 256 * 1024
+const ACK_BYTES = 4 * 1024 * 1024
+
+const PROJECTIONS = 'event_store.client.projections.Projections'
+const INSTEAD_OF_PROJECTIONS =
+  "Tetralog runs no projections in the server. $ce-, $et- and $streams are always there; for others, use a subscription, or Tetralog's consumers and read models"
+
+/** What to use instead of the services that are not served. */
+const INSTEAD = {
+  'event_store.client.users.Users':
+    'Tetralog has tokens instead of users. Send one as the password',
+  'event_store.client.operations.Operations': "use the command line, such as 'tetralog scavenge'",
+  'event_store.client.monitoring.Monitoring': 'use GET /metrics',
+}
+
+type Run<R> = (call: Call, request: R) => Promise<void>
+
+/** Returns the services of one server. Nothing here destroys an event, so no method needs `admin`. */
+export function kurrentServices(storeOf: StoreOf, hasTokens: boolean): MethodTable[] {
+  const server = new Server(storeOf, hasTokens)
+  const groups = new Groups()
+  const unary = (
+    needs: Method['needs'],
+    run: Run<Buffer>,
+    requestBytes = REQUEST_BYTES,
+  ): Method => ({
+    needs,
+    requestBytes,
+    run: (_, request, exchange) => run(new Call(server, exchange), request),
+  })
+  const streamed = (run: Run<Requests>, requestBytes: number): Method => ({
+    needs: 'append',
+    requestBytes,
+    runStreamed: (_, requests, exchange) => run(new Call(server, exchange), requests),
+  })
+  const ofGroups = (needs: Method['needs'], run: Run<Buffer>): Method =>
+    unary(needs, withGroups(run))
+  const table = (service: string, methods: MethodTable['methods']): MethodTable => ({
+    service,
+    methods,
+    errorOf: kurrentErrorOf,
+  })
+
+  const served = [
+    table('event_store.client.streams.Streams', {
+      Read: unary('read', readOrSubscribe),
+      Append: streamed(append, MAX_APPEND_BYTES),
+      BatchAppend: streamed(batchAppend, MAX_APPEND_BYTES),
+      Delete: unary('append', softDelete),
+      Tombstone: unary('append', tombstone),
+    }),
+    table('kurrentdb.protocol.v2.streams.StreamsService', {
+      AppendSession: streamed(appendSession, MAX_APPEND_BYTES),
+      AppendRecords: unary('append', appendRecords, MAX_APPEND_BYTES),
+    }),
+    table('event_store.client.persistent_subscriptions.PersistentSubscriptions', {
+      Create: ofGroups('append', (call, request) => groups.create(call, request)),
+      Update: ofGroups('append', (call, request) => groups.update(call, request)),
+      Delete: ofGroups('append', (call, request) => groups.delete(call, request)),
+      Read: streamed(
+        withGroups((call, requests) => groups.read(call, requests)),
+        ACK_BYTES,
+      ),
+      GetInfo: ofGroups('read', (call, request) => getInfo(call, request, groups)),
+      List: ofGroups('read', (call, request) => list(call, request, groups)),
+      ReplayParked: ofGroups('append', (call, request) =>
+        replayParked(call, request, (name) => groups.dealerOf(name)?.flushed),
+      ),
+      RestartSubsystem: ofGroups('append', (call) => call.answer(Empty, {})),
+    }),
+    table('event_store.client.gossip.Gossip', { Read: unary('nothing', gossip) }),
+  ]
+  return [
+    ...served,
+    table('event_store.client.server_features.ServerFeatures', {
+      GetSupportedMethods: unary('nothing', (call) => supportedMethods(call, served)),
+    }),
+    {
+      ...table(PROJECTIONS, { Enable: unary('append', enableProjection) }),
+      instead: INSTEAD_OF_PROJECTIONS,
+    },
+    ...Object.entries(INSTEAD).map(([service, instead]) => ({ service, methods: {}, instead })),
+  ]
+}
+
+/** Groups belong to the whole store. On a node, they may have been made through another one just now. */
+function withGroups<R>(run: Run<R>): Run<R> {
+  return async (call, request) => {
+    if (call.exchange.restriction !== undefined)
+      throw accessDenied(
+        'A limited token cannot use persistent subscriptions: use a catch-up subscription.',
+      )
+    await call.exchange.session?.beforeStateRead()
+    await run(call, request)
+  }
+}
+
+async function readOrSubscribe(call: Call, bytes: Buffer): Promise<void> {
+  const request = await requestOf(call, ReadRequest.decode(bytes).options ?? {})
+  const { name } = request.view
+  if (request.options.subscription) {
+    refuseFollowingParked(name)
+    return subscribe(call, request)
+  }
+  const group = parkedOf(name)
+  return group === undefined ? read(call, request) : readParked(call, group, request)
+}
+
+const EnableRequest = message({ options: [1, message({ name: [1, string] })] })
+const ALWAYS_ON = ['$by_category', '$by_event_type', '$streams', '$stream_by_category']
+
+/** Programs enable the system projections at their start. */
+function enableProjection(call: Call, request: Buffer): Promise<void> {
+  if (ALWAYS_ON.includes(EnableRequest.decode(request).options?.name ?? ''))
+    return call.answer(Empty, {})
+  throw new GrpcError('UNIMPLEMENTED', `${INSTEAD_OF_PROJECTIONS}.`)
+}

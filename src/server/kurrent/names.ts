@@ -1,0 +1,35 @@
+// Names of streams and event types that have a meaning.
+import { describe } from '../../base/describe.js'
+import { invalid } from './errors.js'
+
+export const ALL = '$all'
+export const METADATA_TYPE = '$metadata'
+export const TOMBSTONE_TYPE = '$streamDeleted'
+export const LINK_TYPE = '$>'
+export const METASTREAM_PREFIX = '$$'
+
+/** The name of its metastream has to fit into an entity. */
+const MAX_NAME_BYTES = 1022
+
+export const metastreamOf = (stream: string): string => METASTREAM_PREFIX + stream
+export const isMetastream = (name: string): boolean => name.startsWith(METASTREAM_PREFIX)
+
+/** Returns the stream that a metastream is about, or any other stream itself. */
+export const baseOf = (name: string): string =>
+  isMetastream(name) ? name.slice(METASTREAM_PREFIX.length) : name
+
+export function isStreamName(name: string): boolean {
+  const bytes = Buffer.byteLength(baseOf(name))
+  return bytes > 0 && bytes <= MAX_NAME_BYTES && !name.includes('\0') && !name.endsWith('*')
+}
+
+export function streamName(name = ''): string {
+  if (isStreamName(name)) return name
+  throw invalid(
+    `A stream name must have 1 to ${MAX_NAME_BYTES} bytes, no NUL and no '*' at its end, unlike ${describe(name)}.`,
+  )
+}
+
+/** Whether a stream is computed when it is read, so that nothing can be written to it. */
+export const isComputed = (name: string): boolean =>
+  /^\$(?:all$|streams$|(?:ce|et|category|idx|persistentsubscription)-)/.test(name)

@@ -1,0 +1,79 @@
+// Reads with an end. They begin at the given revision or position; only $all backwards begins below it.
+import type { Reading, RecordedEvent } from '../../../types/index.js'
+import type { Call } from '../call.js'
+import { END } from '../messages/shared.js'
+import { refuseAhead } from './positions.js'
+import type { Request } from './request.js'
+import { Responses } from './responses.js'
+import { present } from './views.js'
+
+/** Versions or positions, both inclusive. */
+interface Range {
+  first: number
+  last: number
+}
+
+export async function read(call: Call, request: Request): Promise<void> {
+  const { store, exchange } = call
+  const {
+    view,
+    options: { backwards = false, count = 0 },
+  } = request
+  const responses = new Responses(exchange)
+  const range = rangeOf(request)
+  const placeOf = (event: RecordedEvent): number =>
+    view.kind === 'stream' ? event.version : event.position
+  const pass = (event: RecordedEvent): void => {
+    if (backwards) range.last = placeOf(event) - 1
+    else range.first = placeOf(event) + 1
+  }
+  const reading = (limit: number): Reading<RecordedEvent> => {
+    const window = { from: backwards ? range.last : range.first, backwards, limit }
+    return view.kind === 'stream'
+      ? store.stream(view.name, window)
+      : store.query(view.filter, window)
+  }
+  let left = count
+  const isDone = (): boolean => left === 0 || range.first > range.last || exchange.isOver
+
+  /** Returns whether the limit has ended it. */
+  const sendUpTo = async (limit: number): Promise<boolean> => {
+    let seen = 0
+    for await (const events of reading(limit).batches()) {
+      for (const event of await view.select(events, exchange)) {
+        if (left === 0 || placeOf(event) < range.first || placeOf(event) > range.last) return false
+        const shown = present(call, view, event, request)
+        responses.put({ event: shown instanceof Promise ? await shown : shown })
+        pass(event)
+        left--
+        if (responses.isFull && !(await responses.flush())) return false
+      }
+      pass(events.at(-1) as RecordedEvent)
+      seen += events.length
+      if (isDone() || !(await responses.flush())) return false
+    }
+    return seen === limit
+  }
+  await responses.run(async () => {
+    // The limit keeps a small page cheap. Only if the view has left events out does the read go on.
+    if (!isDone() && (await sendUpTo(Math.min(left, range.last - range.first + 1))))
+      await sendUpTo(END)
+  })
+  if (left === count && !(await exists(call, request)))
+    responses.put({ notFound: { stream: view.name } })
+  await responses.end()
+}
+
+function rangeOf({ view, at = 0, range, head, options }: Request): Range {
+  const { first, last } =
+    view.kind === 'stream' ? (range ?? { first: 0, last: -1 }) : { first: 0, last: head }
+  if (view.kind === 'all' && at !== END) refuseAhead(at, head)
+  const from = view.kind === 'stream' ? at : at - 1
+  if (!options.backwards) return { first: Math.max(first, from), last }
+  return { first, last: Math.min(last, view.kind === 'all' ? from - 1 : from) }
+}
+
+async function exists({ store }: Call, { view, range }: Request): Promise<boolean> {
+  if (view.kind === 'links') return (await store.query(view.filter).first()) !== undefined
+  return view.kind === 'all' || range !== undefined
+}

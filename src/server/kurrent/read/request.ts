@@ -1,0 +1,53 @@
+// What a read or subscription asks for.
+import { stopping } from '../../grpc/status.js'
+import type { Call } from '../call.js'
+import { invalid, streamDeleted } from '../errors.js'
+import { END } from '../messages/shared.js'
+import type { ReadOptions } from '../messages/streams.js'
+import { ALL, isMetastream } from '../names.js'
+import { type Events, type Format, type View, viewOf } from './views.js'
+
+export interface Request extends Format {
+  readonly options: ReadOptions
+  readonly view: View
+  /** A revision or commit position; `END` for the end, and undefined for the start. */
+  readonly at: number | undefined
+  /** The visible revisions of a stream; undefined if it does not exist. */
+  readonly range?: { readonly first: number; readonly last: number } | undefined
+  /** The newest position from before the stream's state was read. A read of a stream needs none, and has `END`. */
+  readonly head: number
+}
+
+export async function requestOf(call: Call, options: ReadOptions): Promise<Request> {
+  const { stream, all, uuids, resolveLinks = false } = options
+  const { exchange } = call
+  if ((stream === undefined) === (all === undefined))
+    throw invalid('A read needs either stream or all.')
+  if (options.count === undefined && !options.subscription)
+    throw invalid('A read needs count or subscription.')
+  if (stream?.name === ALL) throw invalid('$all is not read by its name: use the calls for all.')
+  exchange.whenStopping(() => exchange.fail(stopping()))
+  const view = await viewOf(call.whole, stream ? stream.name : ALL, options.filter)
+  const at = (stream ?? all)?.end
+    ? END
+    : (stream?.revision ?? (all?.position && (all.position.commit ?? 0)))
+  const seen = at === undefined || at === END ? -1 : at - 1
+  // A client may append at one node and read at another.
+  await exchange.session?.beforeRead(view.kind === 'stream' ? -1 : seen - 1)
+  const head = view.kind === 'stream' && !options.subscription ? END : await call.store.head()
+  const request = { options, view, at, head, resolveLinks, hasStructuredIds: !uuids?.text }
+  if (view.kind !== 'stream') return request
+
+  const state = await call.stateOf(view.name)
+  if (state.isTombstoned) throw streamDeleted(view.name)
+  const { metaVersion } = state
+  const isMeta = isMetastream(view.name)
+  exchange.session?.refuseIfStale((isMeta ? metaVersion : state.last) < seen)
+  // The state of this moment holds for the whole call, so a subscriber gets every later event.
+  const select = (events: Events): Events =>
+    events.filter((event) => (isMeta ? event.version >= metaVersion : state.shows(event)))
+  const ofMeta =
+    metaVersion >= 0 && call.owns(view.name) ? { first: metaVersion, last: metaVersion } : undefined
+  const ofStream = state.exists ? state : undefined
+  return { ...request, view: { ...view, select }, range: isMeta ? ofMeta : ofStream }
+}

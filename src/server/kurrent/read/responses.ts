@@ -1,0 +1,56 @@
+// Sends the responses of a read or subscription at the pace of its caller.
+import { type IsTaken, sendWithBackpressure } from '../../core/backpressure.js'
+import type { Exchange } from '../../grpc/exchange.js'
+import { PIECE_BYTES } from '../../grpc/limits.js'
+import { Writer } from '../../grpc/protobuf.js'
+import { ReadResponse } from '../messages/streams.js'
+
+export class Responses {
+  readonly #exchange: Exchange
+  readonly #writer = new Writer()
+  #isTaken: IsTaken | undefined
+
+  constructor(exchange: Exchange) {
+    this.#exchange = exchange
+  }
+
+  /**
+   * `produce` returns when `flush()` resolves with false, and is called again once the caller reads. So a caller that stalls holds
+   * one write, and none of the store's batches.
+   */
+  run(produce: () => Promise<void>): Promise<void> {
+    const exchange = this.#exchange
+    return sendWithBackpressure({
+      stalledMs: exchange.shared.limits.stalledMs,
+      send: (isTaken) => {
+        this.#isTaken = isTaken
+        exchange.hold(0)
+        return produce()
+      },
+      isOver: () => exchange.isOver,
+    })
+  }
+
+  put(response: ReadResponse): void {
+    ReadResponse.frame(response, this.#writer)
+  }
+
+  get isFull(): boolean {
+    return this.#writer.length >= PIECE_BYTES * 0.75
+  }
+
+  /** Resolves with whether to go on. */
+  async flush(): Promise<boolean> {
+    const exchange = this.#exchange
+    const { length } = this.#writer
+    if (length === 0 || (await this.#isTaken?.(exchange.send(this.#writer.take()))))
+      return !exchange.isOver
+    exchange.hold(length)
+    return false
+  }
+
+  /** Sends the rest, and ends the call with OK. */
+  end(): Promise<void> {
+    return this.#exchange.answer(this.#writer.take())
+  }
+}

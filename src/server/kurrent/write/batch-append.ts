@@ -1,0 +1,185 @@
+// The call BatchAppend, which carries all appends of a client. Clients have no timer, so each append is answered exactly once,
+// or the call ends with an error. What concerns one append goes into its answer, because a status fails all of them.
+import { dateNow } from '../../../base/platform.js'
+import { isUuid } from '../../../log/codec/uuid.js'
+import { PIECE_BYTES } from '../../grpc/limits.js'
+import type { Requests } from '../../grpc/methods.js'
+import { Outbox } from '../../grpc/outbox.js'
+import { NO_BYTES } from '../../grpc/protobuf.js'
+import { type GrpcError, STATUS, type Status as StatusName, stopping } from '../../grpc/status.js'
+import type { Call } from '../call.js'
+import { invalid, kurrentErrorOf, streamDeleted, TooLarge } from '../errors.js'
+import { newEventOf } from '../events.js'
+import { positionOf, type Status, textOf, type Uuid } from '../messages/shared.js'
+import {
+  BadRequest,
+  BatchRequest,
+  BatchResponse,
+  MaximumAppendSizeExceeded,
+  StreamDeleted,
+  type WriteOptions,
+  WrongExpectedVersion,
+} from '../messages/streams.js'
+import { checkOf, conflictMessage, currentOf, isAboutDeletion, type Observed } from './checks.js'
+import { Collected } from './collected.js'
+import { commit } from './commit.js'
+
+/** Beyond these, no further request is read until appends are answered. */
+const MAX_RUNNING = 1024
+const MAX_RUNNING_BYTES = 16 * 1024 * 1024
+/** The memory of an append, beside its events. */
+const APPEND_OVERHEAD = 512
+
+interface Append {
+  readonly options: WriteOptions
+  readonly deadline: number | undefined
+  /** After an error, further parts are dropped. It is sent when the last one has come. */
+  content: Collected | GrpcError
+  heldBytes: number
+}
+
+export const batchAppend = (call: Call, requests: Requests): Promise<void> =>
+  new Batches(call).run(requests)
+
+class Batches {
+  readonly #call: Call
+  readonly #outbox: Outbox<BatchResponse>
+  /** Appends whose last part has not come, by correlation id. */
+  readonly #arriving = new Map<string, Append>()
+  #running = 0
+  #heldBytes = 0
+  #wake: (() => void) | undefined
+
+  constructor(call: Call) {
+    this.#call = call
+    this.#outbox = new Outbox(call.exchange, BatchResponse, () => this.#onProgress())
+  }
+
+  async run(requests: Requests): Promise<void> {
+    const { exchange } = this.#call
+    exchange.whenStopping(() => this.#onProgress())
+    try {
+      for await (const request of requests) {
+        if (exchange.shared.isStopping) throw stopping()
+        this.#take(BatchRequest.decode(request), request.length)
+        while (this.#isFull) await this.#progress()
+      }
+    } finally {
+      while (!this.#isIdle) await this.#progress()
+    }
+    if (this.#arriving.size > 0)
+      throw invalid('The call has ended before the last part of an append: set is_final.')
+    await exchange.answer(NO_BYTES)
+  }
+
+  get #isFull(): boolean {
+    if (this.#outbox.bytes > PIECE_BYTES || this.#running >= MAX_RUNNING) return true
+    return this.#running > 0 && this.#heldBytes > MAX_RUNNING_BYTES
+  }
+
+  get #isIdle(): boolean {
+    return this.#running === 0 && this.#outbox.bytes === 0
+  }
+
+  #progress(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#wake = resolve
+    })
+  }
+
+  #onProgress(): void {
+    const { exchange } = this.#call
+    if (exchange.shared.isStopping && this.#isIdle) exchange.fail(stopping())
+    this.#wake?.()
+  }
+
+  #take({ correlationId, options = {}, events = [], isFinal }: BatchRequest, bytes: number): void {
+    const id = textOf(correlationId)
+    if (!isUuid(id)) throw invalid('correlation_id must be a UUID.')
+    const append = this.#arriving.get(id) ?? {
+      options,
+      deadline: options.timeout === undefined ? options.deadline : dateNow() + options.timeout,
+      content: new Collected(),
+      heldBytes: 0,
+    }
+    const {
+      content,
+      options: { stream = '' },
+    } = append
+    if (content instanceof Collected) {
+      try {
+        content.add(
+          events.map((event) => newEventOf(stream, event)),
+          bytes,
+        )
+        this.#hold(append, APPEND_OVERHEAD + content.heldBytes)
+      } catch (error) {
+        append.content = kurrentErrorOf(error)
+        this.#hold(append, isFinal ? 0 : APPEND_OVERHEAD + stream.length)
+      }
+    }
+    if (isFinal) {
+      this.#arriving.delete(id)
+      void this.#answer(correlationId, append)
+    } else this.#arriving.set(id, append)
+  }
+
+  #hold(append: Append, bytes: number): void {
+    const total = this.#heldBytes - append.heldBytes + bytes
+    this.#call.exchange.hold(total)
+    this.#heldBytes = total
+    append.heldBytes = bytes
+  }
+
+  async #answer(correlationId: Uuid | undefined, append: Append): Promise<void> {
+    this.#running++
+    const { error, success } = await this.#commit(append).catch(
+      (thrown): BatchResponse => ({ error: failureOf(kurrentErrorOf(thrown)) }),
+    )
+    const { stream = '', revision, none, any, exists } = append.options
+    this.#outbox.put({ correlationId, error, success, stream, revision, none, any, exists })
+    this.#running--
+    this.#hold(append, 0)
+  }
+
+  async #commit({ options, content, deadline }: Append): Promise<BatchResponse> {
+    if (!(content instanceof Collected)) throw content
+    const check = checkOf(options, 'append')
+    const outcome = await commit(this.#call, { events: content.events, checks: [check], deadline })
+    if ('violations' in outcome) return { error: conflictOf(outcome.violations[0], options) }
+    return {
+      success: {
+        position: positionOf(outcome.position),
+        ...currentOf(outcome.revisions.get(check.stream)),
+      },
+    }
+  }
+}
+
+function statusOf(status: StatusName, message: string, detail: string, value = NO_BYTES): Status {
+  const typeUrl = `type.googleapis.com/event_store.client.${detail}`
+  return { code: STATUS[status], message, detail: { typeUrl, value } }
+}
+
+function conflictOf(violation: Observed, options: WriteOptions): Status {
+  const { stream, actual } = violation
+  if (isAboutDeletion(violation)) {
+    const { message } = streamDeleted(stream)
+    return statusOf('NOT_FOUND', message, 'StreamDeleted', StreamDeleted.encode({ stream }))
+  }
+  const detail = WrongExpectedVersion.encode({ ...options, ...currentOf(actual) })
+  return statusOf('ALREADY_EXISTS', conflictMessage(violation), 'WrongExpectedVersion', detail)
+}
+
+function failureOf(error: GrpcError): Status {
+  const { status, message } = error
+  if (error instanceof TooLarge) {
+    const detail = MaximumAppendSizeExceeded.encode(error)
+    return statusOf(status, message, 'MaximumAppendSizeExceeded', detail)
+  }
+  if (status === 'PERMISSION_DENIED') return statusOf(status, message, 'AccessDenied')
+  if (status === 'DEADLINE_EXCEEDED') return statusOf(status, message, 'Timeout')
+  // Clients show the message of a detail that they do not know, but drop that of `Unknown`.
+  const name = status === 'INVALID_ARGUMENT' ? 'BadRequest' : 'ServerError'
+  return statusOf(status, message, name, BadRequest.encode({ message }))
+}

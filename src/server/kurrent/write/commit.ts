@@ -1,0 +1,235 @@
+// The one way in which all calls write: checks KurrentDB's expectations against the state of the streams, and appends.
+import { randomUUID } from 'node:crypto'
+import { describe } from '../../../base/describe.js'
+import { hasCode } from '../../../base/errors.js'
+import { dateNow } from '../../../base/platform.js'
+import type { ExpectedVersion, NewEvent, Receipt } from '../../../types/index.js'
+import { indexOfUnsetId } from '../../core/repetition.js'
+import { GrpcError } from '../../grpc/status.js'
+import type { Call } from '../call.js'
+import { accessDenied, invalid } from '../errors.js'
+import { isTombstone } from '../events.js'
+import { END } from '../messages/shared.js'
+import { baseOf, isComputed, isMetastream, METADATA_TYPE, metastreamOf } from '../names.js'
+import { MAX_METADATA_BYTES, objectIn, StreamState } from '../stream-state.js'
+import { type Check, isMet, type Observed, observe } from './checks.js'
+
+/** Attempts while other servers keep changing the streams. */
+const MAX_ATTEMPTS = 100
+
+export interface Write {
+  /** They have ids, and their payloads are bytes. */
+  readonly events: readonly NewEvent[]
+  /** One for each stream, written or not. */
+  readonly checks: readonly Check[]
+  /** In milliseconds since 1970. Nothing is handed to the store after it. */
+  readonly deadline?: number | undefined
+}
+
+export interface Committed {
+  /** The store's position of the last event. */
+  readonly position: number
+  /** The last revision of each stream that was appended to. */
+  readonly revisions: ReadonlyMap<string, number>
+}
+
+export type Outcome = Committed | { readonly violations: readonly [Observed, ...Observed[]] }
+
+type Expectations = (readonly [entity: string, ExpectedVersion])[]
+
+export async function commit(call: Call, write: Write): Promise<Outcome> {
+  const { events, checks } = write
+  refuseForbidden(call, write)
+  // Streams without metadata need no read. The others try this too, so that their appends reach the lock in order.
+  if (events.length > 0 && checks.every(isPlain)) {
+    const expectations = checks.flatMap(
+      ({ stream, expected }): Expectations => [
+        [stream, expected as ExpectedVersion],
+        [metastreamOf(stream), 'none'],
+      ],
+    )
+    const result = await tryAppend(call, write, expectations)
+    if (typeof result === 'object' && !result.duplicate) return committed(events, result)
+  }
+  const streams = checks.map(({ stream }) => baseOf(stream))
+  return call.server.locks.runAll(streams, async () => {
+    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
+      const outcome = await readAndAppend(call, write)
+      if (outcome !== undefined) return outcome
+    }
+    throw new GrpcError(
+      'UNAVAILABLE',
+      'Other writers keep changing the stream: call again after a pause.',
+    )
+  })
+}
+
+const isPlain = ({ stream, expected, purpose }: Check): boolean =>
+  (purpose === 'append' || purpose === 'check') &&
+  !isMetastream(stream) &&
+  expected !== 'deleted' &&
+  expected !== 'tombstoned'
+
+function refuseForbidden(call: Call, { events, checks }: Write): void {
+  for (const { stream, purpose } of checks) {
+    if (!call.owns(stream))
+      throw accessDenied(`The token is limited, and may not write to ${describe(stream)}.`)
+    if (isComputed(stream))
+      throw accessDenied(
+        `${describe(stream)} is computed when it is read: write to another stream.`,
+      )
+    if (isMetastream(purpose === 'append' ? baseOf(stream) : stream) && purpose !== 'check')
+      throw invalid('A metastream has no metadata, and cannot be deleted: name its stream.')
+  }
+  for (const event of events) {
+    if (!isMetastream(event.entity)) continue
+    const data = event.payload as Uint8Array
+    if (data.length > MAX_METADATA_BYTES)
+      throw invalid(
+        `Stream metadata has more than ${MAX_METADATA_BYTES} bytes: store it in an event.`,
+      )
+    if (isTombstone(event) && checks[0]?.purpose !== 'tombstone')
+      throw invalid('A tombstone cannot be appended: call Tombstone.')
+    if ('$acl' in objectIn(data)) call.server.warnOfAcl()
+  }
+}
+
+/** Returns undefined if a stream has changed in between. */
+async function readAndAppend(call: Call, write: Write): Promise<Outcome | undefined> {
+  const { store, whole, exchange } = call
+  const { events, checks } = write
+  await exchange.session?.beforeRead()
+  exchange.session?.refuseIfStale(true)
+  const states = new Map<string, StreamState>()
+  const observed: Observed[] = []
+  for (const [index, check] of checks.entries()) {
+    const stream = baseOf(check.stream)
+    const state = states.get(stream) ?? (await StreamState.of(whole, stream))
+    states.set(stream, state)
+    observed.push(observe(check, index, state))
+  }
+  const failed = observed.filter((one) => !isMet(one))
+  const refusal = refusalOf(failed)
+  const appended = observed.filter(({ purpose }) => purpose === 'append')
+  const [first] = events
+  if (first === undefined) {
+    const revisions = new Map(appended.map(({ stream, actual }) => [stream, actual]))
+    return refusal ?? { position: await store.head(), revisions }
+  }
+  if (refusal && (appended.length === 0 || appended.some(({ state }) => state.isTombstoned)))
+    return refusal
+
+  // A refused append may be a retry. The store looks at ids first, so an expectation that nothing meets finds that out.
+  const extra = refusal ? [] : revivals(events, appended)
+  let result = refusal ? undefined : await tryAppend(call, write, unchanged(observed), extra)
+  if (result === 'moved') return undefined
+  if (typeof result === 'object' && !result.duplicate) return committed(events, result, extra)
+  if (result === undefined || extra.length > 0)
+    result = await tryAppend(call, write, [[first.entity, END]])
+  if (typeof result === 'object' && (await isRetry(call, events, result, appended)))
+    return committed(events, result)
+  if (refusal) return refusal
+  // KurrentDB calls a partial retry a wrong version. At the right revision it would store an id again, which the store cannot.
+  if (result === 'ids taken' && appended.every(({ expected }) => typeof expected !== 'number'))
+    return refusalOf(appended)
+  throw invalid('An event has the id of an earlier one in its stream: give each event its own.')
+}
+
+const refusalOf = ([first, ...rest]: readonly Observed[]): Outcome | undefined =>
+  first && { violations: [first, ...rest] }
+
+/** Expects all that the verdict depends on. */
+function unchanged(observed: readonly Observed[]): Expectations {
+  return observed.flatMap(({ stream, expected, state }): Expectations => {
+    const base = baseOf(stream)
+    const meta = [metastreamOf(base), state.metaVersion] as const
+    const needsVersion =
+      state.hasDeletionMark || (stream === base && expected !== 'any' && expected !== 'exists')
+    return needsVersion ? [meta, [base, state.version]] : [meta]
+  })
+}
+
+/** Returns the metadata that ends the soft deletion of streams, and keeps their old events hidden. */
+function revivals(events: readonly NewEvent[], appended: readonly Observed[]): NewEvent[] {
+  const deleted = new Map(
+    appended
+      .filter(({ state }) => state.hasDeletionMark)
+      .map(({ stream, state }) => [metastreamOf(baseOf(stream)), state]),
+  )
+  if (deleted.size === 0) return []
+  const newest = new Map(events.map(({ entity, payload }) => [entity, payload as Uint8Array]))
+  return [...deleted].map(([entity, state]) => {
+    const given = newest.get(entity)
+    const settings = given === undefined ? state.settings : objectIn(given)
+    return {
+      entity,
+      fact: METADATA_TYPE,
+      id: randomUUID(),
+      payload: { ...settings, $tb: state.first },
+    }
+  })
+}
+
+async function tryAppend(
+  { store, exchange }: Call,
+  { events, deadline }: Write,
+  expectations: Expectations,
+  extra: readonly NewEvent[] = [],
+): Promise<Receipt | 'moved' | 'ids taken'> {
+  if (exchange.isOver || (deadline !== undefined && dateNow() >= deadline))
+    throw new GrpcError('DEADLINE_EXCEEDED', 'The deadline has passed, and nothing was written.')
+  try {
+    return await store.append(events.concat(extra), { expect: Object.fromEntries(expectations) })
+  } catch (error) {
+    if (hasCode(error, 'ERR_WRONG_EXPECTED_VERSION')) return 'moved'
+    if (hasCode(error, 'ERR_ID_CONFLICT')) return 'ids taken'
+    throw error
+  }
+}
+
+function countsOf(events: readonly NewEvent[]): Map<string, number> {
+  const counts = new Map<string, number>()
+  for (const { entity } of events) counts.set(entity, (counts.get(entity) ?? 0) + 1)
+  return counts
+}
+
+/** Leaves out the `extra` events at the end of the append. */
+function committed(
+  events: readonly NewEvent[],
+  { position, version, versions }: Receipt,
+  extra: readonly NewEvent[] = [],
+): Committed {
+  const extras = countsOf(extra)
+  const revisions = new Map<string, number>()
+  for (const [stream, count] of countsOf(events)) {
+    const isFirst = revisions.size === 0
+    revisions.set(
+      stream,
+      isFirst ? version + count - 1 : (versions.get(stream) ?? -1) - (extras.get(stream) ?? 0),
+    )
+  }
+  return { position: position + events.length - 1, revisions }
+}
+
+/** Whether events with these ids are stored just where the caller expects to append. */
+async function isRetry(
+  { store }: Call,
+  events: readonly NewEvent[],
+  duplicate: Receipt,
+  appended: readonly Observed[],
+): Promise<boolean> {
+  const { revisions } = committed(events, duplicate)
+  const counts = countsOf(events)
+  for (const { stream, expected, state } of appended) {
+    if (expected === 'any' || expected === 'exists') continue
+    const stored = (revisions.get(stream) ?? -1) + 1 - (counts.get(stream) ?? 0)
+    const start = isMetastream(stream) ? 0 : state.first
+    const from = typeof expected === 'number' ? expected + 1 : Math.min(start, stored)
+    if (stored === from) continue
+    if (stored < from) return false
+    // Only deleted events may lie between the two.
+    const next = await store.stream(stream, { from, limit: 1 }).first()
+    if (next !== undefined && next.version < stored) return false
+  }
+  return (await indexOfUnsetId(store, events, duplicate)) < 0
+}
