@@ -31,7 +31,7 @@ export interface Running {
 }
 
 /** Starts a command in a process of its own, whose input stays open. */
-export function startCommand(args: readonly string[]): Running {
+export function startCommand(args: readonly string[], deadlineMs = DEADLINE_MS): Running {
   const child = spawn(process.execPath, [main, ...args], { stdio: ['pipe', 'pipe', 'pipe'] })
   // A process that is killed does not read the rest of its input.
   child.stdin.on('error', () => {})
@@ -41,7 +41,7 @@ export function startCommand(args: readonly string[]): Running {
       written[name] += chunk
     })
   }
-  const deadline = setTimeout(() => child.kill('SIGKILL'), DEADLINE_MS)
+  const deadline = setTimeout(() => child.kill('SIGKILL'), deadlineMs)
   const ended = new Promise<Ended>((resolve) => {
     child.on('close', (code, signal) => {
       clearTimeout(deadline)

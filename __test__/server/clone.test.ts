@@ -5,11 +5,13 @@ import { createServer, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { Store } from '../../index.js'
+import { type NodeLink, Store } from '../../index.js'
 import { COPY_TYPE, isCopied } from '../../src/cluster/copy-stream.js'
 import { startCommand, tetralog } from '../helpers/command.js'
+import { freePort } from '../helpers/journal-servers.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { journalOnFiles } from './journal-on-files.js'
+import { startServe } from './serve-process.js'
 import { bearer, eventually, served } from './servers.js'
 
 vi.setConfig({ testTimeout: 60_000 })
@@ -18,12 +20,12 @@ const flip = (bytes: Buffer, at: number) => bytes.writeUInt8(bytes.readUInt8(at)
 const failure = (text: string) => ({ code: 1, stderr: expect.stringContaining(text) })
 
 /** A node whose first events are not in the journal. */
-async function source() {
+async function source(link?: NodeLink) {
   const files = await journalOnFiles()
   const before = await Store.open(files.path('one'))
   await before.append(eventsOf('old', 100))
   await before.close()
-  const store = await files.open('one', { segmentMaxBytes: 1 << 20 })
+  const store = await files.open('one', { segmentMaxBytes: 1 << 20, link })
   await store.meta.set('colour', 'blue')
   return { ...(await served({ store })), ...files }
 }
@@ -62,7 +64,13 @@ test('clones of a URL, a directory and a backup become nodes, while the source a
       code: 0,
       stderr: '',
     })
-    expect(readdirSync(path(`c${nth}`)).sort()).toEqual(['HEAD', 'MANIFEST', 'segments', 'state'])
+    expect(readdirSync(path(`c${nth}`)).sort()).toEqual([
+      'HEAD',
+      'LOCK',
+      'MANIFEST',
+      'segments',
+      'state',
+    ])
   }
   isBusy = false
   await busy
@@ -157,3 +165,39 @@ test.each(['SIGINT', 'SIGKILL'] as const)(
     expect(await tetralog(again)).toMatchObject({ code: 0 })
   },
 )
+
+test('a server that clones a peer is alive but not ready, and starts over after a kill', async () => {
+  let isStalled = true
+  const peer = await mock((out) => (isStalled ? out.write(whole.subarray(0, -10)) : out.end(whole)))
+  const { store, url, token, path, words } = await source({ url: peer })
+  const whole: Buffer = await copyAt(url, token)
+  const port = String(await freePort())
+  const own = `http://127.0.0.1:${port}`
+  const command = [
+    path('new'),
+    '--create',
+    ...words,
+    '--host',
+    '127.0.0.1',
+    '--port',
+    port,
+    '--node-url',
+    own,
+  ]
+  const statuses = () =>
+    Promise.all(
+      ['/health/live', '/health/ready', '/events/100'].map(
+        async (path) => (await fetch(own + path)).status,
+      ),
+    )
+  const killed = startServe(command)
+  await eventually(() => expect(existsSync(join(path('new'), '.clone', 'MANIFEST'))).toBe(true))
+  expect(await statuses()).toEqual([200, 503, 503])
+  await using client = await Store.connect([own, url])
+  await client.append(eventsOf('later', 1))
+  await killed.stop('SIGKILL')
+  expect(killed.logs('cloning')[0]).toMatchObject({ from: (await store.stats()).cluster?.node })
+  isStalled = false
+  await startServe(command).started()
+  await eventually(async () => expect(await statuses()).toEqual([200, 200, 200]))
+})

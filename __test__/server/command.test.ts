@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { run } from '../helpers/child.js'
 import { startCommand, tetralog } from '../helpers/command.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { bearer, collected, eventually, FOLLOW, PLACED } from './servers.js'
+import { bearer, collected, eventually, FOLLOW, objectsIn, PLACED } from './servers.js'
 
 test('serve prints its address and token, and ends with 0 on SIGTERM', async () => {
   const data = join(temporaryFolder(), 'data')
@@ -21,7 +21,13 @@ test('serve prints its address and token, and ends with 0 on SIGTERM', async () 
   const stream = await fetch(`${url}/events`, { headers: FOLLOW })
   child.kill('SIGTERM')
   expect(await stream.text()).toContain('"fact":"placed"')
-  expect(await ended).toMatchObject({ code: 0, stderr: '' })
+  const { code, stderr } = await ended
+  expect(code).toBe(0)
+  expect(objectsIn(stderr)).toMatchObject([
+    { event: 'started', url },
+    { event: 'stopping' },
+    { event: 'stopped' },
+  ])
   expect(await (await openStore(data)).head()).toBe(0)
 })
 
@@ -65,6 +71,9 @@ test('serve fails when the thread of its server ends again and again', async () 
 })
 
 test.each([
+  [['--log-level', 'loud'], 2, '--log-level must be debug'],
+  [['--create', '--read-only'], 2, '--create is for writing'],
+  [['--create', '--schemas', 'missing.mjs'], 2, 'missing.mjs, which does not exist'],
   [['--port', '0'], 1, '--create makes one'],
   [
     ['--create', '--host', '192.0.2.1'],

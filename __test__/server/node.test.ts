@@ -2,12 +2,13 @@
 import { randomBytes } from 'node:crypto'
 import { existsSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { startCommand, tetralog } from '../helpers/command.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { appending, proposed, served as servedGrpc } from './grpc-clients.js'
 import { journalOnFiles } from './journal-on-files.js'
+import { startServe } from './serve-process.js'
 import { bearer, eventually, PLACED, served, TOKENS } from './servers.js'
 
 allowWarnings(...OUTAGE_WARNINGS)
@@ -17,18 +18,8 @@ vi.setConfig({ testTimeout: 60_000 })
 const json = async (...words: string[]) => JSON.parse((await tetralog(words)).stdout)
 
 async function serve(...words: string[]) {
-  const { process: child, ended } = startCommand(['serve', '--port', '0', ...words])
-  onTestFinished(async () => {
-    child.kill('SIGKILL')
-    await ended
-  })
-  const printed = { stdout: '', stderr: '' }
-  for (const name of ['stdout', 'stderr'] as const) {
-    child[name]?.on('data', (chunk) => {
-      printed[name] += chunk
-    })
-  }
-  return { child, ended, printed, ...(await eventually(() => JSON.parse(printed.stdout))) }
+  const running = startServe(['--port', '0', ...words])
+  return { ...running, ...(await running.started()) }
 }
 
 test('two servers with one journal are a cluster, and commands go to the one that runs', async () => {
@@ -46,8 +37,10 @@ test('two servers with one journal are a cluster, and commands go to the one tha
     node: one.cluster.node,
   })
 
-  one.child.kill('SIGTERM')
-  expect(await one.ended).toMatchObject({ code: 0, stderr: '' })
+  await eventually(() => expect(one.logs('node-up')).toMatchObject([{ node: two.cluster.node }]))
+  expect((await one.stop('SIGTERM')).code).toBe(0)
+  expect(one.logs()).toMatchObject(Array(4).fill({ level: 'info' }))
+  await eventually(() => expect(two.logs('node-down')).toMatchObject([{ node: one.cluster.node }]))
   expect(await json('append', `${one.url},${two.url}`, 'a', 'used')).toMatchObject({ position: 1 })
   expect((await tetralog(['append', two.url, 'a', 'b', '"more than ten bytes"'])).code).toBe(1)
   const { stdout } = await tetralog(['info', two.url, '--table'])
@@ -68,19 +61,17 @@ test('two servers with one journal are a cluster, and commands go to the one tha
       stderr: expect.stringContaining(advice),
     })
   }
+  await tetralog(['nodes', path('two'), '--remove', one.cluster.node])
+  await eventually(() =>
+    expect(two.logs('node-removed')).toMatchObject([{ node: one.cluster.node }]),
+  )
 })
 
 test('serve tells of a problem and of its end', async () => {
   const { path, words, cut } = await journalOnFiles()
-  const { printed, url } = await serve(
-    path('one'),
-    '--create',
-    ...words,
-    '--journal-timeout',
-    '200',
-  )
+  const { logs, url } = await serve(path('one'), '--create', ...words, '--journal-timeout', '200')
   cut(true)
-  await eventually(() => expect(printed.stderr).toContain('cannot write (away)'))
+  await eventually(() => expect(logs('replication-stopped')).toMatchObject([{ reason: 'away' }]))
   const refused = await fetch(`${url}/events`, { method: 'POST', body: JSON.stringify(PLACED) })
   expect(await refused.json()).toMatchObject({
     status: 503,
@@ -89,7 +80,7 @@ test('serve tells of a problem and of its end', async () => {
     written: false,
   })
   cut(false)
-  await eventually(() => expect(printed.stderr).toContain('follows its journal again'))
+  await eventually(() => expect(logs('replication-resumed')).toHaveLength(1))
 })
 
 const SECRET = 'postgres://me:hush@127.0.0.1:1/events'

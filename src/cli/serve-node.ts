@@ -1,18 +1,13 @@
-// The node mode of `serve`: reads the node's options, and reports its status.
+// The node mode of `serve`: reads the node's options.
 
 import { env } from 'node:process'
-import { clearInterval, setInterval } from '../base/platform.js'
 import { checkedAddress } from '../rpc/address.js'
 import { entriesOf, TOKEN } from '../server/core/tokens.js'
 import { readTexts } from '../server/core/watched-files.js'
-import type { Store } from '../store.js'
-import type { ClusterStats, NodeLink, StoreOptions } from '../types/index.js'
+import type { NodeLink, StoreOptions } from '../types/index.js'
 import type { ServeOptions } from '../types/serving.js'
 import { type Options, UsageError, type Values, wholeNumber } from './command.js'
 import { JOURNAL, journalOf } from './journals.js'
-import type { Terminal } from './terminal.js'
-
-const POLL_MS = 500
 
 export const NODE = {
   ...JOURNAL,
@@ -76,7 +71,8 @@ export async function peerProblem(
   { token }: NodeLink,
   tokens: string | undefined,
 ): Promise<string | undefined> {
-  const result = 'Until then nodes compete to write to the journal, which is slower.'
+  const result =
+    'Until then nodes cannot clone each other, and compete to write to the journal, which is slower.'
   if (token === undefined) {
     return `This node has no token for the others: give all the same --node-token or TETRALOG_NODE_TOKEN. ${result}`
   }
@@ -84,31 +80,4 @@ export async function peerProblem(
   const { entries } = entriesOf((await readTexts([tokens])).join())
   if (entries.get(token) === 'admin') return undefined
   return `${tokens} does not give the nodes' token the permission 'admin': add a line for it. ${result}`
-}
-
-/**
- * Reports problems and recoveries, until the returned function is called. It polls, because the node of a shared store runs in
- * another thread or process, whose channels are its own.
- */
-export function tellChanges(store: Store, first: ClusterStats, terminal: Terminal): () => void {
-  let reason: string | undefined
-  let isAsking = false
-  const tell = ({ problem, item }: ClusterStats): void => {
-    if (problem?.reason === reason) return
-    reason = problem?.reason
-    const text =
-      problem === undefined
-        ? `The node follows its journal again, at entry ${item}.`
-        : `The node cannot write (${problem.reason}). ${problem.message}`
-    terminal.note(`${new Date().toISOString()} ${text}`)
-  }
-  tell(first)
-  const timer = setInterval(async () => {
-    if (isAsking) return
-    isAsking = true
-    const stats = await store.stats().catch(() => undefined)
-    isAsking = false
-    if (stats?.cluster !== undefined) tell(stats.cluster)
-  }, POLL_MS)
-  return () => clearInterval(timer)
 }

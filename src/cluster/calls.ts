@@ -20,3 +20,12 @@ export const FORWARD: CallDeclaration<Forwarded, ForwardedOutcomes> = {
   right: 'admin',
   writes: 'append',
 }
+
+/** Takes the id of a node, and returns whether it was listed. */
+export const REMOVE_NODE: CallDeclaration<string, boolean> = {
+  name: 'removeNode',
+  action: 'removeNode()',
+  right: 'admin',
+  writes: 'once',
+  decides: true,
+}

@@ -18,6 +18,7 @@ import { LEASES, Leases } from './leases.js'
 import { type Members, REPORTS } from './members.js'
 import { Node } from './node.js'
 import { noteBackup, prune } from './pruning.js'
+import { removeReplaced } from './removal.js'
 import { type ChangedValues, Replica, type Saved } from './replica.js'
 import { NodeRequests, REQUESTS } from './requests.js'
 import { TICKETS, Tickets } from './tickets.js'
@@ -194,7 +195,9 @@ export class Cluster {
       await this.leases.sweep()
       await this.requests.sweep()
       await this.tickets.sweep()
-      if (now() < this.#pruneAt || this.members.isClockOff) return
+      if (this.members.isClockOff) return
+      await removeReplaced(this.members, this.#open.state)
+      if (now() < this.#pruneAt) return
       this.#pruneAt = now() + PRUNE_MS.later
       await this.prune(dateNow())
     } catch (error) {

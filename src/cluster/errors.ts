@@ -11,7 +11,7 @@ const RECOVERY =
   "Nothing is written until the cluster is recovered: 'tetralog journal check' says which copy is furthest, and 'tetralog journal restore' begins a new journal from it."
 const RETRY = 'Reads go on; write again when it is back.'
 const CLONE =
-  "Recreate this node in an empty directory with 'tetralog clone', from a running node or a recent backup."
+  "Recreate this node in an empty directory. With the option link (--node-url) it then clones a peer by itself; otherwise use 'tetralog clone'."
 
 export const nameOf = ({ label }: Journal): string =>
   label === undefined ? 'The journal' : `The journal ${label}`
@@ -78,6 +78,16 @@ export function behind(journal: Journal, item: number, found: string): JournalEr
   return journalError('behind', `${nameOf(journal)} ${found}. ${CLONE}`, item)
 }
 
+/** `problems` says what each node has answered, and is empty if none was found. */
+export function notCloned(journal: Journal, problems: string): JournalError {
+  const why = problems.replace(/\.$/, '') || 'no running node reports a usable address'
+  return journalError(
+    'behind',
+    `${nameOf(journal)} does not reach back far enough for an empty node, and no peer could be cloned: ${why}. Start another node, or clone a recent backup with 'tetralog clone'.`,
+    1,
+  )
+}
+
 export function pruned(journal: Journal, needed: number, first: number): JournalError {
   return behind(
     journal,
@@ -129,6 +139,9 @@ export function withoutJournal(path: string): JournalError {
 
 export const isUnavailable = (error: unknown): boolean =>
   hasCode(error, 'ERR_JOURNAL') && (error as JournalError).reason === 'away'
+
+export const isBehind = (error: unknown): boolean =>
+  hasCode(error, 'ERR_JOURNAL') && (error as JournalError).reason === 'behind'
 
 export function problemOf(error: Error): NodeProblem {
   const { reason } = error as JournalError

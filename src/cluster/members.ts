@@ -12,7 +12,7 @@ import { ITEM_FORMAT, randomId } from './items.js'
 export const REPORTS = 'report/'
 /** A node that has been silent for this long loses its leases, and later counts as unavailable. */
 const GONE_MS = 10_000
-const AWAY_MS = 30_000
+export const AWAY_MS = 30_000
 /** A clock that differs from those of the others by more is wrong. */
 const SKEW_MS = 10_000
 
@@ -27,6 +27,8 @@ export interface Report {
   readonly at: number
   /** The newest format of items that it reads. */
   readonly format: number
+  /** Whether it reads tombstones that redact tags. */
+  readonly redactsTags?: true
   readonly isClosed?: true | undefined
 }
 
@@ -85,7 +87,7 @@ export class Members {
     isClosed?: true,
   ): Promise<void> {
     const own = { run: this.run, host: hostname(), url: this.#url, format: ITEM_FORMAT }
-    const report: Report = { ...own, item, journal, at: dateNow(), isClosed }
+    const report: Report = { ...own, redactsTags: true, item, journal, at: dateNow(), isClosed }
     return this.#state.set('node', REPORTS + this.id, encodeRecord(report), -1)
   }
 

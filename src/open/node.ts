@@ -130,7 +130,7 @@ export async function joinCluster(
     progressOptions.signal?.removeEventListener('abort', abort)
   }
   open.cluster = cluster
-  open.owners.useLeases((askHere) => new NodeConsumerLeases(cluster, askHere))
+  open.owners.useLeases((askHere) => new NodeConsumerLeases(cluster, askHere, open, given.link))
   open.retention.isFit = () => cluster.isFit()
   open.shutdown.add('node', () => cluster.leave())
   await caughtUp(cluster, journal, given.timeoutMs, open.addon, progressOptions)

@@ -2,15 +2,17 @@
 import { resolve } from 'node:path'
 import { hasCode } from '../base/errors.js'
 import type { StoreContext } from '../log/context.js'
+import { clonePeerIfNeeded } from './clone-peer.js'
 import { openDirectory, tracedOpening } from './embedded.js'
 import type { OpenOptions } from './options.js'
 import { inviteCommands } from './shared/commands.js'
 import { openShared } from './shared/open.js'
 
 export function openPath(path: string, { shared, ...options }: OpenOptions): Promise<StoreContext> {
-  return tracedOpening(path, options.readOnly, () =>
-    shared ? openShared(path, options, false) : openAlone(path, options, false),
-  )
+  return tracedOpening(path, options.readOnly, async () => {
+    if (options.node !== undefined) await clonePeerIfNeeded(path, { ...options, shared })
+    return await (shared ? openShared(path, options, false) : openAlone(path, options, false))
+  })
 }
 
 /** Opens a store for a command that changes it: beside its writer if it has one, and for others to join if not. */

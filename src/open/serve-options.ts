@@ -1,6 +1,8 @@
 // Validates the options of a server.
+import { existsSync } from 'node:fs'
 import { BlockList, isIP } from 'node:net'
 import { resolve } from 'node:path'
+import { fileURLToPath } from 'node:url'
 import type { MessagePort } from 'node:worker_threads'
 import { describe } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
@@ -20,6 +22,7 @@ export interface ServeSettings {
   readonly tokens: string | undefined
   readonly jwt: JwtSettings | undefined
   readonly origins: readonly string[]
+  readonly schemas: string | undefined
   readonly name: string | undefined
   readonly insecure: boolean
 }
@@ -49,6 +52,7 @@ export function serveOptions(options: unknown = {}): ServeSettings {
     'tokens',
     'jwt',
     'origins',
+    'schemas',
     'name',
     'insecure',
   ])
@@ -59,6 +63,7 @@ export function serveOptions(options: unknown = {}): ServeSettings {
     tokens: given.tokens === undefined ? undefined : pathOf(given.tokens, 'options.tokens'),
     jwt: given.jwt === undefined ? undefined : jwtOf(given.jwt),
     origins: [given.origins ?? []].flat().map(originOf),
+    schemas: given.schemas === undefined ? undefined : moduleOf(given.schemas),
     name: given.name === undefined ? undefined : nameOf(given.name),
     insecure: boolean(given.insecure ?? false, 'options.insecure'),
   }
@@ -134,6 +139,16 @@ function originOf(value: unknown): string {
     'options.origins',
     `must name each origin, like 'https://app.example.org', without a path or a wildcard, not ${describe(value)}`,
   )
+}
+
+function moduleOf(value: unknown): string {
+  const path = value instanceof URL && value.protocol === 'file:' ? fileURLToPath(value) : value
+  if (typeof path !== 'string' || path === '') {
+    const problem = `must be the path of a module, because the server has its own thread, not ${describe(value)}`
+    throw invalidArgument('options.schemas', problem)
+  }
+  if (existsSync(path)) return resolve(path)
+  throw invalidArgument('options.schemas', `names ${resolve(path)}, which does not exist`)
 }
 
 function nameOf(value: unknown): string {

@@ -3,6 +3,7 @@
 import { MessageChannel, type MessagePort } from 'node:worker_threads'
 import { type ErrorData, fromData } from '../base/error-data.js'
 import { closed, invalidArgument } from '../base/errors.js'
+import type { Logger, LogLevel } from '../base/logger.js'
 import { now } from '../base/platform.js'
 import { warn } from '../base/warnings.js'
 import { type ProxiedSettings, proxyJournal } from '../cluster/journal-proxy.js'
@@ -17,7 +18,10 @@ import type { ListenSettings } from './serve-options.js'
 import { startThread } from './threads.js'
 
 /** How the thread gets at the store: as one more opening of a shared directory, or attached to this one. */
-export type Served = { readonly settings: ListenSettings } & (
+export type Served = {
+  readonly settings: ListenSettings
+  readonly logLevel: LogLevel | undefined
+} & (
   | {
       readonly shared: Omit<NonNullable<StoreContext['shared']>, 'node'>
       readonly node: ProxiedSettings | undefined
@@ -33,6 +37,7 @@ export interface Attached extends Pick<StoreContext, 'path' | 'integrity'> {
 export interface ServerNews {
   readonly listening?: Omit<Serving, 'close'>
   readonly error?: ErrorData
+  readonly logLine?: string
 }
 
 /** A server, and a promise that rejects if it ends by itself and cannot be started again. */
@@ -50,13 +55,14 @@ export async function serve(
   open: StoreContext,
   given: ListenSettings,
   ownVault?: StoreContext,
+  logger?: Logger,
 ): Promise<Supervised> {
   const { session, shutdown } = open
   const vault = session.keys instanceof KeyCache ? session.keys.vault.store : ownVault
   if (session.isRemote)
     throw invalidArgument('serve()', 'needs the files of the store: call it where they are')
   if (session.closed || shutdown.isClosing) throw closed()
-  let thread = startServer(open, given, vault)
+  let thread = startServer(open, given, vault, logger)
   let isClosing = false
   const close = async (): Promise<void> => {
     isClosing = true
@@ -83,7 +89,7 @@ export async function serve(
         `The server has stopped${givesUp ? '' : ', and starts again'}: ${error.stack}`,
       )
       if (givesUp) throw error
-      thread = startServer(open, settings, vault)
+      thread = startServer(open, settings, vault, logger)
     }
   }
   const failure = new Promise<never>((_, reject) => void supervise().catch(reject))
@@ -102,6 +108,7 @@ function startServer(
   open: StoreContext,
   given: ListenSettings,
   vault: StoreContext | undefined,
+  logger: Logger | undefined,
 ): ServerThread {
   const erasures = vault && erasuresPort(vault)
   const settings = { ...given, erasures }
@@ -109,10 +116,11 @@ function startServer(
   const { port1, port2: port } = new MessageChannel()
   const { node: own, ...options } = shared ?? {}
   const node = own && proxyJournal(own)
+  const logLevel = logger?.level
   const served: Served =
     shared === undefined
-      ? { settings, key: session.addon.key(), path, integrity, port }
-      : { settings, shared: options as typeof shared, node }
+      ? { settings, logLevel, key: session.addon.key(), path, integrity, port }
+      : { settings, logLevel, shared: options as typeof shared, node }
   const worker = startThread(
     'server',
     served,
@@ -137,7 +145,8 @@ function startServer(
     .then(() => connection?.close())
     .then(() => reason)
   const listening = new Promise<Omit<Serving, 'close'>>((resolve, reject) => {
-    worker.on('message', ({ listening, error }: ServerNews) => {
+    worker.on('message', ({ listening, error, logLine }: ServerNews) => {
+      if (logLine !== undefined) logger?.write(logLine)
       if (listening !== undefined) resolve(listening)
       if (error !== undefined) reason = fromData(error)
     })

@@ -9,6 +9,7 @@ import {
 } from 'node:http2'
 import type { Socket } from 'node:net'
 import { forbiddenIfLimited } from '../base/errors.js'
+import type { Logger } from '../base/logger.js'
 import type { AcceptGate } from '../base/loop/accept-gate.js'
 import { MemoryBudget } from '../base/loop/memory-budget.js'
 import { demand, type Permission } from '../base/permissions.js'
@@ -21,7 +22,7 @@ import type { Connection } from './core/connection.js'
 import type { Limits } from './core/limits.js'
 import type { Responder } from './core/port.js'
 import { HttpError, httpErrorOf, refuseSocket } from './core/problem.js'
-import { RestrictedStores } from './core/restricted-store.js'
+import { inNameOf, RestrictedStores } from './core/restricted-store.js'
 import { SESSION_HEADER, SessionReads } from './core/session-reads.js'
 import { EVENTFOLD } from './eventfold/methods.js'
 import { LIMITS as GRPC_LIMITS } from './grpc/limits.js'
@@ -33,11 +34,20 @@ import { Metrics } from './http/metrics.js'
 import { readParameters, refusePreconditions } from './http/parameters.js'
 import type { Route, Shared } from './http/route.js'
 import { findRoute, LINK } from './http/routes.js'
+import { kurrentServices } from './kurrent/methods.js'
+import { RequestLog } from './request-log.js'
 import { RpcService } from './rpc-service.js'
+import type { SchemaModule } from './schema-module.js'
 
 const GRPC_UNAVAILABLE = 14
 
 const ignore = (): void => {}
+
+export interface DispatchSettings extends ListenSettings {
+  readonly logger?: Logger | undefined
+  /** The store must have been opened with the same schemas. */
+  readonly schemaModule?: SchemaModule | undefined
+}
 
 export class Dispatcher implements Responder {
   readonly #shared: Shared
@@ -47,6 +57,7 @@ export class Dispatcher implements Responder {
   readonly #sessions: SessionReads | undefined
   readonly #admission: Admission
   readonly #stores: RestrictedStores
+  readonly #log: RequestLog | undefined
   readonly #stop = new AbortController()
 
   constructor(
@@ -55,19 +66,21 @@ export class Dispatcher implements Responder {
     limits: Limits,
     gate: AcceptGate,
     connections: () => number,
-    { erasures, name, origins }: ListenSettings,
+    { erasures, name, origins, logger, schemaModule }: DispatchSettings,
   ) {
     const memory = new MemoryBudget(limits.allBodyBytes)
     this.#gate = gate
     const sessions = SessionReads.of(store)
     this.#sessions = sessions
-    this.#grpc = new GrpcService([EVENTFOLD], {
+    const kurrent = kurrentServices((limited) => this.#stores.of(limited), access.needsToken)
+    this.#grpc = new GrpcService([EVENTFOLD, ...kurrent], {
       limits: GRPC_LIMITS,
       memory,
       gate,
       sessions,
     })
-    this.#link = new RpcService(store, gate, memory)
+    this.#link = new RpcService(store, gate, memory, schemaModule)
+    this.#log = logger && new RequestLog(logger)
     this.#stores = new RestrictedStores(store)
     const { signal: stopping } = this.#stop
     this.#admission = new Admission(access, limits, stopping, (limit) => metrics.refused(limit))
@@ -110,9 +123,7 @@ export class Dispatcher implements Responder {
   }
 
   webSocket(connection: Connection, request: IncomingMessage, socket: Socket, head: Buffer): void {
-    this.#acceptRpc(connection, request, socket, head).catch((error: unknown) =>
-      refuseSocket(socket, httpErrorOf(error, 'GET')),
-    )
+    void this.#acceptRpc(connection, request, socket, head)
   }
 
   cutRevoked(): void {
@@ -138,17 +149,33 @@ export class Dispatcher implements Responder {
   ): Promise<void> {
     const { method = '', url = '', headers } = request
     const asking = { method, headers, isHttp2: false }
-    if (findRoute(method, url).route !== LINK) {
-      throw new HttpError(404, 'ERR_NOT_FOUND', 'The only WebSocket is at /link.')
+    const start = now()
+    let caller: Caller | undefined
+    let status = 101
+    try {
+      if (findRoute(method, url).route !== LINK) {
+        throw new HttpError(404, 'ERR_NOT_FOUND', 'The only WebSocket is at /link.')
+      }
+      caller =
+        this.#shared.access.callerOf(asking) ?? (await this.#admission.verify(connection, asking))
+      if (socket.destroyed) return
+      const right = authorize(caller, LINK) as Permission
+      connection.begin(
+        this.#admission.admit(connection, 'streams', asking, caller, () => connection.cut()),
+      )
+      this.#link.accept(
+        request,
+        socket,
+        head,
+        inNameOf(this.#stores.of(caller.restriction), caller),
+        right,
+      )
+    } catch (error) {
+      const refusal = httpErrorOf(error, 'GET')
+      status = refusal.status
+      refuseSocket(socket, refusal)
     }
-    const caller =
-      this.#shared.access.callerOf(asking) ?? (await this.#admission.verify(connection, asking))
-    if (socket.destroyed) return
-    const right = authorize(caller, LINK) as Permission
-    connection.begin(
-      this.#admission.admit(connection, 'streams', asking, caller, () => connection.cut()),
-    )
-    this.#link.accept(request, socket, head, this.#stores.of(caller.restriction), right)
+    this.#log?.http({ connection, caller, route: 'GET /link', start }, status)
   }
 
   async #answer(connection: Connection, exchange: Exchange): Promise<void> {
@@ -156,6 +183,7 @@ export class Dispatcher implements Responder {
     const start = now()
     let release: (() => void) | undefined
     let name = 'other'
+    let caller: Caller | undefined
     let isStream = false
     let isWorking = true
     let isOver = false
@@ -165,6 +193,7 @@ export class Dispatcher implements Responder {
       release?.()
       exchange.releaseBody()
       shared.metrics.answered(name, exchange.status, isStream ? undefined : now() - start)
+      this.#log?.http({ connection, caller, route: name, start }, exchange.status)
     }
     exchange.onClose(
       connection.begin(() => {
@@ -180,7 +209,7 @@ export class Dispatcher implements Responder {
       const { route, path, inPath, search } = findRoute(exchange.method, exchange.url)
       name = `${route.method} ${route.path}`
       isStream = route.isStream?.(exchange) ?? false
-      const caller =
+      caller =
         shared.access.callerOf(exchange) ?? (await this.#admission.verify(connection, exchange))
       const right = authorize(caller, route)
       const authorized = route.right === null ? undefined : caller
@@ -199,7 +228,16 @@ export class Dispatcher implements Responder {
       const store = this.#stores.of(authorized?.restriction)
       const isLimited = caller.restriction !== undefined
       if (!exchange.isAbandoned)
-        await route.answer({ ...shared, store, exchange, right, isLimited, path, parameters })
+        await route.answer({
+          ...shared,
+          store,
+          exchange,
+          right,
+          isLimited,
+          tokenName: caller.tokenName,
+          path,
+          parameters,
+        })
     } catch (error) {
       if (!exchange.isAbandoned) exchange.refuse(httpErrorOf(error, exchange.method))
     } finally {
@@ -221,12 +259,14 @@ export class Dispatcher implements Responder {
         : (this.#shared.access.callerOf(asking) ??
           (await this.#admission.verify(connection, asking)))
       if (stream.destroyed) return
+      this.#log?.grpc({ connection, caller, route: headers[':path'] ?? '', start: now() }, stream)
       const { right, reason, restriction } = caller ?? {}
       const store = this.#stores.of(restriction)
       const cut = (): void => void stream.destroy(new Error('The call was cut.'))
       const release = this.#admission.admit(connection, 'streams', asking, caller, cut)
       stream.once('close', connection.begin(ignore))
-      void this.#grpc.handle(stream, headers, { right, reason, store, connection }).then(release)
+      const known = { right, reason, restriction, store, connection }
+      void this.#grpc.handle(stream, headers, known).then(release)
     } catch (error) {
       if (stream.destroyed || stream.closed || stream.headersSent) return void stream.destroy()
       const refusal = {

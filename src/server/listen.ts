@@ -2,7 +2,7 @@
 
 import { isIPv6 } from 'node:net'
 import { AcceptGate } from '../base/loop/accept-gate.js'
-import type { ListenSettings, ServeSettings } from '../open/serve-options.js'
+import type { ServeSettings } from '../open/serve-options.js'
 import type { Store } from '../store.js'
 import type { Serving } from '../types/serving.js'
 import { Access } from './core/access.js'
@@ -10,12 +10,12 @@ import { tlsServer } from './core/certificates.js'
 import { LIMITS, type Limits } from './core/limits.js'
 import { Port } from './core/port.js'
 import { newToken, Tokens } from './core/tokens.js'
-import { Dispatcher } from './dispatcher.js'
+import { Dispatcher, type DispatchSettings } from './dispatcher.js'
 
 /** Serves a store until `close()`, which leaves the store open. Only tests pass `limits`. */
 export async function listen(
   store: Store,
-  settings: ListenSettings,
+  settings: DispatchSettings,
   limits: Limits = LIMITS,
 ): Promise<Serving> {
   const tokens = new Tokens(settings.ownToken ?? newToken(), settings.nodeToken)

@@ -13,12 +13,15 @@ import { FRAME_BYTES, overWebSocket, SUBPROTOCOL } from '../rpc/web-socket.js'
 import type { Store } from '../store.js'
 import { contextOf } from '../store.js'
 import { clientSettingsOf } from './core/restricted-store.js'
+import { validatingWriter } from './rpc-schemas.js'
 import { ServedSockets } from './rpc-sockets.js'
+import type { SchemaModule } from './schema-module.js'
 
 /** Takes the clients of `Store.connect()`. */
 export class RpcService {
   readonly #options: Omit<ConnectionOptions, 'open' | 'right'>
   readonly #gate: AcceptGate
+  readonly #schemas: SchemaModule | undefined
   readonly #sockets: ServedSockets
   readonly #connections = new Connections()
   readonly #server = new WebSocketServer({
@@ -28,7 +31,8 @@ export class RpcService {
     handleProtocols: (offered) => offered.has(SUBPROTOCOL) && SUBPROTOCOL,
   })
 
-  constructor(store: Store, gate: AcceptGate, memory: MemoryBudget) {
+  constructor(store: Store, gate: AcceptGate, memory: MemoryBudget, schemas?: SchemaModule) {
+    this.#schemas = schemas
     this.#gate = gate
     this.#sockets = new ServedSockets(memory)
     const settings = clientSettingsOf(contextOf(store, 'serve'))
@@ -43,7 +47,7 @@ export class RpcService {
     store: Store,
     right: Permission,
   ): void {
-    const open = contextOf(store, 'serve')
+    const context = contextOf(store, 'serve')
     this.#server.handleUpgrade(request, socket, head, (client) => {
       const channel = new Channel(
         behind(this.#gate, overWebSocket(client, socket)),
@@ -51,6 +55,8 @@ export class RpcService {
       )
       if (client.protocol !== SUBPROTOCOL)
         return client.close(1002, `the subprotocol is ${SUBPROTOCOL}`)
+      const writer = this.#schemas && validatingWriter(context.writer, this.#schemas, channel)
+      const open = writer ? Object.create(context, { writer: { value: writer } }) : context
       const connection = this.#connections.add(channel, { ...this.#options, open, right })
       this.#sockets.add(client, socket, channel, connection)
     })

@@ -3,8 +3,10 @@
 import { workerData } from 'node:worker_threads'
 import { toData } from '../base/error-data.js'
 import { closed } from '../base/errors.js'
+import { Logger } from '../base/logger.js'
 import { journalFromProxy } from '../cluster/journal-proxy.js'
 import { AppendQueue } from '../log/append/append-queue.js'
+import type { PayloadSchemas } from '../log/append/payload-schemas.js'
 import { LOCK, type LockCall } from '../log/calls.js'
 import type { StoreContext } from '../log/context.js'
 import { DecisionLocks } from '../log/decision-locks.js'
@@ -21,6 +23,7 @@ import { singleConnection } from '../rpc/dialer.js'
 import { handshake } from '../rpc/handshake.js'
 import { storeOf } from '../store.js'
 import { listen } from './listen.js'
+import { loadSchemas } from './schema-module.js'
 
 /** The program's thread answers in the end, however busy it is, and no other one can. */
 const PROGRAM = singleConnection({
@@ -30,8 +33,11 @@ const PROGRAM = singleConnection({
 })
 
 /** Reads and appends through the program's engine. What else changes the store is done by the program's thread. */
-async function attachTo({ key, path, integrity, port }: Attached): Promise<StoreContext> {
-  const queue = new AppendQueue(Number.NaN, path)
+async function attachTo(
+  { key, path, integrity, port }: Attached,
+  schemas: PayloadSchemas | undefined,
+): Promise<StoreContext> {
+  const queue = new AppendQueue(Number.NaN, path, schemas)
   const established = await handshake(
     new Channel(overPort(port), LOCAL_MAX_BYTES),
     {},
@@ -62,27 +68,35 @@ async function attachTo({ key, path, integrity, port }: Attached): Promise<Store
   return { ...context, integrity }
 }
 
-function open(served: Served): Promise<StoreContext> {
-  if (!('shared' in served)) return attachTo(served)
+function open(served: Served, schemas: PayloadSchemas | undefined): Promise<StoreContext> {
+  if (!('shared' in served)) return attachTo(served, schemas)
   const { directory, ...options } = served.shared
-  const none = { upcast: undefined, schemas: undefined, signal: undefined, onProgress: undefined }
+  const none = { upcast: undefined, signal: undefined, onProgress: undefined }
   return openShared(directory, {
     ...options,
     ...none,
+    schemas,
     create: false,
     node: served.node && journalFromProxy(served.node),
   })
 }
 
 async function run(served: Served): Promise<ServerNews> {
-  const store = storeOf(await open(served))
+  const { settings, logLevel } = served
+  const logger =
+    logLevel &&
+    new Logger(logLevel, (logLine) => parent.postMessage({ logLine } satisfies ServerNews))
+  const schemaModule =
+    settings.schemas === undefined ? undefined : await loadSchemas(settings.schemas)
+  const store = storeOf(await open(served, schemaModule?.schemas))
   try {
-    const { close, ...listening } = await listen(store, served.settings)
+    const { close, ...listening } = await listen(store, { ...settings, logger, schemaModule })
     parent.postMessage({ listening } satisfies ServerNews)
     await toldToEnd
     await close()
     return {}
   } finally {
+    logger?.flush()
     await store.close()
   }
 }

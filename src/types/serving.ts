@@ -30,6 +30,8 @@ export interface ServeOptions {
     | undefined
   /** The origins whose pages may call with a bearer token (CORS), like `https://app.example.org`. */
   readonly origins?: readonly string[] | undefined
+  /** The path of a module whose default export has a schema for each fact. They validate the appends of all clients. */
+  readonly schemas?: string | URL | undefined
   /** What the console calls the store, like `staging`. Callers see it without a token. */
   readonly name?: string | undefined
   /** Serves beyond loopback without `tls` or without `tokens`. Without `tokens`, whoever reaches the port may read and append. */

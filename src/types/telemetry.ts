@@ -144,8 +144,8 @@ export interface NodeChange {
 export interface ClusterChange {
   /** The directory of the node that sees it. */
   readonly path: string
-  /** `up`: a node reports itself. `down`: it has closed, or was silent for 30 seconds. `writer`: it writes the appends now. */
-  readonly change: 'up' | 'down' | 'writer'
+  /** `up`: a node reports itself. `down`: it has closed, or was silent for 30 seconds. `writer`: it writes the appends now. `cloning`: this node asks it for a copy. */
+  readonly change: 'up' | 'down' | 'writer' | 'cloning'
   /** The id of that node. */
   readonly node: string
 }

@@ -3,8 +3,9 @@
 import { connect } from 'node:net'
 import { writerSilent } from '../../base/error-data.js'
 import { clearInterval, setInterval } from '../../base/platform.js'
-import { type AppliedIndex, appliedIndexIn } from '../../cluster/chain.js'
+import type { AppliedIndex } from '../../cluster/chain.js'
 import { Members } from '../../cluster/members.js'
+import { canResume, savedIndexIn } from '../../cluster/saved-index.js'
 import { CLUSTER_STATS } from '../../log/calls.js'
 import type { Writer } from '../../log/writer.js'
 import { remoteWriter } from '../../open/remote.js'
@@ -19,16 +20,11 @@ import type { ClusterStats, NodeInfo } from '../../types/index.js'
 
 const TIMEOUT_MS = 5000
 
-/** Returns the applied index that was saved last, or undefined if the store is no node. The log may have come further. */
-export async function savedIndexOf(store: Store): Promise<AppliedIndex | undefined> {
-  const value = await contextOf(store, 'stats').state.get('node', 'place')
-  return value && appliedIndexIn(value)
-}
+export const savedIndexOf = (store: Store): Promise<AppliedIndex | undefined> =>
+  savedIndexIn(contextOf(store, 'stats').state)
 
-/** Whether a node can go on from its saved applied index. It cannot if damage has taken values or events that other nodes have. */
-export async function isComplete(store: Store): Promise<boolean> {
-  return (await contextOf(store, 'stats').state.get('node', 'complete')) !== undefined
-}
+export const isComplete = (store: Store): Promise<boolean> =>
+  canResume(contextOf(store, 'stats').state)
 
 /** Returns the nodes as this copy has last heard of them. */
 export async function reportedNodes(store: Store): Promise<NodeInfo[]> {

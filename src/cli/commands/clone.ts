@@ -1,14 +1,17 @@
+import { hasCode } from '../../base/errors.js'
+import { CopyError, fetchCopy } from '../../cluster/fetch-copy.js'
+import { cloneInto, type Source } from '../../open/clone.js'
 import { isServerUrl } from '../../rpc/address.js'
 import type { Store } from '../../store.js'
-import { cloneInto } from '../cluster/clone.js'
 import { savedIndexOf } from '../cluster/status.js'
 import { command, OUTPUT, UsageError } from '../command.js'
-import { copyFromServer } from '../fetch-copy.js'
 import { isJournalUrl } from '../journals.js'
-import { integrityOf, KEYS } from '../keys.js'
-import { SERVER } from '../servers.js'
+import { KEYS, readKeys } from '../keys.js'
+import { inFlags, SERVER, serversOf } from '../servers.js'
 import { withReader } from '../stores.js'
 import { counted, size } from '../terminal.js'
+
+const CREDENTIALS = { token: '--token or TETRALOG_TOKEN', ca: '--ca FILE' }
 
 export const clone = command({
   summary: 'make the directory of a new node, from a node or its backup',
@@ -37,33 +40,39 @@ and becomes a store once the copy is complete and verified. 'tetralog serve' wit
       throw new UsageError('DIR must be a directory on this machine: the source comes first')
     }
     const watch = { signal, onProgress: terminal.progress }
-    const integrity = integrityOf(call.values)
+    const options = { ...watch, integrity: await readKeys(call.values, directory) }
     const fromFiles = async (store: Store) => {
       if ((await savedIndexOf(store)) === undefined) {
         throw new Error(
           `${source} is not a cluster node or a backup of one: serve it with --journal first, or copy it with 'tetralog backup'`,
         )
       }
-      return cloneInto(
-        directory,
-        async (folder) => void (await store.backup(folder, watch)),
-        watch,
-        integrity,
-      )
+      const backUp: Source = async (folder) => void (await store.backup(folder, watch))
+      return cloneInto(directory, [backUp], options).catch(explain)
     }
-    const cloning = isServerUrl(source)
-      ? cloneInto(directory, await copyFromServer(call), watch, integrity)
-      : withReader(call, fromFiles)
-    const cloned = await cloning.catch((error: NodeJS.ErrnoException) => {
-      if (error.syscall === undefined) throw error
-      const cure = /^E(?:NOSPC|DQUOT|FBIG)$/.test(error.code ?? '')
+    const fromServers = async () => {
+      const { urls, ...credentials } = await serversOf(call)
+      const sources = urls.map(
+        (url): Source =>
+          (folder) =>
+            fetchCopy({ url, ...credentials }, folder, watch, CREDENTIALS),
+      )
+      return cloneInto(directory, sources, options).catch(explain)
+    }
+    const explain = (error: unknown): never => {
+      const { message, code = '', syscall } = error as NodeJS.ErrnoException
+      if (error instanceof CopyError) throw new Error(inFlags(message))
+      if (hasCode(error, 'ERR_LOCKED'))
+        throw new Error(`another clone into ${directory} is under way: wait for it`)
+      if (syscall === undefined) throw error
+      const cure = /^E(?:NOSPC|DQUOT|FBIG)$/.test(code)
         ? 'make room'
         : 'give a directory that this user may write'
-      throw new Error(
-        `${directory} cannot be written (${error.message}): ${cure}, and run this again`,
-        { cause: error },
-      )
-    })
+      throw new Error(`${directory} cannot be written (${message}): ${cure}, and run this again`, {
+        cause: error,
+      })
+    }
+    const cloned = await (isServerUrl(source) ? fromServers() : withReader(call, fromFiles))
     const has = `${counted(cloned.events, 'event', 'events')} in ${size(cloned.bytes)}`
     await terminal.tell(
       `${directory} has ${has}, verified, and continues after entry ${cloned.item}. Start it with the journal of the other nodes`,

@@ -1,15 +1,29 @@
 import { once } from 'node:events'
+import { messageOf } from '../../base/describe.js'
 import { TetralogError } from '../../base/errors.js'
+import { LOG_LEVELS, Logger } from '../../base/logger.js'
+import { pid } from '../../base/platform.js'
+import { isUnfinishedClone } from '../../open/clone.js'
 import { serve as serveInThread } from '../../open/serve.js'
-import { serveOptions } from '../../open/serve-options.js'
+import { type ServeSettings, serveOptions } from '../../open/serve-options.js'
 import { contextOf, Store } from '../../store.js'
-import type { ServeOptions } from '../../types/serving.js'
-import { isUnfinishedClone } from '../cluster/clone.js'
-import { command, type Options, OUTPUT, UsageError, type Values, wholeNumber } from '../command.js'
+import type { ClusterStats, Serving, StoreOptions } from '../../types/index.js'
+import {
+  type Call,
+  command,
+  FAILED,
+  type Options,
+  OUTPUT,
+  UsageError,
+  type Values,
+  wholeNumber,
+} from '../command.js'
 import { ofCommand } from '../journals.js'
-import { integrityOf, KEYS, SIGNER } from '../keys.js'
-import { NODE, nodeOptionsOf, peerProblem, tellChanges } from '../serve-node.js'
+import { integrityOf, KEYS, SIGNER, withKeyAdvice } from '../keys.js'
+import { logProcess, logStore } from '../serve-log.js'
+import { NODE, nodeOptionsOf, peerProblem } from '../serve-node.js'
 import { isStore, isWithoutJournal, MAX_PAYLOAD_BYTES, unfinishedClone } from '../stores.js'
+import { withoutPasswords } from '../text.js'
 
 const OPTIONS = {
   host: { type: 'string', value: 'ADDRESS', help: 'where to listen; default: both loopbacks' },
@@ -48,6 +62,20 @@ const OPTIONS = {
   insecure: { type: 'boolean', help: 'serve beyond loopback without TLS, or without tokens' },
   'hide-token': { type: 'boolean', help: 'do not print the token for admin, as into a log' },
   create: { type: 'boolean', help: 'make the store if there is none' },
+  'read-only': {
+    type: 'boolean',
+    help: 'change no file: works beside any writer, and on a backup',
+  },
+  schemas: {
+    type: 'string',
+    value: 'MODULE',
+    help: 'its default export has a schema for each fact; they validate all appends',
+  },
+  'log-level': {
+    type: 'string',
+    value: 'LEVEL',
+    help: 'debug, info, warn or error; default: info',
+  },
   'max-payload-bytes': {
     type: 'string',
     value: 'N',
@@ -67,104 +95,175 @@ export const serve = command({
   options: OPTIONS,
   examples: [
     'tetralog serve data --create',
+    'tetralog serve /mnt/backup/data --read-only',
     'tetralog serve data --host :: --tokens tokens --tls-cert fullchain.pem --tls-key privkey.pem',
     'tetralog serve data --create --journal postgres://db/events --journal-name shop --node-url http://localhost:2113',
   ],
   notes: `One port has the console, the HTTP API, Store.connect(), gRPC, /metrics and /health. Permissions are read, append and admin.
-The files are read again when they change. With --journal the store is a node of a cluster.`,
-  async run({ words, values, terminal, signal }) {
-    const directory = words[0] as string
-    const options = optionsOf(values)
-    const { create = false } = values
-    const integrity = integrityOf(values, true)
-    const maxPayloadBytes = wholeNumber(
-      values['max-payload-bytes'],
-      'max-payload-bytes',
-      MAX_PAYLOAD_BYTES,
-    )
-    if (isUnfinishedClone(directory)) throw new Error(unfinishedClone(directory))
-    if (values.vault !== undefined && !isStore(values.vault))
-      throw new Error(`there is no vault in ${values.vault}`)
-    const node = await nodeOptionsOf(values, options.tls)
-    if (!create && !isStore(directory)) {
-      const orClone = node.journal === undefined ? '' : ", and 'tetralog clone' copies another node"
-      throw new Error(`there is no store in ${directory}: --create makes one${orClone}`)
-    }
-    const onProgress = terminal.progress
-    const opening = {
-      shared: true,
-      create,
-      maxPayloadBytes,
-      integrity,
-      signal,
-      onProgress,
-      ...node,
-    }
-    const store = await Store.open(directory, opening).catch((error) =>
-      explain(directory, error, node.journal !== undefined),
-    )
-    let vault: Store | undefined
-    let stopTelling: (() => void) | undefined
+The files are read again when they change. With --journal the store is a node of a cluster. Logs are JSON lines on stderr.`,
+  async run(call) {
+    const { values, terminal, signal } = call
+    const level = LOG_LEVELS.find((one) => one === (values['log-level'] ?? 'info'))
+    if (level === undefined) throw new UsageError('--log-level must be debug, info, warn or error')
+    const settings = optionsOf(values)
+    const opening = await openingOf(call, settings)
+    const logger = new Logger(level, (line) => {
+      terminal.clearProgress()
+      terminal.streams.stderr.write(`${line}\n`)
+    })
+    const stopLogging = logProcess(logger)
     try {
-      if (values.vault !== undefined) vault = await Store.open(values.vault, { readOnly: true })
-      const settings = { ...serveOptions(options), nodeToken: node.link?.token }
-      const { serving, failure } = await serveInThread(
-        contextOf(store, 'serve'),
-        settings,
-        vault && contextOf(vault, 'serve'),
-      ).catch((error: unknown) => {
-        throw new Error(problemOf(error), { cause: error })
-      })
-      try {
-        const { url } = serving
-        const token = values['hide-token'] ? undefined : serving.token
-        const { cluster } = await store.stats()
-        await terminal.tell(`Serving ${directory} at ${url}`, { url, token, cluster })
-        if (terminal.isTable && cluster !== undefined) {
-          await terminal.say(
-            `It is the node ${cluster.node}, at entry ${cluster.item} of the journal ${cluster.journal}`,
-          )
-          const own = cluster.nodes.find(({ id }) => id === cluster.node)?.url ?? node.link?.url
-          await terminal.say(
-            own === undefined
-              ? 'Without --node-url, it and the other nodes compete to write to the journal'
-              : `The other nodes reach it at ${own}`,
-          )
-        }
-        if (terminal.isTable && token)
-          await terminal.say(`Token for admin, until it stops: ${token}`)
-        await terminal.flush()
-        const lack = node.link && (await peerProblem(node.link, values.tokens))
-        if (lack !== undefined) terminal.note(lack)
-        stopTelling = cluster && tellChanges(store, cluster, terminal)
-        if (!signal.aborted) await Promise.race([once(signal, 'abort'), failure])
-      } finally {
-        stopTelling?.()
-        await serving.close()
-      }
+      const store = await open(call, opening, settings)
+      await serveStore(call, store, opening, settings, logger).finally(() => store.close())
+      logger.flush()
+      logger.log('info', 'stopped')
+      return undefined
+    } catch (error) {
+      if (signal.aborted) throw error
+      const message = withoutPasswords(withKeyAdvice(messageOf(error), error))
+      logger.log('error', 'failed', { message })
+      return FAILED
     } finally {
-      await store.close().finally(() => vault?.close())
+      logger.flush()
+      stopLogging()
     }
-    return undefined
   },
 })
+
+type ServeCall = Call<typeof OPTIONS>
+
+const FOR_WRITERS = ['create', 'schemas', 'max-payload-bytes', ...Object.keys(NODE)]
+
+async function openingOf(
+  { words, values }: ServeCall,
+  { tls }: ServeSettings,
+): Promise<StoreOptions> {
+  const directory = words[0] as string
+  const { create = false, 'read-only': readOnly = false } = values
+  const needless = readOnly && FOR_WRITERS.find((name) => name in values)
+  if (needless) throw new UsageError(`--${needless} is for writing: leave it out with --read-only`)
+  const integrity = integrityOf(values, true)
+  const maxPayloadBytes = wholeNumber(
+    values['max-payload-bytes'],
+    'max-payload-bytes',
+    MAX_PAYLOAD_BYTES,
+  )
+  if (values.vault !== undefined && !isStore(values.vault))
+    throw new Error(`there is no vault in ${values.vault}`)
+  const node = readOnly ? {} : await nodeOptionsOf(values, tls)
+  const mayClone = create && node.link !== undefined
+  if (!mayClone && isUnfinishedClone(directory)) throw new Error(unfinishedClone(directory))
+  if (!create && !isStore(directory)) {
+    const orClone = node.journal === undefined ? '' : ', or joins the other nodes'
+    const advice = readOnly ? '' : `: --create makes one${orClone}`
+    throw new Error(`there is no store in ${directory}${advice}`)
+  }
+  return { shared: !readOnly, readOnly, create, maxPayloadBytes, integrity, ...node }
+}
+
+/** A node may need hours to clone and catch up, so it answers probes meanwhile. */
+async function open(
+  { words, signal, terminal }: ServeCall,
+  opening: StoreOptions,
+  settings: ServeSettings,
+): Promise<Store> {
+  const directory = words[0] as string
+  const isNode = opening.journal !== undefined
+  const starting =
+    isNode && settings.port !== 0 ? await import('../../server/starting.js') : undefined
+  const freePort = await starting?.listenWhileStarting(settings).catch(throwInFlags)
+  return Store.open(directory, { ...opening, signal, onProgress: terminal.progress })
+    .catch((error) => explain(directory, error, isNode))
+    .finally(freePort)
+}
+
+/** Serves until a signal comes. */
+async function serveStore(
+  call: ServeCall,
+  store: Store,
+  { link }: StoreOptions,
+  settings: ServeSettings,
+  logger: Logger,
+): Promise<void> {
+  const { words, values, signal } = call
+  const stopLogging = await logStore(store, logger)
+  let vault: Store | undefined
+  try {
+    if (values.vault !== undefined) vault = await Store.open(values.vault, { readOnly: true })
+    const { serving, failure } = await serveInThread(
+      contextOf(store, 'serve'),
+      { ...settings, nodeToken: link?.token },
+      vault && contextOf(vault, 'serve'),
+      logger,
+    ).catch(throwInFlags)
+    try {
+      const { cluster, head } = await store.stats()
+      const { id, readOnly } = store
+      logger.log('info', 'started', {
+        url: serving.url,
+        path: words[0],
+        store: id,
+        node: cluster?.node,
+        head,
+        readOnly,
+        pid,
+      })
+      await announce(call, serving, cluster)
+      const lack = link && (await peerProblem(link, values.tokens))
+      if (lack !== undefined) logger.log('warn', 'warning', { message: lack })
+      if (!signal.aborted) await Promise.race([once(signal, 'abort'), failure])
+      logger.log('info', 'stopping', { message: messageOf(signal.reason) })
+    } finally {
+      await serving.close()
+    }
+  } finally {
+    await stopLogging()
+    await vault?.close()
+  }
+}
+
+async function announce(
+  { words, values, terminal }: ServeCall,
+  { url, token: own }: Serving,
+  cluster: ClusterStats | undefined,
+): Promise<void> {
+  const token = values['hide-token'] ? undefined : own
+  await terminal.tell(`Serving ${words[0]} at ${url}`, { url, token, cluster })
+  if (terminal.isTable && cluster !== undefined) {
+    await terminal.say(
+      `It is the node ${cluster.node}, at entry ${cluster.item} of the journal ${cluster.journal}`,
+    )
+    const address = cluster.nodes.find(({ id }) => id === cluster.node)?.url ?? values['node-url']
+    await terminal.say(
+      address === undefined
+        ? 'Without --node-url, it and the other nodes compete to write to the journal'
+        : `The other nodes reach it at ${address}`,
+    )
+  }
+  if (terminal.isTable && token) await terminal.say(`Token for admin, until it stops: ${token}`)
+  await terminal.flush()
+}
+
+function throwInFlags(error: unknown): never {
+  throw new Error(problemOf(error), { cause: error })
+}
 
 function explain(directory: string, error: unknown, hasJournal: boolean): never {
   if (isWithoutJournal(error) && !hasJournal) {
     throw new Error(
-      `${directory} is a node of a cluster: give its --journal and --journal-name, or make it an ordinary store with 'tetralog journal leave'`,
+      `${directory} is a node of a cluster: give its --journal and --journal-name, add --read-only, or make it an ordinary store with 'tetralog journal leave'`,
     )
   }
   if (!(error instanceof TetralogError) || error.code !== 'ERR_LOCKED') throw ofCommand(error)
   const holder = error.pid === undefined ? 'another process' : `process ${error.pid}`
   throw new Error(
-    `${error.path} is open for writing in ${holder}, which does not share it or does not answer: open it there with 'shared: true', or serve it from there with store.serve()`,
+    `${error.path} is open for writing in ${holder}, which does not share it or does not answer: add --read-only, open it there with 'shared: true', or serve it from there with store.serve()`,
   )
 }
 
 /** Checks the options before a store is made. */
-function optionsOf(values: Values<typeof OPTIONS>): ServeOptions {
-  const { host, port, tokens, name, insecure, 'allow-origin': origins } = values
+function optionsOf(values: Values<typeof OPTIONS>): ServeSettings {
+  const { host, port, tokens, schemas, name, insecure, 'allow-origin': origins } = values
   const { 'tls-cert': cert, 'tls-key': key, 'tls-ca': ca } = values
   const { 'jwt-secret': secret, jwks, 'jwt-issuer': issuer, 'jwt-audience': audience } = values
   if (ca !== undefined && cert === undefined) {
@@ -188,15 +287,15 @@ function optionsOf(values: Values<typeof OPTIONS>): ServeOptions {
     tokens,
     jwt,
     origins,
+    schemas,
     name,
     insecure,
   }
   try {
-    serveOptions(options)
+    return serveOptions(options)
   } catch (error) {
     throw new UsageError(problemOf(error))
   }
-  return options
 }
 
 /** Says an error of the options in the words of this command. */

@@ -11,6 +11,8 @@ const PARTING_MS = 2000
 export class Connection {
   /** Whether it came when there were too many, and is only held to be told so. */
   readonly isSurplus: boolean
+  /** The caller's IP address. */
+  readonly address: string | undefined
   /** What speaks on it, once that is known. */
   http1: Socket | undefined
   http2: ServerHttp2Session | undefined
@@ -24,6 +26,7 @@ export class Connection {
 
   constructor(raw: Socket, limits: Limits, isSurplus: boolean) {
     this.#raw = raw
+    this.address = raw.remoteAddress
     this.#limits = limits
     this.isSurplus = isSurplus
     this.#wait(limits.firstRequestMs)

@@ -12,12 +12,16 @@ export const NODE_PROBLEMS: readonly NodeProblem['reason'][] = [
 ]
 
 /**
- * Returns the reason why a node does not follow its journal, and whether it is stuck until somebody acts. A journal that is
+ * Returns the reason why a node does not follow its journal, and whether callers should avoid it. A journal that is
  * unavailable is so for all nodes at once, and taking them all out would end the reads too.
  */
 export async function troubleOf(
   store: Store,
 ): Promise<{ reason: NodeProblem['reason'] | undefined; isStuck: boolean }> {
-  const reason = (await store.stats()).cluster?.problem?.reason
+  const { cluster } = await store.stats()
+  const reason = cluster?.problem?.reason
+  // A node's first report follows all that the journal had, so until then its copy is incomplete.
+  if (cluster?.nodes.every(({ id }) => id !== cluster.node))
+    return { reason: reason ?? 'behind', isStuck: true }
   return { reason, isStuck: reason !== undefined && reason !== 'away' }
 }

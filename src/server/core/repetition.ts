@@ -1,13 +1,15 @@
 // Whether an append that the store takes for a duplicate has the same events as the first one. The store compares only ids.
 
+import { stringifyJson } from '../../base/platform.js'
 import { jsonLine } from '../../features/transfer/format.js'
 import { withoutSpaces } from '../../features/transfer/json-text.js'
 import { JsonText } from '../../log/codec/json.js'
 import { NIL_UUID, uuidFrom } from '../../log/codec/uuid.js'
 import { storedFields } from '../../log/read/event.js'
 import { PAYLOAD_KIND } from '../../native/layouts.js'
-import type { Store } from '../../store.js'
+import { contextOf, type Store } from '../../store.js'
 import type { Bytes, NewEvent, Receipt, RecordedEvent } from '../../types/index.js'
+import { outputsOf } from './schema-outputs.js'
 
 /** What typed languages send for an id that is not set: the nil UUID, or the number 0. */
 const ZERO_IDS: readonly unknown[] = [NIL_UUID, uuidFrom('0')]
@@ -31,29 +33,36 @@ export async function isRepetition(
   if (count !== events.length) return false
   const entities = new Set(events.map(({ entity }) => entity))
   if (deleted && [...versions.keys()].some((entity) => !entities.has(entity))) return false
+  const { schemas } = contextOf(store, 'append').queue
+  const outputs = schemas && (await outputsOf(schemas, events))
   for await (const stored of store.all({ from: position, asOf: lastPosition })) {
-    if (!isSame(events[stored.position - position] as NewEvent, stored)) return false
+    const nth = stored.position - position
+    const given = events[nth] as NewEvent
+    const hasOutput =
+      outputs !== undefined &&
+      outputs[nth] !== given.payload &&
+      stringifyJson(outputs[nth]) === stringifyJson(stored.payload)
+    if (!isSame(given, stored, hasOutput)) return false
   }
   return true
 }
 
-function isSame(given: NewEvent, stored: RecordedEvent): boolean {
+/** `hasOutput` says that the stored payload is what a schema makes of the given one. */
+function isSame(given: NewEvent, stored: RecordedEvent, hasOutput: boolean): boolean {
   const tags = new Set(given.tags)
   const { kind, payload, metadata } = storedFields(stored)
-  const isSameContent = (): boolean =>
+  const isSamePayload = (): boolean =>
     (given.contentType === undefined
       ? kind === kindOfValue(given.payload)
-      : given.contentType === stored.contentType) &&
-    isSameValue(given.payload, payload) &&
-    isSameValue(given.metadata, metadata)
+      : given.contentType === stored.contentType) && isSameValue(given.payload, payload)
   return (
     given.entity === stored.entity &&
     given.fact === stored.fact &&
     (given.scope ?? '') === stored.scope &&
     (given.clock === undefined || isSameValue(given.clock, stored.clock)) &&
-    tags.size === stored.tags.length &&
+    (stored.redacted || tags.size === stored.tags.length) &&
     stored.tags.every((tag) => tags.has(tag)) &&
-    (stored.redacted || isSameContent())
+    (stored.redacted || ((hasOutput || isSamePayload()) && isSameValue(given.metadata, metadata)))
   )
 }
 

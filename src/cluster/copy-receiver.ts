@@ -2,9 +2,9 @@
 import { createHash } from 'node:crypto'
 import { mkdir, open } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { parseJson } from '../../base/platform.js'
-import { type CopyLine, isCopied } from '../../cluster/copy-stream.js'
-import type { Progress } from '../../types/index.js'
+import { parseJson } from '../base/platform.js'
+import type { Progress } from '../types/index.js'
+import { type CopyLine, isCopied } from './copy-stream.js'
 
 const LINE_BYTES = 64 * 1024
 

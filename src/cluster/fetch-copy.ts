@@ -1,60 +1,62 @@
 // Downloads the files of a node from its server.
 import { once } from 'node:events'
-import { get as getPlain, type IncomingMessage } from 'node:http'
-import { get as getSecure } from 'node:https'
-import { parseJson } from '../base/platform.js'
-import { COPY_TYPE } from '../cluster/copy-stream.js'
+import type { IncomingMessage } from 'node:http'
+import { getBuiltinModule, parseJson } from '../base/platform.js'
+import type { Address } from '../rpc/address.js'
 import { certificateRefusal } from '../rpc/certificate-refusal.js'
-import { receiveCopy } from './cluster/copy-receiver.js'
-import type { Call } from './command.js'
-import { inFlags, type SERVER, type Servers, serversOf } from './servers.js'
+import type { Progress } from '../types/index.js'
+import { receiveCopy } from './copy-receiver.js'
+import { COPY_TYPE } from './copy-stream.js'
 
 /** A server gives a sign every second. */
 const SILENCE_MS = 30_000
 const PROBLEM_BYTES = 16 * 1024
 
-/** Returns the function that fills a folder from the first of the servers that begins a copy. */
-export async function copyFromServer(
-  call: Call<typeof SERVER>,
-): Promise<(folder: string) => Promise<void>> {
-  const { signal, terminal } = call
-  const servers = await serversOf(call)
-  return async (folder) => {
-    const problems: string[] = []
-    for (const url of servers.urls) {
-      const name = url.href.replace(/\/$/, '')
-      const answer = await ask(name, servers, signal).catch((error: Error) => {
-        problems.push(`${name} ${error.message}`)
-      })
-      signal.throwIfAborted()
-      if (answer === undefined) continue
-      try {
-        return await receiveCopy(answer, folder, terminal.progress)
-      } catch (error) {
-        const { message, code, syscall } = error as NodeJS.ErrnoException
-        const isCut = code === 'ECONNRESET' || code === 'ETIMEDOUT'
-        if (syscall !== undefined && !isCut) throw error
-        const why = isCut ? 'the connection was cut' : message
-        throw new Error(
-          `the clone from ${name} has failed: ${why}. Nothing is kept: run it again`,
-          { cause: error },
-        )
-      } finally {
-        answer.destroy()
-      }
-    }
-    throw new Error(problems.join('; '))
+export interface CopyOptions {
+  readonly signal: AbortSignal | undefined
+  readonly onProgress: ((progress: Progress) => void) | undefined
+}
+
+/** The source has given no usable copy. Another source may. */
+export class CopyError extends Error {}
+
+/** Fills a folder from a server. `names` says how the caller gives credentials, for messages. */
+export async function fetchCopy(
+  address: Address,
+  folder: string,
+  { signal, onProgress = () => {} }: CopyOptions,
+  names: CredentialNames,
+): Promise<void> {
+  const server = address.url.href.replace(/\/$/, '')
+  const answer = await ask(server, address, signal, names).catch((error: Error) => {
+    throw new CopyError(`${server} ${error.message}`)
+  })
+  try {
+    await receiveCopy(answer, folder, onProgress)
+  } catch (error) {
+    const { message, code, syscall } = error as NodeJS.ErrnoException
+    const isCut = code === 'ECONNRESET' || code === 'ETIMEDOUT'
+    if (syscall !== undefined && !isCut) throw error
+    const why = isCut ? 'the connection was cut' : message
+    throw new CopyError(`the clone from ${server} has failed: ${why}`, { cause: error })
+  } finally {
+    answer.destroy()
   }
 }
+
+type CredentialNames = Readonly<Record<'token' | 'ca', string>>
 
 /** Its errors follow the name of the server. */
 async function ask(
   server: string,
-  { token, ca, cert, key }: Servers,
-  signal: AbortSignal,
+  { token, ca, cert, key }: Address,
+  signal: AbortSignal | undefined,
+  names: CredentialNames,
 ): Promise<IncomingMessage> {
   const headers = token === undefined ? {} : { authorization: `Bearer ${token}` }
-  const get = server.startsWith('https:') ? getSecure : getPlain
+  const { get } = server.startsWith('https:')
+    ? getBuiltinModule('node:https')
+    : getBuiltinModule('node:http')
   const request = get(`${server}/copy`, {
     headers,
     ca,
@@ -74,11 +76,11 @@ async function ask(
     answer = (await once(request, 'response'))[0] as IncomingMessage
   } catch (error) {
     const refusal = certificateRefusal(server, error as Error, request.socket, cert)
-    if (refusal !== undefined) throw new Error(`sends no copy. ${inFlags(refusal.message)}`)
+    if (refusal !== undefined) throw new Error(`sends no copy. ${refusal.message}`)
     const { message, code } = error as NodeJS.ErrnoException
     const why = (message || code || '').split(';')[0] as string
     const cure = /certificate/.test(why)
-      ? 'use the name that its certificate has, and give the one that it is signed with by --ca FILE'
+      ? `use the name that its certificate has, and give the one that it is signed with by ${names.ca}`
       : 'check that it runs, and whether its URL begins with http:// or https://'
     throw new Error(`cannot be reached (${why}): ${cure}`)
   }
@@ -87,7 +89,7 @@ async function ask(
   const detail = await detailOf(answer)
   if (statusCode === 401 || statusCode === 403) {
     throw new Error(
-      "needs the permission 'admin' to send a copy: give a token that has it with --token or TETRALOG_TOKEN",
+      `needs the permission 'admin' to send a copy: give a token that has it with ${names.token}`,
     )
   }
   throw new Error(

@@ -1,0 +1,15 @@
+// The schemas of serve-schemas.test.ts.
+import { setTimeout } from 'node:timers/promises'
+import * as z from 'zod'
+
+// biome-ignore lint/style/noDefaultExport: a server reads this export
+export default {
+  placed: z.object({ total: z.number().positive(), currency: z.string().default('EUR') }),
+  paid: z.undefined(),
+  noted: z.string().default('nothing'),
+  doubled: z.number().transform((value) => value * 2),
+  checked: z.number().refine((value) => setTimeout(5, value > 0)),
+  registered: z.object({ name: z.string() }),
+}
+
+export const encrypted = ['registered']

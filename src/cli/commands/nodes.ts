@@ -1,0 +1,62 @@
+import { Readable } from 'node:stream'
+import type { Store } from '../../store.js'
+import type { NodeInfo } from '../../types/index.js'
+import { reportedNodes, runningNode, savedIndexOf } from '../cluster/status.js'
+import { command, OUTPUT, UsageError } from '../command.js'
+import { STORE, withReader, withWriter } from '../stores.js'
+import { type Cell, writeList } from '../table.js'
+
+export const nodes = command({
+  summary: 'list the nodes of a cluster, or remove a dead one',
+  words: 'DIR',
+  options: {
+    remove: {
+      type: 'string',
+      value: 'ID',
+      help: 'remove this node; the start of its id is enough',
+    },
+    ...OUTPUT,
+    ...STORE,
+  },
+  examples: [
+    'tetralog nodes data',
+    'tetralog nodes https://one.example.com:2113 --remove 3fa85f64',
+  ],
+  notes: `The journal is no longer kept for a removed node. Delete its directory too, because no erasure reaches it.`,
+  async run(call) {
+    const { words, values, terminal } = call
+    const { remove } = values
+    if (remove === '') throw new UsageError('--remove is empty: give the id of a node')
+    const nodesOf = async (store: Store): Promise<readonly NodeInfo[]> => {
+      const running = await runningNode(store)
+      if (running !== undefined) return running.nodes
+      if ((await savedIndexOf(store)) !== undefined) return reportedNodes(store)
+      throw new Error(`${words[0]} is not a cluster node`)
+    }
+    if (remove === undefined) {
+      const headings = ['node', 'state', 'entry', 'reported', 'address']
+      await writeList(terminal, headings, Readable.from(await withReader(call, nodesOf)), cellsOf)
+      return undefined
+    }
+    await withWriter(call, false, async (store) => {
+      const [node, other] = (await nodesOf(store)).filter(({ id }) => id.startsWith(remove))
+      if (node === undefined || other !== undefined) {
+        const found = other === undefined ? 'no node has' : 'several nodes have'
+        throw new Error(`${found} an id that starts with '${remove}': 'tetralog nodes' lists them`)
+      }
+      await store.removeNode(node.id)
+      await terminal.tell(`The node ${node.id} is removed`, { removed: node.id })
+    })
+    return undefined
+  },
+})
+
+function cellsOf({ id, away, item, reportedAt, url, host }: NodeInfo): Cell[] {
+  return [
+    id.slice(0, 8),
+    away ? 'away' : 'up',
+    item,
+    new Date(reportedAt).toISOString(),
+    url ?? host,
+  ]
+}

@@ -1,0 +1,93 @@
+// Fills the empty directory of a node from a peer, if the journal alone cannot.
+import { mkdir } from 'node:fs/promises'
+import { fromSystem, hasCode } from '../base/errors.js'
+import { offAbort, onAbort } from '../base/loop/abort.js'
+import { now, wait } from '../base/platform.js'
+import { clusterChanges } from '../base/telemetry.js'
+import { originOf, retryWhileUnavailable } from '../cluster/bootstrap.js'
+import type { AppliedIndex, KeyedJournal } from '../cluster/chain.js'
+import { cloneSources, hasEntry } from '../cluster/clone-sources.js'
+import { isBehind, notCloned } from '../cluster/errors.js'
+import { CopyError, fetchCopy } from '../cluster/fetch-copy.js'
+import { itemKeysOf } from '../cluster/item-macs.js'
+import { TimeoutJournal } from '../cluster/timeout-journal.js'
+import type { PeerAddress } from '../log/node-settings.js'
+import type { ClusterChange, Progress } from '../types/index.js'
+import { cloneInto, isUnfinishedClone, isVacant, type Source } from './clone.js'
+import type { OpenOptions } from './options.js'
+
+/** The pauses before the peers, and the lock, are tried again. */
+const ROUND_MS = 500
+const LOCK_MS = 50
+const CREDENTIALS = { token: 'link.token (--node-token)', ca: 'link.ca or NODE_EXTRA_CA_CERTS' }
+
+export async function clonePeerIfNeeded(path: string, options: OpenOptions): Promise<void> {
+  const { node, signal, shared, lockTimeoutMs = shared ? Number.POSITIVE_INFINITY : 0 } = options
+  if (node?.link === undefined || !options.create || !(await isVacant(path))) return
+  const { link, timeoutMs } = node
+  const journal = new TimeoutJournal(node.journal, timeoutMs)
+  const keyed = { journal, keys: itemKeysOf(options.integrity) }
+  const lockDeadline = now() + lockTimeoutMs
+  const fill = async (): Promise<void> => {
+    if (!isUnfinishedClone(path) && (await reachesBack(keyed))) return
+    // Made here, so that a failure does not remove it under a process that waits for its lock.
+    await mkdir(path, { recursive: true })
+    for (; ; await wait(LOCK_MS)) {
+      signal?.throwIfAborted()
+      try {
+        return await clonePeer(path, keyed, link, timeoutMs, options)
+      } catch (error) {
+        // Another process was faster.
+        if (!(await isVacant(path))) return
+        if (!hasCode(error, 'ERR_LOCKED') || now() >= lockDeadline) throw error
+      }
+    }
+  }
+  const abort = (): void => void journal.close()
+  onAbort(signal, abort)
+  try {
+    await retryWhileUnavailable(timeoutMs, signal, fill)
+  } catch (error) {
+    await journal.close()
+    signal?.throwIfAborted()
+    throw error instanceof CopyError ? notCloned(journal, error.message) : fromSystem(path, error)
+  } finally {
+    offAbort(signal, abort)
+  }
+}
+
+const reachesBack = (keyed: KeyedJournal): Promise<boolean> =>
+  originOf(keyed).then(
+    () => true,
+    (error: unknown) => (isBehind(error) ? false : Promise.reject(error)),
+  )
+
+/** Tries each peer in turn, and begins further rounds for `timeoutMs`. */
+async function clonePeer(
+  path: string,
+  keyed: KeyedJournal,
+  link: PeerAddress,
+  timeoutMs: number,
+  { signal, onProgress, integrity }: OpenOptions,
+): Promise<void> {
+  const watch = {
+    signal,
+    onProgress:
+      onProgress && ((step: Progress) => onProgress({ ...step, events: step.events ?? 0 })),
+  }
+  async function* sources(): AsyncGenerator<Source> {
+    for (const deadline = now() + timeoutMs; ; await wait(ROUND_MS)) {
+      for await (const { node, url } of cloneSources(keyed, link.url)) {
+        clusterChanges.publish({ path, change: 'cloning', node } satisfies ClusterChange)
+        yield (folder) => fetchCopy({ ...link, url }, folder, watch, CREDENTIALS)
+      }
+      if (now() >= deadline) return
+    }
+  }
+  // Another store may have taken over a peer's address.
+  const accept = async (appliedIndex: AppliedIndex): Promise<void> => {
+    if (!(await retryWhileUnavailable(timeoutMs, signal, () => hasEntry(keyed, appliedIndex))))
+      throw new CopyError("a peer's copy does not continue in this journal")
+  }
+  await cloneInto(path, sources(), { ...watch, integrity, accept })
+}

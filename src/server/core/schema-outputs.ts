@@ -1,0 +1,27 @@
+// What schemas make of payloads, apart from packing them.
+import { packing } from '../../base/loop/turn-budget.js'
+import type { PayloadSchemas } from '../../log/append/payload-schemas.js'
+
+export interface Unchecked {
+  readonly entity: string
+  readonly fact: string
+  readonly contentType?: string | undefined
+  readonly payload?: unknown
+}
+
+/** Returns the payload to store for each event, or rejects like an append of them. */
+export function outputsOf(
+  schemas: PayloadSchemas,
+  events: readonly Unchecked[],
+): Promise<unknown[]> {
+  return schemas.append(events, async (answered) => {
+    const outputs: unknown[] = []
+    for (const { entity, fact, payload, contentType } of answered as Unchecked[]) {
+      outputs.push(
+        schemas.check(entity, fact, payload, contentType, `events[${outputs.length}]`, false),
+      )
+      if (packing.isSpentSampled()) await packing.nextTurn()
+    }
+    return outputs
+  })
+}

@@ -1,0 +1,187 @@
+// Applies a server's schemas to the appends of RPC clients, which arrive packed. Those of other protocols are validated by the
+// store's queue, as it packs them.
+import { type ErrorData, fromData, toData } from '../base/error-data.js'
+import { closed, hasCode, invalidArgument, PAYLOAD_MAX_BYTES } from '../base/errors.js'
+import { packing } from '../base/loop/turn-budget.js'
+import { EventPacker } from '../log/append/event-packer.js'
+import { endsOf, joinStaged, makeUnsatisfiable } from '../log/append/packed.js'
+import { Exported } from '../log/append/payload-schemas.js'
+import { failedOutcomes, Outcomes } from '../log/append/receipt.js'
+import { APPEND_CALL } from '../log/calls.js'
+import { isEnvelopeType } from '../log/codec/envelope.js'
+import { Packer } from '../log/codec/packer.js'
+import { BYTES_TYPE, JSON_TYPE, TEXT_TYPE } from '../log/codec/payload.js'
+import type { CallDeclaration, Writer } from '../log/writer.js'
+import { eventBounds } from '../native/binding.js'
+import { EVENT, PAYLOAD_KIND } from '../native/layouts.js'
+import { outputsOf, type Unchecked } from './core/schema-outputs.js'
+import type { SchemaModule } from './schema-module.js'
+
+const USUAL_TYPES: Readonly<Record<number, string>> = {
+  [PAYLOAD_KIND.json]: JSON_TYPE,
+  [PAYLOAD_KIND.text]: TEXT_TYPE,
+  [PAYLOAD_KIND.bytes]: BYTES_TYPE,
+}
+
+/** Returns the writer for one connection. Its writes keep their order, however long a schema takes. */
+export function validatingWriter(
+  writer: Writer,
+  module: SchemaModule,
+  channel: { readonly isOpen: boolean },
+): Writer {
+  let previous: Promise<unknown> = Promise.resolve()
+  /** Resolves once the call is passed on. */
+  async function begin<Args, Result, C>(
+    declared: CallDeclaration<Args, Result, C>,
+    args: Args,
+    call: C | undefined,
+  ): Promise<{ readonly result: Promise<unknown> }> {
+    const given = declared.appendsOf?.(args)
+    if (!given) return { result: writer.call(declared, args, call) }
+    const { submission, errors } = await validateSubmission(given, module)
+    // Its client may have sent it again meanwhile, and a late original would be stored a second time.
+    if (!channel.isOpen) throw closed()
+    if (declared.name === APPEND_CALL.name) {
+      const appending = writer.call(APPEND_CALL, submission)
+      return { result: appending.then((outcomes) => withErrors(outcomes, errors)) }
+    }
+    const [error] = errors.values()
+    if (error !== undefined) throw fromData(error)
+    const members = Object.entries(args as object).map(([name, value]) => [
+      name,
+      value === given ? submission : value,
+    ])
+    return { result: writer.call(declared, Object.fromEntries(members), call) }
+  }
+  return {
+    ...writer,
+    async call(declared, args, call) {
+      const begun = previous.then(() => begin(declared, args, call))
+      previous = begun.catch(() => {})
+      return (await begun).result as never
+    },
+  }
+}
+
+/** `errors` are by the index of the append. */
+async function validateSubmission(
+  given: Uint8Array,
+  module: SchemaModule,
+): Promise<{ submission: Uint8Array; errors: Map<number, ErrorData> }> {
+  const appends: Uint8Array[] = []
+  const errors = new Map<number, ErrorData>()
+  let start = 0
+  for (const end of endsOf(given)) {
+    const append = Buffer.from(given.buffer, given.byteOffset + start, end - start)
+    const bounds = eventBounds(append)
+    try {
+      appends.push(await validateAppend(append, bounds, module))
+    } catch (error) {
+      // It still goes to the engine, because it may repeat one that was stored before the schemas changed.
+      makeUnsatisfiable(append, 0, bounds[0] as number)
+      errors.set(appends.length, { ...toData(error), written: false })
+      appends.push(append)
+    }
+    start = end
+  }
+  return { submission: Buffer.concat(appends), errors }
+}
+
+function withErrors(bytes: Uint8Array, errors: ReadonlyMap<number, ErrorData>): Uint8Array {
+  if (errors.size === 0) return bytes
+  const parts: Uint8Array[] = []
+  for (const outcomes = new Outcomes(bytes); !outcomes.atEnd; ) {
+    const { offset, sequence, failed } = outcomes
+    const isOurs = failed && hasCode(outcomes.error(), 'ERR_WRONG_EXPECTED_VERSION')
+    const error = isOurs ? errors.get(parts.length) : undefined
+    outcomes.next()
+    parts.push(error ? failedOutcomes([sequence], error) : bytes.subarray(offset, outcomes.offset))
+  }
+  return Buffer.concat(parts)
+}
+
+/** Returns the append with the outputs of the schemas as its payloads. */
+async function validateAppend(
+  append: Buffer,
+  bounds: Uint32Array,
+  module: SchemaModule,
+): Promise<Uint8Array> {
+  const given = Array.from(bounds.subarray(1), (end, nth) => append.subarray(bounds[nth], end))
+  const events = await validateEvents(given, module)
+  if (events.every((event, nth) => event === given[nth])) return append
+  // The client may have applied the same schema, or be importing its output. That is harmless unless a second run changes more.
+  for (const [nth, event] of events.entries()) {
+    if (event === given[nth]) continue
+    const [again] = await validateEvents([event], module).catch(() => [event])
+    if (again === event) continue
+    throw invalidArgument(
+      `events[${nth}].payload`,
+      'has a schema on the server that changes its own output, so it could be transformed twice: make the schema idempotent',
+    )
+  }
+  return joinStaged([append.subarray(0, bounds[0]), ...events, append.subarray(bounds.at(-1))])
+}
+
+/** Takes and returns packed events. One that its schema leaves as it is stays the same object. */
+async function validateEvents(
+  packed: readonly Buffer[],
+  { schemas, encrypted }: SchemaModule,
+): Promise<Buffer[]> {
+  const events: Unchecked[] = []
+  for (const [nth, bytes] of packed.entries()) {
+    events.push(unpack(bytes, nth, encrypted))
+    if (packing.isSpentSampled()) await packing.nextTurn()
+  }
+  const results = [...packed]
+  for (const [nth, output] of (await outputsOf(schemas, events)).entries()) {
+    const { payload, contentType } = events[nth] as Unchecked
+    if (output === payload || payload instanceof Exported) continue
+    results[nth] = withPayload(packed[nth] as Buffer, output, contentType, nth)
+    if (packing.isSpentSampled()) await packing.nextTurn()
+  }
+  return results
+}
+
+const payloadAt = (event: Buffer): number => event.length - event.readUInt32LE(EVENT.payloadLength)
+
+function unpack(event: Buffer, index: number, encrypted: ReadonlySet<string>): Unchecked {
+  let at: number = EVENT.bytes
+  const text = (field: number): string => {
+    const start = at
+    at += event.readUInt32LE(field)
+    return event.toString('utf8', start, at)
+  }
+  const [entity, fact] = [text(EVENT.entityLength), text(EVENT.factLength)]
+  at += event.readUInt32LE(EVENT.scopeLength) + event.readUInt32LE(EVENT.clockLength)
+  const contentType = text(EVENT.contentTypeLength) || USUAL_TYPES[event.readUInt8(EVENT.usualType)]
+  const bytes = event.subarray(payloadAt(event))
+  if (!isEnvelopeType(contentType)) {
+    const hasPayload = contentType !== undefined || bytes.length > 0
+    return { entity, fact, contentType, payload: hasPayload ? bytes : undefined }
+  }
+  if (encrypted.has(fact)) return { entity, fact, contentType, payload: new Exported(bytes, true) }
+  throw invalidArgument(
+    `events[${index}].payload`,
+    "is encrypted, so the server cannot validate it: list its fact in the export 'encrypted' of the server's schemas",
+  )
+}
+
+const packer = new Packer()
+const eventPacker = new EventPacker(packer, PAYLOAD_MAX_BYTES, undefined, undefined)
+
+function withPayload(
+  event: Buffer,
+  payload: unknown,
+  type: string | undefined,
+  index: number,
+): Buffer {
+  const contentType = event.readUInt32LE(EVENT.contentTypeLength) > 0 ? type : undefined
+  packer.reset()
+  eventPacker.write({ entity: '', fact: '', contentType, payload }, index)
+  const written = Buffer.from(packer.written())
+  const bytes = written.subarray(payloadAt(written))
+  const result = Buffer.concat([event.subarray(0, payloadAt(event)), bytes])
+  result.writeUInt8(written.readUInt8(EVENT.usualType), EVENT.usualType)
+  result.writeUInt32LE(bytes.length, EVENT.payloadLength)
+  return result.equals(event) ? event : result
+}

@@ -1,0 +1,43 @@
+// Loads the module with a server's schemas.
+import { pathToFileURL } from 'node:url'
+import { describe, messageOf } from '../base/describe.js'
+import { invalidArgument } from '../base/errors.js'
+import { within } from '../base/loop/time.js'
+import { PayloadSchemas } from '../log/append/payload-schemas.js'
+
+const LOADING_MS = 30_000
+
+export interface SchemaModule {
+  readonly schemas: PayloadSchemas
+  /** The facts whose payloads clients may encrypt, so that no server can validate them. */
+  readonly encrypted: ReadonlySet<string>
+}
+
+export async function loadSchemas(path: string): Promise<SchemaModule> {
+  const refused = (problem: string): Error =>
+    invalidArgument('options.schemas', `names ${path}, ${problem.replace(/\.$/, '')}`)
+  const loading: Promise<{ default?: object; encrypted?: unknown }> = import(
+    pathToFileURL(path).href
+  )
+  const module = await within(LOADING_MS, loading, undefined).catch((error: unknown) => {
+    const advice = /\.[cm]?ts$/.test(path) ? '. Compile it to JavaScript first' : ''
+    throw refused(`which cannot be loaded: ${messageOf(error)}${advice}`)
+  })
+  if (module === undefined) throw refused(`which has not loaded in ${LOADING_MS / 1000} seconds`)
+  const { default: byFact, encrypted = [] } = module
+  const example = "write 'export default { placed: schema }'"
+  if (byFact === undefined) throw refused(`which has no default export: ${example}`)
+  let schemas: PayloadSchemas
+  try {
+    schemas = new PayloadSchemas(byFact)
+  } catch (error) {
+    throw refused(`whose export ${messageOf(error).replace('options.schemas', 'default')}`)
+  }
+  const facts = Object.keys(byFact)
+  if (facts.length === 0) throw refused(`which exports no schema: ${example}`)
+  if (!Array.isArray(encrypted) || !encrypted.every((fact) => facts.includes(fact)))
+    throw refused(
+      `whose export encrypted must list facts that have schemas, not ${describe(encrypted)}`,
+    )
+  return { schemas, encrypted: new Set(encrypted) }
+}

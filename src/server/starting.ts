@@ -1,0 +1,57 @@
+// Holds the port of a node that clones or catches up: alive, so that nobody restarts it, and not ready.
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import { Http2ServerRequest, Http2ServerResponse } from 'node:http2'
+import { AcceptGate } from '../base/loop/accept-gate.js'
+import type { ServeSettings } from '../open/serve-options.js'
+import { tlsServer } from './core/certificates.js'
+import { LIMITS } from './core/limits.js'
+import { Port, type Responder } from './core/port.js'
+import { HttpError, refuseSocket } from './core/problem.js'
+
+const LIVE = {
+  status: 200,
+  headers: { 'content-type': 'application/json' },
+  body: '{"status":"live"}\n',
+}
+/** gRPC clients take this status for UNAVAILABLE. */
+const STARTING = new HttpError(
+  503,
+  'ERR_JOURNAL',
+  'The node is starting, and has not caught up: try again, or another one.',
+  { reason: 'behind' },
+)
+
+function answer(
+  request: IncomingMessage | Http2ServerRequest,
+  response: ServerResponse | Http2ServerResponse,
+): void {
+  const { status, headers, body } = request.url?.split('?')[0] === '/health/live' ? LIVE : STARTING
+  request.resume()
+  response.writeHead(status, headers).end(body)
+}
+
+const RESPONDER: Responder = {
+  request(_, request, response) {
+    // The next request may be for the real server.
+    answer(request, response.setHeader('connection', 'close'))
+  },
+  stream: (_, stream, headers, raw) =>
+    answer(new Http2ServerRequest(stream, headers, {}, raw), new Http2ServerResponse(stream)),
+  webSocket: (_, __, socket) => refuseSocket(socket, STARTING),
+  resetStreams() {},
+}
+
+/** Returns the function that frees the port at once. */
+export async function listenWhileStarting(settings: ServeSettings): Promise<() => void> {
+  const tls = settings.tls && (await tlsServer(settings.tls, LIMITS.pollMs))
+  const port = new Port(RESPONDER, LIMITS, new AcceptGate(), tls?.server)
+  const close = (): void => {
+    tls?.stop()
+    void port.close()
+  }
+  await port.listen(settings.host, settings.port).catch((error: unknown) => {
+    close()
+    throw error
+  })
+  return close
+}
