@@ -89,7 +89,7 @@ export async function send(method, path, body) {
     body: JSON.stringify(body),
     headers: { 'content-type': 'application/json' },
   }
-  await request(path, { method, ...content })
+  return request(path, { method, ...content })
 }
 
 /**

@@ -9,6 +9,7 @@ import { beat, onBeat, pulse } from './pulse.js'
 import { readSession, session } from './session.js'
 import { problemNotice } from './views/cluster.js'
 import { consumers } from './views/consumers.js'
+import { deletions } from './views/deletions.js'
 import { entity } from './views/entity.js'
 import { event } from './views/event.js'
 import { events } from './views/events.js'
@@ -24,6 +25,7 @@ const VIEWS = new Map([
   ['', [overview, 'overview']],
   ['events', [events, 'events']],
   ['event', [event, 'events']],
+  ['deletions', [deletions, 'events']],
   ['entity', [entity, 'names']],
   ['live', [live, 'live']],
   ['entities', [names('entities'), 'names']],

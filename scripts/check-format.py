@@ -101,7 +101,7 @@ def read_manifest(directory):
     check(len(data) >= 84 and data[:8] == b"TETRAMAN", "MANIFEST: no magic")
     check(zlib.crc32(data[:-4]) == struct.unpack("<I", data[-4:])[0], "MANIFEST: CRC")
     format_, length, incompatible = struct.unpack_from("<IIQ", data, 8)
-    if format_ != 1 or incompatible & ~63:
+    if format_ != 1 or incompatible & ~127:
         raise Unknown(f"MANIFEST: format {format_}, features {incompatible:#x}")
     store_id, generation, _created, count = struct.unpack_from("<16sQQI", data, 40)
     check(length == len(data) == 84 + 16 * count, "MANIFEST: length")
@@ -496,18 +496,23 @@ class Store:
         fields = Cursor(frame.forgetting, 17)
         events, _entities = fields.varint(), fields.varint()
         positions, _emptied = (read_positions(fields, frame.base) for _ in range(2))
-        if frame.forgetting[0] in (3, 4):
-            for _ in range(fields.varint()):
-                fields.take(*struct.unpack("<I", fields.take(4)))
         kind = frame.forgetting[0]
+        is_redaction = kind in (3, 4, 6, 7)
+        for _ in range(fields.varint() if is_redaction else 0):
+            field = fields.u8() if kind >= 6 else 0
+            check(field <= 2, "the kind of a redacted field")
+            if field == 0:
+                fields.take(*struct.unpack("<I", fields.take(4)))
+            elif field == 1:
+                fields.take(16)
         if kind == 5:
             fields.take(*struct.unpack("<I", fields.take(4)))
             self.expired |= positions
         check(fields.at == len(frame.forgetting), "a forgetting")
         before = len(self.hidden)
         unseen = len(positions & self.lost)
-        check(1 <= kind <= 5, "the kind of a forgetting")
-        if kind in (3, 4):
+        check(1 <= kind <= 7, "the kind of a forgetting")
+        if is_redaction:
             return
         self.hidden = self.hidden - (positions - self.expired) if kind == 2 else self.hidden | positions
         # It counts a lost event only if that was lost later.

@@ -21,6 +21,7 @@ await store.consume('mails', { entity: 'order:1' }, fail, {
   onParked() {},
   onRetry() {},
 })
+await store.consumers.create('jobs')
 
 // With a file of tokens, even an empty one, calls without a token are refused, which is checked too.
 const tokens = join(folder, 'tokens')
@@ -36,6 +37,13 @@ def write(context, value):
     # Values that are no list, or have lists, would be right again as lines.
     is_lines = isinstance(value, list) and not any(isinstance(item, list) for item in value)
     return "".join(json.dumps(item) + "\\n" for item in value).encode() if is_lines else b"no lines"
+
+@schemathesis.hook
+def before_call(context, case, *args, **kwargs):
+    # A long poll would outlast the request's timeout.
+    wait = case.body.get("waitMs") if isinstance(case.body, dict) else None
+    if type(wait) in (int, float) and 10 < wait <= 300_000 and wait % 1 == 0:
+        case.body["waitMs"] = 10
 
 @schemathesis.deserializer("application/x-ndjson")
 def read(context, response):

@@ -7,6 +7,7 @@ import { strictMethods } from './base/validate/arity.js'
 import { directoryOf, fileOrStream } from './base/validate/directory.js'
 import { entityName, entityNames } from './base/validate/entity-name.js'
 import { integer } from './base/validate/options.js'
+import { removeNode } from './cluster/removal.js'
 import { consume } from './features/consumers/consume.js'
 import { consumersOf } from './features/consumers/consumers.js'
 import { compactStore } from './features/deletion/compact.js'
@@ -46,7 +47,7 @@ import {
   readEvent,
   readHead,
   readLatest,
-  readVersion,
+  readVersionWith,
 } from './log/read/single-events.js'
 import { checkDate, queryWindow, readWindow } from './log/read/window.js'
 import { subscribe } from './log/subscribe/subscription.js'
@@ -493,9 +494,20 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    *
    * @param entity The stream id, taken literally.
    */
-  version(entity: string): Promise<number> {
+  version(entity: string): Promise<number>
+  /**
+   * With `hidden`, returns the last version that the entity was given, even if that event is deleted, expired or purged.
+   *
+   * @param entity The stream id, taken literally.
+   * @param options `hidden` counts hidden events too.
+   */
+  version(
+    entity: string,
+    options: { readonly hidden?: boolean | undefined } | undefined,
+  ): Promise<number>
+  version(entity: string, options?: unknown): Promise<number> {
     return Store.#answer(this, 'version', (open) =>
-      readVersion(open.session, entityName(entity, 'version')),
+      readVersionWith(open.session, entityName(entity, 'version'), options),
     )
   }
 
@@ -1121,6 +1133,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * taken literally. The events stay in the files until the store is compacted. {@link Store.undelete} restores them.
    *
    * Versions and positions are never reused: the next event of an entity that was deleted at version 5 gets 6.
+   * `{ id }` takes one event. If several entities have that id, it is refused unless the filter names one of them.
    *
    * @param entityOrMatch An entity name, a filter, a list of filters of which one must match, or a query.
    * @param options `dryRun` only counts, `archive` exports the events first, `append` stores others in the same commit.
@@ -1143,10 +1156,10 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Removes the payload and metadata of events, or some of their fields, for every reader. The rest of each event stays.
+   * Removes the payload and metadata of events, some of their fields, or tags, for every reader. The rest of each event stays.
    *
    * @param entityOrMatch An entity name, a filter, a list of filters of which one must match, or a query.
-   * @param options `members` names the fields to remove. Default: everything.
+   * @param options `members` and `tags` name what to remove. Default: the whole payload and metadata.
    *
    * @example
    * ```ts
@@ -1210,7 +1223,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
 
   /** Lists the deletions and redactions that are in force, newest first. */
   deletions(): Reading<Deletion> {
-    return deletionReading(Store.#of(this, 'deletions').session)
+    return deletionReading(Store.#of(this, 'deletions'))
   }
 
   /** Retention policies: rules that permanently hide events by age or count. */
@@ -1241,6 +1254,21 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    */
   async compact(options?: CompactOptions): Promise<Compacted> {
     return await compactStore(Store.#of(this, 'compact'), options)
+  }
+
+  /**
+   * Removes a dead node from its cluster, so that the journal is no longer kept for it. A node that reports again is listed again.
+   *
+   * @param id The id of a node that is `away` in `stats().cluster.nodes`.
+   * @returns Whether it was listed.
+   * @example
+   * ```ts
+   * const { cluster } = await store.stats()
+   * for (const { id, away } of cluster?.nodes ?? []) if (away) await store.removeNode(id)
+   * ```
+   */
+  async removeNode(id: string): Promise<boolean> {
+    return await removeNode(Store.#of(this, 'removeNode'), id)
   }
 
   /**

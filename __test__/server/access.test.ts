@@ -29,10 +29,20 @@ test('only these routes are open, and only these change something', () => {
   ])
   expect(named(({ right, method }) => right !== null && method !== 'GET')).toEqual([
     'POST /events append',
+    'DELETE /events/{position} admin',
+    'POST /deletions admin',
+    'POST /redactions admin',
+    'DELETE /deletions/{id} admin',
+    'POST /compactions admin',
     'PUT /indexes/{name} admin',
     'DELETE /indexes/{name} admin',
     'POST /consumers/{name}/retry admin',
     'POST /consumers/{name}/skip admin',
+    'PUT /consumers/{name} append',
+    'DELETE /consumers/{name} admin',
+    'POST /consumers/{name}/receive append',
+    'POST /consumers/{name}/settle append',
+    'POST /consumers/{name}/append append',
   ])
   expect(named(({ right, method }) => right === 'admin' && method === 'GET')).toEqual([
     'GET /copy admin',

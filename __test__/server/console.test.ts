@@ -510,6 +510,33 @@ describe.skipIf(executablePath === undefined)('the console (needs chromium on PA
     expect(handled).not.toContain('b')
   })
 
+  test('an admin redacts and deletes one event, and undoes that', async () => {
+    const { store, page, open, token } = await visit()
+    const [id, payload, tags] = [randomUUID(), { name: 'Ada', cents: 3 }, ['email:ada', 'vip']]
+    await store.append(['a', 'b'].map((entity) => ({ entity, fact: 'placed', id, payload, tags })))
+    await open('event?position=0')
+    await sees(page, 'email:ada')
+    expect(await button(page, 'Delete').count()).toBe(0)
+    await link(page, 'Sign in').click()
+    await page.locator('#token').fill(token)
+    await page.keyboard.press('Enter')
+    await button(page, 'Redact').click()
+    for (const name of ['name', 'email:ada']) await page.getByRole('checkbox', { name }).check()
+    await page.screenshot({ path: '/tmp/http-1.png' })
+    await button(page, 'Redact the event').click()
+    await sees(page, 'were redacted')
+    const left = await store.event(0)
+    expect([left?.payload, left?.tags]).toEqual([{ cents: 3 }, ['vip']])
+    await button(page, 'Delete').click()
+    await button(page, 'Delete the event').click()
+    await sees(page, 'startup token')
+    await page.screenshot({ path: '/tmp/http-2.png' })
+    expect(await store.all().toArray()).toMatchObject([{ entity: 'b', payload, tags }])
+    await button(page, 'Undo').first().click()
+    await button(page, 'Undo it').click()
+    await expect.poll(() => store.exists('a'), PATIENCE).toBe(true)
+  })
+
   test('a node shows its cluster, and its problem above every view', async () => {
     allowWarnings(...OUTAGE_WARNINGS)
     const files = await journalOnFiles()

@@ -235,9 +235,9 @@ test('null is a member that is not set, and messages speak of JSON', async () =>
   expect((await call('/session', { body: { token: null } })).json.detail).not.toContain('undefined')
 })
 
-test('a condition in a header is refused, not ignored', async () => {
+test('an unsupported condition in a header is refused, not ignored', async () => {
   const { call, store } = await served()
-  for (const argument of ['If-Match', 'If-None-Match']) {
+  for (const argument of ['If-Unmodified-Since', 'If-None-Match']) {
     const { json } = await call('/events', { body: PLACED, headers: { [argument]: '"3"' } })
     expect(json).toMatchObject({ status: 400, argument })
   }

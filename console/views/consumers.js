@@ -2,6 +2,7 @@
 // Consumers with their lag, and the events that they have parked.
 import { showAgain, to } from '../address.js'
 import { getJson, Problem, send } from '../api.js'
+import { confirmed } from '../dialog.js'
 import { h, say, showing } from '../dom.js'
 import { counted, moment, number, visible } from '../format.js'
 import { badge, card, heading, messageOf, nothing, table, terms } from '../parts.js'
@@ -233,11 +234,9 @@ function parkedCard(name, events, count, act) {
  * @returns {Promise<boolean>}
  */
 function confirmSkip(name, { position }) {
-  /** @type {HTMLDialogElement} */
-  const dialog = h(
-    'dialog',
-    { class: 'card', 'aria-labelledby': 'question' },
-    h('h2', { id: 'question' }, `Skip event ${position}?`),
+  return confirmed(
+    `Skip event ${position}?`,
+    ['Keep it parked', 'Skip the event'],
     h(
       'p',
       {},
@@ -245,24 +244,5 @@ function confirmSkip(name, { position }) {
       h('bdi', {}, visible(name)),
       ' will not handle it, and continues with the events after it. The event stays in the log.',
     ),
-    h(
-      'div',
-      { class: 'actions' },
-      h('button', { type: 'button', click: () => dialog.close() }, 'Keep it parked'),
-      h(
-        'button',
-        { type: 'button', class: 'danger', click: () => dialog.close('skip') },
-        'Skip the event',
-      ),
-    ),
   )
-  // In the view, so that it goes when the reader leaves.
-  document.querySelector('main')?.append(dialog)
-  dialog.showModal()
-  return new Promise((resolve) => {
-    dialog.addEventListener('close', () => {
-      dialog.remove()
-      resolve(dialog.returnValue === 'skip')
-    })
-  })
 }

@@ -7,6 +7,7 @@ import { fill, h, say } from '../dom.js'
 import { isEncrypted, subjectOf } from '../envelope.js'
 import { erasedAmong } from '../erasures.js'
 import { moment, size, visible } from '../format.js'
+import { hidingButtons } from '../hiding.js'
 import { lineageCard } from '../lineage.js'
 import { card, copyButton, heading, messageOf, nameLink, nothing, step, terms } from '../parts.js'
 import { pulse, readStats } from '../pulse.js'
@@ -52,8 +53,9 @@ async function read(position, actions, signal) {
     step('In the log', to('events', { before: found.position + 1 })),
   )
   if (stats?.integrity?.from === 0) actions.append(proofButton(found.position, signal))
+  if (session.right === 'admin' && !stats?.readOnly) actions.append(...hidingButtons(found))
   const [payload, metadata] = [payloadOf(found), metadataOf(found)]
-  const redacted = 'Payload or metadata of this event were redacted, in whole or in part.'
+  const redacted = 'Payload, metadata or tags of this event were redacted, in whole or in part.'
   return [
     !session.isLimited && parkedPart(found.position, signal),
     found.redacted && h('p', { class: 'notice warning' }, redacted),

@@ -5,6 +5,7 @@ import { h } from '../dom.js'
 import { eventRow, eventTable, readPage } from '../event-list.js'
 import { asOfNotice, filterForm } from '../filter-form.js'
 import { heading, nothing, step } from '../parts.js'
+import { session } from '../session.js'
 
 /** @type {import('../parts.js').View} */
 export function events(query, signal) {
@@ -14,6 +15,7 @@ export function events(query, signal) {
       'Events',
       'The newest first.',
       positionForm(),
+      !session.isLimited && step('Deletions', to('deletions')),
       step('Follow live', to('live', {}, filtersOf(query, LIVE_FILTERS))),
     ),
     filterForm('events', FILTERS, filters, signal),

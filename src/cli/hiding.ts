@@ -83,8 +83,8 @@ function listDeletions(store: Store, terminal: Terminal, hiding: DeletionCommand
   async function* listed(): AsyncGenerator<Deletion> {
     for await (const deletion of store.deletions()) if (hiding.isListed(deletion)) yield deletion
   }
-  const headings = [hiding.noun, 'time', 'events', 'entities']
-  return writeList(terminal, headings, listed(), ({ id, at, events, entities }) => {
-    return [id, at, events, entities]
+  const headings = [hiding.noun, 'time', 'events', 'entities', 'by']
+  return writeList(terminal, headings, listed(), ({ id, at, events, entities, by = '' }) => {
+    return [id, at, events, entities, by]
   })
 }

@@ -95,6 +95,8 @@ export interface NativeStore {
   latestAsync(entity: string): Promise<Uint8Array | null>
   eventAsync(position: number): Promise<Uint8Array | null>
   versionAsync(entity: string): Promise<number>
+  /** Returns the last version that an entity was given, even if that event is hidden. */
+  lastVersion(entity: string): Promise<number>
   head(): Promise<number>
   /** Returns the append that holds a derived id as JSON, in the form of `EarlierAppend`. */
   appended(id: Uint8Array): Promise<string | null>
@@ -136,7 +138,7 @@ export interface NativeStore {
    */
   delete(
     read: NativeRead,
-    members: string[] | null,
+    redaction: NativeRedaction | null,
     append: Uint8Array | null,
     id: Uint8Array,
     fencingTokens: readonly NativeFencingToken[],
@@ -150,7 +152,11 @@ export interface NativeStore {
   /** Whether any commit since that number concerns the events of a packed read; of an entity, those of `facts`. */
   isChangedSince(spec: Uint8Array, since: number, facts?: string[]): Promise<boolean>
   /** Returns for each packed query whether `delete` would change events that it may match. */
-  wouldChange(read: NativeRead, members: string[] | null, queries: Uint8Array[]): Promise<boolean[]>
+  wouldChange(
+    read: NativeRead,
+    redaction: NativeRedaction | null,
+    queries: Uint8Array[],
+  ): Promise<boolean[]>
   /** Begins to apply a retention rule: finds those events of a packed query that the rule does not keep. */
   expire(query: Uint8Array, rule: NativeRule): Promise<NativeExpiry>
   /** Whether retention rules have hidden any event, or one is lost. */
@@ -302,6 +308,13 @@ export interface NativeNeeds {
   readonly unrelated: string[]
 }
 
+/** What a redaction takes out of events. If it names nothing, that is payload and metadata. */
+export interface NativeRedaction {
+  readonly members: readonly string[]
+  readonly tags: readonly string[]
+  readonly allTags: boolean
+}
+
 /** A retention rule, without what its events match. */
 export interface NativeRule {
   readonly name: string
@@ -423,6 +436,12 @@ interface Tools {
   ): Promise<string>
   /** Empties the log of a node whose journal has all its events. Returns the directory with the old files. */
   emptyLog(path: string, integrity: Integrity | undefined, opening: NativeOpening): Promise<string>
+  /** Takes the writer's lock of a directory, without opening a store. */
+  lockDirectory(path: string): Promise<{ release(): void }>
+  /** Returns the offset of each event of a packed append, and the end of the last. It is empty if the engine cannot decode it. */
+  eventBounds(append: Uint8Array): Uint32Array
+  /** Returns the values of the kind `node` that an encoded change sets or removes. */
+  nodeValues(change: Uint8Array): { readonly name: string; readonly value?: Uint8Array }[]
   /** Gives MACs to a store that nobody has open. Returns the position from which on all events have one. */
   protect(
     path: string,
@@ -459,6 +478,9 @@ export const {
   matchesName,
   repair,
   emptyLog,
+  lockDirectory,
+  eventBounds,
+  nodeValues,
   protect,
   keyId,
   deriveKey,

@@ -6,6 +6,7 @@ import type { NativeStore } from './binding.js'
 export type EngineCall =
   | 'head'
   | 'versionAsync'
+  | 'lastVersion'
   | 'appended'
   | 'entitiesFor'
   | 'identify'

@@ -100,6 +100,7 @@ export const READING_CALLS = {
   head: ofEngine('head'),
   newest: { run: ({ session }) => session.native.newest() },
   versionAsync: ofEngine('versionAsync'),
+  lastVersion: ofEngine('lastVersion'),
   appended: ofEngine('appended'),
   entitiesFor: ofEngine('entitiesFor'),
   identify: ofEngine('identify'),

@@ -26,6 +26,7 @@ export function remoteEngine(rpc: RpcClient): Engine {
     askNewest: remote('newest'),
     guardLog: () => rpc.guardLog(),
     versionAsync: remote('versionAsync'),
+    lastVersion: remote('lastVersion'),
     appended: remote('appended'),
     entitiesFor: remote('entitiesFor'),
     identify: remote('identify'),

@@ -23,9 +23,11 @@ export interface DeleteOptions {
 export interface RedactOptions extends DeleteOptions {
   /**
    * Only these top-level fields of payload and metadata, where they are JSON objects. Events without any of them are left as
-   * they are, and do not count. Default: everything.
+   * they are, and do not count. Default: the whole payload and metadata, unless `tags` is given.
    */
   readonly members?: readonly string[] | undefined
+  /** These tags, or with `true` all tags. Payload and metadata then stay, except for `members`. */
+  readonly tags?: readonly string[] | true | undefined
 }
 
 export interface Deleted {
@@ -48,6 +50,8 @@ export interface Deleted {
 export interface Deletion extends Omit<Deleted, 'lostStates' | 'lostReadModels'> {
   readonly kind: 'delete' | 'redact' | 'retention'
   readonly at: Date
+  /** The name or subject of the token that made it, if it came through a server. */
+  readonly by?: string
   /** Whether the events were purged from the files, so that they cannot be restored. */
   readonly compacted: boolean
 }

@@ -173,7 +173,7 @@ export interface EventJson {
   contentType: string
   payload?: unknown
   metadata?: unknown
-  /** Present only if payload or metadata were redacted. */
+  /** Present only if payload, metadata or tags were redacted. */
   redacted?: true
   link: string
   previousLink: string

@@ -68,7 +68,7 @@ mod writer;
 
 pub use backup::Backup;
 pub use chain::{Digester, Digestible, GENESIS, Hash, MetadataKind, content_hash, link};
-pub use change::{Extent, FencingToken};
+pub use change::{Extent, FencingToken, values_of_change};
 pub use compact::{Compacted, Compaction};
 pub use deletion::{Age, AtRisk, Expiry, Found, Retention, StateNeeds};
 pub use derived_id::derive_ids;
@@ -80,7 +80,7 @@ pub use event::NewEvent;
 pub use filter::{ClockRange, Filter, Glob, Pattern, Restriction};
 pub use follow::{Followers, Woken};
 pub use format::state::{StateKind, StateValue};
-pub use format::tombstone::Removal;
+pub use format::tombstone::{Field, Removal};
 pub use host::{Host, ManualHost, SystemHost};
 pub use index::{Coordinate, IndexDefinition, IndexStatus};
 pub use integrity::{Integrity, Key, KeyId, KeyRing, keyed_hash};
@@ -99,8 +99,8 @@ pub use repair::{Action, LostValue, RepairReport, RepairStep, StateDamage, State
 pub use replication::{ChangedValue, Node, Proposal};
 pub use state::{StateLog, StatePage};
 pub use store::{
-    Deleted, EventProof, Protection, RepairOptions, Store, TreeHead, empty_log, protect,
-    protect_with, repair, repair_with,
+    Deleted, DirectoryLock, EventProof, Protection, RepairOptions, Store, TreeHead, empty_log,
+    protect, protect_with, repair, repair_with,
 };
-pub use submission::{AppendOptions, Condition, SubmissionBuilder, set_length};
+pub use submission::{AppendOptions, Condition, SubmissionBuilder, event_bounds, set_length};
 pub use writer::Lanes;

@@ -117,6 +117,19 @@ pub fn set_length(append: &mut [u8]) {
     }
 }
 
+/// Returns the offset of each event of an append, and the end of the last. It is empty for an append that
+/// cannot be decoded, which the writer refuses.
+#[must_use]
+pub fn event_bounds(append: &[u8]) -> Vec<usize> {
+    let Ok(Some(Append { events, .. })) = Append::fields(append) else {
+        return Vec::new();
+    };
+    let offset = |at: *const u8| at.addr() - append.as_ptr().addr();
+    let start = events.first().map(|first| offset(first.entity.as_ptr()) - event::BYTES);
+    let ends = events.iter().map(|one| offset(one.payload.as_ptr_range().end));
+    start.into_iter().chain(ends).collect()
+}
+
 impl<'a> Append<'a> {
     /// Reads one append and checks all its arguments and limits.
     pub(crate) fn decode(bytes: &'a [u8], payload_max: u64) -> Result<Self> {

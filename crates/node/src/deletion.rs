@@ -8,8 +8,8 @@ use napi_derive::napi;
 use parking_lot::Mutex;
 use serde_json::json;
 use tetralog_core::{
-    Age, Argument, AtRisk, Deleted, Error, Expiry, Found, ReadSpec, Removal, Retention, StateNeeds,
-    Store, Subject, format_uuid,
+    Age, Argument, AtRisk, Deleted, Error, Expiry, Field, Found, ReadSpec, Removal, Retention,
+    StateNeeds, Store, Subject, format_uuid,
 };
 
 use crate::convert::to_js;
@@ -42,6 +42,22 @@ fn newest_expired(
         None => store.newest_expired(entity, after, end)?,
     };
     Ok(version.map_or(-1.0, |version| version as f64))
+}
+
+/// What a redaction takes out of events. If it names nothing, that is payload and metadata.
+#[napi(object)]
+pub struct NativeRedaction {
+    pub members: Vec<String>,
+    pub tags: Vec<String>,
+    pub all_tags: bool,
+}
+
+fn removal_of(store: &Store, redaction: Option<NativeRedaction>) -> Removal {
+    let Some(NativeRedaction { members, tags, all_tags }) = redaction else {
+        return Removal::Delete;
+    };
+    let tags = if all_tags { vec![Field::AllTags] } else { store.tag_fields(&tags) };
+    Removal::Redact(members.into_iter().map(Field::Member).chain(tags).collect())
 }
 
 /// A state, as far as that decides which hidden events it needs.
@@ -228,14 +244,14 @@ impl NativeStore {
     }
 
     /// Hides the events of a read that has not begun, in the same commit as one packed append. With
-    /// `members` it redacts these members, or everything if there are none. Without an append it only
+    /// a redaction it hides only a part of them. Without an append it only
     /// tells what that would do. Returns the result as JSON.
     #[napi(catch_unwind)]
     pub fn delete<'env>(
         &self,
         env: &'env Env,
         read: &NativeRead,
-        members: Option<Vec<String>>,
+        redaction: Option<NativeRedaction>,
         append: Option<&[u8]>,
         id: &[u8],
         fencing_tokens: Vec<NativeFencingToken>,
@@ -244,11 +260,12 @@ impl NativeStore {
             (self.engine(), read.engine(), fencing_tokens_of(fencing_tokens));
         let (append, id) =
             (append.map(<[u8]>::to_vec), id.first_chunk().copied().unwrap_or_default());
-        let removal = members.map_or(Removal::Delete, Removal::Redact);
         let delete = move || {
+            let store = store?;
+            let removal = removal_of(&store, redaction);
             let deleted = match append {
-                Some(append) => store?.delete_as(id, &*read?, &removal, append, &fencing_tokens?),
-                None => store?.would_delete(&*read?, &removal),
+                Some(append) => store.delete_as(id, &*read?, &removal, append, &fencing_tokens?),
+                None => store.would_delete(&*read?, &removal),
             };
             deleted.map(|deleted| deleted_json(&deleted))
         };
@@ -266,14 +283,17 @@ impl NativeStore {
     pub fn would_change(
         &self,
         read: &NativeRead,
-        members: Option<Vec<String>>,
+        redaction: Option<NativeRedaction>,
         queries: Vec<Uint8Array>,
     ) -> AsyncTask<Work<Vec<bool>, Vec<bool>>> {
         let (store, read) = (self.engine(), read.engine());
-        let removal = members.map_or(Removal::Delete, Removal::Redact);
         let queries: tetralog_core::Result<Vec<_>> =
             queries.iter().map(|query| ReadSpec::decode(query)).collect();
-        Work::start(move || store?.would_change(&*read?, &removal, &queries?), |changed| changed)
+        let ask = move || {
+            let store = store?;
+            store.would_change(&*read?, &removal_of(&store, redaction), &queries?)
+        };
+        Work::start(ask, |changed| changed)
     }
 
     /// The entity of each event of the append with an idempotency key, as far as it is known after a

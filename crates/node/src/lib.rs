@@ -11,6 +11,7 @@ pub mod cipher;
 mod cluster;
 mod compact;
 mod convert;
+pub mod decoding;
 mod deletion;
 pub mod derived;
 #[cfg(feature = "faults")]
@@ -23,6 +24,7 @@ mod indexes;
 pub mod integrity;
 mod lent;
 pub mod links;
+pub mod locking;
 mod opening;
 mod outcomes;
 pub mod output;

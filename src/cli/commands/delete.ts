@@ -18,6 +18,7 @@ export const deleteCommand = command({
   examples: [
     'tetralog delete data --entity customer:7',
     'tetralog delete data --entity customer:7 --archive customer-7.ndjson --yes',
+    'tetralog delete data --id 019aa56e-8c00-7b3a-9f41-5d2c7e0a1b64 --yes',
     'tetralog delete data --list',
   ],
   notes: `Events that match are hidden from every reader. The files have them until 'tetralog compact', and a read model that

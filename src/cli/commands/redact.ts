@@ -14,6 +14,13 @@ export const redact = command({
       value: 'NAME',
       help: 'hide this member at the top of payload and metadata; default: both as a whole',
     },
+    'remove-tag': {
+      type: 'string',
+      multiple: true,
+      value: 'TAG',
+      help: 'hide this tag, instead of the whole payload and metadata',
+    },
+    'remove-all-tags': { type: 'boolean', help: 'the same for every tag' },
     archive: { type: 'string', value: 'FILE', help: 'export the events before they are redacted' },
     yes: { type: 'boolean', short: 'y', help: 'redact the events, instead of counting them' },
     list: { type: 'boolean', help: 'list the redactions that are in force' },
@@ -24,15 +31,20 @@ export const redact = command({
   examples: [
     'tetralog redact data --entity customer:7 --member name --member email',
     'tetralog redact data --entity customer:7 --member name --member email --yes',
+    'tetralog redact data --tag email:ada@example.org --remove-tag email:ada@example.org --yes',
     'tetralog redact data --list',
   ],
   notes: `The events stay, and no reader sees what is taken out. Only events that lose something count. The files have it until
-'tetralog compact'. --payload and --metadata choose events; --member says what they lose.`,
+'tetralog compact'. --id, --tag, --payload and --metadata choose events; --member and --remove-tag say what they lose.`,
   run(call) {
     const members = call.values.member
-    const what = members?.map((name) => `'${name}'`).join(', ') ?? 'payload and metadata'
+    const tags = call.values['remove-all-tags'] || call.values['remove-tag']
+    const ofTags = tags === true ? ['all tags'] : (tags ?? []).map((tag) => `the tag '${tag}'`)
+    const what =
+      [...(members ?? []).map((name) => `'${name}'`), ...ofTags].join(', ') ||
+      'payload and metadata'
     return runHiding(call, {
-      hide: (store, match, options) => store.redact(match, { ...options, members }),
+      hide: (store, match, options) => store.redact(match, { ...options, members, tags }),
       noun: 'redaction',
       isListed: ({ kind }) => kind === 'redact',
       found: [

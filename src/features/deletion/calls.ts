@@ -7,7 +7,12 @@ import type { Compacted, Deleted, Progress } from '../../types/index.js'
 export interface Removal {
   /** The packed read that finds its events. */
   readonly spec: Uint8Array
+  /** Null for a deletion. */
   readonly members: string[] | null
+  /** The tags to redact, or true for all. */
+  readonly tags?: readonly string[] | true | undefined
+  /** The name of the caller's token. A server sets it, whatever its client has sent. */
+  readonly by?: string | undefined
   /** The packed append of the same commit; null for a dry run. */
   readonly append: Uint8Array | null
   readonly id: Uint8Array
@@ -30,6 +35,10 @@ export const DELETE_DRY_RUN: CallDeclaration<Removal, Deleted> = {
   right: 'read',
   lasts: 'long',
 }
+
+/** The same calls with `tags` or `by`. An older writer would ignore these, and redact whole payloads instead of tags. */
+export const DELETE_V2: typeof DELETE = { ...DELETE, name: 'delete2' }
+export const DELETE_V2_DRY_RUN: typeof DELETE = { ...DELETE_DRY_RUN, name: 'delete2DryRun' }
 
 /** Takes the id of a deletion or redaction. */
 export const UNDELETE: CallDeclaration<Uint8Array, Deleted> = {

@@ -5,4 +5,13 @@ import type { RetentionRules } from './retention.js'
 /** What the handlers of deletions and compactions need: they also erase events from saved states and consumer records. */
 export interface DeletionContext extends ConsumerContext, FoldContext {
   readonly retention: RetentionRules
+  readonly cluster?: FoldContext['cluster'] & {
+    readonly members: { readonly id: string; readonly reports: ReadonlyMap<string, NodeReport> }
+  }
+}
+
+interface NodeReport {
+  readonly host: string
+  readonly isClosed?: true | undefined
+  readonly redactsTags?: true
 }

@@ -1,6 +1,7 @@
 // Deletions and redactions: what to hide is validated and packed here, and decided by the engine.
 
 import { stat } from 'node:fs/promises'
+import { fromData } from '../../base/error-data.js'
 import { afterAppend, fromNative, invalidArgument, mayBeWritten } from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { parseJson } from '../../base/platform.js'
@@ -18,12 +19,21 @@ import { matchFilters } from '../../log/append/conditions.js'
 import type { Slot } from '../../log/call-order.js'
 import { writeUuid } from '../../log/codec/uuid.js'
 import type { StoreContext } from '../../log/context.js'
-import { checkStrings } from '../../log/read/filter.js'
+import { type CheckedFilter, checkStrings, checkTagList } from '../../log/read/filter.js'
 import { querySpec, streamSpec } from '../../log/read/spec.js'
 import type { Call, Effect } from '../../log/writer.js'
 import type { Deleted } from '../../types/index.js'
 import { exportEvents } from '../transfer/export.js'
-import { DELETE, DELETE_DRY_RUN, type Removal, UNDELETE } from './calls.js'
+import { recordingAuthor } from './authors.js'
+import { withEntitiesOfIds } from './by-id.js'
+import {
+  DELETE,
+  DELETE_DRY_RUN,
+  DELETE_V2,
+  DELETE_V2_DRY_RUN,
+  type Removal,
+  UNDELETE,
+} from './calls.js'
 import type { DeletionContext } from './context.js'
 import { modelsAtRisk, withLostModels } from './lost-models.js'
 import { type DeletedWithRisk, withLostStates } from './lost-states.js'
@@ -38,21 +48,35 @@ export async function deleteEvents(
   options: unknown,
 ): Promise<Deleted> {
   const fields = readFields(options ?? {}, 'options', KEYS)
-  return tracedUnlessDry(open, 'delete', fields, () => hide(open, subject, fields, null))
+  return tracedUnlessDry(open, 'delete', fields, () =>
+    hide(open, subject, fields, { members: null }),
+  )
 }
 
-/** Hides payload and metadata of events, or members of these. */
+/** Hides payload and metadata of events, members of these, or tags. */
 export async function redactEvents(
   open: StoreContext,
   subject: unknown,
   options: unknown,
 ): Promise<Deleted> {
-  const { members, ...fields } = readFields(options ?? {}, 'options', [...KEYS, 'members'])
+  const { members, tags, ...fields } = readFields(options ?? {}, 'options', [
+    ...KEYS,
+    'members',
+    'tags',
+  ])
   const names = members === undefined ? [] : [...checkStrings(members, 'options.members')]
   if (members !== undefined && names.length === 0) {
     throw invalidArgument('options.members', 'is empty: leave it out to redact everything')
   }
-  return tracedUnlessDry(open, 'redact', fields, () => hide(open, subject, fields, names.sort()))
+  const parts = { members: names.sort(), ...(tags !== undefined && { tags: tagsOf(tags) }) }
+  return tracedUnlessDry(open, 'redact', fields, () => hide(open, subject, fields, parts))
+}
+
+function tagsOf(tags: unknown): readonly string[] | true {
+  if (tags === true) return tags
+  if (!Array.isArray(tags) || tags.length === 0)
+    throw invalidArgument('options.tags', 'must list at least one tag, or be true for all tags')
+  return [...new Set(checkTagList(tags, 'options.tags'))].sort()
 }
 
 /** Traces the work, unless it changes nothing. */
@@ -69,7 +93,7 @@ async function hide(
   open: StoreContext,
   subject: unknown,
   fields: Fields<(typeof KEYS)[number]>,
-  members: string[] | null,
+  parts: Pick<Removal, 'members' | 'tags'>,
 ): Promise<Deleted> {
   const { session, queue, order, writer } = open
   const upTo = optionalInteger(fields.upTo, 'options.upTo')
@@ -80,7 +104,7 @@ async function hide(
   const signal = optionalSignal(fields.signal)
   const entity =
     typeof subject === 'string'
-      ? entityName(subject, members === null ? 'delete' : 'redact')
+      ? entityName(subject, parts.members === null ? 'delete' : 'redact')
       : undefined
   if (expect !== undefined && entity === undefined) {
     throw invalidArgument(
@@ -99,17 +123,27 @@ async function hide(
   signal?.throwIfAborted()
   // The position is fixed before the call is sent, so neither a retry nor a late original hides later events.
   const positionOf = async (slot: Slot): Promise<number> => upTo ?? slot.position()
-  const remove = async (asOf: number | undefined): Promise<Deleted> => {
+  const [real, dry] =
+    parts.tags === undefined ? [DELETE, DELETE_DRY_RUN] : [DELETE_V2, DELETE_V2_DRY_RUN]
+  const resolve = (asOf: number | undefined) =>
+    withEntitiesOfIds(session, filters, {
+      ...(asOf !== undefined && { asOf }),
+      ...(signal && { signal }),
+    })
+  const remove = async (
+    asOf: number | undefined,
+    resolved?: readonly CheckedFilter[],
+  ): Promise<Deleted> => {
     const append = await packing
     const window = asOf === undefined ? {} : { asOf }
     const spec =
       entity === undefined
-        ? querySpec(filters, window, undefined)
+        ? querySpec(resolved ?? (await resolve(asOf)), window, undefined)
         : streamSpec(entity, window, undefined)
     const id = uuidBytes(crypto.randomUUID())
-    const removal = { spec: new Uint8Array(spec), members, append: dryRun ? null : append, id }
+    const removal = { spec: new Uint8Array(spec), ...parts, append: dryRun ? null : append, id }
     session.refuseIfClosed()
-    return writer.call(dryRun ? DELETE_DRY_RUN : DELETE, removal, { signal })
+    return writer.call(dryRun ? dry : real, removal, { signal })
   }
   try {
     if (dryRun) return await remove(await order.run(async () => upTo, { signal }))
@@ -119,11 +153,12 @@ async function hide(
     const refuseOtherLog = session.guardLog()
     const asOf = await order.run(positionOf, { signal })
     await refuseExisting(archive)
-    const ndjson = { format: 'ndjson', filters, signal, onProgress: undefined } as const
+    const resolved = await resolve(asOf)
+    const ndjson = { format: 'ndjson', filters: resolved, signal, onProgress: undefined } as const
     await exportEvents(open, archive, ndjson, asOf)
     const removeArchived = (): Promise<Deleted> => {
       refuseOtherLog()
-      return remove(asOf)
+      return remove(asOf, resolved)
     }
     return await order.run(removeArchived, { signal })
   } catch (error) {
@@ -134,14 +169,17 @@ async function hide(
 
 export async function deleteHere(
   open: DeletionContext,
-  { spec, members, append, id }: Removal,
+  removal: Removal,
   { fencingTokens }: Pick<Effect, 'fencingTokens'>,
   { signal, isRepeated = false }: Call,
 ): Promise<Deleted> {
   const { addon, wakeUps } = open.session
+  const { spec, members, tags = [], append, id } = removal
+  const redaction = members && { members, tags: tags === true ? [] : tags, allTags: tags === true }
   const dryRun = append === null
   const stored = isRepeated ? await addon.decision(id, false) : null
   signal?.throwIfAborted()
+  if (stored === null && removal.tags !== undefined) refuseOlderNodes(open)
   let read = addon.read(spec)
   const stop = () => read.cancel()
   onAbort(signal, stop)
@@ -149,17 +187,32 @@ export async function deleteHere(
     const models = addon.hasExpired ? await modelsAtRisk(open) : []
     const told =
       stored ??
-      (await addon
-        .delete(read, members, append, id, fencingTokens)
-        .finally(() => wakeUps.notify(false)))
+      (await recordingAuthor(open, removal, fencingTokens, () =>
+        addon
+          .delete(read, redaction, append, id, fencingTokens)
+          .finally(() => wakeUps.notify(false)),
+      ))
     const wouldChange = (queries: Uint8Array[]) => {
       signal?.throwIfAborted()
       read = addon.read(spec)
-      return addon.wouldChange(read, members, queries)
+      return addon.wouldChange(read, redaction, queries)
     }
     return await resultOf(open, told, models, dryRun ? wouldChange : undefined)
   } finally {
     offAbort(signal, stop)
+  }
+}
+
+export function dryRunHere(open: DeletionContext, removal: Removal, call: Call): Promise<Deleted> {
+  return deleteHere(open, { ...removal, append: null }, { fencingTokens: [] }, call)
+}
+
+/** An older node would stop at the tombstone. */
+function refuseOlderNodes({ cluster }: DeletionContext): void {
+  for (const [id, { host, isClosed, redactsTags }] of cluster?.members.reports ?? []) {
+    if (redactsTags || isClosed || id === cluster?.members.id) continue
+    const message = `The node ${id} on ${host} runs an older version, which cannot redact tags: upgrade or remove it.`
+    throw fromData({ code: 'ERR_FORMAT', message, path: '' })
   }
 }
 

@@ -1,16 +1,18 @@
 // The list of deletions.
 
 import { readUuid } from '../../log/codec/uuid.js'
+import type { StoreContext } from '../../log/context.js'
 import { type Decoded, listHeader } from '../../log/read/batch.js'
 import { PlainReading } from '../../log/read/reading.js'
-import type { Session } from '../../log/read/session.js'
 import { deletionsSpec } from '../../log/read/spec.js'
 import { DELETION_KIND, DELETION_ROW, LIST } from '../../native/layouts.js'
 import type { Deletion, Reading } from '../../types/index.js'
+import { addAuthors } from './authors.js'
 
 const KINDS = Object.keys(DELETION_KIND) as (keyof typeof DELETION_KIND)[]
 
-export function deletionReading(session: Session): Reading<Deletion> {
+export function deletionReading(open: StoreContext): Reading<Deletion> {
+  const { session } = open
   session.refuseIfClosed()
   const request = {
     session,
@@ -18,6 +20,7 @@ export function deletionReading(session: Session): Reading<Deletion> {
     signal: undefined,
     spec: deletionsSpec,
     decode: decodeDeletions,
+    prepare: (deletions: readonly Deletion[]) => addAuthors(open, deletions),
   }
   return new PlainReading(request, () => ({ of: 'deletions' }))
 }

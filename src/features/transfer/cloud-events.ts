@@ -86,11 +86,13 @@ const CHECKPOINT = /^\d{16}:[\da-f]{16}$/
 /** Names of attributes for fields of events. */
 const NAMES = { entity: 'subject', fact: 'type', scope: 'source', payload: 'data' } as const
 
-export function writeCloudEvent(event: RecordedEvent): string {
-  const { fields, kind, payload, metadataKind, metadata } = storedFields(event)
+export function attributesOf(
+  event: RecordedEvent,
+  { fields, metadataKind, metadata }: ReturnType<typeof storedFields>,
+): Record<string, string> {
   const { id, entity, fact, scope, clock, tags, recordedAt, contentType } = fields
   const isSource = scope !== '' && REFERENCE.test(scope)
-  const attributes: Record<string, string> = {
+  return {
     specversion: '1.0',
     id,
     source: isSource ? scope : `/${scope.split('/').map(encodeURIComponent).join('/')}`,
@@ -108,10 +110,15 @@ export function writeCloudEvent(event: RecordedEvent): string {
     recordedtime: recordedAt,
     ...(event.redacted ? { redacted: 'true' } : undefined),
   }
-  const line = stringifyJson(attributes).slice(0, -1)
+}
+
+export function writeCloudEvent(event: RecordedEvent): string {
+  const stored = storedFields(event)
+  const { kind, payload, fields } = stored
+  const line = stringifyJson(attributesOf(event, stored)).slice(0, -1)
   return kind === PAYLOAD_KIND.none
     ? `${line}}`
-    : `${line},${dataMember(payload, kind, contentType)}}`
+    : `${line},${dataMember(payload, kind, fields.contentType)}}`
 }
 
 function metadataAttribute(metadata: Bytes, kind: number): Record<string, string> {
@@ -141,9 +148,14 @@ export function isCloudEvent(object: object): boolean {
   return 'specversion' in object || OTHER_FORMS.some(({ sign }) => sign in object)
 }
 
-export const cloudEventReader = () => readCloudEvent
+export const cloudEventReader = () => (value: object, json: string) =>
+  readCloudEvent(value, (name) => memberTexts(json, [name]).get(name))
 
-function readCloudEvent(value: object, json: string): Incoming {
+/** `jsonOf` returns a member as it was written. */
+export function readCloudEvent(
+  value: object,
+  jsonOf: (name: string) => string | undefined,
+): Incoming {
   const form = OTHER_FORMS.find(({ sign }) => sign in value && !('specversion' in value))
   if (form === undefined && !('specversion' in value)) throw noCloudEvent(value)
   const names =
@@ -181,7 +193,7 @@ function readCloudEvent(value: object, json: string): Incoming {
   }
   const own: Attributes = sequence === undefined ? {} : given
   const scope = String(own.scope ?? source)
-  const data = memberTexts(json, [nameOf('data')]).get(nameOf('data'))
+  const data = jsonOf(nameOf('data'))
   const event: { -readonly [K in keyof NewEvent]: unknown } = {
     entity: subject === '' ? source : subject,
     fact: type,

@@ -144,6 +144,7 @@ export class EventPacker {
       this.#schemas === undefined
         ? given
         : this.#schemas.check(
+            entity as string,
             fact as string,
             given,
             contentType,

@@ -10,12 +10,19 @@ import { isThenable } from '../../base/thenable.js'
 import { isBytes } from '../../base/validate/bytes.js'
 import { suggest } from '../../base/validate/suggestion.js'
 import { PAYLOAD_KIND } from '../../native/layouts.js'
-import type { Receipt, Schemas, StandardSchemaResult, StandardSchemaV1 } from '../../types/index.js'
+import type { Schemas, StandardSchemaResult, StandardSchemaV1 } from '../../types/index.js'
 import { isRawJson, memberPath } from '../codec/json.js'
 import { kindOf } from '../codec/payload.js'
+import { isReserved } from './reserved.js'
 
 /** The fact that the store appends by itself, when the effects of a consumer are to be made again. It has no payload. */
 export const AGAIN = '$again'
+
+/** These need no schema: resets of consumers, and the stream metadata of KurrentDB's protocol. */
+const isSystemEvent = (entity: string, fact: string): boolean =>
+  fact === AGAIN
+    ? isReserved(entity)
+    : (fact === '$metadata' || fact === '$streamDeleted') && entity.startsWith('$$')
 
 /** What a schema has given for a payload, after a time. */
 class Answer {
@@ -70,6 +77,7 @@ export class PayloadSchemas {
 
   /** Returns the payload to store in place of the one that was given. `event` is what messages call the event. */
   check(
+    entity: string,
     fact: string,
     given: unknown,
     contentType: unknown,
@@ -79,7 +87,7 @@ export class PayloadSchemas {
     if (given instanceof Answer) return given.payload
     const schema = this.#byFact.get(fact)
     if (schema === undefined) {
-      if (fact === AGAIN) return plain(given)
+      if (isSystemEvent(entity, fact)) return plain(given)
       throw invalidArgument(
         `${event}.fact`,
         `is ${describe(fact)}, for which options.schemas has no schema`,
@@ -106,8 +114,8 @@ export class PayloadSchemas {
    * Appends events. If a schema answers with a promise, they are appended when all answers are there. Until then they have no
    * position in the log, so a slow check holds up nobody else, and may use the store itself.
    */
-  append(events: unknown, append: (events: unknown) => Promise<Receipt>): Promise<Receipt> {
-    let receipt: Promise<Receipt>
+  append<T>(events: unknown, append: (events: unknown) => Promise<T>): Promise<T> {
+    let receipt: Promise<T>
     try {
       receipt = append(events)
     } catch (error) {
@@ -117,11 +125,11 @@ export class PayloadSchemas {
     return this.#appendLater(receipt, events, append)
   }
 
-  async #appendLater(
-    receipt: Promise<Receipt>,
+  async #appendLater<T>(
+    receipt: Promise<T>,
     events: unknown,
-    append: (events: unknown) => Promise<Receipt>,
-  ): Promise<Receipt> {
+    append: (events: unknown) => Promise<T>,
+  ): Promise<T> {
     const unsettled = this.#unsettled
     unsettled.count++
     try {

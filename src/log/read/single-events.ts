@@ -1,8 +1,10 @@
 // Reads of one event or version. The engine answers at once, unless it would have to wait for the disk. The answers of
 // one turn of the event loop have a limited time; the others wait for a later turn.
+
 import { fromNative } from '../../base/errors.js'
 import { answering } from '../../base/loop/turn-budget.js'
 import { withCallerStack } from '../../base/rejection.js'
+import { boolean, readFields } from '../../base/validate/options.js'
 import type { EventType, RecordedEvent } from '../../types/index.js'
 import type { BatchSource } from './batch.js'
 import { decodeEvent } from './event.js'
@@ -84,6 +86,18 @@ export function readVersion(session: Session, entity: string): Promise<number> {
   return Number.isNaN(version)
     ? session.native.versionAsync(entity).catch(rethrow)
     : Promise.resolve(version)
+}
+
+export function readVersionWith(
+  session: Session,
+  entity: string,
+  options: unknown,
+): Promise<number> {
+  // `map()` passes an index.
+  if (options === undefined || Number.isInteger(options)) return readVersion(session, entity)
+  const { hidden = false } = readFields(options, 'options', ['hidden'])
+  if (!boolean(hidden, 'options.hidden')) return readVersion(session, entity)
+  return session.native.lastVersion(entity).catch(rethrow)
 }
 
 export function readHead(session: Session): Promise<number> {

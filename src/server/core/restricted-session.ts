@@ -130,7 +130,14 @@ function restrictedEngine(
       restriction.scope === undefined && ownsEntity(entity)
         ? addon.versionAsync(entity)
         : newestOf(entity),
-    // Expired events count in any scope, because a compaction removes theirs.
+    // Hidden and expired events of its own entities count in any scope, because a compaction removes theirs.
+    async lastVersion(entity) {
+      if (!ownsEntity(entity)) return newestOf(entity)
+      const last = await addon.lastVersion(entity)
+      if (restriction.scope === undefined) return last
+      const own = await newestOf(entity)
+      return own === (await addon.versionAsync(entity)) ? Math.max(own, last) : own
+    },
     newestExpired: async (entity, ...rest) =>
       ownsEntity(entity) || (await newestOf(entity)) >= 0
         ? addon.newestExpired(entity, ...rest)

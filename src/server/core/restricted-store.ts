@@ -2,6 +2,8 @@
 // reads and appends, for the engine to apply, and denies the calls that it does not list.
 import { hash } from 'node:crypto'
 import { forbiddenIfLimited, overloaded, RESTRICTION_ENTRY } from '../../base/errors.js'
+import type { Permission } from '../../base/permissions.js'
+import { withAuthor } from '../../features/deletion/authors.js'
 import { REFUSE_LOST_STATE } from '../../features/folds/calls.js'
 import { AppendQueue } from '../../log/append/append-queue.js'
 import { type AppendSettings, endsOf } from '../../log/append/packed.js'
@@ -46,6 +48,17 @@ export class RestrictedStores {
   }
 }
 
+/** Returns the store through which a caller deletes, so that its deletions record the name of its token. */
+export function inNameOf(
+  store: Store,
+  {
+    right,
+    tokenName,
+  }: { readonly right: Permission | undefined; readonly tokenName?: string | undefined },
+): Store {
+  return right === 'admin' ? storeOf(withAuthor(contextOf(store, 'serve'), tokenName)) : store
+}
+
 const packer = new Packer()
 
 function pack(write: () => void): Uint8Array {
@@ -58,7 +71,11 @@ function restrictedContext(whole: StoreContext, restriction: Restriction): Store
   const packed = pack(() => writeFilter(packer, restriction))
   const session = new RestrictedSession(whole.session, restriction, packed)
   const writer = restrictedWriter(whole.writer, packed)
-  const queue = new AppendQueue(whole.shared?.maxPayloadBytes ?? Number.NaN)
+  const queue = new AppendQueue(
+    whole.shared?.maxPayloadBytes ?? Number.NaN,
+    undefined,
+    whole.queue.schemas,
+  )
   const appends = new RemoteAppends({
     rpc: { call: (_, submission) => writer.call(APPEND_CALL, submission), drop() {} },
     settings: clientSettingsOf(whole),

@@ -1,4 +1,5 @@
 // Verifies signed tokens (JWT). Only a server that accepts them loads this file, and with it `jose`.
+
 import { hash } from 'node:crypto'
 import {
   createLocalJWKSet,
@@ -13,6 +14,7 @@ import { type Claim, claimIn } from './claim.js'
 import type { Limits } from './limits.js'
 import { HttpError } from './problem.js'
 import { hidePath, KeySetFetcher, keySetIn, secretIn } from './signing-keys.js'
+import { MAX_NAME_LENGTH } from './tokens.js'
 import { readTexts, watchTexts } from './watched-files.js'
 
 const MAX_CACHED_TOKENS = 20_000
@@ -23,6 +25,7 @@ export interface VerifiedToken extends Claim {
   /** In milliseconds since 1970. */
   readonly expiresAt: number
   readonly jti: string | undefined
+  readonly tokenName: string
 }
 
 /** A token, or what is wrong with it. */
@@ -87,9 +90,10 @@ export class SignedTokens {
     let verified: VerifiedToken
     try {
       const payload = await this.#payloadOf(token)
-      const { exp = 0, jti } = payload
+      const { exp = 0, jti, sub } = payload
       if (exp >= 1e12 && exp < 1e13) return 'its "exp" is in milliseconds, but must be in seconds'
-      verified = { ...claimIn(payload), expiresAt: exp * 1000, jti: jti?.toString() }
+      const tokenName = String(sub || 'signed token without a subject').slice(0, MAX_NAME_LENGTH)
+      verified = { ...claimIn(payload), expiresAt: exp * 1000, jti: jti?.toString(), tokenName }
     } catch (error) {
       if (error instanceof errors.JWTExpired) return 'it has expired, so get a new one'
       if (!mayFetch || !(error instanceof UnknownKey) || this.#fetcher === undefined)

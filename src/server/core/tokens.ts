@@ -14,6 +14,16 @@ const WORD = /^(?:[A-Z]+|[A-Z]?[a-z]*)(?:\d{1,4}[a-z]*)?$/
 const looksLikeName = (token: string): boolean =>
   token.split(/[._/-]|(?<=[a-z]{3})(?=[A-Z][a-z]{2})/).every((word) => WORD.test(word))
 
+export const MAX_NAME_LENGTH = 256
+
+/** Readers of the store see this name, so one that may hold a secret is not used. */
+function nameOf(words: readonly string[], token: string, location: string): string {
+  const name = words.join(' ').replace(/^# ?/, '')
+  const mayBeSecret =
+    name.includes(token) || words.some((word) => TOKEN.test(word) && !looksLikeName(word))
+  return name === '' || mayBeSecret ? `token in ${location}` : name.slice(0, MAX_NAME_LENGTH)
+}
+
 export const newToken = (): string => randomBytes(24).toString('base64url')
 
 const digest = (text: string): string => hash('sha256', text, 'base64url')
@@ -21,11 +31,16 @@ const digest = (text: string): string => hash('sha256', text, 'base64url')
 /** Returns what a cookie has instead of a token. It holds as long as the token, in every process that knows that. */
 export const cookieValueOf = (token: string): string => digest(`cookie ${token}`)
 
+interface KnownToken {
+  readonly right: Permission
+  readonly tokenName: string
+}
+
 export class Tokens {
   /** The token for `admin` that is made at the start. */
   readonly own: string
   /** By a digest of the cookie's value, so that the time of a search says nothing of a secret. */
-  #rights = new Map<string, Permission>()
+  #known = new Map<string, KnownToken>()
   /** The ids (`jti`) of the signed tokens that are revoked. */
   revoked: ReadonlySet<string> = new Set()
 
@@ -35,12 +50,12 @@ export class Tokens {
     this.#take(ofNodes === undefined ? [] : [[ofNodes, 'admin']])
   }
 
-  ofToken(token: string): Permission | undefined {
+  ofToken(token: string): KnownToken | undefined {
     return this.ofCookie(cookieValueOf(token))
   }
 
-  ofCookie(value: string): Permission | undefined {
-    return this.#rights.get(digest(value))
+  ofCookie(value: string): KnownToken | undefined {
+    return this.#known.get(digest(value))
   }
 
   /** Reads a file, now and whenever it changes. Returns the function that ends this. */
@@ -51,29 +66,35 @@ export class Tokens {
     onChange: () => void,
   ): Promise<() => void> {
     const texts = await readTexts([path])
-    const { entries, revoked, mistakes, doubts } = entriesOf(texts.join(), mayBeEmpty)
+    const { entries, names, revoked, mistakes, doubts } = entriesOf(texts.join(), mayBeEmpty)
     if (mistakes.length > 0) {
       throw invalidArgument('options.tokens', `names ${path}, where ${mistakes[0]}`)
     }
     const warnOf = (problem: string | undefined): void => {
       if (problem !== undefined) warn('TETRALOG_SERVER_FILE', `In ${path}, ${problem}.`)
     }
-    this.#take(entries)
+    this.#take(entries, names)
     this.revoked = revoked
     warnOf(doubts[0])
     return watchTexts([path], texts, pollMs, (changed) => {
       // The other lines count, or a mistake would keep a token alive that was taken out with it.
-      const { entries, revoked, mistakes, doubts } = entriesOf(changed.join(), mayBeEmpty)
-      this.#take(entries)
+      const { entries, names, revoked, mistakes, doubts } = entriesOf(changed.join(), mayBeEmpty)
+      this.#take(entries, names)
       this.revoked = revoked
       onChange()
       warnOf(mistakes.length > 0 ? `${mistakes[0]}. Such lines do not count` : doubts[0])
     })
   }
 
-  #take(entries: Iterable<readonly [token: string, right: Permission]>): void {
-    const all = [...entries, [this.own, 'admin'] as const]
-    this.#rights = new Map(all.map(([token, right]) => [digest(cookieValueOf(token)), right]))
+  #take(
+    entries: Iterable<readonly [token: string, right: Permission]>,
+    names?: ReadonlyMap<string, string>,
+  ): void {
+    this.#known = new Map()
+    const add = (token: string, right: Permission, tokenName: string) =>
+      this.#known.set(digest(cookieValueOf(token)), { right, tokenName })
+    for (const [token, right] of entries) add(token, right, names?.get(token) ?? 'node token')
+    add(this.own, 'admin', 'startup token')
   }
 }
 
@@ -84,10 +105,12 @@ export function entriesOf(
 ): {
   revoked: Set<string>
   entries: Map<string, Permission>
+  names: Map<string, string>
   mistakes: string[]
   doubts: string[]
 } {
   const entries = new Map<string, Permission>()
+  const names = new Map<string, string>()
   const revoked = new Set<string>()
   const mistakes: string[] = []
   const doubts: string[] = []
@@ -113,11 +136,12 @@ export function entriesOf(
     else if (isNameAlone && gap.length > 1) mistakes.push(noToken)
     else {
       entries.set(token, right)
+      names.set(token, nameOf(line.trim().split(/\s+/).slice(2), token, location))
       if (isNameAlone) doubts.push(noToken)
     }
   }
   if (entries.size === 0 && !mayBeEmpty) {
     doubts.push("there is no token, so callers are refused: add a line like 'append TOKEN shop'")
   }
-  return { entries, revoked, mistakes, doubts }
+  return { entries, names, revoked, mistakes, doubts }
 }

@@ -11,39 +11,72 @@ import { contextOf } from '../../store.js'
 import type { AppendOptions, NewEvent, Receipt } from '../../types/index.js'
 import { HttpError } from '../core/problem.js'
 import { indexOfUnsetId, isRepetition } from '../core/repetition.js'
-import { readPosted } from './bodies.js'
+import { type AppendBody, readPosted } from './bodies.js'
+import { hasCloudEvents, readCloudEvents, withIdsBySource } from './cloud-events.js'
 import { refuseCostlyConditions } from './conditions.js'
+import { asFailedPrecondition, etagAfter, expectedByHeaders } from './entity-tags.js'
 import { numberOrText } from './parameters.js'
 import type { Call } from './route.js'
 
 const KEY = 'Idempotency-Key'
 export const MAX_KEY_LENGTH = 255
 
-export async function appendEvents({
-  store,
-  exchange,
-  parameters,
-  metrics,
-  right,
-}: Call): Promise<void> {
+export async function appendEvents(call: Call): Promise<void> {
+  const { store, exchange, parameters } = call
   const key = keyOf(exchange.headers['idempotency-key'])
-  const { events, expect, unless } = await readPosted(await exchange.body())
-  if (events.some((event) => isReserved(event?.entity))) demand(right, 'admin', APPENDING_RESERVED)
+  const incoming = hasCloudEvents(exchange) ? await readCloudEvents(exchange) : undefined
+  const body: AppendBody = incoming
+    ? { events: incoming.map(({ event }) => event) }
+    : await readPosted(await exchange.body())
+  await checkAppend(call, body)
+  const { events, unless } = body
   const inQuery = parameters.get('expect')
-  if (inQuery !== null && expect !== undefined) {
-    throw invalidArgument('expect', 'is given in the address and in the body: leave one out')
+  const inHeaders = expectedByHeaders(exchange.headers, events)
+  const [expect, second] = [
+    body.expect,
+    inHeaders,
+    inQuery === null ? undefined : numberOrText(inQuery),
+  ].filter((one) => one !== undefined)
+  if (second !== undefined)
+    throw invalidArgument(
+      'expect',
+      'is given twice: use only one of the address, the body and a header',
+    )
+  const options = { expect, unless } as AppendOptions
+  try {
+    let receipt = await (key === undefined
+      ? store.append(events, options)
+      : appendWithKey(store, key, events, options))
+    if (receipt.duplicate && key === undefined) await refuseUnsetId(store, events, receipt)
+    const others =
+      receipt.duplicate && incoming && (await withIdsBySource(store, incoming, receipt))
+    if (others) receipt = await store.append(others, options)
+    sendReceipt(call, receipt, '')
+  } catch (error) {
+    throw inHeaders === undefined ? error : asFailedPrecondition(error)
   }
+}
+
+/** Refuses what the store would take, but not from this caller. */
+export async function checkAppend(
+  { store, right }: Call,
+  { events, unless }: AppendBody,
+): Promise<void> {
+  if (events.some((event) => isReserved(event?.entity))) demand(right, 'admin', APPENDING_RESERVED)
   if (unless !== undefined) await refuseCostlyConditions(store, unless)
-  const options = { expect: inQuery === null ? expect : numberOrText(inQuery), unless }
-  const receipt = await (key === undefined
-    ? store.append(events, options as AppendOptions)
-    : appendWithKey(store, key, events, options))
+}
+
+/** `root` leads from the route to the top. It is relative, so that it holds where a proxy serves the store below a path. */
+export function sendReceipt({ exchange, metrics }: Call, receipt: Receipt, root: string): void {
   exchange.session?.saw(receipt.lastPosition)
-  if (receipt.duplicate && key === undefined) await refuseUnsetId(store, events, receipt)
-  if (receipt.duplicate || receipt.count === 0) return exchange.json(200, receipt)
-  metrics.appended += receipt.count
-  // Relative, so that it holds where a proxy serves the store below a path.
-  exchange.json(201, receipt, { location: `events/${receipt.position}` })
+  if (receipt.duplicate || receipt.count === 0) exchange.json(200, receipt, etagAfter(receipt))
+  else {
+    metrics.appended += receipt.count
+    exchange.json(201, receipt, {
+      location: `${root}events/${receipt.position}`,
+      ...etagAfter(receipt),
+    })
+  }
 }
 
 function keyOf(header: string | string[] | undefined): string | undefined {

@@ -15,6 +15,8 @@ import { type Exchange, SLICE_BYTES } from './exchange.js'
 import { type Parsed, parseLarge, parseSmall } from './parsing.js'
 
 const SMALL_BODY_BYTES = 16 * 1024
+/** For bodies with filters, or lists of positions. */
+export const LISTS_BODY_BYTES = 256 * 1024
 const MAX_EVENTS = 65_536
 const SCALAR_MEMBERS = ['entity', 'fact', 'scope', 'contentType', 'occurredAt', 'clock', 'expect']
 const MEMBERS = [...SCALAR_MEMBERS, 'payload', 'metadata', 'tags', 'id']
@@ -29,15 +31,20 @@ export interface AppendBody {
 export async function readObject<K extends string>(
   exchange: Exchange,
   known: readonly K[],
+  { limit = SMALL_BODY_BYTES, allowsNull = false } = {},
 ): Promise<Fields<K>> {
-  const json = (await exchange.body(SMALL_BODY_BYTES)).toString()
+  const json = (await exchange.body(limit)).toString()
   let value: unknown
   try {
     value = json === '' ? {} : parseJson(json)
   } catch {
     throw invalidArgument('body', `must be JSON, an object with ${known.join(', ')}`)
   }
-  return readFields(value, 'body', known)
+  return readFields(
+    allowsNull && isRecord(value) ? withoutNulls(value, known) : value,
+    'body',
+    known,
+  )
 }
 
 /** Reads one event, a list, lines, or `{ events, expect, unless }`. Payloads and metadata stay as they are written. */
@@ -52,7 +59,7 @@ export async function readPosted(body: Buffer): Promise<AppendBody> {
     const pieces = await cut(body)
     const [piece] = pieces
     if (first === '[' || piece === undefined || pieces.length > 1) {
-      return { events: await eventsOf(pieces) }
+      return { events: await eventsOf(pieces, eventOf) }
     }
     const parsed = piece.size > SLICE_BYTES ? await parseLarge(piece) : parseSmall(piece)
     const { value, texts } = parsed
@@ -68,21 +75,40 @@ export async function readPosted(body: Buffer): Promise<AppendBody> {
       'unless',
     ])
     return {
-      events: await eventsOf(await cut(Buffer.from(texts.get('events') as string))),
+      events: await eventsOf(await cut(Buffer.from(texts.get('events') as string)), eventOf),
       expect,
       unless: conditionsOf(unless),
     }
   } catch (error) {
-    if (!(error instanceof Mistake)) throw error
-    const location =
-      error instanceof Misplaced ? ` in line ${error.line}, column ${error.column}` : ''
-    throw invalidArgument('body', `has a mistake${location}: ${error.message}`)
+    throw inBody(error)
   }
 }
 
+/** Reads one object, or a list of them, in another format. */
+export async function readEach<T>(
+  body: Buffer,
+  read: (parsed: Parsed, index: number) => T,
+): Promise<T[]> {
+  if (!isUtf8(body)) throw invalidArgument('body', 'must be text in UTF-8')
+  try {
+    return await eventsOf(await cut(body), read)
+  } catch (error) {
+    throw inBody(error)
+  }
+}
+
+function inBody(error: unknown): unknown {
+  if (!(error instanceof Mistake)) return error
+  const location =
+    error instanceof Misplaced ? ` in line ${error.line}, column ${error.column}` : ''
+  return invalidArgument('body', `has a mistake${location}: ${error.message}`)
+}
+
 /** Other languages send null for what is not set. */
-function withoutNulls(object: object): object {
-  return Object.fromEntries(Object.entries(object).filter(([, value]) => value !== null))
+function withoutNulls(object: object, names: readonly string[] = Object.keys(object)): object {
+  return Object.fromEntries(
+    Object.entries(object).filter(([name, value]) => value !== null || !names.includes(name)),
+  )
 }
 
 async function cut(bytes: Buffer): Promise<Piece[]> {
@@ -100,11 +126,14 @@ async function cut(bytes: Buffer): Promise<Piece[]> {
   return all
 }
 
-async function eventsOf(pieces: readonly Piece[]): Promise<NewEvent[]> {
-  const events: NewEvent[] = []
+async function eventsOf<T>(
+  pieces: readonly Piece[],
+  read: (parsed: Parsed, index: number) => T,
+): Promise<T[]> {
+  const events: T[] = []
   for (const piece of pieces) {
     const parsed = piece.size > SLICE_BYTES ? await parseLarge(piece) : parseSmall(piece)
-    events.push(eventOf(parsed, events.length))
+    events.push(read(parsed, events.length))
     if (answering.isSpentSampled()) await answering.nextTurn()
   }
   return events
@@ -126,7 +155,7 @@ function eventOf({ value, texts }: Parsed, index: number): NewEvent {
   }
 }
 
-const isNested = (value: unknown): boolean => typeof value === 'object' && value !== null
+export const isNested = (value: unknown): boolean => typeof value === 'object' && value !== null
 
 /** The append would refuse these too, but until then the values of all events would stay in memory. */
 function refuseNested(line: Fields<string>, argument: string): void {

@@ -1,8 +1,10 @@
 // The conditions of an append over HTTP.
+
 import { isRecord } from '../../base/describe.js'
 import type { Fields } from '../../base/validate/options.js'
 import type { Store } from '../../store.js'
 import { HttpError } from '../core/problem.js'
+import { matchOf } from './filters.js'
 
 /** So many filters may search payloads in a log of any length. */
 const FREE_SEARCHES = 8
@@ -13,10 +15,14 @@ const listOf = (value: unknown): readonly unknown[] => (Array.isArray(value) ? v
 
 /** Returns `unless` as the store takes it. Other languages send null for an `after` that is not set. */
 export function conditionsOf(unless: unknown): unknown {
-  const plain = (given: unknown): unknown =>
-    isRecord(given) && (given as Fields<'after'>).after === null
-      ? { ...given, after: undefined }
-      : given
+  const plain = (given: unknown): unknown => {
+    if (!isRecord(given) || !('match' in given)) return given
+    return {
+      ...given,
+      match: matchOf(given.match),
+      after: (given as Fields<'after'>).after ?? undefined,
+    }
+  }
   return Array.isArray(unless) ? unless.map(plain) : plain(unless)
 }
 

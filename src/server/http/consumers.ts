@@ -1,42 +1,60 @@
 // Consumers over HTTP.
+
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
+import type { ConsumerInfo } from '../../types/index.js'
 import { HttpError } from '../core/problem.js'
 import { readObject } from './bodies.js'
+import type { Exchange } from './exchange.js'
+import { sendList } from './pump.js'
 import type { Call } from './route.js'
+
+/** Clocks in filters are bytes. */
+export function sendInfo(
+  exchange: Exchange,
+  status: number,
+  info: ConsumerInfo | ConsumerInfo[],
+): void {
+  const body = stringifyJson(info, (_, value: unknown) =>
+    value instanceof Uint8Array ? Buffer.from(value).toString('hex') : value,
+  )
+  exchange.send(status, `${body}\n`, { 'content-type': 'application/json' })
+}
 
 export async function listConsumers({ store, exchange }: Call): Promise<void> {
   await exchange.session?.beforeStateRead()
-  const consumers = await store.consumers.list().toArray()
-  const body = stringifyJson(consumers, (_, value: unknown) =>
-    value instanceof Uint8Array ? Buffer.from(value).toString('hex') : value,
-  )
-  exchange.send(200, `${body}\n`, { 'content-type': 'application/json' })
+  sendInfo(exchange, 200, await store.consumers.list().toArray())
 }
 
-async function nameOf({ store, exchange, parameters }: Call): Promise<string> {
+/** Returns the consumer that the path names. */
+export async function consumerOf({ store, exchange, parameters }: Call): Promise<ConsumerInfo> {
   await exchange.session?.beforeStateRead()
   const name = parameters.get('name') as string
-  if ((await store.consumers.get(name)) !== undefined) return name
+  const info = await store.consumers.get(name)
+  if (info === undefined) throw noConsumer(name)
+  return info
+}
+
+export function noConsumer(name: string): HttpError {
   const detail = `No consumer is called ${describe(name)}: GET /consumers lists them.`
-  throw new HttpError(404, 'ERR_NOT_FOUND', detail)
+  return new HttpError(404, 'ERR_NOT_FOUND', detail)
+}
+
+const nameOf = async (call: Call): Promise<string> => (await consumerOf(call)).name
+
+export async function showConsumer(call: Call): Promise<void> {
+  sendInfo(call.exchange, 200, await consumerOf(call))
+}
+
+export async function deleteConsumer({ store, exchange, parameters }: Call): Promise<void> {
+  const name = parameters.get('name') as string
+  if (!(await store.consumers.delete(name))) throw noConsumer(name)
+  exchange.send(204, '', {})
 }
 
 export async function listParked(call: Call): Promise<void> {
-  const { store, exchange } = call
-  const name = await nameOf(call)
-  const begin = (): void => exchange.begin(200, { 'content-type': 'application/json' })
-  let before = '['
-  for await (const parked of store.consumers.parked(name)) {
-    if (exchange.isAbandoned) return
-    if (!exchange.hasBegun) begin()
-    if (exchange.method === 'HEAD') return exchange.end()
-    await exchange.write(before + stringifyJson(parked))
-    before = ','
-  }
-  if (exchange.hasBegun) exchange.end(']\n')
-  else exchange.json(200, [])
+  await sendList(call.exchange, call.store.consumers.parked(await nameOf(call)))
 }
 
 export async function retryParked(call: Call): Promise<void> {

@@ -7,7 +7,7 @@ type Headers = Readonly<Record<string, string | number>>
 const PREFLIGHT: Headers = {
   'access-control-allow-methods': 'GET, POST, PUT, DELETE',
   'access-control-allow-headers':
-    'authorization, cache-control, content-type, idempotency-key, last-event-id, tetralog-session, traceparent, tracestate',
+    'authorization, cache-control, content-type, idempotency-key, if-match, if-none-match, last-event-id, tetralog-session, traceparent, tracestate',
   'access-control-max-age': 600,
 }
 
@@ -20,7 +20,7 @@ export function corsHeaders(
   return {
     'access-control-allow-origin': origin,
     'access-control-expose-headers':
-      'location, retry-after, tetralog-head, tetralog-session, tetralog-stale',
+      'etag, location, retry-after, tetralog-head, tetralog-session, tetralog-stale',
     vary: 'origin, accept',
   }
 }

@@ -23,3 +23,10 @@ const parameter =
     schema,
   })
 export const [query, inPath, header] = [parameter('query'), parameter('path'), parameter('header')]
+
+export const required = (one: Parameter): Parameter => ({ ...one, required: true })
+
+export const jsonBody = (schema: Schema, required = true) => ({
+  required,
+  content: { [JSON_TYPE]: schema },
+})

@@ -174,7 +174,8 @@ export class Exchange {
   send(status: number, body: string | Buffer, headers: Headers): void {
     if (this.isAbandoned) return
     const request = this.#request
-    const length = status === 204 ? undefined : { 'content-length': Buffer.byteLength(body) }
+    const length =
+      status === 204 || status === 304 ? undefined : { 'content-length': Buffer.byteLength(body) }
     const hasBody =
       Number(this.headers['content-length']) > 0 || this.headers['transfer-encoding'] !== undefined
     const stream = this.#stream

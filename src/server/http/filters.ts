@@ -1,5 +1,5 @@
 // The parameters that select events.
-import { describe } from '../../base/describe.js'
+import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { parseJson } from '../../base/platform.js'
 import { dateOfTime, readTime } from '../../base/validate/time.js'
@@ -61,9 +61,31 @@ export function timeOf(
   name: 'since' | 'until' | 'asOf',
 ): Date | undefined {
   const text = parameters.get(name)
-  if (text === null) return undefined
+  return text === null ? undefined : dateOf(text, name)
+}
+
+/** Returns the filters of a body as the store takes them: JSON has no dates, so `since` and `until` stand for `clock`. */
+export function matchOf(match: unknown): unknown {
+  const withClock = (filter: unknown): unknown => {
+    if (!isRecord(filter) || !('since' in filter || 'until' in filter)) return filter
+    const { since, until, ...rest } = filter as Record<string, unknown>
+    const clock = {
+      ...(since !== undefined && { from: dateOf(since, 'since') }),
+      ...(until !== undefined && { to: dateOf(until, 'until') }),
+    }
+    if ('clock' in rest)
+      throw invalidArgument('clock', 'does not go with since and until: leave it out')
+    return { ...rest, clock }
+  }
+  return Array.isArray(match) ? match.map(withClock) : withClock(match)
+}
+
+function dateOf(text: unknown, name: 'since' | 'until' | 'asOf'): Date {
   // The plus of a zone becomes a space unless it is escaped.
-  const time = readTime(text.replace(/(:\d\d(?:\.\d+)?) (\d\d(?::?\d\d)?)$/, '$1+$2'))
+  const time =
+    typeof text !== 'string'
+      ? ''
+      : readTime(text.replace(/(:\d\d(?:\.\d+)?) (\d\d(?::?\d\d)?)$/, '$1+$2'))
   if (typeof time !== 'string') return dateOfTime(time, name !== 'since')
   const wanted = `${name === 'asOf' ? 'a position, or ' : ''}a time like 2026-03-03 or 2026-03-03T08:00Z`
   throw invalidArgument(name, `must be ${wanted}, not ${describe(text)}${time && `: ${time}`}`)

@@ -66,7 +66,7 @@ function problemsOf({ right, method, body, problems }: Route): Record<number, st
     ...(body && {
       408: 'The body came too slowly.',
       413: 'The body, or something in it, is too large.',
-      415: 'The body is compressed.',
+      415: 'The body is compressed, or in an unknown format.',
     }),
     431: 'The address and the headers are too large.',
     500: 'The store cannot be read or written.',

@@ -27,19 +27,24 @@ export function readParameters(
       throw invalidArgument(name, 'is given more than once')
     }
   }
+  for (const { name, required } of known)
+    if (required && !given.has(name)) throw invalidArgument(name, `is missing: add ?${name}=…`)
   for (const [name, value] of Object.entries(inPath)) given.set(name, decoded(value, name))
   return given
 }
 
 const PRECONDITIONS = ['If-Match', 'If-None-Match', 'If-Unmodified-Since']
 
-/** Refuses conditions in headers, which their sender relies on. Caches add `If-None-Match` to reads, where it only saves bytes. */
-export function refusePreconditions({ id, method }: Route, headers: IncomingHttpHeaders): void {
+/** Refuses conditional headers that a route would ignore. Caches add `If-None-Match` to reads, where it only saves bytes. */
+export function refusePreconditions(
+  { id, method, parameters }: Route,
+  headers: IncomingHttpHeaders,
+): void {
   for (const name of PRECONDITIONS) {
     if (headers[name.toLowerCase()] === undefined || id === undefined) continue
     if (method === 'GET' && name === 'If-None-Match') continue
-    const problem =
-      'is not supported: leave it out. An append takes its condition as ?expect=VERSION'
+    if (parameters?.some((parameter) => parameter.name === name)) continue
+    const problem = 'is not supported here: leave it out. POST /events takes If-Match'
     throw invalidArgument(name, problem)
   }
 }

@@ -9,7 +9,7 @@ import { HttpError } from '../core/problem.js'
 import { SLICE_BYTES } from './exchange.js'
 
 /** Members that are needed as text. */
-const TEXT_MEMBERS = ['payload', 'metadata', 'events']
+const TEXT_MEMBERS = ['payload', 'metadata', 'events', 'data']
 /** The values of `{"base64":"…"}`, the only object in a payload whose member is needed. */
 const BYTES_VALUES = 2
 const MAX_MEMBERS = 64
@@ -33,6 +33,15 @@ export function parseSmall(piece: Piece): Parsed {
   return { value, texts: isRecord(value) ? memberTexts(json, TEXT_MEMBERS) : new Map() }
 }
 
+/** Returns whether the scanner's bytes are JSON. */
+export async function scanInTurns(scanner: JsonScanner): Promise<boolean> {
+  for (;;) {
+    const isJson = scanner.scan(SLICE_BYTES)
+    if (answering.isSpent()) await answering.nextTurn()
+    if (isJson !== undefined) return isJson
+  }
+}
+
 /** Takes several turns of the event loop. In `value`, the lists and objects of `TEXT_MEMBERS` are left empty. */
 export async function parseLarge(piece: Piece): Promise<Parsed> {
   const { bytes } = piece
@@ -40,12 +49,7 @@ export async function parseLarge(piece: Piece): Promise<Parsed> {
   const scanner = new JsonScanner(bytes, (member) => {
     if (members.push(member) > MAX_MEMBERS) throw tooMany('members', MAX_MEMBERS)
   })
-  let isJson: boolean | undefined
-  while (isJson === undefined) {
-    isJson = scanner.scan(SLICE_BYTES)
-    if (answering.isSpent()) await answering.nextTurn()
-  }
-  if (!isJson) throw piece.locate(scanner.mistake())
+  if (!(await scanInTurns(scanner))) throw piece.locate(scanner.mistake())
   if (members.length === 0) return parseSmall(piece)
 
   const entries: [string, unknown][] = []

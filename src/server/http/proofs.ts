@@ -1,15 +1,10 @@
 // Signed heads and proofs, as the text that verifiers take.
-import { invalidArgument } from '../../base/errors.js'
 import { countOf } from './parameters.js'
 import type { Call } from './route.js'
 
 const TEXT_TYPE = 'text/plain; charset=utf-8'
 
-function needed(parameters: URLSearchParams, name: string): number {
-  const value = countOf(parameters, name)
-  if (value === undefined) throw invalidArgument(name, 'is missing')
-  return value
-}
+const needed = (parameters: URLSearchParams, name: string) => countOf(parameters, name) as number
 
 async function sendText({ exchange }: Call, make: () => Promise<string>): Promise<void> {
   await exchange.session?.beforeRead()

@@ -1,6 +1,7 @@
 // Writes the items of a read as the text of a response.
 
 import { answering } from '../../base/loop/turn-budget.js'
+import { stringifyJson } from '../../base/platform.js'
 import { type IsTaken, sendWithBackpressure } from '../core/backpressure.js'
 import { type Exchange, SLICE_BYTES } from './exchange.js'
 
@@ -56,4 +57,26 @@ async function pumpUntilStall<T>(
       if (at < items.length && answering.isSpent()) await answering.nextTurn()
     } while (at < items.length)
   }
+}
+
+/** Answers with a JSON list of items that cannot be read again from the middle. */
+export async function sendList<T>(
+  exchange: Exchange,
+  items: AsyncIterable<T> | Iterable<T>,
+  textOf: (item: T) => string = stringifyJson,
+): Promise<void> {
+  const headers = { 'content-type': 'application/json' }
+  let [text, count] = ['[', 0]
+  for await (const item of items) {
+    if (exchange.isAbandoned) return
+    text += `${count++ === 0 ? '' : ','}${textOf(item)}`
+    if (text.length < SLICE_BYTES / 2) continue
+    if (!exchange.hasBegun) exchange.begin(200, headers)
+    if (exchange.method === 'HEAD') return exchange.end()
+    await exchange.write(text)
+    text = ''
+    if (answering.isSpent()) await answering.nextTurn()
+  }
+  if (exchange.hasBegun) exchange.end(`${text}]\n`)
+  else exchange.send(200, `${text}]\n`, headers)
 }

@@ -3,14 +3,18 @@
 import { invalidArgument } from '../../base/errors.js'
 import { answering } from '../../base/loop/turn-budget.js'
 import { clearInterval, setInterval, stringifyJson } from '../../base/platform.js'
+import { oneOf } from '../../base/validate/options.js'
 import { lineageOf } from '../../features/lineage/lineage.js'
+import { writeCloudEvent } from '../../features/transfer/cloud-events.js'
 import { writeLine } from '../../features/transfer/ndjson.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import { checkWindow } from '../../log/read/window.js'
 import { contextOf } from '../../store.js'
-import type { Checkpoint, RecordedEvent } from '../../types/index.js'
+import type { Checkpoint, Reading, ReadOptions, RecordedEvent } from '../../types/index.js'
 import { HttpError, httpErrorOf, stopping } from '../core/problem.js'
+import { binaryOf, CLOUD_EVENT, CLOUD_EVENTS } from './cloud-events.js'
 import { JSON_TYPE } from './describing.js'
+import { etagOf, isNotModified } from './entity-tags.js'
 import type { Exchange } from './exchange.js'
 import { filterOf, timeOf } from './filters.js'
 import { countOf, flagOf, numberOrText } from './parameters.js'
@@ -32,14 +36,30 @@ function weightOf(accept: string, type: string): number {
   return entry === undefined ? -1 : Number(/;\s*q=([\d.]+)/.exec(entry)?.[1] ?? 1)
 }
 
-/** Answers with all items of a source: one on each line, or in a JSON list for a caller that prefers that. */
-async function sendItems<T>(exchange: Exchange, items: Source<T>, more?: object): Promise<void> {
-  const accept = exchange.headers.accept?.toLowerCase() ?? ''
-  const isList = weightOf(accept, JSON_TYPE) > Math.max(weightOf(accept, NDJSON), 0)
+/** Returns the type that the caller prefers, or else the first. */
+function preferred({ headers }: Exchange, types: readonly string[]): string {
+  const weight = (type: string): number => weightOf(headers.accept?.toLowerCase() ?? '', type)
+  return types.reduce((best, type) => (weight(type) > Math.max(weight(best), 0) ? type : best))
+}
+
+export const FORMATS = ['cloudevents'] as const
+
+function formatOf(parameters: URLSearchParams): string | undefined {
+  return parameters.has('format') ? oneOf(parameters.get('format'), 'format', FORMATS) : undefined
+}
+
+/** Answers with all items of a source: one on each line, or in a JSON list. */
+async function sendItems<T>(
+  exchange: Exchange,
+  items: Source<T>,
+  type: string,
+  more?: object,
+): Promise<void> {
+  const isList = type !== NDJSON
   let count = 0
   const textOf = (item: T): string =>
     isList ? `${count++ === 0 ? '[' : ','}\n${items.textOf(item)}` : `${items.textOf(item)}\n`
-  const headers = { 'content-type': isList ? JSON_TYPE : NDJSON, vary: 'accept', ...more }
+  const headers = { 'content-type': type, vary: 'accept', ...more }
   await pump(exchange, { read: items.read, textOf }, () => exchange.begin(200, headers))
   exchange.end(isList ? `${count === 0 ? '[' : '\n'}]\n` : '')
 }
@@ -52,29 +72,97 @@ function resumePointOf(text: string | null, argument: string): ResumePoint | 'no
 const seenAt = (point: ResumePoint | 'now' | undefined): number =>
   point === undefined || point === 'now' || point === '' ? -1 : positionOf(point)
 
-export async function readEvents({ store, exchange, parameters }: Call): Promise<void> {
-  const filter = filterOf(parameters)
-  const start = resumePointOf(parameters.get('after'), 'after')
+interface Bounds {
+  readonly head: number
+  /** The position up to which the log is read. */
+  readonly asOf: number
+  readonly etag?: string
+}
+
+/** Waits until a read may begin, and fixes its end. `seen` is a position that the caller knows. */
+async function boundsOf(
+  { store, exchange, parameters }: Call,
+  seen: number,
+  entity?: string,
+): Promise<Bounds> {
   const before = countOf(parameters, 'before') ?? Number.POSITIVE_INFINITY
-  const backwards = flagOf(parameters, 'backwards')
-  let limit = countOf(parameters, 'limit')
   const time = /^-?\d+$/.test(parameters.get('asOf') ?? '') ? undefined : timeOf(parameters, 'asOf')
   const end = time === undefined ? countOf(parameters, 'asOf') : undefined
-  // Backwards, `after` is a bound, which callers set beyond the log to mean its end.
-  await exchange.session?.beforeRead(Math.max(end ?? -1, backwards ? -1 : seenAt(start)))
+  await exchange.session?.beforeRead(Math.max(end ?? -1, seen))
+  const isPresent = !parameters.has('asOf') && !parameters.has('before')
+  const tagged = entity !== undefined && isPresent ? await etagOf(store, entity) : undefined
   const head = await (time === undefined ? store.head() : store.positionAt(time))
-  const asOf = Math.min(end ?? head, before - 1)
-  let after = start === 'now' ? head : start
-  const { signal } = exchange
+  return { head, asOf: Math.min(end ?? head, before - 1), ...tagged }
+}
+
+/** `read` begins after the last event that was sent, if there is one. */
+async function sendEvents(
+  { exchange, parameters }: Call,
+  { asOf, etag }: Bounds,
+  read: (
+    last: Pick<RecordedEvent, 'position' | 'version'> | undefined,
+    options: ReadOptions,
+  ) => Reading<RecordedEvent>,
+): Promise<void> {
+  const type = formatOf(parameters)
+    ? CLOUD_EVENTS
+    : preferred(exchange, [NDJSON, JSON_TYPE, CLOUD_EVENTS])
+  const write = type === CLOUD_EVENTS ? writeCloudEvent : writeLine
+  const backwards = flagOf(parameters, 'backwards')
+  let limit = countOf(parameters, 'limit')
+  const headers = { 'tetralog-head': asOf, ...(etag && { etag }) }
+  if (isNotModified(exchange.headers, etag))
+    return exchange.send(304, '', { ...headers, vary: 'accept' })
+  // The event itself would keep its batch in memory while the reader stalls.
+  let last: Parameters<typeof read>[0]
   const source: Source<RecordedEvent> = {
-    read: () => store.query(filter, { after, asOf, limit, backwards, signal }).batches(),
+    read: () => read(last, { asOf, limit, backwards, signal: exchange.signal }).batches(),
     textOf(event) {
-      after = event.position
+      last = { position: event.position, version: event.version }
       if (limit !== undefined) limit--
-      return writeLine(event)
+      return write(event)
     },
   }
-  await sendItems(exchange, source, { 'tetralog-head': asOf })
+  await sendItems(exchange, source, type, headers)
+}
+
+export async function readEvents(call: Call): Promise<void> {
+  const { store, parameters } = call
+  const filter = filterOf(parameters)
+  const start = resumePointOf(parameters.get('after'), 'after')
+  const [entity, second] = parameters.getAll('entity')
+  const isOfOne = second === undefined && !entity?.endsWith('*') && !parameters.has('entityGlob')
+  // Backwards, `after` is a bound, which callers set beyond the log to mean its end.
+  const seen = flagOf(parameters, 'backwards') ? -1 : seenAt(start)
+  const bounds = await boundsOf(call, seen, isOfOne ? entity : undefined)
+  const after = start === 'now' ? bounds.head : start
+  await sendEvents(call, bounds, (last, options) =>
+    store.query(filter, { ...options, after: last?.position ?? after }),
+  )
+}
+
+export async function readEntity(call: Call): Promise<void> {
+  const { store, parameters } = call
+  const entity = parameters.get('entity') as string
+  if (entity.endsWith('*'))
+    throw invalidArgument('entity', 'must be a name: GET /events takes patterns')
+  const from = countOf(parameters, 'from')
+  await sendEvents(call, await boundsOf(call, -1, entity), (last, options) =>
+    store.stream(entity, { ...options, ...(last ? { after: last.version } : { from }) }),
+  )
+}
+
+export async function countEvents(call: Call): Promise<void> {
+  const { store, exchange, parameters } = call
+  const filter = filterOf(parameters)
+  const start = resumePointOf(parameters.get('after'), 'after')
+  const { head, asOf } = await boundsOf(call, seenAt(start))
+  const window = { after: start === 'now' ? head : start, asOf, signal: exchange.signal }
+  exchange.json(
+    200,
+    { count: await store.query(filter, window).count() },
+    { 'tetralog-head': asOf },
+  )
 }
 
 export async function followEvents(call: Call): Promise<void> {
@@ -83,6 +171,7 @@ export async function followEvents(call: Call): Promise<void> {
     if (parameters.has(name)) throw invalidArgument(name, 'does not go with a stream: leave it out')
   }
   const filter = filterOf(parameters)
+  const format = formatOf(parameters)
   // A browser that comes back asks for the same address, so the header has to win.
   const resumed = resumePointOf(
     String(exchange.headers['last-event-id'] ?? '') || null,
@@ -117,7 +206,8 @@ export async function followEvents(call: Call): Promise<void> {
     textOf(event) {
       after = event.position
       left--
-      return followers.messageOf(event, call.isLimited)
+      if (format === undefined) return followers.messageOf(event, call.isLimited)
+      return `id: ${event.checkpoint}\ndata: ${writeCloudEvent(event)}\n\n`
     },
     // An id without data moves the position of a browser, and is no event for it.
     textOfNone: () => `id: ${after}\n\n`,
@@ -146,8 +236,8 @@ export async function followEvents(call: Call): Promise<void> {
   }
 }
 
-/** Returns the event that the path names. */
-async function eventOf({ store, exchange, parameters }: Call): Promise<RecordedEvent> {
+/** Returns the event at the parameter `position`. */
+export async function eventOf({ store, exchange, parameters }: Call): Promise<RecordedEvent> {
   const position = countOf(parameters, 'position') as number
   await exchange.session?.beforeRead(position)
   const event = await store.event(position)
@@ -176,12 +266,30 @@ export async function readLineage(call: Call): Promise<void> {
 }
 
 export async function readEvent(call: Call): Promise<void> {
-  const { exchange } = call
-  const body = `${writeLine(await eventOf(call))}\n`
+  const { exchange, parameters } = call
+  const type = formatOf(parameters) ? CLOUD_EVENT : preferred(exchange, [JSON_TYPE, CLOUD_EVENT])
+  const write = type === CLOUD_EVENT ? writeCloudEvent : writeLine
+  await sendLarge(exchange, `${write(await eventOf(call))}\n`, {
+    'content-type': type,
+    vary: 'accept',
+  })
+}
+
+export async function readPayload(call: Call): Promise<void> {
+  const { headers, body } = binaryOf(await eventOf(call))
+  if ('content-type' in headers) await sendLarge(call.exchange, body, headers)
+  else call.exchange.send(204, '', headers)
+}
+
+async function sendLarge(
+  exchange: Exchange,
+  body: string | Buffer,
+  headers: object,
+): Promise<void> {
   const length = Buffer.byteLength(body)
   if (exchange.isAbandoned) return
   // In parts, so that a large event may take long while its reader goes on.
-  exchange.begin(200, { 'content-type': JSON_TYPE, 'content-length': length })
+  exchange.begin(200, { ...headers, 'content-length': length })
   if (exchange.method !== 'HEAD') await exchange.write(body)
   exchange.end()
 }
@@ -202,5 +310,5 @@ export async function readNames(list: keyof typeof NAMES, call: Call): Promise<v
       return stringifyJson(row)
     },
   }
-  await sendItems(exchange, source)
+  await sendItems(exchange, source, preferred(exchange, [NDJSON, JSON_TYPE]))
 }

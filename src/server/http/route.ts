@@ -73,6 +73,8 @@ export interface Call extends Shared {
   readonly exchange: Exchange
   /** The caller's permission. */
   readonly right: Permission | undefined
+  /** The name or subject of the caller's token. */
+  readonly tokenName?: string | undefined
   readonly path: string
   /** Those of the path and of the query. */
   readonly parameters: URLSearchParams

@@ -8,43 +8,26 @@ import { checkSubject } from '../../log/codec/envelope.js'
 import { askErased } from '../../open/erasures.js'
 import { HttpError, stopping } from '../core/problem.js'
 import { troubleOf } from '../core/readiness.js'
-import { appendEvents, MAX_KEY_LENGTH } from './appending.js'
 import { consoleFile } from './console.js'
-import { listConsumers, listParked, retryParked, skipParked } from './consumers.js'
+import { CONSUMER_ROUTES } from './consumer-routes.js'
 import { sendCopy } from './copying.js'
-import { header, inPath, JSON_TYPE, json, query, text } from './describing.js'
-import { FILTER_PARAMETERS } from './filters.js'
+import { DELETION_ROUTES } from './deletions.js'
+import { JSON_TYPE, json, query, required, text } from './describing.js'
+import { EVENT_ROUTES, LIMIT } from './event-routes.js'
 import { INDEX_ROUTES } from './indexes.js'
 import { METRICS_TYPE } from './metrics.js'
 import { openApiOf } from './openapi.js'
 import { sendConsistencyProof, sendEventProof, sendSignedHead } from './proofs.js'
-import {
-  EVENT_STREAM,
-  followEvents,
-  NAMES,
-  NDJSON,
-  readEvent,
-  readEvents,
-  readLineage,
-  readNames,
-  wantsStream,
-} from './reading.js'
-import type { Call, Parameter, Route, Schema } from './route.js'
-import { COUNT, FLAG, listOf, nameOf, objectOf, onlyOf, ref, TEXT } from './schemas.js'
+import { NAMES, NDJSON, readNames } from './reading.js'
+import type { Call, Parameter, Route } from './route.js'
+import { COUNT, listOf, nameOf, objectOf, onlyOf, ref, TEXT } from './schemas.js'
 import { beginSession, endSession, showSession } from './session.js'
 
 const STATS_WAIT_MS = 2000
 
-const needed = (name: string, description: string): Parameter => ({
-  ...query(name, COUNT, description),
-  required: true,
-})
+const needed = (name: string, description: string): Parameter =>
+  required(query(name, COUNT, description))
 
-const AFTER: Schema = { type: 'string', pattern: '^(-?[0-9]+|[0-9]{16}:[0-9a-f]{16}|now)?$' }
-const LIMIT = query('limit', COUNT, 'The maximum number of results. Default: all.')
-const CONSUMER = inPath('name', nameOf(256), 'The name of the consumer.')
-const NO_CONSUMER = { 404: 'No consumer has this name.' }
-const KEYS = json('The number of keys that resume.', objectOf({ keys: COUNT }))
 const HEALTHY = json('It is.', objectOf({ status: TEXT }))
 
 export const LINK: Route = {
@@ -63,112 +46,8 @@ export const LINK: Route = {
 }
 
 export const ROUTES: readonly Route[] = [
-  {
-    method: 'POST',
-    path: '/events',
-    right: 'append',
-    allowsLimited: true,
-    id: 'append',
-    summary: 'Appends events, all or none',
-    parameters: [
-      query(
-        'expect',
-        { type: 'string', pattern: '^(-?[0-9]+|any|none|exists)$' },
-        'The version that the entity must have, or any, none or exists.',
-      ),
-      header(
-        'Idempotency-Key',
-        nameOf(MAX_KEY_LENGTH),
-        'Makes retries safe: appends with the same key are stored once.',
-      ),
-    ],
-    body: {
-      required: true,
-      content: {
-        [JSON_TYPE]: { anyOf: [ref('NewEvent'), listOf(ref('NewEvent')), ref('Append')] },
-        [NDJSON]: { ...listOf(ref('NewEvent')), minItems: 1 },
-      },
-    },
-    answers: {
-      200: json('Nothing was written: the events were stored before.', ref('Receipt')),
-      201: {
-        ...json('The events are stored.', ref('Receipt')),
-        headers: { Location: 'The first event.' },
-      },
-    },
-    problems: {
-      409: 'A version or condition does not hold, ids are stored in part or for other events, or the store is read-only.',
-      422: 'The Idempotency-Key was used for other events.',
-      503: 'The server is at a limit or is stopping, or its node cannot write to the journal.',
-      507: 'The disk is full.',
-    },
-    answer: appendEvents,
-  },
-  {
-    method: 'GET',
-    path: '/events',
-    right: 'read',
-    allowsLimited: true,
-    id: 'read',
-    summary: 'Reads events, or follows the log with Accept: text/event-stream',
-    parameters: [
-      ...FILTER_PARAMETERS,
-      query('after', AFTER, 'The last position or checkpoint that was read before, or now.'),
-      query('before', COUNT, 'Only smaller positions. Not for streams.'),
-      query(
-        'asOf',
-        TEXT,
-        'Up to this position, which the log must have, or what was recorded by this time. Not for streams.',
-      ),
-      LIMIT,
-      query('backwards', FLAG, 'The newest first. Not for streams.'),
-      header('Last-Event-ID', TEXT, 'For streams: overrides after.'),
-    ],
-    answers: {
-      200: {
-        description:
-          'With Accept: application/json a list. Otherwise an event on each line, or in the data of each message, with its checkpoint as id.',
-        content: {
-          [JSON_TYPE]: listOf(ref('Event')),
-          [NDJSON]: listOf(ref('Event')),
-          [EVENT_STREAM]: TEXT,
-        },
-        headers: { 'Tetralog-Head': 'The position up to which the log is read. Not for streams.' },
-      },
-    },
-    problems: { 409: 'The log does not have the position or checkpoint to resume from.' },
-    isStream: wantsStream,
-    answer: (call) => (wantsStream(call.exchange) ? followEvents(call) : readEvents(call)),
-  },
-  {
-    method: 'GET',
-    path: '/events/{position}',
-    right: 'read',
-    allowsLimited: true,
-    id: 'event',
-    summary: 'Reads one event',
-    parameters: [inPath('position', COUNT, 'Its position in the log.')],
-    answers: { 200: json('The event.', ref('Event')) },
-    problems: { 404: 'There is no event, or it is deleted.' },
-    answer: readEvent,
-  },
-  {
-    method: 'GET',
-    path: '/events/{position}/lineage',
-    right: 'read',
-    allowsLimited: true,
-    id: 'lineage',
-    summary: "Reads an event's correlation, with its causes and effects",
-    parameters: [inPath('position', COUNT, 'Its position in the log.')],
-    answers: {
-      200: json(
-        'The events, and pairs of positions with the cause first.',
-        objectOf({ events: listOf(ref('Event')), edges: listOf(listOf(COUNT)) }),
-      ),
-    },
-    problems: { 404: 'There is no event, or it is deleted.' },
-    answer: readLineage,
-  },
+  ...EVENT_ROUTES,
+  ...DELETION_ROUTES,
   namesRoute('entities', 'Entity'),
   namesRoute('facts', 'Fact'),
   namesRoute('scopes', 'Scope'),
@@ -250,50 +129,7 @@ export const ROUTES: readonly Route[] = [
       exchange.json(200, { erased: erasures ? await askErased(erasures, subjects) : null })
     },
   },
-  {
-    method: 'GET',
-    path: '/consumers',
-    right: 'read',
-    id: 'consumers',
-    summary: 'Lists the consumers',
-    answers: { 200: json('The consumers, by name.', listOf(ref('Consumer'))) },
-    answer: listConsumers,
-  },
-  {
-    method: 'GET',
-    path: '/consumers/{name}/parked',
-    right: 'read',
-    id: 'parked',
-    summary: 'Lists what a consumer has parked',
-    parameters: [CONSUMER],
-    answers: { 200: json('The parked keys.', listOf(ref('Parked'))) },
-    problems: NO_CONSUMER,
-    answer: listParked,
-  },
-  {
-    method: 'POST',
-    path: '/consumers/{name}/retry',
-    right: 'admin',
-    id: 'retry',
-    summary: 'Delivers parked events again, of one key or of all',
-    parameters: [CONSUMER],
-    body: { required: false, content: { [JSON_TYPE]: onlyOf({ 'key?': TEXT }) } },
-    answers: { 200: KEYS },
-    problems: { ...NO_CONSUMER, 409: 'The consumer cannot be changed now.' },
-    answer: retryParked,
-  },
-  {
-    method: 'POST',
-    path: '/consumers/{name}/skip',
-    right: 'admin',
-    id: 'skip',
-    summary: 'Skips the parked event of a key',
-    parameters: [CONSUMER],
-    body: { required: true, content: { [JSON_TYPE]: onlyOf({ key: TEXT }) } },
-    answers: { 200: KEYS },
-    problems: { ...NO_CONSUMER, 409: 'The consumer cannot be changed now.' },
-    answer: skipParked,
-  },
+  ...CONSUMER_ROUTES,
   {
     method: 'GET',
     path: '/session',
@@ -446,9 +282,13 @@ export function findRoute(method: string, url: string): Found {
   const mark = url.includes('?') ? url.indexOf('?') : url.length
   const path = url.slice(0, mark).replace(/^https?:\/\/[^/]*/, '')
   const allowed: string[] = []
+  let first: string | undefined
   for (const { route, pattern } of PATTERNS) {
     const match = pattern.exec(path)
     if (match === null) continue
+    // A fixed path stands before a pattern that also matches it.
+    first ??= route.path
+    if (route.path !== first) continue
     const methods = route.method === 'GET' ? ['GET', 'HEAD'] : [route.method]
     if (methods.includes(method)) {
       return { route, path, inPath: match.groups ?? {}, search: url.slice(mark + 1) }

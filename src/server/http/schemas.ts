@@ -6,8 +6,8 @@ import type { Schema } from './route.js'
 
 export const ref = (name: string): Schema => ({ $ref: `#/components/schemas/${name}` })
 export const listOf = (items: Schema): Schema => ({ type: 'array', items })
-const oneOrMore = (one: Schema): Schema => ({ anyOf: [one, listOf(one)] })
-const about = (schema: Schema, description: string): Schema => ({ ...schema, description })
+export const oneOrMore = (one: Schema): Schema => ({ anyOf: [one, listOf(one)] })
+export const about = (schema: Schema, description: string): Schema => ({ ...schema, description })
 
 /** An object that may get more members in later versions. A name that ends in `?` may be missing. */
 export function objectOf(members: Readonly<Record<string, Schema>>): Schema {
@@ -29,8 +29,8 @@ const TIME: Schema = { type: 'string', format: 'date-time' }
 export const UUID: Schema = { type: 'string', format: 'uuid' }
 const HEX: Schema = { type: 'string', pattern: '^([0-9a-f]{2})*$' }
 export const nameOf = (maxLength: number): Schema => ({ type: 'string', minLength: 1, maxLength })
-const orNull = (schema: Schema): Schema => ({ ...schema, type: [schema.type, 'null'] })
-const NULL: Schema = { type: 'null' }
+export const orNull = (schema: Schema): Schema => ({ ...schema, type: [schema.type, 'null'] })
+export const NULL: Schema = { type: 'null' }
 const GLOB = onlyOf({ glob: TEXT })
 const PATTERN: Schema = { anyOf: [TEXT, onlyOf({ exact: TEXT }), onlyOf({ prefix: TEXT }), GLOB] }
 const IGNORED: Schema = { description: 'Ignored, so that events which were read can be sent.' }
@@ -67,6 +67,41 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
     }),
     examples: [{ entity: 'order:1', fact: 'placed', payload: { total: 30 } }],
   },
+  CloudEvent: {
+    ...objectOf({
+      specversion: TEXT,
+      id: { ...TEXT, minLength: 1 },
+      source: about({ ...TEXT, minLength: 1 }, 'The scope.'),
+      type: about(nameOf(256), 'The fact.'),
+      'subject?': about(orNull(TEXT), 'The entity. Default: the source.'),
+      'time?': orNull(TIME),
+      'datacontenttype?': orNull(TEXT),
+      'data?': { description: 'The payload.' },
+      'data_base64?': orNull(TEXT),
+    }),
+    examples: [
+      { specversion: '1.0', id: '1', source: '/shop', type: 'placed', subject: 'order:1' },
+    ],
+  },
+  Deleted: objectOf({
+    id: about(UUID, 'The id of the deletion.'),
+    events: COUNT,
+    entities: COUNT,
+    'lostStates?': about(
+      listOf(TEXT),
+      'Entities whose state cannot be rebuilt, because of a retention rule.',
+    ),
+    'lostReadModels?': listOf(TEXT),
+  }),
+  Deletion: objectOf({
+    id: UUID,
+    kind: { type: 'string', enum: ['delete', 'redact', 'retention'] },
+    events: COUNT,
+    entities: COUNT,
+    at: TIME,
+    'by?': about(TEXT, 'The name or subject of the token that made it.'),
+    compacted: about(FLAG, 'Whether its data is purged from the files.'),
+  }),
   ExpectedVersion: {
     description: 'The version of the newest event of the entity; -1 is the same as none.',
     anyOf: [POSITION, { type: 'string', enum: ['any', 'none', 'exists'] }],
@@ -76,6 +111,8 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
     'fact?': oneOrMore({ anyOf: [TEXT, GLOB] }),
     'scope?': oneOrMore(PATTERN),
     'id?': oneOrMore(UUID),
+    'since?': about(TEXT, 'The earliest clock, as a date or time of ISO 8601.'),
+    'until?': about(TEXT, 'The latest clock. A date includes its whole day.'),
     'tags?': onlyOf({ 'any?': listOf(TEXT), 'all?': listOf(TEXT) }),
     'payload?': { type: 'object', minProperties: 1, description: 'Members that it must have.' },
     'metadata?': { type: 'object', minProperties: 1, description: 'Members that it must have.' },
@@ -183,6 +220,13 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
     running: FLAG,
     paused: FLAG,
     filters: listOf({ type: 'object' }),
+    'pull?': objectOf({
+      order: TEXT,
+      attempts: COUNT,
+      leaseMs: COUNT,
+      'retryDelayMs?': listOf(COUNT),
+      'metadata?': {},
+    }),
   }),
   Parked: objectOf({
     key: TEXT,

@@ -132,6 +132,12 @@ impl<'a> Commit<'a> {
     }
 }
 
+/// Returns the values that an encoded change sets; none if it cannot be decoded.
+#[must_use]
+pub fn values_of_change(bytes: &[u8]) -> Vec<StateValue<'_>> {
+    Change::decode(bytes).map(|change| change.values).unwrap_or_default()
+}
+
 /// A change as it was read.
 #[derive(Debug)]
 pub(crate) struct Change<'a> {

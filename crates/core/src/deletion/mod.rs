@@ -19,12 +19,12 @@ use roaring::RoaringBitmap;
 use crate::error::{Argument, Error, Result};
 use crate::filter::{Filter, Pattern};
 use crate::format::record::Kept;
-use crate::format::tombstone::{Removal, Tombstone};
+use crate::format::tombstone::{Field, Removal, Tombstone};
 use crate::fs::borrowing;
 use crate::index::Part;
 use crate::log::{RecordPrefix, TombstoneSet, View};
 use crate::positions::Positions;
-use crate::query::{Subject, has_content, has_members, purged_from_files};
+use crate::query::{Subject, has_content, has_fields, purged_from_files};
 
 pub use at_risk::AtRisk;
 pub(crate) use at_risk::{at_risk, changed_by};
@@ -78,7 +78,7 @@ pub(crate) fn remove(
     pace: Pace<'_>,
 ) -> Result<Tombstone> {
     let positions = match &removal {
-        Removal::Redact(members) => having(view, members, &positions, pace)?,
+        Removal::Redact(fields) => having(view, fields, &positions, pace)?,
         _ => positions,
     };
     let mut fresh = positions.clone();
@@ -86,8 +86,8 @@ pub(crate) fn remove(
     if let Some(removed) = view.tombstones().set(&removal) {
         fresh.remove(removed);
     }
-    if let Removal::Redact(members) = &removal {
-        fresh = still_having(view, members, fresh, pace)?;
+    if let Removal::Redact(fields) = &removal {
+        fresh = still_having(view, fields, fresh, pace)?;
     }
     let after = removal.hides().then(|| view.without(&fresh));
     let mut emptied = Vec::new();
@@ -114,12 +114,12 @@ pub(crate) fn remove(
     Ok(Tombstone { removal, is_undone, id, events, entities, positions, emptied })
 }
 
-/// The events that have any of these members in payload or metadata. An empty list stands for everything.
+/// The events that have any of these fields. An empty list stands for payload and metadata.
 /// Events that a retention rule has hidden may have had them if they were purged from the files, and then
 /// snapshots still do.
 fn having(
     view: &View,
-    members: &[String],
+    fields: &[Field],
     positions: &Positions,
     pace: Pace<'_>,
 ) -> Result<Positions> {
@@ -131,31 +131,31 @@ fn having(
         let is_expired = view.tombstones().is_expired(position);
         let has_any = view.with_record(position, |segment, record| {
             let may_have = is_expired && record.kept == Kept::Place;
-            let is_whole = members.is_empty();
+            let is_whole = fields.is_empty();
             Ok(may_have
                 || is_whole && has_content(record)
-                || !is_whole && has_members(segment, record, members)?)
+                || !is_whole && has_fields(segment, record, fields)?)
         });
         match has_any {
             Ok(false) => {}
             Ok(true) => having.push(position),
             // A repair may bring its content back.
-            Err(Error::Corrupt { .. }) if members.is_empty() => having.push(position),
+            Err(Error::Corrupt { .. }) if fields.is_empty() => having.push(position),
             Err(error) => return Err(error),
         }
     }
     Ok(Positions::from_sorted(having.into_iter()))
 }
 
-/// Picks the events of which other redactions leave any of these members. An empty list stands for
-/// everything.
+/// Picks the events of which other redactions leave any of these fields. An empty list stands for
+/// payload and metadata.
 fn still_having(
     view: &View,
-    members: &[String],
+    fields: &[Field],
     mut positions: Positions,
     pace: Pace<'_>,
 ) -> Result<Positions> {
-    if members.is_empty() {
+    if fields.is_empty() {
         return Ok(positions);
     }
     let mut without = Vec::new();
@@ -164,14 +164,18 @@ fn still_having(
             pace()?;
         }
         let lists = view.tombstones().redactions_of(position);
-        let lists: Vec<&[String]> = lists.filter(|list| *list != members).collect();
+        let lists: Vec<&[Field]> = lists.filter(|list| *list != fields).collect();
         let is_whole = lists.iter().any(|list| list.is_empty());
-        let is_left = |member: &&String| !lists.iter().any(|list| list.contains(member));
-        let left: Vec<String> = members.iter().filter(is_left).cloned().collect();
-        if is_whole
-            || left.len() < members.len()
+        let has_no_tags = lists.iter().any(|list| list.contains(&Field::AllTags));
+        let is_left = |field: &&Field| {
+            let are_all_gone = if field.is_tag() { has_no_tags } else { is_whole };
+            !are_all_gone && !lists.iter().any(|list| list.contains(field))
+        };
+        let left: Vec<Field> = fields.iter().filter(is_left).cloned().collect();
+        if left.is_empty()
+            || left.len() < fields.len()
                 && !view
-                    .with_record(position, |segment, record| has_members(segment, record, &left))?
+                    .with_record(position, |segment, record| has_fields(segment, record, &left))?
         {
             without.push(position);
         }
@@ -230,8 +234,8 @@ pub(crate) fn undo(view: &View, id: [u8; 16], finals: usize, pace: Pace<'_>) -> 
     positions.remove(&purged);
     let mut seen = positions.clone();
     seen.remove(if removal.hides() { &tombstones.expired } else { &tombstones.hidden });
-    if let Removal::Redact(members) = &removal {
-        seen = still_having(view, members, seen, pace)?;
+    if let Removal::Redact(fields) = &removal {
+        seen = still_having(view, fields, seen, pace)?;
     }
     let mut entities = 0;
     each_entity(view, &seen, pace, |_| {

@@ -190,6 +190,11 @@ impl Filter {
         self.payload.is_some() || self.metadata.is_some() || self.id.is_some()
     }
 
+    /// The tags that the filter names.
+    pub(crate) fn tags(&self) -> impl Iterator<Item = &String> {
+        self.tags_any.iter().chain(&self.tags_all).flatten()
+    }
+
     /// Number of strings that the filter names; `None` if it has patterns that match any number of
     /// strings.
     pub(crate) fn exact_strings(&self) -> Option<usize> {

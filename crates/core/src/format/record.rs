@@ -58,7 +58,7 @@ const FLAG_STORE_CLOCK: u8 = 4;
 const FLAG_TAGS: u8 = 8;
 /// Shift of the two bits that hold the metadata's kind.
 const METADATA_SHIFT: u32 = 4;
-/// Flag: payload or metadata, or a part of them, were removed from the file.
+/// Flag: payload, metadata or tags, or a part of them, were removed from the file.
 const FLAG_REDACTED: u8 = 0x40;
 /// Flag: the event was removed from the file. Its place among the events of its entity remains, and
 /// hashes of a caller-given id stand in the place of the id.

@@ -3,7 +3,7 @@
 //! personal data themselves.
 
 use crate::codec::{Reader, put_bytes32, put_varint};
-use crate::format::manifest::{EXPIRY, TOMBSTONE};
+use crate::format::manifest::{EXPIRY, REDACTED_TAGS, TOMBSTONE};
 use crate::positions::Positions;
 
 /// Kinds of blocks. One more takes a deletion or redaction back.
@@ -12,14 +12,67 @@ const UNDELETE: u8 = DELETE + 1;
 const REDACT: u8 = 3;
 const UNREDACT: u8 = REDACT + 1;
 const EXPIRE: u8 = 5;
+/// A redaction with tags. One without keeps the kind that earlier releases know.
+const REDACT_FIELDS: u8 = 6;
+const UNREDACT_FIELDS: u8 = REDACT_FIELDS + 1;
+
+/// Kinds of fields.
+const MEMBER: u8 = 0;
+const TAG: u8 = 1;
+const ALL_TAGS: u8 = 2;
+
+/// Something that a redaction takes out of events.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Field {
+    /// A member of payload and metadata.
+    Member(String),
+    /// A tag, by its hash, because the tombstone outlives it.
+    Tag([u64; 2]),
+    /// Every tag.
+    AllTags,
+}
+
+impl Field {
+    pub(crate) fn is_tag(&self) -> bool {
+        !matches!(self, Self::Member(_))
+    }
+
+    fn put(&self, out: &mut Vec<u8>, with_kind: bool) {
+        match self {
+            Self::Member(name) => {
+                out.extend(with_kind.then_some(MEMBER));
+                put_bytes32(out, name.as_bytes());
+            }
+            Self::Tag(hash) => {
+                out.push(TAG);
+                out.extend(hash.iter().flat_map(|half| half.to_le_bytes()));
+            }
+            Self::AllTags => out.push(ALL_TAGS),
+        }
+    }
+
+    fn read(reader: &mut Reader<'_>, with_kind: bool) -> Option<Self> {
+        let kind = if with_kind { reader.u8()? } else { MEMBER };
+        match kind {
+            MEMBER => text(reader).map(Self::Member),
+            TAG => Some(Self::Tag([reader.u64()?, reader.u64()?])),
+            ALL_TAGS => Some(Self::AllTags),
+            _ => None,
+        }
+    }
+}
+
+fn text(reader: &mut Reader<'_>) -> Option<String> {
+    String::from_utf8(reader.bytes32()?.to_vec()).ok()
+}
 
 /// The parts of events that are hidden from readers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Removal {
     /// Nothing of them is left.
     Delete,
-    /// Payload and metadata are gone, or these members of them.
-    Redact(Vec<String>),
+    /// These fields are gone. An empty list stands for the whole payload and metadata.
+    Redact(Vec<Field>),
     /// Nothing of them is left, because the retention rule of this name says so. It is never taken back.
     Expire(String),
 }
@@ -30,10 +83,15 @@ impl Removal {
         !matches!(self, Self::Redact(_))
     }
 
+    pub(crate) fn redacts_tags(&self) -> bool {
+        matches!(self, Self::Redact(fields) if fields.iter().any(Field::is_tag))
+    }
+
     /// Features that a reader must know to leave out what is removed.
     pub(crate) fn features(&self) -> u64 {
         match self {
             Self::Expire(_) => TOMBSTONE | EXPIRY,
+            _ if self.redacts_tags() => TOMBSTONE | REDACTED_TAGS,
             _ => TOMBSTONE,
         }
     }
@@ -61,6 +119,7 @@ impl Tombstone {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let kind = match self.removal {
             Removal::Delete => DELETE,
+            Removal::Redact(_) if self.removal.redacts_tags() => REDACT_FIELDS,
             Removal::Redact(_) => REDACT,
             Removal::Expire(_) => EXPIRE,
         };
@@ -72,10 +131,10 @@ impl Tombstone {
         self.emptied.put(&mut out);
         match &self.removal {
             Removal::Delete => {}
-            Removal::Redact(members) => {
-                put_varint(&mut out, members.len() as u64);
-                for member in members {
-                    put_bytes32(&mut out, member.as_bytes());
+            Removal::Redact(fields) => {
+                put_varint(&mut out, fields.len() as u64);
+                for field in fields {
+                    field.put(&mut out, kind == REDACT_FIELDS);
                 }
             }
             Removal::Expire(rule) => put_bytes32(&mut out, rule.as_bytes()),
@@ -90,20 +149,20 @@ impl Tombstone {
         let (id, events, entities) = (reader.array()?, reader.varint()?, reader.varint()?);
         let positions = Positions::read(&mut reader, end)?;
         let emptied = Positions::read(&mut reader, end)?;
-        let text = |reader: &mut Reader<'_>| String::from_utf8(reader.bytes32()?.to_vec()).ok();
+        let has_tags = matches!(kind, REDACT_FIELDS | UNREDACT_FIELDS);
         let removal = match kind {
             DELETE | UNDELETE => Removal::Delete,
-            REDACT | UNREDACT => {
+            REDACT | UNREDACT | REDACT_FIELDS | UNREDACT_FIELDS => {
                 let count = reader.varint()?;
-                let members = (0..count).map(|_| text(&mut reader));
-                Removal::Redact(members.collect::<Option<_>>()?)
+                let fields = (0..count).map(|_| Field::read(&mut reader, has_tags));
+                Removal::Redact(fields.collect::<Option<_>>()?)
             }
             EXPIRE => Removal::Expire(text(&mut reader)?),
             _ => return None,
         };
-        let is_undone = matches!(kind, UNDELETE | UNREDACT);
+        let is_undone = matches!(kind, UNDELETE | UNREDACT | UNREDACT_FIELDS);
         let whole = Self { removal, is_undone, id, events, entities, positions, emptied };
-        (reader.remaining() == 0).then_some(whole)
+        (reader.remaining() == 0 && whole.removal.redacts_tags() == has_tags).then_some(whole)
     }
 }
 
@@ -122,11 +181,17 @@ mod tests {
             positions: Positions::from_sorted((5..300).chain([70_000])),
             emptied: Positions::from_sorted([299].into_iter()),
         };
-        let members = vec!["name".to_owned(), String::new()];
-        let blocks = [Removal::Delete, Removal::Redact(vec![]), Removal::Redact(members)]
-            .into_iter()
-            .flat_map(|removal| [false, true].map(|is_undone| block(removal.clone(), is_undone)))
-            .chain([block(Removal::Expire("old".to_owned()), false)]);
+        let members = vec![Field::Member("name".to_owned()), Field::Member(String::new())];
+        let tags = vec![Field::Member("name".to_owned()), Field::Tag([1, 2]), Field::AllTags];
+        let blocks = [
+            Removal::Delete,
+            Removal::Redact(vec![]),
+            Removal::Redact(members),
+            Removal::Redact(tags),
+        ]
+        .into_iter()
+        .flat_map(|removal| [false, true].map(|is_undone| block(removal.clone(), is_undone)))
+        .chain([block(Removal::Expire("old".to_owned()), false)]);
         for block in blocks {
             let bytes = block.encode();
             assert_eq!(Tombstone::decode(&bytes, 70_001), Some(block));

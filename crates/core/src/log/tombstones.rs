@@ -12,8 +12,8 @@ use super::deletion_copy::CopiedBlock;
 use super::layout::Layout;
 use crate::error::{Damage, Error, Result};
 use crate::format::frame::FrameHeader;
-use crate::format::manifest::{EXPIRY, TOMBSTONE};
-use crate::format::tombstone::{Removal, Tombstone};
+use crate::format::manifest::{EXPIRY, REDACTED_TAGS, TOMBSTONE};
+use crate::format::tombstone::{Field, Removal, Tombstone};
 use crate::index::Part;
 use crate::positions::Positions;
 use crate::segment::{Found, Scanner, Segment};
@@ -38,8 +38,12 @@ pub(crate) struct TombstoneSet {
     /// Positions that were the newest of their entity when nothing was left of it to see. The entity
     /// may have got new events since.
     pub(crate) emptied: Positions,
-    /// Events without these members of payload and metadata; without both if the list is empty.
-    redacted: BTreeMap<Vec<String>, Positions>,
+    /// Events without these fields; without payload and metadata if the list is empty.
+    redacted: BTreeMap<Vec<Field>, Positions>,
+    /// Events that were ever redacted. It spares the others a search of `redacted`, where each tag has its own list.
+    ever_redacted: Positions,
+    /// Those whose tags were. Indexes list them under these tags until a compaction, so their records decide.
+    pub(crate) untagged: Positions,
     /// The frames with blocks, oldest first.
     frames: Vec<FrameAddress>,
     /// Frames whose deletions were made by retention rules.
@@ -111,11 +115,15 @@ impl TombstoneSet {
                 self.emptied.remove(&shown);
                 self.erased.remove(positions);
             }
-            (Removal::Redact(members), false) => {
-                self.redacted.entry(members.clone()).or_default().add(positions);
+            (Removal::Redact(fields), false) => {
+                self.redacted.entry(fields.clone()).or_default().add(positions);
+                self.ever_redacted.add(positions);
+                if block.removal.redacts_tags() {
+                    self.untagged.add(positions);
+                }
             }
-            (Removal::Redact(members), true) => {
-                self.redacted.entry(members.clone()).or_default().remove(positions);
+            (Removal::Redact(fields), true) => {
+                self.redacted.entry(fields.clone()).or_default().remove(positions);
             }
             (Removal::Expire(rule), _) => {
                 self.expired_by.entry(rule.clone()).or_default().add(positions);
@@ -170,7 +178,8 @@ impl TombstoneSet {
     /// Features that a reader must know to leave out what is hidden.
     pub(crate) fn features(&self) -> u64 {
         let of = |frames: &[FrameAddress], feature| if frames.is_empty() { 0 } else { feature };
-        of(&self.frames, TOMBSTONE) | of(&self.expiries, EXPIRY)
+        let tags = if self.untagged.is_empty() { 0 } else { REDACTED_TAGS };
+        of(&self.frames, TOMBSTONE) | of(&self.expiries, EXPIRY) | tags
     }
 
     /// Notes where the frames with blocks stand after their segments were written again, as the last of
@@ -189,22 +198,26 @@ impl TombstoneSet {
     pub(crate) fn set(&self, removal: &Removal) -> Option<&Positions> {
         match removal {
             Removal::Delete | Removal::Expire(_) => Some(&self.hidden),
-            Removal::Redact(members) => self.redacted.get(members),
+            Removal::Redact(fields) => self.redacted.get(fields),
         }
     }
 
-    /// Lists of members that are removed from an event. An empty list stands for everything.
-    pub(crate) fn redactions_of(&self, position: u64) -> impl Iterator<Item = &[String]> {
-        let lists = self.redacted.iter().filter(move |(_, events)| events.contains(position));
-        lists.map(|(members, _)| members.as_slice())
+    /// Lists of fields that are removed from an event. An empty list stands for payload and metadata.
+    #[inline]
+    pub(crate) fn redactions_of(&self, position: u64) -> impl Iterator<Item = &[Field]> {
+        let may_be = !self.redacted.is_empty() && self.ever_redacted.contains(position);
+        let lists = self.redacted.iter().take(if may_be { usize::MAX } else { 0 });
+        lists
+            .filter(move |(_, events)| events.contains(position))
+            .map(|(fields, _)| fields.as_slice())
     }
 
-    /// Events of a range of which payload or metadata are hidden in part, counted from its start.
+    /// Events of a range that are hidden in part, counted from its start.
     pub(crate) fn redacted_locals(&self, range: &Range<u64>) -> RoaringBitmap {
         self.redacted.values().map(|events| events.locals(range)).union()
     }
 
-    /// Events of which payload or metadata are hidden in part.
+    /// Events that are hidden in part.
     pub(crate) fn redacted(&self) -> Positions {
         let mut redacted = Positions::default();
         self.redacted.values().for_each(|events| redacted.add(events));
@@ -221,10 +234,12 @@ impl TombstoneSet {
     /// Whether people have left as much of an event as with `other`. What only retention rules hide does not
     /// count.
     pub(crate) fn leaves_the_same(&self, other: &Self, position: u64) -> bool {
-        let is_whole = |one: &Self| one.redactions_of(position).any(<[String]>::is_empty);
+        let is_whole = |one: &Self| one.redactions_of(position).any(<[Field]>::is_empty);
+        let tags =
+            |one| Self::redactions_of(one, position).flatten().filter(|field| field.is_tag());
         self.is_deleted(position) == other.is_deleted(position)
             && (self.redactions_of(position).eq(other.redactions_of(position))
-                || is_whole(self) && is_whole(other))
+                || is_whole(self) && is_whole(other) && tags(self).eq(tags(other)))
     }
 
     fn is_deleted(&self, position: u64) -> bool {

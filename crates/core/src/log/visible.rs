@@ -22,6 +22,10 @@ const POSTINGS_AT_ONCE: u32 = 256;
 /// Events that are searched at once for one that is hidden.
 const LOOK_EVENTS: u64 = 1 << 16;
 
+fn names_tags(filters: &[Filter]) -> bool {
+    filters.iter().any(|filter| filter.tags().next().is_some())
+}
+
 impl View {
     /// The same view with every event, hidden or not. What was redacted stays so.
     pub(crate) fn unveiled(&self) -> Self {
@@ -93,6 +97,19 @@ impl View {
         self.tombstones.redactions_of(position).next().is_some()
     }
 
+    /// Whether an index may find an event for these filters by a tag that is redacted.
+    #[inline]
+    pub(crate) fn may_lack_tags(&self, position: u64, filters: &[Filter]) -> bool {
+        let untagged = &self.tombstones.untagged;
+        !untagged.is_empty() && untagged.contains(position) && names_tags(filters)
+    }
+
+    /// The events of a part whose tags may be redacted, in its local numbers.
+    pub(crate) fn untagged_in(&self, part: &Part) -> RoaringBitmap {
+        let base = part.base();
+        self.tombstones.untagged.locals(&(base..base + u64::from(part.count())))
+    }
+
     /// The next events that readers see, from a position on. They see none between that position and
     /// the first of these, and perhaps further ones after the last.
     pub(crate) fn next_visible(&self, from: u64) -> Range<u64> {
@@ -138,6 +155,11 @@ impl View {
         filters: &[Filter],
         range: Range<u32>,
     ) -> Result<Option<u64>> {
+        if names_tags(filters)
+            && part.count_matches_among(filters, self.untagged_in(part))? != Some(0)
+        {
+            return Ok(None);
+        }
         let hidden = self.hidden_in(part, &range);
         let all = part.count_matches(filters, range)?;
         match all {

@@ -226,8 +226,9 @@ impl<'a, R: Rank> Pass<'a, R> {
             .as_ref()
             .is_none_or(|last| key < *last || self.order.inclusive && key == *last);
         let is_selected = is_to_come && self.worst().is_none_or(|worst| key > *worst);
+        let check = self.check || self.view.may_lack_tags(position, &self.order.filters);
         if is_selected
-            && (!self.check || matches_found(self.view, position, &found, &self.order.filters)?)
+            && (!check || matches_found(self.view, position, &found, &self.order.filters)?)
         {
             self.kept.push((Reverse(key), nth, local));
             if self.kept.len() > self.most {

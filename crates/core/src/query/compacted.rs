@@ -1,6 +1,6 @@
 //! Finds out which hidden events a compaction has purged from the files.
 
-use super::redaction::{has_members, redaction_saves};
+use super::redaction::{has_fields, redaction_saves};
 use crate::chain::MetadataKind;
 use crate::error::Result;
 use crate::format::record::{Kept, Record};
@@ -33,14 +33,18 @@ pub(crate) fn purged_from_files(
 
 /// Whether a compaction has removed everything from an event that a redaction hides.
 fn is_cut(part: &Part, local: u32, removal: &Removal) -> Result<bool> {
-    let Removal::Redact(members) = removal else { return Ok(false) };
+    let Removal::Redact(fields) = removal else { return Ok(false) };
     let found = record_of(part, local)?;
     let record = found.parse()?;
     if record.kept != Kept::Rest {
         return Ok(false);
     }
-    Ok(!has_content(&record)
-        || !members.is_empty() && !has_members(found.segment, &record, members)?)
+    let is_left = if fields.is_empty() {
+        has_content(&record)
+    } else {
+        has_fields(found.segment, &record, fields)?
+    };
+    Ok(!is_left)
 }
 
 pub(crate) fn has_content(record: &Record<'_>) -> bool {

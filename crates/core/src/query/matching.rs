@@ -6,6 +6,7 @@ use std::sync::Arc;
 use roaring::RoaringBitmap;
 
 use super::hit::matches_at;
+use super::redaction::takes_tag;
 use crate::error::Result;
 use crate::filter::{Filter, Pattern, Restriction};
 use crate::index::{Candidates, Part, STAND_IN_START, stand_in};
@@ -22,7 +23,8 @@ pub(crate) fn matching(view: &View, filters: &[Filter], events: &Positions) -> R
         let found = matching_in(part, filters, range, &own)?;
         for local in &found.sure | &found.maybe {
             let position = base + u64::from(local);
-            if found.sure.contains(local) || matches_at(view, position, filters)? {
+            let is_sure = found.sure.contains(local) && !view.may_lack_tags(position, filters);
+            if is_sure || matches_at(view, position, filters)? {
                 matching.push(position);
             }
         }
@@ -44,10 +46,37 @@ pub(crate) fn may_match(
         let mut own = events.locals(&(base..base + u64::from(range.end)));
         own.remove_range(..range.start);
         let found = matching_in(part, filters, range, &own)?;
-        let locals = (found.sure | found.maybe).into_iter();
+        let locals =
+            (found.sure | found.maybe | by_purged_tags(view, part, filters, &own)?).into_iter();
         matching.extend(locals.map(|local| base + u64::from(local)));
     }
     Ok(Positions::from_sorted(matching.into_iter()))
+}
+
+/// Selects the events that may have matched by redacted tags, which the index of a compacted part has lost.
+fn by_purged_tags(
+    view: &View,
+    part: &Part,
+    filters: &[Filter],
+    events: &RoaringBitmap,
+) -> Result<RoaringBitmap> {
+    let segment = part.segment();
+    let mut found = RoaringBitmap::new();
+    if !segment.header.is_compacted || events.is_empty() {
+        return Ok(found);
+    }
+    let untagged = view.untagged_in(part) & events;
+    for filter in
+        filters.iter().filter(|filter| !untagged.is_empty() && filter.tags().next().is_some())
+    {
+        let rest = Filter { tags_any: None, tags_all: None, ..filter.clone() };
+        let Candidates { sure, maybe } = part.candidates(&[rest], 0..part.count())?;
+        found.extend(((sure | maybe) & &untagged).iter().filter(|local| {
+            let mut lists = view.tombstones().redactions_of(part.base() + u64::from(*local));
+            lists.any(|fields| filter.tags().any(|tag| takes_tag(segment, fields, tag)))
+        }));
+    }
+    Ok(found)
 }
 
 /// Positions within a view, as local numbers of a part. `None` if the part has none of them.

@@ -1,7 +1,7 @@
 //! Lists the names of a coordinate in bytewise order by merging the sorted names of the parts.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BinaryHeap, HashMap};
 use std::sync::Arc;
 use std::vec::IntoIter;
 
@@ -9,6 +9,7 @@ use roaring::RoaringBitmap;
 
 use super::hit::local_range;
 use super::interrupt::Interrupt;
+use super::redaction::takes_tag;
 use super::restricted::newest_within;
 use crate::codec::{f64_at, u32_at};
 use crate::error::Result;
@@ -45,6 +46,8 @@ pub(super) struct NameMerge {
     parts: Vec<PartNames>,
     at_once: usize,
     within: Option<Arc<Restriction>>,
+    /// For each tag, the events that indexes count although it is redacted in them.
+    redacted: HashMap<String, u64>,
 }
 
 /// The names of a part that come after its name in the heap.
@@ -97,11 +100,40 @@ impl NameMerge {
             parts: view.parts().iter().map(part_names).collect::<Result<_>>()?,
             at_once: usize::try_from(wanted).map_or(share, |wanted| share.min(wanted.max(1))),
             within,
+            redacted: HashMap::new(),
         };
+        if of == Coordinate::Tag {
+            names.count_redacted(view)?;
+        }
         for part in 0..count {
             names.advance(view, part, after)?;
         }
         Ok(names)
+    }
+
+    fn count_redacted(&mut self, view: &View) -> Result<()> {
+        for (part, PartNames { only, .. }) in view.parts().iter().zip(&self.parts) {
+            for local in view.untagged_in(part) {
+                let position = part.base() + u64::from(local);
+                let is_outside = only.as_ref().is_some_and(|only| !only.contains(local));
+                if is_outside || position >= view.end() || view.hides(position) {
+                    continue;
+                }
+                view.with_record(position, |segment, record| {
+                    for tag in record.tags() {
+                        let tag = segment.string(tag)?;
+                        let mut lists = view.tombstones().redactions_of(position);
+                        if tag.starts_with(&self.prefix)
+                            && lists.any(|fields| takes_tag(segment, fields, &tag))
+                        {
+                            *self.redacted.entry(tag.into_owned()).or_default() += 1;
+                        }
+                    }
+                    Ok(())
+                })?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the next name that has events in the view.
@@ -119,6 +151,7 @@ impl NameMerge {
                 holders.push(part);
                 events += more;
             }
+            events = events.saturating_sub(self.redacted.get(&name).copied().unwrap_or(0));
             if events == 0 {
                 continue;
             }

@@ -1,11 +1,13 @@
 //! Records of redacted events as readers see them: without payload and metadata, or without some
-//! members of these.
+//! members of these, or without tags.
 
 use std::borrow::Cow;
 
 use crate::chain::MetadataKind;
 use crate::error::Result;
 use crate::format::record::{self, NewRecord, Record};
+use crate::format::tombstone::Field;
+use crate::index::name_hash;
 use crate::json::{is_json, without_members};
 use crate::log::View;
 use crate::segment::Segment;
@@ -51,20 +53,45 @@ pub(crate) fn redaction_saves(
     let Some(rest) = redacted(view, segment, position, bytes, record)? else { return Ok(None) };
     let rest = parsed(segment, &rest)?;
     let content = |record: &Record<'_>| (record.payload.len() + record.metadata.len()) as u64;
-    let is_same = (rest.payload, rest.metadata, rest.content_type, rest.metadata_kind)
-        == (record.payload, record.metadata, record.content_type, record.metadata_kind);
+    let is_same = rest.tag_count == record.tag_count
+        && (rest.payload, rest.metadata, rest.content_type, rest.metadata_kind)
+            == (record.payload, record.metadata, record.content_type, record.metadata_kind);
     Ok((!is_same).then(|| content(record).saturating_sub(content(&rest))))
 }
 
-/// Whether payload or metadata have any of these members.
-pub(crate) fn has_members(
-    segment: &Segment,
-    record: &Record<'_>,
-    members: &[String],
-) -> Result<bool> {
-    let has = |json| without_members(json, members).is_some();
-    Ok(record.metadata_kind == MetadataKind::Json && has(record.metadata)
+/// Whether a record has any of these fields.
+pub(crate) fn has_fields(segment: &Segment, record: &Record<'_>, fields: &[Field]) -> Result<bool> {
+    let members = members_in(fields);
+    let has = |json| !members.is_empty() && without_members(json, &members).is_some();
+    Ok(tags_left(segment, record, fields)?.len() < usize::from(record.tag_count)
+        || record.metadata_kind == MetadataKind::Json && has(record.metadata)
         || is_json(&segment.string(record.content_type)?) && has(record.payload))
+}
+
+/// Whether a tag is among these fields.
+pub(super) fn takes_tag(segment: &Segment, fields: &[Field], tag: &str) -> bool {
+    let own = Field::Tag(name_hash(segment.header.store_id, tag.as_bytes()));
+    fields.contains(&own) || fields.contains(&Field::AllTags)
+}
+
+/// References to the tags of a record that are not among these fields.
+fn tags_left(segment: &Segment, record: &Record<'_>, fields: &[Field]) -> Result<Vec<u32>> {
+    let takes_none = !fields.iter().any(Field::is_tag);
+    let mut left = Vec::new();
+    for tag in record.tags() {
+        if takes_none || !takes_tag(segment, fields, &segment.string(tag)?) {
+            left.push(tag);
+        }
+    }
+    Ok(left)
+}
+
+fn members_in(fields: &[Field]) -> Vec<String> {
+    let name = |field: &Field| match field {
+        Field::Member(name) => Some(name.clone()),
+        Field::Tag(_) | Field::AllTags => None,
+    };
+    fields.iter().filter_map(name).collect()
 }
 
 /// Parses a record that [`redacted`] has made.
@@ -81,18 +108,19 @@ fn remove(
     bytes: &[u8],
     record: &Record<'_>,
 ) -> Result<Vec<u8>> {
-    let lists: Vec<&[String]> = view.tombstones().redactions_of(position).collect();
-    let is_whole = lists.iter().any(|members| members.is_empty());
-    let members = lists.concat();
+    let lists: Vec<&[Field]> = view.tombstones().redactions_of(position).collect();
+    let is_whole = lists.iter().any(|fields| fields.is_empty());
+    let fields = lists.concat();
+    let members = members_in(&fields);
     // A text without these members stays as it is.
     let rest = |json| without_members(json, &members).map_or(Cow::Borrowed(json), Cow::Owned);
-    let tags: Vec<u32> = record.tags().collect();
+    let tags = tags_left(segment, record, &fields)?;
     let (mut content_type, mut payload) = (record.content_type, Cow::Borrowed(record.payload));
     let (mut metadata_kind, mut metadata) = (record.metadata_kind, Cow::Borrowed(record.metadata));
     if is_whole {
         (content_type, payload) = (0, Cow::default());
         (metadata_kind, metadata) = (MetadataKind::None, Cow::default());
-    } else {
+    } else if !members.is_empty() {
         if is_json(&segment.string(content_type)?) {
             payload = rest(record.payload);
         }

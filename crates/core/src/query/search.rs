@@ -113,7 +113,8 @@ impl Search {
                 if hit.is_hidden(view) {
                     continue;
                 }
-                return Ok(Some(hit));
+                let check = check || view.may_lack_tags(hit.position(view), &self.filters);
+                return Ok(Some(Hit { check, ..hit }));
             }
             interrupt.check()?;
             let part = if self.backwards { self.parts.next_back() } else { self.parts.next() };

@@ -6,7 +6,7 @@ use crate::deletion::{self, AtRisk, Expiry, Found, Pace, Retention, StateNeeds};
 use crate::error::{Argument, Error, Result};
 use crate::filter::Filter;
 use crate::format::state::StateKind;
-use crate::format::tombstone::{Removal, Tombstone};
+use crate::format::tombstone::{Field, Removal, Tombstone};
 use crate::host::random_uuid;
 use crate::query::{Read, ReadSpec, Subject, may_match};
 use crate::raw::nothing;
@@ -89,6 +89,12 @@ impl Store {
             Ok(None)
         })?;
         found.map(|block| self.deleted(&block, true, None, &|| Ok(()))).transpose()
+    }
+
+    /// The fields by which a redaction names these tags.
+    pub fn tag_fields(&self, tags: &[String]) -> Vec<Field> {
+        let view = self.raw.shared.view();
+        tags.iter().map(|tag| Field::Tag(view.name_hash(tag))).collect()
     }
 
     /// Tells what [`Store::delete`] would remove.

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use tetralog_core::{
-    AppendOptions, Compacted, Compaction, Error, Expected, Filter, NewEvent, Order, ReadSpec,
-    Removal, Store, StoreOptions, Subject, SubmissionBuilder, Unobserved,
+    AppendOptions, Compacted, Compaction, Error, Expected, Field, Filter, NewEvent, Order,
+    ReadSpec, Removal, Store, StoreOptions, Subject, SubmissionBuilder, Unobserved,
 };
 
 use crate::common::{
@@ -267,7 +267,9 @@ fn a_redaction_can_be_taken_back_after_another_one_was_compacted() {
     let payload = br#"{"name":"Ada","city":"London"}"#;
     append(&store, &[NewEvent { content_type: "application/json", ..event("a", "f", payload) }])
         .unwrap();
-    let redact = |member: &str| delete(&store, "a", &Removal::Redact(vec![member.to_owned()]));
+    let redact = |member: &str| {
+        delete(&store, "a", &Removal::Redact(vec![Field::Member(member.to_owned())]))
+    };
     redact("name");
     compact(&store);
     let city = redact("city");
@@ -326,7 +328,11 @@ fn readers_open_verify_and_back_up_while_files_are_replaced() {
                 let read = ReadSpec { limit: Some(200), ..ReadSpec::new(Subject::All) };
                 let read = store.read(read).unwrap();
                 store
-                    .delete(&read, &Removal::Redact(vec![format!("open-payload{nth}")]), nothing())
+                    .delete(
+                        &read,
+                        &Removal::Redact(vec![Field::Member(format!("open-payload{nth}"))]),
+                        nothing(),
+                    )
                     .ok();
             }
             is_done.store(true, std::sync::atomic::Ordering::Release);

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use tetralog_core::{
     AppendOptions, Batch, BatchEvent, Compaction, Condition, Coordinate, Deleted, Entities, Error,
-    Expected, Filter, FilterField, JsonMatch, MetadataKind, NewEvent, Pattern, ReadSpec, Removal,
-    Result, Store, StoreOptions, Subject, Unobserved,
+    Expected, Field, Filter, FilterField, JsonMatch, MetadataKind, NewEvent, Pattern, ReadSpec,
+    Removal, Result, Store, StoreOptions, Subject, Unobserved,
 };
 
 use crate::common::{
@@ -194,7 +194,7 @@ fn redacted_events_stay_without_payload_and_metadata_or_some_members_of_them() {
     append(&store, std::slice::from_ref(&customer)).unwrap();
     append(&store, &[NewEvent { id: Some([8; 16]), ..customer }]).unwrap();
     let redact = |from, members: &[&str]| {
-        let members = members.iter().map(|member| (*member).to_owned()).collect();
+        let members = members.iter().map(|member| Field::Member((*member).to_owned())).collect();
         let read = store.read(ReadSpec { from: Some(from), ..ReadSpec::new(entity("customer")) });
         let nothing = packed(&[], &AppendOptions::default());
         store.delete(&read.unwrap(), &Removal::Redact(members), nothing).unwrap()

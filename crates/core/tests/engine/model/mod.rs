@@ -13,7 +13,7 @@ use proptest::prelude::*;
 use reference::{Hides, Model, Removed, Undoing};
 use tetralog_core::{
     AppendOptions, Batch, BatchEvent, Compaction, Condition, Coordinate, Deleted, Error, Expected,
-    Integrity, MetadataKind, NewEvent, Put, ReadSpec, Removal, Result, Retention, Store,
+    Field, Integrity, MetadataKind, NewEvent, Put, ReadSpec, Removal, Result, Retention, Store,
     StoreOptions, Subject, SubmissionBuilder, Unobserved, protect,
 };
 
@@ -468,7 +468,7 @@ fn do_delete(store: &Store, model: &mut Model, ask: &Ask, only: Option<usize>, u
 
 fn do_redact(store: &Store, model: &mut Model, ask: &Ask, members: &[usize]) {
     let spec = ReadSpec::new(Subject::Query(vec![ask.filter()]));
-    let names = members.iter().map(|name| member(*name)).collect();
+    let names = members.iter().map(|name| Field::Member(member(*name))).collect();
     let result = delete(store, spec, &Removal::Redact(names));
     if ask.filter() == tetralog_core::Filter::default() {
         assert!(matches!(result, Err(Error::InvalidArgument { .. })), "{result:?}");

@@ -13,10 +13,10 @@ use std::sync::Arc;
 
 use tetralog_core::fs::{Fs, MemoryFs};
 use tetralog_core::{
-    AppendOptions, Batch, BatchEvent, Compaction, Coordinate, Error, Filter, FilterField, Identity,
-    Integrity, JsonMatch, KeyFault, MetadataKind, NewEvent, Put, ReadSpec, Removal, RepairOptions,
-    Result, StateKind, StateValue, Store, StoreOptions, Subject, SystemHost, Unobserved,
-    unpack_names,
+    AppendOptions, Batch, BatchEvent, Compaction, Coordinate, Error, Field, Filter, FilterField,
+    Identity, Integrity, JsonMatch, KeyFault, MetadataKind, NewEvent, Put, ReadSpec, Removal,
+    RepairOptions, Result, StateKind, StateValue, Store, StoreOptions, Subject, SystemHost,
+    Unobserved, unpack_names,
 };
 
 use crate::common::images::{Files, restored, root, snapshot};
@@ -136,7 +136,7 @@ fn example_in(empty: &Files, options: StoreOptions) -> Files {
     store.close().unwrap();
     let store = open_on(&fs, options).unwrap();
     pay(&store, &["account:1", "late"]);
-    remove(&store, "late", &Removal::Redact(vec!["sum".to_owned()]));
+    remove(&store, "late", &Removal::Redact(vec![Field::Member("sum".to_owned())]));
     pay(&store, &["account:2"]);
     let mut files = closed(&store, &fs);
     for (_, bytes) in files.iter_mut().filter(|(path, _)| has_ending(path, "seg")) {

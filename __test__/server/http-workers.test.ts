@@ -1,0 +1,110 @@
+// Pull consumers over HTTP.
+import { spawn } from 'node:child_process'
+import { expect, test, vi } from 'vitest'
+import { blocks, untilTestEnds } from './documented.js'
+import { bearer, eventually, isInstalled, PLACED, served, TOKENS, tokensFile } from './servers.js'
+
+async function jobs() {
+  const server = await served()
+  const post = async (path: string, body: object = {}) =>
+    (await server.call(`/consumers/${path}`, { body })).json
+  const created = await server.call('/consumers/jobs', {
+    method: 'PUT',
+    body: { match: { fact: 'placed' }, leaseMs: 600_000, order: null },
+  })
+  expect(created).toMatchObject({ status: 200, json: { name: 'jobs', pull: { order: 'entity' } } })
+  return { ...server, post }
+}
+
+test('a worker receives, renews, retries and settles', async () => {
+  const { store, post, call, token } = await jobs()
+  const receive = () => post('jobs/receive', { waitMs: 20_000 })
+  expect(await post('jobs/receive')).toEqual([])
+  await store.append([PLACED, PLACED])
+  expect(await receive()).toMatchObject([{ event: { ...PLACED, position: 0 }, attempt: 1 }])
+  expect(await post('jobs/settle', { renew: [0], done: null })).toEqual({ ignored: [] })
+  await post('jobs/settle', { retry: [0] })
+  expect(await receive()).toMatchObject([{ event: { position: 0 }, attempt: 2 }])
+  await post('jobs/settle', { done: [0] })
+  expect(await post('jobs/settle', { renew: [0] })).toEqual({ ignored: [0] })
+  expect(await receive()).toMatchObject([{ event: { position: 1 } }])
+  for (const wrong of [{ done: [9] }, { done: 1 }, { don: [1] }, { done: [1], park: [1] }])
+    expect(await post('jobs/settle', wrong)).toMatchObject({ status: 400 })
+  expect((await call('/consumers/jobs', { method: 'DELETE', headers: bearer(token) })).status).toBe(
+    204,
+  )
+  for (const answer of [
+    await receive(),
+    await post('jobs/settle', { done: [1] }),
+    await post('jobs/append?position=0', PLACED),
+  ])
+    expect(answer).toMatchObject({ status: 404 })
+})
+
+test('the first effect of a step stands, until a reset asks for new ones', async () => {
+  const { store, post } = await jobs()
+  await store.append(PLACED)
+  const append = (query: string, payload: number) =>
+    post(`jobs/append?${query}`, { entity: 'mail', fact: 'sent', payload })
+  await append('position=0', 1)
+  expect(await append('position=0', 2)).toMatchObject({ duplicate: true, position: 1 })
+  await append('position=0&step=copy', 3)
+  expect(await append('', 4)).toMatchObject({ status: 400, argument: 'position' })
+  await store.consumers.reset('jobs', { from: 'start', again: true })
+  await append('position=0', 5)
+  await store.consumers.delete('jobs')
+  const inNode = await store.consume('jobs', { fact: 'placed' }, (_, { append }) =>
+    append({ entity: 'mail', fact: 'sent', payload: 6 }),
+  )
+  await eventually(() => expect(inNode.position).toBeGreaterThanOrEqual(0))
+  expect((await store.stream('mail').toArray()).map(({ payload }) => payload)).toEqual([1, 3, 5])
+})
+
+test('a long poll ends when its client leaves, and when the server stops', async () => {
+  const { store, post, raw, close } = await jobs()
+  const { consumers } = store
+  vi.spyOn(store, 'consumers', 'get').mockReturnValue(consumers)
+  const receive = vi.spyOn(consumers, 'receive')
+  const body = '{"waitMs":300000}'
+  const { socket } = raw(
+    `POST /consumers/jobs/receive HTTP/1.1\r\nhost: localhost\r\ncontent-length: ${body.length}\r\n\r\n${body}`,
+  )
+  await eventually(() => expect(receive).toHaveBeenCalledTimes(1))
+  socket.destroy()
+  await expect(receive.mock.results[0]?.value).rejects.toMatchObject({ name: 'AbortError' })
+  await store.append(PLACED)
+  expect(await post('jobs/receive', { waitMs: 20_000 })).toMatchObject([{ attempt: 1 }])
+  const waiting = post('jobs/receive', { waitMs: 300_000 })
+  await eventually(() => expect(receive).toHaveBeenCalledTimes(3))
+  await close()
+  expect(await waiting).toMatchObject({ status: 503, code: 'ERR_CLOSED', retryable: true })
+})
+
+test.skipIf(!isInstalled('python3'))(
+  'two Python workers of the manual share the events',
+  { timeout: 120_000 },
+  async () => {
+    const program = blocks('http.md', 'python')
+    expect(program.trimEnd().split('\n').length).toBeLessThanOrEqual(30)
+    const { url, store } = await served({ tokens: tokensFile() })
+    const env = { ...process.env, no_proxy: '*', TETRALOG_URL: url, TETRALOG_TOKEN: TOKENS.append }
+    for (const _ of [1, 2])
+      untilTestEnds(spawn('python3', ['-c', program], { env, stdio: 'inherit' }))
+    const orders = Array.from({ length: 12 }, (_, total) => ({
+      entity: `order:${total % 3}`,
+      fact: 'placed',
+      payload: { total },
+    }))
+    await store.append([...orders, { entity: 'order:empty', fact: 'placed' }])
+    await vi.waitFor(async () => {
+      expect(await store.query({ fact: 'invoiced' }).count()).toBe(orders.length)
+      expect(await store.consumers.parked('invoices').toArray()).toMatchObject([
+        { key: 'order:empty', error: expect.stringContaining('KeyError') },
+      ])
+    }, 100_000)
+    const invoices = await store.query({ entity: 'order:1', fact: 'invoiced' }).toArray()
+    expect(invoices.map(({ payload }) => payload)).toEqual(
+      [1, 4, 7, 10].map((total) => ({ total })),
+    )
+  },
+)

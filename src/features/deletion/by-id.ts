@@ -1,0 +1,43 @@
+// Makes an id in the filter of a deletion stand for one event. Ids are unique only within an entity. The caller resolves them, so
+// this holds with a writer of any version.
+import { describe } from '../../base/describe.js'
+import { invalidArgument } from '../../base/errors.js'
+import { eventRequest } from '../../log/read/event-request.js'
+import type { CheckedFilter } from '../../log/read/filter.js'
+import { PlainReading } from '../../log/read/reading.js'
+import type { Session } from '../../log/read/session.js'
+import { querySpec } from '../../log/read/spec.js'
+import type { Window } from '../../log/read/window.js'
+
+function needsEntity({ id, entity }: CheckedFilter): boolean {
+  if (id === undefined) return false
+  const only = entity?.length === 1 ? entity[0] : undefined
+  return typeof only === 'string' ? only.endsWith('*') : only === undefined || !('exact' in only)
+}
+
+/** Refuses an id that matches in several entities. Adds the entities to the filters, so the log is not searched again. */
+export async function withEntitiesOfIds(
+  session: Session,
+  filters: readonly CheckedFilter[],
+  window: Pick<Window, 'asOf' | 'signal'>,
+): Promise<readonly CheckedFilter[]> {
+  const open = filters.filter(needsEntity)
+  if (open.length === 0) return filters
+  const spec = (limit: number | undefined): Uint8Array => querySpec(open, window, limit)
+  const events = new PlainReading(eventRequest(session, { ...window, decrypt: false }, spec))
+  const entities = new Map<string, string>()
+  for await (const { id, entity } of events) {
+    const other = entities.get(id) ?? entity
+    if (other !== entity) {
+      const problem = `${id} is that of events of ${describe(other)} and ${describe(entity)}: name one entity beside it`
+      throw invalidArgument('match.id', problem)
+    }
+    entities.set(id, entity)
+  }
+  return filters.map((filter) => {
+    const names = new Set(filter.id?.map((id) => entities.get(id)))
+    // An event that was not found may be hidden, and the deletion has to cover it too.
+    if (!needsEntity(filter) || names.has(undefined)) return filter
+    return { ...filter, entity: [...names].map((name) => ({ exact: name as string })) }
+  })
+}

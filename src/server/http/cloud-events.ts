@@ -1,0 +1,137 @@
+// The HTTP binding of CloudEvents: the structured, batched and binary content modes. Attributes map as in imports and exports.
+import { isUtf8 } from 'node:buffer'
+import type { IncomingHttpHeaders } from 'node:http'
+import { describe, isRecord } from '../../base/describe.js'
+import { invalidArgument, limitExceeded } from '../../base/errors.js'
+import { attributesOf, readCloudEvent } from '../../features/transfer/cloud-events.js'
+import type { Incoming } from '../../features/transfer/format.js'
+import { JsonScanner } from '../../features/transfer/json-scanner.js'
+import { Mistake } from '../../features/transfer/json-text.js'
+import { JsonText } from '../../log/codec/json.js'
+import { kindOf } from '../../log/codec/payload.js'
+import { storedFields } from '../../log/read/event.js'
+import { PAYLOAD_KIND } from '../../native/layouts.js'
+import type { Store } from '../../store.js'
+import type { NewEvent, Receipt, RecordedEvent } from '../../types/index.js'
+import { HttpError } from '../core/problem.js'
+import { isNested, readEach } from './bodies.js'
+import { type Exchange, SLICE_BYTES } from './exchange.js'
+import { type Parsed, scanInTurns } from './parsing.js'
+
+export const CLOUD_EVENT = 'application/cloudevents+json'
+export const CLOUD_EVENTS = 'application/cloudevents-batch+json'
+const BYTES = 'application/octet-stream'
+const HEADER = 'ce-'
+/** Some attributes hold JSON, which is parsed in one turn of the event loop. */
+const MAX_ATTRIBUTE_BYTES = 1 << 20
+
+const mediaTypeOf = (headers: IncomingHttpHeaders): string =>
+  headers['content-type']?.split(';')[0]?.trim().toLowerCase() ?? ''
+
+const isStructured = (headers: IncomingHttpHeaders): boolean =>
+  mediaTypeOf(headers).startsWith('application/cloudevents')
+
+export const hasCloudEvents = ({ headers }: Exchange): boolean =>
+  'ce-specversion' in headers || isStructured(headers)
+
+export async function readCloudEvents(exchange: Exchange): Promise<Incoming[]> {
+  const { headers } = exchange
+  if (!isStructured(headers)) return [await readBinary(headers, await exchange.body())]
+  const type = mediaTypeOf(headers)
+  if (type !== CLOUD_EVENT && type !== CLOUD_EVENTS) {
+    const detail = `Only the JSON format of CloudEvents is known: send ${CLOUD_EVENT} or ${CLOUD_EVENTS}, or use binary mode.`
+    throw new HttpError(415, 'ERR_INVALID_ARGUMENT', detail, { argument: 'Content-Type' })
+  }
+  const body = await exchange.body()
+  const [start, shape] = type === CLOUD_EVENT ? ['{', 'object'] : ['[', 'list']
+  if (body.toString('utf8', 0, SLICE_BYTES).trimStart()[0] !== start)
+    throw invalidArgument('body', `must be a JSON ${shape} for ${type}`)
+  return readEach(body, readStructured)
+}
+
+function readStructured({ value, texts }: Parsed, index: number): Incoming {
+  const argument = `events[${index}]`
+  if (!isRecord(value) || !('specversion' in value))
+    throw invalidArgument(argument, 'must be a CloudEvent, with specversion, id, source and type')
+  for (const [name, attribute] of Object.entries(value)) {
+    if (name === 'data' || name === 'data_base64' || attribute === null) continue
+    if (isNested(attribute) || (name === 'datacontenttype' && typeof attribute !== 'string'))
+      throw invalidArgument(`${argument}.${name}`, `must be a string, not ${describe(attribute)}`)
+    const bytes = Buffer.byteLength(String(attribute))
+    if (bytes > MAX_ATTRIBUTE_BYTES)
+      throw limitExceeded(`${argument}.${name}`, 'bytes', MAX_ATTRIBUTE_BYTES, bytes)
+  }
+  return incomingOf(value, texts.get('data'), `${argument}.`)
+}
+
+/** `prefix` makes the name of an attribute that of an argument. */
+function incomingOf(attributes: object, data: string | undefined, prefix: string): Incoming {
+  try {
+    return readCloudEvent(attributes, () => data)
+  } catch (error) {
+    if (!(error instanceof Mistake)) throw error
+    const argument = typeof error.at === 'string' ? prefix + error.at : 'body'
+    throw invalidArgument(argument, `is refused: ${error.message}`)
+  }
+}
+
+async function readBinary(headers: IncomingHttpHeaders, body: Buffer): Promise<Incoming> {
+  const attributes = Object.entries(headers)
+    .filter(([name]) => name.startsWith(HEADER))
+    .map(([name, value]) => [name.slice(HEADER.length), decodeHeader(String(value), name)])
+  const incoming = incomingOf(Object.fromEntries(attributes), undefined, HEADER)
+  if (body.length === 0) return incoming
+  const contentType = headers['content-type'] || BYTES
+  const payload = await payloadOf(body, contentType)
+  return { ...incoming, event: { ...incoming.event, contentType, payload } }
+}
+
+async function payloadOf(body: Buffer, contentType: string): Promise<unknown> {
+  const kind = kindOf(contentType)
+  if (kind !== PAYLOAD_KIND.json)
+    return kind === PAYLOAD_KIND.text && isUtf8(body) ? body.toString() : body
+  if (isUtf8(body) && (await scanInTurns(new JsonScanner(body))))
+    return new JsonText(body.toString().trim())
+  throw invalidArgument('body', `must be JSON for the content type ${describe(contentType)}`)
+}
+
+/** Not all senders escape values, so a percent sign without two digits stands for itself. */
+function decodeHeader(value: string, name: string): string {
+  const unquoted = /^"(.*)"$/.exec(value)?.[1]?.replace(/\\(.)/g, '$1') ?? value
+  const unescaped = unquoted.replace(/%([\da-f]{2})/gi, (_, hex) =>
+    String.fromCharCode(Number.parseInt(hex, 16)),
+  )
+  const bytes = Buffer.from(unescaped, 'latin1')
+  if (isUtf8(bytes)) return bytes.toString()
+  throw invalidArgument(name, 'must be percent-encoded UTF-8')
+}
+
+/** Returns an event in binary mode. */
+export function binaryOf(event: RecordedEvent): { headers: Record<string, string>; body: Buffer } {
+  const stored = storedFields(event)
+  const { datacontenttype: type, ...attributes } = attributesOf(event, stored)
+  // A payload may be a page, which a browser must not show under the console's origin.
+  const headers: Record<string, string> = { 'content-disposition': 'attachment' }
+  if (type !== undefined) headers['content-type'] = /^[ -~]+$/.test(type) ? type : BYTES
+  for (const [name, value] of Object.entries(attributes))
+    headers[HEADER + name] = value.replace(/[^!#$&-~]+/g, encodeURIComponent)
+  const { buffer, byteOffset, length } = stored.payload
+  return { headers, body: Buffer.from(buffer, byteOffset, length) }
+}
+
+/** An id is unique only within its source. Returns the events with other ids, if the supposed duplicates are of other sources. */
+export async function withIdsBySource(
+  store: Store,
+  incoming: readonly Incoming[],
+  { position, lastPosition }: Receipt,
+): Promise<NewEvent[] | undefined> {
+  let events: NewEvent[] | undefined
+  for await (const stored of store.all({ from: position, asOf: lastPosition })) {
+    const index = stored.position - position
+    const { event, scope = stored.scope, secondId } = incoming[index] ?? {}
+    if (event === undefined || scope === stored.scope) continue
+    events ??= incoming.map((one) => one.event)
+    events[index] = { ...event, id: secondId?.() }
+  }
+  return events
+}

@@ -1,0 +1,222 @@
+// The routes of consumers and their workers.
+import {
+  deleteConsumer,
+  listConsumers,
+  listParked,
+  retryParked,
+  showConsumer,
+  skipParked,
+} from './consumers.js'
+import { inPath, json, jsonBody, query, required } from './describing.js'
+import { NEW_EVENTS, RECEIPTS } from './event-routes.js'
+import type { Route, Schema } from './route.js'
+import {
+  about,
+  COUNT,
+  listOf,
+  NULL,
+  nameOf,
+  objectOf,
+  oneOrMore,
+  onlyOf,
+  orNull,
+  ref,
+  TEXT,
+} from './schemas.js'
+import { appendEffects, createConsumer, receiveEvents, settleEvents } from './workers.js'
+
+const CONSUMER = inPath('name', nameOf(256), 'The name of the consumer.')
+const NO_CONSUMER = { 404: 'No consumer has this name.' }
+const KEYS = json('The number of keys that resume.', objectOf({ keys: COUNT }))
+const OF_WRITES = {
+  409: 'The consumer runs with consume(), or the store is read-only.',
+  507: 'The disk is full.',
+}
+
+const optional = (schema: Schema, description: string): Schema => about(orNull(schema), description)
+const POSITIONS = listOf(COUNT)
+
+export const CONSUMER_ROUTES: readonly Route[] = [
+  {
+    method: 'GET',
+    path: '/consumers',
+    right: 'read',
+    id: 'consumers',
+    summary: 'Lists the consumers',
+    answers: { 200: json('The consumers, by name.', listOf(ref('Consumer'))) },
+    answer: listConsumers,
+  },
+  {
+    method: 'GET',
+    path: '/consumers/{name}/parked',
+    right: 'read',
+    id: 'parked',
+    summary: 'Lists what a consumer has parked',
+    parameters: [CONSUMER],
+    answers: { 200: json('The parked keys.', listOf(ref('Parked'))) },
+    problems: NO_CONSUMER,
+    answer: listParked,
+  },
+  {
+    method: 'POST',
+    path: '/consumers/{name}/retry',
+    right: 'admin',
+    id: 'retry',
+    summary: 'Delivers parked events again, of one key or of all',
+    parameters: [CONSUMER],
+    body: jsonBody(onlyOf({ 'key?': TEXT }), false),
+    answers: { 200: KEYS },
+    problems: { ...NO_CONSUMER, 409: 'The consumer cannot be changed now.' },
+    answer: retryParked,
+  },
+  {
+    method: 'POST',
+    path: '/consumers/{name}/skip',
+    right: 'admin',
+    id: 'skip',
+    summary: 'Skips the parked event of a key',
+    parameters: [CONSUMER],
+    body: jsonBody(onlyOf({ key: TEXT })),
+    answers: { 200: KEYS },
+    problems: { ...NO_CONSUMER, 409: 'The consumer cannot be changed now.' },
+    answer: skipParked,
+  },
+  {
+    method: 'GET',
+    path: '/consumers/{name}',
+    right: 'read',
+    id: 'consumer',
+    summary: 'Returns one consumer',
+    parameters: [CONSUMER],
+    answers: { 200: json('The consumer.', ref('Consumer')) },
+    problems: NO_CONSUMER,
+    answer: showConsumer,
+  },
+  {
+    method: 'PUT',
+    path: '/consumers/{name}',
+    right: 'append',
+    id: 'createConsumer',
+    summary: 'Creates a pull consumer, or sets its filters and options',
+    parameters: [CONSUMER],
+    body: jsonBody(
+      onlyOf({
+        'match?': about({ anyOf: [oneOrMore(ref('Filter')), NULL] }, 'Its events. Default: all.'),
+        'from?': about(
+          { anyOf: [COUNT, { ...TEXT, enum: ['start', 'now'] }, NULL] },
+          'Where a new consumer begins. Default: start.',
+        ),
+        'order?': optional(
+          { ...TEXT, enum: ['entity', 'scope', 'log', 'none', null] },
+          'The unit whose events are leased one at a time. Default: entity.',
+        ),
+        'attempts?': optional(
+          { ...COUNT, minimum: 1 },
+          'Attempts before an event is parked. Default: 10.',
+        ),
+        'leaseMs?': optional(
+          { ...COUNT, minimum: 1, maximum: 86_400_000 },
+          'The time to settle or renew an event. Default: 30000.',
+        ),
+        'retryDelayMs?': optional(
+          { ...listOf(COUNT), minItems: 2, maxItems: 2 },
+          'The first and the longest wait before a retry. Default: none.',
+        ),
+        'metadata?': { description: 'Any JSON of up to 16 KiB.' },
+      }),
+      false,
+    ),
+    answers: { 200: json('The consumer.', ref('Consumer')) },
+    problems: { ...OF_WRITES, 404: 'It was deleted meanwhile.' },
+    answer: createConsumer,
+  },
+  {
+    method: 'DELETE',
+    path: '/consumers/{name}',
+    right: 'admin',
+    id: 'deleteConsumer',
+    summary: 'Deletes a consumer',
+    parameters: [CONSUMER],
+    answers: { 204: { description: 'It is deleted.' } },
+    problems: { ...NO_CONSUMER, ...OF_WRITES },
+    answer: deleteConsumer,
+  },
+  {
+    method: 'POST',
+    path: '/consumers/{name}/receive',
+    right: 'append',
+    id: 'receive',
+    summary: 'Leases the next events of a pull consumer',
+    parameters: [CONSUMER],
+    body: jsonBody(
+      onlyOf({
+        'limit?': optional(
+          { ...COUNT, minimum: 1, maximum: 4096 },
+          'The maximum number of events. Default: 10.',
+        ),
+        'waitMs?': optional(
+          { ...COUNT, maximum: 300_000 },
+          'The time to wait for the first event. Default: 0.',
+        ),
+      }),
+      false,
+    ),
+    answers: {
+      200: json(
+        'The leased events, if there are any.',
+        listOf(objectOf({ event: ref('Event'), attempt: COUNT })),
+      ),
+    },
+    problems: { ...NO_CONSUMER, ...OF_WRITES },
+    // Waiting workers must not take the room of other requests, or count as slow ones.
+    isStream: () => true,
+    answer: receiveEvents,
+  },
+  {
+    method: 'POST',
+    path: '/consumers/{name}/settle',
+    right: 'append',
+    id: 'settle',
+    summary: 'Ends or renews leases, by the positions of their events',
+    parameters: [CONSUMER],
+    body: jsonBody(
+      onlyOf({
+        'done?': optional(POSITIONS, 'Handled.'),
+        'retry?': optional(POSITIONS, 'Failed: delivered again, or parked after the last attempt.'),
+        'park?': optional(POSITIONS, 'Failed for good.'),
+        'release?': optional(POSITIONS, 'Not attempted.'),
+        'renew?': optional(POSITIONS, 'Still being handled.'),
+        'error?': optional(TEXT, 'Why those in retry and park have failed.'),
+      }),
+      false,
+    ),
+    answers: {
+      200: json(
+        'The positions that were settled before, or whose leases had expired.',
+        objectOf({ ignored: POSITIONS }),
+      ),
+    },
+    problems: { ...NO_CONSUMER, ...OF_WRITES },
+    answer: settleEvents,
+  },
+  {
+    method: 'POST',
+    path: '/consumers/{name}/append',
+    right: 'append',
+    id: 'appendEffects',
+    summary: 'Appends the effects of an event once, however often it is delivered',
+    parameters: [
+      CONSUMER,
+      required(query('position', COUNT, 'The position of the event that is being handled.')),
+      query('step', TEXT, 'Distinguishes several appends for one event.'),
+    ],
+    body: { required: true, content: NEW_EVENTS },
+    answers: RECEIPTS,
+    problems: {
+      ...OF_WRITES,
+      404: 'There is no such consumer or event.',
+      409: 'A version or condition does not hold, or the store is read-only.',
+    },
+    answer: appendEffects,
+  },
+]

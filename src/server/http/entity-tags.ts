@@ -1,0 +1,66 @@
+// ETags and conditional requests. An ETag is the version of an entity. A read adds the number of tombstones, if there are any,
+// because a deletion or redaction changes a response without changing the version.
+import type { IncomingHttpHeaders } from 'node:http'
+import { describe } from '../../base/describe.js'
+import { hasCode, invalidArgument } from '../../base/errors.js'
+import { contextOf, type Store } from '../../store.js'
+import type { NewEvent, Receipt } from '../../types/index.js'
+import { HttpError, httpErrorOf } from '../core/problem.js'
+
+/** Proxies that compress make an ETag weak. Its version stays exact. */
+const ETAG = /^(?:W\/)?"(-1|\d{1,16})(?:\.\d+)?"$/
+
+/** Call it before reading the events: an ETag must not be newer than they are. */
+export async function etagOf(store: Store, entity: string): Promise<{ etag?: string }> {
+  try {
+    const version = await store.version(entity)
+    const { deletionEpoch, expiries } = contextOf(store, 'version').session.native
+    const tombstones = deletionEpoch + expiries
+    return { etag: tombstones === 0 ? `"${version}"` : `"${version}.${tombstones}"` }
+  } catch (error) {
+    // The read may end before the damage, and has its own rules for names.
+    const codes = ['ERR_CORRUPT', 'ERR_INVALID_ARGUMENT', 'ERR_LIMIT_EXCEEDED'] as const
+    if (codes.some((code) => hasCode(error, code))) return {}
+    throw error
+  }
+}
+
+export function etagAfter({ versions, lastVersion }: Receipt): { etag?: string } {
+  return versions.size === 1 ? { etag: `"${lastVersion}"` } : {}
+}
+
+export function isNotModified(headers: IncomingHttpHeaders, etag: string | undefined): boolean {
+  const known = headers['if-none-match']?.split(',') ?? []
+  return known.some((one) => one.trim().replace(/^W\//, '') === etag)
+}
+
+/** Returns the expected version that the headers of an append stand for. */
+export function expectedByHeaders(
+  { 'if-match': match, 'if-none-match': noneMatch }: IncomingHttpHeaders,
+  events: readonly NewEvent[],
+): number | 'none' | 'exists' | undefined {
+  if (match === undefined && noneMatch === undefined) return undefined
+  const name = noneMatch === undefined ? 'If-Match' : 'If-None-Match'
+  if (new Set(events.map(({ entity }) => entity)).size !== 1)
+    throw invalidArgument(
+      name,
+      'needs events of exactly one entity: give expect in the body instead',
+    )
+  if (noneMatch !== undefined) {
+    if (noneMatch === '*' && match === undefined) return 'none'
+    throw invalidArgument(name, 'must be * in an append, and does not go with If-Match')
+  }
+  if (match === '*') return 'exists'
+  const version = ETAG.exec(match as string)?.[1]
+  if (version !== undefined) return Number(version)
+  throw invalidArgument(
+    name,
+    `must be * or one ETag with its quotes, like "3", not ${describe(match)}`,
+  )
+}
+
+export function asFailedPrecondition(error: unknown): unknown {
+  if (!hasCode(error, 'ERR_WRONG_EXPECTED_VERSION')) return error
+  const { code, message } = httpErrorOf(error, 'POST')
+  return new HttpError(412, code, message, { ...(error as object) })
+}

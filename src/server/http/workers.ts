@@ -1,0 +1,117 @@
+// Pull consumers over HTTP: workers lease events, append their effects, and settle.
+import { hasCode } from '../../base/errors.js'
+import { offAbort, onAbort } from '../../base/loop/abort.js'
+import { EventDelivery } from '../../features/consumers/delivery.js'
+import { readRecord } from '../../features/consumers/records.js'
+import { resetsOf } from '../../features/consumers/start.js'
+import { writeLine } from '../../features/transfer/ndjson.js'
+import { contextOf } from '../../store.js'
+import type {
+  AppendOptions,
+  Filter,
+  Lease,
+  PullOptions,
+  ReceiveOptions,
+  Settlement,
+} from '../../types/index.js'
+import { stopping } from '../core/problem.js'
+import { checkAppend, sendReceipt } from './appending.js'
+import { LISTS_BODY_BYTES, readObject, readPosted } from './bodies.js'
+import { consumerOf, noConsumer, sendInfo } from './consumers.js'
+import { matchOf } from './filters.js'
+import { sendList } from './pump.js'
+import { eventOf } from './reading.js'
+import type { Call } from './route.js'
+
+const BODY = { limit: LISTS_BODY_BYTES, allowsNull: true }
+
+export async function createConsumer(call: Call): Promise<void> {
+  const { store, exchange, parameters } = call
+  const members = [
+    'match',
+    'from',
+    'order',
+    'attempts',
+    'leaseMs',
+    'retryDelayMs',
+    'metadata',
+  ] as const
+  const { match, ...options } = await readObject(exchange, members, BODY)
+  await store.consumers.create(
+    parameters.get('name') as string,
+    matchOf(match) as Filter,
+    options as PullOptions,
+  )
+  sendInfo(exchange, 200, await consumerOf(call))
+}
+
+/** Turns the refusal of an unknown name into 404. Asking first would cost every call a round trip. */
+async function refuse(call: Call, error: unknown): Promise<never> {
+  if (hasCode(error, 'ERR_INVALID_ARGUMENT')) await consumerOf(call)
+  throw error
+}
+
+export async function receiveEvents(call: Call): Promise<void> {
+  const { store, exchange, parameters } = call
+  const name = parameters.get('name') as string
+  const options = await readObject(exchange, ['limit', 'waitMs'], { allowsNull: true })
+  const leases = await untilOver(call, (signal) =>
+    store.consumers.receive(name, { ...options, signal } as ReceiveOptions),
+  ).catch((error) => refuse(call, error))
+  const positions = leases.map(({ event }) => event.position)
+  exchange.session?.saw(Math.max(-1, ...positions))
+  const textOf = ({ event, attempt }: Lease): string =>
+    `{"event":${writeLine(event)},"attempt":${attempt}}`
+  if (!exchange.isAbandoned) await sendList(exchange, leases, textOf)
+  // Nobody has seen these events. Once a part is sent, the leases have to expire.
+  if (!exchange.hasBegun && leases.length > 0)
+    await store.consumers.settle(name, { release: positions })
+}
+
+/** Runs a long poll, which ends when its client leaves or the server stops. */
+async function untilOver<T>(call: Call, poll: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  const signals = [call.exchange.signal, call.stopping]
+  if (signals.some(({ aborted }) => aborted)) throw stopping()
+  const over = new AbortController()
+  const end = (): void => over.abort()
+  for (const signal of signals) onAbort(signal, end)
+  try {
+    return await poll(over.signal)
+  } catch (error) {
+    throw over.signal.aborted ? stopping() : error
+  } finally {
+    for (const signal of signals) offAbort(signal, end)
+  }
+}
+
+export async function settleEvents(call: Call): Promise<void> {
+  const { store, exchange, parameters } = call
+  const settlement = await readObject(
+    exchange,
+    ['done', 'retry', 'park', 'release', 'renew', 'error'],
+    BODY,
+  )
+  const result = await store.consumers
+    .settle(parameters.get('name') as string, settlement as Settlement)
+    .catch((error) => refuse(call, error))
+  exchange.json(200, result)
+}
+
+/** Appends as a handler of `consume()` does, so an effect is stored once whichever kind of worker repeats the event. */
+export async function appendEffects(call: Call): Promise<void> {
+  const { store, exchange, parameters } = call
+  const body = await readPosted(await exchange.body())
+  await checkAppend(call, body)
+  const cause = await eventOf(call)
+  const name = parameters.get('name') as string
+  const open = contextOf(store, 'append')
+  if ((await readRecord(open.state, name)) === undefined) throw noConsumer(name)
+  const generation = (await store.version(resetsOf(name))) + 1
+  const { append } = new EventDelivery({ open, name, generation, lineage: false }, cause, 1)
+  const { events, ...options } = body
+  const receipt = await append(events, {
+    ...(options as AppendOptions),
+    step: parameters.get('step') ?? '',
+  })
+  sendReceipt(call, receipt, '../../')
+}
