@@ -19,6 +19,7 @@ const SUITES = {
   trust: suite('protected stores and encrypted payloads', 'trust'),
   link: suite('shared directories, and clients of a server', 'link'),
   cluster: suite('nodes over PostgreSQL and NATS', 'cluster'),
+  workers: suite('workers that share a consumer, beside graphile-worker', 'workers'),
   growth: suite('stores of growing sizes, and long runs', 'growth'),
   beside: suite('this build beside that of another clone', 'beside'),
   profile: { ...suite('processor time by thread and function', 'profile'), needs: 'symbols' },

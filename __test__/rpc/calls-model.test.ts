@@ -30,7 +30,7 @@ const token = TOKENS.admin
 const WRITING = [...WRITER_CALLS.values()]
   .map(({ declared }) => declared)
   .filter(({ writes }) => writes)
-const OF_NODES = ['forward', 'noteBackup']
+const OF_NODES = ['forward', 'noteBackup', 'removeNode']
 
 /** Makes the faults of the network before servers. */
 class Network {
@@ -124,6 +124,8 @@ async function useFolds(client: Store): Promise<number> {
   })
   const index = await writer.call(SAVED_INDEX, undefined)
   if (index !== undefined) await writer.call(NOTE_BACKUP, index)
+  if (index !== undefined) expect(await store.removeNode('0'.repeat(32))).toBe(false)
+  await store.consumers.create('pulled', { fact: 'never' })
   return 1
 }
 

@@ -116,7 +116,7 @@ export class Lane {
   readonly #redact: Step = (store) => {
     const appended = this.#append(store)
     for (const item of this.#items) item.isRedacted = true
-    return Promise.all([appended, store.redact(this.name)])
+    return Promise.all([appended, store.redact(this.name), store.redact(this.name, { tags: true })])
   }
 
   readonly #undelete: Step = async (store) => {

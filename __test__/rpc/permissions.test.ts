@@ -24,13 +24,13 @@ import { rawClient } from './raw-client.js'
 vi.setConfig({ testTimeout: 90_000 })
 
 const TABLE: Record<Permission, string> = {
-  read: `head newest versionAsync appended entitiesFor identify missed isChangedSince newestExpired mayHaveExpired
+  read: `head newest versionAsync lastVersion appended entitiesFor identify missed isChangedSince newestExpired mayHaveExpired
     newestLost hasExpiredBy linkStart stats stateGet stateList count explain read readGroup next verify end follow
-    catchUp cluster savedPlace unsettled wouldForget refuseLostState awaitConsumer getConsumer listParked
+    catchUp cluster savedPlace unsettled wouldForget delete2DryRun refuseLostState awaitConsumer getConsumer listParked
     recomputeRoot signHead proveEvent treeHead consistency listIndexes ruleDryRun`,
   append: `append sync setValues turn saveState deleteSnapshots runModel beginModel saveModel touchModel
-    holdConsumer saveConsumer saveConsumers noteHandover`,
-  admin: `inclusion forward noteBackup forget unforget compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer
+    holdConsumer saveConsumer saveConsumers noteHandover createConsumer receiveEvents settleEvents`,
+  admin: `inclusion forward forwardPull removeNode noteBackup forget delete2 unforget compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer
     declareIndex awaitIndex deleteIndex`,
 }
 const ROWS = PERMISSIONS.flatMap((needed) =>

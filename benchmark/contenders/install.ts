@@ -35,11 +35,13 @@ export function installedPeers(): Peers {
   return { peers, missing }
 }
 
-/** For a suite with tables of its own. */
-export function installedSqlite(): DatabaseClass {
+/** For a suite that uses a package in a way of its own. */
+export function installedPackage(name: string): unknown {
   if (!isInstalled()) install()
-  return require('better-sqlite3') as DatabaseClass
+  return require(name)
 }
+
+export const installedSqlite = () => installedPackage('better-sqlite3') as DatabaseClass
 
 const loaders: Readonly<Record<string, (version: string) => readonly Peer[]>> = {
   'better-sqlite3': (version) => {

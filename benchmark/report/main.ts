@@ -41,6 +41,7 @@ function makeReport(): Map<string, string> {
     keep: suite('keep'),
     indexes: suite('indexes'),
     trust: suite('trust'),
+    workers: suite('workers'),
   }
   const details = {
     alone: comparison && aloneTable(comparison),

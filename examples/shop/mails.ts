@@ -5,13 +5,16 @@ import type { Consumer, Store } from 'tetralog'
 import type { ShopEvent } from './events.js'
 
 /**
- * A handler runs at least once: after a kill, the next node does again what was not saved as done. So the mail service gets
+ * A handler runs at least once: after a kill, another worker does again what was not saved as done. So the mail service gets
  * the event's id as a key, by which it knows a repetition.
  */
 export async function mailAnswers(store: Store<ShopEvent>, outbox: string): Promise<Consumer> {
   await mkdir(outbox, { recursive: true })
-  return store.consume('mails', { fact: ['confirmed', 'rejected'] }, ({ id, entity, fact }) =>
-    send(outbox, id, `Your ${entity} is ${fact}.\n`),
+  return store.consume(
+    'mails',
+    { fact: ['confirmed', 'rejected'] },
+    ({ id, entity, fact }) => send(outbox, id, `Your ${entity} is ${fact}.\n`),
+    { distribute: true, leaseMs: 2000 },
   )
 }
 

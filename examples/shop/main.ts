@@ -4,13 +4,15 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { generateKey } from 'tetralog'
+import { runPythonWorker } from './python.js'
 
 const WORKERS = 3
 const here = (name: string): string => fileURLToPath(new URL(name, import.meta.url))
 const path = process.env.SHOP_STORE ?? here('../../../.tetralog/shop')
 const keys = process.env.SHOP_KEYS ?? masterKey(`${path}.key`)
+const outbox = `${path}-outbox`
+const stopping = new AbortController()
 let isOpen = false
-let isStopping = false
 
 /** A real shop gets its master key from a key management service. This one makes a file at its first start. */
 function masterKey(file: string): string {
@@ -22,16 +24,18 @@ function masterKey(file: string): string {
 }
 
 function startWorker(): void {
-  const worker = cluster.fork({ SHOP_STORE: path, SHOP_KEYS: keys })
+  const worker = cluster.fork({ SHOP_STORE: path, SHOP_KEYS: keys, SHOP_OUTBOX: outbox })
   let hasListened = false
   worker.once('listening', ({ address, port }) => {
-    if (!isOpen)
+    if (!isOpen) {
       console.log(`The shop is open at http://${address}:${port}. Its events are in ${path}.`)
+      runPythonWorker(path, outbox, stopping.signal).catch(console.error)
+    }
     console.log(`Worker ${worker.process.pid} takes requests.`)
     isOpen = hasListened = true
   })
   worker.once('exit', (code) => {
-    if (isStopping) process.exitCode ||= code ?? 0
+    if (stopping.signal.aborted) process.exitCode ||= code ?? 0
     else if (hasListened) startWorker()
     else {
       // The next one could not start either.
@@ -42,7 +46,7 @@ function startWorker(): void {
 }
 
 function stop(): void {
-  isStopping = true
+  stopping.abort()
   for (const worker of Object.values(cluster.workers ?? {})) worker?.process.kill('SIGTERM')
 }
 

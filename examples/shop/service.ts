@@ -16,7 +16,7 @@ export interface Shop {
 
 export async function openShop(store: Store<ShopEvent>, port: number): Promise<Shop> {
   const view = store.project(overview)
-  // It runs in one process, and stands by in the others.
+  // Each process answers a share of the orders.
   await answerOrders(store)
 
   const stopping = new AbortController()

@@ -1,4 +1,4 @@
-import { type ChildProcess, spawn } from 'node:child_process'
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
@@ -17,14 +17,15 @@ vi.setConfig({ testTimeout: LONG_MS, hookTimeout: LONG_MS })
 
 let folder: string
 /** `workers` has the ids of all processes that have taken requests, also of those that have ended. */
-let shop: { process: ChildProcess; url: string; workers: number[] }
+let shop: { process: ChildProcess; url: string; workers: number[]; mailsByPython: number }
 
 async function open(): Promise<typeof shop> {
   const env = { ...process.env, PORT: '0', SHOP_STORE: join(folder, 'store') }
   const child = spawn(process.execPath, [program], { env, stdio: ['ignore', 'pipe', 'inherit'] })
-  const own = { process: child, url: '', workers: [] as number[] }
+  const own = { process: child, url: '', workers: [] as number[], mailsByPython: 0 }
   createInterface(child.stdout).on('line', (line) => {
     own.url ||= /http:\S+\d/.exec(line)?.[0] ?? ''
+    if (line.startsWith('Python has sent')) own.mailsByPython++
     if (line.startsWith('Worker ')) own.workers.push(Number(line.split(' ')[1]))
   })
   await vi.waitUntil(() => own.workers.length > 0, { timeout: LONG_MS })
@@ -193,7 +194,7 @@ test('no order is lost or answered twice while one worker after the other is kil
   }
   const customers = [customer(), customer(), customer()]
   try {
-    // One of these three writes the store, and one answers the orders.
+    // One of these three writes the store, and all answer orders.
     for (const [nth, pid] of shop.workers.slice(0, 3).entries()) {
       const enough = taken.length + 10
       await vi.waitUntil(() => taken.length >= enough, { timeout: LONG_MS })
@@ -214,6 +215,18 @@ test('no order is lost or answered twice while one worker after the other is kil
   expect(await store.query({ fact: 'confirmed' }).count()).toBe(20)
   expect(await store.query({ fact: 'reserved' }).count()).toBe(20)
 })
+
+test.skipIf(spawnSync('python3', ['--version']).status !== 0)(
+  'a worker in Python sends a share of the mails',
+  async () => {
+    let orders = 0
+    for (; shop.mailsByPython === 0; orders++)
+      await post('/orders', apples(1)).then(() => setTimeout(50))
+    await vi.waitFor(() => expect(readdirSync(join(folder, 'store-outbox'))).toHaveLength(orders), {
+      timeout: LONG_MS,
+    })
+  },
+)
 
 test('the shop stops at once and in order, with a browser connected', async () => {
   const events = await fetch(`${shop.url}/events`)

@@ -51,6 +51,11 @@ export function answerOrders(store: Store<ShopEvent>): Promise<Consumer> {
         ]
       })
     },
-    { concurrency: 8, onParked: ({ event, error }) => console.error(event.entity, error) },
+    {
+      distribute: true,
+      leaseMs: 2000,
+      concurrency: 8,
+      onParked: ({ event, error }) => console.error(event.entity, error),
+    },
   )
 }

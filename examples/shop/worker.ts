@@ -1,7 +1,9 @@
-// One process of the shop. All are alike: none knows which of them writes the store, or answers the orders.
+// One process of the shop. All are alike: none knows which of them writes the store.
+
 import cluster from 'node:cluster'
 import { Store } from 'tetralog'
 import type { ShopEvent } from './events.js'
+import { mailAnswers } from './mails.js'
 import { openShop } from './service.js'
 
 // ^C reaches the workers too, before the SIGTERM of main.ts.
@@ -11,6 +13,7 @@ const sharing = { shared: true, lockTimeoutMs: 30_000 }
 const vault = await Store.open(`${path}-vault`, sharing)
 const encryption = { keys: { env: 'SHOP_KEYS' }, vault }
 const store = await Store.open<ShopEvent>(path, { ...sharing, encryption })
+await mailAnswers(store, process.env.SHOP_OUTBOX as string)
 const shop = await openShop(store, Number(process.env.PORT ?? 3000))
 await toStop
 await shop.close()

@@ -30,7 +30,7 @@ export const packageMutants = [
     ),
     edits: [
       [
-        'src/features/consumers/handling.ts',
+        'src/features/consumers/retries.ts',
         'found.filter((event) => event.position <= seen)',
         'found',
       ],

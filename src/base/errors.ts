@@ -417,6 +417,14 @@ export function consumerClosed(name: string): TetralogError {
   return coded('ERR_CLOSED', `The consumer '${name}' is closed: start it again to continue.`, {})
 }
 
+export function leaseLost(consumer: string, position: number): TetralogError {
+  return coded(
+    'ERR_CONSUMER_RUNNING',
+    `This worker of '${consumer}' has lost its lease on the event at position ${position}, which may run elsewhere now. If handlers block the event loop, raise leaseMs.`,
+    { consumer, pid: undefined },
+  )
+}
+
 export function subscriptionClosed(): TetralogError {
   return coded('ERR_CLOSED', 'The subscription is closed: subscribe again to continue.', {})
 }

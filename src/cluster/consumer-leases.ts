@@ -4,6 +4,7 @@ import { consumerRunning, hasCode } from '../base/errors.js'
 import { aborted } from '../base/loop/abort.js'
 import { within } from '../base/loop/time.js'
 import { now } from '../base/platform.js'
+import type { ConsumerContext } from '../features/consumers/context.js'
 import type {
   AskHere,
   ConsumerLeases,
@@ -11,11 +12,13 @@ import type {
   OwnerCall,
   OwnerReply,
 } from '../features/consumers/owners.js'
+import type { PullRequest } from '../features/consumers/pull/calls.js'
+import type { PeerAddress } from '../log/node-settings.js'
 import type { FencingToken } from '../log/writer.js'
 import type { Cluster } from './cluster.js'
-import type { Lease } from './leases.js'
+import { CONSUMER_LEASES, type Lease } from './leases.js'
+import { PullLink } from './pull-link.js'
 
-const PREFIX = 'consumer/'
 /** A change waits this long for a lease before it asks whether a consumer runs, and this long for the answer. */
 const ASK_AFTER_MS = 1500
 const ANSWER_MS = 5000
@@ -30,15 +33,31 @@ interface Moved {
   readonly given: string
 }
 
+/** A call of a pull consumer, from a node without a link. */
+interface Pull {
+  readonly to: 'pull'
+  readonly given: PullRequest
+}
+
 export class NodeConsumerLeases implements ConsumerLeases {
   readonly #cluster: Cluster
   /** Ends the lease of an owner that runs here, identified by its `holding` (ownership id). */
   readonly #endings = new Map<string, AbortController>()
 
-  constructor(cluster: Cluster, askHere: AskHere) {
+  constructor(
+    cluster: Cluster,
+    askHere: AskHere,
+    open: ConsumerContext,
+    link: PeerAddress | undefined,
+  ) {
     this.#cluster = cluster
+    open.dispatchers.nodes = new PullLink(cluster, open, link)
     cluster.requests.onRequest = async (leased, given) => {
-      const [name, request] = [leased.slice(PREFIX.length), given as ConsumerRequest | Moved]
+      const [name, request] = [
+        leased.slice(CONSUMER_LEASES.length),
+        given as ConsumerRequest | Moved | Pull,
+      ]
+      if (request.to === 'pull') return open.dispatchers.requestHere(request.given, undefined)
       if (request.to === 'moved') return { value: this.#endings.get(request.given)?.abort() }
       const answer = await askHere(name, request)
       // Who has asked sees of the consumer only what is saved.
@@ -49,11 +68,11 @@ export class NodeConsumerLeases implements ConsumerLeases {
   }
 
   fencingTokenOf(name: string): FencingToken | undefined {
-    return this.#cluster.leases.fencingTokenOf(PREFIX + name)
+    return this.#cluster.leases.fencingTokenOf(CONSUMER_LEASES + name)
   }
 
   async runsElsewhere(name: string): Promise<boolean> {
-    return (await this.#cluster.leases.elsewhere(PREFIX + name)) !== undefined
+    return (await this.#cluster.leases.elsewhere(CONSUMER_LEASES + name)) !== undefined
   }
 
   async run(
@@ -78,7 +97,7 @@ export class NodeConsumerLeases implements ConsumerLeases {
       const lease = await taking
       if (lease === undefined) {
         await standBy()
-        await this.#cluster.leases.change(PREFIX + name, signal)
+        await this.#cluster.leases.change(CONSUMER_LEASES + name, signal)
         continue
       }
       const ending = new AbortController()
@@ -102,7 +121,7 @@ export class NodeConsumerLeases implements ConsumerLeases {
   async #take(name: string): Promise<Lease | undefined> {
     const { leases, node } = this.#cluster
     try {
-      return node.failure === undefined ? await leases.take(PREFIX + name) : undefined
+      return node.failure === undefined ? await leases.take(CONSUMER_LEASES + name) : undefined
     } catch (error) {
       if (hasCode(error, 'ERR_JOURNAL') || node.failure !== undefined) return undefined
       throw error
@@ -122,8 +141,8 @@ export class NodeConsumerLeases implements ConsumerLeases {
   async #takeUnlessRunning(name: string): Promise<Lease> {
     const { leases } = this.#cluster
     const request = { to: 'progress', given: undefined } as const
-    for (const since = now(); ; await leases.change(PREFIX + name, undefined)) {
-      const lease = await leases.take(PREFIX + name)
+    for (const since = now(); ; await leases.change(CONSUMER_LEASES + name, undefined)) {
+      const lease = await leases.take(CONSUMER_LEASES + name)
       if (lease !== undefined) return lease
       const waitedMs = now() - since
       if (waitedMs < ASK_AFTER_MS) continue
@@ -138,6 +157,6 @@ export class NodeConsumerLeases implements ConsumerLeases {
     limitMs: number | undefined,
   ): Promise<OwnerReply> {
     const signal = limitMs === undefined ? undefined : AbortSignal.timeout(limitMs)
-    return this.#cluster.requests.ask(PREFIX + name, request, signal)
+    return this.#cluster.requests.ask(CONSUMER_LEASES + name, request, signal)
   }
 }

@@ -12,6 +12,7 @@ import { randomId } from './items.js'
 import type { Members } from './members.js'
 
 export const LEASES = 'claim/'
+export const CONSUMER_LEASES = 'consumer/'
 /** How often a node that waits for a lease checks whether the owner has gone silent. */
 const POLL_MS = 500
 
@@ -71,6 +72,12 @@ export class Leases {
     return this.#liveLease(await this.#options.state.get('node', LEASES + name))
   }
 
+  /** Returns the id of the other running node that holds a name. */
+  async nodeOf(name: string): Promise<string | undefined> {
+    const value = await this.#options.state.get('node', LEASES + name)
+    return value && this.#liveLease(value) && (decodeRecord(value) as Stored).node
+  }
+
   #liveLease(value: Uint8Array | undefined): string | undefined {
     if (value === undefined) return undefined
     const { members, currentAt } = this.#options
@@ -78,10 +85,10 @@ export class Leases {
     return run === members.run || members.isGone(node, run, currentAt()) ? undefined : lease
   }
 
-  /** Takes a name. Returns undefined if another node has it. */
-  take(name: string): Promise<Lease | undefined> {
+  /** Takes a name. Returns undefined if another node has it, unless that is preempted. */
+  take(name: string, { preempt = false } = {}): Promise<Lease | undefined> {
     return this.#locks.run(name, async () => {
-      const held = this.#held.get(name) ?? (await this.#lease(name))
+      const held = this.#held.get(name) ?? (await this.#lease(name, preempt))
       if (held === undefined) return undefined
       held.users++
       const release = (): Promise<void> => this.#locks.run(name, () => this.#release(name, held))
@@ -109,17 +116,17 @@ export class Leases {
     }
   }
 
-  async #lease(name: string): Promise<HeldLease | undefined> {
+  async #lease(name: string, preempt: boolean): Promise<HeldLease | undefined> {
     const { state, members, reported } = this.#options
     const value = encodeRecord({
       node: members.id,
       run: members.run,
       lease: randomId(),
     } satisfies Stored)
-    if ((await this.elsewhere(name)) !== undefined) return undefined
+    if (!preempt && (await this.elsewhere(name)) !== undefined) return undefined
     await reported()
     const stored = await state.change('node', LEASES + name, (present) =>
-      this.#liveLease(present) ? present : value,
+      !preempt && this.#liveLease(present) ? present : value,
     )
     if (stored !== value) return undefined
     const held = {

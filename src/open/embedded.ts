@@ -5,6 +5,7 @@ import { Mutex } from '../base/loop/mutex.js'
 import { systemTime, type Time } from '../base/loop/time.js'
 import { channels, traced } from '../base/telemetry.js'
 import { ConsumerOwners } from '../features/consumers/owners.js'
+import { Dispatchers } from '../features/consumers/pull/dispatchers.js'
 import { RetentionRules } from '../features/deletion/retention.js'
 import { ReadModels } from '../features/folds/read-models.js'
 import { resumeIndexes } from '../features/indexes/managing.js'
@@ -152,6 +153,7 @@ export async function openOwn(
     retention,
     models,
     owners: new ConsumerOwners(state),
+    dispatchers: new Dispatchers(() => context),
     submissions: new Submissions(() => native.key()),
     snapshotLocks: new Locks(),
     treeLock: new Mutex(),

@@ -2,14 +2,17 @@
 
 import { fromNative, invalidArgument } from '../base/errors.js'
 import { parseJson } from '../base/platform.js'
-import { FORWARD } from '../cluster/calls.js'
+import { FORWARD, REMOVE_NODE } from '../cluster/calls.js'
 import type { Cluster } from '../cluster/cluster.js'
+import { answerForwarded, FORWARD_PULL } from '../cluster/pull-link.js'
+import { removeNodeHere } from '../cluster/removal.js'
 import * as consumerCalls from '../features/consumers/calls.js'
 import { noteHandover } from '../features/consumers/handover.js'
 import * as consumers from '../features/consumers/managing.js'
+import * as pullCalls from '../features/consumers/pull/calls.js'
 import * as deletionCalls from '../features/deletion/calls.js'
 import { compactHere } from '../features/deletion/compact.js'
-import { deleteHere, undeleteHere } from '../features/deletion/delete.js'
+import { deleteHere, dryRunHere, undeleteHere } from '../features/deletion/delete.js'
 import { retentionRule } from '../features/deletion/retention-options.js'
 import * as foldCalls from '../features/folds/calls.js'
 import { runModel } from '../features/folds/running-model.js'
@@ -57,7 +60,7 @@ function clusterOf({ cluster }: EmbeddedContext): Cluster {
   return cluster
 }
 
-/** Programs set their rules and indexes at each start, also while the journal is unavailable. An unchanged one needs none. */
+/** Programs set their rules, indexes and consumers at each start, also while the journal is unavailable. An unchanged one needs none. */
 async function catchUpIfPossible(cluster: Cluster | undefined): Promise<void> {
   if (cluster?.node.failure === undefined) await cluster?.node.catchUp()
 }
@@ -88,6 +91,9 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
     return { syncedPosition, pendingBytes }
   }),
   handle(FORWARD, (open, forwarded) => clusterOf(open).validate(forwarded)),
+  handleOnce(REMOVE_NODE, (open, id, effect) =>
+    removeNodeHere(clusterOf(open).members, id, effect),
+  ),
 
   handle(TREE_HEAD, (open, size) => withTree(open, (addon) => addon.treeHead(size))),
   handle(INCLUSION, (open, [position, size]) =>
@@ -101,9 +107,9 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handleOnce(DELETE_SNAPSHOTS, deleteSnapshots),
 
   handleOnce(deletionCalls.DELETE, deleteHere),
-  handle(deletionCalls.DELETE_DRY_RUN, (open, removal, call) =>
-    deleteHere(open, { ...removal, append: null }, { fencingTokens: [] }, call),
-  ),
+  handleOnce(deletionCalls.DELETE_V2, deleteHere),
+  handle(deletionCalls.DELETE_DRY_RUN, dryRunHere),
+  handle(deletionCalls.DELETE_V2_DRY_RUN, dryRunHere),
   handleOnce(deletionCalls.UNDELETE, undeleteHere),
   handleOnce(deletionCalls.COMPACT, async (open, compaction, effect, call) => {
     const compacted = await compactHere(open, compaction, call)
@@ -160,6 +166,20 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handleOnce(consumerCalls.SKIP_PARKED, consumers.skip),
   handleOnce(consumerCalls.RESET_CONSUMER, consumers.reset),
   handleOnce(consumerCalls.DELETE_CONSUMER, consumers.remove),
+
+  handle(pullCalls.CREATE_CONSUMER, async ({ dispatchers, cluster }, definition) => {
+    await catchUpIfPossible(cluster)
+    await dispatchers.create(definition)
+  }),
+  handle(pullCalls.RECEIVE, ({ dispatchers }, given, call) =>
+    dispatchers.receive(given, call.signal),
+  ),
+  handle(pullCalls.SETTLE, ({ dispatchers }, given, call) =>
+    dispatchers.settle(given, call.signal),
+  ),
+  handle(FORWARD_PULL, (open, given, call) =>
+    answerForwarded(open, clusterOf(open), given, call.signal),
+  ),
 ])
 
 /** Returns the writer of a store that is written in this thread, or only read. */

@@ -39,8 +39,12 @@ export interface Failure {
 export interface ConsumerOptions {
   /** Where a new consumer begins: with the oldest event, the next one after the call, or a position. Default: `'start'`. */
   readonly from?: 'start' | 'now' | number | undefined
-  /** The unit within which events are handled one at a time, in log order. Default: `'entity'`. */
-  readonly order?: 'entity' | 'scope' | 'log' | undefined
+  /** The unit within which events are handled one at a time, in log order. With `'none'`, no event waits for another. Default: `'entity'`. */
+  readonly order?: 'entity' | 'scope' | 'log' | 'none' | undefined
+  /** Shares the events among all processes that consume this name, instead of running in one of them. */
+  readonly distribute?: boolean | undefined
+  /** With `distribute`: milliseconds after which the events of a silent worker go to the others. Default: 5000. */
+  readonly leaseMs?: number | undefined
   /** Number of entities (or scopes) whose events are handled concurrently, from 1 to 1024. Default: 1. */
   readonly concurrency?: number | undefined
   /** Maximum attempts per event. Attempts made while nothing succeeds do not count. Default: 10. */
@@ -59,6 +63,61 @@ export interface ConsumerOptions {
   readonly onParked?: ((failure: Failure) => void) | undefined
   /** Called when nothing succeeds any more. From then on single attempts are made, until one succeeds. */
   readonly onPaused?: ((failure: Failure) => void) | undefined
+}
+
+/** The options of a pull consumer, whose events workers fetch with `consumers.receive()`. */
+export interface PullOptions extends Pick<ConsumerOptions, 'from' | 'order'> {
+  /** Maximum attempts per event. After the last one it is parked (dead-lettered). Default: 10. */
+  readonly attempts?: number | undefined
+  /** Milliseconds within which a received event has to be settled or renewed, up to a day. Default: 30,000. */
+  readonly leaseMs?: number | undefined
+  /** Backs off between attempts, and pauses while nothing succeeds, as `consume()` does. By default a retry is immediate. */
+  readonly retryDelayMs?: readonly [first: number, most: number] | undefined
+  /** Any JSON of up to 16 KiB, which `consumers.get()` returns. */
+  readonly metadata?: unknown
+}
+
+/** The stored options of a pull consumer. */
+export interface PullSettings extends Pick<PullOptions, 'retryDelayMs' | 'metadata'> {
+  readonly order: NonNullable<ConsumerOptions['order']>
+  readonly attempts: number
+  readonly leaseMs: number
+}
+
+export interface ReceiveOptions {
+  /** Maximum number of events, from 1 to 4096. Default: 10. */
+  readonly limit?: number | undefined
+  /** Milliseconds to wait for the first event, up to 300,000. Default: 0. */
+  readonly waitMs?: number | undefined
+  readonly signal?: AbortSignal | undefined
+}
+
+/** An event that no other worker gets until it is settled, or the lease expires. */
+export interface Lease {
+  readonly event: RecordedEvent
+  /** Number of the attempt, from 1. */
+  readonly attempt: number
+}
+
+/** What became of received events, by their positions. A position may be in one list only. */
+export interface Settlement {
+  /** Handled. This also counts after the lease has expired. */
+  readonly done?: readonly number[] | undefined
+  /** Failed: delivered again, or parked after the last attempt. */
+  readonly retry?: readonly number[] | undefined
+  /** Failed for good: parked (dead-lettered) at once. */
+  readonly park?: readonly number[] | undefined
+  /** Not attempted: delivered again with the same attempt number. */
+  readonly release?: readonly number[] | undefined
+  /** Still being handled: their leases begin anew. */
+  readonly renew?: readonly number[] | undefined
+  /** Why the events in `retry` and `park` have failed. */
+  readonly error?: string | undefined
+}
+
+export interface SettleResult {
+  /** Positions for which the call changed nothing, because they were settled before or their leases have expired. */
+  readonly ignored: readonly number[]
 }
 
 /** A consumer in this process, either running or on standby. */
@@ -116,11 +175,13 @@ export interface ConsumerInfo {
   /** Whether nothing succeeds any more, so that only single attempts are made. */
   readonly paused: boolean
   readonly filters: readonly Filter[]
+  /** Present for a pull consumer, and for one with `distribute`. */
+  readonly pull?: PullSettings
 }
 
 /** A dead-lettered event, whose attempts are exhausted, and the events that wait behind it. */
 export interface Parked {
-  /** The entity or scope; empty if the consumer handles the log in order. */
+  /** The entity or scope. It is empty with `order: 'log'`, and the position with `order: 'none'`. */
   readonly key: string
   /** Position of the event. */
   readonly position: number
@@ -134,6 +195,15 @@ export interface Parked {
 
 /** The consumers of a store, running or not. */
 export interface Consumers {
+  /** Creates a pull consumer. If it exists, this sets its filters and options, and keeps its checkpoint. */
+  create(name: string, match?: Filter | readonly Filter[], options?: PullOptions): Promise<void>
+  /**
+   * Leases the next events of a pull consumer. Returns an empty list if there are none within `waitMs`. Rejects with
+   * ERR_OVERLOADED if 1024 calls wait already.
+   */
+  receive(name: string, options?: ReceiveOptions): Promise<Lease[]>
+  /** Ends or renews leases. Rejects with ERR_INVALID_ARGUMENT, and changes nothing, if an event has not been delivered yet. */
+  settle(name: string, settlement: Settlement): Promise<SettleResult>
   /** Lists them by name. */
   list(): Reading<ConsumerInfo>
   /** Returns the state of a consumer, or `undefined` if none has this name. */
@@ -145,15 +215,15 @@ export interface Consumers {
   /** Skips the parked event of a key, and continues after it. */
   skip(name: string, key: string): Promise<void>
   /**
-   * Moves the checkpoint of a consumer that is not running. Its handlers' appends stay deduplicated, unless `again` asks for
-   * them to be made anew.
+   * Moves the checkpoint of a pull consumer, or of one that is not running. Its handlers' appends stay deduplicated, unless
+   * `again` asks for them to be made anew.
    */
   reset(
     name: string,
     options: { readonly from: 'start' | 'now' | number; readonly again?: boolean | undefined },
   ): Promise<void>
   /**
-   * Deletes the checkpoint of a consumer that is not running. Returns whether there was one. Its handlers' appends stay
+   * Deletes a pull consumer, or one that is not running. Returns whether there was one. Its handlers' appends stay
    * deduplicated: a new consumer of this name gets the original receipts. To have them made anew, use `reset()` with `again`
    * instead.
    */

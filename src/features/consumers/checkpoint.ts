@@ -9,10 +9,9 @@ import type { Missed } from '../../log/read/missed.js'
 import { readEvent, readHead } from '../../log/read/single-events.js'
 import { encodeRecord } from '../../log/state/records.js'
 import type { Saved } from './calls.js'
-import type { RunMarker } from './crashes.js'
 import { ERASED, withoutDeleted } from './erasure.js'
 import type { Key, KeyRecord, Positioned } from './key.js'
-import { type ConsumerRecord, encodeKey } from './records.js'
+import { type ConsumerRecord, encodeKey, type RunState } from './records.js'
 import type { Schedule } from './schedule.js'
 
 const PAUSE_MS = 100
@@ -27,7 +26,7 @@ export interface CheckpointDependencies<E extends Positioned> {
   readonly record: ConsumerRecord
   readonly schedule: Schedule<E>
   readonly save: (saved: Saved) => Promise<void>
-  readonly marker: () => RunMarker | undefined
+  readonly runState: (isClosed: boolean) => RunState
   /** The events that the follower has missed. */
   readonly missed: Missed
   /** Called if the checkpoint cannot be saved. */
@@ -39,7 +38,7 @@ export class ConsumerCheckpoint<E extends Positioned> {
   readonly #name: string
   readonly #schedule: Schedule<E>
   readonly #write: (saved: Saved) => Promise<void>
-  readonly #marker: () => RunMarker | undefined
+  readonly #runState: (isClosed: boolean) => RunState
   readonly #missed: Missed
   /** Number of events that were missed before this consumer has started. */
   readonly #missedBefore: number
@@ -64,12 +63,12 @@ export class ConsumerCheckpoint<E extends Positioned> {
     record,
     schedule,
     save,
-    marker,
+    runState,
     missed,
     fail,
   }: CheckpointDependencies<E>) {
     this.#write = save
-    this.#marker = marker
+    this.#runState = runState
     this.#open = open
     this.#name = name
     this.#record = record
@@ -151,16 +150,19 @@ export class ConsumerCheckpoint<E extends Positioned> {
     const keys = this.#schedule.takeChanged()
     const isNews = doneCount !== this.#doneCount
     const hasMoved = checkpoint - this.#position >= (isNews || this.#isClosed ? 1 : PASSED_EVENTS)
-    const run = this.#isClosed ? undefined : this.#marker()
-    const hasOtherMarker = stringifyJson(run) !== stringifyJson(this.#record.run)
-    const isOutdated = hasMoved || hasOtherMarker || (isNews && ahead.length > 0)
+    const { run, leasing } = this.#runState(this.#isClosed)
+    const saved = [this.#record.run, this.#record.leasing]
+    const hasOtherState = stringifyJson([run, leasing]) !== stringifyJson(saved)
+    const isOutdated = hasMoved || hasOtherState || (isNews && ahead.length > 0)
     if (!isOutdated && keys.length === 0) return
     const records = keys.map((key) => (key.state === 'done' ? undefined : key.record))
     let restsOn: number
     try {
-      // Handlers may have written without waiting for it.
-      await this.#open.order.settled()
-      if (queue.size > 0) await syncStore(this.#open)
+      // Handlers may have written without waiting for it. Those of a pull consumer wait before they settle.
+      if (this.#record.pull === undefined) {
+        await this.#open.order.settled()
+        if (queue.size > 0) await syncStore(this.#open)
+      }
       restsOn = await readHead(session)
       if (keys.length > 0) await this.#saveKeys(keys, records, restsOn)
     } catch (error) {
@@ -172,7 +174,7 @@ export class ConsumerCheckpoint<E extends Positioned> {
     // A deleted event has no checkpoint.
     if (checkpoint > this.#position)
       after = (await readEvent(session, checkpoint))?.checkpoint ?? checkpoint
-    const record = { ...this.#record, after, ahead, missed, hasCaughtUp, run }
+    const record = { ...this.#record, after, ahead, missed, hasCaughtUp, run, leasing }
     await this.#write({ record: encodeRecord(record), restsOn })
     this.#record = record
     this.#position = checkpoint

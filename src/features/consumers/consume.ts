@@ -1,17 +1,17 @@
 // store.consume(): validates the call, and acquires the name.
-import { hostname } from 'node:os'
 import { closed, consumerRunning, readOnly } from '../../base/errors.js'
 import { inPresentContext } from '../../base/loop/context.js'
-import { pid, timeOrigin } from '../../base/platform.js'
+import { pid } from '../../base/platform.js'
 import { channels, tracedWithoutResult } from '../../base/telemetry.js'
 import type { StoreContext } from '../../log/context.js'
 import { refuseInvalid } from '../../log/read/query.js'
 import { presentStart } from '../../log/subscribe/follower.js'
 import { followedFilters } from '../../log/subscribe/options.js'
 import type { Consumer } from '../../types/index.js'
-import type { Handler } from './handling.js'
 import { consumerName, consumerOptions, handlerOf } from './options.js'
 import { OwnedConsumer } from './owned-consumer.js'
+import { Worker } from './pull/worker.js'
+import { type Handler, newOwner } from './start.js'
 
 export async function consume(
   open: StoreContext,
@@ -39,16 +39,8 @@ export async function consume(
   try {
     // A reset that was called before needs the consumer stopped.
     const [start] = await Promise.all([present, open.order.settled()])
-    const holder = {
-      holding: crypto.randomUUID(),
-      host: hostname(),
-      pid,
-      startedAt: timeOrigin,
-    }
-    return await OwnedConsumer.begin(
-      { open, name, filters, handler, options, start, holder },
-      onEnd,
-    )
+    const job = { open, name, filters, handler, options, start, holder: newOwner() }
+    return await (options.distribute ? Worker : OwnedConsumer).begin(job, onEnd)
   } catch (error) {
     onEnd()
     throw error

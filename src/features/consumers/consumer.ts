@@ -4,45 +4,68 @@ import { consumerClosed, hasCode } from '../../base/errors.js'
 import { nextTick } from '../../base/platform.js'
 import { rejectTraced } from '../../base/rejection.js'
 import { publishChange } from '../../base/telemetry.js'
-import { syncStore } from '../../log/close.js'
 import { Follower } from '../../log/subscribe/follower.js'
 import type { EventType, RecordedEvent } from '../../types/index.js'
-import type { Saved } from './calls.js'
 import { ConsumerCheckpoint } from './checkpoint.js'
-import { type EventDelivery, presentDelivery } from './delivery.js'
 import { withoutDeleted } from './erasure.js'
-import { Handling, type HandlingDependencies } from './handling.js'
-import { sendNote } from './handover.js'
-import { isSelected, type Key, keyOf, OpenKeys, type ParkedSelection } from './key.js'
+import {
+  isSelected,
+  type Key,
+  keyOf,
+  OpenKeys,
+  type ParkedSelection,
+  type Positioned,
+} from './key.js'
 import { warnOfLongWait } from './long-wait.js'
-import type { Progress, RunningConsumerCalls } from './owners.js'
-import type { ConsumerRecord } from './records.js'
+import { CLOSING_MS } from './options.js'
+import type { ConsumerRequest, OwnerReply, Progress, RunningConsumerCalls } from './owners.js'
+import type { RunState } from './records.js'
+import type { Retries } from './retries.js'
+import type { RunningHandlers } from './running-handlers.js'
+import type { Prepared } from './start.js'
 import { Timers } from './timers.js'
 
-export const CLOSING_MS = 5000
-
-export interface ConsumerDependencies
-  extends Pick<
-    HandlingDependencies,
-    'origin' | 'filters' | 'handler' | 'options' | 'schedule' | 'crashes' | 'finished'
-  > {
-  readonly record: ConsumerRecord
-  /** Rejects with ERR_CONSUMER_RUNNING if the name has gone to another process. */
-  readonly save: (saved: Saved) => Promise<void>
+/** How a consumer's events go out: to a handler (`handling.ts`), or as leases (`pull/leasing.ts`). */
+export interface Delivering<E extends Positioned> {
+  readonly retries: Retries<E>
+  readonly handlers?: RunningHandlers
+  /** A save that `upTo()` has to wait for. */
+  readonly saving?: Promise<void> | undefined
+  /** Returns what the schedule keeps of an event. */
+  keep(event: RecordedEvent): E
+  runState(isClosed: boolean): RunState
+  /** Delivers the events that are due. */
+  run(): void
+  stop(limitMs: number, reason: unknown): Promise<void>
+  /** Called if the last save is rejected, because the name has another owner. */
+  handOver?(): Promise<void>
 }
 
-/** Somebody who waits until everything up to a position is done. */
+/** What a consumer provides for that. */
+export interface ConsumerHooks {
+  readonly timers: Timers
+  /** Saves everything that has changed by now. */
+  readonly saveNow: () => Promise<void>
+  /** Called when something was done, has failed or is due. The consumer then calls `run`. */
+  readonly onChange: () => void
+  /** Called with what stops the consumer. */
+  readonly onFailure: (error: unknown) => void
+}
+
+/** Somebody who waits for the consumer to get further. */
 interface Waiter {
-  readonly position: number
+  isDone(): boolean
   resolve(value?: PromiseLike<never>): void
 }
 
-export class LogConsumer implements RunningConsumerCalls {
+export class LogConsumer<E extends Positioned, D extends Delivering<E> = Delivering<E>>
+  implements RunningConsumerCalls
+{
+  readonly delivering: D
   readonly stopped: Promise<void>
-  readonly #dependencies: ConsumerDependencies
+  readonly #dependencies: Prepared<E>
   readonly #timers: Timers
-  readonly #checkpoint: ConsumerCheckpoint<RecordedEvent>
-  readonly #handling: Handling
+  readonly #checkpoint: ConsumerCheckpoint<E>
   readonly #follower: Follower<EventType>
   #isLive = false
   #waiters: Waiter[] = []
@@ -53,7 +76,7 @@ export class LogConsumer implements RunningConsumerCalls {
 
   readonly #onChange = (): void => {
     const { schedule } = this.#dependencies
-    this.#handling.run()
+    this.delivering.run()
     this.#checkpoint.changed()
     if (this.#waiters.length > 0) this.#settleWaiters()
     if (this.#onRoom === undefined || !schedule.hasRoom) return
@@ -65,7 +88,7 @@ export class LogConsumer implements RunningConsumerCalls {
     this.#ending ??= this.#end(CLOSING_MS, { error })
   }
 
-  constructor(dependencies: ConsumerDependencies) {
+  constructor(dependencies: Prepared<E>, deliver: (hooks: ConsumerHooks) => D) {
     const { origin, filters, record, schedule, save } = dependencies
     const { session, time } = origin.open
     this.#dependencies = dependencies
@@ -77,12 +100,11 @@ export class LogConsumer implements RunningConsumerCalls {
       record,
       schedule,
       save,
-      marker: () => dependencies.crashes.marker,
+      runState: (isClosed) => this.delivering.runState(isClosed),
       missed: this.#follower.missed,
       fail: this.#onFailure,
     })
-    this.#handling = new Handling({
-      ...dependencies,
+    this.delivering = deliver({
       timers: this.#timers,
       saveNow: () => this.#checkpoint.save(),
       onChange: this.#onChange,
@@ -118,7 +140,7 @@ export class LogConsumer implements RunningConsumerCalls {
   progress(): Progress {
     const open = new OpenKeys()
     for (const key of this.#dependencies.schedule.keys) {
-      const position = key.events[0]?.event.position ?? key.position
+      const position = key.nextPosition
       if (key.isAside || key.begunAt !== undefined) open.add({ ...key.record, position })
     }
     const { position } = this
@@ -131,7 +153,7 @@ export class LogConsumer implements RunningConsumerCalls {
       unfinished,
       parked,
       error,
-      paused: this.#handling.isPaused,
+      paused: this.delivering.retries.isPaused,
     }
   }
 
@@ -139,21 +161,37 @@ export class LogConsumer implements RunningConsumerCalls {
     const { origin, schedule } = this.#dependencies
     if (this.#ending !== undefined) throw consumerClosed(this.name)
     if (schedule.isDone(upTo)) return
-    const warning = warnOfLongWait(this.name, upTo, this.#handling, origin.open.time)
+    const { handlers } = this.delivering
+    const warning = handlers && warnOfLongWait(this.name, upTo, handlers, origin.open.time)
     try {
-      await new Promise<void>((resolve) => {
-        this.#waiters.push({ position: upTo, resolve })
-        this.#follower.hurry(true)
-      })
+      await this.#until(() => schedule.isDone(upTo))
     } finally {
-      warning.cancel()
+      warning?.cancel()
     }
-    await this.#handling.saving
+    await this.delivering.saving
+  }
+
+  /** Resolves when the schedule has the events up to a position, or is full, or the consumer ends. */
+  async readTo(position: number): Promise<void> {
+    const { schedule } = this.#dependencies
+    const isRead = (): boolean => schedule.addedUpTo >= position || !schedule.hasRoom
+    if (this.#ending === undefined && !isRead()) await this.#until(isRead).catch(() => {})
+  }
+
+  #until(isDone: () => boolean): Promise<void> {
+    return new Promise((resolve) => {
+      this.#waiters.push({ isDone, resolve })
+      this.#follower.hurry(true)
+    })
+  }
+
+  async answer({ to, given, only }: ConsumerRequest): Promise<OwnerReply> {
+    return { value: await this[to](given as never, only) }
   }
 
   #settleWaiters(): void {
     this.#waiters = this.#waiters.filter((waiter) => {
-      const isDone = this.#dependencies.schedule.isDone(waiter.position)
+      const isDone = waiter.isDone()
       if (isDone) waiter.resolve()
       return !isDone
     })
@@ -170,7 +208,7 @@ export class LogConsumer implements RunningConsumerCalls {
   /** Takes up parked keys again, one or all. Returns their number. */
   async retry(name?: string, only?: ParkedSelection): Promise<number> {
     const { schedule } = this.#dependencies
-    const isMeant = (key: Key<RecordedEvent>): boolean =>
+    const isMeant = (key: Key<E>): boolean =>
       (name === undefined || key.name === name) && isSelected(key, only)
     const keys = [...schedule.keys].filter((key) => key.state === 'parked' && isMeant(key))
     for (const key of keys) schedule.resume(key)
@@ -209,36 +247,25 @@ export class LogConsumer implements RunningConsumerCalls {
     return time
   }
 
-  get isCalledByHandler(): boolean {
-    return this.#callingHandler() !== undefined
-  }
-
   /** Closes the consumer. Resolves when it has ended, and so after the handler that has called, if one has. */
   async end(limitMs = CLOSING_MS): Promise<void> {
-    const within = this.#callingHandler()
-    if (within !== undefined) within.hasClosed = true
     this.#ending ??= this.#end(limitMs, undefined)
     await this.#ending
   }
 
-  /** Returns what a handler of this consumer got, if it has made the present call before its first `await`. */
-  #callingHandler(): EventDelivery | undefined {
-    const within = presentDelivery()
-    return within?.isFor(this.#dependencies.origin) ? within : undefined
-  }
-
   async #takeEvents(): Promise<void> {
-    const { schedule, options } = this.#dependencies
+    const { schedule, record } = this.#dependencies
     // The caller of consume() has the consumer before its handler is called.
     await new Promise<void>(nextTick)
     try {
       for (;;) {
         while (!schedule.hasRoom) await this.#room()
-        if (this.#isLive && schedule.isIdle) this.#handling.noteEpoch()
+        if (this.#isLive && schedule.isIdle) this.delivering.retries.noteEpoch()
         const batch = await this.#follower.next()
         if (this.#ending !== undefined) return
         if (batch === undefined) return void this.end()
-        for (const event of batch.events) schedule.add(keyOf(options.order, event), event)
+        for (const event of batch.events)
+          schedule.add(keyOf(record.order, event), this.delivering.keep(event))
         schedule.passed(batch.upTo)
         this.#isLive = batch.live
         this.#checkpoint.noteRead(batch)
@@ -255,32 +282,17 @@ export class LogConsumer implements RunningConsumerCalls {
     })
   }
 
-  /** A handler that blocks its process loses the consumer. Without this note each next owner would do the same. */
-  async #handOver(): Promise<void> {
-    const {
-      origin: { open, name },
-      record,
-    } = this.#dependencies
-    const finished = this.#handling.slowEvents
-    if (finished.length === 0) return
-    const isSynced = await syncStore(open).then(
-      () => true,
-      () => false,
-    )
-    if (isSynced) await sendNote(open, name, record.since, { finished })
-  }
-
   /** Stops delivering events, waits for running handlers, and saves the checkpoint. */
   async #end(limitMs: number, failure: { readonly error: unknown } | undefined): Promise<void> {
     const closed = consumerClosed(this.name)
     this.#follower.close()
     this.#timers.cancel()
-    await this.#handling.stop(limitMs, closed)
+    await this.delivering.stop(limitMs, closed)
     // The error that stopped the consumer says more than those that follow from it.
     const end = await this.#checkpoint.close().then(
       () => failure,
       async (error: unknown) => {
-        if (hasCode(error, 'ERR_CONSUMER_RUNNING')) await this.#handOver()
+        if (hasCode(error, 'ERR_CONSUMER_RUNNING')) await this.delivering.handOver?.()
         return failure ?? { error }
       },
     )

@@ -18,6 +18,7 @@ import {
   SKIP_PARKED,
 } from './calls.js'
 import { consumerName } from './options.js'
+import { createConsumer, receiveEvents, settleEvents } from './pull/client.js'
 import { listAllRecords } from './records.js'
 
 export function consumersOf(open: StoreContext): Consumers {
@@ -31,6 +32,9 @@ export function consumersOf(open: StoreContext): Consumers {
     return name
   }
   return {
+    create: async (name, match, options) => createConsumer(open, name, match, options),
+    receive: async (name, options) => receiveEvents(open, name, options),
+    settle: async (name, settlement) => settleEvents(open, name, settlement),
     list: () =>
       new Listing('consumers', async function* () {
         for await (const page of listAllRecords(state)) {

@@ -35,8 +35,6 @@ export function presentDelivery(): EventDelivery | undefined {
 
 export class EventDelivery implements Delivery {
   readonly attempt: number
-  /** Whether the handler has closed its own consumer, or the store. */
-  hasClosed = false
   readonly #origin: Origin
   readonly #event: RecordedEvent
   /** Made when it is asked for, because most handlers do not, and it costs more than handling an event. */
@@ -62,8 +60,8 @@ export class EventDelivery implements Delivery {
     return shown('Delivery', fieldsOf, inspecting)
   }
 
-  isFor(origin: Origin): boolean {
-    return this.#origin === origin
+  isFor({ open, name }: Pick<Origin, 'open' | 'name'>): boolean {
+    return this.#origin.open === open && this.#origin.name === name
   }
 
   /** Calls the handler. */

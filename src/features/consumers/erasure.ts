@@ -1,10 +1,9 @@
 // Erases what the records of keys hold of deleted or redacted events: entity names and error messages.
 
 import type { StoreContext } from '../../log/context.js'
-import { LogQuery } from '../../log/read/query.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import type { ConsumerContext } from './context.js'
-import { filtersOf, type KeyRecord, triedAnew } from './key.js'
+import { eventsOfKey, type KeyRecord, triedAnew } from './key.js'
 import { type ConsumerRecord, encodeKey, keyRecordName, listKeys, listRecords } from './records.js'
 
 /** Replaces the message of an error, which may quote any event of the entity. */
@@ -14,14 +13,14 @@ export const ERASED =
 /** Returns what is left of a key's record. Undefined if the key has no event that can be seen from there on. */
 export async function withoutDeleted(
   { session }: StoreContext,
-  { filters, order }: Pick<ConsumerRecord, 'filters' | 'order'>,
+  consumer: Pick<ConsumerRecord, 'filters' | 'order'>,
   key: string,
   record: KeyRecord,
 ): Promise<KeyRecord | undefined> {
   if (session.native.deletionEpoch === 0) return record
   const { position } = record
   const window = { after: position - 1, limit: 1 }
-  const [next] = await new LogQuery(session, filtersOf(filters, order, key), window).toArray()
+  const [next] = await eventsOfKey(session, consumer, key, window).toArray()
   if (next === undefined) return undefined
   if (next.position !== position) return triedAnew(record, next.position)
   if (record.error === '' || record.error === ERASED) return record

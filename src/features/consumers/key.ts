@@ -1,8 +1,10 @@
-// One key of a consumer: an entity, a scope, or the whole log. Its events are handled one after the other.
+// One key of a consumer: an entity, a scope, the whole log, or a single event. Its events are handled one after the other.
 
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { admits } from '../../log/read/patterns.js'
-import type { RecordedEvent } from '../../types/index.js'
+import { LogQuery } from '../../log/read/query.js'
+import type { Session } from '../../log/read/session.js'
+import type { EventType, RecordedEvent } from '../../types/index.js'
 import type { Order } from './options.js'
 
 export interface Positioned {
@@ -144,6 +146,11 @@ export class Key<E extends Positioned> {
     return key
   }
 
+  /** The position of its next event. While that is not in memory, it may be later. */
+  get nextPosition(): number {
+    return this.events[0]?.event.position ?? this.position
+  }
+
   get record(): KeyRecord {
     const { position, attempts, countedAttempts, error, failedAt } = this
     const { dueAt, parkedAt, failedInOutage, retriedAfterOutage } = this
@@ -163,7 +170,7 @@ export class Key<E extends Positioned> {
   }
 
   /** Leaves out the events that were done under other filters. */
-  openOf(events: readonly E[]): readonly E[] {
+  openOf<T extends Positioned>(events: readonly T[]): readonly T[] {
     const { backfill } = this
     if (backfill === undefined) return events
     const last = events.at(-1)?.position ?? -1
@@ -217,6 +224,7 @@ export class OpenKeys {
 
 /** Returns the key that an event belongs to. */
 export function keyOf(order: Order, event: RecordedEvent): string {
+  if (order === 'none') return String(event.position)
   return order === 'log' ? '' : event[order]
 }
 
@@ -226,8 +234,19 @@ export function filtersOf(
   order: Order,
   key: string,
 ): readonly CheckedFilter[] {
-  if (order === 'log') return filters
+  if (order === 'log' || order === 'none') return filters
   return filters
     .filter((filter) => admits(filter, order, key))
     .map((filter) => ({ ...filter, [order]: [{ exact: key }] }))
+}
+
+/** Queries the events of a key after a position. */
+export function eventsOfKey(
+  session: Session,
+  { filters, order }: { readonly filters: readonly CheckedFilter[]; readonly order: Order },
+  key: string,
+  window: { readonly after: number; readonly limit?: number },
+): LogQuery<EventType> {
+  const end = order === 'none' && { asOf: Number(key) }
+  return new LogQuery(session, filtersOf(filters, order, key), { ...window, ...end })
 }

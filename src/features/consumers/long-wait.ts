@@ -3,7 +3,7 @@
 
 import type { Time, Timer } from '../../base/loop/time.js'
 import { warn } from '../../base/warnings.js'
-import type { Handling } from './handling.js'
+import type { RunningHandlers } from './running-handlers.js'
 
 const LONG_MS = 10_000
 
@@ -14,12 +14,12 @@ let hasWarned = false
 export function warnOfLongWait(
   consumer: string,
   upTo: number,
-  handling: Handling,
+  handlers: RunningHandlers,
   time: Time,
 ): Timer {
-  const before = handling.running.filter(({ position }) => position <= upTo)
+  const before = handlers.deliveries.filter(({ position }) => position <= upTo)
   const timer = time.after(LONG_MS, () => {
-    const { running } = handling
+    const running = handlers.deliveries
     const slow = before.find((delivery) => running.includes(delivery))
     if (slow === undefined || hasWarned) return
     hasWarned = true

@@ -1,21 +1,13 @@
 // Handles the writer calls for consumers. A call about a running consumer is carried out by that consumer.
 
 import { describe } from '../../base/describe.js'
-import {
-  fromNative,
-  hasCode,
-  invalidArgument,
-  isOutdatedDecision,
-  isStateLost,
-} from '../../base/errors.js'
+import { fromNative, hasCode, invalidArgument, isOutdatedDecision } from '../../base/errors.js'
 import { unlessAborted } from '../../base/loop/abort.js'
 import { now, wait } from '../../base/platform.js'
-import { suggest } from '../../base/validate/suggestion.js'
 import { AGAIN } from '../../log/append/payload-schemas.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import { appendHere } from '../../log/own-append.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
-import { LogQuery } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
 import { readHead } from '../../log/read/single-events.js'
 import { querySpec } from '../../log/read/spec.js'
@@ -26,7 +18,7 @@ import type { AwaitedPosition, Hold, ParkedKey, Reset, SavedBy } from './calls.j
 import type { ConsumerContext } from './context.js'
 import { removeHandover } from './handover.js'
 import {
-  filtersOf,
+  eventsOfKey,
   isSelected,
   type KeyRecord,
   OpenKeys,
@@ -35,21 +27,24 @@ import {
 } from './key.js'
 import { consumerName } from './options.js'
 import type { OwnerCall, Progress } from './owners.js'
+import { settingsOf } from './pull/options.js'
 import {
   type ConsumerRecord,
   encodeKey,
   keyRecordName,
   listKeys,
-  listRecords,
+  nullIfLost,
   readRecord,
+  unknownConsumer,
 } from './records.js'
 import { checkpointOf, checkStart, resetsOf } from './start.js'
 
-export function hold(
-  { owners }: ConsumerContext,
+export async function hold(
+  { owners, dispatchers }: ConsumerContext,
   { name, holder }: Hold,
   call: OwnerCall,
 ): Promise<void> {
+  await dispatchers.stopIfIdle(name)
   return owners.hold(consumerName(name), holder, call)
 }
 
@@ -98,21 +93,21 @@ export async function get(open: ConsumerContext, name: string): Promise<Consumer
     unfinished,
     parked,
     error,
-    running: running !== undefined || (await open.owners.runsElsewhere(name)),
+    running: running ? !open.dispatchers.isIdle(name) : await open.owners.runsElsewhere(name),
     paused,
     filters: record.filters,
+    ...(record.pull && { pull: settingsOf(record.order, record.pull) }),
   }
 }
 
 export async function parked(open: ConsumerContext, name: string): Promise<Parked[]> {
   await open.owners.ask(name, 'saved')
   const consumer = await readRecord(open.state, name)
-  if (consumer === undefined) throw await noConsumer(open, name)
-  const { filters, order, since } = consumer
+  if (consumer === undefined) throw await unknownConsumer(open.state, name)
   const all: Parked[] = []
-  for await (const [key, record] of parkedKeys(open, name, since)) {
+  for await (const [key, record] of parkedKeys(open, name, consumer.since)) {
     const { position, attempts, error, parkedAt = 0 } = record
-    const rest = new LogQuery(open.session, filtersOf(filters, order, key), { after: position })
+    const rest = eventsOfKey(open.session, consumer, key, { after: position })
     all.push({
       key,
       position,
@@ -178,16 +173,16 @@ export function reset(
   { name, start, isAgain, since }: Reset,
   effect: Effect,
 ): Promise<void> {
-  return open.owners.whileStopped(name, async () => {
+  return open.dispatchers.whileStopped(name, async () => {
     const old = await readRecord(open.state, name).catch(nullIfLost)
-    if (old === undefined) throw await noConsumer(open, name)
+    if (old === undefined) throw await unknownConsumer(open.state, name)
     // A client without a retry header has sent it before.
     if (old?.since === since) return
     await checkStart(open, start)
     const after = await checkpointOf(open, start)
     // With this id, a retry stores no second event.
     if (isAgain) await appendHere(open, { entity: resetsOf(name), fact: AGAIN, id: since })
-    const { order = 'entity', filters = [] } = old ?? {}
+    const { order = 'entity', filters = [], pull } = old ?? {}
     // Records of keys belong to the consumer as it was before, so they no longer count.
     const hasCaughtUp = positionOf(after) >= open.session.native.newest()
     const value = encodeRecord({
@@ -196,6 +191,7 @@ export function reset(
       order,
       filters,
       since,
+      pull,
     } satisfies ConsumerRecord)
     await effect
       .commit([{ kind: 'consumer', name, value, restsOn: await readHead(open.session) }])
@@ -207,7 +203,7 @@ export function reset(
 }
 
 export function remove(open: ConsumerContext, name: string, effect: Effect): Promise<boolean> {
-  return open.owners.whileStopped(name, async () => {
+  return open.dispatchers.whileStopped(name, async () => {
     if ((await readRecord(open.state, name).catch(nullIfLost)) === undefined) return false
     await effect.commit([{ kind: 'consumer', name, value: undefined, restsOn: -1 }], true)
     await removeKeys(open, name, '')
@@ -218,23 +214,6 @@ export function remove(open: ConsumerContext, name: string, effect: Effect): Pro
 /** Throws the error of a call that has taken effect in part, or may still. */
 function throwUnknown(error: unknown): never {
   throw Object.assign(error as Error, { written: 'unknown' })
-}
-
-/** Makes the error for a name that no consumer has ever had. */
-async function noConsumer({ state }: ConsumerContext, name: string): Promise<Error> {
-  const names: string[] = []
-  for await (const page of listRecords(state)) names.push(...page.map(([known]) => known))
-  return invalidArgument(
-    'name',
-    `is ${describe(name)}, but no consumer has this name`,
-    suggest(name, names),
-  )
-}
-
-/** Returns null for a record that may be lost, because it is about to be replaced. */
-function nullIfLost(error: unknown): null {
-  if (isStateLost(error)) return null
-  throw error
 }
 
 async function savedProgress(
@@ -300,7 +279,7 @@ async function selectParked(
   // A running consumer also has parked keys without a record, whose events were deleted.
   const savedAt = (await open.owners.ask(name, 'saved'))?.value ?? Number.MIN_SAFE_INTEGER
   const since = (await readRecord(open.state, name))?.since
-  if (since === undefined) throw await noConsumer(open, name)
+  if (since === undefined) throw await unknownConsumer(open.state, name)
   let selection: ParkedSelection = { count: 0, parkedUpTo: savedAt }
   for await (const [key, { position, parkedAt = 0 }] of parkedKeys(open, name, since)) {
     if (one !== undefined && key !== one) continue
@@ -320,7 +299,7 @@ async function changeParked(
 ): Promise<void> {
   return open.owners.whileStopped(name, async () => {
     const since = (await readRecord(open.state, name))?.since
-    if (since === undefined) throw await noConsumer(open, name)
+    if (since === undefined) throw await unknownConsumer(open.state, name)
     const changes: NewValue[] = []
     for await (const [key, record] of parkedKeys(open, name, since)) {
       if ((one !== undefined && key !== one) || !isSelected(record, only)) continue

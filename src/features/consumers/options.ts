@@ -12,6 +12,8 @@ import {
   readFields,
 } from '../../base/validate/options.js'
 import { wellFormed } from '../../base/validate/text.js'
+import type { Session } from '../../log/read/session.js'
+import { readHead } from '../../log/read/single-events.js'
 import type { FollowStart } from '../../log/subscribe/follower.js'
 import { startOf } from '../../log/subscribe/options.js'
 import type { ConsumerOptions, Failure } from '../../types/index.js'
@@ -20,6 +22,8 @@ const KEYS = [
   'from',
   'order',
   'concurrency',
+  'distribute',
+  'leaseMs',
   'attempts',
   'retryDelayMs',
   'onExhausted',
@@ -29,6 +33,7 @@ const KEYS = [
   'onParked',
   'onPaused',
 ] as const
+export const CLOSING_MS = 5000
 const DAY_MS = 24 * 3_600_000
 /** The longest name. The entity that counts its resets has a name of 1024 bytes at most. */
 const NAME_MAX_BYTES = 1000
@@ -40,6 +45,8 @@ export interface CheckedConsumerOptions {
   readonly start: FollowStart | 'now'
   readonly order: Order
   readonly concurrency: number
+  readonly distribute: boolean
+  readonly leaseMs: number
   readonly attempts: number
   readonly retryDelayMs: readonly [first: number, most: number]
   readonly onExhausted: 'park' | 'stop'
@@ -69,14 +76,24 @@ export function handlerOf<H>(value: unknown): H {
 export function consumerOptions(options: unknown): CheckedConsumerOptions {
   const given = options === undefined ? {} : readFields(options, 'options', KEYS)
   const { order, concurrency, attempts, onExhausted } = given
+  const distribute = boolean(given.distribute ?? false, 'options.distribute')
+  if (!distribute && given.leaseMs !== undefined)
+    throw invalidArgument('options.leaseMs', 'needs distribute: true')
+  if (distribute && onExhausted === 'stop') {
+    throw invalidArgument(
+      'options.onExhausted',
+      "cannot be 'stop' with distribute, because the other workers would go on: use onParked",
+    )
+  }
   return {
     start: startOf(given),
-    order:
-      order === undefined ? 'entity' : oneOf(order, 'options.order', ['entity', 'scope', 'log']),
+    order: orderOf(order),
+    distribute,
+    leaseMs: leaseMsOf(given.leaseMs ?? 5000),
     concurrency:
       concurrency === undefined ? 1 : integer(concurrency, 'options.concurrency', 1, 1024),
-    attempts: attempts === undefined ? 10 : integer(attempts, 'options.attempts', 1, 1_000_000),
-    retryDelayMs: delays(given.retryDelayMs),
+    attempts: attemptsOf(attempts),
+    retryDelayMs: delaysOf(given.retryDelayMs),
     onExhausted:
       onExhausted === undefined
         ? 'park'
@@ -89,7 +106,25 @@ export function consumerOptions(options: unknown): CheckedConsumerOptions {
   }
 }
 
-function delays(value: unknown): readonly [number, number] {
+export const orderOf = (value: unknown = 'entity'): Order =>
+  oneOf(value, 'options.order', ['entity', 'scope', 'log', 'none'])
+
+export const attemptsOf = (value: unknown = 10): number =>
+  integer(value, 'options.attempts', 1, 1_000_000)
+
+export const leaseMsOf = (value: unknown): number => integer(value, 'options.leaseMs', 1, DAY_MS)
+
+/** Validates the options of `close()`. */
+export function closingTimeout(options: unknown = {}): number {
+  const { timeoutMs = CLOSING_MS } = readFields(options, 'options', ['timeoutMs'])
+  return integer(timeoutMs, 'options.timeoutMs', 0, Number.MAX_SAFE_INTEGER)
+}
+
+/** Validates the argument of `upTo()`. */
+export const awaitedPosition = (session: Session, given: unknown): number | Promise<number> =>
+  given === undefined ? readHead(session) : integer(given, 'position', -1, Number.MAX_SAFE_INTEGER)
+
+export function delaysOf(value: unknown): readonly [number, number] {
   if (value === undefined) return [100, 30_000]
   if (!Array.isArray(value) || value.length !== 2) {
     throw invalidArgument(

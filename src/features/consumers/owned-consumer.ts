@@ -9,15 +9,16 @@ import { within } from '../../base/loop/time.js'
 import { pause, wait } from '../../base/platform.js'
 import { withCallerStack } from '../../base/rejection.js'
 import { strictMethods } from '../../base/validate/arity.js'
-import { integer, readFields } from '../../base/validate/options.js'
 import { type InspectArguments, shown, shownFilters } from '../../log/read/inspection.js'
-import { readHead } from '../../log/read/single-events.js'
-import type { Consumer } from '../../types/index.js'
+import type { Consumer, RecordedEvent } from '../../types/index.js'
 import { beginStandby, type Standby } from './backfill.js'
 import { AWAIT_CONSUMER, HOLD_CONSUMER } from './calls.js'
-import { CLOSING_MS, LogConsumer } from './consumer.js'
+import { LogConsumer } from './consumer.js'
+import { presentDelivery } from './delivery.js'
+import { Handling } from './handling.js'
+import { awaitedPosition, CLOSING_MS, closingTimeout } from './options.js'
 import type { OwnerReply, OwnerRequest } from './owners.js'
-import { type Job, prepare } from './start.js'
+import { type HandlerJob, prepare } from './start.js'
 
 /** The pause before the writer is asked again for a consumer that nobody runs at the moment. */
 const PAUSE_MS = 20
@@ -32,7 +33,7 @@ const isInterruption = (error: unknown): boolean =>
 
 export class OwnedConsumer implements Consumer {
   readonly stopped: Promise<void>
-  readonly #job: Job
+  readonly #job: HandlerJob
   readonly #onEnd: () => void
   /** Releases the name. */
   readonly #hold = new AbortController()
@@ -42,7 +43,7 @@ export class OwnedConsumer implements Consumer {
   #holds = false
   /** What has ended the ownership. Its checkpoint may be one of a log that is gone, and is not saved any more. */
   #loss: { readonly error: unknown } | undefined
-  #running: LogConsumer | undefined
+  #running: LogConsumer<RecordedEvent> | undefined
   /** The position at which it stopped running. */
   #position = -1
   #standby: Standby | undefined
@@ -57,7 +58,7 @@ export class OwnedConsumer implements Consumer {
   readonly #onAbort = (): void => void this.close()
 
   /** Resolves when the consumer runs, or is on standby. `onEnd` is called when it has ended. */
-  static async begin(job: Job, onEnd: () => void): Promise<Consumer> {
+  static async begin(job: HandlerJob, onEnd: () => void): Promise<Consumer> {
     const consumer = new OwnedConsumer(job, onEnd)
     const { open, name, holder, options } = job
     const begun = new Promise<void>((resolve, reject) => {
@@ -83,7 +84,7 @@ export class OwnedConsumer implements Consumer {
     return consumer
   }
 
-  private constructor(job: Job, onEnd: () => void) {
+  private constructor(job: HandlerJob, onEnd: () => void) {
     this.#job = job
     this.#onEnd = onEnd
     this.stopped = new Promise((resolve, reject) => {
@@ -108,10 +109,7 @@ export class OwnedConsumer implements Consumer {
   }
 
   async #answer(request: OwnerRequest): Promise<OwnerReply> {
-    if ('given' in request) {
-      const running = this.#running
-      return running && { value: await running[request.to](request.given as never, request.only) }
-    }
+    if ('given' in request) return this.#running?.answer(request)
     this.#holds = request.to === 'run'
     await this.#change()
     return undefined
@@ -145,14 +143,18 @@ export class OwnedConsumer implements Consumer {
 
   async #run(): Promise<void> {
     if (this.#running !== undefined || this.#ending !== undefined) return
-    const dependencies = await prepare(this.#job, this.#standby)
+    const prepared = await prepare<RecordedEvent>(this.#job, this.#standby)
     this.#standby = undefined
     if (this.#ending !== undefined) return
     this.#noteBegun()
-    const running = new LogConsumer({
-      ...dependencies,
-      save: (saved) => (this.#loss ? Promise.reject(this.#loss.error) : dependencies.save(saved)),
-    })
+    const { handler, options } = this.#job
+    const running = new LogConsumer(
+      {
+        ...prepared,
+        save: (saved) => (this.#loss ? Promise.reject(this.#loss.error) : prepared.save(saved)),
+      },
+      (hooks) => new Handling({ ...prepared, ...hooks, handler, options }),
+    )
     this.#running = running
     this.#applyKeepsAlive()
     running.stopped.then(
@@ -192,10 +194,7 @@ export class OwnedConsumer implements Consumer {
 
   async upTo(position?: number): Promise<void> {
     const { open, name } = this.#job
-    const upTo =
-      position === undefined
-        ? await readHead(open.session)
-        : integer(position, 'position', -1, Number.MAX_SAFE_INTEGER)
+    const upTo = await awaitedPosition(open.session, position)
     for (;;) {
       if (this.#ending !== undefined) throw consumerClosed(name)
       const running = this.#running
@@ -238,13 +237,11 @@ export class OwnedConsumer implements Consumer {
   }
 
   async close(options?: { readonly timeoutMs?: number | undefined }): Promise<void> {
-    const { timeoutMs = CLOSING_MS } =
-      options === undefined ? {} : readFields(options, 'options', ['timeoutMs'])
-    const limitMs = integer(timeoutMs, 'options.timeoutMs', 0, Number.MAX_SAFE_INTEGER)
+    const limitMs = closingTimeout(options)
     const running = this.#running
     const ended = this.end(limitMs)
     // The end waits for this handler, which may wait for this call.
-    if (running?.isCalledByHandler) await running.saved().catch(() => {})
+    if (running && presentDelivery()?.isFor(this.#job)) await running.saved().catch(() => {})
     else await ended
   }
 

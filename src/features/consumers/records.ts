@@ -1,6 +1,9 @@
 // Records of consumers in the state log, as JSON. A consumer has a record of its own, and one for each key that was set
 // aside.
 
+import { describe } from '../../base/describe.js'
+import { invalidArgument, isStateLost } from '../../base/errors.js'
+import { suggest } from '../../base/validate/suggestion.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { decodeRecord, encodeRecord } from '../../log/state/records.js'
 import type { StateEntry, StateLog } from '../../log/state/state-log.js'
@@ -9,7 +12,7 @@ import type { RunMarker } from './crashes.js'
 import type { KeyRecord } from './key.js'
 import type { Order } from './options.js'
 
-export interface ConsumerRecord {
+export interface ConsumerRecord extends RunState {
   /** Everything up to here is done, but for the keys that are aside. */
   readonly after: Checkpoint | number
   /** Positions of later events that are done too. */
@@ -24,6 +27,29 @@ export interface ConsumerRecord {
   readonly since: string
   /** The owner that runs it from another process, until that closes it. The next writer leaves it to that owner. */
   readonly holder?: Owner | undefined
+  /** Present for a pull consumer. */
+  readonly pull?: PullRecord | undefined
+}
+
+export interface PullRecord {
+  readonly attempts: number
+  readonly leaseMs: number
+  readonly retryDelayMs?: readonly [first: number, most: number] | undefined
+  /** As JSON. */
+  readonly metadata?: string | undefined
+}
+
+export interface LeasingRecord {
+  /** The leases of workers that renew them. */
+  readonly leases: readonly (readonly [position: number, id: number, countedAttempts: number])[]
+  /** No later event was ever leased. It is known only after a run has closed. */
+  readonly upTo?: number | undefined
+}
+
+/** What a run leaves for the next one, beside the checkpoint. */
+export interface RunState {
+  /** Is there once a pull consumer has run. */
+  readonly leasing?: LeasingRecord | undefined
   /** Is there while a crash of the run may be the fault of an event. */
   readonly run?: RunMarker | undefined
 }
@@ -118,4 +144,21 @@ export async function* listKeys(
       ({ name, value }) => [name.slice(prefix.length), value && decodeKey(value, since)] as const,
     )
   }
+}
+
+/** Makes the error for a name that no consumer has ever had. */
+export async function unknownConsumer(state: StateLog, name: string): Promise<Error> {
+  const names: string[] = []
+  for await (const page of listRecords(state)) names.push(...page.map(([known]) => known))
+  return invalidArgument(
+    'name',
+    `is ${describe(name)}, but no consumer has this name`,
+    suggest(name, names),
+  )
+}
+
+/** Returns null for a record that may be lost, because it is about to be replaced. */
+export function nullIfLost(error: unknown): null {
+  if (isStateLost(error)) return null
+  throw error
 }

@@ -5,22 +5,34 @@
 // checkpoint moves past it, and its events leave memory, to be read again when they are due.
 import { type HeldEvent, Key, type KeyRecord, type Positioned } from './key.js'
 
-/** Events in memory from which on no more are taken from the log. */
-const MOST_HELD = 1024
-/** Handlers of keys that were set aside, which run beside the others. */
-const MOST_BESIDE = 64
-/** Keys that are aside and not parked. With more, the checkpoint waits for the others. */
-const MOST_ASIDE = 1024
+export interface ScheduleLimits {
+  /** Events in memory from which on no more are taken from the log. */
+  readonly held: number
+  /** Keys that were set aside, and run beside the others. */
+  readonly beside: number
+  /** Keys that are aside and not parked. With more, the checkpoint waits for the others. */
+  readonly aside: number
+}
+
+const HANDLER_LIMITS: ScheduleLimits = { held: 1024, beside: 64, aside: 1024 }
+/** Leases cost little memory, because only positions are held. */
+export const LEASE_LIMITS: ScheduleLimits = {
+  held: 4096,
+  beside: Number.POSITIVE_INFINITY,
+  aside: 16_384,
+}
 /** Done events after the checkpoint that are remembered. Any others come again when the consumer starts again. */
 const MOST_AHEAD = 4096
 
 export class Schedule<E extends Positioned> {
   readonly #concurrency: number
+  readonly #limits: ScheduleLimits
   /** Whether the log is one key. It is set aside only when it is parked, and then nothing else is done. */
   readonly #isOneKey: boolean
   readonly #keys = new Map<string, Key<E>>()
   readonly #ready = new Queue<Key<E>>()
   readonly #readyBeside = new Queue<Key<E>>()
+  readonly #readyFirst = new Queue<Key<E>>()
   readonly #changed = new Set<Key<E>>()
   /** Events from the first open one on, in the order of the log. Those before #first are done. */
   readonly #held: HeldEvent<E>[] = []
@@ -40,8 +52,10 @@ export class Schedule<E extends Positioned> {
     isOneKey: boolean,
     checkpoint: number,
     ahead: readonly number[] = [],
+    limits = HANDLER_LIMITS,
   ) {
     this.#concurrency = concurrency
+    this.#limits = limits
     this.#isOneKey = isOneKey
     this.#upTo = checkpoint
     this.#doneAhead = new Set(ahead)
@@ -52,11 +66,16 @@ export class Schedule<E extends Positioned> {
     return this.#doneCount
   }
 
+  /** Every event up to here was added. */
+  get addedUpTo(): number {
+    return this.#upTo
+  }
+
   /** Whether more events can be taken from the log. */
   get hasRoom(): boolean {
     if (this.#isOneKey && this.#keysSetAside + this.#parked > 0) return false
     this.#dropDone()
-    return this.#held.length - this.#first < MOST_HELD
+    return this.#held.length - this.#first < this.#limits.held
   }
 
   /** Everything up to here is done, but for keys that are aside. */
@@ -99,7 +118,7 @@ export class Schedule<E extends Positioned> {
       this.#doneAhead.delete(next.event.position)
       this.#first++
     }
-    if (this.#first === held.length || this.#first >= MOST_HELD) {
+    if (this.#first === held.length || this.#first >= this.#limits.held) {
       held.splice(0, this.#first)
       this.#first = 0
     }
@@ -168,23 +187,37 @@ export class Schedule<E extends Positioned> {
    * have no event in memory: `load` it.
    */
   take(isAsideLast = false): Key<E> | undefined {
+    for (let key = this.#readyFirst.shift(); key !== undefined; key = this.#readyFirst.shift())
+      if (key.state === 'ready') return this.#run(key)
     return this.#start(!isAsideLast) ?? this.#start(isAsideLast)
   }
 
   #start(isAside: boolean): Key<E> | undefined {
-    const isFree = isAside ? this.#retriesRunning < MOST_BESIDE : this.#running < this.#concurrency
+    const isFree = isAside
+      ? this.#retriesRunning < this.#limits.beside
+      : this.#running < this.#concurrency
     const queue = isAside ? this.#readyBeside : this.#ready
     if (!isFree) return undefined
     for (;;) {
       const key = queue.shift()
       if (key === undefined) return undefined
       // A key that was set aside while it was ready is in both queues.
-      if (key.state !== 'ready' || key.isAside !== isAside) continue
-      key.state = 'running'
-      if (isAside) this.#retriesRunning++
-      else this.#running++
-      return key
+      if (key.state === 'ready' && key.isAside === isAside) return this.#run(key)
     }
+  }
+
+  #run(key: Key<E>): Key<E> {
+    key.state = 'running'
+    if (key.isAside) this.#retriesRunning++
+    else this.#running++
+    return key
+  }
+
+  /** Takes a key out of turn, whether it is ready, resting or parked. `next` is its next event. */
+  seize(key: Key<E>, next: E): void {
+    if (key.state === 'parked') this.resume(key)
+    this.#run(key)
+    if (key.events.length === 0) this.load(key, [next], next.position)
   }
 
   /** Puts events of a running key that is aside into memory. Returns whether there is one to be handled. */
@@ -256,6 +289,12 @@ export class Schedule<E extends Positioned> {
     else this.#ready.push(key)
   }
 
+  /** Wakes a key, which is taken before all others, whatever the concurrency. */
+  wakeFirst(key: Key<E>): void {
+    key.state = 'ready'
+    this.#readyFirst.push(key)
+  }
+
   /** Lets a running key wait for somebody. */
   park(key: Key<E>, now: number): void {
     this.#stop(key)
@@ -291,8 +330,8 @@ export class Schedule<E extends Positioned> {
   }
 
   #canLeave(key: Key<E>): boolean {
-    if (this.#isOneKey || this.#keysSetAside >= MOST_ASIDE) return false
-    return key.state !== 'running' || this.#retriesRunning < MOST_BESIDE
+    if (this.#isOneKey || this.#keysSetAside >= this.#limits.aside) return false
+    return key.state !== 'running' || this.#retriesRunning < this.#limits.beside
   }
 
   #leave(key: Key<E>): void {

@@ -1,6 +1,8 @@
 // Starts a consumer whose name this process owns.
 
+import { hostname } from 'node:os'
 import { invalidArgument } from '../../base/errors.js'
+import { pid, timeOrigin } from '../../base/platform.js'
 import { RESERVED_PREFIX } from '../../log/append/reserved.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../log/context.js'
@@ -8,30 +10,64 @@ import type { CheckedFilter } from '../../log/read/filter.js'
 import { readEvent, readHead, readVersion } from '../../log/read/single-events.js'
 import { encodeRecord } from '../../log/state/records.js'
 import { checkpointBefore, Follower, type FollowStart } from '../../log/subscribe/follower.js'
-import type { Checkpoint, RecordedEvent } from '../../types/index.js'
+import type { Checkpoint, Delivery, RecordedEvent } from '../../types/index.js'
 import { backfilledKeys, periodOf, type Standby } from './backfill.js'
 import type { Saved } from './calls.js'
 import { SAVE_CONSUMER } from './calls.js'
-import type { ConsumerDependencies } from './consumer.js'
 import { Crashes } from './crashes.js'
-import type { Handler } from './handling.js'
+import type { Origin } from './delivery.js'
 import { idOf, readHandover, sendNote } from './handover.js'
-import type { KeyRecord } from './key.js'
+import type { KeyRecord, Positioned } from './key.js'
 import type { CheckedConsumerOptions } from './options.js'
-import { type ConsumerRecord, encodeKey, listKeys, type Owner, readRecord } from './records.js'
-import { Schedule } from './schedule.js'
+import {
+  type ConsumerRecord,
+  encodeKey,
+  type LeasingRecord,
+  listKeys,
+  type Owner,
+  type PullRecord,
+  readRecord,
+} from './records.js'
+import { LEASE_LIMITS, Schedule } from './schedule.js'
 
-/** A call of `consume()`, checked. */
+/** A consumer that is to be run. */
 export interface Job {
   readonly open: StoreContext
   readonly name: string
   readonly filters: readonly CheckedFilter[]
-  readonly handler: Handler
-  readonly options: CheckedConsumerOptions
+  readonly options: Pick<CheckedConsumerOptions, 'order' | 'concurrency' | 'lineage'>
+  readonly pull?: PullRecord
   /** Where a new consumer begins. */
   readonly start: FollowStart
   /** The owner that runs it. */
   readonly holder: Owner
+}
+
+export type Handler = (event: RecordedEvent, delivery: Delivery) => unknown
+
+/** A call of `consume()`, checked. */
+export interface HandlerJob extends Job {
+  readonly handler: Handler
+  readonly options: CheckedConsumerOptions
+}
+
+/** The state with which a run begins. */
+export interface Prepared<E extends Positioned> {
+  readonly origin: Origin
+  readonly filters: readonly CheckedFilter[]
+  readonly record: ConsumerRecord
+  readonly schedule: Schedule<E>
+  readonly crashes: Crashes<E>
+  /** Events that an earlier owner has done, although the record says otherwise. */
+  readonly finished: readonly Checkpoint[]
+  /** The leases of the last run. */
+  readonly earlier: LeasingRecord | undefined
+  /** Rejects with ERR_CONSUMER_RUNNING if the name has gone to another process. */
+  readonly save: (saved: Saved) => Promise<void>
+}
+
+export function newOwner(): Owner {
+  return { holding: crypto.randomUUID(), host: hostname(), pid, startedAt: timeOrigin }
 }
 
 /** The entity whose events count how often a consumer's appends were to be made anew. */
@@ -40,11 +76,11 @@ export function resetsOf(consumer: string): string {
 }
 
 /** Reads where the consumer of this name has stopped, and notes that this one goes on. */
-export async function prepare(
+export async function prepare<E extends Positioned>(
   job: Job,
   standby: Standby | undefined,
-): Promise<ConsumerDependencies> {
-  const { open, name, filters, handler, options, start, holder } = job
+): Promise<Prepared<E>> {
+  const { open, name, filters, pull, options, start, holder } = job
   const { session, state, writer } = open
   const stored = await readRecord(state, name)
   const after = stored?.after ?? (await checkpointOf(open, start))
@@ -72,11 +108,12 @@ export async function prepare(
   const backfilled = other ? [...(await backfilledKeys(job, other, keys, handover, standby))] : []
 
   const { concurrency } = options
-  const schedule = new Schedule<RecordedEvent>(
+  const schedule = new Schedule<E>(
     concurrency,
     options.order === 'log',
     checkpoint,
     ahead,
+    pull && LEASE_LIMITS,
   )
   const oldestFirst = [...new Map([...keys, ...backfilled])].sort(
     ([, a], [, b]) => a.position - b.position,
@@ -89,13 +126,14 @@ export async function prepare(
     head,
     concurrency,
   })
+  const earlier = stored?.leasing
   const record: ConsumerRecord = {
     ...progress,
     order: options.order,
     filters,
     since,
     holder: writer.isOverRpc ? holder : undefined,
-    run: crashes.marker,
+    ...(pull ? { pull, leasing: { leases: earlier?.leases ?? [] } } : { run: crashes.marker }),
   }
   const save = (saved: Saved): Promise<void> =>
     writer.call(SAVE_CONSUMER, { ...saved, name, holding: holder.holding })
@@ -109,7 +147,7 @@ export async function prepare(
   const { firstOpen } = schedule
   const finished = handover.finished.filter((one) => positionOf(one) >= firstOpen)
   const origin = { open, name, generation, lineage: options.lineage }
-  return { origin, filters, handler, options, record, schedule, crashes, finished, save }
+  return { origin, filters, record, schedule, crashes, finished, earlier, save }
 }
 
 /** Throws if the log does not have the starting checkpoint. */

@@ -1,0 +1,132 @@
+// Several workers of one consumer: shared, connected, and on nodes.
+
+import { describe, expect, test, vi } from 'vitest'
+import type { Filter, Store } from '../../index.js'
+import { MemoryJournal } from '../cluster/memory-journal.js'
+import { clusterOf, gate, nodeOf, servedNode } from '../cluster/nodes.js'
+import { rejected, rejectedArgument } from '../helpers/refusals.js'
+import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
+import { eventually, served } from '../server/servers.js'
+import { connected, program } from './processes.js'
+
+allowWarnings('TETRALOG_CONSUMER_TWICE')
+vi.setConfig({ testTimeout: 90_000 })
+
+const WORKER = { distribute: true, leaseMs: 60_000 } as const
+const JOB = { fact: 'job' }
+const jobs = (entities: string) => [...entities].map((entity) => ({ entity, ...JOB }))
+const two = async (open: () => Promise<Store>) => [await open(), await open()] as const
+
+const PAIRS = {
+  shared: (folder = temporaryFolder()) => two(() => openStore(folder, { shared: true })),
+  connected: () => served().then(({ url, token }) => two(() => connected(url, { token }))),
+  nodes: (journal = new MemoryJournal()) => two(async () => (await nodeOf(journal)).store),
+  linked: (journal = new MemoryJournal()) => two(async () => (await servedNode(journal)).store),
+}
+
+async function worker(
+  store: Store,
+  until?: Promise<void>,
+  filter: Filter = JOB,
+  options: object = WORKER,
+) {
+  const seen: number[] = []
+  const consumer = await store.consume(
+    'c',
+    filter,
+    ({ position }) => seen.push(position) && until,
+    options,
+  )
+  return { seen, consumer }
+}
+
+describe.each(Object.entries(PAIRS))('%s', (_, pair) => {
+  test('each worker takes a share, and one goes on when the other closes', async () => {
+    const [[a, b], [endA, endB]] = [await pair(), [gate(), gate()]]
+    const [first, second] = [await worker(a, endA.promise), await worker(b, endB.promise)]
+    await b.append(jobs('xy'))
+    await eventually(() => expect([first.seen.length, second.seen.length]).toEqual([1, 1]))
+    endA.resolve()
+    await a.close()
+    // The second worker's lease outlasts the change of the writer.
+    expect(await b.consumers.receive('c')).toEqual([])
+    endB.resolve()
+    await second.consumer.upTo((await b.append(jobs('xy'))).lastPosition)
+    expect([...first.seen, ...second.seen].sort()).toEqual([0, 1, 2, 3])
+  })
+
+  test('a consumer is created, used, changed and deleted from either side', async () => {
+    const [a, b] = await pair()
+    await Promise.all([a, b].map(({ consumers }) => consumers.create('c', JOB)))
+    await a.append(jobs('xx'))
+    const wait = { waitMs: 60_000 }
+    expect(await b.consumers.receive('c', wait)).toMatchObject([{ event: { position: 0 } }])
+    for (const { consumers } of [a, b])
+      await rejectedArgument(() => consumers.settle('c', { done: [1] }), 'settlement.done')
+    await a.consumers.settle('c', { done: [0] })
+    await a.consumers.create('c', JOB, { attempts: 2 })
+    await b.consumers.create('c', JOB, { attempts: 1 })
+    expect(await a.consumers.receive('c', wait)).toMatchObject([{ event: { position: 1 } }])
+    await a.consumers.settle('c', { retry: [1] })
+    expect(await a.consumers.parked('c').toArray()).toMatchObject([{ position: 1 }])
+    const { consumer } = await worker(b)
+    const stopped = rejectedArgument(() => consumer.stopped, 'name')
+    expect(await a.consumers.delete('c')).toBe(true)
+    await stopped
+    expect(await b.consumers.get('c')).toBeUndefined()
+  })
+})
+
+test('linked nodes send no requests through the journal', async () => {
+  const [a, b] = await PAIRS.linked()
+  await a.consumers.create('c', JOB)
+  await b.sync()
+  const ask = vi.spyOn(clusterOf(b).requests, 'ask')
+  // A connection that is slow at first is made again later.
+  await eventually(async () => {
+    await a.consumers.receive('c')
+    ask.mockClear()
+    await b.consumers.receive('c')
+    expect(ask).not.toHaveBeenCalled()
+  })
+})
+
+test.each([
+  ['a single handler', {}],
+  ['a worker with other filters', WORKER],
+])('a worker is on standby beside %s, and then backfills', async (_, options) => {
+  const [a, b] = await PAIRS.connected()
+  const end = gate()
+  await a.append(jobs('x'))
+  const old = await worker(a, end.promise, JOB, options)
+  await eventually(() => expect(old.seen).toEqual([0]))
+  if (options !== WORKER) await rejected(() => b.consumers.create('c'), 'ERR_CONSUMER_RUNNING')
+  const next = await worker(b, undefined, { fact: ['job', 'new'] })
+  expect(next.consumer.active).toBe(false)
+  await a.append({ entity: 'y', fact: 'new' })
+  end.resolve()
+  await old.consumer.upTo()
+  await old.consumer.close()
+  await eventually(() => expect([old.seen, next.seen]).toEqual([[0], [1]]))
+})
+
+test('an event whose handler kills the only process is parked', async () => {
+  const folder = temporaryFolder()
+  const source = `
+    const store = await Store.open(given.folder)
+    if ((await store.head()) < 0) await store.append({ entity: 'poison', fact: 'job' })
+    const options = { distribute: true, attempts: 2, leaseMs: 50, retryDelayMs: [1, 1] }
+    await (await store.consume('c', {}, () => process.kill(process.pid, 'SIGKILL'), options)).upTo()
+    await store.close()`
+  let runs = 1
+  while ((await program(source, { folder }).ended).code !== 0) expect(++runs).toBeLessThan(8)
+  expect(await (await openStore(folder)).consumers.get('c')).toMatchObject({ parked: 1 })
+})
+
+test('a worker without ref lets its process end', async () => {
+  const source = `
+    const store = await Store.open(given.folder, { shared: true })
+    ;(await store.consume('c', {}, () => {}, { distribute: true })).unref()`
+  expect((await program(source, { folder: temporaryFolder() }).ended).code).toBe(0)
+})

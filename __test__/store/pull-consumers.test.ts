@@ -1,0 +1,228 @@
+import { expect, test } from 'vitest'
+import { type Lease, manualTime, type PullOptions, Store } from '../../index.js'
+import { rejected, rejectedArgument } from '../helpers/refusals.js'
+import { memoryStore, openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
+
+const jobs = (entities: string) => [...entities].map((entity) => ({ entity, fact: 'job' }))
+const shown = (leases: Lease[]) =>
+  leases
+    .map(({ event, attempt }) => `${event.position}#${attempt}`)
+    .sort()
+    .join(' ')
+
+/** Appends one event for each letter, and creates the consumer `c`. */
+async function pulled(entities: string, options?: PullOptions, given?: Store) {
+  const store = given ?? (await memoryStore())
+  const { consumers } = store
+  await store.append(jobs(entities))
+  await consumers.create('c', { fact: 'job' }, options)
+  const receive = async (limit = 100) => shown(await consumers.receive('c', { limit }))
+  return { store, consumers, receive, settle: consumers.settle.bind(consumers, 'c') }
+}
+
+test.each([
+  ['entity', '0#1 1#1', '2#1'],
+  ['log', '0#1', '1#1'],
+  ['none', '0#1 1#1 2#1', ''],
+] as const)(
+  'with the order %s, an event waits only for those before it',
+  async (order, first, next) => {
+    const { receive, settle } = await pulled('aba', { order })
+    expect([await receive(), await receive()]).toEqual([first, ''])
+    expect(await settle({ done: [0] })).toEqual({ ignored: [] })
+    expect(await receive()).toBe(next)
+    expect(await settle({ done: [0] })).toEqual({ ignored: [0] })
+  },
+)
+
+test('a receiver gets what was appended before its call, and waits for more', async () => {
+  const { store, consumers, receive } = await pulled('a', { from: 'now' })
+  await store.append(jobs('bc'))
+  expect(await receive()).toBe('1#1 2#1')
+  expect(await consumers.receive('c', { waitMs: 10 })).toEqual([])
+  const waiting = consumers.receive('c', { waitMs: 60_000 })
+  await store.append({ entity: 'd', fact: 'job', payload: { n: 1 } })
+  expect((await waiting).map(({ event }) => event.payload)).toEqual([{ n: 1 }])
+})
+
+test.each([
+  ['entity', 'a', 1],
+  ['none', '0', 0],
+] as const)(
+  'with the order %s, retries come first, and the last one parks',
+  async (order, key, waiting) => {
+    const { consumers, receive, settle } = await pulled('aba', { order, attempts: 2 })
+    expect(await receive(1)).toBe('0#1')
+    await settle({ release: [0] })
+    expect(await receive(1)).toBe('0#1')
+    await settle({ retry: [0] })
+    expect(await receive(1)).toBe('0#2')
+    await settle({ retry: [0], error: 'no mailbox' })
+    expect(await receive(1)).toBe('1#1')
+    await settle({ done: [1] })
+    expect(await consumers.parked('c').toArray()).toMatchObject([
+      { key, position: 0, attempts: 2, waiting, error: 'no mailbox' },
+    ])
+    expect(await consumers.retry('c', key)).toBe(1)
+    expect(await receive()).toBe(order === 'none' ? '0#1 2#1' : '0#1')
+    await settle({ park: [0] })
+    await consumers.skip('c', key)
+    expect(await receive()).toBe(order === 'none' ? '' : '2#1')
+    await settle({ done: [2] })
+    expect(await consumers.get('c')).toMatchObject({
+      position: 2,
+      lag: 0,
+      parked: 0,
+      unfinished: 0,
+    })
+  },
+)
+
+test('a deleted event is not delivered, and a redacted one comes without its payload', async () => {
+  const { store, consumers, receive, settle } = await pulled('ab')
+  await store.append({ entity: 'c', fact: 'job', payload: 'secret' })
+  expect(await receive(1)).toBe('0#1')
+  await store.delete({ entity: ['a', 'b'] })
+  await store.redact('c')
+  await settle({ retry: [0] })
+  const leases = await consumers.receive('c')
+  expect(shown(leases)).toBe('2#1')
+  expect(JSON.stringify(leases)).not.toContain('secret')
+})
+
+testOfWriter('a lease expires unless it is renewed, and a late success counts', async () => {
+  const time = manualTime()
+  await using store = await Store.memory({ time })
+  const { consumers, receive, settle } = await pulled('abca', { attempts: 2 }, store)
+  expect(await receive()).toBe('0#1 1#1 2#1')
+  await time.advance(20_000)
+  await settle({ renew: [1] })
+  await time.advance(20_000)
+  expect(await settle({ done: [0, 1], renew: [2] })).toEqual({ ignored: [2] })
+  expect(await receive()).toBe('2#2 3#1')
+  await time.advance(31_000)
+  expect(await consumers.get('c')).toMatchObject({
+    parked: 1,
+    error: expect.stringMatching(/expired/),
+  })
+  await settle({ done: [2, 3] })
+  expect(await receive()).toBe('')
+  expect(await consumers.get('c')).toMatchObject({ parked: 0, lag: 0 })
+})
+
+testOfWriter(
+  'thousands of slow leases hold back neither the checkpoint nor later events',
+  async () => {
+    const time = manualTime()
+    await using store = await Store.memory({ time })
+    const { consumers } = await pulled('a'.repeat(10_000), { order: 'none' }, store)
+    const positions = new Set()
+    for (let round = 0; round < 4; round++) {
+      for (const { event } of await consumers.receive('c', { limit: 4096 }))
+        positions.add(event.position)
+      await time.advance(1500)
+    }
+    expect(positions.size).toBe(10_000)
+    expect(await consumers.get('c')).toMatchObject({ position: 9999, unfinished: 10_000 })
+  },
+)
+
+testOfWriter('with retryDelayMs, a retry waits', async () => {
+  const time = manualTime()
+  await using store = await Store.memory({ time })
+  const { receive, settle } = await pulled('a', { retryDelayMs: [5000, 5000] }, store)
+  await receive()
+  await settle({ retry: [0] })
+  expect(await receive()).toBe('')
+  await time.advance(5000)
+  expect(await receive()).toBe('0#2')
+})
+
+test('after a restart, unsettled events come again, and the others do not', async () => {
+  const folder = temporaryFolder()
+  const { store, receive, settle } = await pulled(
+    'abcde',
+    { order: 'none' },
+    await openStore(folder),
+  )
+  await receive(4)
+  await settle({ done: [1], park: [2] })
+  await store.close()
+  const { consumers } = await openStore(folder)
+  await rejectedArgument(() => consumers.settle('c', { done: [4] }), 'settlement.done')
+  expect(await consumers.settle('c', { done: [3] })).toEqual({ ignored: [] })
+  expect(shown(await consumers.receive('c'))).toBe('0#1 4#1')
+  expect(await consumers.get('c')).toMatchObject({ parked: 1 })
+})
+
+test('create() again keeps the checkpoint; reset() and delete() work while receivers wait', async () => {
+  const { consumers, receive, settle } = await pulled('a')
+  await receive()
+  await consumers.create('c', { fact: 'job' })
+  expect(await receive()).toBe('')
+  await settle({ done: [0] })
+  const waiting = consumers.receive('c', { waitMs: 60_000 })
+  const pull = { order: 'none', attempts: 3, leaseMs: 90_000, metadata: { $bytes: 'ff' } } as const
+  await consumers.create('c', { fact: 'job' }, pull)
+  expect(await receive()).toBe('')
+  await consumers.reset('c', { from: 'start' })
+  expect(shown(await waiting)).toBe('0#1')
+  expect((await consumers.get('c'))?.pull).toEqual(pull)
+  const refused = rejectedArgument(() => consumers.receive('c', { waitMs: 60_000 }), 'name')
+  expect(await consumers.delete('c')).toBe(true)
+  await refused
+  expect(await consumers.get('c')).toBeUndefined()
+})
+
+test('an aborted receiver keeps no lease, and closing the store ends a wait', async () => {
+  const { store, consumers } = await pulled('a')
+  const controller = new AbortController()
+  const aborted = consumers.receive('c', { waitMs: 60_000, signal: controller.signal })
+  controller.abort(new Error('enough'))
+  await expect(aborted).rejects.toThrow('enough')
+  expect(shown(await consumers.receive('c', { waitMs: 10_000 }))).toBe('0#1')
+  const closed = rejected(() => consumers.receive('c', { waitMs: 60_000 }), 'ERR_CLOSED')
+  await store.close()
+  await closed
+})
+
+test('too many waiting receivers are refused', async () => {
+  const { consumers } = await pulled('')
+  const controller = new AbortController()
+  const options = { waitMs: 60_000, signal: controller.signal }
+  const calls = Array.from({ length: 1025 }, () => consumers.receive('c', options))
+  await rejected(() => Promise.race(calls), 'ERR_OVERLOADED')
+  controller.abort()
+  await Promise.allSettled(calls)
+  expect(await consumers.receive('c')).toEqual([])
+})
+
+test('a wrong settlement changes nothing', async () => {
+  const { receive, settle } = await pulled('aab')
+  expect(await receive()).toBe('0#1 2#1')
+  for (const [settlement, argument] of [
+    [{ done: [0, 1] }, 'settlement.done'],
+    [{ done: [0], park: [99] }, 'settlement.park'],
+    [{ done: [0], retry: [0] }, 'settlement.retry'],
+    [{ done: [0, '2'] }, 'settlement.done[1]'],
+    [{ done: 0 }, 'settlement.done'],
+    [{ ack: [0] }, 'settlement.ack'],
+    [{ retry: [0], error: 1 }, 'settlement.error'],
+    [undefined, 'settlement'],
+  ] as const)
+    await rejectedArgument(() => settle(settlement as never), argument)
+  expect(await settle({ renew: [0, 2] })).toEqual({ ignored: [] })
+})
+
+test('wrong options and names are refused', async () => {
+  const { store, consumers } = await pulled('a')
+  await rejectedArgument(() => consumers.receive('c', { limit: 0 }), 'options.limit')
+  await rejectedArgument(() => consumers.receive('c', { waitMs: 1e9 }), 'options.waitMs')
+  await rejectedArgument(() => consumers.create('d', {}, { leaseMs: 0 }), 'options.leaseMs')
+  await rejectedArgument(() => consumers.create('d', {}, { metadata: 1n }), 'options.metadata')
+  await rejected(() => consumers.create('d', {}, { from: 99 }), 'ERR_POSITION_AHEAD')
+  await rejectedArgument(() => consumers.settle('d', {}), 'name')
+  await store.consume('handled', {}, () => {})
+  await rejectedArgument(() => consumers.receive('handled'), 'name')
+  await rejected(() => consumers.create('handled'), 'ERR_CONSUMER_RUNNING')
+})

@@ -1,0 +1,124 @@
+// Forwards the calls of a pull consumer to the node that runs it: over the link if there is one, else through the journal.
+
+import { type ErrorData, fromData, toData } from '../base/error-data.js'
+import { unlessAborted } from '../base/loop/abort.js'
+import { within } from '../base/loop/time.js'
+import type { ConsumerContext } from '../features/consumers/context.js'
+import type { OwnerReply } from '../features/consumers/owners.js'
+import { type PullRequest, type Received, releasesOf } from '../features/consumers/pull/calls.js'
+import type { OtherNodes } from '../features/consumers/pull/dispatchers.js'
+import type { PeerAddress } from '../log/node-settings.js'
+import type { CallDeclaration } from '../log/writer.js'
+import type { Cluster } from './cluster.js'
+import { CONSUMER_LEASES } from './leases.js'
+import { Peers } from './peers.js'
+
+/** A forwarded call waits for events at most this long, so that a silent node is noticed. */
+const WAIT_MS = 5000
+const ANSWER_MS = 4000
+
+/** An address may lead to another node than the one that has reported it, so the call names its receiver. */
+interface ForwardedPull {
+  readonly node: string
+  readonly request: PullRequest
+}
+
+/** The consumer's error is a result here, to distinguish it from a failure of the link. */
+type ForwardedReply = { readonly reply: OwnerReply } | { readonly error: ErrorData }
+
+export const FORWARD_PULL: CallDeclaration<ForwardedPull, ForwardedReply | undefined> = {
+  name: 'forwardPull',
+  action: 'Forwarding the calls of a consumer to another node',
+  right: 'admin',
+  lasts: 'long',
+}
+
+export async function answerForwarded(
+  { dispatchers }: ConsumerContext,
+  { members }: Cluster,
+  { node, request }: ForwardedPull,
+  signal: AbortSignal | undefined,
+): Promise<ForwardedReply | undefined> {
+  if (node !== members.id) return undefined
+  return dispatchers.requestHere(request, signal).then(
+    (reply) => ({ reply }),
+    (error: unknown) => ({ error: toData(error) }),
+  )
+}
+
+export class PullLink implements OtherNodes {
+  readonly #cluster: Cluster
+  readonly #peers: Peers | undefined
+
+  constructor(cluster: Cluster, { shutdown }: ConsumerContext, link: PeerAddress | undefined) {
+    this.#cluster = cluster
+    this.#peers =
+      link &&
+      new Peers(
+        link,
+        (url) =>
+          `The node at ${url} runs a consumer, and is reached through the journal, which is slower.`,
+      )
+    shutdown.add('node', async () => this.#peers?.close())
+  }
+
+  async request(given: PullRequest, signal: AbortSignal | undefined): Promise<OwnerReply> {
+    const waitMs = given.to === 'receive' ? Math.min(given.waitMs, WAIT_MS) : 0
+    const request = { ...given, waitMs }
+    const answer = await this.#overLink(request, waitMs + ANSWER_MS, signal)
+    if (answer === undefined) return this.#throughJournal(request, signal)
+    if ('error' in answer) throw fromData(answer.error)
+    return answer.reply
+  }
+
+  async #overLink(
+    request: PullRequest,
+    timeoutMs: number,
+    signal: AbortSignal | undefined,
+  ): Promise<ForwardedReply | undefined> {
+    const [peers, { leases, members }] = [this.#peers, this.#cluster]
+    const node = peers && (await leases.nodeOf(CONSUMER_LEASES + request.name))
+    const url = node && members.urlOf(node)
+    if (!url || !peers.mayTry(url)) return undefined
+    try {
+      const call = (await peers.connect(url)).call(FORWARD_PULL, { node, request }, { signal })
+      const answer = await within(timeoutMs, call, undefined)
+      if (answer === undefined) peers.avoid(url)
+      return answer
+    } catch (error) {
+      signal?.throwIfAborted()
+      peers.avoid(url, error)
+      return undefined
+    }
+  }
+
+  /** Such a request cannot be withdrawn, so what it receives after an abort is released. */
+  async #throughJournal(request: PullRequest, signal?: AbortSignal): Promise<OwnerReply> {
+    const { name } = request
+    const timeout = AbortSignal.timeout(3 * WAIT_MS)
+    const asking = this.#cluster.requests.ask(
+      CONSUMER_LEASES + name,
+      { to: 'pull', given: request },
+      timeout,
+    )
+    const release = async (reply: OwnerReply): Promise<void> => {
+      const entries = releasesOf((reply?.value as Received | undefined)?.grants ?? [])
+      if (entries.length > 0) await this.#throughJournal({ to: 'settle', name, entries })
+    }
+    try {
+      return await unlessAborted(asking, signal)
+    } catch (error) {
+      asking.then(release).catch(() => {})
+      throw error
+    }
+  }
+
+  async preempt<T>(name: string, work: () => Promise<T>): Promise<T> {
+    const lease = await this.#cluster.leases.take(CONSUMER_LEASES + name, { preempt: true })
+    try {
+      return await work()
+    } finally {
+      await lease?.release()
+    }
+  }
+}

@@ -1,0 +1,63 @@
+// Describes what a handler has thrown, and reports it to the program's listeners.
+
+import { inspect } from 'node:util'
+import { isNativeError } from 'node:util/types'
+import { hasCode } from '../../base/errors.js'
+import { queueMicrotask } from '../../base/platform.js'
+import { warn } from '../../base/warnings.js'
+import { asStored } from '../../log/read/event.js'
+import type { Failure } from '../../types/index.js'
+import type { CheckedConsumerOptions } from './options.js'
+import type { Outcome } from './retries.js'
+
+/** Cuts an error message to a length that every record can have. */
+export const shortened = (message: string): string => message.slice(0, 1000).toWellFormed()
+
+export const textOf = (error: unknown): string =>
+  shortened(isNativeError(error) ? error.message : inspect(error, { depth: 0 }))
+
+/** An erased subject is no outage, however many events fail because of it. */
+export const causeOf = (error: unknown): 'event' | 'unknown' =>
+  hasCode(error, 'ERR_KEY') && (error as { reason?: unknown }).reason === 'erased'
+    ? 'event'
+    : 'unknown'
+
+export class FailureReports {
+  readonly #name: string
+  readonly #options: CheckedConsumerOptions
+  #hasWarned = false
+
+  constructor(name: string, options: CheckedConsumerOptions) {
+    this.#name = name
+    this.#options = options
+  }
+
+  report(failure: Failure, outcome: Outcome): void {
+    const { onPaused, onRetry, onParked } = this.#options
+    if (onRetry === undefined) this.#warnOnce(failure)
+    if (outcome === 'pause') notify(onPaused, failure)
+    if (outcome !== 'stop') notify(outcome === 'park' ? onParked : onRetry, failure)
+  }
+
+  #warnOnce({ event, error }: Failure): void {
+    if (this.#hasWarned) return
+    this.#hasWarned = true
+    warn(
+      'TETRALOG_HANDLER_FAILED',
+      `The handler of the consumer '${this.#name}' has failed with the event at position ${event.position}: ${textOf(error)}\n` +
+        'This warning appears once. The option onRetry is called for each failure, and store.consumers.get() says what is unfinished.',
+      isNativeError(error) ? (error.stack ?? '') : '',
+    )
+  }
+}
+
+/** Calls a listener. What it throws is not the consumer's failure, so it comes out as an unhandled rejection. */
+function notify(listener: ((failure: Failure) => void) | undefined, failure: Failure): void {
+  try {
+    listener?.({ ...failure, event: asStored(failure.event) })
+  } catch (error) {
+    queueMicrotask(() => {
+      throw error
+    })
+  }
+}

@@ -1,0 +1,225 @@
+// Handles the writer calls for pull consumers. A call goes to the consumer's dispatcher, and starts one if no node has any.
+
+import { describe } from '../../../base/describe.js'
+import {
+  closed,
+  consumerRunning,
+  invalidArgument,
+  overloaded,
+  readOnly,
+} from '../../../base/errors.js'
+import { Locks } from '../../../base/loop/locks.js'
+import { now, stringifyJson, wait } from '../../../base/platform.js'
+import type { ConsumerContext } from '../context.js'
+import type { OwnerReply } from '../owners.js'
+import { type ConsumerRecord, nullIfLost, readRecord, unknownConsumer } from '../records.js'
+import {
+  type Definition,
+  type PullReplies,
+  type PullRequest,
+  type Receive,
+  type Received,
+  releasesOf,
+  type Settle,
+  type Settled,
+} from './calls.js'
+import { Dispatcher } from './dispatcher.js'
+import { checkDefinition, checkReceive, checkSettle, selectionOf } from './options.js'
+
+/** The pause before a consumer that is changing its owner is looked for again, and the time that this may take. */
+const RETRY_MS = 50
+const FAILOVER_MS = 20_000
+
+/** Reaches the dispatchers of other nodes. */
+export interface OtherNodes {
+  /** Returns undefined if no other node answers for the consumer. A `receive` may come back empty before its wait is over. */
+  request(request: PullRequest, signal: AbortSignal | undefined): Promise<OwnerReply>
+  /** Takes the consumer away from the node that has it, and keeps it during some work. */
+  preempt<T>(name: string, work: () => Promise<T>): Promise<T>
+}
+
+export class Dispatchers {
+  /** Set on a node. */
+  nodes: OtherNodes | undefined
+  readonly #openOf: () => ConsumerContext
+  readonly #running = new Map<string, Dispatcher>()
+  /** Held while a consumer is started or changed. */
+  readonly #locks = new Locks()
+
+  constructor(openOf: () => ConsumerContext) {
+    this.#openOf = openOf
+  }
+
+  async create(given: Definition): Promise<void> {
+    const definition = checkDefinition(given)
+    const { name } = definition
+    const { session, owners } = this.#openOf()
+    for (const until = now() + FAILOVER_MS; ; await wait(RETRY_MS)) {
+      if (await this.#locks.run(name, () => this.#define(definition))) return
+      // Another node may be creating it at this moment.
+      const hasOwner = (await owners.ask(name, 'saved')) !== undefined
+      await session.catchUp?.()
+      const isExclusive = hasOwner && (await this.#record(name))?.pull === undefined
+      if (isExclusive || now() >= until) throw consumerRunning(name, undefined, 'elsewhere')
+    }
+  }
+
+  /** Returns false if the name has another owner. */
+  async #define(definition: Definition): Promise<boolean> {
+    const { name, pull, unlessInUse } = definition
+    const record = await this.#record(name)
+    const start = async () => (await this.#start(name, async () => definition)) !== undefined
+    if (record?.pull === undefined) return start()
+    if (selectionOf(record) === selectionOf(definition)) {
+      if (stringifyJson(record.pull) === stringifyJson(pull)) return true
+    } else if (unlessInUse && (await this.#isInUse(name))) {
+      throw consumerRunning(name, undefined, 'elsewhere')
+    }
+    return this.#preempt(name, start)
+  }
+
+  async #isInUse(name: string): Promise<boolean> {
+    const request = { to: 'isInUse', name } as const
+    return (
+      (await (this.#running.get(name) ?? this.nodes)?.request(request, undefined))?.value === true
+    )
+  }
+
+  async receive(given: Receive, signal: AbortSignal | undefined): Promise<Received | undefined> {
+    const receive = checkReceive(given)
+    const upTo = this.#openOf().session.native.newest()
+    for (const until = now() + receive.waitMs; ; ) {
+      const waitMs = Math.max(Math.ceil(until - now()), 0)
+      const received = await this.#request({ ...receive, to: 'receive', upTo, waitMs }, signal)
+      if (received?.grants.length) return this.#handOut(receive.name, received, signal)
+      signal?.throwIfAborted()
+      if (now() >= until) return received
+      if (received === undefined) await this.#beforeRetry()
+    }
+  }
+
+  /** On a node, the caller must be able to read the events, and what the handlers of earlier ones have appended. */
+  async #handOut(name: string, received: Received, signal?: AbortSignal): Promise<Received> {
+    try {
+      await this.#openOf().session.catchUp?.()
+      signal?.throwIfAborted()
+      return received
+    } catch (error) {
+      // Otherwise the leases expire.
+      await this.#request({ to: 'settle', name, entries: releasesOf(received.grants) }).catch(
+        () => {},
+      )
+      throw error
+    }
+  }
+
+  async settle(given: Settle, signal: AbortSignal | undefined): Promise<Settled> {
+    const request = { to: 'settle', ...checkSettle(given) } as const
+    for (const until = now() + FAILOVER_MS; now() < until; await this.#beforeRetry()) {
+      const settled = await this.#request(request)
+      if (settled !== undefined) return settled
+      signal?.throwIfAborted()
+    }
+    throw overloaded(
+      `The node that runs the consumer '${request.name}' does not answer: try again.`,
+    )
+  }
+
+  /** Rejects if the journal is unavailable. */
+  async #beforeRetry(): Promise<void> {
+    await wait(RETRY_MS)
+    await this.#openOf().session.catchUp?.()
+  }
+
+  /** Answers another node. */
+  async requestHere(request: PullRequest, signal: AbortSignal | undefined): Promise<OwnerReply> {
+    const find = async () => this.#running.get(request.name)
+    const dispatcher = (await find()) ?? (await this.#locks.run(request.name, find))
+    return dispatcher?.request(request, signal)
+  }
+
+  async #request<R extends PullRequest>(
+    request: R,
+    signal?: AbortSignal,
+  ): Promise<PullReplies[R['to']] | undefined> {
+    const { name } = request
+    const target = this.#running.get(name) ?? (await this.#locks.run(name, () => this.#find(name)))
+    return (await target?.request(request, signal))?.value as PullReplies[R['to']] | undefined
+  }
+
+  async #find(name: string): Promise<Dispatcher | OtherNodes | undefined> {
+    if (this.#running.has(name)) return this.#running.get(name)
+    await this.#stored(name)
+    if (await this.#openOf().owners.runsElsewhere(name)) return this.nodes
+    return (await this.#start(name, () => this.#stored(name))) ?? this.nodes
+  }
+
+  async #start(name: string, define: () => Promise<Definition>): Promise<Dispatcher | undefined> {
+    const open = this.#openOf()
+    if (open.info.readOnly) throw readOnly()
+    if (open.shutdown.isClosing) throw closed()
+    const starting = Dispatcher.start(open, name, define)
+    // The store's own workers settle their events in the stage before.
+    const unregister = open.shutdown.add('commands', async () => (await starting)?.stop())
+    const dispatcher = await starting.catch(() => undefined)
+    const forget = (): void => {
+      unregister()
+      if (this.#running.get(name) === dispatcher) this.#running.delete(name)
+    }
+    if (dispatcher === undefined) unregister()
+    else {
+      this.#running.set(name, dispatcher)
+      dispatcher.stopped.then(forget, forget)
+    }
+    return starting
+  }
+
+  #record(name: string): Promise<ConsumerRecord | undefined> {
+    return readRecord(this.#openOf().state, name)
+  }
+
+  async #stored(name: string): Promise<Definition> {
+    const { session, state } = this.#openOf()
+    let record = await this.#record(name)
+    if (record?.pull === undefined) {
+      await session.catchUp?.()
+      record = await this.#record(name)
+    }
+    if (record === undefined) throw await unknownConsumer(state, name)
+    const { filters, order, pull, after } = record
+    if (pull !== undefined) return { name, filters, order, pull, start: after }
+    throw invalidArgument(
+      'name',
+      `is ${describe(name)}, which is not a pull consumer: close its handler, and call consumers.create()`,
+    )
+  }
+
+  /** Whether the consumer runs here although nobody uses it. */
+  isIdle(name: string): boolean {
+    return this.#running.get(name)?.isInUse === false
+  }
+
+  /** Frees the name for a process with a handler. */
+  async stopIfIdle(name: string): Promise<void> {
+    if (this.isIdle(name)) await this.#running.get(name)?.stop()
+  }
+
+  /** Changes a consumer while it does not run. A pull consumer is stopped for that, and its receivers wait. */
+  whileStopped<T>(name: string, change: () => Promise<T>): Promise<T> {
+    return this.#locks.run(name, async () => {
+      const run = (): Promise<T> => this.#openOf().owners.whileStopped(name, change)
+      const record = await this.#record(name).catch(nullIfLost)
+      return record?.pull === undefined ? run() : this.#preempt(name, run)
+    })
+  }
+
+  async #preempt<T>(name: string, work: () => Promise<T>): Promise<T> {
+    const run = async (): Promise<T> => {
+      await this.#running.get(name)?.stop()
+      return work()
+    }
+    if (this.nodes === undefined) return run()
+    await this.#openOf().owners.ask(name, 'saved')
+    return this.nodes.preempt(name, run)
+  }
+}

@@ -1,0 +1,284 @@
+// consume() with `distribute`: a worker that runs a handler for its share of a pull consumer's events.
+
+import { inspect } from 'node:util'
+import { closed, consumerClosed, hasCode } from '../../../base/errors.js'
+import { offAbort, onAbort, unlessAborted } from '../../../base/loop/abort.js'
+import { KeepAlive } from '../../../base/loop/alive.js'
+import { within } from '../../../base/loop/time.js'
+import { answering } from '../../../base/loop/turn-budget.js'
+import { nextTick, pause, wait } from '../../../base/platform.js'
+import { strictMethods } from '../../../base/validate/arity.js'
+import { type InspectArguments, shown, shownFilters } from '../../../log/read/inspection.js'
+import type { Consumer } from '../../../types/index.js'
+import { beginStandby } from '../backfill.js'
+import { AWAIT_CONSUMER } from '../calls.js'
+import { EventDelivery, presentDelivery } from '../delivery.js'
+import { causeOf, FailureReports, textOf } from '../failures.js'
+import { warnOfLongWait } from '../long-wait.js'
+import { awaitedPosition, CLOSING_MS, closingTimeout } from '../options.js'
+import { readRecord } from '../records.js'
+import { RunningHandlers } from '../running-handlers.js'
+import type { HandlerJob } from '../start.js'
+import { CREATE_CONSUMER, RECEIVE, SETTLE, type Status, type WorkerIdentity } from './calls.js'
+import { type HeldLease, readLeased } from './client.js'
+import { HeldLeases } from './held-leases.js'
+import { selectionOf } from './options.js'
+
+/** How long one call waits for events. A worker that is not live asks sooner, to learn when it is. */
+const WAIT_MS = { live: 10_000, behind: 500 } as const
+/** The pause after an error, and between the attempts of a standby. */
+const RETRY_MS = 500
+/** The time that closing takes at most to report the last results. */
+const LEAVING_MS = 3000
+/** A worker's wait outlasts an outage of the writer, and keeps no process alive by itself. */
+const WAIT_FOR_EVENTS: typeof RECEIVE = { ...RECEIVE, lasts: 'long-lived' }
+
+const mayPass = (error: unknown): boolean =>
+  (error as { retryable?: boolean }).retryable === true ||
+  hasCode(error, 'ERR_JOURNAL') ||
+  hasCode(error, 'ERR_CONSUMER_RUNNING')
+
+export class Worker implements Consumer {
+  readonly stopped: Promise<void>
+  readonly #job: HandlerJob
+  readonly #identity: WorkerIdentity
+  readonly #handlers: RunningHandlers
+  readonly #leases: HeldLeases
+  readonly #failures: FailureReports
+  readonly #closing = new AbortController()
+  readonly #alive = new KeepAlive()
+  #status: Status = { position: -1, live: false }
+  #state: 'new' | 'active' | 'standby' = 'new'
+  #running = 0
+  #onFree: (() => void) | undefined
+  #ending: Promise<void> | undefined
+  #onEnd = (): void => {}
+  #settle!: { resolve(): void; reject(error: unknown): void }
+
+  /** Resolves when the worker takes part, or is on standby. `onEnd` is called when it has ended. */
+  static async begin(job: HandlerJob, onEnd: () => void): Promise<Consumer> {
+    const [{ shutdown }, { signal }] = [job.open, job.options]
+    const worker = new Worker(job)
+    await unlessAborted(worker.#join(), signal)
+    if (shutdown.isClosing) throw closed()
+    signal?.throwIfAborted()
+    const end = (): Promise<void> => worker.#end(CLOSING_MS)
+    const unregister = shutdown.add('consumers', end)
+    onAbort(signal, end)
+    worker.#onEnd = () => {
+      unregister()
+      offAbort(signal, end)
+      onEnd()
+    }
+    worker.#work().catch((error: unknown) => worker.#end(CLOSING_MS, { error }))
+    return worker.ref()
+  }
+
+  private constructor(job: HandlerJob) {
+    const { open, name, filters, options, holder } = job
+    this.#job = job
+    this.#identity = { id: holder.holding, selection: selectionOf({ filters, ...options }) }
+    this.#handlers = new RunningHandlers(name)
+    this.#failures = new FailureReports(name, options)
+    this.#leases = new HeldLeases(open, name, (status) => {
+      this.#status = status
+    })
+    this.stopped = new Promise((resolve, reject) => {
+      this.#settle = { resolve, reject }
+    })
+  }
+
+  get name(): string {
+    return this.#job.name
+  }
+
+  get active(): boolean {
+    return this.#state === 'active' && !this.#closing.signal.aborted
+  }
+
+  get position(): number {
+    return this.#status.position
+  }
+
+  get live(): boolean {
+    return this.active && this.#status.live && this.#job.open.session.health.problem === undefined
+  }
+
+  /** Creates the consumer, or goes on standby while it runs with other filters or without `distribute`. */
+  async #join(): Promise<void> {
+    const { open, name, filters, options, start } = this.#job
+    const { order, attempts, leaseMs, retryDelayMs } = options
+    const pull = { attempts, leaseMs, retryDelayMs }
+    try {
+      await open.writer.call(CREATE_CONSUMER, {
+        name,
+        filters,
+        order,
+        pull,
+        start,
+        unlessInUse: true,
+      })
+      this.#state = 'active'
+    } catch (error) {
+      if (!hasCode(error, 'ERR_CONSUMER_RUNNING')) throw error
+      await this.#standBy()
+    }
+  }
+
+  async #standBy(): Promise<void> {
+    if (this.#state === 'standby') return
+    this.#state = 'standby'
+    await (await beginStandby(this.#job, undefined)).noted
+  }
+
+  async #work(): Promise<void> {
+    const { signal } = this.#closing
+    // The caller of consume() has the consumer before its handler is called.
+    await new Promise<void>(nextTick)
+    while (!signal.aborted) {
+      try {
+        await (this.#state === 'active' ? this.#receive() : this.#rejoin())
+      } catch (error) {
+        if (signal.aborted) return
+        if (await this.#isDisplaced(error)) await this.#standBy()
+        else if (mayPass(error)) await pause(RETRY_MS)
+        else throw error
+      }
+    }
+  }
+
+  async #rejoin(): Promise<void> {
+    await pause(RETRY_MS)
+    if (!this.#closing.signal.aborted) await this.#join()
+  }
+
+  /** Whether an error says that the consumer exists, but no longer as this worker knows it. */
+  async #isDisplaced(error: unknown): Promise<boolean> {
+    if ((error as { argument?: unknown }).argument !== 'name')
+      return hasCode(error, 'ERR_CONSUMER_RUNNING')
+    return (await readRecord(this.#job.open.state, this.name)) !== undefined
+  }
+
+  async #receive(): Promise<void> {
+    const { open, name, options } = this.#job
+    const { signal } = this.#closing
+    const limit = options.concurrency - this.#running
+    if (limit === 0) {
+      await new Promise<void>((resolve) => {
+        this.#onFree = resolve
+      })
+      // Handlers that end in the same tick share the next call.
+      return new Promise<void>(nextTick)
+    }
+    // Results that wait to be reported must not pile up.
+    if (this.#leases.size > 2 * options.concurrency) await this.#leases.flushed()
+    const waitMs = this.#status.live ? WAIT_MS.live : WAIT_MS.behind
+    const receive = { name, limit, waitMs, worker: this.#identity }
+    const received = await open.writer.call(WAIT_FOR_EVENTS, receive, { signal })
+    if (received === undefined || signal.aborted) return
+    this.#status = received
+    this.#leases.leaseMs = received.leaseMs
+    for (const lease of await readLeased(open, name, received.grants)) {
+      if (answering.isSpentSampled()) await answering.nextTurn()
+      if (!signal.aborted) void this.#handle(lease, received.generation)
+    }
+  }
+
+  async #handle({ event, attempt, id }: HeldLease, generation: number): Promise<void> {
+    const { open, name, handler, options } = this.#job
+    const origin = { open, name, generation, lineage: options.lineage }
+    const delivery = new EventDelivery(origin, event, attempt)
+    const lease = { position: event.position, leaseId: id }
+    this.#running++
+    this.#handlers.add(delivery)
+    this.#leases.add(id, delivery)
+    try {
+      await delivery.handTo(handler)
+      if (this.#handlers.end(delivery)) this.#leases.report({ ...lease, action: 'done' })
+    } catch (error) {
+      if (!this.#handlers.end(delivery)) return
+      if (delivery.signal.aborted) return this.#leases.report({ ...lease, action: 'release' })
+      const action = causeOf(error) === 'event' ? 'fail' : 'retry'
+      this.#leases.report({ ...lease, action, error: textOf(error) }, (result) => {
+        const outcome = result === 'ok' || result === 'ignored' ? 'retry' : result
+        this.#failures.report({ event, attempt, error }, outcome)
+      })
+    } finally {
+      this.#running--
+      this.#onFree?.()
+    }
+  }
+
+  async upTo(given?: number): Promise<void> {
+    const { open, name } = this.#job
+    const { signal } = this.#closing
+    const position = await awaitedPosition(open.session, given)
+    const warning = warnOfLongWait(name, position, this.#handlers, open.time)
+    try {
+      signal.throwIfAborted()
+      while (!(await open.writer.call(AWAIT_CONSUMER, { name, position }, { signal })))
+        await wait(20)
+      if (!this.active) return
+      // The listeners of this worker have been called then, and `position` is current.
+      await this.#leases.flushed()
+      this.#status = await open.writer.call(SETTLE, { name, entries: [] })
+    } finally {
+      warning.cancel()
+    }
+  }
+
+  ref(): this {
+    this.#alive.set(!this.#closing.signal.aborted)
+    return this
+  }
+
+  unref(): this {
+    this.#alive.set(false)
+    return this
+  }
+
+  async close(options?: { readonly timeoutMs?: number | undefined }): Promise<void> {
+    const ended = this.#end(closingTimeout(options))
+    // The end waits for a handler that has called this.
+    if (!presentDelivery()?.isFor(this.#job)) await ended
+  }
+
+  #end(limitMs: number, failure?: { readonly error: unknown }): Promise<void> {
+    this.#ending ??= this.#finish(limitMs, failure)
+    return this.#ending
+  }
+
+  async #finish(limitMs: number, failure: { readonly error: unknown } | undefined): Promise<void> {
+    const reason = consumerClosed(this.name)
+    this.#closing.abort(failure?.error ?? reason)
+    await this.#handlers.drain(limitMs, reason)
+    // If this fails, the leases expire.
+    await within(LEAVING_MS, this.#leave(), undefined).catch(() => {})
+    this.#leases.close()
+    this.unref()
+    this.#onEnd()
+    if (failure === undefined) this.#settle.resolve()
+    else this.#settle.reject(failure.error)
+  }
+
+  async #leave(): Promise<void> {
+    await this.#leases.flushed()
+    const settle = { name: this.name, entries: [], leaving: this.#identity.id }
+    if (this.#state === 'active') this.#status = await this.#job.open.writer.call(SETTLE, settle)
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
+  }
+
+  [inspect.custom](...inspecting: InspectArguments): string {
+    const fieldsOf = (): object => {
+      const { name, active, position, live } = this
+      const [filters, closed] = [shownFilters(this.#job.filters), this.#closing.signal.aborted]
+      return { name, filters, distribute: true, active, position, live, closed }
+    }
+    return shown('Consumer', fieldsOf, inspecting)
+  }
+}
+
+strictMethods(Worker.prototype, ['upTo', 'ref', 'unref', 'close'])
