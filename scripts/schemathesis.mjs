@@ -39,7 +39,13 @@ def write(context, value):
     return "".join(json.dumps(item) + "\\n" for item in value).encode() if is_lines else b"no lines"
 
 @schemathesis.hook
-def before_call(context, case, *args, **kwargs):
+def filter_case(context, case):
+    # In a query, one value is written exactly like a list of one, so no server could refuse it.
+    lists = [one["name"] for one in case.operation.definition.raw["parameters"] if one["schema"].get("type") == "array"]
+    return all(isinstance((case.query or {}).get(name, []), list) for name in lists)
+
+@schemathesis.hook
+def before_call(context, case, kwargs):
     # A long poll would outlast the request's timeout.
     wait = case.body.get("waitMs") if isinstance(case.body, dict) else None
     if type(wait) in (int, float) and 10 < wait <= 300_000 and wait % 1 == 0:

@@ -9,7 +9,7 @@ const SESSION: Parameter = {
   in: 'header',
   description:
     'The value of this header in the last response. With it, no node responds with older state.',
-  schema: { type: 'string', pattern: '^[0-9]{1,16}\\.[0-9]{1,16}$' },
+  schema: TEXT,
 }
 
 export function openApiOf(routes: readonly Route[]): object {

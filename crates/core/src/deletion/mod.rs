@@ -83,10 +83,8 @@ pub(crate) fn remove(
     };
     let mut fresh = positions.clone();
     fresh.remove(&view.tombstones().hidden);
-    if let Some(removed) = view.tombstones().set(&removal) {
-        fresh.remove(removed);
-    }
     if let Removal::Redact(fields) = &removal {
+        fresh.remove(&view.tombstones().covered(&removal, &fresh));
         fresh = still_having(view, fields, fresh, pace)?;
     }
     let after = removal.hides().then(|| view.without(&fresh));
@@ -159,7 +157,7 @@ fn still_having(
         return Ok(positions);
     }
     let mut without = Vec::new();
-    for (nth, position) in (0_u64..).zip(positions.common(&view.tombstones().redacted()).iter()) {
+    for (nth, position) in (0_u64..).zip(positions.common(view.tombstones().redacted()).iter()) {
         if nth.is_multiple_of(PACE_EVENTS) {
             pace()?;
         }

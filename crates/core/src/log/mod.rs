@@ -14,6 +14,7 @@ mod layout;
 mod listeners;
 mod losses;
 mod purged;
+mod redactions;
 mod replaced;
 mod shared;
 mod tombstones;

@@ -3,13 +3,12 @@
 //! Parts know the frames with such blocks, so that opening a store reads no others.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::{Range, RangeInclusive};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
-
-use roaring::{MultiOps, RoaringBitmap};
 
 use super::deletion_copy::CopiedBlock;
 use super::layout::Layout;
+use super::redactions::Redactions;
 use crate::error::{Damage, Error, Result};
 use crate::format::frame::FrameHeader;
 use crate::format::manifest::{EXPIRY, REDACTED_TAGS, TOMBSTONE};
@@ -38,11 +37,8 @@ pub(crate) struct TombstoneSet {
     /// Positions that were the newest of their entity when nothing was left of it to see. The entity
     /// may have got new events since.
     pub(crate) emptied: Positions,
-    /// Events without these fields; without payload and metadata if the list is empty.
-    redacted: BTreeMap<Vec<Field>, Positions>,
-    /// Events that were ever redacted. It spares the others a search of `redacted`, where each tag has its own list.
-    ever_redacted: Positions,
-    /// Those whose tags were. Indexes list them under these tags until a compaction, so their records decide.
+    redactions: Redactions,
+    /// Events whose tags were ever redacted. Indexes list them under these tags until a compaction, so their records decide.
     pub(crate) untagged: Positions,
     /// The frames with blocks, oldest first.
     frames: Vec<FrameAddress>,
@@ -116,14 +112,13 @@ impl TombstoneSet {
                 self.erased.remove(positions);
             }
             (Removal::Redact(fields), false) => {
-                self.redacted.entry(fields.clone()).or_default().add(positions);
-                self.ever_redacted.add(positions);
+                self.redactions.add(fields, positions);
                 if block.removal.redacts_tags() {
                     self.untagged.add(positions);
                 }
             }
             (Removal::Redact(fields), true) => {
-                self.redacted.entry(fields.clone()).or_default().remove(positions);
+                self.redactions.remove(fields, positions);
             }
             (Removal::Expire(rule), _) => {
                 self.expired_by.entry(rule.clone()).or_default().add(positions);
@@ -194,34 +189,23 @@ impl TombstoneSet {
         }
     }
 
-    /// The events of which something was removed in this way.
-    pub(crate) fn set(&self, removal: &Removal) -> Option<&Positions> {
-        match removal {
-            Removal::Delete | Removal::Expire(_) => Some(&self.hidden),
-            Removal::Redact(fields) => self.redacted.get(fields),
-        }
+    /// Those of some events of which something is removed in this way already.
+    pub(crate) fn covered(&self, removal: &Removal, events: &Positions) -> Positions {
+        let Removal::Redact(fields) = removal else { return events.common(&self.hidden) };
+        let has_same = |at: &u64| self.redactions_of(*at).any(|list| list == fields);
+        let redacted = events.common(self.redacted());
+        Positions::from_sorted(redacted.iter().filter(has_same))
     }
 
     /// Lists of fields that are removed from an event. An empty list stands for payload and metadata.
-    #[inline]
     pub(crate) fn redactions_of(&self, position: u64) -> impl Iterator<Item = &[Field]> {
-        let may_be = !self.redacted.is_empty() && self.ever_redacted.contains(position);
-        let lists = self.redacted.iter().take(if may_be { usize::MAX } else { 0 });
-        lists
-            .filter(move |(_, events)| events.contains(position))
-            .map(|(fields, _)| fields.as_slice())
-    }
-
-    /// Events of a range that are hidden in part, counted from its start.
-    pub(crate) fn redacted_locals(&self, range: &Range<u64>) -> RoaringBitmap {
-        self.redacted.values().map(|events| events.locals(range)).union()
+        self.redactions.of(position)
     }
 
     /// Events that are hidden in part.
-    pub(crate) fn redacted(&self) -> Positions {
-        let mut redacted = Positions::default();
-        self.redacted.values().for_each(|events| redacted.add(events));
-        redacted
+    #[inline]
+    pub(crate) fn redacted(&self) -> &Positions {
+        self.redactions.events()
     }
 
     /// The same, and what a further block says.

@@ -94,7 +94,8 @@ impl View {
     /// Whether readers see only a part of the event at a position.
     #[inline]
     pub(crate) fn redacts(&self, position: u64) -> bool {
-        self.tombstones.redactions_of(position).next().is_some()
+        let redacted = self.tombstones.redacted();
+        !redacted.is_empty() && redacted.contains(position)
     }
 
     /// Whether an index may find an event for these filters by a tag that is redacted.
@@ -193,7 +194,7 @@ impl View {
     /// The events of a part that were redacted, in its local numbers.
     pub(crate) fn redacted_in(&self, part: &Part) -> RoaringBitmap {
         let base = part.base();
-        self.tombstones.redacted_locals(&(base..base + u64::from(part.count())))
+        self.tombstones.redacted().locals(&(base..base + u64::from(part.count())))
     }
 
     /// Finds the newest event of an entity that readers see.

@@ -75,10 +75,8 @@ impl Blocks {
                 !all.contains(&(block.id, true))
             };
             let mut positions = below(&block.positions, end);
-            if block.is_undone
-                && let Some(still) = hidden.set(&block.removal)
-            {
-                positions.remove(still);
+            if block.is_undone {
+                positions.remove(&hidden.covered(&block.removal, &positions));
             }
             if has_effect && !positions.is_empty() {
                 let emptied = below(&block.emptied, end);
