@@ -46,7 +46,17 @@ async function fill(path) {
 
 async function startServer(path) {
   const command = fileURLToPath(new URL('../dist/src/cli/main.js', import.meta.url))
-  const words = [command, 'serve', path, '--host', '127.0.0.1', '--port', '0']
+  const words = [
+    command,
+    'serve',
+    '--log-level',
+    'warn',
+    path,
+    '--host',
+    '127.0.0.1',
+    '--port',
+    '0',
+  ]
   const server = spawn(process.execPath, words)
   process.on('exit', () => server.kill('SIGKILL'))
   for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1))
