@@ -77,7 +77,10 @@ test('every import of the package points down', () => {
     new Set(imports.filter((one) => from.test(one.from)).map(({ to }) => to))
   expect(between(/^features/)).not.toContain('rpc/')
   // The journals are entries of their own, and must not load a second copy of the store.
-  expect(between(/^journals/)).toEqual(new Set(['journals/', 'index.ts', 'base/', 'types/']))
+  expect(between(/^journals/)).toEqual(new Set(['journals/', 'base/', 'types/']))
+  expect(between(/^(emmett|testing)/)).toEqual(
+    new Set(['emmett/', 'testing/', 'index.ts', 'base/', 'types/']),
+  )
   expect(between(/^proof/)).toEqual(new Set(['proof/', 'base/']))
 })
 

@@ -132,6 +132,27 @@ test('the journals load with import and require, and have types without those of
   }
 })
 
+test('the adapter and the test kit load with import and require, without Emmett', async () => {
+  const folder = project()
+  const modules = join(folder, 'node_modules')
+  cpSync(join(packed, 'node_modules/tetralog'), join(modules, 'tetralog'), { recursive: true })
+  symlinkSync(join(root, 'node_modules/@types'), join(modules, '@types'))
+  const program = `import { TetralogError } from 'tetralog'
+    import { emmettStore } from 'tetralog/emmett'
+    import { given } from 'tetralog/testing'
+    given()
+      .when((store) => emmettStore(store).appendToStream('s', [{ type: 'Added', data: {} }]))
+      // @ts-expect-error: the types are there.
+      .when((store) => emmettStore(store).readStream('s', { to: 'end' }))
+      .rejects(TetralogError)
+      .then(() => console.log('passed'))`
+  for (const name of ['main.mts', 'main.cts']) writeFileSync(join(folder, name), program)
+  const flags = ['--strict', '--module', 'node16', '--target', 'esnext', '--types', 'node']
+  await run(folder, `${root}node_modules/.bin/tsc`, ...flags, 'main.mts', 'main.cts')
+  for (const name of ['main.mjs', 'main.cjs'])
+    expect(await run(folder, process.execPath, name)).toBe('passed\n')
+})
+
 test("'tetralog/proof' needs no other file, and has types for import and require", async () => {
   const folder = project()
   const installed = join(folder, 'node_modules/tetralog')

@@ -124,8 +124,8 @@ async function useFolds(client: Store): Promise<number> {
   })
   const index = await writer.call(SAVED_INDEX, undefined)
   if (index !== undefined) await writer.call(NOTE_BACKUP, index)
-  if (index !== undefined) expect(await store.removeNode('0'.repeat(32))).toBe(false)
-  await store.consumers.create('pulled', { fact: 'never' })
+  if (index !== undefined) expect(await client.removeNode('0'.repeat(32))).toBe(false)
+  await client.consumers.create('pulled', { fact: 'never' })
   return 1
 }
 

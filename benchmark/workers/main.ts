@@ -60,6 +60,7 @@ async function work({ events, folder }: Settings, measure: Measure, workers: rea
   // A smoke run installs nothing.
   if (events <= usual.smoke) return
   installedPackage('graphile-worker')
+  const quarter = Math.ceil(events / 4)
   const postgres = await startPostgres()
   const enqueue = (count: number) => async () => {
     await postgres.query('vacuum full graphile_worker._private_jobs')
@@ -74,13 +75,14 @@ async function work({ events, folder }: Settings, measure: Measure, workers: rea
   }
   try {
     await measure({
-      name: `empty handlers, ${CONCURRENCY} per worker`,
+      name: `empty handlers, ${CONCURRENCY} events per worker at a time`,
+      ...{ unit: 'events/s', size: `${quarter} events` },
+      contenders: [ours(4, quarter, CONCURRENCY, 0), peer('graphile-worker', quarter, false)],
+    })
+    await measure({
+      name: 'empty handlers, 500 events per worker at a time',
       ...{ unit: 'events/s', size: `${events} events` },
-      contenders: [
-        ours(4, events, CONCURRENCY, 0),
-        peer('graphile-worker', Math.ceil(events / 4), false),
-        peer('graphile-worker in batches of 500', events, true),
-      ],
+      contenders: [ours(4, events, 500, 0), peer('graphile-worker', events, true)],
     })
   } finally {
     await postgres.stop()

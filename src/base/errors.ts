@@ -5,7 +5,7 @@ import { isNativeError } from 'node:util/types'
 import type { ErrorDetails } from '../types/errors.js'
 import type { Damage, KeyReason, PayloadIssue } from '../types/index.js'
 import { parseJson } from './platform.js'
-import { PROOF_ERROR } from './signed-formats.js'
+import { ERROR_BRAND } from './signed-formats.js'
 
 export type { ErrorDetails }
 
@@ -93,8 +93,12 @@ export class CodedError extends Error {
   static override [Symbol.hasInstance](value: unknown): boolean {
     // biome-ignore-start lint/complexity/noThisInStatic: a subclass inherits this method
     if (Function.prototype[Symbol.hasInstance].call(this, value)) return true
-    return this === CodedError && isNativeError(value) && PROOF_ERROR in value
+    return this === CodedError && isNativeError(value) && ERROR_BRAND in value
     // biome-ignore-end lint/complexity/noThisInStatic: a subclass inherits this method
+  }
+
+  get [ERROR_BRAND](): boolean {
+    return true
   }
 
   // A getter of the prototype, so that inspecting an error does not list its name as a field.

@@ -1,21 +1,6 @@
 // Validates the arguments of both journals. No message repeats an address, because it may have a password.
-import { TetralogError } from '../../index.js'
 import { describe, isRecord } from '../base/describe.js'
-import { CodedError, invalidArgument } from '../base/errors.js'
-
-/** Converts an error to the class that the package exports. The entry is one file, with its own copy of the class. */
-export function exported<E>(error: E): E {
-  return error instanceof CodedError ? Object.setPrototypeOf(error, TetralogError.prototype) : error
-}
-
-/** Runs checks, whose errors are for the user. */
-export function checked<T>(check: () => T): T {
-  try {
-    return check()
-  } catch (error) {
-    throw exported(error)
-  }
-}
+import { invalidArgument } from '../base/errors.js'
 
 /** Names a value that may be an address. */
 export function kindOf(value: unknown): string {

@@ -12,14 +12,7 @@ import { pause, stringifyJson } from '../base/platform.js'
 import { refuseExtraArguments } from '../base/validate/arity.js'
 import { readFields } from '../base/validate/options.js'
 import type { Journal, JournalItem } from '../types/cluster.js'
-import {
-  addressOf,
-  checked,
-  clientOptions,
-  ESCAPING,
-  journalName,
-  plainObject,
-} from './arguments.js'
+import { addressOf, clientOptions, ESCAPING, journalName, plainObject } from './arguments.js'
 import {
   type ConnectContext,
   type Connection,
@@ -403,18 +396,9 @@ function serversOf(value: unknown, options: object): Server[] {
  */
 export function natsJournal(settings: NatsJournalSettings): Journal
 export function natsJournal(...args: [NatsJournalSettings]): Journal {
-  checked(() => refuseExtraArguments('natsJournal', args, 1))
+  refuseExtraArguments('natsJournal', args, 1)
   const [settings] = args
-  const { name, servers, connectMs } = checked(() => {
-    const fields = readFields(plainObject(settings, 'settings'), 'settings', [
-      'servers',
-      'name',
-      'options',
-    ])
-    const options = clientOptions(fields.options, ['servers', 'port'], 'servers')
-    const servers = serversOf(fields.servers, options)
-    return { servers, name: journalName(fields.name), connectMs: options.timeout }
-  })
+  const { name, servers, connectMs } = readSettings(settings)
   const label = `'${name}' at nats://${servers.map(({ host }) => host).join(',')}`
   let order = servers
   const open = async (opening: ConnectContext) => {
@@ -433,4 +417,15 @@ export function natsJournal(...args: [NatsJournalSettings]): Journal {
     return connection
   }
   return journalOver({ label, maxItemBytes: PUT_MAX_BYTES, connectMs, open })
+}
+
+function readSettings(settings: NatsJournalSettings) {
+  const fields = readFields(plainObject(settings, 'settings'), 'settings', [
+    'servers',
+    'name',
+    'options',
+  ])
+  const options = clientOptions(fields.options, ['servers', 'port'], 'servers')
+  const servers = serversOf(fields.servers, options)
+  return { servers, name: journalName(fields.name), connectMs: options.timeout }
 }

@@ -1,4 +1,4 @@
-import { PROOF_ERROR } from '../base/signed-formats.js'
+import { ERROR_BRAND } from '../base/signed-formats.js'
 
 /** Has the fields of every `TetralogError`, and counts as an instance of that class. */
 class ProofError extends Error {
@@ -13,7 +13,7 @@ class ProofError extends Error {
     return false
   }
 
-  get [PROOF_ERROR](): boolean {
+  get [ERROR_BRAND](): boolean {
     return true
   }
 }

@@ -6,11 +6,12 @@ import { now, pid } from '../../../base/platform.js'
 import { optionalSignal, readFields } from '../../../base/validate/options.js'
 import type { StoreContext } from '../../../log/context.js'
 import { refuseInvalid } from '../../../log/read/query.js'
-import { readEvent, readHead } from '../../../log/read/single-events.js'
+import { readHead } from '../../../log/read/single-events.js'
 import { presentStart } from '../../../log/subscribe/follower.js'
 import { followedFilters } from '../../../log/subscribe/options.js'
 import type { Lease, SettleResult } from '../../../types/index.js'
 import { consumerName } from '../options.js'
+import { readEvents } from './by-position.js'
 import {
   CREATE_CONSUMER,
   type Grant,
@@ -80,7 +81,10 @@ export async function readLeased(
   try {
     // The reader of a shared directory may be behind its writer.
     if (writer.isOverRpc && !session.isRemote) await readHead(session)
-    const events = await Promise.all(grants.map(([position]) => readEvent(session, position)))
+    const events = await readEvents(
+      session,
+      grants.map(([position]) => position),
+    )
     signal?.throwIfAborted()
     unread = grants.filter((_, index) => events[index] === undefined)
     return grants.flatMap(([, attempt, id], index) => {

@@ -1,0 +1,157 @@
+import {
+  CommandHandler,
+  type Event,
+  type EventStore,
+  ExpectedVersionConflictError,
+  forwardToMessageBus,
+  getInMemoryMessageBus,
+  type ReadEventMetadataWithGlobalPosition,
+  reactor,
+  STREAM_DOES_NOT_EXIST,
+  STREAM_EXISTS,
+} from '@event-driven-io/emmett'
+import { expect, test, vi } from 'vitest'
+import { emmettStore } from '../../src/emmett/index.js'
+import { refusedArgument, rejectedArgument } from '../helpers/refusals.js'
+import { memoryStore } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
+
+allowWarnings('TETRALOG_HANDLER_FAILED')
+
+type Added = Event<'Added', { n: number }>
+const added = (...numbers: number[]) => numbers.map((n): Added => ({ type: 'Added', data: { n } }))
+const sum = { initialState: () => 0, evolve: (state: number, { data }: Added) => state + data.n }
+
+test('events are stored with their coordinates, which count from 1', async () => {
+  const store = await memoryStore()
+  const events: EventStore<ReadEventMetadataWithGlobalPosition> = emmettStore(store)
+  await events.appendToStream('other', added(1))
+  const event = { type: 'Big', data: { n: 5n, at: new Date(0) }, metadata: { by: 'ada' } }
+  expect(await events.appendToStream('s', [event])).toEqual({
+    nextExpectedStreamVersion: 1n,
+    createdNewStream: true,
+    lastEventGlobalPosition: 2n,
+  })
+  const messageId = (await store.latest('s'))?.id
+  const metadata = {
+    by: 'ada',
+    messageId,
+    streamName: 's',
+    streamPosition: 1n,
+    globalPosition: 2n,
+    checkpoint: 2n,
+  }
+  const data = { n: '5', at: '1970-01-01T00:00:00.000Z' }
+  expect((await events.readStream('s')).events).toEqual([
+    { kind: 'Event', type: 'Big', data, metadata },
+  ])
+  expect([await events.streamExists('s'), await events.streamExists('t')]).toEqual([true, false])
+  expect(await events.readStream('t')).toEqual({
+    currentStreamVersion: 0n,
+    streamExists: false,
+    events: [],
+  })
+})
+
+test.each([
+  [{}, 15, 4n],
+  [{ from: 2n, to: 3n, expectedStreamVersion: 4n }, 6, 3n],
+  [{ from: 0n, maxCount: 2n }, 3, 2n],
+  [{ from: 9n }, 0, 4n],
+])('a stream is aggregated with %o', async (read, state, currentStreamVersion) => {
+  const events = emmettStore(await memoryStore())
+  await events.appendToStream('s', added(1, 2, 4, 8))
+  expect(await events.aggregateStream('s', { ...sum, read })).toEqual({
+    state,
+    currentStreamVersion,
+    streamExists: true,
+  })
+})
+
+test('a wrong version is a conflict in appends and reads', async () => {
+  const events = emmettStore(await memoryStore(), { conflict: ExpectedVersionConflictError })
+  await events.appendToStream('s', added(1), { expectedStreamVersion: 0n })
+  for (const [stream, expectedStreamVersion] of [
+    ['s', 2n],
+    ['s', STREAM_DOES_NOT_EXIST],
+    ['t', STREAM_EXISTS],
+  ] as const) {
+    const options = { expectedStreamVersion }
+    await expect(events.readStream(stream, options)).rejects.toThrow(ExpectedVersionConflictError)
+    for (const batch of [added(1), []])
+      await expect(events.appendToStream(stream, batch, options)).rejects.toThrow(
+        ExpectedVersionConflictError,
+      )
+  }
+})
+
+test("Emmett's command handler retries conflicts, and works after old events are deleted", async () => {
+  const store = await memoryStore()
+  const events = emmettStore(store)
+  const handle = CommandHandler({ ...sum, retry: { onVersionConflict: true } })
+  const double = () => handle(events, 's', (state) => added(state || 1))
+  await Promise.all([double(), double(), double()])
+  await store.delete('s', { upTo: 0 })
+  expect(await double()).toMatchObject({ newState: 6, nextExpectedStreamVersion: 4n })
+})
+
+test('events are downcast and upcast, and the hook gets them as they were given', async () => {
+  const [store, bus, seen] = [await memoryStore(), getInMemoryMessageBus(), [] as Added[]]
+  bus.subscribe((event: Added) => {
+    seen.push(event)
+    throw new Error('a failing hook fails no append')
+  }, 'Added')
+  const events = emmettStore(store, { hooks: { onAfterCommit: forwardToMessageBus(bus) } })
+  const negated = (event: Added): Added => ({ ...event, data: { n: -event.data.n } })
+  const schema = { versioning: { upcast: negated, downcast: negated } }
+  await events.appendToStream('s', added(1), { schema })
+  expect((await store.latest('s'))?.payload).toEqual({ n: -1 })
+  expect(seen).toMatchObject(added(1))
+  expect((await events.readStream('s', { schema })).events).toEqual(seen)
+})
+
+test('a reactor continues at its checkpoint, and loses no event however it stops', async () => {
+  const events = emmettStore(await memoryStore())
+  await events.appendToStream('s', added(1, 2, 3, 4))
+  const [seen, onClose] = [[] as number[], vi.fn(async () => {})]
+  const run = async (resultOf: (n: number) => unknown) => {
+    const eachMessage = ({ data }: Added) => (seen.push(data.n) && resultOf(data.n)) as undefined
+    const processor = reactor<Added>({ processorId: 'r', eachMessage, hooks: { onClose } })
+    return { processor, consumer: await events.process(processor) }
+  }
+  await (await run((n) => n === 2 && { type: 'STOP' })).consumer.stopped
+  await (await run(() => ({ type: 'STOP', error: new Error('broken') }))).consumer.stopped
+  const { processor, consumer } = await run(() => {})
+  await consumer.upTo()
+  expect(onClose).toHaveBeenCalledTimes(2)
+  await processor.close({})
+  await events.appendToStream('s', added(5))
+  await consumer.stopped
+  await (await run(() => {})).consumer.upTo()
+  expect(seen).toEqual([1, 2, 3, 3, 4, 5])
+})
+
+test.each([
+  ['END', [3]],
+  [{ lastCheckpoint: 1n }, [2, 3]],
+] as const)('a new reactor starts from %o', async (startFrom, expected) => {
+  const [events, seen] = [emmettStore(await memoryStore()), [] as number[]]
+  await events.appendToStream('s', added(1, 2))
+  const eachMessage = ({ data }: Added) => void seen.push(data.n)
+  const consumer = await events.process(
+    reactor<Added>({ processorId: 'r', startFrom, eachMessage }),
+  )
+  await events.appendToStream('s', added(3))
+  await consumer.upTo()
+  expect(seen).toEqual(expected)
+})
+
+test('inline projections and wrong arguments are refused', async () => {
+  const store = await memoryStore()
+  refusedArgument(() => emmettStore(store, { projections: [{}] } as never), 'options.projections')
+  refusedArgument(() => emmettStore(Promise.resolve(store) as never), 'store')
+  const events = emmettStore(store)
+  await rejectedArgument(() => events.appendToStream('s', [{}] as never), 'events[0]')
+  await rejectedArgument(() => events.readStream('s', { to: -1n }), 'options.to')
+  await rejectedArgument(() => events.process({} as never), 'processor')
+})

@@ -1,0 +1,89 @@
+import { AssertionError } from 'node:assert'
+import { expect, test } from 'vitest'
+import { z } from 'zod'
+import type { Store } from '../../index.js'
+import { given } from '../../src/testing/index.js'
+
+const placed = { entity: 'order:1', fact: 'placed', payload: { total: 30 } }
+const paid = { entity: 'order:1', fact: 'paid' }
+const invoiced = { entity: 'order:1', fact: 'invoiced' }
+const count = { name: 'count', initial: () => 0, apply: (n: number) => n + 1 }
+
+async function pay(store: Store): Promise<void> {
+  const last = await store.latest('order:1')
+  if (last === undefined) throw new Error('no such order')
+  if (last.fact === 'placed')
+    await store.append({ ...paid, payload: 1, tags: ['a', 'b'], clock: new Date(5) })
+}
+
+test('true expectations pass', async () => {
+  const paying = given(placed).when(pay)
+  await paying.appends(paid)
+  await paying.appends([{ payload: 1, tags: ['b', 'a'], clock: new Date(5), version: 1 }])
+  await paying.folds(count, 'order:1', 2)
+  await given([placed, paid]).when(pay).appends()
+  await given()
+    .when(pay)
+    .rejects(/no such order/)
+  await given()
+    .with({ schemas: { placed: z.string() } })
+    .when(placed)
+    .rejects({ code: 'ERR_INVALID_ARGUMENT' })
+})
+
+test.each([
+  () => given(placed).when(pay).appends(),
+  () => given(placed).when(pay).appends(paid, paid),
+  () =>
+    given(placed)
+      .when(pay)
+      .appends({ ...paid, payload: 2 }),
+  () => given(placed).when(pay).rejects(),
+  () => given().when(pay).rejects(/other/),
+  () => given(placed).folds(count, 'order:1', 2),
+  () => given().when(placed).twice().appends(),
+])('a false expectation fails: %#', async (run) => {
+  await expect(run()).rejects.toThrow(AssertionError)
+})
+
+test('time passes between the history and the action', async () => {
+  await given(placed)
+    .after(5000)
+    .when(async (store, time) =>
+      store.append({
+        ...paid,
+        payload: Number(time.now) - Number((await store.event(0))?.recordedAt),
+      }),
+    )
+    .appends({ payload: 5000 })
+})
+
+test.each([false, true])(
+  'consumers run until they are done, and twice() finds a repeated append (distribute: %s)',
+  async (distribute) => {
+    const start = (isIdempotent: boolean) => async (store: Store) => {
+      await store.consume('mails', { fact: 'invoiced' }, ({ entity }, { append }) =>
+        append({ entity, fact: 'mailed' }),
+      )
+      await store.consume(
+        'invoices',
+        { fact: 'placed' },
+        (_, delivery) => (isIdempotent ? delivery : store).append(invoiced),
+        { distribute },
+      )
+    }
+    const scenario = given(placed).when(placed).twice()
+    await scenario.with({ start: start(true) }).appends(invoiced, { fact: 'mailed' })
+    await expect(scenario.with({ start: start(false) }).appends()).rejects.toThrow(/event again/)
+  },
+)
+
+test('a handler that fails or loops fails the test', async () => {
+  const run = (handler: (store: Store) => unknown) =>
+    given()
+      .with({ start: (store) => store.consume('c', {}, () => handler(store)) })
+      .when(placed)
+      .appends()
+  await expect(run(() => Promise.reject(new Error('broken')))).rejects.toThrow('broken')
+  await expect(run((store) => store.append(paid))).rejects.toThrow(/do not stop/)
+})

@@ -1,0 +1,156 @@
+// Appends to streams and reads them, with Emmett's versions: those of the store plus one.
+
+import { type Store, type TetralogError, uuidV7 } from '../../index.js'
+import { describe } from '../base/describe.js'
+import { hasCode, invalidArgument } from '../base/errors.js'
+import { warn } from '../base/warnings.js'
+import type { ExpectedVersion, Receipt } from '../types/index.js'
+import { type AnyEvent, converted, toNewEvent, toStored } from './events.js'
+import type {
+  Appended,
+  EmmettStoreOptions,
+  Expectation,
+  Stored,
+  StreamAppend,
+  StreamRead,
+  StreamState,
+} from './types.js'
+
+const WORDS = new Map<unknown, ExpectedVersion>([
+  [undefined, 'any'],
+  ['NO_CONCURRENCY_CHECK', 'any'],
+  ['STREAM_EXISTS', 'exists'],
+  ['STREAM_DOES_NOT_EXIST', -1],
+])
+
+function countOf(value: unknown, option: string): number {
+  if ((typeof value === 'bigint' || Number.isInteger(value)) && Number(value) >= 0)
+    return Math.min(Number(value), Number.MAX_SAFE_INTEGER)
+  throw invalidArgument(`options.${option}`, `must be a bigint from 0n on, not ${describe(value)}`)
+}
+
+const expectedVersionOf = (given: Expectation | undefined): ExpectedVersion =>
+  WORDS.get(given) ?? countOf(given, 'expectedStreamVersion') - 1
+
+export class Streams {
+  readonly #store: Store
+  readonly #options: EmmettStoreOptions
+
+  constructor(store: Store, options: EmmettStoreOptions) {
+    this.#store = store
+    this.#options = options
+  }
+
+  async append(
+    stream: string,
+    events: readonly AnyEvent[],
+    options: StreamAppend<AnyEvent> = {},
+  ): Promise<Appended> {
+    if (!Array.isArray(events))
+      throw invalidArgument('events', `must be a list, not ${describe(events)}`)
+    const { expectedStreamVersion, schema } = options
+    if (events.length === 0) return this.#appendNothing(stream, expectedStreamVersion)
+    const expect = expectedVersionOf(expectedStreamVersion)
+    // Ids cost a lookup, and only the hook needs them in advance.
+    const ids = this.#options.hooks?.onAfterCommit && events.map(() => uuidV7())
+    const batch = events.map((event, index) => ({
+      ...toNewEvent(stream, event, index, schema?.versioning?.downcast),
+      id: ids?.[index],
+    }))
+    const receipt = await this.#store.append(batch, { expect }).catch((error: unknown) => {
+      if (!hasCode(error, 'ERR_WRONG_EXPECTED_VERSION')) throw error
+      const { actual } = error as TetralogError<'ERR_WRONG_EXPECTED_VERSION'>
+      throw this.#conflict(stream, actual, expectedStreamVersion as Expectation)
+    })
+    if (ids !== undefined) await this.#afterCommit(stream, events, ids, receipt)
+    return {
+      nextExpectedStreamVersion: BigInt(receipt.lastVersion + 1),
+      createdNewStream: receipt.version === 0 || expect === -1,
+      lastEventGlobalPosition: BigInt(receipt.lastPosition + 1),
+    }
+  }
+
+  async #appendNothing(stream: string, expected: Expectation | undefined): Promise<Appended> {
+    const { version = -1, position = -1 } = (await this.#store.latest(stream)) ?? {}
+    this.#check(stream, version, expected)
+    return {
+      nextExpectedStreamVersion: BigInt(version + 1),
+      createdNewStream: false,
+      lastEventGlobalPosition: BigInt(position + 1),
+    }
+  }
+
+  async #afterCommit(
+    entity: string,
+    events: readonly AnyEvent[],
+    ids: string[],
+    first: Receipt,
+  ): Promise<void> {
+    const stored = events.map(({ type: fact, data: payload, metadata }, index) => {
+      const [version, position] = [first.version + index, first.position + index]
+      return toStored({
+        id: ids[index] as string,
+        entity,
+        version,
+        position,
+        fact,
+        payload,
+        metadata,
+      })
+    })
+    try {
+      await this.#options.hooks?.onAfterCommit?.(stored)
+    } catch (error) {
+      warn(
+        'TETRALOG_HANDLER_FAILED',
+        `The events are stored, but the hook onAfterCommit has failed: ${error}`,
+      )
+    }
+  }
+
+  async read(
+    stream: string,
+    options: StreamRead<AnyEvent> | undefined,
+    onEvent: (event: Stored) => void,
+  ): Promise<StreamState> {
+    const { from = 1n, to, maxCount, expectedStreamVersion, schema } = options ?? {}
+    const window = {
+      from: Math.max(countOf(from, 'from') - 1, 0),
+      limit: maxCount === undefined ? undefined : countOf(maxCount, 'maxCount'),
+    }
+    const end = to === undefined ? Number.POSITIVE_INFINITY : countOf(to, 'to')
+    let last = -1
+    reading: for await (const batch of this.#store.stream(stream, window).batches()) {
+      for (const event of batch) {
+        if (event.version >= end) break reading
+        last = event.version
+        onEvent(converted(toStored(event), schema?.versioning?.upcast))
+      }
+    }
+    const hasReachedEnd =
+      to === undefined && maxCount === undefined && (last >= 0 || window.from === 0)
+    const version = hasReachedEnd ? last : await this.#store.version(stream)
+    this.#check(stream, version, expectedStreamVersion)
+    // An event that was appended after an empty read must not count as seen.
+    const seen = last >= 0 ? last : Math.min(version, window.from - 1)
+    return { currentStreamVersion: BigInt(seen + 1), streamExists: version >= 0 }
+  }
+
+  #check(stream: string, version: number, expected: Expectation | undefined): void {
+    const wanted = expectedVersionOf(expected)
+    if (wanted === 'any' || wanted === version || (wanted === 'exists' && version >= 0)) return
+    throw this.#conflict(stream, version, expected as Expectation)
+  }
+
+  /** Emmett recognizes a conflict by its `errorCode`. */
+  #conflict(stream: string, version: number, expected: Expectation): Error {
+    const [{ conflict }, current] = [this.#options, BigInt(version + 1)]
+    if (conflict !== undefined) return new conflict(current, expected)
+    const message = `The stream '${stream}' has the version ${current}, but ${expected} was expected: read it and decide again.`
+    const fields = { code: 'ERR_WRONG_EXPECTED_VERSION', errorCode: 412 }
+    return Object.assign(new Error(message), fields, {
+      current: String(current),
+      expected: String(expected),
+    })
+  }
+}

@@ -1,0 +1,94 @@
+// Watches the consumers that a test starts: waits for them, notices their failures, and replays their events.
+
+import { fail } from 'node:assert'
+import type { Store } from '../../index.js'
+import type { Consumer, ConsumerOptions, Delivery, Filter, RecordedEvent } from '../types/index.js'
+
+/** Handlers that still append after this many rounds never stop. */
+const MAX_ROUNDS = 200
+
+type Handler = (event: RecordedEvent, delivery: Delivery) => unknown
+
+interface Watched {
+  /** The position of the oldest event that its handler got. */
+  first: number | undefined
+  restart(): Promise<Consumer>
+}
+
+export class WatchedConsumers {
+  /** Rejects with the first error of a handler. */
+  readonly failure: Promise<never>
+  readonly #store: Store
+  readonly #running = new Map<Consumer, Watched>()
+  readonly #starting: Promise<Consumer>[] = []
+  #fail!: (error: unknown) => void
+
+  constructor(store: Store) {
+    this.#store = store
+    this.failure = new Promise((_, reject) => {
+      this.#fail = reject
+    })
+    store.consume = ((...args: [string, Filter, Handler, ConsumerOptions]) => {
+      const starting = this.#consume(...args)
+      this.#starting.push(starting)
+      return starting
+    }) as Store['consume']
+  }
+
+  async #consume(
+    name: string,
+    filter: Filter,
+    handler: Handler,
+    options?: ConsumerOptions,
+  ): Promise<Consumer> {
+    const watched: Watched = {
+      first: undefined,
+      restart: () => this.#consume(name, filter, handler, options),
+    }
+    const watching: Handler = async (event, delivery) => {
+      watched.first ??= event.position
+      try {
+        await handler(event, delivery)
+      } catch (error) {
+        this.#fail(error)
+      }
+    }
+    const { consume } = Object.getPrototypeOf(this.#store) as Store
+    const consumer = await consume.call(this.#store, name, filter, watching, options)
+    this.#running.set(consumer, watched)
+    consumer.stopped.then(() => this.#running.delete(consumer), this.#fail)
+    return consumer
+  }
+
+  /** Waits until all events are handled, also those that handlers append. Returns the head. */
+  async drain(): Promise<number> {
+    await Promise.allSettled(this.#starting)
+    for (let round = 0, head = Number.NaN; round < MAX_ROUNDS; round++) {
+      await this.#store.sync()
+      const newest = await this.#store.head()
+      if (newest === head) return head
+      head = newest
+      // A consumer that closes meanwhile has nothing more to do.
+      await Promise.allSettled([...this.#running.keys()].map((consumer) => consumer.upTo(newest)))
+    }
+    return fail(
+      'The consumers do not stop appending. Does a filter match the events of its own handler?',
+    )
+  }
+
+  /** Delivers the events of every consumer again. */
+  async replay(): Promise<void> {
+    if (this.#running.size === 0)
+      fail('twice() has no consumer to test: start one in with({ start }).')
+    for (const [consumer, { first, restart }] of [...this.#running]) {
+      if (first === undefined) continue
+      await consumer.close()
+      await this.#store.consumers.reset(consumer.name, { from: first })
+      await restart()
+    }
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([...this.#running.keys()].map((consumer) => consumer.close({ timeoutMs: 0 })))
+  }
+}
