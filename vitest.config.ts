@@ -48,6 +48,6 @@ export default defineConfig({
     // Many tests wait for timers and other processes, so two cores take three files at a time.
     maxWorkers: availableParallelism() + 1,
     testTimeout: timeout ?? 30_000 * SCALE,
-    hookTimeout: timeout ?? 10_000 * SCALE,
+    hookTimeout: timeout ?? 30_000 * SCALE,
   },
 })

@@ -46,7 +46,7 @@ test('every method refuses an argument after its last one', async () => {
     expect(names).not.toHaveLength(0)
     for (const name of names.filter((name) => !VARIADIC.includes(name))) {
       const method = (object as Calls)[name] as Calls[string]
-      const args = [...Array(method.length || 2), { dryRun: true }]
+      const args = [...Array(method.length || 3), { dryRun: true }]
       expect(await argumentOf(() => method.apply(object, args))).toBe(`${name}()`)
     }
   }
@@ -104,6 +104,9 @@ test('every object of options refuses a member that it does not have', async () 
     [meta, 'list'],
     [retention, 'set'],
     [consumers, 'reset', 'job'],
+    [consumers, 'create', 'job', {}],
+    [consumers, 'receive', 'job'],
+    [consumers, 'settle', 'job'],
     ...['save', 'load', 'list', 'delete'].map((name): [object, string, string] => [
       snapshots,
       name,

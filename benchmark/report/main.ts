@@ -42,6 +42,8 @@ function makeReport(): Map<string, string> {
     indexes: suite('indexes'),
     trust: suite('trust'),
     workers: suite('workers'),
+    kurrent: suite('kurrent'),
+    emmett: suite('emmett'),
   }
   const details = {
     alone: comparison && aloneTable(comparison),

@@ -39,7 +39,7 @@ async function work({ events, folder }: Settings, measure: Measure, workers: rea
   await using store = await Store.connect(url)
   const ours = (size: number, count: number, concurrency: number, waitMs: number): Contender => {
     const jobs = Array.from({ length: count }, (_, n) => ({
-      entity: `order:${n % 1000}`,
+      entity: `order:${n % 10_000}`,
       fact: 'job',
       payload: { n },
     }))

@@ -61,6 +61,7 @@ export function encode(
     return null
   }
   const at = (key: string | number, member: unknown): unknown => {
+    if (typeof member !== 'object' && member !== undefined) return member
     path.push(key)
     const made = plain(member)
     path.pop()
@@ -75,7 +76,9 @@ export function encode(
     }
     if (isDate(one)) return patch(one.toISOString())
     if (Array.isArray(one)) return one.map((member, nth) => at(nth, member))
-    return Object.fromEntries(Object.entries(one).map(([key, member]) => [key, at(key, member)]))
+    const copy: Record<string, unknown> = { ...one }
+    for (const key of Object.keys(copy)) copy[key] = at(key, copy[key])
+    return copy
   }
   const text = stringifyJson([plain(value), patches])
   const textLength = Buffer.byteLength(text)
