@@ -2,10 +2,13 @@
 
 import { describe, expect, test, vi } from 'vitest'
 import type { Filter, Store } from '../../index.js'
+import { DELETE_CONSUMER } from '../../src/features/consumers/calls.js'
+import { contextOf } from '../../src/store.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { clusterOf, gate, nodeOf, servedNode } from '../cluster/nodes.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { relayTo } from '../helpers/test-relay.js'
 import { allowWarnings } from '../helpers/warnings.js'
 import { eventually, served } from '../server/servers.js'
 import { connected, program } from './processes.js'
@@ -111,17 +114,50 @@ test.each([
   await eventually(() => expect([old.seen, next.seen]).toEqual([[0], [1]]))
 })
 
-test('an event whose handler kills the only process is parked', async () => {
+test('a worker does not begin an event whose lease has expired on the way', async () => {
+  const { store, port, token } = await served({ host: '127.0.0.1' })
+  const relay = await relayTo(port)
+  const { seen, consumer } = await worker(await connected(relay.url, { token }), undefined, JOB, {
+    ...WORKER,
+    leaseMs: 400,
+    attempts: 100,
+  })
+  await eventually(() => expect(consumer.live).toBe(true))
+  relay.partition('down')
+  await store.append(jobs('x'))
+  await eventually(async () => expect((await store.consumers.get('c'))?.error).toMatch(/expired/))
+  await store.consumers.settle('c', { done: [0] })
+  relay.heal()
+  await consumer.upTo((await store.append(jobs('x'))).position)
+  expect(new Set(seen)).toEqual(new Set([1]))
+})
+
+test('a worker keeps the metadata, and a standby does not create a deleted consumer again', async () => {
+  const [a, b] = await PAIRS.connected()
+  await a.consumers.create('c', JOB, { metadata: 'kept' })
+  const active = (await worker(a)).consumer
+  await eventually(() => expect(active.live).toBe(true))
+  expect((await a.consumers.get('c'))?.pull?.metadata).toBe('kept')
+  const stopped = [active, (await worker(b, undefined, {})).consumer].map((one) =>
+    rejectedArgument(() => one.stopped, 'name'),
+  )
+  await contextOf(a, 'test').writer.call(DELETE_CONSUMER, 'c')
+  await Promise.all(stopped)
+})
+
+test('an event whose handler kills the only process is parked, and no other', async () => {
   const folder = temporaryFolder()
   const source = `
     const store = await Store.open(given.folder)
-    if ((await store.head()) < 0) await store.append({ entity: 'poison', fact: 'job' })
-    const options = { distribute: true, attempts: 2, leaseMs: 50, retryDelayMs: [1, 1] }
-    await (await store.consume('c', {}, () => process.kill(process.pid, 'SIGKILL'), options)).upTo()
+    if ((await store.head()) < 0) await store.append(['poison', 'innocent'].map((entity) => ({ entity, fact: 'job' })))
+    const options = { distribute: true, concurrency: 2, attempts: 2, leaseMs: 3000, retryDelayMs: [1, 1] }
+    await (await store.consume('c', {}, ({ entity }) => entity === 'poison' && process.kill(process.pid, 'SIGKILL'), options)).upTo()
     await store.close()`
   let runs = 1
   while ((await program(source, { folder }).ended).code !== 0) expect(++runs).toBeLessThan(8)
-  expect(await (await openStore(folder)).consumers.get('c')).toMatchObject({ parked: 1 })
+  expect(await (await openStore(folder)).consumers.parked('c').toArray()).toMatchObject([
+    { key: 'poison' },
+  ])
 })
 
 test('a worker without ref lets its process end', async () => {

@@ -90,6 +90,16 @@ test('a deleted event is not delivered, and a redacted one comes without its pay
   expect(JSON.stringify(leases)).not.toContain('secret')
 })
 
+test('an event that is deleted and then parked does not block its entity', async () => {
+  const { store, consumers, receive, settle } = await pulled('a')
+  await receive()
+  await store.delete('a')
+  await settle({ park: [0] })
+  expect(await consumers.parked('c').toArray()).toEqual([])
+  await store.append(jobs('a'))
+  expect(shown(await consumers.receive('c', { waitMs: 20_000 }))).toBe('1#1')
+})
+
 testOfWriter('a lease expires unless it is renewed, and a late success counts', async () => {
   const time = manualTime()
   await using store = await Store.memory({ time })

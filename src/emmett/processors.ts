@@ -26,7 +26,12 @@ export async function runProcessor(store: Store, processor: Processor): Promise<
   const { id } = processor
   let starting: Promise<unknown> | undefined
   const start = (): Promise<unknown> => {
-    starting ??= Promise.resolve(processor.init?.({})).then(() => processor.start({}))
+    starting ??= Promise.resolve(processor.init?.({}))
+      .then(() => processor.start({}))
+      .catch((error: unknown) => {
+        starting = undefined
+        throw error
+      })
     return starting
   }
   const report = (error: unknown): void =>

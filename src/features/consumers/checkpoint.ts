@@ -29,6 +29,8 @@ export interface CheckpointDependencies<E extends Positioned> {
   readonly runState: (isClosed: boolean) => RunState
   /** The events that the follower has missed. */
   readonly missed: Missed
+  /** Called when a key is ready again. */
+  readonly onChange: () => void
   /** Called if the checkpoint cannot be saved. */
   readonly fail: (error: unknown) => void
 }
@@ -42,6 +44,7 @@ export class ConsumerCheckpoint<E extends Positioned> {
   readonly #missed: Missed
   /** Number of events that were missed before this consumer has started. */
   readonly #missedBefore: number
+  readonly #onChange: () => void
   readonly #fail: (error: unknown) => void
   #record: ConsumerRecord
   #position: number
@@ -65,6 +68,7 @@ export class ConsumerCheckpoint<E extends Positioned> {
     save,
     runState,
     missed,
+    onChange,
     fail,
   }: CheckpointDependencies<E>) {
     this.#write = save
@@ -78,6 +82,7 @@ export class ConsumerCheckpoint<E extends Positioned> {
     this.#position = schedule.checkpoint
     this.#readTo = schedule.checkpoint
     this.#hasCaughtUp = record.hasCaughtUp === true
+    this.#onChange = onChange
     this.#fail = fail
   }
 
@@ -190,6 +195,16 @@ export class ConsumerCheckpoint<E extends Positioned> {
       const [{ seen }, record] = [key, records[nth]]
       const left = record && (await withoutDeleted(this.#open, this.#record, key.name, record))
       if (left?.error === ERASED && key.error === record?.error) key.error = ERASED
+      // Its record no longer says that it is parked, so nobody would retry it.
+      if (
+        key.state === 'parked' &&
+        key.position === record?.position &&
+        left !== undefined &&
+        left.position !== key.position
+      ) {
+        this.#schedule.resume(key)
+        this.#onChange()
+      }
       return { key, seen, value: left && encodeKey(left, this.#record.since) }
     }
     const encoded = await Promise.all(keys.map(encode))

@@ -102,6 +102,7 @@ export class LogConsumer<E extends Positioned, D extends Delivering<E> = Deliver
       save,
       runState: (isClosed) => this.delivering.runState(isClosed),
       missed: this.#follower.missed,
+      onChange: this.#onChange,
       fail: this.#onFailure,
     })
     this.delivering = deliver({

@@ -295,6 +295,12 @@ export class Schedule<E extends Positioned> {
     this.#readyFirst.push(key)
   }
 
+  /** Undoes `take`. */
+  putBack(key: Key<E>): void {
+    this.#stop(key)
+    this.wakeFirst(key)
+  }
+
   /** Lets a running key wait for somebody. */
   park(key: Key<E>, now: number): void {
     this.#stop(key)

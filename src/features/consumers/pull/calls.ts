@@ -14,8 +14,8 @@ export interface Definition {
   readonly pull: PullRecord
   /** Where a new consumer begins. */
   readonly start: FollowStart
-  /** Rejects with ERR_CONSUMER_RUNNING while workers with other filters, or another order, use the consumer. */
-  readonly unlessInUse?: boolean | undefined
+  /** A worker keeps the metadata, and gets ERR_CONSUMER_RUNNING while the consumer is in use with other filters or another order. */
+  readonly worker?: 'new' | 'standby' | undefined
 }
 
 export const CREATE_CONSUMER: CallDeclaration<Definition, void> = {

@@ -14,6 +14,8 @@ import { selectionOf } from './options.js'
 
 /** A run ends when nobody has used it for this long. The next call starts another. */
 const IDLE_MS = 10_000
+/** A worker may be between two calls for this long. */
+const WORKER_GAP_MS = 2000
 /** A receiver waits at most this long for the run to read what was appended before the call. */
 const READING_MS = 2000
 
@@ -26,6 +28,7 @@ export class Dispatcher {
   #calledAt = now()
   /** The last call of `receive()`, whose callers need not wait all the time, as workers do. */
   #polledAt = Number.NEGATIVE_INFINITY
+  #workerSeenAt = Number.NEGATIVE_INFINITY
 
   /** Returns undefined if the name has another owner. `define` is called once the name is taken. */
   static start(
@@ -95,7 +98,8 @@ export class Dispatcher {
   }
 
   get isInUse(): boolean {
-    return this.#consumer.delivering.isBusy || now() - this.#polledAt < IDLE_MS
+    const usedUntil = Math.max(this.#polledAt + IDLE_MS, this.#workerSeenAt + WORKER_GAP_MS)
+    return this.#consumer.delivering.isBusy || now() < usedUntil
   }
 
   /** Returns undefined if the run has ended. */
@@ -115,6 +119,8 @@ export class Dispatcher {
     const leasing = this.#consumer.delivering
     if (request.to === 'isInUse') return this.isInUse
     if (request.to === 'settle') {
+      if (request.leaving !== undefined) this.#workerSeenAt = Number.NEGATIVE_INFINITY
+      else if (request.entries[0]?.leaseId !== undefined) this.#workerSeenAt = now()
       const results = await leasing.settle(request)
       if (results && request.leaving !== undefined) await this.#consumer.saved()
       return results && { results, ...this.#status }
@@ -127,6 +133,7 @@ export class Dispatcher {
     }
     const grants = await leasing.receive(request, signal)
     if (request.worker === undefined) this.#polledAt = now()
+    else if (!signal?.aborted) this.#workerSeenAt = now()
     return grants && { grants, ...this.#terms, ...this.#status }
   }
 

@@ -65,14 +65,18 @@ export class Dispatchers {
   }
 
   /** Returns false if the name has another owner. */
-  async #define(definition: Definition): Promise<boolean> {
-    const { name, pull, unlessInUse } = definition
+  async #define(given: Definition): Promise<boolean> {
+    const { name, worker } = given
     const record = await this.#record(name)
+    if (record === undefined && worker === 'standby')
+      throw await unknownConsumer(this.#openOf().state, name)
+    const pull = worker ? { ...given.pull, metadata: record?.pull?.metadata } : given.pull
+    const definition = { ...given, pull }
     const start = async () => (await this.#start(name, async () => definition)) !== undefined
     if (record?.pull === undefined) return start()
     if (selectionOf(record) === selectionOf(definition)) {
       if (stringifyJson(record.pull) === stringifyJson(pull)) return true
-    } else if (unlessInUse && (await this.#isInUse(name))) {
+    } else if (worker && (await this.#isInUse(name))) {
       throw consumerRunning(name, undefined, 'elsewhere')
     }
     return this.#preempt(name, start)

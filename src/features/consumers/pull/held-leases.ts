@@ -6,7 +6,7 @@ import { nextTick, pause } from '../../../base/platform.js'
 import type { StoreContext } from '../../../log/context.js'
 import type { EventDelivery } from '../delivery.js'
 import { type Entry, type EntryResult, SETTLE, type Status } from './calls.js'
-import { settleAfterWrites } from './client.js'
+import { type HeldLease, settleAfterWrites } from './client.js'
 
 const RENEWALS_PER_LEASE = 4
 const RETRY_MS = 200
@@ -44,6 +44,17 @@ export class HeldLeases {
 
   get size(): number {
     return this.#held.size
+  }
+
+  /** After a long wait, new leases may have expired on their way, and later events may be done. So they are renewed first. */
+  async stillValid(leases: readonly HeldLease[], askedAt: number): Promise<readonly HeldLease[]> {
+    const { writer, time } = this.#open
+    if (leases.length === 0 || time.now() - askedAt < this.leaseMs / 2) return leases
+    const entries = leases.map(
+      ({ event, id }): Entry => ({ position: event.position, action: 'renew', leaseId: id }),
+    )
+    const { results } = await writer.call(SETTLE, { name: this.#name, entries })
+    return leases.filter((_, index) => results[index] === 'ok')
   }
 
   add(leaseId: number, delivery: EventDelivery): void {

@@ -9,8 +9,6 @@ import type { LeasingRecord, PullRecord } from '../records.js'
 import type { Retries, RetriesDependencies, RetryPolicy } from '../retries.js'
 import type { Entry, EntryResult, Grant } from './calls.js'
 
-/** After a restart, a worker has this long to renew the leases that it had. */
-const GRACE_MS = 3000
 /** The shortest time between two searches for expired leases. */
 const SWEEP_MS = 20
 /** A timer that is this late shows that the thread was blocked, so renewals may be waiting. They get a moment. */
@@ -71,7 +69,7 @@ export class Leases {
 
   /** Takes over the leases that workers had in the last run. */
   async inherit(): Promise<void> {
-    const { schedule, options } = this.#dependencies
+    const { schedule } = this.#dependencies
     for (const [position, id, attempts] of this.#toInherit) {
       const key = await this.#keyOf(position)
       if (key === undefined || key.state === 'parked' || !(await this.#isNext(key, position)))
@@ -79,7 +77,7 @@ export class Leases {
       schedule.seize(key, { position })
       key.countedAttempts = attempts
       key.attempts = Math.max(key.attempts, attempts)
-      this.#begin(key, id, '', Math.min(options.leaseMs, GRACE_MS))
+      this.#begin(key, id, '')
     }
     this.#toInherit = []
   }
@@ -91,12 +89,13 @@ export class Leases {
 
   /** Leases the next event of a key that was taken from the schedule. */
   grant(key: LeasedKey, worker: string | undefined): Grant {
-    this.#begin(key, ++this.#lastId, worker, this.#dependencies.options.leaseMs)
+    this.#begin(key, ++this.#lastId, worker)
     key.readEpoch = this.#dependencies.origin.open.session.native.deletionEpoch
     return [key.nextPosition, key.attempts + 1, this.#lastId]
   }
 
-  #begin(key: LeasedKey, id: number, worker: string | undefined, leaseMs: number): void {
+  #begin(key: LeasedKey, id: number, worker: string | undefined): void {
+    const { leaseMs } = this.#dependencies.options
     const now = this.#dependencies.timers.now()
     key.begunAt ??= now
     this.#active.set(key.nextPosition, { id, key, worker, expiresAt: now + leaseMs })
@@ -159,8 +158,7 @@ export class Leases {
     this.#end(lease, [])
     if (action !== 'release')
       return this.#fail(key, action, shortened(String(error ?? UNEXPLAINED)))
-    schedule.rest(key)
-    schedule.wakeFirst(key)
+    schedule.putBack(key)
     return 'ok'
   }
 

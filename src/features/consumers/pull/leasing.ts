@@ -14,7 +14,7 @@ import { EXPIRED, type LeasedKey, Leases, type LeasesDependencies } from './leas
 
 const MAX_RECEIVERS = 1024
 /** For this long after a crash, leases are saved before their events go out. */
-const SUSPECT_MS = 1500
+const CAUTIOUS_MS = 1500
 
 interface Receiver {
   readonly limit: number
@@ -32,7 +32,9 @@ export class Leasing implements Delivering<Positioned> {
   /** Granting and settling both read events in between, and must not see each other half done. */
   readonly #mutex = new Mutex()
   /** Undefined until the first event goes out, if the last run has crashed. */
-  #suspectUntil: number | undefined
+  #cautiousUntil: number | undefined
+  /** The last key that was given a final attempt after an expiry. */
+  #suspect: LeasedKey | undefined
   #taken = 0
   #isQueued = false
   #isStopped = false
@@ -42,7 +44,7 @@ export class Leasing implements Delivering<Positioned> {
     this.#dependencies = dependencies
     this.retries = new Retries(dependencies)
     this.#leases = new Leases(dependencies, this.retries)
-    this.#suspectUntil = earlier !== undefined && earlier.upTo === undefined ? undefined : 0
+    this.#cautiousUntil = earlier !== undefined && earlier.upTo === undefined ? undefined : 0
   }
 
   /** Whether somebody waits for events, or has some. */
@@ -129,7 +131,7 @@ export class Leasing implements Delivering<Positioned> {
     const taken = this.#taken
     const receivers = [...this.#receivers]
     for (const receiver of receivers) {
-      const keys = await this.#take(receiver.limit)
+      const keys = await this.#take(receiver)
       if (keys.length === 0) break
       const grants = keys.map((key) => this.#leases.grant(key, receiver.worker))
       if (receiver.worker !== undefined && this.#mayCrash(keys)) await this.#saveLeases()
@@ -142,8 +144,8 @@ export class Leasing implements Delivering<Positioned> {
 
   /** A handler may run in the writer's process, and end it. Only a saved lease lets that count as an attempt. */
   #mayCrash(keys: readonly LeasedKey[]): boolean {
-    this.#suspectUntil ??= now() + SUSPECT_MS
-    return now() < this.#suspectUntil || keys.some(({ error }) => error === EXPIRED)
+    this.#cautiousUntil ??= now() + CAUTIOUS_MS
+    return now() < this.#cautiousUntil || keys.some(({ error }) => error === EXPIRED)
   }
 
   /** A save that fails is repeated with the next change. */
@@ -151,18 +153,37 @@ export class Leasing implements Delivering<Positioned> {
     await this.#dependencies.saveNow().catch(() => {})
   }
 
-  async #take(limit: number): Promise<LeasedKey[]> {
+  async #take({ limit, worker }: Receiver): Promise<LeasedKey[]> {
     const { native } = this.#dependencies.origin.open.session
     const mayBeHidden = native.deletionEpoch > 0 || native.hasExpired
     const keys: LeasedKey[] = []
+    const postponed: LeasedKey[] = []
     while (keys.length < limit && !this.#isStopped) {
       // Slow keys alternate with the others, because both use the same workers.
       const key = this.retries.next(this.#taken % 2 === 1)
       if (key === undefined) break
+      if (worker !== undefined && !this.#admit(key)) {
+        postponed.push(key)
+        continue
+      }
       this.#taken++
       if ((key.events.length > 0 && !mayBeHidden) || (await this.#load(key))) keys.push(key)
     }
+    for (const key of postponed) this.#dependencies.schedule.putBack(key)
     return keys
+  }
+
+  /** Events whose workers have died get their final attempts one at a time, so that only the one that kills is parked. */
+  #admit(key: LeasedKey): boolean {
+    const isSuspect = ({ state, error, countedAttempts }: LeasedKey): boolean =>
+      state === 'running' &&
+      error === EXPIRED &&
+      countedAttempts + 1 >= this.#dependencies.options.attempts
+    if (!isSuspect(key)) return true
+    if (this.#suspect !== undefined && this.#suspect !== key && isSuspect(this.#suspect))
+      return false
+    this.#suspect = key
+    return true
   }
 
   /** Returns whether the next event of a key can be delivered. A deleted one counts as done. */

@@ -116,7 +116,7 @@ export class Worker implements Consumer {
         order,
         pull,
         start,
-        unlessInUse: true,
+        worker: this.#state === 'new' ? 'new' : 'standby',
       })
       this.#state = 'active'
     } catch (error) {
@@ -174,11 +174,13 @@ export class Worker implements Consumer {
     if (this.#leases.size > 2 * options.concurrency) await this.#leases.flushed()
     const waitMs = this.#status.live ? WAIT_MS.live : WAIT_MS.behind
     const receive = { name, limit, waitMs, worker: this.#identity }
+    const askedAt = open.time.now()
     const received = await open.writer.call(WAIT_FOR_EVENTS, receive, { signal })
     if (received === undefined || signal.aborted) return
     this.#status = received
     this.#leases.leaseMs = received.leaseMs
-    for (const lease of await readLeased(open, name, received.grants)) {
+    const leases = await readLeased(open, name, received.grants)
+    for (const lease of await this.#leases.stillValid(leases, askedAt)) {
       if (answering.isSpentSampled()) await answering.nextTurn()
       if (!signal.aborted) void this.#handle(lease, received.generation)
     }
