@@ -56,6 +56,11 @@ def read(context, response):
     return [json.loads(line) for line in response.content.splitlines()]
 `,
 )
+// 412 and 413 refuse a request too.
+writeFileSync(
+  join(folder, 'schemathesis.toml'),
+  '[checks.negative_data_rejection]\nexpected-statuses = ["4xx"]\n',
+)
 const env = { ...process.env, SCHEMATHESIS_HOOKS: 'hooks' }
 
 const words = [

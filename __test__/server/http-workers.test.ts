@@ -48,6 +48,9 @@ test('the first effect of a step stands, until a reset asks for new ones', async
     post(`jobs/append?${query}`, { entity: 'mail', fact: 'sent', payload })
   await append('position=0', 1)
   expect(await append('position=0', 2)).toMatchObject({ duplicate: true, position: 1 })
+  expect(await post('jobs/append?position=0', { events: [], unless: 1 })).toMatchObject({
+    status: 400,
+  })
   await append('position=0&step=copy', 3)
   expect(await append('', 4)).toMatchObject({ status: 400, argument: 'position' })
   await store.consumers.reset('jobs', { from: 'start', again: true })

@@ -8,6 +8,7 @@ import {
   openStore,
   positions,
   temporaryFolder,
+  WAY,
 } from '../helpers/stores.js'
 
 onEachBackend((make) => {
@@ -123,9 +124,10 @@ onEachBackend((make) => {
     const one = await store.delete('a')
     const two = await store.delete({ fact: 'f0' })
     const listed = await store.deletions().toArray()
+    const by = WAY === 'connected' ? 'startup token' : undefined
     expect(listed).toEqual([
-      { ...two, kind: 'delete', at: expect.any(Date), compacted: false },
-      { ...one, kind: 'delete', at: expect.any(Date), compacted: false },
+      { ...two, by, kind: 'delete', at: expect.any(Date), compacted: false },
+      { ...one, by, kind: 'delete', at: expect.any(Date), compacted: false },
     ])
     expect(Math.abs(Date.now() - Number(listed[0]?.at))).toBeLessThan(3_600_000)
     expect(await store.undelete(one.id)).toEqual({ ...one, events: 2 })

@@ -60,10 +60,12 @@ export async function appendEvents(call: Call): Promise<void> {
 /** Refuses what the store would take, but not from this caller. */
 export async function checkAppend(
   { store, right }: Call,
-  { events, unless }: AppendBody,
+  { events, expect, unless }: AppendBody,
 ): Promise<void> {
   if (events.some((event) => isReserved(event?.entity))) demand(right, 'admin', APPENDING_RESERVED)
   if (unless !== undefined) await refuseCostlyConditions(store, unless)
+  // A repeated append without events returns the first receipt before its options are validated.
+  if (events.length === 0) await contextOf(store, 'append').queue.pack([], { expect, unless })
 }
 
 /** `root` leads from the route to the top. It is relative, so that it holds where a proxy serves the store below a path. */

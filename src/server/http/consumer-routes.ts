@@ -25,7 +25,7 @@ import {
 } from './schemas.js'
 import { appendEffects, createConsumer, receiveEvents, settleEvents } from './workers.js'
 
-const CONSUMER = inPath('name', nameOf(256), 'The name of the consumer.')
+const CONSUMER = inPath('name', { ...nameOf(256), examples: ['jobs'] }, 'The name of the consumer.')
 const NO_CONSUMER = { 404: 'No consumer has this name.' }
 const KEYS = json('The number of keys that resume.', objectOf({ keys: COUNT }))
 const OF_WRITES = {
