@@ -121,7 +121,7 @@ function showBar(section) {
     link.ariaCurrent = own === section ? 'page' : null
     link.toggleAttribute('hidden', isClosed(own))
   }
-  const { right, isSignedIn, isLimited, name } = session
+  const { right, isSignedIn, isLimited, readOnly, name } = session
   const store = part('store')
   store.title = visible(name ?? '')
   store.textContent = store.title
@@ -130,7 +130,8 @@ function showBar(section) {
   const action = isSignedIn
     ? signOutButton()
     : step('Sign in', to('sign-in', { next: location.hash }))
-  fill(part('session'), badge(`${RIGHTS[right]}${isLimited ? ' (limited)' : ''}`, 'plain'), action)
+  const label = readOnly ? 'Read-only' : RIGHTS[right]
+  fill(part('session'), badge(`${label}${isLimited ? ' (limited)' : ''}`, 'plain'), action)
 }
 
 function showConnection() {

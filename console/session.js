@@ -10,6 +10,8 @@ export const session = {
   isSignedIn: false,
   /** Whether the token reads only some events, and nothing about the whole store. */
   isLimited: false,
+  /** Whether the server refuses writes, whatever the token allows. */
+  readOnly: false,
   /** @type {string | undefined} What the server calls its store. */
   name: undefined,
 }
@@ -23,6 +25,7 @@ export async function readSession(signal) {
   ])
   session.right = own.right
   session.name = own.name
+  session.readOnly = own.readOnly === true
   session.isLimited = own.isLimited === true
   session.isSignedIn = session.isLimited || own.right !== anybodys.right
 }

@@ -535,6 +535,14 @@ describe.skipIf(executablePath === undefined)('the console (needs chromium on PA
     await expect.poll(() => store.exists('a'), PATIENCE).toBe(true)
   })
 
+  test('a read-only server does not claim that its reader may append', async () => {
+    const folder = temporaryFolder()
+    await (await Store.open(folder)).close()
+    const { page, open } = await visit({ store: await Store.open(folder, { readOnly: true }) })
+    await open('events')
+    await expect.poll(() => page.locator('#session').textContent(), PATIENCE).toMatch(/^Read-only/)
+  })
+
   test('a node shows its cluster, and its problem above every view', async () => {
     allowWarnings(...OUTAGE_WARNINGS)
     const files = await journalOnFiles()

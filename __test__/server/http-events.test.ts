@@ -155,6 +155,16 @@ test('events go from one server to another as a batch, and in binary mode', asyn
     expect(await store.all().toArray()).toMatchObject(events)
 })
 
+test('metadata that does not fit into headers is refused, and the connection stays', async () => {
+  const { call, store } = await served({ http: 2 })
+  await store.append({ ...PLACED, payload: 1, metadata: { note: ' '.repeat(30_000) } })
+  expect((await call('/events/0/payload')).json).toMatchObject({
+    status: 406,
+    code: 'ERR_LIMIT_EXCEEDED',
+  })
+  expect((await call('/events/0')).status).toBe(200)
+})
+
 test('a wrong CloudEvent is refused with its place', async () => {
   const { call, store } = await served()
   for (const [argument, asked] of [

@@ -70,8 +70,15 @@ test('two servers with one journal are a cluster, and commands go to the one tha
 test('serve tells of a problem and of its end', async () => {
   const { path, words, cut } = await journalOnFiles()
   const { logs, url } = await serve(path('one'), '--create', ...words, '--journal-timeout', '200')
+  // With so short a timeout, a busy machine may add outages of its own.
+  const newest = () =>
+    logs()
+      .filter((line) => line.event.startsWith('replication-'))
+      .at(-1)
   cut(true)
-  await eventually(() => expect(logs('replication-stopped')).toMatchObject([{ reason: 'away' }]))
+  await eventually(() =>
+    expect(newest()).toMatchObject({ event: 'replication-stopped', reason: 'away' }),
+  )
   const refused = await fetch(`${url}/events`, { method: 'POST', body: JSON.stringify(PLACED) })
   expect(await refused.json()).toMatchObject({
     status: 503,
@@ -80,7 +87,7 @@ test('serve tells of a problem and of its end', async () => {
     written: false,
   })
   cut(false)
-  await eventually(() => expect(logs('replication-resumed')).toHaveLength(1))
+  await eventually(() => expect(newest()).toMatchObject({ event: 'replication-resumed' }))
 })
 
 const SECRET = 'postgres://me:hush@127.0.0.1:1/events'

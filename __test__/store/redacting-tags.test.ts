@@ -46,6 +46,18 @@ test('an id takes one event, and is refused if entities share it', async () => {
   ])
 })
 
+test('the ids of one filter do not widen the entities of another', async () => {
+  const store = await memoryStore()
+  const [x, y] = [randomUUID(), randomUUID()]
+  await store.append([
+    { ...USER, id: y },
+    { ...USER, entity: 'other', id: x },
+    { ...USER, entity: 'other', id: y },
+  ])
+  await store.delete([{ id: [x, y], entity: 'user:*' }, { id: x }])
+  expect(positions(await store.all().toArray())).toEqual([2])
+})
+
 test('the hidden version outlasts deletion and compaction', async () => {
   const store = await memoryStore()
   await store.append(eventsOf('a', 5))

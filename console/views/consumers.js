@@ -172,7 +172,7 @@ function stateOf({ running, paused }) {
  * @param {Act} act
  */
 function parkedCard(name, events, count, act) {
-  const isAdmin = session.right === 'admin'
+  const isAdmin = session.right === 'admin' && !session.readOnly
   /** @type {(text: string, click: () => unknown, key?: string) => HTMLElement} */
   const button = (text, click, key) => {
     const id = encodeURIComponent(JSON.stringify([text, name, key]))
@@ -221,7 +221,7 @@ function parkedCard(name, events, count, act) {
       )
   return card(
     ['Parked by ', h('bdi', {}, visible(name))],
-    action,
+    !session.readOnly && action,
     h('ul', { class: 'parked' }, items),
     count > events.length &&
       h('p', { class: 'card-foot' }, `These are the first ${events.length} of ${number(count)}.`),

@@ -42,7 +42,8 @@ function entry({ id, kind, at, by, events, compacted }) {
       return
     await send('DELETE', `deletions/${id}`).then(showAgain, (error) => say(messageOf(error)))
   }
-  const canUndo = session.right === 'admin' && kind !== 'retention' && !compacted
+  const canUndo =
+    session.right === 'admin' && !session.readOnly && kind !== 'retention' && !compacted
   return h(
     'li',
     {},

@@ -53,7 +53,7 @@ async function read(position, actions, signal) {
     step('In the log', to('events', { before: found.position + 1 })),
   )
   if (stats?.integrity?.from === 0) actions.append(proofButton(found.position, signal))
-  if (session.right === 'admin' && !stats?.readOnly) actions.append(...hidingButtons(found))
+  if (session.right === 'admin' && !session.readOnly) actions.append(...hidingButtons(found))
   const [payload, metadata] = [payloadOf(found), metadataOf(found)]
   const redacted = 'Payload, metadata or tags of this event were redacted, in whole or in part.'
   return [

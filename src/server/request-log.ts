@@ -31,18 +31,18 @@ export class RequestLog {
   grpc(request: Request, stream: ServerHttp2Stream): void {
     stream.once('close', () => {
       const status = (stream.sentTrailers ?? stream.sentHeaders)?.['grpc-status']
-      const route = GRPC_METHOD.test(request.route) ? request.route : 'other'
-      this.#log('grpc', { ...request, route }, Number(status ?? GRPC_CANCELLED))
+      this.#log('grpc', request, Number(status ?? GRPC_CANCELLED))
     })
   }
 
   #log(
     protocol: 'http' | 'grpc',
-    { connection, caller, route, start }: Request,
+    { connection, caller, route: given, start }: Request,
     status: number,
   ): void {
     const isRefused = REFUSALS[protocol].includes(status)
     if (!isRefused && !this.#logger.isEnabled('debug')) return
+    const route = protocol === 'http' || GRPC_METHOD.test(given) ? given : 'other'
     const fields = { protocol, route, status, address: connection.address, by: caller?.tokenName }
     if (isRefused) this.#logger.log('warn', 'refused', { ...fields, message: caller?.reason })
     else this.#logger.log('debug', 'request', { ...fields, ms: Math.round(now() - start) })

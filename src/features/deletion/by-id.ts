@@ -38,6 +38,8 @@ export async function withEntitiesOfIds(
     const names = new Set(filter.id?.map((id) => entities.get(id)))
     // An event that was not found may be hidden, and the deletion has to cover it too.
     if (!needsEntity(filter) || names.has(undefined)) return filter
+    // Another filter may have found entities that this one's patterns exclude.
+    if (filter.entity !== undefined && open.length > 1) return filter
     return { ...filter, entity: [...names].map((name) => ({ exact: name as string })) }
   })
 }

@@ -24,6 +24,8 @@ const BYTES = 'application/octet-stream'
 const HEADER = 'ce-'
 /** Some attributes hold JSON, which is parsed in one turn of the event loop. */
 const MAX_ATTRIBUTE_BYTES = 1 << 20
+/** Common clients take 16 KiB of headers, and far more would end an HTTP/2 connection with all its calls. */
+const MAX_HEADER_BYTES = 15 * 1024
 
 const mediaTypeOf = (headers: IncomingHttpHeaders): string =>
   headers['content-type']?.split(';')[0]?.trim().toLowerCase() ?? ''
@@ -115,6 +117,10 @@ export function binaryOf(event: RecordedEvent): { headers: Record<string, string
   if (type !== undefined) headers['content-type'] = /^[ -~]+$/.test(type) ? type : BYTES
   for (const [name, value] of Object.entries(attributes))
     headers[HEADER + name] = value.replace(/[^!#$&-~]+/g, encodeURIComponent)
+  if (Object.entries(headers).join().length > MAX_HEADER_BYTES) {
+    const detail = `The event's metadata and tags do not fit into headers: use GET /events/${event.position}.`
+    throw new HttpError(406, 'ERR_LIMIT_EXCEEDED', detail)
+  }
   const { buffer, byteOffset, length } = stored.payload
   return { headers, body: Buffer.from(buffer, byteOffset, length) }
 }

@@ -214,7 +214,10 @@ export const EVENT_ROUTES: readonly Route[] = [
       },
       204: { description: 'The event has no payload. The attributes are in ce- headers.' },
     },
-    problems: { 404: 'There is no event, or it is deleted.' },
+    problems: {
+      404: 'There is no event, or it is deleted.',
+      406: 'Its attributes do not fit into headers.',
+    },
     answer: readPayload,
   },
   {

@@ -239,6 +239,7 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
   Session: objectOf({
     right: { type: ['string', 'null'], enum: [...PERMISSIONS, null] },
     'isLimited?': FLAG,
+    'readOnly?': FLAG,
     'name?': TEXT,
   }),
   Problem: about(

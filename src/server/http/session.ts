@@ -4,16 +4,27 @@ import { HttpError } from '../core/problem.js'
 import { readObject } from './bodies.js'
 import type { Call } from './route.js'
 
-export function showSession({ exchange, right, isLimited, name }: Call): void {
-  exchange.json(200, { right: right ?? null, ...(isLimited && { isLimited }), name })
+function sessionOf({ store, right, isLimited, name }: Call): object {
+  const readOnly = right !== undefined && store.readOnly
+  return {
+    right: right ?? null,
+    ...(isLimited && { isLimited }),
+    ...(readOnly && { readOnly }),
+    name,
+  }
 }
 
-export async function beginSession({ exchange, access, name }: Call): Promise<void> {
+export function showSession(call: Call): void {
+  call.exchange.json(200, sessionOf(call))
+}
+
+export async function beginSession(call: Call): Promise<void> {
+  const { exchange, access } = call
   const { token } = await readObject(exchange, ['token'])
   if (typeof token !== 'string') throw invalidArgument('body.token', 'must be a string')
   const { right, restriction, reason = '' } = await access.verifyToken(token)
   if (right === undefined) throw new HttpError(401, 'ERR_FORBIDDEN', reason, { needed: 'read' })
-  const session = { right, ...(restriction && { isLimited: true }), name }
+  const session = sessionOf({ ...call, right, isLimited: restriction !== undefined })
   exchange.json(200, session, { 'set-cookie': access.cookie(token, exchange) })
 }
 
