@@ -73,7 +73,7 @@ test('serve tells of a problem and of its end', async () => {
   // With so short a timeout, a busy machine may add outages of its own.
   const newest = () =>
     logs()
-      .filter((line) => line.event.startsWith('replication-'))
+      .filter((line: { event: string }) => line.event.startsWith('replication-'))
       .at(-1)
   cut(true)
   await eventually(() =>
