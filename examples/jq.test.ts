@@ -1,15 +1,13 @@
-// The lines for jq on docs/guide-old-events.md, each with rows as the other program gives them.
+// The lines for jq in the manual, each with rows as the other program gives them.
 import { spawnSync } from 'node:child_process'
 import { readdirSync, readFileSync } from 'node:fs'
 import { Readable } from 'node:stream'
-import { fileURLToPath } from 'node:url'
 import { Store } from 'tetralog'
 import { expect, test } from 'vitest'
 
-const page = readFileSync(
-  fileURLToPath(new URL('../docs/guide-old-events.md', import.meta.url)),
-  'utf8',
-)
+const page = ['guide-old-events', 'moving']
+  .map((name) => readFileSync(new URL(`../docs/${name}.md`, import.meta.url), 'utf8'))
+  .join('')
 const filters = [...page.matchAll(/jq -c '([^']+)'/g)].map(([, filter = '']) => filter)
 const hasJq = spawnSync('jq', ['--version']).status === 0
 
@@ -43,19 +41,6 @@ const rows: [name: string, input: unknown, expected: object][] = [
     },
     placed,
   ],
-  [
-    'KurrentDB',
-    {
-      entries: [
-        { eventId: uuid.replace('f', 'a'), eventType: 'paid', streamId: 'order-1', updated: time },
-        {
-          ...{ eventId: uuid, eventType: 'placed', streamId: 'order-1' },
-          ...{ data: '{\n  "total": 30\n}', metaData: '{\n  "by": "ada"\n}' },
-        },
-      ].map((entry) => ({ ...entry, isJson: true, updated: `${time}Z` })),
-    },
-    { ...placed, metadata: { by: 'ada' } },
-  ],
 ]
 
 test('there are rows for each line', () => expect(rows.length).toBe(filters.length))
@@ -68,12 +53,6 @@ test.skipIf(!hasJq)('the line that renames a member leaves all others as they ar
   expect(stdout).toBe(input)
 })
 
-test.skipIf(!hasJq)('the line for KurrentDB stops at an event whose payload is left out', () => {
-  const input = JSON.stringify({ entries: [{ eventId: uuid, isJson: false }] })
-  const { status, stderr } = spawnSync('jq', ['-c', filters.at(-1) ?? ''], { input })
-  expect([status === 0, String(stderr)]).toEqual([false, expect.stringContaining(uuid)])
-})
-
 test('every recipe that pipes into an import fails when a step does', () => {
   const docs = new URL('../docs/', import.meta.url)
   const recipes = readdirSync(docs)
@@ -82,7 +61,7 @@ test('every recipe that pipes into an import fails when a step does', () => {
       (name) => readFileSync(new URL(name, docs), 'utf8').match(/^```(?:ba)?sh\n[^`]*/gm) ?? [],
     )
     .filter((recipe) => /\|\s*npx tetralog/.test(recipe))
-  expect(recipes.length).toBeGreaterThan(filters.length)
+  expect(recipes.length).toBeGreaterThanOrEqual(filters.length)
   for (const recipe of recipes) expect(recipe).toContain('set -o pipefail\n')
 })
 

@@ -1,4 +1,5 @@
 // Every RPC call, HTTP route and gRPC method, sent with a limited token. A new one fails here until it has a row.
+// KurrentDB's methods are in kurrent/limited-tokens.test.ts.
 
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
@@ -107,13 +108,15 @@ const RPC_DENIED =
   `identify hasExpiredBy stats stateGet stateList explain verify recomputeRoot signHead proveEvent
   cluster savedPlace unsettled wouldForget awaitConsumer getConsumer listParked treeHead consistency setValues saveState
   deleteSnapshots runModel beginModel saveModel touchModel holdConsumer saveConsumer saveConsumers noteHandover inclusion
-  forward noteBackup forget unforget compact setRule deleteRule ruleDryRun retryParked skipParked resetConsumer deleteConsumer
+  createConsumer receiveEvents settleEvents forwardPull
+  forward removeNode noteBackup forget delete2 delete2DryRun unforget compact setRule deleteRule ruleDryRun retryParked skipParked resetConsumer deleteConsumer
   declareIndex awaitIndex listIndexes deleteIndex`.split(/\s+/)
 
 const RPC_ALLOWED: Record<string, [args: unknown, result: unknown]> = {
   head: [[], 5],
   newest: [[], 5],
   linkStart: [[3], anything],
+  lastVersion: [[OTHER], -1],
   versionAsync: [[OTHER], -1],
   appended: [[deriveIds(KEY, 1)], null],
   entitiesFor: [[KEY], []],
@@ -138,12 +141,15 @@ const RPC_ALLOWED: Record<string, [args: unknown, result: unknown]> = {
 /** The status of each route. Those with a position ask for the tenant's first event. */
 const HTTP: Record<number, string> = {
   200: `GET /events, GET /events/{position}, GET /events/{position}/lineage, GET /entities, GET /facts, GET /scopes, GET /tags,
+    GET /events/count, GET /events/{position}/payload, GET /entities/{entity}/events,
     GET /session, POST /session, GET /health/live, GET /health/ready, GET /openapi.json, GET /, GET /console/*`,
   201: 'POST /events',
   204: 'DELETE /session',
   403: `GET /indexes, PUT /indexes/{name}, DELETE /indexes/{name}, GET /stats, GET /metrics, GET /signed-head, GET /proofs/event,
     GET /proofs/consistency, GET /erasures, GET /consumers, GET /consumers/{name}/parked, POST /consumers/{name}/retry,
-    POST /consumers/{name}/skip, GET /copy`,
+    POST /consumers/{name}/skip, GET /copy, PUT /consumers/{name}, GET /consumers/{name}, DELETE /consumers/{name},
+    POST /consumers/{name}/receive, POST /consumers/{name}/settle, POST /consumers/{name}/append, DELETE /events/{position},
+    GET /deletions, POST /deletions, POST /redactions, DELETE /deletions/{id}, POST /compactions`,
   426: 'GET /link',
 }
 
@@ -209,6 +215,7 @@ describe.each(Object.entries(STORES))('on %s', (_, open) => {
       const address = path
         .replace('{position}', '0')
         .replace('{name}', 'a')
+        .replace('{entity}', OTHER)
         .replace('*', 'icon.svg')
       const body = method === 'POST' ? (path === '/session' ? { token } : MINE) : undefined
       const { status, text } = await http(address, { method, body })

@@ -1,4 +1,5 @@
 // Deletes the events that the metadata of KurrentDB's streams hides. Metastreams stay, so revisions and tombstones do too.
+import { isReserved } from '../../log/append/reserved.js'
 import { baseOf, isStreamName, METASTREAM_PREFIX } from '../../server/kurrent/names.js'
 import { StreamState } from '../../server/kurrent/stream-state.js'
 import type { Store } from '../../store.js'
@@ -28,7 +29,8 @@ export async function deleteHidden(
     const whole: string[] = []
     for (const { entity } of metastreams) {
       const stream = baseOf(entity)
-      if (!isStreamName(entity) || stream.startsWith(METASTREAM_PREFIX)) continue
+      if (!isStreamName(entity) || isReserved(stream) || stream.startsWith(METASTREAM_PREFIX))
+        continue
       const oldest = await store.stream(stream, { asOf: head, signal }).first()
       if (oldest === undefined) continue
       const kept = await firstVisible(store, stream)

@@ -198,7 +198,7 @@ function refusalIn(answer: IncomingHttpHeaders): SourceError {
     )
   return new SourceError(
     http === 200
-      ? 'the connection to the source was lost: run this again to go on'
+      ? 'the connection to the source was lost'
       : `the source answers with HTTP status ${http}`,
   )
 }

@@ -1,5 +1,4 @@
 // Writes the events of a KurrentDB server into a store, each at its revision. Writing an event again changes nothing.
-import { describe } from '../../base/describe.js'
 import { TetralogError } from '../../base/errors.js'
 import { clock } from '../../log/codec/clock.js'
 import { uuidFrom } from '../../log/codec/uuid.js'
@@ -8,6 +7,7 @@ import { type EventRecord, propertyOf } from '../../server/kurrent/messages/shar
 import {
   isMetastream,
   metastreamOf,
+  quoted,
   streamName,
   TOMBSTONE_TYPE,
 } from '../../server/kurrent/names.js'
@@ -159,7 +159,7 @@ export class Target {
       if (error.code === 'ERR_ID_CONFLICT') return copies.filter((_, index) => error.stored[index])
       if (error.code === 'ERR_WRONG_EXPECTED_VERSION')
         throw new Error(
-          `another program writes to ${describe(error.entity)}: stop it, and run this again`,
+          `another program writes to ${quoted(error.entity)}: stop it, and run this again`,
         )
       const index = 'argument' in error ? /^events\[(\d+)\]/.exec(error.argument)?.[1] : undefined
       const copy = copies[Number(index)]
@@ -170,7 +170,7 @@ export class Target {
 
 const refusal = ({ event, revision }: Copy, problem: string): Error =>
   new Error(
-    `revision ${revision} of the stream ${describe(event.entity)} cannot be imported: ${problem}`,
+    `revision ${revision} of the stream ${quoted(event.entity)} cannot be imported: ${problem}`,
   )
 
 function copyOf(record: EventRecord): Copy {

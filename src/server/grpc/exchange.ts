@@ -130,6 +130,17 @@ export class Exchange {
     this.#reservation.release()
   }
 
+  /**
+   * Pings a caller whose request has not come with its headers. One that uses Nagle's algorithm would else wait 40 ms for TCP's
+   * delayed acknowledgement.
+   */
+  prompt(): void {
+    setImmediate(() => {
+      const { session, readableEnded } = this.#stream
+      if (!readableEnded && !this.isOver && session?.destroyed === false) session.ping(() => {})
+    })
+  }
+
   /** Returns the one message of the request, or undefined if the call is over before that. */
   async request(maxBytes: number, connection: { bytesRead: number }): Promise<Buffer | undefined> {
     if (this.isOver) return undefined
@@ -197,7 +208,9 @@ export class Exchange {
     })
     // Such a call may be idle for hours, but not while it holds memory that others need.
     const watch = watchSender(connection, limits, (message) => {
-      if (this.#held + this.#unread > SMALL_CALL_BYTES)
+      // What it holds during a write waits for the caller to read, not to send.
+      const held = stream.writableLength > 0 ? 0 : this.#held
+      if (held + this.#unread > SMALL_CALL_BYTES)
         this.fail(new GrpcError('DEADLINE_EXCEEDED', message))
     })
     void this.closed.then(() => clearTimeout(watch))
@@ -214,7 +227,9 @@ export class Exchange {
       } else if (this.isOver) break
       else if (stream.readableEnded) {
         if (frames.length > 0) throw cutShort()
-        return clearTimeout(watch)
+        // A client in Node.js that cancels ends its stream just before it resets it.
+        await new Promise<void>((resolve) => setImmediate(resolve))
+        if (!this.isOver) return clearTimeout(watch)
       } else {
         await new Promise<void>((resolve) => {
           this.#wakeReader = resolve

@@ -9,6 +9,8 @@ interface Rules {
 }
 
 interface WithOneRequest extends Rules {
+  /** Whether callers may hold the request back until its headers are acknowledged: see `Exchange.prompt()`. */
+  readonly promptsCaller?: boolean
   /** What it throws ends the call. */
   readonly run: (store: Store, request: Buffer, exchange: Exchange) => Promise<void>
 }

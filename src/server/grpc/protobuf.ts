@@ -17,6 +17,9 @@ export const PREFIX_BYTES = 5
 
 export const NO_BYTES: Buffer = Buffer.alloc(0)
 
+/** The last ASCII string of each short length. Keys and types repeat, and comparing is faster than decoding. */
+const RECENT = new Array<string | undefined>(32).fill(undefined)
+
 function malformed(problem: string): GrpcError {
   return new GrpcError(
     'INTERNAL',
@@ -81,11 +84,21 @@ export class Reader {
   string(): string {
     this.#expect(DELIMITED)
     const start = this.#pass(this.#varint())
+    const length = this.#at - start
+    const recent = RECENT[length]
+    if (recent !== undefined && this.#hasAt(start, recent)) return recent
     const text = this.#bytes.toString('utf8', start, this.#at)
     if (text.includes('\ufffd') && !isUtf8(this.#bytes.subarray(start, this.#at))) {
       throw malformed(`field ${this.field} is not UTF-8`)
     }
+    if (length < RECENT.length && text.length === length) RECENT[length] = text
     return text
+  }
+
+  #hasAt(start: number, ascii: string): boolean {
+    for (let i = 0; i < ascii.length; i++)
+      if (this.#bytes[start + i] !== ascii.charCodeAt(i)) return false
+    return true
   }
 
   message(): Reader {
@@ -237,9 +250,17 @@ export class Writer {
     const bytes = this.#bytes
     // A loop is faster than a call into Node.js for short ASCII, which UUIDs and most types are.
     if (length === text.length) {
-      for (let i = 0; i < length; i++) bytes[this.#at + i] = text.charCodeAt(i)
+      for (let i = 0, at = this.#at; i < length; i++) bytes[at + i] = text.charCodeAt(i)
     } else bytes.write(text, this.#at)
     this.#at += length
+  }
+
+  /** Writes a string of unknown length. Short ASCII needs no call into Node.js. */
+  text(field: number, text: string): void {
+    const { length } = text
+    let bits = length
+    for (let i = 0; i < length && bits < 128; i++) bits |= text.charCodeAt(i)
+    this.string(field, text, bits < 128 ? length : Buffer.byteLength(text))
   }
 
   bytes(field: number, value: Uint8Array): void {
@@ -262,6 +283,11 @@ export class Writer {
   }
 
   #keyAndNumber(key: number, value: number): void {
+    if (key < 128 && value < 128 && this.#at + 2 <= this.#bytes.length) {
+      this.#bytes[this.#at++] = key
+      this.#bytes[this.#at++] = value
+      return
+    }
     this.reserve(varintBytes(key) + varintBytes(value))
     this.#varint(key)
     this.#varint(value)

@@ -116,7 +116,7 @@ export function lazy<T>(type: () => Type<T>): Type<T> {
 
 export const string: Type<string> = {
   read: (reader) => reader.string(),
-  write: (writer, field, text) => writer.string(field, text, Buffer.byteLength(text)),
+  write: (writer, field, text) => writer.text(field, text),
 }
 
 export const bytes: Type<Uint8Array> = {

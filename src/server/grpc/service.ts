@@ -1,6 +1,5 @@
 // gRPC on the streams of node:http2. Each protocol is a table of methods.
 import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
-import { describe } from '../../base/describe.js'
 import { forbidden } from '../../base/errors.js'
 import { answering } from '../../base/loop/turn-budget.js'
 import { demand, type Permission } from '../../base/permissions.js'
@@ -104,7 +103,7 @@ export class GrpcService {
       const advice =
         this.#tableOf(headers)?.instead ??
         `the services are ${servedOf([...this.#tables.values()]).join(' and ')}`
-      const message = `There is no call ${describe(path)}: ${advice}.`
+      const message = `There is no call '${path.slice(0, 200)}': ${advice}.`
       throw new GrpcError('UNIMPLEMENTED', message)
     }
     const { limits, gate, sessions, isStopping } = this.#shared
@@ -119,6 +118,7 @@ export class GrpcService {
     const maxBytes = needs === 'nothing' ? limits.openRequestBytes : requestBytes
     if ('runStreamed' in call)
       return call.runStreamed(store, exchange.requests(maxBytes, connection), exchange)
+    if (call.promptsCaller) exchange.prompt()
     const request = await exchange.request(maxBytes, connection)
     if (request === undefined) return
     if (gate.isClosed && connection.isReused) await gate.opened()

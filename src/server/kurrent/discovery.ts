@@ -65,9 +65,7 @@ export async function gossip(call: Call): Promise<void> {
   for (const { id, url, away } of cluster?.nodes ?? [])
     if (id !== cluster?.node && url !== undefined && !away)
       members.push(memberOf(id, url, FOLLOWER))
-  // A node that does not follow its journal sends its clients to the others, if it knows any.
-  const isCutOff = cluster?.problem !== undefined && members.length > 1
-  await call.answer(GossipResponse, { members: isCutOff ? members.slice(1) : members })
+  await call.answer(GossipResponse, { members })
 }
 
 function memberOf(id: string, url: string, state: number): ValueOf<typeof Member> {

@@ -1,7 +1,7 @@
 // Converts between KurrentDB's events and the store's. Data and metadata keep their bytes.
 import { isUtf8 } from 'node:buffer'
+import { nsOfClock } from '../../base/validate/clock.js'
 import { isJson } from '../../features/transfer/json-scanner.js'
-import { clock } from '../../log/codec/clock.js'
 import { JsonText } from '../../log/codec/json.js'
 import { BYTES_TYPE, JSON_TYPE, kindOf } from '../../log/codec/payload.js'
 import { uuidFrom } from '../../log/codec/uuid.js'
@@ -61,7 +61,7 @@ export const streamOf = (event: RecordedEvent): string =>
 /** The time that clients see as `created`, in nanoseconds since 1970. */
 export function createdNs(event: RecordedEvent): bigint {
   const bytes = event.clock
-  return bytes.length === 8 ? clock.toNs(bytes) : BigInt(event.recordedAtUs) * 1000n
+  return bytes.length === 8 ? nsOfClock(bytes) : BigInt(event.recordedAtUs) * 1000n
 }
 
 const propertiesOf = (

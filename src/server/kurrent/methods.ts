@@ -64,7 +64,8 @@ export function kurrentServices(storeOf: StoreOf, hasTokens: boolean): MethodTab
 
   const served = [
     table('event_store.client.streams.Streams', {
-      Read: unary('read', readOrSubscribe),
+      // The Node.js client reads through a Rust addon, whose socket uses Nagle's algorithm.
+      Read: { ...unary('read', readOrSubscribe), promptsCaller: true },
       Append: streamed(append, MAX_APPEND_BYTES),
       BatchAppend: streamed(batchAppend, MAX_APPEND_BYTES),
       Delete: unary('append', softDelete),
@@ -85,7 +86,7 @@ export function kurrentServices(storeOf: StoreOf, hasTokens: boolean): MethodTab
       GetInfo: ofGroups('read', (call, request) => getInfo(call, request, groups)),
       List: ofGroups('read', (call, request) => list(call, request, groups)),
       ReplayParked: ofGroups('append', (call, request) =>
-        replayParked(call, request, (name) => groups.dealerOf(name)?.flushed),
+        replayParked(call, request, (name) => groups.dealerOf(name)?.flush()),
       ),
       RestartSubsystem: ofGroups('append', (call) => call.answer(Empty, {})),
     }),

@@ -1,5 +1,5 @@
 // Names of streams and event types that have a meaning.
-import { describe } from '../../base/describe.js'
+import { stringifyJson } from '../../base/platform.js'
 import { invalid } from './errors.js'
 
 export const ALL = '$all'
@@ -18,6 +18,10 @@ export const isMetastream = (name: string): boolean => name.startsWith(METASTREA
 export const baseOf = (name: string): string =>
   isMetastream(name) ? name.slice(METASTREAM_PREFIX.length) : name
 
+/** For messages, which have to identify also a long name. */
+export const quoted = (name: string): string =>
+  stringifyJson(name.length > 200 ? `${name.slice(0, 200)}…` : name)
+
 export function isStreamName(name: string): boolean {
   const bytes = Buffer.byteLength(baseOf(name))
   return bytes > 0 && bytes <= MAX_NAME_BYTES && !name.includes('\0') && !name.endsWith('*')
@@ -26,7 +30,7 @@ export function isStreamName(name: string): boolean {
 export function streamName(name = ''): string {
   if (isStreamName(name)) return name
   throw invalid(
-    `A stream name must have 1 to ${MAX_NAME_BYTES} bytes, no NUL and no '*' at its end, unlike ${describe(name)}.`,
+    `A stream name must have 1 to ${MAX_NAME_BYTES} bytes, no NUL and no '*' at its end, unlike ${quoted(name)}.`,
   )
 }
 

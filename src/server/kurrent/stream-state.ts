@@ -44,6 +44,9 @@ export class StreamState {
     const version = newest?.version ?? -1
     if (meta === undefined) return new StreamState(meta, {}, version, version, 0)
     const last = newest?.version ?? (await store.version(stream, { hidden: true }))
+    // An append between the two reads would count as hidden.
+    if (newest === undefined && last >= 0 && (await store.latest(stream)) !== undefined)
+      return StreamState.of(store, stream)
     const settings = objectIn(storedBytes(meta).payload)
     let first = positive(settings.$tb) ?? 0
     if (first >= END) {
@@ -87,15 +90,19 @@ export class StreamState {
   }
 }
 
-/** Leaves out the events that the metadata of their streams hides. */
+/** Leaves out the events that the metadata of their streams hides, up to a position. */
 export async function visibleOf(
   store: Store,
   events: readonly RecordedEvent[],
+  upTo = END,
 ): Promise<readonly RecordedEvent[]> {
-  const streams = [...new Set(events.map(({ entity }) => entity))].filter(isStreamName)
+  const older = events.filter(({ position }) => position <= upTo)
+  const streams = [...new Set(older.map(({ entity }) => entity))].filter(isStreamName)
   const metas = await store.latest(streams.map(metastreamOf))
   const states = new Map<string, StreamState>()
   for (const [index, stream] of streams.entries())
     if (metas[index] !== undefined) states.set(stream, await StreamState.of(store, stream))
-  return events.filter((event) => states.get(event.entity)?.shows(event) ?? true)
+  return events.filter(
+    (event) => event.position > upTo || (states.get(event.entity)?.shows(event) ?? true),
+  )
 }

@@ -1,6 +1,12 @@
 // A group that has readers on this server. It receives as many events as they have room for, and deals them out.
 import { crc32 } from 'node:zlib'
-import { clearInterval, now, setInterval } from '../../../base/platform.js'
+import {
+  clearInterval,
+  clearTimeout,
+  now,
+  setInterval,
+  setTimeout,
+} from '../../../base/platform.js'
 import { storedBytes } from '../../../log/read/event.js'
 import type { Store } from '../../../store.js'
 import type { Lease, RecordedEvent } from '../../../types/index.js'
@@ -8,11 +14,20 @@ import { kurrentErrorOf } from '../errors.js'
 import { textOf } from '../messages/shared.js'
 import { linkIn, present, revisionIn, type View } from '../read/views.js'
 import { objectIn } from '../stream-state.js'
-import { consumerOf, type Definition, groupDropped, groupIn, leaseMsOf } from './definition.js'
+import {
+  consumerOf,
+  type Definition,
+  groupDropped,
+  groupIn,
+  LEASE_MS,
+  timeoutMsOf,
+} from './definition.js'
 import { InFlight } from './in-flight.js'
-import type { Reader } from './reader.js'
-import { Settlements, type Verdict } from './settlements.js'
+import { MAX_UNSENT_BYTES, type Reader } from './reader.js'
+import { LINGER_MS, Settlements, type Verdict } from './settlements.js'
 
+/** Until the size of the events is known. */
+const FIRST_RECEIVED = 10
 const MAX_RECEIVED = 1000
 const WAIT_MS = 60_000
 /** How often it looks for an Update or Delete through another server, and for events behind those of a full reader. */
@@ -24,24 +39,35 @@ export class Dealer {
   readonly #store: Store
   readonly #name: string
   readonly #view: View
+  /** The head when the first reader came. */
+  readonly #joinedAt: number
   readonly #inFlight: InFlight
   readonly #settlements: Settlements
   readonly #stop = new AbortController()
-  readonly #check: NodeJS.Timeout
+  readonly #timers: readonly NodeJS.Timeout[]
   /** The reader that round robin tries first. */
   #next = 0
   /** Whether a reader has got room since the last receive began. */
   #hasNews = false
+  /** The positions that were settled since then, in order. */
+  readonly #answered: number[] = []
   #onNews: (() => void) | undefined
 
-  constructor(store: Store, definition: Definition, view: View) {
+  constructor(store: Store, definition: Definition, view: View, joinedAt: number) {
+    this.#joinedAt = joinedAt
     this.definition = definition
     this.#store = store
     this.#name = consumerOf(definition)
     this.#view = view
-    this.#inFlight = new InFlight(leaseMsOf(definition.settings), this.wake)
+    this.#inFlight = new InFlight(timeoutMsOf(definition.settings), ({ reader, id, position }) => {
+      reader.noteTimeout(id, position)
+      this.#settle(position, 'retry', 'Its subscriber has not answered in time.')
+    })
     this.#settlements = new Settlements(store.consumers, this.#name, this.#fail)
-    this.#check = setInterval(() => this.#refuseIfChanged().then(this.wake, this.#fail), CHECK_MS)
+    this.#timers = [
+      setInterval(() => this.#refuseIfChanged().then(this.wake, this.#fail), CHECK_MS),
+      setInterval(() => this.#renew(), LEASE_MS / 5),
+    ]
     this.#run().catch(this.#fail)
   }
 
@@ -67,27 +93,30 @@ export class Dealer {
     for (const { position } of this.#inFlight.of(reader))
       this.#settle(position, verdict, 'Its subscriber has disconnected.')
     if (this.readers.length === 0) this.close()
-    return this.#settlements.flushed
+    return this.#settlements.flush()
   }
 
   /** An answer counts only for the reader's own events, because the same id may mean another event elsewhere. */
   answer(reader: Reader, id: string, verdict: Verdict, reason?: string): void {
     const sent = this.#inFlight.withId(id).find((one) => one.reader === reader)
-    if (sent === undefined) return
-    reader.answeredIn(now() - sent.at)
-    this.#settle(sent.position, verdict, reason)
+    const late = reader.takeTimedOut(id)
+    if (late !== undefined && verdict === 'done') this.#settle(late, verdict)
+    else if (sent !== undefined) {
+      reader.answeredIn(now() - sent.at)
+      this.#settle(sent.position, verdict, reason)
+    }
   }
 
   /** Resolves when the consumer has all answers so far. */
-  get flushed(): Promise<void> {
-    return this.#settlements.flushed
+  flush(): Promise<void> {
+    return this.#settlements.flush()
   }
 
   /** Ends the calls of all readers. */
   close(error: unknown = groupDropped(this.definition)): void {
     if (this.isClosed) return
     this.#stop.abort(error)
-    clearInterval(this.#check)
+    for (const timer of this.#timers) clearInterval(timer)
     this.#inFlight.close()
     for (const { call } of this.readers) call.exchange.fail(kurrentErrorOf(error))
     this.wake()
@@ -110,7 +139,12 @@ export class Dealer {
   #settle(position: number, verdict: Verdict, reason?: string): void {
     this.#inFlight.remove(position)
     this.#settlements.add(position, verdict, reason)
+    this.#answered.push(position)
     this.wake()
+  }
+
+  #renew(): void {
+    for (const position of this.#inFlight.positions()) this.#settlements.add(position, 'renew')
   }
 
   get #room(): number {
@@ -121,23 +155,26 @@ export class Dealer {
     const { signal } = this.#stop
     /** Events to receive beyond the room, to get past those that are filtered out or pinned to a full reader. */
     let extra = 0
+    let most = FIRST_RECEIVED
     while (!this.isClosed) {
-      // Retries then come before new events.
-      await this.flushed
+      await this.#linger()
       this.#hasNews = false
       const room = this.#room
+      const answered = this.#answered.splice(0)
+      // The consumer must know just the answers that have made this room, so that retries come before new events.
+      if (room > 0) await this.#settlements.flush()
       let isStuck = room === 0
       if (room > 0) {
-        const limit = Math.min(room + extra, MAX_RECEIVED)
+        const limit = Math.min(room + extra, most)
         const leases = await this.#store.consumers.receive(this.#name, {
           limit,
           waitMs: WAIT_MS,
           signal,
         })
-        const { skipped, blocked } = await this.#deal(leases)
+        const { skipped, blocked } = await this.#deal(inOrderOf(answered, leases))
+        if (leases.length > 0) most = affordable(leases)
         extra = 2 * (skipped + blocked)
-        isStuck =
-          blocked > 0 && blocked === leases.length && (blocked < limit || limit === MAX_RECEIVED)
+        isStuck = blocked > 0 && blocked === leases.length && (blocked < limit || limit >= most)
       }
       if (isStuck && !this.#hasNews && !this.isClosed) {
         await new Promise<void>((resolve) => {
@@ -147,6 +184,21 @@ export class Dealer {
     }
   }
 
+  /** Waits a moment for a reader's buffer to be half empty, because a round costs as much as many events. */
+  async #linger(): Promise<void> {
+    const isDue = (): boolean => this.readers.some(({ room, inFlight }) => room >= inFlight)
+    if (this.#room === 0 || isDue()) return
+    await new Promise<void>((resolve) => {
+      const timer = setTimeout(resolve, LINGER_MS)
+      this.#onNews = () => {
+        if (!isDue()) return
+        clearTimeout(timer)
+        resolve()
+      }
+    })
+    this.#onNews = undefined
+  }
+
   async #deal(leases: readonly Lease[]): Promise<{ skipped: number; blocked: number }> {
     const {
       first,
@@ -154,11 +206,11 @@ export class Dealer {
     } = this.definition
     const events = leases.map(({ event }) => event)
     const left = new Set(events.map(({ position }) => position))
-    // An event that comes again has timed out.
+    // An event that comes again has lost its lease, as when the writer has restarted.
     for (const position of left) this.#inFlight.remove(position)
     try {
       const candidates = events.filter((event) => revisionIn(this.#view, event) >= first)
-      const wanted = new Set(await this.#view.select(candidates, this.#stop))
+      const wanted = new Set(await this.#view.select(candidates, this.#stop, this.#joinedAt))
       // A new group of the same name may want the others.
       if (wanted.size < events.length) await this.#refuseIfChanged()
       const full = new Set<Reader>()
@@ -215,4 +267,21 @@ export class Dealer {
       typeof correlation === 'string' ? correlation : (linkIn(event)?.stream ?? event.entity)
     return readers[crc32(key) % readers.length]
   }
+}
+
+/** The number of events like these that a connection takes at once. More would be read only to be released. */
+function affordable(leases: readonly Lease[]): number {
+  const bytes = leases.reduce((sum, { event }) => sum + storedBytes(event).payload.length, 1)
+  return Math.min(Math.ceil((MAX_UNSENT_BYTES * leases.length) / bytes), MAX_RECEIVED)
+}
+
+/** Puts each retry in the place of its nack, so that the order of delivery does not depend on how answers were batched. */
+function inOrderOf(answered: readonly number[], leases: readonly Lease[]): Lease[] {
+  const places = new Map(answered.map((position, place) => [position, place]))
+  const ordered = leases.filter(({ event }) => !places.has(event.position))
+  for (const lease of leases) {
+    const place = places.get(lease.event.position)
+    if (place !== undefined) ordered.splice(place, 0, lease)
+  }
+  return ordered
 }

@@ -12,8 +12,10 @@ import { ALL, streamName } from '../names.js'
 const STRATEGIES = ['DispatchToSingle', 'RoundRobin', 'Pinned', 'PinnedByCorrelation'] as const
 const TICKS_PER_MS = 10_000
 /** The Python client collects acks for a fifth of a second. */
-const MIN_LEASE_MS = 1000
-const MAX_LEASE_MS = 86_400_000
+const MIN_TIMEOUT_MS = 1000
+const MAX_TIMEOUT_MS = 86_400_000
+/** A server renews the leases of its readers, so this is only the time after which a dead server's events go to others. */
+export const LEASE_MS = 15_000
 const MAX_ATTEMPTS = 1_000_000
 
 export interface GroupName {
@@ -106,8 +108,8 @@ export function settingsOf(name: GroupName, given: GivenSettings): Settings {
 }
 
 /** A timeout of 0 means none. */
-export const leaseMsOf = ({ timeoutMs = 0 }: Settings): number =>
-  timeoutMs <= 0 ? MAX_LEASE_MS : Math.min(Math.max(timeoutMs, MIN_LEASE_MS), MAX_LEASE_MS)
+export const timeoutMsOf = ({ timeoutMs = 0 }: Settings): number =>
+  timeoutMs <= 0 ? MAX_TIMEOUT_MS : Math.min(Math.max(timeoutMs, MIN_TIMEOUT_MS), MAX_TIMEOUT_MS)
 
 export const attemptsOf = ({ maxRetries = 0 }: Settings): number =>
   Math.min(Math.max(maxRetries, 0) + 1, MAX_ATTEMPTS)

@@ -22,7 +22,7 @@ import {
   groupExists,
   groupFull,
   groupNameOf,
-  leaseMsOf,
+  LEASE_MS,
   settingsOf,
 } from './definition.js'
 import { refuseFollowingParked } from './parked.js'
@@ -120,13 +120,14 @@ export class Groups {
     hasStructuredIds: boolean,
   ): Promise<[Dealer, Reader]> {
     const { store } = call
-    await this.dealerOf(name)?.flushed
+    await this.dealerOf(name)?.flush()
     const { definition } = await findGroup(store, name)
     const view = await viewOf(store, name.stream, definition.filter)
+    const head = await store.head()
     let dealer = this.dealerOf(name)
     if (dealer?.definition.id !== definition.id || dealer.isClosed) {
       dealer?.close()
-      dealer = new Dealer(store, definition, view)
+      dealer = new Dealer(store, definition, view, head)
       this.#dealers.set(consumerOf(name), dealer)
     }
     const { maxReaders = 0 } = definition.settings
@@ -142,7 +143,7 @@ export class Groups {
     if (dealer === undefined) return
     dealer.close()
     await Promise.all([
-      dealer.flushed,
+      dealer.flush(),
       ...[...dealer.readers].map((reader) => dealer.leave(reader)),
     ])
   }
@@ -180,7 +181,7 @@ async function save(
     from,
     order: 'none',
     attempts: attemptsOf(settings),
-    leaseMs: leaseMsOf(settings),
+    leaseMs: LEASE_MS,
     metadata: definition,
   })
 }

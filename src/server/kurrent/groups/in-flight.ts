@@ -11,17 +11,16 @@ export interface Sent {
 }
 
 export class InFlight {
-  readonly #leaseMs: number
-  readonly #onExpired: () => void
+  readonly #timeoutMs: number
+  readonly #onTimeout: (sent: Sent) => void
   /** The oldest comes first. */
   readonly #byPosition = new Map<number, Sent>()
   readonly #byId = new Map<string, Sent[]>()
   #timer: NodeJS.Timeout | undefined
 
-  /** The consumer retries an event whose lease has expired. Here it only stops taking up its reader's room. */
-  constructor(leaseMs: number, onExpired: () => void) {
-    this.#leaseMs = leaseMs
-    this.#onExpired = onExpired
+  constructor(timeoutMs: number, onTimeout: (sent: Sent) => void) {
+    this.#timeoutMs = timeoutMs
+    this.#onTimeout = onTimeout
   }
 
   add(position: number, id: string, reader: Reader): void {
@@ -29,7 +28,7 @@ export class InFlight {
     this.#byPosition.set(position, sent)
     this.#byId.set(id, [...this.withId(id), sent])
     reader.inFlight++
-    this.#timer ??= setTimeout(() => this.#expire(), this.#leaseMs)
+    this.#timer ??= setTimeout(() => this.#expire(), this.#timeoutMs)
   }
 
   remove(position: number): void {
@@ -46,6 +45,10 @@ export class InFlight {
     return this.#byId.get(id) ?? []
   }
 
+  positions(): Iterable<number> {
+    return this.#byPosition.keys()
+  }
+
   of(reader: Reader): Sent[] {
     return [...this.#byPosition.values()].filter((sent) => sent.reader === reader)
   }
@@ -56,14 +59,14 @@ export class InFlight {
 
   #expire(): void {
     this.#timer = undefined
-    for (const { position, at } of this.#byPosition.values()) {
-      const leftMs = at + this.#leaseMs - now()
+    for (const sent of this.#byPosition.values()) {
+      const leftMs = sent.at + this.#timeoutMs - now()
       if (leftMs > 0) {
         this.#timer = setTimeout(() => this.#expire(), Math.ceil(leftMs))
         break
       }
-      this.remove(position)
+      this.remove(sent.position)
+      this.#onTimeout(sent)
     }
-    this.#onExpired()
   }
 }

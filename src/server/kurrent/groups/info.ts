@@ -10,7 +10,7 @@ import type { Groups } from './groups.js'
 
 export async function getInfo(call: Call, request: Buffer, groups: Groups): Promise<void> {
   const name = groupNameOf(InfoRequest.decode(request).options)
-  await groups.dealerOf(name)?.flushed
+  await groups.dealerOf(name)?.flush()
   const info = await infoOf(call.store, groups, await findGroup(call.store, name))
   await call.answer(InfoResponse, { groups: [info] })
 }

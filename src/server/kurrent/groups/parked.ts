@@ -62,15 +62,15 @@ export async function readParked(
 export async function replayParked(
   call: Call,
   request: Buffer,
-  flushed: (name: GroupName) => unknown,
+  flush: (name: GroupName) => unknown,
 ): Promise<void> {
   const { store, exchange } = call
   const { options = {} } = ReplayRequest.decode(request)
   const name = groupNameOf(options)
-  await flushed(name)
+  await flush(name)
   const { consumer } = await findGroup(store, name)
-  const { stopAt = consumer.parked } = options
-  if (stopAt >= consumer.parked) await store.consumers.retry(consumer.name)
+  const { stopAt } = options
+  if (stopAt === undefined) await store.consumers.retry(consumer.name)
   else {
     for (const { key } of (await listParked(store, name)).slice(0, Math.max(stopAt, 0)))
       if (!exchange.isOver) await store.consumers.retry(consumer.name, key)

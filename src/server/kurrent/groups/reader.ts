@@ -6,7 +6,8 @@ import type { Call } from '../call.js'
 import { GroupResponse, type ReaderInfo } from '../messages/groups.js'
 
 /** A reader gets no more events while its connection has this much to take. */
-const MAX_UNSENT_BYTES = 256 * 1024
+export const MAX_UNSENT_BYTES = 1024 * 1024
+const KEPT_TIMED_OUT = 1000
 const KEPT_TIMES = 1000
 
 export class Reader {
@@ -19,6 +20,8 @@ export class Reader {
   readonly #joinedAt = now()
   /** A ring of the times that its newest answers took. */
   readonly #times: number[] = []
+  /** The positions of its newest events that have timed out, by id. */
+  readonly #timedOut = new Map<string, number>()
   #answered = 0
   #sent = 0
   #sentAtLastInfo = 0
@@ -46,6 +49,17 @@ export class Reader {
     if (response.event !== undefined) this.#sent++
     this.#outbox.put(response)
     this.#account()
+  }
+
+  noteTimeout(id: string, position: number): void {
+    if (this.#timedOut.set(id, position).size > KEPT_TIMED_OUT)
+      this.#timedOut.delete(this.#timedOut.keys().next().value as string)
+  }
+
+  takeTimedOut(id: string): number | undefined {
+    const position = this.#timedOut.get(id)
+    this.#timedOut.delete(id)
+    return position
   }
 
   answeredIn(ms: number): void {

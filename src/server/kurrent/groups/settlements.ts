@@ -1,10 +1,12 @@
 // Passes the answers of a group's readers to its consumer, many in one call.
 import { Mutex } from '../../../base/loop/mutex.js'
-import { setImmediate } from '../../../base/platform.js'
+import { clearTimeout, setTimeout } from '../../../base/platform.js'
 import type { Consumers } from '../../../types/index.js'
 
-export type Verdict = 'done' | 'retry' | 'park' | 'release'
+export type Verdict = 'done' | 'retry' | 'park' | 'release' | 'renew'
 
+/** The Node.js clients send each ack in a message of its own, so answers are collected for this long. */
+export const LINGER_MS = 5
 const MAX_POSITIONS = 4096
 const MAX_REASON_LENGTH = 1000
 
@@ -15,8 +17,8 @@ export class Settlements {
   readonly #order = new Mutex()
   /** The call that has not been made yet. It has one reason for all its failures. */
   #next: Batch | undefined
-  /** Resolves when all that was added so far is settled, or has failed. */
-  flushed: Promise<void> = Promise.resolve()
+  #timer: NodeJS.Timeout | undefined
+  #last: Promise<void> = Promise.resolve()
 
   constructor(consumers: Consumers, name: string, onError: (error: unknown) => void) {
     this.#consumers = consumers
@@ -26,20 +28,31 @@ export class Settlements {
 
   add(position: number, verdict: Verdict, reason?: string): void {
     const error = reason?.slice(0, MAX_REASON_LENGTH).toWellFormed()
-    if (this.#next === undefined || !fits(this.#next, position, error)) {
-      const batch: Batch = { verdicts: new Map(), error }
-      this.#next = batch
-      this.flushed = this.#order.run(() => this.#settle(batch)).catch(this.#onError)
-    }
+    if (this.#next !== undefined && !fits(this.#next, position, error)) void this.flush()
+    this.#timer ??= setTimeout(() => void this.flush(), LINGER_MS)
+    this.#next ??= { verdicts: new Map(), error }
     this.#next.verdicts.set(position, verdict)
     this.#next.error ??= error
   }
 
+  /** Resolves when all that was added so far is settled, or has failed. */
+  flush(): Promise<void> {
+    const batch = this.#next
+    clearTimeout(this.#timer)
+    this.#next = this.#timer = undefined
+    if (batch !== undefined)
+      this.#last = this.#order.run(() => this.#settle(batch)).catch(this.#onError)
+    return this.#last
+  }
+
   async #settle(batch: Batch): Promise<void> {
-    // The Node.js clients send each ack in a message of its own.
-    await new Promise<void>((resolve) => setImmediate(resolve))
-    if (this.#next === batch) this.#next = undefined
-    const lists: Record<Verdict, number[]> = { done: [], retry: [], park: [], release: [] }
+    const lists: Record<Verdict, number[]> = {
+      done: [],
+      retry: [],
+      park: [],
+      release: [],
+      renew: [],
+    }
     for (const [position, verdict] of batch.verdicts) lists[verdict].push(position)
     await this.#consumers.settle(this.#name, { ...lists, error: batch.error })
   }

@@ -1,7 +1,7 @@
 // Clients' regular expressions. RegExp can take exponential time, so they run in RE2, which is loaded for the first one.
 import type { RE2JS } from 're2js'
-import { describe } from '../../../base/describe.js'
 import { invalid } from '../errors.js'
+import { quoted } from '../names.js'
 
 const MAX_LENGTH = 8192
 /** In instructions. The time for a name is at most its length times this. */
@@ -58,7 +58,7 @@ function compile(re2: typeof RE2JS, source: string): NameTest {
     return (name) => wanted.test(name) && !unwanted?.test(name)
   } catch (error) {
     throw invalid(
-      `The filter ${describe(source)} is refused: ${(error as Error).message}. Use a simpler one, or prefixes.`,
+      `The filter ${quoted(source)} is refused: ${(error as Error).message}. Use a simpler one, or prefixes.`,
     )
   }
 }

@@ -94,7 +94,7 @@ class Feed {
   /** Resolves with whether to go on. */
   async #send(events: Events): Promise<boolean> {
     const { view } = this.#request
-    const selected = await view.select(events, this.#call.exchange)
+    const selected = await view.select(events, this.#call.exchange, this.#request.head)
     let next = 0
     for (const event of events) {
       const isSelected = event === selected[next]

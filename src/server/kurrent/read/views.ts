@@ -26,8 +26,8 @@ export interface View {
   readonly kind: 'stream' | 'links' | 'all'
   /** Matches at least the view's events. */
   readonly filter: Filter
-  /** Keeps those that it has. */
-  select(events: Events, reader: Cancellable): Events | Promise<Events>
+  /** Keeps those that it has. Metadata hides none after `joinedAt`, so a connected subscriber gets every new event. */
+  select(events: Events, reader: Cancellable, joinedAt?: number): Events | Promise<Events>
 }
 
 /** How a caller wants its events. */
@@ -53,7 +53,7 @@ export async function viewOf(whole: Store, name = '', filter?: FilterOptions): P
     name,
     kind: 'stream',
     filter: { entity: { exact: name } },
-    select: (events) => visibleOf(whole, events),
+    select: (events, _, joinedAt) => visibleOf(whole, events, joinedAt),
   }
 }
 
@@ -65,7 +65,8 @@ function queryOf(whole: Store, name: string): Selection | undefined {
   const isOfFirstEvents = by === 'category-' || by === 'streams'
   const isLinked = ({ entity, version }: RecordedEvent): boolean =>
     !entity.startsWith('$') && (version === 0 || !isOfFirstEvents)
-  const select: View['select'] = (events) => visibleOf(whole, events.filter(isLinked))
+  const select: View['select'] = (events, _, joinedAt) =>
+    visibleOf(whole, events.filter(isLinked), joinedAt)
   if (by === 'streams') return { filter: {}, select }
   if (by === 'et-') return { filter: { fact: key }, select }
   // A category ends at the first dash.

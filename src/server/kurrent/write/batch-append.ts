@@ -29,6 +29,8 @@ const MAX_RUNNING = 1024
 const MAX_RUNNING_BYTES = 16 * 1024 * 1024
 /** The memory of an append, beside its events. */
 const APPEND_OVERHEAD = 512
+/** No valid name is longer. */
+const MAX_ECHOED_NAME = 1024
 
 interface Append {
   readonly options: WriteOptions
@@ -136,7 +138,8 @@ class Batches {
     const { error, success } = await this.#commit(append).catch(
       (thrown): BatchResponse => ({ error: failureOf(kurrentErrorOf(thrown)) }),
     )
-    const { stream = '', revision, none, any, exists } = append.options
+    const { revision, none, any, exists } = append.options
+    const stream = append.options.stream?.slice(0, MAX_ECHOED_NAME) ?? ''
     this.#outbox.put({ correlationId, error, success, stream, revision, none, any, exists })
     this.#running--
     this.#hold(append, 0)

@@ -1,8 +1,8 @@
 // The one way in which all calls write: checks KurrentDB's expectations against the state of the streams, and appends.
 import { randomUUID } from 'node:crypto'
-import { describe } from '../../../base/describe.js'
 import { hasCode } from '../../../base/errors.js'
 import { dateNow } from '../../../base/platform.js'
+import { isReserved } from '../../../log/append/reserved.js'
 import type { ExpectedVersion, NewEvent, Receipt } from '../../../types/index.js'
 import { indexOfUnsetId } from '../../core/repetition.js'
 import { GrpcError } from '../../grpc/status.js'
@@ -10,7 +10,7 @@ import type { Call } from '../call.js'
 import { accessDenied, invalid } from '../errors.js'
 import { isTombstone } from '../events.js'
 import { END } from '../messages/shared.js'
-import { baseOf, isComputed, isMetastream, METADATA_TYPE, metastreamOf } from '../names.js'
+import { baseOf, isComputed, isMetastream, METADATA_TYPE, metastreamOf, quoted } from '../names.js'
 import { MAX_METADATA_BYTES, objectIn, StreamState } from '../stream-state.js'
 import { type Check, isMet, type Observed, observe } from './checks.js'
 
@@ -73,11 +73,11 @@ const isPlain = ({ stream, expected, purpose }: Check): boolean =>
 function refuseForbidden(call: Call, { events, checks }: Write): void {
   for (const { stream, purpose } of checks) {
     if (!call.owns(stream))
-      throw accessDenied(`The token is limited, and may not write to ${describe(stream)}.`)
+      throw accessDenied(`The token is limited, and may not write to ${quoted(stream)}.`)
+    if (isReserved(baseOf(stream)))
+      throw accessDenied(`${quoted(stream)} is written by the store itself: use another name.`)
     if (isComputed(stream))
-      throw accessDenied(
-        `${describe(stream)} is computed when it is read: write to another stream.`,
-      )
+      throw accessDenied(`${quoted(stream)} is computed when it is read: write to another stream.`)
     if (isMetastream(purpose === 'append' ? baseOf(stream) : stream) && purpose !== 'check')
       throw invalid('A metastream has no metadata, and cannot be deleted: name its stream.')
   }

@@ -1,6 +1,5 @@
 // The calls AppendSession and AppendRecords: one atomic append to several streams.
 import { randomUUID } from 'node:crypto'
-import { describe } from '../../../base/describe.js'
 import type { NewEvent } from '../../../types/index.js'
 import type { Requests } from '../../grpc/methods.js'
 import { NO_BYTES } from '../../grpc/protobuf.js'
@@ -20,7 +19,7 @@ import {
   Violations,
 } from '../messages/records.js'
 import { commitOf, Status } from '../messages/shared.js'
-import { streamName } from '../names.js'
+import { quoted, streamName } from '../names.js'
 import {
   type Check,
   codeOf,
@@ -88,7 +87,7 @@ function addCheck(
   purpose: Check['purpose'],
 ): void {
   if (checks.has(stream))
-    throw invalid(`The stream ${describe(stream)} is named twice: name it once.`)
+    throw invalid(`The stream ${quoted(stream)} is named twice: name it once.`)
   checks.set(streamName(stream), { stream, expected: expectedOf(code), purpose })
 }
 
