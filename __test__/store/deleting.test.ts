@@ -291,3 +291,10 @@ test('a read-only store sees deletions of its writer, and makes none', async () 
   expect(positions(await reader.all().toArray())).toEqual([2, 3])
   await expect(reader.delete('b')).rejects.toMatchObject({ code: 'ERR_READ_ONLY' })
 })
+
+test('a range of clocks without bounds does not delete everything', async () => {
+  const store = await openStore(temporaryFolder())
+  await store.append({ entity: 'a', fact: 'f' })
+  await expect(store.delete({ clock: { before: undefined } })).rejects.toThrow(/every event/)
+  expect(await store.query({ clock: {} }).count()).toBe(1)
+})

@@ -38,12 +38,12 @@ function makeReport(): Map<string, string> {
     comparison: comparison && comparisonTable(comparison),
     link: suite('link'),
     cluster: suite('cluster'),
-    keep: suite('keep'),
-    indexes: suite('indexes'),
-    trust: suite('trust'),
     workers: suite('workers'),
     kurrent: suite('kurrent'),
     emmett: suite('emmett'),
+    keep: suite('keep'),
+    indexes: suite('indexes'),
+    trust: suite('trust'),
   }
   const details = {
     alone: comparison && aloneTable(comparison),
@@ -66,8 +66,12 @@ function makeReport(): Map<string, string> {
 function fillPage(name: string, sections: Readonly<Record<string, string | undefined>>) {
   const path = inProject(name)
   let text = readFileSync(path, 'utf8')
-  for (const [section, content] of Object.entries(sections)) {
-    text = fillSection(text, section, content ?? 'Not measured yet.')
+  let lastRun = ''
+  for (const [section, content = 'Not measured yet.'] of Object.entries(sections)) {
+    // A table without this line is from the same day and machine as the one before it.
+    const [run = '', ...rest] = content.split('\n\n')
+    text = fillSection(text, section, lastRun.startsWith(run) ? rest.join('\n\n') : content)
+    if (run.startsWith('Measured on')) lastRun = run
   }
   return [path, text] as const
 }

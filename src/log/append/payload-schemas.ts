@@ -90,7 +90,7 @@ export class PayloadSchemas {
       if (isSystemEvent(entity, fact)) return plain(given)
       throw invalidArgument(
         `${event}.fact`,
-        `is ${describe(fact)}, for which options.schemas has no schema`,
+        `is ${describe(fact)}, for which there is no schema`,
         suggest(fact, [...this.#byFact.keys()]),
       )
     }

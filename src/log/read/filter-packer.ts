@@ -46,7 +46,9 @@ function writeExtension(
 }
 
 export function writeFilter(packer: Packer, filter: CheckedFilter): void {
-  const { entity, scope, clock, tags, payload, metadata, id } = filter
+  const { entity, scope, tags, payload, metadata, id } = filter
+  // A range without bounds matches every event, and must not get a deletion past the engine's check for that.
+  const clock = (filter.clock?.from ?? filter.clock?.to ?? filter.clock?.before) && filter.clock
   const fact = filter.fact?.every((one) => typeof one === 'string') ? filter.fact : undefined
   const factPatterns = fact === undefined ? filter.fact : undefined
   if (factPatterns !== undefined || id !== undefined) writeExtension(packer, factPatterns, id)
