@@ -33,7 +33,10 @@ const timeout = Number(process.env.TETRALOG_TEST_TIMEOUT) || undefined
 export default defineConfig({
   test: {
     projects: [
-      { extends: true, test: { name: 'default', include: ALL, exclude: [OF_STORE] } },
+      {
+        extends: true,
+        test: { name: 'default', include: ALL, exclude: [OF_STORE, '**/node_modules/**'] },
+      },
       { extends: true, test: { name: 'store', include: [OF_STORE], isolate: false } },
       ...Object.entries(OVER_RPC).map(([name, files]) => ({
         extends: true as const,

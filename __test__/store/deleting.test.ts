@@ -295,6 +295,6 @@ test('a read-only store sees deletions of its writer, and makes none', async () 
 test('a range of clocks without bounds does not delete everything', async () => {
   const store = await openStore(temporaryFolder())
   await store.append({ entity: 'a', fact: 'f' })
-  await expect(store.delete({ clock: { before: undefined } })).rejects.toThrow(/every event/)
+  await expect(store.delete({ clock: {} })).rejects.toThrow(/every event/)
   expect(await store.query({ clock: {} }).count()).toBe(1)
 })

@@ -50,12 +50,14 @@ async function work({ events, folder }: Settings, measure: Measure, workers: rea
       round: () => round(workers.slice(0, size), count, start, () => store.append(jobs)),
     }
   }
-  const few = Math.ceil(events / 50)
-  await measure({
-    name: `handlers that wait ${WAIT_MS} ms, 4 per worker`,
-    ...{ unit: 'events/s', size: `${few} events` },
-    contenders: [1, 4].map((size) => ours(size, few, 4, WAIT_MS)),
-  })
+  for (const concurrency of [1, 4]) {
+    const few = Math.ceil(events / 125) * concurrency
+    await measure({
+      name: `handlers that wait ${WAIT_MS} ms, ${concurrency} per worker`,
+      ...{ unit: 'events/s', size: `${few} events` },
+      contenders: [1, 4].map((size) => ours(size, few, concurrency, WAIT_MS)),
+    })
+  }
 
   // A smoke run installs nothing.
   if (events <= usual.smoke) return

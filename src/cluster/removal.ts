@@ -32,6 +32,8 @@ export async function removeNodeHere(
   }
   const wasListed = node !== undefined
   await effect.commit([{ kind: 'node', name, value: undefined, restsOn: -1 }], wasListed)
+  // The commit resolves before the list has seen it.
+  await members.changed(name, false)
   return wasListed
 }
 
