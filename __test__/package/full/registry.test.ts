@@ -80,6 +80,8 @@ function releaseFolder() {
     'nats.d.cts',
     'postgres.d.cts',
     'proof.d.cts',
+    'emmett.d.cts',
+    'testing.d.cts',
     'binding.mjs',
     'package.json',
     'README.md',
