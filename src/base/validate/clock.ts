@@ -40,8 +40,12 @@ export function clockOfNs(ns: bigint): Bytes {
   return bytes
 }
 
+/** Copying a clock here is faster than making a view of it. */
+const scratch = new DataView(new ArrayBuffer(8))
+
 export function nsOfClock(clock: Uint8Array): bigint {
-  return new DataView(clock.buffer, clock.byteOffset, 8).getBigUint64(0, false)
+  for (let at = 0; at < 8; at++) scratch.setUint8(at, clock[at] as number)
+  return scratch.getBigUint64(0, false)
 }
 
 /** Returns a clock as bytes of its own, which stay the same when the caller changes the value that was given. */

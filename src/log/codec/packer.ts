@@ -142,7 +142,7 @@ export class Packer {
 }
 
 /** Puts a short string where there is room for it. Returns false if it is not ASCII. */
-function putAscii(bytes: Uint8Array, at: number, value: string): boolean {
+export function putAscii(bytes: Uint8Array, at: number, value: string): boolean {
   const { length } = value
   for (let i = 0; i < length; i++) {
     const unit = value.charCodeAt(i)

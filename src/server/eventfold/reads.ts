@@ -83,7 +83,7 @@ export async function listStreams(
         1,
         delimitedSize(UUID_LENGTH) + uint64Size(version + 1) + uint64Size(version),
       )
-      writer.string(1, entity, UUID_LENGTH)
+      writer.text(1, entity)
       writer.uint64(2, version + 1)
       writer.uint64(3, version)
     }

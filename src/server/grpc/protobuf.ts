@@ -1,5 +1,7 @@
 // The wire format of Protocol Buffers.
+
 import { isUtf8 } from 'node:buffer'
+import { putAscii } from '../../log/codec/packer.js'
 import { GrpcError } from './status.js'
 
 const VARINT = 0
@@ -19,6 +21,8 @@ export const NO_BYTES: Buffer = Buffer.alloc(0)
 
 /** The last ASCII string of each short length. Keys and types repeat, and comparing is faster than decoding. */
 const RECENT = new Array<string | undefined>(32).fill(undefined)
+
+const WORDS = new DataView(new ArrayBuffer(8))
 
 function malformed(problem: string): GrpcError {
   return new GrpcError(
@@ -209,9 +213,14 @@ export class Writer {
   int64(field: number, value: bigint): void {
     this.reserve(varintBytes(field << 3) + 10)
     this.#varint((field << 3) | VARINT)
-    let rest = BigInt.asUintN(64, value)
-    for (; rest >= 128n; rest >>= 7n) this.#bytes[this.#at++] = Number(rest & 127n) | 128
-    this.#bytes[this.#at++] = Number(rest)
+    // Arithmetic on a bigint would allocate for every byte.
+    WORDS.setBigInt64(0, value)
+    let low = WORDS.getUint32(4)
+    for (let high = WORDS.getUint32(0); high > 0; high >>>= 7) {
+      this.#bytes[this.#at++] = low | 128
+      low = ((low >>> 7) | (high << 25)) >>> 0
+    }
+    this.#varint(low)
   }
 
   double(field: number, value: number): void {
@@ -220,20 +229,24 @@ export class Writer {
     this.#at = this.#bytes.writeDoubleLE(value, this.#at)
   }
 
-  /** Begins a field with a message of unknown length. Returns what `endField` needs. */
-  beginField(field: number): number {
-    this.delimited(field, 0)
+  /**
+   * Begins a field with a message of unknown length. Returns what `endField` needs. The message has to be moved unless its
+   * length takes as many bytes as `expected`.
+   */
+  beginField(field: number, expected = 0): number {
+    this.delimited(field, expected)
     return this.#at
   }
 
-  endField(start: number): void {
+  endField(start: number, expected = 0): void {
     const length = this.#at - start
-    const shift = varintBytes(length) - 1
-    if (shift > 0) {
+    const room = varintBytes(expected)
+    const shift = varintBytes(length) - room
+    if (shift !== 0) {
       this.reserve(shift)
       this.#bytes.copyWithin(start + shift, start, this.#at)
     }
-    this.#at = start - 1
+    this.#at = start - room
     this.#varint(length)
     this.#at += length
   }
@@ -243,24 +256,20 @@ export class Writer {
     this.#keyAndNumber((field << 3) | DELIMITED, length)
   }
 
-  /** `length` is that of the text in UTF-8. */
-  string(field: number, text: string, length: number): void {
+  /** Writes a string. For short ASCII, which UUIDs and most types are, a loop is faster than a call into Node.js. */
+  text(field: number, text: string): void {
+    const start = this.#at
+    if (text.length < 128) {
+      this.delimited(field, text.length)
+      this.reserve(text.length)
+      const isAscii = putAscii(this.#bytes, this.#at, text)
+      this.#at = isAscii ? this.#at + text.length : start
+      if (isAscii) return
+    }
+    const length = Buffer.byteLength(text)
     this.delimited(field, length)
     this.reserve(length)
-    const bytes = this.#bytes
-    // A loop is faster than a call into Node.js for short ASCII, which UUIDs and most types are.
-    if (length === text.length) {
-      for (let i = 0, at = this.#at; i < length; i++) bytes[at + i] = text.charCodeAt(i)
-    } else bytes.write(text, this.#at)
-    this.#at += length
-  }
-
-  /** Writes a string of unknown length. Short ASCII needs no call into Node.js. */
-  text(field: number, text: string): void {
-    const { length } = text
-    let bits = length
-    for (let i = 0; i < length && bits < 128; i++) bits |= text.charCodeAt(i)
-    this.string(field, text, bits < 128 ? length : Buffer.byteLength(text))
+    this.#at += this.#bytes.write(text, this.#at)
   }
 
   bytes(field: number, value: Uint8Array): void {

@@ -76,18 +76,19 @@ const propertiesOf = (
 
 export function recordOf(event: RecordedEvent, hasStructuredIds: boolean): EventRecord {
   const { payload, metadata } = storedBytes(event)
-  const { contentType } = event
+  const { contentType, entity, fact } = event
+  const isLast = isTombstone({ entity, fact })
   const isCalledJson =
     contentType === DECLARED_JSON ||
     (payload.length > 0 && kindOf(contentType) === PAYLOAD_KIND.json)
   const commit = commitOf(event.position)
   return {
     id: uuidOf(event.id, hasStructuredIds),
-    stream: streamOf(event),
-    revision: isTombstone(event) ? END : event.version,
+    stream: isLast ? streamOf(event) : entity,
+    revision: isLast ? END : event.version,
     prepare: commit,
     commit,
-    properties: propertiesOf(event, event.fact, isCalledJson),
+    properties: propertiesOf(event, fact, isCalledJson),
     metadata,
     data: payload,
   }

@@ -48,7 +48,7 @@ export async function readParked(
     while (left > 0 && revision in positions) {
       const event = await store.event(positions[revision] as number)
       if (event !== undefined) {
-        responses.put({ event: presentLink(event, view.name, revision, request) })
+        responses.putEvent(presentLink(event, view.name, revision, request))
         left--
       }
       revision += backwards ? -1 : 1

@@ -1,5 +1,7 @@
 // The messages that several of KurrentDB's services use. Fields that Tetralog neither reads nor writes are left out.
+
 import { readUuid, writeUuid } from '../../../log/codec/uuid.js'
+import type { Writer } from '../../grpc/protobuf.js'
 import {
   bytes,
   entryOf,
@@ -105,38 +107,56 @@ const EventRecord = message({
 })
 export type EventRecord = ValueOf<typeof EventRecord>
 
-/** Writes the same fields without the loop over tables, which saves a sixth of the time. */
-const FastRecord: Type<EventRecord> = {
-  read: EventRecord.read,
-  write(writer, field, record) {
-    const start = writer.beginField(field)
-    Uuid.write(writer, 1, record.id ?? {})
-    const stream = writer.beginField(2)
-    writer.text(3, record.stream ?? '')
-    writer.endField(stream)
-    Revision.write(writer, 3, record.revision ?? 0)
-    writer.uint64(4, record.prepare ?? 0)
-    writer.uint64(5, record.commit ?? 0)
-    for (const { key = '', value = '' } of record.properties ?? []) {
-      const entry = writer.beginField(6)
-      writer.text(1, key)
-      writer.text(2, value)
-      writer.endField(entry)
-    }
-    if (record.metadata?.length) writer.bytes(7, record.metadata)
-    if (record.data?.length) writer.bytes(8, record.data)
-    writer.endField(start)
-  },
-}
+/** The usual length of a message with an event. */
+export const EVENT_BYTES = 400
 
 /** `retryCount` is only for groups. */
-export const ResolvedEvent = message({
-  event: [1, FastRecord],
-  link: [2, FastRecord],
+const ResolvedFields = message({
+  event: [1, EventRecord],
+  link: [2, EventRecord],
   commit: [3, uint],
   retryCount: [5, uint],
 })
-export type ResolvedEvent = ValueOf<typeof ResolvedEvent>
+export type ResolvedEvent = ValueOf<typeof ResolvedFields>
+
+/** Writes the same fields without the loops over tables, because reads consist of these messages. */
+export const ResolvedEvent: Type<ResolvedEvent> = {
+  read: ResolvedFields.read,
+  write(writer, field, { event, link, commit, retryCount }) {
+    const start = writer.beginField(field, EVENT_BYTES)
+    if (event !== undefined) writeRecord(writer, 1, event)
+    if (link !== undefined) writeRecord(writer, 2, link)
+    if (commit !== undefined) writer.uint64(3, commit)
+    if (retryCount !== undefined) writer.uint64(5, retryCount)
+    writer.endField(start, EVENT_BYTES)
+  },
+}
+
+function writeRecord(writer: Writer, field: number, record: EventRecord): void {
+  const start = writer.beginField(field, EVENT_BYTES)
+  if (record.id?.text === undefined) Uuid.write(writer, 1, record.id ?? {})
+  else writeWrapped(writer, 1, 2, record.id.text)
+  writeWrapped(writer, 2, 3, record.stream ?? '')
+  Revision.write(writer, 3, record.revision ?? 0)
+  writer.uint64(4, record.prepare ?? 0)
+  writer.uint64(5, record.commit ?? 0)
+  for (const { key = '', value = '' } of record.properties ?? []) {
+    const entry = writer.beginField(6)
+    writer.text(1, key)
+    writer.text(2, value)
+    writer.endField(entry)
+  }
+  if (record.metadata?.length) writer.bytes(7, record.metadata)
+  if (record.data?.length) writer.bytes(8, record.data)
+  writer.endField(start, EVENT_BYTES)
+}
+
+/** Writes a message whose only field is a string. */
+function writeWrapped(writer: Writer, field: number, inner: number, text: string): void {
+  const start = writer.beginField(field)
+  writer.text(inner, text)
+  writer.endField(start)
+}
 
 const Expression = message({ regex: [1, string], prefixes: [2, string, 1024] })
 

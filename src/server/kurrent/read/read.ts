@@ -5,13 +5,16 @@ import { END } from '../messages/shared.js'
 import { refuseAhead } from './positions.js'
 import type { Request } from './request.js'
 import { Responses } from './responses.js'
-import { present } from './views.js'
+import { present, type View } from './views.js'
 
 /** Versions or positions, both inclusive. */
 interface Range {
   first: number
   last: number
 }
+
+const placeIn = ({ kind }: View, event: RecordedEvent): number =>
+  kind === 'stream' ? event.version : event.position
 
 export async function read(call: Call, request: Request): Promise<void> {
   const { store, exchange } = call
@@ -21,11 +24,9 @@ export async function read(call: Call, request: Request): Promise<void> {
   } = request
   const responses = new Responses(exchange)
   const range = rangeOf(request)
-  const placeOf = (event: RecordedEvent): number =>
-    view.kind === 'stream' ? event.version : event.position
-  const pass = (event: RecordedEvent): void => {
-    if (backwards) range.last = placeOf(event) - 1
-    else range.first = placeOf(event) + 1
+  const pass = (place: number): void => {
+    if (backwards) range.last = place - 1
+    else range.first = place + 1
   }
   const reading = (limit: number): Reading<RecordedEvent> => {
     const window = { from: backwards ? range.last : range.first, backwards, limit }
@@ -40,15 +41,18 @@ export async function read(call: Call, request: Request): Promise<void> {
   const sendUpTo = async (limit: number): Promise<boolean> => {
     let seen = 0
     for await (const events of reading(limit).batches()) {
-      for (const event of await view.select(events, exchange)) {
-        if (left === 0 || placeOf(event) < range.first || placeOf(event) > range.last) return false
+      const selected = await view.select(events, exchange)
+      responses.reserve(selected.length)
+      for (const event of selected) {
+        const place = placeIn(view, event)
+        if (left === 0 || place < range.first || place > range.last) return false
         const shown = present(call, view, event, request)
-        responses.put({ event: shown instanceof Promise ? await shown : shown })
-        pass(event)
+        responses.putEvent(shown instanceof Promise ? await shown : shown)
+        pass(place)
         left--
         if (responses.isFull && !(await responses.flush())) return false
       }
-      pass(events.at(-1) as RecordedEvent)
+      pass(placeIn(view, events.at(-1) as RecordedEvent))
       seen += events.length
       if (isDone() || !(await responses.flush())) return false
     }

@@ -1,8 +1,10 @@
 // Sends the responses of a read or subscription at the pace of its caller.
+
 import { type IsTaken, sendWithBackpressure } from '../../core/backpressure.js'
 import type { Exchange } from '../../grpc/exchange.js'
 import { PIECE_BYTES } from '../../grpc/limits.js'
 import { Writer } from '../../grpc/protobuf.js'
+import { EVENT_BYTES, ResolvedEvent } from '../messages/shared.js'
 import { ReadResponse } from '../messages/streams.js'
 
 export class Responses {
@@ -33,6 +35,18 @@ export class Responses {
 
   put(response: ReadResponse): void {
     ReadResponse.frame(response, this.#writer)
+  }
+
+  /** Does the same as `put({ event })`, faster. */
+  putEvent(event: ResolvedEvent): void {
+    const start = this.#writer.beginMessage()
+    ResolvedEvent.write(this.#writer, 1, event)
+    this.#writer.endMessage(start)
+  }
+
+  /** Makes room for a number of events, so that the buffer need not grow step by step. */
+  reserve(events: number): void {
+    this.#writer.reserve(Math.min(events * EVENT_BYTES, PIECE_BYTES))
   }
 
   get isFull(): boolean {

@@ -101,7 +101,7 @@ class Feed {
       if (isSelected) next++
       if (isSelected && revisionIn(view, event) > this.#revision) {
         const shown = present(this.#call, view, event, this.#request)
-        this.#responses.put({ event: shown instanceof Promise ? await shown : shown })
+        this.#responses.putEvent(shown instanceof Promise ? await shown : shown)
         this.#revision = revisionIn(view, event)
       }
       this.#pass(event.position)
