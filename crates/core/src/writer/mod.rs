@@ -58,10 +58,6 @@ use sequencer::Sequencer;
 use waiter::Gate;
 pub(crate) use waiter::Waiter;
 
-/// Bytes of submissions that one thread takes at a time. They fill a large group, and the other
-/// thread can build the next one from the rest.
-const WORK_BYTES: usize = 1 << 20;
-
 /// A group of this size does not wait for announced appends: writing it takes long enough for them
 /// to arrive.
 const OPEN_BELOW_BYTES: u64 = 64 << 10;
@@ -360,7 +356,7 @@ impl Writer {
         match reason {
             WakeReason::Work => {
                 let sequencer = self.sequencer.lock();
-                let work = self.queue.pop(WORK_BYTES);
+                let work = self.queue.pop(0);
                 if !work.is_empty() {
                     let mut delivery = Delivery::default();
                     delivery.register(&work);
@@ -384,7 +380,7 @@ impl Writer {
     ) {
         while delivery.needs_sync(&self.shared) && sequencer.is_below(OPEN_BELOW_BYTES) {
             self.queue.delay_commit();
-            let more = self.queue.pop(WORK_BYTES);
+            let more = self.queue.pop(sequencer.group.length());
             if more.is_empty() {
                 break;
             }
@@ -392,7 +388,7 @@ impl Writer {
             sequencer.sequence(more, delivery, release);
             sequencer.prepare_group();
         }
-        let last = self.queue.pop_last(WORK_BYTES);
+        let last = self.queue.pop_last(sequencer.group.length());
         delivery.register(&last);
         sequencer.sequence(last, delivery, release);
     }

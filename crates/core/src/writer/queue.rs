@@ -15,6 +15,10 @@ use crate::error::{Argument, Error, Result};
 use crate::format::tombstone::Tombstone;
 use crate::outcome::OutcomeSink;
 
+/// Bounds for the bytes of submissions that a thread takes at a time.
+const SHARE_MIN_BYTES: u64 = 512 << 10;
+const SHARE_MAX_BYTES: u64 = 2 << 20;
+
 /// Whether the machine has several cores. Waiting without sleeping pays only where other threads
 /// can work meanwhile. The answer is read from several files, so it is kept.
 static SEVERAL_CORES: LazyLock<bool> =
@@ -239,10 +243,10 @@ impl Queue {
     }
 
     /// Takes work for the last time, like `pop`. Other threads take the rest, and all later work.
-    pub(super) fn pop_last(&self, most_bytes: usize) -> VecDeque<Work> {
+    pub(super) fn pop_last(&self, group_bytes: u64) -> VecDeque<Work> {
         // Work that comes from here on wakes another thread; earlier work is seen under the lock.
         self.is_draining.store(false, Ordering::Release);
-        let taken = self.pop(most_bytes);
+        let taken = self.pop(group_bytes);
         self.groups.fetch_add(1, Ordering::Relaxed);
         if self.ready.load(Ordering::Acquire) {
             self.changed.notify_one();
@@ -250,16 +254,22 @@ impl Queue {
         taken
     }
 
-    /// Takes work in order, until it has at least `most_bytes` or the queue is empty.
-    pub(super) fn pop(&self, most_bytes: usize) -> VecDeque<Work> {
+    /// Takes work in order for a group that has some bytes already, unless it is half full.
+    ///
+    /// A large group takes about half of all pending bytes, so that the rest is built while it is synced. If it took all,
+    /// the callers, the processor and the disk would wait for each other.
+    pub(super) fn pop(&self, group_bytes: u64) -> VecDeque<Work> {
         let mut state = self.state.lock();
         let mut taken = VecDeque::new();
         let mut bytes = 0;
-        while bytes < most_bytes
+        // The last submission goes beyond it.
+        let share = (state.pending_bytes / 5 * 2).clamp(SHARE_MIN_BYTES, SHARE_MAX_BYTES);
+        while group_bytes < share / 2
+            && bytes < share
             && let Some(work) = state.work.pop_front()
         {
             if let Work::Append(submission) = &work {
-                bytes += submission.bytes.len();
+                bytes += submission.bytes.len() as u64;
             }
             taken.push_back(work);
         }
@@ -315,6 +325,35 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[derive(Debug)]
+    struct Nobody;
+
+    impl OutcomeSink for Nobody {
+        fn deliver(&self, _: Vec<(u32, crate::Outcome)>) {}
+    }
+
+    fn queue_of(count: u64, bytes: u64) -> Queue {
+        let queue = Queue::new(u64::MAX);
+        queue.state.lock().pending_bytes = count * bytes;
+        for _ in 0..count {
+            let (bytes, sink) = (vec![0; bytes as usize], Arc::new(Nobody));
+            let submission = Submission { bytes, appends: Vec::new(), sink, tombstone: None };
+            queue.push(Work::Append(submission), false).unwrap();
+        }
+        queue
+    }
+
+    #[test]
+    fn a_group_takes_all_small_submissions_and_half_of_the_large_ones() {
+        const BATCH: u64 = 330_000;
+        assert_eq!(queue_of(64, 400).pop(20_000).len(), 64);
+        assert_eq!(queue_of(1, 9 << 20).pop(0).len(), 1);
+        assert_eq!(queue_of(4, BATCH).pop(0).len(), 2);
+        assert_eq!(queue_of(8, BATCH).pop(0).len(), 4);
+        assert_eq!(queue_of(100, BATCH).pop(0).len(), 7);
+        assert_eq!(queue_of(4, BATCH).pop(2 * BATCH).len(), 0);
+    }
 
     #[test]
     fn a_sync_that_is_due_does_not_wait_for_the_queue_to_be_empty() {
