@@ -9,8 +9,8 @@ import type { UncopiedPayload } from './event-packer.js'
 import { withdrawFrom } from './packed.js'
 import type { Submission } from './submission.js'
 
-// Bytes that are copied at once. Into fresh memory that takes a third of a millisecond.
-const COPIED_BYTES = 1024 * 1024
+// Bytes that are copied at once. Into fresh memory that takes up to half a millisecond.
+const COPIED_BYTES = 256 * 1024
 // Factor for the expected size, which leaves room for events that are longer than the first ones. Moving the parts to a larger
 // buffer takes long.
 const RESERVE = 1.125
