@@ -406,6 +406,14 @@ interface PointReads {
   versionNow(store: number, slab: Uint8Array, at: number, length: number): number
 }
 
+/** AES-256-GCM, as crates/node/src/cipher.rs describes. `bytes` and `work` must not overlap. */
+interface Cipher {
+  /** Encrypts in place. */
+  encrypt(bytes: Uint8Array, from: number, to: number, work: Uint8Array, end: number): void
+  /** Decrypts into `work`. Returns 1 if the text is authentic. */
+  decrypt(bytes: Uint8Array, from: number, to: number, work: Uint8Array, end: number): 0 | 1
+}
+
 /** Functions that need no store. */
 interface Tools {
   /** Returns another object for the store with a key, with outcomes and followers of its own; null if this process has none. */
@@ -418,10 +426,6 @@ interface Tools {
   lendSlab(): Uint8Array
   /** Derives the ids of the events of an append from its idempotency key, 16 bytes each. */
   deriveIds(idempotencyKey: Uint8Array, count: number): Uint8Array
-  /** Encrypts in place, as crates/node/src/cipher.rs describes. */
-  encrypt(bytes: Uint8Array, from: number, to: number, work: Uint8Array, end: number): void
-  /** Decrypts into `work`, and returns whether the text is authentic. */
-  decrypt(bytes: Uint8Array, from: number, to: number, work: Uint8Array, end: number): boolean
   /** Returns the version of the addon, which is that of the package. */
   version(): string
   /** Whether nobody reads the standard output any more. */
@@ -488,11 +492,10 @@ export const {
   linkOf,
   lendSlab,
   deriveIds,
-  encrypt,
-  decrypt,
   version,
   outputIsClosed,
 } = native as unknown as Tools
+export const { encrypt, decrypt } = (native.cipher as () => Cipher)()
 export const pointReads: () => PointReads = native.pointReads as () => PointReads
 
 export const NativeOpening = native.NativeOpening as new () => NativeOpening

@@ -3,48 +3,74 @@
 //!
 //! A sealed text is a nonce, the ciphertext and a tag. `work` begins with the key, which the
 //! associated data follows up to `end`.
+#![expect(unsafe_code, reason = "arguments and results go through Node-API directly")]
 
-use aes_gcm::{AeadInOut, Aes256Gcm, KeyInit};
-use napi::Result;
+use aes_gcm::aead::consts::U12;
+use aes_gcm::aes::Aes256Enc;
+use aes_gcm::{AeadInOut, AesGcm, KeyInit};
+use napi::bindgen_prelude::Object;
+use napi::{Env, Result, sys};
 use napi_derive::napi;
 
 use crate::convert::panicked;
-use crate::store::Out;
+use crate::direct::{self, bytes_from, number_of};
+use crate::store::to_u64;
+
+/// GCM needs no round keys for decryption.
+type Cipher = AesGcm<Aes256Enc, U12>;
 
 const KEY_BYTES: usize = 32;
 const NONCE_BYTES: usize = 12;
 const TAG_BYTES: usize = 16;
 
-/// Encrypts in place. From `from` to `to` stand the nonce, the plaintext and room for the tag.
+/// Returns the functions by name. Both take `bytes`, the range of the sealed text in it, `work` and `end`.
 #[napi(catch_unwind)]
-pub fn encrypt(bytes: Out<'_>, from: u32, to: u32, work: &[u8], end: u32) -> Result<()> {
-    let mut seal = || {
-        let (key, associated) = work.get(..end as usize)?.split_first_chunk::<KEY_BYTES>()?;
-        let sealed = bytes.get_mut(from as usize..to as usize)?;
-        let (nonce, rest) = sealed.split_first_chunk_mut::<NONCE_BYTES>()?;
-        let (text, room) = rest.split_last_chunk_mut::<TAG_BYTES>()?;
-        let cipher = Aes256Gcm::new(key.into());
-        *room =
-            cipher.encrypt_inout_detached((&*nonce).into(), associated, text.into()).ok()?.into();
-        Some(())
-    };
-    seal().ok_or_else(panicked)
+pub fn cipher(env: &Env) -> Result<Object<'_>> {
+    direct::functions(env, &[("encrypt", encrypt), ("decrypt", decrypt)])
 }
 
-/// Decrypts the sealed text from `from` to `to` into `work`, after the associated data. Returns
-/// whether it is authentic.
-#[napi(catch_unwind)]
-pub fn decrypt(bytes: &[u8], from: u32, to: u32, work: Out<'_>, end: u32) -> bool {
-    let mut open = || {
-        let (given, room) = work.split_at_mut_checked(end as usize)?;
-        let (key, associated) = given.split_first_chunk::<KEY_BYTES>()?;
-        let sealed = bytes.get(from as usize..to as usize)?;
-        let (nonce, rest) = sealed.split_first_chunk::<NONCE_BYTES>()?;
-        let (ciphertext, tag) = rest.split_last_chunk::<TAG_BYTES>()?;
-        let text = room.get_mut(..ciphertext.len())?;
-        text.copy_from_slice(ciphertext);
-        let cipher = Aes256Gcm::new(key.into());
-        cipher.decrypt_inout_detached(nonce.into(), associated, text.into(), tag.into()).ok()
-    };
-    open().is_some()
+/// Encrypts in place. The range has the nonce, the plaintext and room for the tag.
+unsafe extern "C" fn encrypt(env: sys::napi_env, info: sys::napi_callback_info) -> sys::napi_value {
+    with_arguments(env, info, |sealed, work, end| {
+        seal(sealed, work, end).map(|()| true).ok_or_else(panicked)
+    })
+}
+
+/// Decrypts into `work`, after the associated data. Returns 1 if the text is authentic, otherwise 0.
+unsafe extern "C" fn decrypt(env: sys::napi_env, info: sys::napi_callback_info) -> sys::napi_value {
+    with_arguments(env, info, |sealed, work, end| Ok(open(sealed, work, end).is_some()))
+}
+
+fn with_arguments(
+    env: sys::napi_env,
+    info: sys::napi_callback_info,
+    body: impl FnOnce(&mut [u8], &mut [u8], usize) -> Result<bool>,
+) -> sys::napi_value {
+    direct::call(env, info, |[bytes, from, to, work, end]| {
+        let offset = |value| number_of(env, value).map(|number| to_u64(number) as usize);
+        let (range, end) = (offset(from)?..offset(to)?, offset(end)?);
+        // SAFETY: no JavaScript runs until the call has ended, and `work` has memory of its own.
+        let (bytes, work) = unsafe { (bytes_from(env, bytes, 0)?, bytes_from(env, work, 0)?) };
+        body(bytes.get_mut(range).unwrap_or_default(), work, end).map(f64::from)
+    })
+}
+
+fn seal(sealed: &mut [u8], work: &[u8], end: usize) -> Option<()> {
+    let (key, associated) = work.get(..end)?.split_first_chunk::<KEY_BYTES>()?;
+    let (nonce, rest) = sealed.split_first_chunk_mut::<NONCE_BYTES>()?;
+    let (text, room) = rest.split_last_chunk_mut::<TAG_BYTES>()?;
+    let cipher = Cipher::new(key.into());
+    *room = cipher.encrypt_inout_detached((&*nonce).into(), associated, text.into()).ok()?.into();
+    Some(())
+}
+
+fn open(sealed: &[u8], work: &mut [u8], end: usize) -> Option<()> {
+    let (given, room) = work.split_at_mut_checked(end)?;
+    let (key, associated) = given.split_first_chunk::<KEY_BYTES>()?;
+    let (nonce, rest) = sealed.split_first_chunk::<NONCE_BYTES>()?;
+    let (ciphertext, tag) = rest.split_last_chunk::<TAG_BYTES>()?;
+    let text = room.get_mut(..ciphertext.len())?;
+    text.copy_from_slice(ciphertext);
+    let cipher = Cipher::new(key.into());
+    cipher.decrypt_inout_detached(nonce.into(), associated, text.into(), tag.into()).ok()
 }

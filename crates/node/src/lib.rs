@@ -14,6 +14,7 @@ mod convert;
 pub mod decoding;
 mod deletion;
 pub mod derived;
+mod direct;
 #[cfg(feature = "faults")]
 pub mod faults;
 pub mod follow;

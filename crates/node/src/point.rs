@@ -1,25 +1,22 @@
 //! Point reads on the JavaScript thread.
 //!
 //! They are functions with a handle, because napi takes nearly as long to find the object of a
-//! method as the read itself takes. They also read their arguments themselves, because napi's macro
-//! prepares arguments that could outlive the call, which costs as much again.
+//! method as the read itself takes.
 #![expect(unsafe_code, reason = "arguments and results go through Node-API directly")]
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::ffi::c_void;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::{ptr, slice};
 
-use napi::bindgen_prelude::{JsObjectValue, Object};
-use napi::{Env, JsError, Result, check_status, sys};
+use napi::bindgen_prelude::Object;
+use napi::{Env, Result, sys};
 use napi_derive::napi;
 use tetralog_core::limits::ENTITY_MAX_BYTES;
 use tetralog_core::{Error, Put, Store};
 
-use crate::convert::{panicked, to_js};
+use crate::convert::to_js;
+use crate::direct::{self, bytes_from, number_of};
 use crate::store::{WOULD_WAIT, to_u64};
 
 static HANDLES: AtomicU32 = AtomicU32::new(0);
@@ -45,15 +42,10 @@ pub fn unregister(handle: u32) {
 /// number, and returns a number.
 #[napi(catch_unwind)]
 pub fn point_reads(env: &Env) -> Result<Object<'_>> {
-    let mut functions = Object::new(env)?;
-    for (name, callback) in [
-        ("latestNow", latest_now as napi::Callback),
-        ("eventNow", event_now),
-        ("versionNow", version_now),
-    ] {
-        functions.set_named_property(name, env.create_function::<(), f64>(name, callback)?)?;
-    }
-    Ok(functions)
+    direct::functions(
+        env,
+        &[("latestNow", latest_now), ("eventNow", event_now), ("versionNow", version_now)],
+    )
 }
 
 /// Writes the newest event of an entity to the slab, from the offset on. The entity's name stands
@@ -147,17 +139,7 @@ fn answer(
     info: sys::napi_callback_info,
     read: impl FnOnce(Call<'_>) -> tetralog_core::Result<f64>,
 ) -> sys::napi_value {
-    let run = || {
-        let mut count = 4;
-        let mut arguments = [ptr::null_mut(); 4];
-        // SAFETY: `env` and `info` are those of the current call, and there is room for four
-        // arguments. Missing ones become `undefined`.
-        let status = unsafe {
-            let (own, data) = (ptr::null_mut(), ptr::null_mut());
-            sys::napi_get_cb_info(env, info, &raw mut count, arguments.as_mut_ptr(), own, data)
-        };
-        check_status!(status)?;
-        let [handle, slab, at, number] = arguments;
+    direct::call(env, info, |[handle, slab, at, number]| {
         let handle = to_u64(number_of(env, handle)?) as u32;
         let (at, number) = (to_u64(number_of(env, at)?) as usize, number_of(env, number)?);
         OPEN.with_borrow(|open| {
@@ -167,57 +149,5 @@ fn answer(
             let slab = unsafe { bytes_from(env, slab, at)? };
             read(Call { store, slab, at, number }).map_err(|error| to_js(&error))
         })
-    };
-    let answer = catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| Err(panicked()));
-    let mut value = ptr::null_mut();
-    match answer {
-        // SAFETY: the environment is that of the current call.
-        Ok(number) => unsafe {
-            sys::napi_create_double(env, number, &raw mut value);
-        },
-        // SAFETY: as above.
-        Err(error) => unsafe { JsError::from(error).throw_into(env) },
-    }
-    value
-}
-
-fn number_of(env: sys::napi_env, value: sys::napi_value) -> Result<f64> {
-    let mut number = 0.0;
-    // SAFETY: the value is an argument of the current call.
-    check_status!(unsafe { sys::napi_get_value_double(env, value, &raw mut number) })?;
-    Ok(number)
-}
-
-/// The bytes of a `Uint8Array` from an offset on; empty if the array is shorter.
-///
-/// # Safety
-///
-/// Nothing else may touch these bytes while they are borrowed, and no JavaScript may run.
-unsafe fn bytes_from<'a>(
-    env: sys::napi_env,
-    value: sys::napi_value,
-    at: usize,
-) -> Result<&'a mut [u8]> {
-    let (mut kind, mut length) = (0, 0);
-    let mut data: *mut c_void = ptr::null_mut();
-    // SAFETY: the value is an argument of the current call.
-    let status = unsafe {
-        let (buffer, offset) = (ptr::null_mut(), ptr::null_mut());
-        sys::napi_get_typedarray_info(
-            env,
-            value,
-            &raw mut kind,
-            &raw mut length,
-            &raw mut data,
-            buffer,
-            offset,
-        )
-    };
-    check_status!(status)?;
-    if kind != sys::TypedarrayType::uint8_array || data.is_null() || at > length {
-        return Ok(&mut []);
-    }
-    // SAFETY: Node-API has confirmed that the bytes exist, and the caller guarantees that nothing
-    // else uses them.
-    Ok(unsafe { slice::from_raw_parts_mut(data.cast::<u8>().add(at), length - at) })
+    })
 }

@@ -133,9 +133,7 @@ export class KeyCache implements DataKeys {
   async #create(key: DataKey): Promise<void> {
     if (key.isErased) return
     const follower = this.#follower
-    const bytes = key.isUsable
-      ? new Uint8Array(key.bytes)
-      : crypto.getRandomValues(new Uint8Array(KEY_BYTES))
+    const bytes = key.isUsable ? key.bytes : crypto.getRandomValues(new Uint8Array(KEY_BYTES))
     if (!(await this.vault.put(key.subject, bytes, 'none'))) return this.#readAgain([key])
     key.set(bytes)
     this.#cache(key, follower)

@@ -93,7 +93,8 @@ export class DataKey {
   readonly subject: string
   /** Why it can be used for nothing, unless it is erased. */
   problem = 'the vault has no key for it: use the vault of this store, or a newer backup of it'
-  readonly #secret = new Uint8Array(KEY_BYTES)
+  /** As 32-bit words, because a typed array takes three times the memory, and each use would wait for it. */
+  readonly #secret = new Array<number>(KEY_BYTES / 4).fill(0)
   #isUsable = false
   #isErased = false
 
@@ -109,16 +110,23 @@ export class DataKey {
     return this.#isUsable
   }
 
-  /** The key itself. Throws if it is not usable. */
+  /** A copy of the key. Throws if it is not usable. */
   get bytes(): Uint8Array {
+    const bytes = new Uint8Array(KEY_BYTES)
+    this.#copyTo(new DataView(bytes.buffer))
+    return bytes
+  }
+
+  #copyTo(view: DataView): void {
     if (!this.#isUsable) throw this.error()
-    return this.#secret
+    for (let i = 0; i < KEY_BYTES / 4; i++) view.setInt32(4 * i, this.#secret[i] as number, true)
   }
 
   /** Takes what the vault has, unless an erasure has come first. */
   set(key: Uint8Array): void {
     if (this.#isErased) return
-    this.#secret.set(key)
+    const view = new DataView(key.buffer, key.byteOffset, KEY_BYTES)
+    for (let i = 0; i < KEY_BYTES / 4; i++) this.#secret[i] = view.getInt32(4 * i, true)
     this.#isUsable = true
   }
 
@@ -164,7 +172,8 @@ export class DataKey {
   #begin(bytes: Uint8Array, from: number, nonceAt: number, { entity, fact }: Bound): Packer {
     work ??= new Packer()
     work.reset()
-    work.shortRaw(this.bytes, 0, KEY_BYTES)
+    this.#copyTo(work.view)
+    work.at = KEY_BYTES
     work.shortRaw(bytes, from, nonceAt)
     work.text(entity)
     work.u8(0)
