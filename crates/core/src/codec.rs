@@ -59,7 +59,8 @@ impl<'a> Reader<'a> {
 
     /// Reads an unsigned LEB128 integer of at most ten bytes. It must be in its shortest form, so
     /// that a value has one encoding.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "a record has seven, and their calls slow scans down")]
+    #[inline(always)]
     pub(crate) fn varint(&mut self) -> Option<u64> {
         match self.rest.first_chunk::<8>() {
             Some(bytes) => match short_varint(u64::from_le_bytes(*bytes)) {

@@ -1,6 +1,7 @@
 //! Conditions on the members of stored JSON.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use smallvec::SmallVec;
 
@@ -16,7 +17,11 @@ use crate::limits::{FILTER_MAX_DEPTH, FILTER_MAX_ITEMS};
 /// array matches if one of its items matches as a whole. Values are equal if they are so in
 /// JavaScript (`===`) after `JSON.parse`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct JsonMatch {
+pub struct JsonMatch(Arc<Parsed>);
+
+/// Shared, because every read clones its filters.
+#[derive(Debug, PartialEq, Eq)]
+struct Parsed {
     json: Box<str>,
     members: Members,
     /// A string with its quotes that stands in all JSON that matches, unless that has escapes.
@@ -37,30 +42,31 @@ impl JsonMatch {
                 "is not an object of members with values to match",
             )
         })?;
-        let needle = members.only_text().map(|text| format!("\"{text}\""));
-        Ok(Self { json: json.into(), members, needle })
+        let needle = members.only_text().map(|text| ["\"", text, "\""].concat());
+        Ok(Self(Arc::new(Parsed { json: json.into(), members, needle })))
     }
 
     /// The condition as it was read.
     pub(crate) fn json(&self) -> &str {
-        &self.json
+        &self.0.json
     }
 
     /// The values of which matching JSON has one at a path. `None` if the condition is not about that path.
     pub(crate) fn values_at(&self, path: &[String]) -> Option<impl Iterator<Item = Scalar<'_>>> {
         let (last, parents) = path.split_last()?;
-        let parent =
-            parents.iter().try_fold(&self.members, |members, name| match members.get(name)? {
+        let parent = parents.iter().try_fold(&self.0.members, |members, name| {
+            match members.get(name)? {
                 Wanted::Members(below) => Some(below),
                 Wanted::OneOf(_) => None,
-            })?;
+            }
+        })?;
         let Wanted::OneOf(scalars) = parent.get(last)? else { return None };
         Some(scalars.iter())
     }
 
     /// The path of its first member, with a dot before each name.
     pub(crate) fn first_path(&self) -> String {
-        let (mut path, mut next) = (String::new(), self.members.0.first());
+        let (mut path, mut next) = (String::new(), self.0.members.0.first());
         while let Some((name, wanted)) = next.take() {
             path.extend([".", &String::from_utf8_lossy(name)]);
             if let Wanted::Members(Members(below)) = wanted {
@@ -75,11 +81,11 @@ impl JsonMatch {
         let Ok(text) = std::str::from_utf8(stored) else { return false };
         // Looking for a string takes a tenth of the time of reading all values.
         let is_missing = |needle: &String| !text.contains(needle) && !text.contains('\\');
-        if self.needle.as_ref().is_some_and(is_missing) {
+        if self.0.needle.as_ref().is_some_and(is_missing) {
             return false;
         }
         let mut scanner = Scanner::new(stored);
-        self.members.matches_next(&mut scanner) == Some(true) && scanner.is_at_end()
+        self.0.members.matches_next(&mut scanner) == Some(true) && scanner.is_at_end()
     }
 }
 

@@ -13,6 +13,9 @@ pub(crate) use values::{Scalar, each_value};
 
 /// Whether a content type stands for JSON. The package reads payloads of the same types as JSON.
 pub(crate) fn is_json(content_type: &str) -> bool {
+    if content_type == "application/json" {
+        return true;
+    }
     let name = content_type.split(';').next().unwrap_or_default();
     // The characters that `String.prototype.trim()` removes.
     let is_space = |char: char| char == '\u{feff}' || char != '\u{85}' && char.is_whitespace();

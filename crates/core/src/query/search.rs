@@ -18,6 +18,9 @@ use crate::log::View;
 /// bitmaps of the other coordinates are searched.
 const FEW_EVENTS: u32 = 64;
 
+/// Parts whose declared indexes are prefetched together.
+const PREFETCHED_PARTS: usize = 16;
+
 /// Finds the events that match any of the filters.
 pub(super) struct Search {
     filters: Vec<Filter>,
@@ -130,7 +133,24 @@ impl Search {
             else {
                 continue;
             };
+            self.prefetch(view, part);
             self.current = Some((part, self.search(view, index, range)?));
+        }
+    }
+
+    /// Prefetches from the declared indexes of a part and the next ones, unless an earlier call has.
+    fn prefetch(&self, view: &View, part: usize) {
+        let searched = (self.used.bitmaps + self.used.postings) as usize;
+        if let (Some(indexes), [filter]) = (view.declared(), self.filters.as_slice())
+            && searched.is_multiple_of(PREFETCHED_PARTS)
+        {
+            let (before, after) = view.parts().split_at(part + usize::from(self.backwards));
+            let next = if self.backwards {
+                before.rchunks(PREFETCHED_PARTS).next()
+            } else {
+                after.chunks(PREFETCHED_PARTS).next()
+            };
+            indexes.prefetch(next.unwrap_or_default(), filter);
         }
     }
 

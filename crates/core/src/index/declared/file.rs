@@ -9,7 +9,7 @@ use crate::codec::{Reader, put_u32, put_u64};
 use crate::error::{Error, Result};
 use crate::fs::{Fs, OnDemand, Resource, wait_policy};
 use crate::index::IndexFile;
-use crate::index::blocks::{BlockWriter, Blocks, beside};
+use crate::index::blocks::{BlockWriter, Blocks, WordReader, beside};
 use crate::index::hash::{first_near, scaled};
 use crate::index::header::salt;
 use crate::index::sorter::Sorter;
@@ -17,8 +17,8 @@ use crate::segment::Segment;
 
 const MAGIC: [u8; 8] = *b"TETRAVAL";
 const ROW: usize = size_of::<u64>();
-/// Rows by which the second guess of a search is usually off at most.
-const NEAR: usize = 32;
+/// Rows by which the second guess of a search is usually off.
+const NEAR: usize = 16;
 /// Ends the name of every value file.
 pub(crate) const VALUE_FILE_ENDING: &str = ".values";
 
@@ -93,6 +93,21 @@ impl ValueFile {
         self.blocks.get(|| open_blocks(&*self.fs, &self.path, &self.coverage))
     }
 
+    /// Loads the rows of a hash in several files into the processor's cache, so that the cache misses overlap.
+    pub(super) fn prefetch(files: &[Arc<Self>], hash: u32) {
+        let open = || files.iter().filter_map(|file| file.blocks.if_open());
+        for blocks in open() {
+            let at = scaled(row(hash, 0), blocks.length() / ROW) * ROW;
+            blocks.prefetch(at..at + ROW, None);
+        }
+        for blocks in open() {
+            // The search meets the same error.
+            if let Ok(nth) = guess(blocks, &blocks.words(), hash) {
+                blocks.prefetch(nth.saturating_sub(NEAR) * ROW..(nth + NEAR) * ROW, None);
+            }
+        }
+    }
+
     /// Calls `each` with those of some positions that are listed under a hash.
     pub(super) fn find(
         &self,
@@ -103,11 +118,7 @@ impl ValueFile {
         let (blocks, base) = (self.blocks()?, self.coverage.positions.start);
         let (words, count) = (blocks.words(), blocks.length() / ROW);
         let wanted = row(hash, positions.start - base)..row(hash, positions.end - base);
-        let Some(last) = count.checked_sub(1) else { return Ok(()) };
-        // The first guess is hundreds of rows off. The row there tells by how many, which saves cache misses.
-        let first = scaled(wanted.start, count);
-        let guess = (2 * first).saturating_sub(scaled(words.at(first * ROW)?, count)).min(last);
-        blocks.prefetch(guess.saturating_sub(NEAR) * ROW..(guess + NEAR) * ROW, None);
+        let guess = guess(blocks, &words, hash)?;
         for nth in first_near(count, guess, wanted.start, |nth| words.at(nth * ROW))?..count {
             wait_policy::check_allowance()?;
             let found = words.at(nth * ROW)?;
@@ -128,6 +139,14 @@ impl ValueFile {
             each((found >> 32) as u32, base + u64::from(found as u32))
         })
     }
+}
+
+/// Estimates where the rows of a hash begin. The first guess is hundreds of rows off, and the row there tells by how many.
+fn guess(blocks: &Blocks, words: &WordReader<'_>, hash: u32) -> Result<usize> {
+    let count = blocks.length() / ROW;
+    let Some(last) = count.checked_sub(1) else { return Ok(0) };
+    let first = scaled(row(hash, 0), count);
+    Ok((2 * first).saturating_sub(scaled(words.at(first * ROW)?, count)).min(last))
 }
 
 fn row(hash: u32, distance: u64) -> u64 {

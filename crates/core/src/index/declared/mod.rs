@@ -169,6 +169,19 @@ impl DeclaredIndexes {
         wanted.map(|hashes| hashes.len()).max().is_some_and(|most| most <= lookups)
     }
 
+    /// Announces that some parts are about to be searched for a single value. It opens no file.
+    pub(crate) fn prefetch(&self, parts: &[Part], filter: &Filter) {
+        for definition in &self.definitions {
+            let hashes = definition.wanted_by(filter);
+            let Some(&[hash]) = hashes.as_deref() else { continue };
+            let open = parts.iter().filter_map(|part| match part {
+                Part::File(part) => part.values.try_lock()?.get(&definition.key).cloned(),
+                Part::Tail(_) => None,
+            });
+            ValueFile::prefetch(&open.collect::<SmallVec<[_; 16]>>(), hash);
+        }
+    }
+
     fn find(
         &self,
         part: &IndexFile,
