@@ -12,6 +12,19 @@ const PROGRAMS = [
   'src/server/thread',
 ]
 
+/**
+ * A failover waits for the writer thread, and each file takes it milliseconds to load. So it gets one chunk before it has the
+ * lock, and two afterwards, of which the blocking thread needs the first. A chunk has these modules and what they import.
+ */
+const WRITER_CHUNKS = [
+  {
+    name: 'locking',
+    test: /[\\/](error-data|journal-proxy|discovery-file|native.(binding|progress))\.js$/,
+  },
+  { name: 'joining', test: /shared.joining\.js$/ },
+  { name: 'writing', test: /shared.writing\.js$/ },
+]
+
 /** @param {string} unit */
 const escaped = (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`
 
@@ -20,14 +33,21 @@ const escaped = (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')
  * no comments, and only ASCII.
  *
  * @param {readonly string[]} entries
+ * @param {typeof WRITER_CHUNKS} groups
  * @returns {RolldownOptions}
  */
-const bundleOf = (entries) => ({
+const bundleOf = (entries, groups = []) => ({
   input: Object.fromEntries(entries.map((name) => [name, `dist/${name}.js`])),
   platform: 'node',
   external: ['#binding', 'jose', 're2js', 'ws'],
   logLevel: 'warn',
-  output: { dir: 'dist', chunkFileNames: 'chunks/[hash].js', keepNames: true, comments: false },
+  output: {
+    dir: 'dist',
+    chunkFileNames: 'chunks/[hash].js',
+    codeSplitting: { groups },
+    keepNames: true,
+    comments: false,
+  },
   plugins: [
     {
       // The command loads another entry when it needs it, as any program would.
@@ -73,4 +93,4 @@ const PROOF = {
 }
 
 // biome-ignore lint/style/noDefaultExport: rolldown asks for one.
-export default [bundleOf(['index']), bundleOf(PROGRAMS), PROOF]
+export default [bundleOf(['index']), bundleOf(PROGRAMS, WRITER_CHUNKS), PROOF]
