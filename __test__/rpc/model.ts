@@ -16,7 +16,7 @@ import { randomOf } from './random.mjs'
 export const IS_FULL = process.env.TETRALOG_PROOF === 'full'
 export const TIMEOUT_MS = IS_FULL ? 900_000 : 240_000 * SCALE
 const PROGRAM = fileURLToPath(new URL('model-process.mjs', import.meta.url))
-const PATIENCE = { timeout: 120_000, interval: 20 }
+const POLLING = { timeout: 120_000, interval: 20 }
 
 export interface Member {
   readonly by: string
@@ -68,7 +68,7 @@ export class Model {
       const timer = setTimeout(() => {
         this.#faults.push(`${by} does not end`)
         child.kill('SIGKILL')
-      }, PATIENCE.timeout)
+      }, POLLING.timeout)
       await ended
       clearTimeout(timer)
     }
@@ -120,7 +120,7 @@ export class Model {
   }
 
   async #until(isSo: () => boolean): Promise<void> {
-    await vi.waitUntil(() => this.#faults.length > 0 || isSo(), { ...PATIENCE, interval: 100 })
+    await vi.waitUntil(() => this.#faults.length > 0 || isSo(), { ...POLLING, interval: 100 })
     if (this.#faults.length > 0) throw new Error(this.#faults.join('\n'))
   }
 

@@ -25,7 +25,7 @@ import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { journalOnFiles } from './journal-on-files.js'
 import { limitedAccess } from './signing.js'
 
-const PATIENCE = { timeout: 40_000 }
+const POLLING = { timeout: 40_000 }
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 describe('the files of the console', () => {
@@ -88,7 +88,7 @@ async function visit(
   const root = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}/store/`
 
   const context = await browser.newContext(ofBrowser)
-  context.setDefaultTimeout(PATIENCE.timeout)
+  context.setDefaultTimeout(POLLING.timeout)
   const page = await context.newPage()
   page.on('pageerror', (error) => complaints.push(error.message))
   page.on('console', (message) => {
@@ -126,7 +126,7 @@ const button = (page: Page, name: string) => page.getByRole('button', { name, ex
 /** Waits until the table of events has these positions. */
 async function lists(page: Page, positions: number[]): Promise<void> {
   const shown = () => page.locator('.events td.at').allTextContents()
-  await expect.poll(shown, PATIENCE).toEqual(positions.map(String))
+  await expect.poll(shown, POLLING).toEqual(positions.map(String))
 }
 
 /** Types into a field, and waits for the view that follows. */
@@ -272,7 +272,7 @@ describe.skipIf(executablePath === undefined)('the console (needs chromium on PA
     for (const view of [...views, entity, 'event?position=0', 'event?position=1']) {
       const before = await page.title()
       await open(view)
-      await expect.poll(() => page.title(), PATIENCE).not.toBe(before)
+      await expect.poll(() => page.title(), POLLING).not.toBe(before)
       await page.locator('main > .stack').getByText(text).first().waitFor()
       if (view.startsWith('event?')) await page.locator('.lineage [aria-current]').waitFor()
       expect(await page.locator('#made').count(), view).toBe(0)
@@ -355,7 +355,7 @@ describe.skipIf(executablePath === undefined)('the console (needs chromium on PA
     const { store, page, open } = await visit()
     await store.append(eventsOf('e', 2))
     const time = new Date(JSON.parse(JSON.stringify(await store.event(1))).recordedAt)
-    await expect.poll(() => Date.now(), PATIENCE).toBeGreaterThan(time.getTime() + 20)
+    await expect.poll(() => Date.now(), POLLING).toBeGreaterThan(time.getTime() + 20)
     await store.append(eventsOf('e', 1))
     await open('events')
     await search(page, 'As of', new Date(time.getTime() + 1).toISOString())
@@ -383,7 +383,7 @@ describe.skipIf(executablePath === undefined)('the console (needs chromium on PA
     await open('event?position=1')
     await sees(page, ids[1] as string)
     await sees(page, 'Searching the log…')
-    await expect.poll(() => held.length, PATIENCE).toBe(1)
+    await expect.poll(() => held.length, POLLING).toBe(1)
     await held[0]?.continue()
     const below = (position: number) =>
       page
@@ -480,7 +480,7 @@ describe.skipIf(executablePath === undefined)('the console (needs chromium on PA
       await stop(how)
       await store.append(eventsOf('e', 2))
       await sees(page, 'The connection to the server is lost.')
-      await expect.poll(() => refused, PATIENCE).toContain('text/event-stream')
+      await expect.poll(() => refused, POLLING).toContain('text/event-stream')
       await start()
       await lists(page, [3, 2, 1, 0])
       await page.getByText('The connection to the server is lost.').waitFor({ state: 'detached' })
@@ -499,7 +499,7 @@ describe.skipIf(executablePath === undefined)('the console (needs chromium on PA
     await page.keyboard.press('Enter')
     failing.delete('a')
     await button(page, 'Retry a').click()
-    await expect.poll(() => handled, PATIENCE).toContain('a')
+    await expect.poll(() => handled, POLLING).toContain('a')
     await button(page, 'Skip b').click()
     await button(page, 'Keep it parked').click()
     expect((await store.consumers.get('mail/eu'))?.parked).toBe(1)
@@ -532,7 +532,7 @@ describe.skipIf(executablePath === undefined)('the console (needs chromium on PA
     expect(await store.all().toArray()).toMatchObject([{ entity: 'b', payload, tags }])
     await button(page, 'Undo').first().click()
     await button(page, 'Undo it').click()
-    await expect.poll(() => store.exists('a'), PATIENCE).toBe(true)
+    await expect.poll(() => store.exists('a'), POLLING).toBe(true)
   })
 
   test('a read-only server does not claim that its reader may append', async () => {
@@ -540,7 +540,7 @@ describe.skipIf(executablePath === undefined)('the console (needs chromium on PA
     await (await Store.open(folder)).close()
     const { page, open } = await visit({ store: await Store.open(folder, { readOnly: true }) })
     await open('events')
-    await expect.poll(() => page.locator('#session').textContent(), PATIENCE).toMatch(/^Read-only/)
+    await expect.poll(() => page.locator('#session').textContent(), POLLING).toMatch(/^Read-only/)
   })
 
   test('a node shows its cluster, and its problem above every view', async () => {

@@ -49,7 +49,7 @@ export interface Aggregation<S, E, Old = E> {
 }
 
 export interface StreamState {
-  /** That of the last event that was read, or of the stream if none was. */
+  /** That of the last event that was read, or of the last one before `from` if none was. */
   currentStreamVersion: bigint
   streamExists: boolean
 }

@@ -55,6 +55,21 @@ async function withClient(setup?: Parameters<typeof served>[0]) {
   return { ...server, client: bareClient(server.url) }
 }
 
+test('the expected length of a field does not change its bytes', () => {
+  const lengths = [0, 1, 127, 128, 16_383, 16_384]
+  for (const length of lengths) {
+    const content = Buffer.alloc(length, 'content')
+    for (const expected of lengths) {
+      const [guessing, knowing] = [new Writer(), new Writer()]
+      const start = guessing.beginField(1, expected)
+      guessing.raw(content)
+      guessing.endField(start, expected)
+      knowing.bytes(1, content)
+      expect(guessing.take().equals(knowing.take())).toBe(true)
+    }
+  }
+})
+
 test('the codec agrees with protobuf.js', () => {
   const fields = {
     big: { type: 'int64', id: 1 },
