@@ -89,7 +89,14 @@ await runProgram({
           },
         }),
       )
-      return measure({ name, unit: 'ms', size: `${count} calls`, contenders, keepsGarbage: true })
+      return measure({
+        name,
+        unit: 'ms',
+        size: `${count} calls`,
+        contenders,
+        isWarmedUp: true,
+        keepsGarbage: true,
+      })
     }
     try {
       for (const events of Object.values(all))

@@ -86,7 +86,8 @@ async function workloadsOf(client: KurrentDBClient, events: number): Promise<Wor
       calls: pages * 2,
       run: spread(1, append('large', PAGE)),
     },
-    { name: `read of ${PAGE}`, target: 0.7, calls: pages * 4, run: spread(1, read) },
+    // With fewer calls a fifth of the server's time would be V8's compiler. The client reads in native code.
+    { name: `read of ${PAGE}`, target: 0.7, calls: pages * 20, run: spread(1, read) },
     { name: 'an event of a group, with its ack', target: 1.1, calls: pages * PAGE, run: consume },
   ]
 }
