@@ -135,7 +135,7 @@ export class EnvelopePacker {
     else this.#contentType = typeof payload === 'string' ? TEXT_TYPE : JSON_TYPE
     const kind = kindOf(this.#contentType)
     if (given !== undefined)
-      checkPayloadKind(payload, isBytes, given as string, kind, event.argument, typeOf)
+      checkPayloadKind(payload, isBytes, given as string, kind, event, typeOf)
     return isBytes ? PAYLOAD_KIND.bytes : kind
   }
 

@@ -11,7 +11,7 @@ import { encryptionMissing } from '../codec/envelope.js'
 import { JsonWriter } from '../codec/json.js'
 import type { Packer } from '../codec/packer.js'
 import { checkPayloadKind, kindOf } from '../codec/payload.js'
-import { writeUuid } from '../codec/uuid.js'
+import { notUuid, parseUuid } from '../codec/uuid.js'
 import type { EnvelopePacker } from './envelope-packer.js'
 import { kindOfExpectation, NO_EXPECTATION, refusedExpectation } from './expectation.js'
 import type { PayloadSchemas } from './payload-schemas.js'
@@ -228,7 +228,7 @@ export class EventPacker {
     if (given !== undefined) {
       this.#text(given, header + EVENT.contentTypeLength, 'contentType')
       kind = kindOf(given as string)
-      checkPayloadKind(payload, bytes, given as string, kind, this.argument)
+      checkPayloadKind(payload, bytes, given as string, kind, this)
       return bytes ? PAYLOAD_KIND.bytes : kind
     }
     if (payload === undefined) return PAYLOAD_KIND.none
@@ -363,7 +363,7 @@ export class EventPacker {
           : 'is missing, but the events before it have one: give all events of an append an id, or none',
       )
     }
-    if (given) writeUuid(this.#packer.bytes, at, id, this.#path('id'))
+    if (given && !parseUuid(this.#packer.bytes, at, id)) throw notUuid(this.#path('id'), id)
     return given
   }
 }

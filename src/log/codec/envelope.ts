@@ -93,7 +93,7 @@ export class DataKey {
   readonly subject: string
   /** Why it can be used for nothing, unless it is erased. */
   problem = 'the vault has no key for it: use the vault of this store, or a newer backup of it'
-  /** As 32-bit words, because a typed array takes three times the memory, and each use would wait for it. */
+  /** As 32-bit words, because a typed array takes three times the memory, and so more cache misses. */
   readonly #secret = new Array<number>(KEY_BYTES / 4).fill(0)
   #isUsable = false
   #isErased = false

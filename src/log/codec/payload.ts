@@ -26,24 +26,27 @@ export function checkPayloadKind(
   bytes: boolean,
   contentType: string,
   kind: number,
-  event: string,
+  event: { readonly argument: string },
   shown: (payload: unknown) => string = describe,
 ): void {
   if (payload === undefined) {
     if (kind === PAYLOAD_KIND.none) return
     throw invalidArgument(
-      `${event}.contentType`,
+      `${event.argument}.contentType`,
       `is '${contentType}', but there is no payload: leave it out`,
     )
   }
   if (kind === PAYLOAD_KIND.none) {
-    throw invalidArgument(`${event}.contentType`, "is '', which only goes without a payload")
+    throw invalidArgument(
+      `${event.argument}.contentType`,
+      "is '', which only goes without a payload",
+    )
   }
   if (bytes || kind === PAYLOAD_KIND.json) return
   if (kind === PAYLOAD_KIND.text && typeof payload === 'string') return
   const wanted = kind === PAYLOAD_KIND.text ? 'a string or a Uint8Array' : 'a Uint8Array'
   throw invalidArgument(
-    `${event}.payload`,
+    `${event.argument}.payload`,
     `must be ${wanted} for the content type '${contentType}', not ${shown(payload)}`,
   )
 }

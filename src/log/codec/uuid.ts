@@ -14,26 +14,27 @@ const DIGITS = Buffer.from('0123456789abcdef')
 const DASH = 45
 const DASHES = [8, 13, 18, 23]
 
+/** A table, because the processor cannot predict whether a random digit is a letter. */
+const VALUES = new Int8Array(128).fill(-1)
+for (const char of '0123456789abcdefABCDEF') VALUES[char.charCodeAt(0)] = Number.parseInt(char, 16)
+
 /** The value of a hexadecimal digit; -1 if it is none. */
-function digit(unit: number): number {
-  if (unit >= 48 && unit <= 57) return unit - 48
-  const lower = unit | 32
-  return lower >= 97 && lower <= 102 ? lower - 87 : -1
-}
+const digit = (unit: number): number => VALUES[unit] ?? -1
 
 export function writeUuid(bytes: Uint8Array, at: number, value: unknown, argument: string): void {
-  if (typeof value !== 'string' || !parse(bytes, at, value)) {
-    const advice =
-      typeof value === 'string' && value !== '' ? ': uuidFrom() makes one of any text' : ''
-    throw invalidArgument(
-      argument,
-      `must be a UUID like '0190163d-8694-739b-aea5-966c26f8ad91', not ${describe(value)}${advice}`,
-    )
-  }
+  if (!parseUuid(bytes, at, value)) throw notUuid(argument, value)
 }
 
-export const isUuid = (value: unknown): value is string =>
-  typeof value === 'string' && parse(new Uint8Array(16), 0, value)
+export function notUuid(argument: string, value: unknown): Error {
+  const advice =
+    typeof value === 'string' && value !== '' ? ': uuidFrom() makes one of any text' : ''
+  return invalidArgument(
+    argument,
+    `must be a UUID like '0190163d-8694-739b-aea5-966c26f8ad91', not ${describe(value)}${advice}`,
+  )
+}
+
+export const isUuid = (value: unknown): value is string => parseUuid(new Uint8Array(16), 0, value)
 
 /** Returns the 16 bytes of a UUID. */
 export function uuidBytes(id: string): Uint8Array {
@@ -42,8 +43,9 @@ export function uuidBytes(id: string): Uint8Array {
   return bytes
 }
 
-function parse(bytes: Uint8Array, at: number, value: string): boolean {
-  if (value.length !== 36) return false
+/** Writes the 16 bytes of a UUID. Returns false if the value is none. */
+export function parseUuid(bytes: Uint8Array, at: number, value: unknown): boolean {
+  if (typeof value !== 'string' || value.length !== 36) return false
   for (const dash of DASHES) if (value.charCodeAt(dash) !== DASH) return false
   let i = 0
   for (let byte = 0; byte < 16; byte++) {

@@ -40,15 +40,18 @@ export function newEventOf(entity: string, proposed: ProposedEvent): NewEvent {
     })
   }
   const { id, data = NO_BYTES, metadata = NO_BYTES } = proposed
-  const bytes = metadata.length > 0 ? metadata : undefined
-  return {
+  const event = {
     entity,
     fact,
     id: textOf(id),
     payload: data,
     contentType: contentTypeOf(data, contentType === JSON_TYPE),
-    metadata: hasJson(metadata) ? new JsonText(asBuffer(metadata).toString()) : bytes,
   }
+  // A key without a value would make the store look for unknown keys.
+  if (metadata.length === 0) return event
+  return Object.assign(event, {
+    metadata: hasJson(metadata) ? new JsonText(asBuffer(metadata).toString()) : metadata,
+  })
 }
 
 export const isTombstone = (event: Pick<RecordedEvent, 'entity' | 'fact'>): boolean =>
