@@ -13,8 +13,8 @@ const PROGRAMS = [
 ]
 
 /**
- * A failover waits for the writer thread, and each file takes it milliseconds to load. So it gets one chunk before it has the
- * lock, and two afterwards, of which the blocking thread needs the first. A chunk has these modules and what they import.
+ * A failover waits for the writer thread, and each file takes it milliseconds to load. So modules are grouped with their
+ * imports: what it needs to take the lock, what it shares with the blocking thread, and what it needs to write.
  */
 const WRITER_CHUNKS = [
   {

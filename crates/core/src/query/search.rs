@@ -11,6 +11,7 @@ use super::hit::{Hit, count_by_indexes, gap_beside, local_range};
 use super::interrupt::Interrupt;
 use crate::error::Result;
 use crate::filter::{Filter, Pattern};
+use crate::fs::wait_policy;
 use crate::index::{EntityEntry, LOST, Part};
 use crate::log::View;
 
@@ -139,10 +140,13 @@ impl Search {
     }
 
     /// Prefetches from the declared indexes of a part and the next ones, unless an earlier call has.
+    /// A thread that may wait does not, because it would read the disk for parts that it may never reach.
     fn prefetch(&self, view: &View, part: usize) {
         let searched = (self.used.bitmaps + self.used.postings) as usize;
         if let (Some(indexes), [filter]) = (view.declared(), self.filters.as_slice())
             && searched.is_multiple_of(PREFETCHED_PARTS)
+            && filter.entity.is_none()
+            && wait_policy::must_not_wait()
         {
             let (before, after) = view.parts().split_at(part + usize::from(self.backwards));
             let next = if self.backwards {
@@ -150,7 +154,10 @@ impl Search {
             } else {
                 after.chunks(PREFETCHED_PARTS).next()
             };
-            indexes.prefetch(next.unwrap_or_default(), filter);
+            let Range { start, end } = self.positions;
+            let overlaps =
+                |part: &&Part| part.base() < end && start < part.base() + u64::from(part.count());
+            indexes.prefetch(&next.unwrap_or_default().iter().filter(overlaps), filter);
         }
     }
 

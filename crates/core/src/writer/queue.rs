@@ -18,6 +18,8 @@ use crate::outcome::OutcomeSink;
 /// Bounds for the bytes of submissions that a thread takes at a time.
 const SHARE_MIN_BYTES: u64 = 512 << 10;
 const SHARE_MAX_BYTES: u64 = 2 << 20;
+/// Bytes that still join a group that is half full, so that small appends do not wait for another sync.
+const LATE_MAX_BYTES: u64 = 64 << 10;
 
 /// Whether the machine has several cores. Waiting without sleeping pays only where other threads
 /// can work meanwhile. The answer is read from several files, so it is kept.
@@ -254,24 +256,27 @@ impl Queue {
         taken
     }
 
-    /// Takes work in order for a group that has some bytes already, unless it is half full.
+    /// Takes work in order, for a group that has some bytes already.
     ///
     /// A large group takes about half of all pending bytes, so that the rest is built while it is synced. If it took all,
     /// the callers, the processor and the disk would wait for each other.
     pub(super) fn pop(&self, group_bytes: u64) -> VecDeque<Work> {
         let mut state = self.state.lock();
+        // Less than half, because the last submission that is taken exceeds the share.
+        let share = (state.pending_bytes / 5 * 2).clamp(SHARE_MIN_BYTES, SHARE_MAX_BYTES);
+        let is_half_full = group_bytes >= share / 2;
         let mut taken = VecDeque::new();
         let mut bytes = 0;
-        // The last submission goes beyond it.
-        let share = (state.pending_bytes / 5 * 2).clamp(SHARE_MIN_BYTES, SHARE_MAX_BYTES);
-        while group_bytes < share / 2
-            && bytes < share
-            && let Some(work) = state.work.pop_front()
+        while bytes < share
+            && let Some(work) = state.work.front()
         {
-            if let Work::Append(submission) = &work {
+            if let Work::Append(submission) = work {
                 bytes += submission.bytes.len() as u64;
             }
-            taken.push_back(work);
+            if is_half_full && bytes > LATE_MAX_BYTES {
+                break;
+            }
+            taken.extend(state.work.pop_front());
         }
         if state.work.is_empty() {
             self.ready.store(state.closing, Ordering::Release);
@@ -347,7 +352,7 @@ mod tests {
     #[test]
     fn a_group_takes_all_small_submissions_and_half_of_the_large_ones() {
         const BATCH: u64 = 330_000;
-        assert_eq!(queue_of(64, 400).pop(20_000).len(), 64);
+        assert_eq!(queue_of(64, 400).pop(BATCH).len(), 64);
         assert_eq!(queue_of(1, 9 << 20).pop(0).len(), 1);
         assert_eq!(queue_of(4, BATCH).pop(0).len(), 2);
         assert_eq!(queue_of(8, BATCH).pop(0).len(), 4);

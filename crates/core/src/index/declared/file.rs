@@ -102,9 +102,7 @@ impl ValueFile {
         }
         for blocks in open() {
             // The search meets the same error.
-            if let Ok(nth) = guess(blocks, &blocks.words(), hash) {
-                blocks.prefetch(nth.saturating_sub(NEAR) * ROW..(nth + NEAR) * ROW, None);
-            }
+            let _ = guess(blocks, &blocks.words(), hash);
         }
     }
 
@@ -141,12 +139,15 @@ impl ValueFile {
     }
 }
 
-/// Estimates where the rows of a hash begin. The first guess is hundreds of rows off, and the row there tells by how many.
+/// Estimates where the rows of a hash begin, and prefetches them.
+/// The first guess is hundreds of rows off, and the row there tells by how many.
 fn guess(blocks: &Blocks, words: &WordReader<'_>, hash: u32) -> Result<usize> {
     let count = blocks.length() / ROW;
     let Some(last) = count.checked_sub(1) else { return Ok(0) };
     let first = scaled(row(hash, 0), count);
-    Ok((2 * first).saturating_sub(scaled(words.at(first * ROW)?, count)).min(last))
+    let nth = (2 * first).saturating_sub(scaled(words.at(first * ROW)?, count)).min(last);
+    blocks.prefetch(nth.saturating_sub(NEAR) * ROW..(nth + NEAR) * ROW, None);
+    Ok(nth)
 }
 
 fn row(hash: u32, distance: u64) -> u64 {

@@ -170,11 +170,15 @@ impl DeclaredIndexes {
     }
 
     /// Announces that some parts are about to be searched for a single value. It opens no file.
-    pub(crate) fn prefetch(&self, parts: &[Part], filter: &Filter) {
+    pub(crate) fn prefetch<'a>(
+        &self,
+        parts: &(impl Iterator<Item = &'a Part> + Clone),
+        filter: &Filter,
+    ) {
         for definition in &self.definitions {
             let hashes = definition.wanted_by(filter);
             let Some(&[hash]) = hashes.as_deref() else { continue };
-            let open = parts.iter().filter_map(|part| match part {
+            let open = parts.clone().filter_map(|part| match part {
                 Part::File(part) => part.values.try_lock()?.get(&definition.key).cloned(),
                 Part::Tail(_) => None,
             });
