@@ -1,9 +1,8 @@
 // The package with bundlers and test runners. Their settings stand in docs/installing.md.
 
-import { copyFileSync, cpSync, mkdirSync, writeFileSync } from 'node:fs'
+import { copyFileSync, cpSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
-import { addonOf, ownPlatform } from '../../../scripts/platforms/list.mjs'
 import { pack, printed, project, removeProjects, run } from '../projects.js'
 
 vi.setConfig({ testTimeout: 600_000, hookTimeout: 180_000 })
@@ -70,8 +69,8 @@ test.each(bundlers)('%s bundles a program', async (tools, command, output) => {
   cpSync(join(folder, 'out'), elsewhere, { recursive: true })
   await expect(run(elsewhere, process.execPath, `./${output}`)).rejects.toThrow('ERR_ADDON')
   const installed = join(folder, 'node_modules/tetralog')
-  const addon = addonOf({ name: ownPlatform() })
-  copyFileSync(join(installed, addon), join(elsewhere, addon))
+  for (const addon of readdirSync(installed).filter((file) => file.endsWith('.node')))
+    copyFileSync(join(installed, addon), join(elsewhere, addon))
   expect(await run(elsewhere, process.execPath, `./${output}`)).toBe(printed)
 })
 
