@@ -133,7 +133,7 @@ test.runIf(process.platform === 'linux')(
       number
     >
     expect(most).toBeGreaterThan(before + 100)
-    // 38 MiB of memory are kept for the next batches.
+    // 24 MiB of memory are kept for the next batches.
     expect(after).toBeLessThan(before + 50)
   },
 )
