@@ -1,6 +1,7 @@
 // How a store becomes a node, and stops being one.
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { Store, type StoreOptions } from '../../index.js'
 import { leaveCluster, restoreJournal } from '../../src/open/node.js'
@@ -312,6 +313,20 @@ test('the journal of a single node is pruned only as far as a backup has it', as
   await cluster.prune(began + 20 * DAY_MS)
   expect(journal.items[0]?.n).toBeGreaterThan(1)
   await expectEqual(store, (await nodeOf(journal, { folder })).store)
+})
+
+test('a backup waits for earlier appends that the journal has not answered, unless it is aborted', async () => {
+  const { store, way } = await nodeOf(new MemoryJournal())
+  const release = hold(way, ['put'])
+  const stop = new AbortController()
+  const appended = store.append(EVENT)
+  const backup = store.backup(temporaryFolder())
+  const aborted = failureOf(store.backup(temporaryFolder(), { signal: stop.signal }))
+  await sleep(200)
+  stop.abort('why')
+  expect(await aborted).toBe('why')
+  release()
+  expect((await backup).position).toBe((await appended).position)
 })
 
 const way = new MemoryJournal().way()

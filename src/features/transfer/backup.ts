@@ -1,6 +1,7 @@
 // Backups of a store in use.
 
 import { invalidArgument } from '../../base/errors.js'
+import { unlessAborted } from '../../base/loop/abort.js'
 import { parseJson } from '../../base/platform.js'
 import { channels, traced } from '../../base/telemetry.js'
 import { NOTE_BACKUP, SAVED_INDEX } from '../../log/calls.js'
@@ -30,11 +31,12 @@ async function copy(
       "copies the store's files, which are the server's: run 'tetralog backup' on its machine",
     )
   }
+  // An append that is on its way to another process or to the journal is not in the files yet.
+  const earlier = Promise.all([order.settled(), queue.settledBefore(queue.sequence)])
   // Without the consumers' checkpoints, the copy would repeat their most recent work. One that cannot save its checkpoint
   // notifies its owner.
-  const earlier = order.settled()
   await writer.call(SAVE_CONSUMERS, undefined)
-  await Promise.all([earlier, queue.handedOver()])
+  await unlessAborted(earlier, signal)
   const appliedIndex = info.isNode ? await writer.call(SAVED_INDEX, undefined) : undefined
   // Nothing is undone after an abort. The next backup uses what was copied.
   const text = await watched(
