@@ -108,7 +108,8 @@ impl<'a> Reader<'a> {
 ///
 /// Returns `None` if it is longer or not in its shortest form. All bytes are decoded at once: the
 /// groups of seven bits are joined to pairs, the pairs to fours, and the fours to the value.
-#[inline]
+#[expect(clippy::inline_always, reason = "it is the body of `Reader::varint`")]
+#[inline(always)]
 fn short_varint(bytes: u64) -> Option<(u64, usize)> {
     let ends = !bytes & 0x8080_8080_8080_8080;
     let length = ends.trailing_zeros() / 8 + 1;

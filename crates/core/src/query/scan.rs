@@ -132,6 +132,10 @@ impl Scan {
             else {
                 break;
             };
+            // A protected segment copies the next piece before checking it, and that would wait for memory.
+            if segment.checksum.mac().is_some() {
+                segment.prefetch_record(*offset + RUN);
+            }
             let context = RecordContext::new(*position, frame.recorded_us);
             let recent = recent.as_deref_mut();
             if pack(view, builder, recent, (segment, bytes, &record), context, &self.checked)
