@@ -1,5 +1,5 @@
 // @ts-check
-// Addresses of views. All stands after the #, so the page works under any path, and no filter reaches a proxy's log.
+// Addresses of views. They follow the #, so the page works under any path, and no filter reaches a proxy's log.
 
 /** @typedef {Record<string, string | number | undefined>} Values */
 
@@ -22,7 +22,7 @@ export function here() {
 }
 
 /**
- * Gives a copy of a query with other values. `undefined` removes one.
+ * Returns a copy of a query with other values. `undefined` removes one.
  * @param {URLSearchParams | undefined} query
  * @param {Values} values
  */

@@ -33,7 +33,7 @@ export class Problem extends Error {
 const noAnswer = () => new Problem(0, 'The server does not answer.')
 
 /**
- * Whether an error may go away by itself. A proxy answers 502 to 504 for a server that is away.
+ * Whether an error may be transient. A proxy answers 502 to 504 for a server that is unavailable.
  * @param {unknown} error
  */
 export function isOutage(error) {
@@ -146,7 +146,7 @@ export const NAME_OF = /** @type {const} */ ({
 })
 
 /**
- * Reads a page of events, and tells whether more follow.
+ * Reads a page of events, and reports whether more follow.
  * @param {URLSearchParams} query
  * @param {number} limit
  * @param {AbortSignal} signal

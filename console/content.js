@@ -58,7 +58,7 @@ export function lengthOf(content) {
 }
 
 /**
- * Gives the beginning of a payload, for one line.
+ * Returns the beginning of a payload, for one line.
  * @param {StoredEvent} event
  */
 export function preview(event) {

@@ -88,7 +88,7 @@ export function part(id) {
 let saying = 0
 
 /**
- * Tells the outcome of an action for some seconds, also to screen readers.
+ * Shows the outcome of an action for some seconds, also to screen readers.
  * @param {string} text
  */
 export function say(text) {

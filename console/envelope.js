@@ -13,7 +13,7 @@ const SUBJECT_CHARACTERS = 344
 export const isEncrypted = ({ contentType }) => [TYPE, `${TYPE}+json`].includes(contentType)
 
 /**
- * Gives the subject of an encrypted event; undefined if its envelope is redacted or malformed.
+ * Returns the subject of an encrypted event; undefined if its envelope is redacted or malformed.
  * @param {StoredEvent} event
  */
 export function subjectOf({ contentType, payload = '{}' }) {

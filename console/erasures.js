@@ -15,7 +15,7 @@ let waiting = []
 let isAsking = false
 
 /**
- * Gives those of some subjects that are erased; null if the server cannot tell.
+ * Returns which of the given subjects are erased; null if the server cannot determine that.
  * @param {string[]} subjects
  * @returns {Promise<string[] | null>}
  */

@@ -25,7 +25,7 @@ export function size(bytes) {
 }
 
 /**
- * Gives day and time where the reader is.
+ * Returns the day and time in the reader's time zone.
  * @param {string | number} time
  */
 export function dayAndTime(time) {
@@ -46,7 +46,7 @@ export function visible(text) {
 }
 
 /**
- * Gives a fact the same hue in every view.
+ * Returns a fact's hue, which is the same in every view.
  * @param {string} name
  */
 export function hueOf(name) {

@@ -2,7 +2,8 @@
 // JSON as text. What is shown is what is stored: the order of members, and every digit of a number.
 
 /**
- * Gives the pieces of JSON: strings, numbers, words and marks. The last piece of a text that is cut may be incomplete.
+ * Yields the pieces of JSON: strings, numbers, words and marks. The last piece of a text that is cut may be
+ * incomplete.
  * @param {string} json
  * @returns {Generator<[piece: string, at: number]>}
  */
@@ -28,7 +29,7 @@ function endOfString(json, start) {
 }
 
 /**
- * Gives the names of an object's members, each with the JSON of its value.
+ * Yields the names of an object's members, each with the JSON of its value.
  * @param {string} json
  * @returns {Generator<[name: string, json: string]>}
  */

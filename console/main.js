@@ -1,5 +1,5 @@
 // @ts-check
-// The console: shows the view that the address names, and tells when the server is away.
+// The console: shows the view that the address names, and reports when the server is unreachable.
 import { here, showAgain, to } from './address.js'
 import { isOutage, needsToken } from './api.js'
 import { fill, h, part, showing } from './dom.js'

@@ -7,7 +7,7 @@ import { session } from './session.js'
 /** @typedef {{ time: number, head: number, bytes: number }} Sample */
 
 const EVERY_MS = 2000
-const PATIENCE_MS = 15_000
+const TIMEOUT_MS = 15_000
 const KEPT_MS = 10 * 60_000
 
 export const pulse = {
@@ -77,7 +77,7 @@ export async function beat(isWanted) {
   for (;;) {
     await new Promise((resolve) => setTimeout(resolve, EVERY_MS))
     if (document.hidden || !isWanted()) continue
-    pulse.error = await ask(AbortSignal.timeout(PATIENCE_MS)).then(
+    pulse.error = await ask(AbortSignal.timeout(TIMEOUT_MS)).then(
       () => undefined,
       (error) => error,
     )

@@ -5,7 +5,7 @@ import { getJson, send } from './api.js'
 /** @import { Right } from './api.js' */
 
 export const session = {
-  /** @type {Right | null | undefined} `null` if a token is needed, `undefined` until the server has told. */
+  /** @type {Right | null | undefined} `null` if a token is needed, `undefined` until the first reply. */
   right: undefined,
   isSignedIn: false,
   /** Whether the token reads only some events, and nothing about the whole store. */

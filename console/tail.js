@@ -38,7 +38,7 @@ export function follow({ filters, after, onEvent, onConnection, onRefusal }, sig
     }
   }
 
-  // A browser connects again by itself after a cut, but gives up at any status but 200, and does not tell which it was.
+  // A browser connects again by itself after a cut, but gives up at any status but 200, and does not report the status.
   async function askWhy() {
     try {
       await getEvents(changed(filters, { after }), 0, signal)

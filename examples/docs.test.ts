@@ -34,7 +34,7 @@ function examplesIn(page: string): Example[] {
   return blocksIn(page, 'ts').map((source, nth) => ({ name: `${name}-${nth + 1}`, source }))
 }
 
-/** Gives the expected output of an example, which stands in the comments after its calls. */
+/** Returns the expected output of an example, which is in the comments after its calls. */
 function promised({ source }: Example): string {
   const calls = [...source.matchAll(/console\.log\(.*\/\/ (.+)$/gm)]
   return calls.map(([, said]) => said).join(' ')
@@ -88,7 +88,7 @@ describe('the examples of the documentation', () => {
       const store = await Store.open(join(place, 'data'))
       await store.append({ entity: 'order:1', fact: 'placed', payload: { total: 30 } })
       await store.close()
-      // Stands for npx, which takes the command from an installed package.
+      // Substitutes for npx, which takes the command from an installed package.
       const command = join(root, 'dist', 'src', 'cli', 'main.js')
       writeFileSync(join(place, 'npx'), `#!/bin/sh\nshift\nexec node ${command} "$@"\n`, {
         mode: 0o755,

@@ -1,4 +1,4 @@
-// The lines for jq in the manual, each with rows as the other program gives them.
+// The lines for jq in the manual, each with rows as the other program returns them.
 import { spawnSync } from 'node:child_process'
 import { readdirSync, readFileSync } from 'node:fs'
 import { Readable } from 'node:stream'

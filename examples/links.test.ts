@@ -16,7 +16,7 @@ function filesOf(...patterns: string[]): string[] {
 const read = (name: string): string => readFileSync(join(root, name), 'utf8')
 const withoutCode = (text: string): string => text.replace(/^```[\s\S]*?^```/gm, '')
 
-/** Gives the anchors that GitHub makes for a page's headings. */
+/** Returns the anchors that GitHub makes for a page's headings. */
 function anchorsIn(page: string): Set<string> {
   const anchors = new Set<string>()
   for (const [, heading = ''] of withoutCode(read(page)).matchAll(/^#+ (.+)$/gm)) {

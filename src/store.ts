@@ -323,7 +323,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Protects an existing store that nobody has open: verifies it, and gives all its bytes MACs. From then on it opens for
+   * Protects an existing store that nobody has open: verifies it, and adds MACs for all its bytes. From then on it opens for
    * writing only with `integrity`. After an interruption, call it again. Never call it at each start: it would also protect a
    * store whose MACs somebody has stripped.
    *

@@ -11,7 +11,7 @@ import { heading, nameLink, nothing, step } from '../parts.js'
 
 /** @import { StoredEvent } from '../api.js' */
 
-/** A payload up to this length is shown whole in its line. */
+/** A payload up to this length is shown in full in its line. */
 const SHORT = 160
 
 /** @type {import('../parts.js').View} */

@@ -82,7 +82,7 @@ async function read(position, actions, signal) {
 }
 
 /**
- * Fills itself later, because the writer has to be asked, and may be away.
+ * Fills itself later, because the writer has to be asked, and may be unavailable.
  * @param {number} position
  * @param {AbortSignal} signal
  */

@@ -57,7 +57,7 @@ class Tail {
     this.#filters = filters
     this.#signal = signal
     signal.addEventListener('abort', () => this.#stop())
-    // A browser has six connections to a server for all its tabs, so those in the background give theirs back.
+    // A browser has six connections to a server for all its tabs, so those in the background release theirs.
     document.addEventListener('visibilitychange', () => this.#adjust(), { signal })
     // Rows must not leave under somebody who goes through them by keyboard.
     this.#rows.addEventListener('focusin', ({ target }) => {

@@ -219,7 +219,8 @@ function figures(first, signal) {
 }
 
 /**
- * Gives the growth of the log since its first event. Times of recording never decrease, so a few events tell it.
+ * Returns the growth of the log since its first event. Times of recording never decrease, so a few events are
+ * enough.
  * @param {Stats} stats
  * @param {AbortSignal} signal
  */

@@ -100,7 +100,7 @@ interface Span {
   readonly until: Date
 }
 
-/** Gives the year that ends with the newest change. */
+/** Returns the year that ends with the newest change. */
 function lastYearOf(changes: readonly FileChange[]): Span {
   const newest = Math.max(...changes.map((change) => clock.toDate(change.clock).getTime()))
   return { since: new Date(Math.max(newest - yearMs, 0)), until: new Date(newest) }

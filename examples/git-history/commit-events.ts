@@ -85,7 +85,7 @@ function payloadOf(commit: Commit, change: Change): FilePayload {
   }
 }
 
-/** Gives the commit's time. A time outside the range of clocks becomes the nearest one in it. */
+/** Returns the commit's time. A time outside the range of clocks becomes the nearest one in it. */
 function clockOf(seconds: number): Date {
   return new Date(Math.min(Math.max(seconds * 1000, 0), latestClockMs))
 }

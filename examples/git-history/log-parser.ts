@@ -45,7 +45,7 @@ export class LogParser {
   #onPaths: (paths: readonly string[]) => void = () => undefined
   #finished: Commit[] = []
 
-  /** Takes the next output, and gives the commits that are complete with it. */
+  /** Takes the next output, and returns the commits that are complete with it. */
   push(chunk: Buffer): Commit[] {
     const bytes = this.#rest.length === 0 ? chunk : Buffer.concat([this.#rest, chunk])
     let start = 0
@@ -57,7 +57,7 @@ export class LogParser {
     return this.#finished.splice(0)
   }
 
-  /** Gives the last commit, after the end of the output. */
+  /** Returns the last commit, after the end of the output. */
   end(): Commit[] {
     const isCut = this.#rest.length > 0 || this.#pathsAwaited > 0
     if (isCut || this.#header.length % headerFields !== 0) {
@@ -136,7 +136,9 @@ export class LogParser {
   }
 }
 
-/** Gives the status of a file. A merge has a letter for each parent, which becomes one letter if all are the same. */
+/**
+ * Returns the status of a file. A merge has a letter for each parent, which becomes one letter if all are the same.
+ */
 function statusOfMerge(letters: string): string {
   const [first = 'M'] = letters
   return [...letters].every((letter) => letter === first) ? first : 'M'

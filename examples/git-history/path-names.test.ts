@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { cases } from '../../__test__/helpers/seeded.js'
 import { entityOf, escapePath, scopeOf, unescapePath } from './path-names.js'
 
-/** Gives a path in the form that git has, with one character for each byte. */
+/** Returns a path in the form that git has, with one character for each byte. */
 function raw(text: string): string {
   return Buffer.from(text, 'utf8').toString('latin1')
 }

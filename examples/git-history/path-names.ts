@@ -16,24 +16,24 @@ const longestName = 1024
 const hashMark = '%#'
 const plainText = /^[\x20-\x7e]*$/
 
-/** Gives a raw path as valid Unicode, of any length. */
+/** Returns a raw path as valid Unicode, of any length. */
 export function escapePath(rawPath: string): string {
   const text = plainText.test(rawPath) ? rawPath.replaceAll('%', '%25') : escapeBytes(rawPath)
   return text.includes('*') ? text.replace(/\*(?=\/|$)/g, '%2A') : text
 }
 
-/** Gives the raw path back that `escapePath` was given. */
+/** Returns the raw path that was passed to `escapePath`. */
 export function unescapePath(text: string): string {
   const parts = text.split(/(%[0-9A-F]{2})/)
   return parts.map((part, index) => (index % 2 === 1 ? unescapeByte(part) : utf8(part))).join('')
 }
 
-/** Gives the entity of a file. */
+/** Returns the entity of a file. */
 export function entityOf(rawPath: string): string {
   return shorten(escapePath(rawPath))
 }
 
-/** Gives the scope of a file, which is the path of its directory, and empty at the top. */
+/** Returns the scope of a file, which is the path of its directory, and empty at the top. */
 export function scopeOf(rawPath: string): string {
   const end = rawPath.lastIndexOf('/')
   return end === -1 ? '' : shorten(escapePath(rawPath.slice(0, end)))
@@ -57,7 +57,7 @@ function percent(byte: number): string {
   return `%${byte.toString(16).toUpperCase().padStart(2, '0')}`
 }
 
-/** Gives the number of bytes of the character that starts here, if it is valid UTF-8. */
+/** Returns the number of bytes of the character that starts here, if it is valid UTF-8. */
 function lengthOfCharacter(bytes: Buffer, start: number): number {
   const first = bytes[start] ?? 0
   if (first < 0xc0) return 1

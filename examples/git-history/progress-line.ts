@@ -15,7 +15,7 @@ export class ProgressLine {
     process.stdout.write(this.#isTerminal ? `\r\x1b[2K${text}` : `${text}\n`)
   }
 
-  /** Clears the line, so that the result can stand there. */
+  /** Clears the line, so that the result can be printed there. */
   finish(): void {
     if (this.#isTerminal) process.stdout.write('\r\x1b[2K')
   }

@@ -37,7 +37,7 @@ export class TemporaryRepository implements Disposable {
     writeFileSync(path, text)
   }
 
-  /** Commits all files, and gives the commit's hash. */
+  /** Commits all files, and returns the commit's hash. */
   commit(subject: string, time = this.#time + 60): string {
     this.#time = time
     this.git('add', '--all')

@@ -25,7 +25,7 @@ interface Trace {
   readonly items?: number
   readonly position?: number
   readonly attempt?: number
-  /** The number of an item of the journal. Its put gives false if another node was faster. */
+  /** The number of an item of the journal. Its put returns false if another node was faster. */
   readonly item?: number
   readonly result?: unknown
 }
@@ -48,7 +48,7 @@ const SECONDS = {
   messaging: [0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1, 2.5, 5, 7.5, 10],
 }
 
-/** How a kind of trace is told. */
+/** How a kind of trace is reported. */
 interface Told {
   readonly operation: string
   readonly spanKind: SpanKind
@@ -61,7 +61,7 @@ interface Told {
   count(trace: Trace, attributes: Attributes): void
 }
 
-/** Begins to observe the stores of this process. The function that it gives ends that. */
+/** Begins to observe the stores of this process. The function that it returns ends that. */
 export function observeTetralog(): () => void {
   const meter = metrics.getMeter('tetralog')
   const duration = (name: string, boundaries: number[]): Histogram =>
@@ -121,7 +121,7 @@ export function observeTetralog(): () => void {
     ...DATABASE.map((name) => observe(name, database(name))),
     ...(['subscription', 'consumer'] as const).map((name) => observe(name, messaging(name))),
   ]
-  // Alert on `park` and `pause`: somebody has to look.
+  // Alert on `park` and `pause`: somebody has to investigate.
   const countChange = (message: unknown): void => {
     const { name, change, error } = message as ConsumerChange
     changes.add(1, {

@@ -30,7 +30,7 @@ test('the shop goes on while nodes are killed, and loses nothing', {
   const said = (start: string) => lines.filter((line) => line.startsWith(start))
   const until = (start: string, count: number) =>
     vi.waitUntil(() => said(start).length >= count, { timeout: LONG_MS })
-  /** Gives the number of orders that one more check has found. */
+  /** Returns the number of orders that one more check has found. */
   const checked = async () => {
     const count = said('Nothing is lost').length
     shop.stdin.write('\n')

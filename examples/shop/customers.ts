@@ -1,4 +1,4 @@
-// Customers who order all the time, at any node, and the check that the shop has kept what it has told them.
+// Customers who order all the time, at any node, and the check that the shop has kept what it has promised them.
 import { randomUUID } from 'node:crypto'
 import { readdir } from 'node:fs/promises'
 import { setTimeout } from 'node:timers/promises'
@@ -7,7 +7,7 @@ import { Store } from 'tetralog'
 const PAUSE_MS = 100
 const ANSWER_MS = 3000
 /** How long the check waits for nodes that catch up, and for consumers that change nodes. */
-const PATIENCE_MS = 60_000
+const TIMEOUT_MS = 60_000
 
 export class Customers {
   /** The ids of the orders that a node has acknowledged. */
@@ -62,13 +62,13 @@ export class Customers {
   }
 }
 
-/** Gives what is wrong with some orders in the stores and the outbox, or nothing as soon as all is there. */
+/** Returns what is wrong with some orders in the stores and the outbox, or nothing as soon as all is there. */
 export async function check(
   orders: readonly string[],
   paths: readonly string[],
   outbox: string,
 ): Promise<string | undefined> {
-  for (const until = Date.now() + PATIENCE_MS; ; await setTimeout(2 * PAUSE_MS)) {
+  for (const until = Date.now() + TIMEOUT_MS; ; await setTimeout(2 * PAUSE_MS)) {
     const mails = new Set(await readdir(outbox))
     let fault: string | undefined
     for (const path of paths) fault ??= await faultIn(path, orders, mails)

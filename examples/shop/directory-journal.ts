@@ -1,5 +1,5 @@
 // A journal in a directory, with a file for each item. It is for trying nodes on one machine: it is lost with that machine's
-// disk, and network file systems do not keep the promises that it rests on.
+// disk, and network file systems do not keep the promises that it depends on.
 import { createHash, randomUUID } from 'node:crypto'
 import { mkdirSync, watch } from 'node:fs'
 import { link, open, readFile, rename, rm, stat, writeFile } from 'node:fs/promises'
@@ -68,7 +68,7 @@ export function directoryJournal(folder: string): Journal {
     },
 
     watch(wake) {
-      // A lost hint only costs time: nodes also look every second.
+      // A lost hint only costs time: nodes also poll every second.
       const watcher = watch(folder, wake).on('error', wake)
       return () => watcher.close()
     },
@@ -78,7 +78,7 @@ export function directoryJournal(folder: string): Journal {
   }
 }
 
-/** Gives a handler that throws every error again, but for one. */
+/** Returns a handler that throws every error again, but for one. */
 function unless(code: string): (error: NodeJS.ErrnoException) => undefined {
   return (error) => {
     if (error.code !== code) throw error
@@ -90,7 +90,7 @@ async function sync(path: string, flags: string): Promise<void> {
   await file.sync().finally(() => file.close())
 }
 
-/** Gives the highest number from 1 up for which something holds, which then holds for all below it too; or 0. */
+/** Returns the highest number from 1 up for which something holds, which then holds for all below it too; or 0. */
 async function countWhile(holds: (n: number) => Promise<boolean>): Promise<number> {
   let step = 1
   while (await holds(step * 2)) step *= 2

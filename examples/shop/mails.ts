@@ -18,7 +18,7 @@ export async function mailAnswers(store: Store<ShopEvent>, outbox: string): Prom
   )
 }
 
-/** Stands for a mail service that takes an idempotency key. A mail is a file. */
+/** Substitutes for a mail service that takes an idempotency key. A mail is a file. */
 async function send(outbox: string, key: string, text: string): Promise<void> {
   try {
     await writeFile(join(outbox, key), text, { flag: 'wx' })

@@ -24,7 +24,7 @@ async function journalOf({ journal, name }: NodeSettings): Promise<Journal> {
   return directoryJournal(journal)
 }
 
-// ^C reaches the nodes too, but cluster.ts has a last look at them before it lets go.
+// ^C reaches the nodes too, but cluster.ts checks them one last time before it lets go.
 process.on('SIGINT', () => {})
 const toStop = new Promise((resolve) => process.on('disconnect', resolve).on('SIGTERM', resolve))
 

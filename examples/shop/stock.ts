@@ -32,8 +32,8 @@ export async function deliver(
 /**
  * Answers each order: confirmed if enough is left, otherwise rejected.
  *
- * The reservation and the answer are one append, so that there is never one without the other. It rests on the item's
- * events: if another order takes some of them meanwhile, the store decides again.
+ * The reservation and the answer are one append, so that there is never one without the other. It depends on the
+ * item's events: if another order takes some of them meanwhile, the store decides again.
  */
 export function answerOrders(store: Store<ShopEvent>): Promise<Consumer> {
   return store.consume(

@@ -8,7 +8,7 @@ const { Store } = await built('index.js')
 const { encode, KIND, VERSION } = await built('src/rpc/messages.js')
 
 const VISIT_EVERY_MS = 2000
-/** The longest stay, which is longer than the server's patience. */
+/** The longest stay, which is longer than the server's timeout. */
 const STAY_MS = 90_000
 
 const ignore = () => {}

@@ -2,7 +2,7 @@
 
 /**
  * Whether a value is an object that is nothing but its properties. A Date, a Map or a promise that was not awaited
- * has none of the keys looked for, and would pass for an empty one.
+ * has none of the expected keys, and would pass for an empty one.
  */
 export function isRecord(value: unknown): value is object {
   return Object.prototype.toString.call(value) === '[object Object]'

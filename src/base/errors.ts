@@ -17,8 +17,8 @@ type Written = boolean | 'unknown'
 type Coded<C extends ErrorCode> = Error & {
   readonly code: C
   /**
-   * False if nothing was written; 'unknown' if only reopening the store can tell. Then retry with the same ids. True if
-   * `execute()` has stored its events, and only their state could not be read.
+   * False if nothing was written; 'unknown' if only reopening the store can determine that. Then retry with the same ids.
+   * True if `execute()` has stored its events, and only their state could not be read.
    */
   readonly written: Written
   /** Whether the same call may succeed later. */
@@ -55,7 +55,7 @@ export interface ErrorFields {
   readonly retryable?: boolean | undefined
 }
 
-/** Frames of the package that may stand above the caller in a stack. */
+/** Frames of the package that may be above the caller in a stack. */
 const OWN_FRAMES = 25
 
 /**
@@ -530,7 +530,7 @@ export function fromNative(error: unknown): unknown {
   return (error as { code?: unknown }).code === PANIC_CODE ? panicked(error) : error
 }
 
-/** The code of an error from napi itself, which a call that panicked gives. The engine's own errors are JSON. */
+/** The code of an error from napi itself, which a call that panicked throws. The engine's own errors are JSON. */
 const PANIC_CODE = 'GenericFailure'
 
 function panicked(cause: Error): unknown {

@@ -4,7 +4,7 @@ import { clearTimeout, setTimeout, stringifyJson } from './platform.js'
 export const LOG_LEVELS = ['debug', 'info', 'warn', 'error'] as const
 export type LogLevel = (typeof LOG_LEVELS)[number]
 
-/** Only scalars, so that no event or request is logged whole by mistake. */
+/** Only scalars, so that no event or request is logged in full by mistake. */
 export type LogFields = Readonly<Record<string, string | number | boolean | undefined>>
 
 const WINDOW_MS = 10_000

@@ -35,7 +35,7 @@ export interface Call<O extends Options> {
 
 export interface Command<O extends Options = Options> {
   readonly summary: string
-  /** The words after the command's name. Those in brackets may be left out; three dots stand for any number. */
+  /** The words after the command's name. Those in brackets may be left out; three dots mean any number. */
   readonly words: string
   /** The choices for the first word, for the completion. */
   readonly actions?: readonly string[]
@@ -49,14 +49,14 @@ export interface Command<O extends Options = Options> {
   run(call: Call<O>): Promise<number | undefined>
 }
 
-/** Options of all commands that give a list or a report. */
+/** Options of all commands that print a list or a report. */
 export const OUTPUT = {
   json: { type: 'boolean', help: 'write JSON on a terminal too' },
   table: { type: 'boolean', help: 'write a table into a pipe too' },
 } as const satisfies Options
 
 export const FAILED = 1
-/** Exit code of a command that looked for damage and found some. */
+/** Exit code of a command that checked for damage and found some. */
 export const DAMAGED = 3
 
 /** Infers the types of a command. */

@@ -72,7 +72,7 @@ export function refuseKeyOptions(values: KeyValues): void {
   throw new UsageError(`--${given} is for a directory: a server has its own keys, so leave it out`)
 }
 
-/** Returns the error of the library that an error of a command stands for. */
+/** Returns the error of the library that an error of a command represents. */
 export function causeOf(error: unknown): TetralogError | undefined {
   if (error instanceof TetralogError) return error
   return error instanceof Error ? causeOf(error.cause) : undefined

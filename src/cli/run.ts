@@ -85,7 +85,7 @@ const WRONG_USAGE = 2
 
 /** A signal has ended the command. */
 export class Interrupted extends Error {
-  /** The exit code, as shells give it. */
+  /** The exit code, as shells report it. */
   readonly code: number
 
   constructor(signal: 'SIGINT' | 'SIGTERM' | 'SIGHUP') {

@@ -8,7 +8,7 @@ const GAP = '  '
 /** Columns of text that is cut, at least. */
 const LEAST = 4
 
-/** Numbers and times are never cut. Numbers stand on the right. */
+/** Numbers and times are never cut. Numbers are right-aligned. */
 export type Cell = string | number | Date
 
 /** Shows a cell in one line. */

@@ -23,7 +23,9 @@ export interface AppliedIndex {
 
 export interface Chain {
   readonly appliedIndex: AppliedIndex
-  /** The parts of a change that is not whole yet, and the applied index before them, from which a node goes on after a restart. */
+  /**
+   * The parts of a change that is not complete yet, and the applied index before them, from which a node goes on after a restart.
+   */
   readonly parts: readonly Uint8Array[]
   readonly settled: AppliedIndex
 }

@@ -39,7 +39,7 @@ async function* reportsIn({ journal, keys }: KeyedJournal): AsyncGenerator<Repor
   }
 }
 
-/** Yields the other nodes that may be running, the most recently heard first. */
+/** Yields the other nodes that may be running, the most recently seen first. */
 export async function* cloneSources(
   keyed: KeyedJournal,
   own: URL,
@@ -48,7 +48,7 @@ export async function* cloneSources(
   const urls = new Set([own.href])
   for await (const [node, report] of reportsIn(keyed)) {
     if (newest.has(node)) {
-      // Only times of one clock are compared. Whoever has not reported in this span is away.
+      // Only times of one clock are compared. Whoever has not reported in this span is considered unavailable.
       if (report && (newest.get(node)?.at ?? 0) - report.at >= AWAY_MS) return
       continue
     }

@@ -8,7 +8,7 @@ import type { Progress } from '../types/index.js'
 import { receiveCopy } from './copy-receiver.js'
 import { COPY_TYPE } from './copy-stream.js'
 
-/** A server gives a sign every second. */
+/** A server sends a heartbeat every second. */
 const SILENCE_MS = 30_000
 const PROBLEM_BYTES = 16 * 1024
 
@@ -20,7 +20,7 @@ export interface CopyOptions {
 /** The source has given no usable copy. Another source may. */
 export class CopyError extends Error {}
 
-/** Fills a folder from a server. `names` says how the caller gives credentials, for messages. */
+/** Fills a folder from a server. `names` says how the caller supplies credentials, for messages. */
 export async function fetchCopy(
   address: Address,
   folder: string,

@@ -19,7 +19,7 @@ const FIRST_PART_BYTES = 4096
 const MOST_PARTS = 2 ** 16
 
 export interface Item {
-  /** A `change` is whole with the `part`s right before it. */
+  /** A `change` is complete with the `part`s right before it. */
   readonly kind: (typeof KINDS)[number]
   /** Number of parts before it. */
   readonly part: number

@@ -220,7 +220,7 @@ export class Node {
     const hasRead = await this.#replica.applyNext()
     this.#emptyReads = hasRead ? 0 : this.#emptyReads + 1
     if (hasRead) this.#backoff.used()
-    // A read may give a part of what is there. A journal that has more, and returns nothing, is asked in earnest.
+    // A read may return a part of what is there. A journal that has more, and returns nothing, is asked in earnest.
     if (hasRead) this.#hasNews = true
     if (!hasRead && this.#replica.known > n) this.#checkAt = now()
     this.#progressAt = now()

@@ -119,7 +119,7 @@ export class Proposer {
   async #judge(withAppends: boolean): Promise<NativeProposal | undefined> {
     let proposal = await this.#propose(withAppends ? ALL : 0, ALL)
     if (this.#needsItem(proposal)) return proposal
-    // A refusal counts only if this copy has all that was stored before the call. Callers may be told "not written" meanwhile.
+    // A refusal counts only if this copy has all that was stored before the call. Callers may receive "not written" meanwhile.
     this.#native.lose()
     await this.#replica.catchUp()
     proposal = await this.#propose(proposal.appends, proposal.decisions)

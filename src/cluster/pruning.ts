@@ -64,7 +64,7 @@ export async function prune(
     else copies.push(report.journal === appliedIndex.journal ? report.item : 0)
   }
   if (copies.length < 2) copies.push(backup)
-  // The item at which a node stands stays, so that it can compare it.
+  // The item at a node's applied index is kept, so that it can compare it.
   const below = Math.min(ends.findLast(isOld)?.[1] ?? 0, ...copies)
   if (below > 1) await journal.prune(below)
 }

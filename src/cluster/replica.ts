@@ -25,7 +25,7 @@ export interface ReplicaListener {
   /** Resolves when what reads the log has had the events that another node's rule is about to hide. */
   beforeExpiry(): Promise<void>
   applied(changes: readonly Change[], values: ChangedValues): Promise<void>
-  /** A part of a large change has come. No node can put anything else until the change is whole. */
+  /** A part of a large change has come. No node can put anything else until the change is complete. */
   part(): void
 }
 
@@ -76,7 +76,7 @@ export class Replica {
     return this.#chain.appliedIndex
   }
 
-  /** Whether the last item is a part of a change that is not whole. */
+  /** Whether the last item is a part of a change that is not complete. */
   get isWithinChange(): boolean {
     return this.#chain.parts.length > 0
   }

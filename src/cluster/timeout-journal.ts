@@ -19,7 +19,9 @@ const isCount = (value: unknown): boolean => Number.isSafeInteger(value) && (val
 const isItem = (one: Partial<JournalItem> | undefined): boolean =>
   isCount(one?.n) && isUint8Array(one?.item)
 
-/** Returns undefined if the journal cannot be watched. Hints only save time, so neither this nor what it gives fails. */
+/**
+ * Returns undefined if the journal cannot be watched. Hints only save time, so neither this nor what it returns fails.
+ */
 export function tryWatch(journal: Journal, wake: () => void): (() => void) | undefined {
   const quietly = (call: () => unknown): unknown => {
     try {

@@ -215,7 +215,7 @@ async function connectionOf(
   { session, wake, warn }: ConnectContext,
 ): Promise<Connection> {
   const { stream, subject, hint } = namesOf(name)
-  // The client's own figures count whole messages only, so they stand still during a large one.
+  // The client's own figures count complete messages only, so they do not advance during a large one.
   const socket = (client as { protocol?: { transport?: { socket?: Socket } } }).protocol?.transport
     ?.socket
   // Hints do not count: they may come although the stream does not answer.

@@ -23,7 +23,7 @@ import type { Writer } from './writer.js'
 /** A read model that runs through this open store. */
 export interface OwnModel {
   readonly key: StateKey | undefined
-  /** Stands for the functions of the fold, in this process. */
+  /** Identifies the functions of the fold, in this process. */
   readonly functions: string
   /** Settles when it has gone on from its saved state. */
   readonly begun: Promise<unknown>

@@ -51,7 +51,7 @@ export class DecisionLocks {
       before?.then(finish)
       throw error
     }
-    // The machine's time, because a caller that waits for its own lock would stop a test whose time stands still.
+    // The machine's time, because a caller that waits for its own lock would stop a test whose time is frozen.
     const timer = systemTime.after(HOLD_MS, finish)
     return () => {
       timer.cancel()

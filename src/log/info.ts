@@ -25,7 +25,7 @@ export class StoreInfo {
   #text = ''
   #info!: Info
 
-  /** `ofWriter` gives what only the writer knows, if the engine is a reader beside it. */
+  /** `ofWriter` returns what only the writer knows, if the engine is a reader beside it. */
   constructor(session: Session, ofWriter?: () => OfWriter) {
     this.#session = session
     this.#ofWriter = ofWriter

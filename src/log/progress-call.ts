@@ -29,7 +29,7 @@ export async function withProgress<T>(
   }
 }
 
-/** The handler's side. A caller that has gone hears of no progress. */
+/** The handler's side. A caller that has gone receives no progress. */
 export function reportProgress(call: Call<Progress>, progress: Progress): void {
   Promise.resolve(call.ask?.(progress)).catch(() => {})
 }

@@ -28,7 +28,7 @@ export interface NativeBatch {
 
 /** Looks up strings and links that events need and their batch does not have. Works after the store is closed too. */
 export interface NativeSource {
-  /** Returns the string that a reference of the event at a position stands for. */
+  /** Returns the string that a reference of the event at a position represents. */
   text(position: number, serial: number, reference: number): string
   /** Whether later reads should have another source, because this one keeps files that were replaced. */
   readonly isOutdated: boolean
@@ -361,7 +361,7 @@ export interface NativeOpening {
 
 export type OnOutcomes = (outcomes: Uint8Array) => void
 
-/** The time of stores in memory, in milliseconds since 1970. It stands still until it is set. */
+/** The time of stores in memory, in milliseconds since 1970. It is frozen until it is set. */
 export interface NativeTime {
   set(ms: number): void
 }
@@ -397,7 +397,7 @@ interface NativeStoreClass {
  * Reads that answer at once or not at all. -1, or NaN from `versionNow`, means that the read would have to wait: use the
  * store's `…Async`.
  *
- * The name of the entity stands in the slab from `at` on, in `length` bytes. The event is put in its place. The result is the
+ * The name of the entity is in the slab from `at` on, in `length` bytes. The event is put in its place. The result is the
  * offset of its row, 0 if there is no event, or -n if the slab has no room for n bytes.
  */
 interface PointReads {
@@ -446,7 +446,7 @@ interface Tools {
   eventBounds(append: Uint8Array): Uint32Array
   /** Returns the values of the kind `node` that an encoded change sets or removes. */
   nodeValues(change: Uint8Array): { readonly name: string; readonly value?: Uint8Array }[]
-  /** Gives MACs to a store that nobody has open. Returns the position from which on all events have one. */
+  /** Adds MACs to a store that nobody has open. Returns the position from which on all events have one. */
   protect(
     path: string,
     keys: Integrity['keys'],
@@ -502,7 +502,7 @@ export const NativeOpening = native.NativeOpening as new () => NativeOpening
 export const NativeTime = native.NativeTime as new () => NativeTime
 export const nativeStore = native.NativeStore as NativeStoreClass
 
-/** The settings that the native constructors take. NaN stands for the default. */
+/** The settings that the native constructors take. NaN means the default. */
 export interface NativeOptions {
   durability: number
   readOnly: boolean

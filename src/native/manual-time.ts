@@ -26,7 +26,7 @@ const MAINTENANCE_TIMEOUT_MS = 100
 
 /** The internals of a manual time that stores use. */
 export class MovedTime implements Time {
-  /** The same time for the engine, which gives events their recorded times and clocks. It never goes back. */
+  /** The same time for the engine, which assigns events their recorded times and clocks. It never goes back. */
   readonly native = new NativeTime()
   /** The time that the test has set. */
   #set: number

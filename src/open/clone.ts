@@ -56,7 +56,7 @@ export async function isVacant(directory: string): Promise<boolean> {
   return text === '' ? names.length === 1 : MARKER_TEXT.test(text ?? '')
 }
 
-/** Clones the first source that gives a good copy. It holds the writer's lock meanwhile, which a kill frees. */
+/** Clones the first source that provides a good copy. It holds the writer's lock meanwhile, which a kill frees. */
 export async function cloneInto(
   directory: string,
   sources: Iterable<Source> | AsyncIterable<Source>,

@@ -1,4 +1,5 @@
-// Tells the thread of a server which subjects are erased. The vault and its keys stay in the program's thread.
+// Reports to the thread of a server which subjects are erased. The vault and its keys stay in the program's
+// thread.
 
 import { once } from 'node:events'
 import { MessageChannel, type MessagePort } from 'node:worker_threads'

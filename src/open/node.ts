@@ -136,7 +136,7 @@ export async function joinCluster(
   await caughtUp(cluster, journal, given.timeoutMs, open.addon, progressOptions)
 }
 
-/** Lets a damaged node be read, like any damaged store, and says that it stands still. */
+/** Lets a damaged node be read, like any damaged store, and says that it no longer advances. */
 function leaveDamaged(open: EmbeddedContext, directory: string, { label = '' }: Journal): void {
   const message = `The copy in ${directory} is damaged, so it gets no new events: recreate this node with 'tetralog clone', or try Store.repair().`
   const problem = { reason: 'local', message } as const

@@ -13,7 +13,7 @@ const MAX_NAME_LENGTH = 100
 
 /** Plain data, so that it can go to another thread. Paths are absolute. */
 export interface ServeSettings {
-  /** `undefined` stands for both loopbacks. */
+  /** `undefined` means both loopbacks. */
   readonly host: string | undefined
   readonly port: number
   readonly tls:

@@ -5,7 +5,7 @@ import { type TransferListItem, Worker } from 'node:worker_threads'
 import { requireInstalled } from '../base/installed.js'
 import { emitWarning } from '../base/platform.js'
 
-/** A warning of a thread, which the program would not hear of there. */
+/** A warning of a thread, which the program would not see there. */
 export interface ThreadWarning {
   readonly warning: {
     readonly message: string

@@ -53,7 +53,7 @@ class Reader {
   }
 }
 
-/** Returns the link that the `extra` of a proof stands for. A hidden or redacted event has nothing else there. */
+/** Returns the link that the `extra` of a proof represents. A hidden or redacted event has nothing else there. */
 export function readExtra(extra: Uint8Array): { link: Uint8Array; event?: ProvedEvent } {
   if (extra.length === HASH_BYTES) return { link: extra }
   const reader = new Reader(extra)

@@ -10,7 +10,7 @@ export type { ProvedEvent }
 
 /** What a signed head says. */
 export interface VerifiedHead {
-  /** The name of the signer, which stands for the store. */
+  /** The name of the signer, which represents the store. */
   readonly origin: string
   /** Number of events that it covers, deleted ones included: the positions from 0 to `size - 1`. */
   readonly size: number

@@ -79,7 +79,7 @@ export class Channel {
     return this.#keyed !== undefined
   }
 
-  /** Gives all further messages a MAC, and ends at the first one that arrives without a right one. */
+  /** Adds a MAC to all further messages, and ends at the first one that arrives without a right one. */
   authenticate(records: Records): void {
     this.#flush()
     this.#keyed = { records, inner: new Splitter(LOCAL_MAX_BYTES) }
@@ -95,7 +95,7 @@ export class Channel {
     return this.#transport.bytesRead?.() ?? this.#received
   }
 
-  /** The bytes of a message that is not whole yet. */
+  /** The bytes of a message that is not complete yet. */
   get partialBytes(): number {
     return this.#splitter.partialBytes
   }
@@ -108,7 +108,7 @@ export class Channel {
         else this.#keyed.inner.add(this.#keyed.records.open(one), this.#deliver)
       })
     } catch {
-      // Nobody can tell where the next message begins.
+      // It is unknown where the next message begins.
       this.destroy()
     }
   }

@@ -210,7 +210,7 @@ export class RpcClient {
     this.info = status.info ?? this.info
   }
 
-  /** Looks for another node while this one does not follow its journal. */
+  /** Searches for another node while this one does not follow its journal. */
   #changed(): void {
     const established = this.#established
     if (established === undefined || this.status.problem === undefined) {

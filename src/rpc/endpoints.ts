@@ -6,7 +6,9 @@ import { getBuiltinModule, platform, setImmediate } from '../base/platform.js'
 import type { ClusterStats } from '../types/index.js'
 import { isServerUrl } from './address.js'
 
-/** A node that is away may be restarting. After this long, its address is more likely somebody else's. */
+/**
+ * A node that is unreachable may be restarting. After this long, its address is more likely somebody else's.
+ */
 const FORGET_MS = 3_600_000
 
 /** What one attempt connects to. */
@@ -79,7 +81,7 @@ export class Endpoints {
   learn({ node, nodes }: Pick<ClusterStats, 'node' | 'nodes'>): void {
     const current = (this.#current as Endpoint).url
     const time = nodes.find(({ id }) => id === node)?.reportedAt ?? 0
-    // Other nodes come before the connected one, and that before those that are away.
+    // Other nodes come before the connected one, and that before those that are unreachable.
     const ranks = new Map<string, number>()
     for (const { id, url = '', away, reportedAt } of nodes) {
       if (!isServerUrl(url) || !URL.canParse(url) || (away && time - reportedAt > FORGET_MS))

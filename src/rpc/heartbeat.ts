@@ -28,7 +28,7 @@ export class Heartbeat {
     if (hasProgressed) this.#awaitsReply = false
     this.silentMs = this.#awaitsReply ? this.silentMs + tickMs : 0
     this.#sincePingMs += tickMs
-    // Also while bytes come, so that the server hears of a client in a long download.
+    // Also while bytes come, so that the server gets pings from a client in a long download.
     if (this.#sincePingMs >= PING_MS[load]) {
       this.#channel.send(encode(KIND.ping, 0, null))
       this.#sincePingMs = 0

@@ -33,7 +33,7 @@ export interface Message {
 const AT = { length: 0, kind: 4, id: 8, textLength: 12 } as const
 const HEADER = 16
 
-/** Where a value stands that JSON has no form for, and which: a number of bytes, a date, or undefined. */
+/** The location of a value that JSON has no form for, and which: a number of bytes, a date, or undefined. */
 type Patch = readonly [path: readonly (string | number)[], what: number | string | null]
 
 /** Bytes that are copied from the engine straight into a message. They are decoded as a `Uint8Array`. */
@@ -144,12 +144,14 @@ export class Splitter {
     this.limit = limit
   }
 
-  /** The bytes of a message that is not whole yet. */
+  /** The bytes of a message that is not complete yet. */
   get partialBytes(): number {
     return this.#bytes
   }
 
-  /** Adds bytes, and calls back with each message that is whole by now. Throws if one is malformed or too long. */
+  /**
+   * Adds bytes, and calls back with each message that is complete by now. Throws if one is malformed or too long.
+   */
   add(chunk: Buffer, onMessage: (bytes: Buffer) => void): void {
     this.#parts.push(chunk)
     this.#bytes += chunk.length

@@ -187,7 +187,7 @@ export class Dispatcher implements Responder {
     let isStream = false
     let isWorking = true
     let isOver = false
-    // A call counts until its work is done too, or callers could pile up work by going away.
+    // A call counts until its work is done too, or callers could pile up work by disconnecting.
     const settle = (): void => {
       if (isWorking || !isOver) return
       release?.()

@@ -67,7 +67,7 @@ export class ServedSockets {
 
   /**
    * Stops reading from a client that holds much while memory is short. The oldest upload goes on, because parts of messages
-   * free nothing, unless whole calls have taken the memory.
+   * free nothing, unless complete calls have taken the memory.
    */
   #account(served: RpcSocket): void {
     const { socket, channel, connection, reservation } = served

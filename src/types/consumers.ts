@@ -11,7 +11,7 @@ export interface Delivery<Events extends EventType = AnyEvents> {
   /** Aborted when nobody waits for the handler any longer. The event is then redelivered. */
   readonly signal: AbortSignal
   /**
-   * Appends once for this consumer, event and step. If the handler runs again, the first append stands, whatever is passed the
+   * Appends once for this consumer, event and step. If the handler runs again, the first append wins, whatever is passed the
    * second time, and its receipt is returned with `duplicate: true`. A handler that appends more than once names its steps. The
    * events get their ids here, so they must have none.
    */

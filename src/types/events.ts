@@ -20,7 +20,7 @@ export type Own<Events extends EventType> = 0 extends 1 & Events ? EventType : E
 
 type Value<E, K extends PropertyKey> = K extends keyof E ? E[K] : undefined
 type Field<E, K extends string> = K extends keyof E ? Pick<E, K> : { readonly [P in K]?: undefined }
-/** The payload that `append()` takes. A schema may take another one than it gives. */
+/** The payload that `append()` takes. A schema may take another one than it yields. */
 type Payload<E> = '~input' extends keyof E
   ? Given<E['~input'] extends readonly [infer I] | undefined ? I : never>
   : Field<E, 'payload'>

@@ -47,8 +47,8 @@ export interface Fold<S, E extends EventType = EventType> {
   /** Number of events after which the next snapshot is taken. Default: 200. */
   readonly snapshotEvery?: number | undefined
   /**
-   * With `false`, encrypted events look erased to `apply`, which gets only their clear fields. The state then outlives erasures,
-   * and retention rules can rely on it. Default: `true`.
+   * With `false`, encrypted events appear erased to `apply`, which gets only their clear fields. The state then outlives
+   * erasures, and retention rules can rely on it. Default: `true`.
    */
   readonly decrypt?: boolean | undefined
 }

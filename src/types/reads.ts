@@ -14,7 +14,7 @@ export interface Glob {
 }
 
 /**
- * Bounds on the clock, compared bytewise. `from` and `to` are inclusive, `before` is exclusive. A Date stands for its
+ * Bounds on the clock, compared bytewise. `from` and `to` are inclusive, `before` is exclusive. A Date covers its
  * whole millisecond. One before 1970 comes before all clocks, one later than 2554 after them.
  */
 export interface ClockRange {
@@ -94,7 +94,7 @@ export type Picked<E extends EventType, F> = E extends EventType
 /** The same under the name that declarations of read models and consumers use. */
 export type Where<E extends EventType = EventType> = Filter<E>
 
-/** One or more filters, one of which must match. A query stands for its filters, and must not have a window. */
+/** One or more filters, one of which must match. A query represents its filters, and must not have a window. */
 export type Match<E extends EventType = EventType> = OneOrMore<
   Filter<E> | { readonly filters: readonly Filter[] }
 >

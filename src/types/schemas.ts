@@ -38,7 +38,7 @@ type InputOf<S extends StandardSchemaV1> = NonNullable<S['~standard']['types']>[
 type OutputOf<S extends StandardSchemaV1> = NonNullable<S['~standard']['types']>['output']
 
 /**
- * The events that schemas describe, for folds and functions that stand beside the store.
+ * The events that schemas describe, for folds and functions that are defined outside the store.
  *
  * @example
  * ```ts

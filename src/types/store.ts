@@ -83,7 +83,7 @@ export interface StoreOptions extends Omit<MemoryOptions, 'time'> {
   readonly lockTimeoutMs?: number | undefined
   /**
    * Allows a directory on NFS or SMB, which is rejected by default. It is safe only if a single machine uses the store, and the
-   * server keeps its locks and the data that it was told to sync.
+   * server keeps its locks and the data that it was asked to sync.
    */
   readonly networkFileSystem?: boolean | undefined
   /** Cancels opening on an abort, and rejects with `signal.reason`. The store is left unchanged. */
@@ -97,7 +97,7 @@ export interface StoreOptions extends Omit<MemoryOptions, 'time'> {
 
 /**
  * - `connected`: calls are answered, and followers receive new events.
- * - `degraded`: the node answers, but does not follow its journal. Reads may be stale, and the client looks for another node.
+ * - `degraded`: the node answers, but does not follow its journal. Reads may be stale, and the client searches for another node.
  * - `reconnecting`: the connection is lost, and the client tries to make another. Calls wait.
  * - `disconnected`: the server has refused the client, as for its token. The next call tries again.
  * - `closed`: the store is closed.
@@ -282,7 +282,7 @@ export interface RepairReport {
     /** Number of events that this repair replaces by stubs, or cuts off. */
     readonly events: number
     /**
-     * Number of those whose records are intact: they stand after a cut, or their position or one of their names is lost. The
+     * Number of those whose records are intact: they are after a cut, or their position or one of their names is lost. The
      * files kept aside have them.
      */
     readonly whole: number

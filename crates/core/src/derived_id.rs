@@ -1,8 +1,8 @@
 //! Ids of events that are derived from what an append is for, so that it is made once.
 //!
-//! They are UUIDs of version 8. An append that is to be made once gives its events the ids of its
-//! purpose. When the first of them is stored already, the append that holds it stands, whatever the
-//! later one wants to append, and wherever.
+//! They are UUIDs of version 8. An idempotent append derives the ids of its events from its
+//! idempotency key. When the first of them is stored already, the append that holds it wins, whatever
+//! the later one wants to append, and wherever.
 
 /// Context string of the key derivation (BLAKE3's derive-key mode).
 const CONTEXT: &str = "tetralog 2026-12-22 derived event id, version 8";

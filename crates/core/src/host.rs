@@ -42,7 +42,7 @@ impl Host for SystemHost {
     }
 }
 
-/// The real machine, but with a time that stands still until it is set. For tests of programs.
+/// The real machine, but with a clock that is frozen until it is set. For tests of programs.
 #[derive(Debug, Default)]
 pub struct ManualHost {
     unix_ns: AtomicU64,

@@ -10,7 +10,7 @@ const STATE_LOG: u8 = 1;
 /// Bit of a file key's role: the file may be derived from legacy segments, which nothing authenticates.
 const FROM_LEGACY: u8 = 2;
 
-/// Names a key in files and messages. It tells nothing about the key.
+/// Names a key in files and messages. It reveals nothing about the key.
 pub type KeyId = [u8; 8];
 
 /// A secret key.

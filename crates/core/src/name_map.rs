@@ -17,7 +17,7 @@ pub(crate) struct NameMap<T> {
     rows: Vec<(usize, T)>,
 }
 
-/// A name's number. The hash stands beside it, so that growing touches no name, and the name's
+/// A name's number. The hash is stored beside it, so that growing touches no name, and the name's
 /// range in the text, so that finding touches no row.
 #[derive(Debug, Clone, Copy)]
 struct Numbered {

@@ -41,7 +41,7 @@ pub struct StoreOptions {
     /// Size up to which segments grow. Default: 256 MiB; 1 MiB to 4 GiB - 1.
     pub segment_max_bytes: u64,
     /// Keeps damage of one frame from concerning others, at the cost of some space. Each frame defines all
-    /// of its strings, and closing always leaves an index, which tells whose events are lost. With
+    /// of its strings, and closing always leaves an index, which records whose events are lost. With
     /// `read_only`, an index counts even if the last of its frames is damaged. Default: false.
     pub isolates_damage: bool,
     /// Allows a directory on a network file system. Default: false.

@@ -58,7 +58,7 @@ impl Positions {
         self.pieces(range).map(|(_, chunk, locals)| chunk.range_cardinality(locals)).sum()
     }
 
-    /// The first positions of a range that stand in a row. The next row may go on where it ends.
+    /// The first positions of a range that are consecutive. The next row may go on where it ends.
     pub(crate) fn next_row(&self, range: Range<u64>) -> Option<Range<u64>> {
         self.pieces(range).find_map(|(base, chunk, locals)| {
             let run = chunk.range(locals).next_range()?;

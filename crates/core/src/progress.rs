@@ -40,7 +40,7 @@ impl Progress for Unobserved {
     }
 }
 
-/// Progress that any thread may look at while another one works.
+/// Progress that any thread may read while another one works.
 #[derive(Debug, Default)]
 pub(crate) struct VisibleProgress(Mutex<Option<OpenProgress>>);
 
@@ -50,8 +50,8 @@ impl VisibleProgress {
         *self.0.lock()
     }
 
-    /// Shows the work that is reported to the guard until the guard is dropped. `observer` is told
-    /// too.
+    /// Shows the work that is reported to the guard until the guard is dropped. `observer` is
+    /// notified too.
     pub(crate) fn show<'a>(&'a self, observer: &'a dyn Progress) -> ProgressGuard<'a> {
         *self.0.lock() = Some(OpenProgress { events: 0, bytes: 0, share: 0.0 });
         ProgressGuard { visible: self, observer }

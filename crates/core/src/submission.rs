@@ -1,5 +1,5 @@
 //! Submissions: appends packed into bytes. One call carries all appends that a caller has, and
-//! nothing is allocated for an event before the writer looks at it.
+//! nothing is allocated for an event before the writer checks it.
 
 mod builder;
 mod lending;
@@ -42,7 +42,7 @@ pub struct AppendOptions {
     /// Durability, at least that of the store; `None` is the store's.
     pub durability: Option<Durability>,
     /// Whether the append is made once. The events then have ids of [`crate::derive_ids`]. If the
-    /// first of them is stored, the append that holds it stands, and its receipt is the answer,
+    /// first of them is stored, the append that holds it wins, and its receipt is the answer,
     /// whatever this append contains.
     pub once: bool,
 }

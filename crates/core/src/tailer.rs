@@ -19,7 +19,7 @@ use crate::log::{
 use crate::maintenance::{load_key_index, take_joined, take_rewritten};
 use crate::segment::{ELSEWHERE, HEADER_PAGE, HeaderPage, MISSING, Segment, file_name};
 
-/// Reason for damage: a segment that stands for several is read by its index.
+/// Reason for damage: a segment that replaces several is read by its index.
 const NO_INDEX: &str = "the segment was merged from several, and its index is damaged or missing";
 /// New frames of up to this many bytes are read even by a thread that must not wait: they take a
 /// tenth of a millisecond.
@@ -53,7 +53,7 @@ struct TailerState {
 pub(crate) struct Tailer {
     boot_id: [u8; 16],
     state: Mutex<TailerState>,
-    /// Whether the system tells which pages are in memory. Where it does not, any touch may wait
+    /// Whether the system reports which pages are in memory. Where it does not, any touch may wait
     /// for the disk.
     knows_residency: bool,
 }
@@ -158,7 +158,7 @@ impl Tailer {
 /// First and longest wait for the writer. It wakes who waits, but not for what it publishes right
 /// afterwards. After the longest wait the place of the store's files is checked.
 const WAITS: [Duration; 2] = [Duration::from_millis(1), Duration::from_secs(1)];
-/// Longest pause between two looks at HEAD where the system offers no waiting.
+/// Longest pause between two checks of HEAD where the system offers no waiting.
 const LONGEST_PAUSE: Duration = Duration::from_millis(50);
 
 impl Tailer {
@@ -174,7 +174,7 @@ impl Tailer {
 
     /// Waits until HEAD says something that was not `told` before, until reads fail because the store's
     /// files were moved or replaced, or until the store closes. It does not matter whether a read has seen
-    /// the events, because followers that wait were not looked at then.
+    /// the events, because followers that wait were not checked then.
     pub(crate) fn wait_for_news(
         &self,
         shared: &Shared,
@@ -264,7 +264,7 @@ impl TailerState {
         Ok(())
     }
 
-    /// Reads anew what is hidden, because frames that say so may stand in files that were written again.
+    /// Reads anew what is hidden, because frames that say so may be in files that were written again.
     fn read_tombstones(&mut self, shared: &Shared) -> Result<()> {
         loop {
             let mut damage = Vec::new();

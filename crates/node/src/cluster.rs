@@ -45,7 +45,7 @@ fn changed_json(values: Vec<ChangedValue>) -> String {
     pairs.collect::<serde_json::Value>().to_string()
 }
 
-/// The calls of a node, which `tetralog_core::Node` describes. Those that give a promise run in their order.
+/// The calls of a node, which `tetralog_core::Node` describes. Those that return a promise run in their order.
 #[napi]
 pub struct NativeNode {
     live: Mutex<Option<(Arc<Store>, Sender<Job>)>>,
@@ -144,8 +144,8 @@ impl NativeNode {
         self.later(env, move |node| node.propose(most), proposal)
     }
 
-    /// Gives the kinds and names of changed values as JSON. `is_confirmed` is given for the node's own proposal,
-    /// which is then kept.
+    /// Returns the kinds and names of changed values as JSON. `is_confirmed` is given for the node's own
+    /// proposal, which is then kept.
     #[napi(catch_unwind)]
     pub fn apply<'env>(
         &self,

@@ -1,4 +1,4 @@
-//! Looks into packed appends and changes, so that the package needs no second decoder.
+//! Inspects packed appends and changes, so that the package needs no second decoder.
 
 use napi::bindgen_prelude::{Uint8Array, Uint32Array};
 use napi_derive::napi;

@@ -245,7 +245,7 @@ impl NativeStore {
 
     /// Hides the events of a read that has not begun, in the same commit as one packed append. With
     /// a redaction it hides only a part of them. Without an append it only
-    /// tells what that would do. Returns the result as JSON.
+    /// reports what that would do. Returns the result as JSON.
     #[napi(catch_unwind)]
     pub fn delete<'env>(
         &self,
@@ -278,7 +278,7 @@ impl NativeStore {
         self.engine().map_or(0.0, |store| store.deletion_epoch() as f64)
     }
 
-    /// Tells of each packed query whether `delete` would change events that it may match.
+    /// Reports for each packed query whether `delete` would change events that it may match.
     #[napi(catch_unwind)]
     pub fn would_change(
         &self,

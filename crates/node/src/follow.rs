@@ -66,7 +66,7 @@ impl NativeStore {
     }
 
     /// Ends the waits of followers that have events. Returns the position up to which nothing is
-    /// there for the others, and the numbers of the followers; null if another thread has to look.
+    /// there for the others, and the numbers of the followers; null if another thread has to check.
     #[napi(catch_unwind)]
     pub fn woken_now(&self) -> Result<Option<Either<f64, Vec<f64>>>> {
         let woken = || self.followers()?.woken_now();

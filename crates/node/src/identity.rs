@@ -1,4 +1,4 @@
-//! Looks for the events of an import.
+//! Searches for the events of an import.
 
 use napi::bindgen_prelude::{AsyncTask, Uint8Array};
 use napi_derive::napi;
@@ -28,8 +28,8 @@ impl From<NativeIdentity> for Identity {
 
 #[napi]
 impl NativeStore {
-    /// Looks for events by their ids. Returns a byte for each: 0 if its entity has none with that id, 1 if
-    /// it is stored, 2 if it is stored but readers do not see it, 3 if another event has the id.
+    /// Searches for events by their ids. Returns a byte for each: 0 if its entity has none with that id, 1
+    /// if it is stored, 2 if it is stored but readers do not see it, 3 if another event has the id.
     #[napi(catch_unwind)]
     pub fn identify(&self, events: Vec<NativeIdentity>) -> AsyncTask<Work<Vec<u8>, Uint8Array>> {
         let store = self.engine();

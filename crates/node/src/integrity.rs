@@ -33,7 +33,7 @@ fn ring_of(keys: &[Uint8Array]) -> Result<KeyRing> {
     KeyRing::new(&keys).ok_or_else(|| napi::Error::from_reason("a key ring must have a key"))
 }
 
-/// Gives MACs to a store that is not open. Returns the position from which on all events have one.
+/// Adds MACs to a store that is not open. Returns the position from which on all events have one.
 #[napi(catch_unwind)]
 pub fn protect(
     path: String,

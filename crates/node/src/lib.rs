@@ -41,8 +41,8 @@ mod work;
 
 use napi_derive::napi;
 
-/// The mark of the sources that the addon was built from, and of its profile. `scripts/sources.mjs` looks for it in the
-/// file; `unknown` if Cargo was called without it.
+/// The mark of the sources that the addon was built from, and of its profile. `scripts/sources.mjs` searches for it in
+/// the file; `unknown` if Cargo was called without it.
 #[napi(catch_unwind)]
 pub fn built_from() -> String {
     env!("TETRALOG_BUILT_FROM").to_owned()

@@ -28,7 +28,7 @@ impl Progress for Watched {
     }
 }
 
-/// Tells the progress of an opening, and can cancel it.
+/// Reports the progress of an opening, and can cancel it.
 #[napi]
 #[derive(Debug, Default)]
 pub struct NativeOpening {

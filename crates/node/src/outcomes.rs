@@ -61,7 +61,7 @@ fn pack_receipt(out: &mut Vec<u8>, sequence: u32, receipt: &Receipt) {
     }
 }
 
-/// Unpacks outcomes, as far as they are whole.
+/// Unpacks outcomes, as far as they are complete.
 pub fn unpack_outcomes(mut bytes: &[u8]) -> Vec<(u32, Outcome)> {
     std::iter::from_fn(|| {
         let own = bytes.split_off(..u32_at(bytes, outcome::LENGTH)? as usize)?;

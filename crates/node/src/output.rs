@@ -1,4 +1,4 @@
-//! What the command `tetralog` has to know of its standard output, and Node.js does not tell.
+//! What the command `tetralog` has to know of its standard output, and Node.js does not report.
 
 use napi_derive::napi;
 

@@ -48,8 +48,8 @@ pub fn point_reads(env: &Env) -> Result<Object<'_>> {
     )
 }
 
-/// Writes the newest event of an entity to the slab, from the offset on. The entity's name stands
-/// there before, and the number is its length.
+/// Writes the newest event of an entity to the slab, from the offset on. The entity's name is
+/// there beforehand, and the number is its length.
 ///
 /// Returns the offset of the event's row, 0 if there is no event, -1 if the read would have to
 /// wait, or -n if it needs room for n bytes.

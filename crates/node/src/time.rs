@@ -7,7 +7,7 @@ use tetralog_core::{Host, ManualHost};
 
 use crate::store::to_u64;
 
-/// Tells stores in memory the time.
+/// The clock of in-memory stores.
 #[napi]
 #[derive(Debug, Default)]
 pub struct NativeTime {

@@ -1,4 +1,4 @@
-//! Checks that a store that was opened after a cut is whole and has everything that was promised.
+//! Checks that a store that was opened after a cut is intact and has everything that was promised.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -36,8 +36,8 @@ fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Verdict {
     if holds { Ok(()) } else { Err(otherwise()) }
 }
 
-/// Checks a whole store: every event is whole and was submitted, everything promised is there, and
-/// the indexes agree with the log.
+/// Checks an entire store: every event is intact and was submitted, everything promised is there,
+/// and the indexes agree with the log.
 pub fn check(
     store: &Store,
     history: &History,
@@ -64,7 +64,7 @@ pub fn verify(store: &Store) -> Result<VerifyReport> {
     }
 }
 
-/// Checks that every event was submitted and stands among those of its append, and that positions
+/// Checks that every event was submitted and is among those of its append, and that positions
 /// and versions have no gaps.
 fn whole_appends(events: &[BatchEvent], history: &History, promised: &Promised) -> Verdict<Found> {
     let mut found = Found::new();

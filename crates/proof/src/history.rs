@@ -69,7 +69,7 @@ pub struct Append {
 
 impl Append {
     /// Creates the append with this number. All its events contain the number, so that they can be
-    /// told from others.
+    /// distinguished from others.
     fn of(seed: u64, number: u64, style: Style) -> Self {
         let mut numbers = Numbers::branch(seed, number << 3 | style as u64);
         let count = match style {
@@ -223,8 +223,8 @@ impl History {
         number
     }
 
-    /// Makes an append expect that its entity has no events, and gives it the entity of the append
-    /// before it. So it is refused because of an event that may not be durable yet.
+    /// Makes an append expect that its entity has no events, and assigns it the entity of the
+    /// append before it. So it is refused because of an event that may not be durable yet.
     fn contend(&mut self, number: usize) {
         let before = number.checked_sub(1).and_then(|before| self.0.get(before));
         let entity = before.and_then(|append| append.events.first()).map(|own| own.entity.clone());

@@ -66,7 +66,7 @@ pub enum Does {
     Compacts,
     /// Appends to a store elsewhere, and backs it up to the disk.
     BacksUp,
-    /// Protects a store, and gives it a new key.
+    /// Protects a store, and rotates its key.
     Protects,
 }
 

@@ -91,7 +91,7 @@ function adviceFor(value: unknown): string {
 /**
  * Returns the bytes at which a range of clocks begins or ends.
  *
- * Bytes are taken as they are. A Date stands for its whole millisecond, so `from` and `to` include all of it, with its clocks
+ * Bytes are taken as they are. A Date covers its whole millisecond, so `from` and `to` include all of it, with its clocks
  * of more than 8 bytes, and `before` excludes all of it. A date before 1970 comes before all clocks, one later than 2554 after
  * them.
  */

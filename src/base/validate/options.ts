@@ -5,7 +5,7 @@ import { invalidArgument, wrapThrown } from '../errors.js'
 import { inPresentContext } from '../loop/context.js'
 import { suggest } from './suggestion.js'
 
-/** The fields of an object that a caller gave, before their values are checked. */
+/** The fields of an object that a caller supplied, before their values are checked. */
 export type Fields<K extends string> = { readonly [P in K]?: unknown }
 
 /** Refuses the first own key that is not known. */
@@ -54,7 +54,7 @@ export function readFields<K extends string>(
   }
 }
 
-/** Suggests the number to give instead of a bigint, or of digits in a string. */
+/** Suggests the number to pass instead of a bigint, or of digits in a string. */
 export function numberAdvice(value: unknown): string {
   const isNumeric =
     typeof value === 'bigint' || (typeof value === 'string' && /^-?\d+$/.test(value))

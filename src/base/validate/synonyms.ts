@@ -1,7 +1,8 @@
 // Maps the terms of other event stores, databases and CloudEvents to the names used here.
 
 const MEANINGS: Readonly<Record<string, string>> = {
-  // Members of events and coordinates of filters. `type` stands in two lines, because it may be the content's.
+  // Members of events and coordinates of filters. `type` appears in two lines, because it may be the
+  // content's.
   fact: 'type types event events eventtype eventtypes eventname name kind action',
   entity:
     'stream streamid streamname streams aggregate aggregateid subject key topic entityid entities prefix streamprefix',

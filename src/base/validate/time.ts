@@ -11,7 +11,7 @@ export interface TextTime {
   readonly hasZone: boolean
 }
 
-// A day; then hours, minutes, seconds and their fraction; then a zone. What stands after an offset only names it.
+// A day; then hours, minutes, seconds and their fraction; then a zone. What follows an offset only names it.
 const TIME =
   /^(\d{4})(-?)(\d\d)\2(\d\d)(?:[T ](\d\d):?(\d\d)(?::?(\d\d)(?:[.,](\d+))?)?(?: ?(Z|UTC|GMT|[+-]\d\d(?::?\d\d)?)(?: ?\[[\w/+-]+\]| [A-Z]{3,4})?)?)?$/i
 const OTHER_ZONE = /^\d{4}-?\d\d-?\d\d[T ][\d:.,]+ ?\[?([A-Z][\w/+-]+)\]?$/i
@@ -45,7 +45,7 @@ export function readTime(given: string): TextTime | string {
   return { ns, isDay: hour === undefined, hasZone: zone !== undefined }
 }
 
-/** Units of numbers that stand for a time, by the digits that they have in our days. */
+/** Units of numbers that represent a time, by the digits that they have in our days. */
 const UNITS: Readonly<Record<number, readonly [name: string, perMs: number]>> = {
   10: ['seconds', 0.001],
   13: ['milliseconds', 1],
@@ -75,7 +75,7 @@ export function isoTime(ns: bigint, digits: 6 | 9): string {
 
 const DAY_MS = 86_400_000
 
-/** Returns a time as a Date. As the end of a range, a day stands for its last millisecond. */
+/** Returns a time as a Date. As the end of a range, a day means its last millisecond. */
 export function dateOfTime({ ns, isDay }: TextTime, isEnd: boolean): Date {
   return new Date(Number(ns / NS_PER_MS) + (isDay && isEnd ? DAY_MS - 1 : 0))
 }

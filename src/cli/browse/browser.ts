@@ -8,11 +8,11 @@ import type { View } from './view.js'
 export interface Screen {
   readonly rows: number
   readonly columns: number
-  /** Shows lines from the top. `selected` is the index of one that stands out. */
+  /** Shows lines from the top. `selected` is the index of one that is highlighted. */
   draw(lines: readonly string[], selected: number | undefined): void
 }
 
-/** A key as node:readline gives it. */
+/** A key as node:readline returns it. */
 export interface Key {
   readonly name?: string | undefined
   readonly sequence?: string | undefined

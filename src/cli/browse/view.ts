@@ -1,6 +1,6 @@
 // A page of the browser.
 
-/** Names of keys, as node:readline gives them. */
+/** Names of keys, as node:readline returns them. */
 export type Key = string
 
 export interface View {

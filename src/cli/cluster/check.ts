@@ -54,7 +54,7 @@ export interface Fault {
 }
 
 /**
- * - `fits`: it can go on with the journal, as far as that is whole.
+ * - `fits`: it can go on with the journal, as far as that is intact.
  * - `ahead`, `differs`: it has applied what the journal lacks, or has otherwise.
  * - `behind`: the items that it needs are pruned.
  * - `elsewhere`: its applied index is in another journal of the store. `foreign`: it is of another store.
@@ -121,7 +121,7 @@ async function isOvertaken(
 
 class Walk {
   first = 0
-  /** The last item that was found whole. */
+  /** The last item that was found intact. */
   n = 0
   beginning: BootstrapEntry | undefined
   fault: Fault | undefined
@@ -233,7 +233,7 @@ class Walk {
       : 'fits'
   }
 
-  /** Returns the fault that only copies show: a journal that was cut off, or went on otherwise, is whole in itself. */
+  /** Returns the fault that only copies show: a journal that was cut off, or went on otherwise, is consistent in itself. */
   faultBy(copies: readonly Copy[], verdicts: readonly Verdict[]): Fault | undefined {
     const differing = copies.filter((_, nth) => verdicts[nth] === 'differs')
     if (differing.length > 0) {

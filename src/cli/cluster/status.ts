@@ -26,7 +26,7 @@ export const savedIndexOf = (store: Store): Promise<AppliedIndex | undefined> =>
 export const isComplete = (store: Store): Promise<boolean> =>
   canResume(contextOf(store, 'stats').state)
 
-/** Returns the nodes as this copy has last heard of them. */
+/** Returns the nodes as last reported to this copy. */
 export async function reportedNodes(store: Store): Promise<NodeInfo[]> {
   const members = new Members(contextOf(store, 'stats').state, '', undefined)
   await members.load()

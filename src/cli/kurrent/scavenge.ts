@@ -16,7 +16,7 @@ export async function deleteHidden(
   signal: AbortSignal,
 ): Promise<Scavenged> {
   const total = { events: 0, streams: 0 }
-  // Later events have not been looked at, and may bring a deleted stream back.
+  // Later events have not been checked, and may bring a deleted stream back.
   const head = await store.head()
   const remove = async (streams: readonly string[], upTo: number): Promise<void> => {
     const filter = { entity: streams.map((exact) => ({ exact })) }

@@ -15,11 +15,14 @@ import type { Store } from '../../store.js'
 import type { NewEvent } from '../../types/index.js'
 
 const MAX_APPEND_EVENTS = 8192
-/** Old servers give a tombstone this revision, newer ones 2^63 − 1. */
+/** Old servers use this revision for a tombstone, newer ones 2^63 − 1. */
 const TOMBSTONE_REVISION = 2 ** 31 - 1
 /** A gap costs an event for each revision, so a wrong number must not fill the disk. */
 const MAX_GAP = 100_000_000
-/** Stands in for a revision that the source has scavenged. Only the scope tells it from an event of the source. */
+/**
+ * A placeholder for a revision that the source has scavenged. Only the scope distinguishes it from an event of the
+ * source.
+ */
 const GAP = { fact: '$gap', scope: '$kurrent' }
 
 interface Copy {

@@ -133,7 +133,7 @@ export async function skip(
   { isRepeated, retry }: Call,
 ): Promise<void> {
   const count = await unpark(open, 'skip', parked, effect)
-  // A client of version 1 cannot be told what its first attempt has done.
+  // A client of version 1 cannot be informed of what its first attempt has done.
   if (count > 0 || (isRepeated && retry === undefined)) return
   throw invalidArgument(
     'key',
@@ -141,7 +141,7 @@ export async function skip(
   )
 }
 
-/** The time for which a consumer that is changing its owner is looked for. */
+/** The time for which a consumer that is changing its owner is searched for. */
 const UNPARK_MS = 5000
 
 /** Takes up the events that are parked now, in the consumer where it runs or else in its records. Returns their number. */

@@ -1,4 +1,4 @@
-// Makes an id in the filter of a deletion stand for one event. Ids are unique only within an entity. The caller resolves them, so
+// Makes an id in the filter of a deletion identify one event. Ids are unique only within an entity. The caller resolves them, so
 // this holds with a writer of any version.
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'

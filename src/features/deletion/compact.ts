@@ -180,7 +180,7 @@ async function compactFiles(
 
 /**
  * Removes the saved states of events that were deleted or redacted since. Returns their bytes. The others over queries get the
- * current deletion epoch, because nobody can tell what a removed event matched.
+ * current deletion epoch, because it is unknown what a removed event matched.
  */
 async function removeOutdatedStates(
   open: DeletionContext,

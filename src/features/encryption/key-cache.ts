@@ -1,4 +1,5 @@
-// The data keys that a store uses. They are cached only while it follows the vault, and so hears of every erasure.
+// The data keys that a store uses. They are cached only while it follows the vault, and so is notified of every
+// erasure.
 
 import { pause } from '../../base/platform.js'
 import { KEY_BYTES } from '../../base/secrets.js'
@@ -95,7 +96,7 @@ export class KeyCache implements DataKeys {
     return key
   }
 
-  /** Caches a key that the vault has shown while `follower` ran, which hears of what comes later. */
+  /** Caches a key that the vault has shown while `follower` ran, which is notified of what comes later. */
   #cache(key: DataKey, follower: Follower<EventType> | undefined): void {
     if (follower !== this.#follower || (!key.isUsable && !key.isErased)) return
     // A quarter at once, because finding the oldest entry of a map takes longer with each deletion.
@@ -169,7 +170,7 @@ export class KeyCache implements DataKeys {
       for (const { entity } of batch.events) this.noteErased(entity)
     }
     if (follower === this.#follower) this.#unfollow()
-    // A projection that is idle needs no key, but has to hear of erasures.
+    // A projection that is idle needs no key, but has to be notified of erasures.
     const isOpen = () => !this.#isClosed && !this.vault.store.session.closed
     if (isOpen()) await pause(RETRY_MS)
     if (isOpen()) this.#follow()

@@ -4,7 +4,7 @@
 import type { FoldFingerprint, SavedHead } from '../../log/state/saved-states.js'
 import type { EventType, Fold } from '../../types/index.js'
 
-/** Stands for this process, or this thread of it. */
+/** Identifies this process, or this thread of it. */
 const here = crypto.randomUUID()
 /** The maximum number of function texts that are distinguished. A program that makes ever new ones shares the last number. */
 const MAX_TEXTS = 1000

@@ -81,7 +81,9 @@ export interface Applied<S, E extends EventType> {
   readonly keys: StateKeys
 }
 
-/** Applies all events that a cursor gives. With `decrypts`, their data keys are added to those of the state. */
+/**
+ * Applies all events that a cursor yields. With `decrypts`, their data keys are added to those of the state.
+ */
 export async function applyRead<S, E extends EventType>(
   fold: Fold<S, E>,
   before: { readonly state: S; readonly keys?: StateKeys },

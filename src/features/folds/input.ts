@@ -46,7 +46,7 @@ export interface ReadOffset {
 }
 
 export interface FoldInput<E extends EventType> {
-  /** Stands for the input among others. */
+  /** Identifies the input among others. */
   readonly key: string
   /** The facts that the state is about, if these are not all. */
   readonly facts: readonly string[] | undefined

@@ -24,7 +24,7 @@ import {
   WAITING_MS,
 } from './state-records.js'
 
-/** A read model that has stood still for less is probably about to start. */
+/** A read model that has been idle for less is probably about to start. */
 const RESTART_MS = 3_600_000
 /** The longest time for which a node leaves its journal, so that its read models get events before a rule hides them. */
 const REACHING_MS = 30_000

@@ -61,7 +61,7 @@ export function snapshotsOf(open: StoreContext): Snapshots {
         const isNewer = async (present: Uint8Array) => hasHigherVersion(present, bytes)
         await Promise.all([
           saveEncoded(open, keptName(key, saved.version), bytes, position),
-          // Folds look only at their newest state.
+          // Folds read only their newest state.
           log.set('snapshot', key, bytes, position, isNewer),
         ])
       }

@@ -1,5 +1,5 @@
 // CloudEvents 1.0 in JSON: the fact is the type, the entity the subject, the scope the source, the clock the time. What
-// these cannot hold stands in attributes of its own.
+// these cannot hold is stored in attributes of its own.
 import { isUtf8 } from 'node:buffer'
 import { describe, isRecord } from '../../base/describe.js'
 import { parseJson, stringifyJson } from '../../base/platform.js'
@@ -77,7 +77,7 @@ const OLD_CONTENT_TYPE: Readonly<Record<string, string>> = { contenttype: 'datac
 const hasOldContentType = ({ specversion, datacontenttype }: Attributes): boolean =>
   /^0\.[12]/.test(String(specversion)) && datacontenttype === undefined
 
-/** A URI, or one without its beginning: no colon stands before the first slash, unless a scheme ends there. */
+/** A URI, or one without its beginning: no colon precedes the first slash, unless a scheme ends there. */
 const REFERENCE =
   /^(?:[a-z][a-z\d+.-]*:|(?![^/?#]*:))(?:[\w.~:/?@!$&'()*+,;=-]|%[\da-f]{2})*(?:#(?:[\w.~:/?@!$&'()*+,;=-]|%[\da-f]{2})*)?$/i
 const UUID = /^[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}$/i

@@ -103,7 +103,7 @@ export function uuidOf(text: string): string | undefined {
   return UUID.exec(text)?.slice(1).join('-').toLowerCase()
 }
 
-/** Whether a media type stands for JSON: `application/json`, and all that end so. */
+/** Whether a media type denotes JSON: `application/json`, and all that end so. */
 export function isJsonType(contentType: string): boolean {
   return /[/+]json\s*(?:;|$)/i.test(contentType)
 }

@@ -14,9 +14,9 @@ import type { Origin } from './pieces.js'
 /** An append takes this many events, or this many bytes of the file. */
 const BATCH_EVENTS = 4096
 const BATCH_BYTES = 4 * 1024 * 1024
-/** Events that the engine looks for at once. */
+/** Events that the engine searches for at once. */
 const LOOK_EVENTS = 512
-/** Events wait this long for more, if the source gives none at the moment. */
+/** Events wait this long for more, if the source yields none at the moment. */
 const LINGER_MS = 100
 const OVERLOADED_MS = 20
 
@@ -116,7 +116,7 @@ export class Importer {
 
   /**
    * Stops after an error, and returns the one that came first in the file. The events before it are stored: a live source does
-   * not give them again.
+   * not deliver them again.
    */
   async stop(error: unknown): Promise<unknown> {
     try {

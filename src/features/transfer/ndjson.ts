@@ -39,7 +39,7 @@ const KEPT = [
   'metadata',
   'encrypt',
 ]
-/** Members that the store gives anew. */
+/** Members that the store assigns anew. */
 const GIVEN = [
   'occurredAt',
   'position',
@@ -216,7 +216,7 @@ function metadataOf({ metadata, metadataIs }: Line, json: string): unknown {
   return isBytes ? bytesOf(metadata, 'metadata') : new JsonText(json)
 }
 
-/** Whether a value stands for bytes, as an export writes them. */
+/** Whether a value denotes bytes, as an export writes them. */
 function isBytesValue(value: unknown): boolean {
   return isRecord(value) && Object.keys(value).join() === 'base64'
 }

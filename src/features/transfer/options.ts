@@ -50,7 +50,7 @@ export function importSource(value: unknown): string | Iterable<unknown> | Async
   }
   if (!isOther) return directoryOf(value, 'source')
   if (isUint8(value)) return [value]
-  // A stream of the web that stands still could not be ended.
+  // A stream of the web that is stalled could not be ended.
   if (Object.prototype.toString.call(value) === '[object ReadableStream]') {
     return Readable.fromWeb(value as ReadableStream, { objectMode: true })
   }

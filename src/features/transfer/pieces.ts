@@ -70,7 +70,7 @@ const CLOSE_LIST = 0x5d
 const OPEN_OBJECT = 0x7b
 const CLOSE_OBJECT = 0x7d
 
-/** The first byte of a byte-order mark in UTF-8. It stands in the middle where files were joined. */
+/** The first byte of a byte-order mark in UTF-8. It appears in the middle where files were joined. */
 const MARK = 0xef
 
 /**
@@ -140,7 +140,7 @@ class Cutter {
     return done
   }
 
-  /** Passes over what stands between events. Returns the offset of the next one. */
+  /** Passes over what is between events. Returns the offset of the next one. */
   #skip(from: number): number {
     const chunk = this.#chunk
     for (let at = from; at < chunk.length; at++) {
@@ -193,7 +193,7 @@ class Cutter {
       }
       if (byte === QUOTE) isString = true
       else if (byte === OPEN_OBJECT || byte === OPEN_LIST) {
-        // Something that is no event stands before it.
+        // Something that is no event precedes it.
         if (depth === 0 && last !== 0) return this.#finish(at)
         if (depth === MAX_DEPTH) return this.#finish(at + 1)
         open[depth++] = byte
@@ -210,7 +210,7 @@ class Cutter {
     return chunk.length
   }
 
-  /** Ends the event under way before an offset, which it gives. */
+  /** Ends the event under way before an offset, which it returns. */
   #finish(end: number): number {
     this.#keep(end)
     const bytes = this.#parts.length === 1 ? (this.#parts[0] as Buffer) : Buffer.concat(this.#parts)

@@ -75,7 +75,7 @@ export class Source {
     }
   }
 
-  /** Lets go of the source, also if it stands still. */
+  /** Lets go of the source, also if it is stalled. */
   stop(): void {
     const stream = this.#items as Partial<NodeJS.ReadableStream & { destroy(): void }>
     // The return() of a stream's iterator would wait for the next chunk, which may never come.

@@ -64,7 +64,7 @@ async function writeFile(
 
 /** Copies to a new file the owner, group and mode of the one that it replaces, as far as this process may. */
 async function giveRights(file: FileHandle, { uid, gid, mode }: Stats): Promise<void> {
-  // Only root may give files away. Others may choose among their own groups.
+  // Only root may change a file's owner. Others may choose among their own groups.
   await file.chown(uid, gid).catch(() => file.chown(-1, gid).catch(() => {}))
   const isOfGroup = (await file.stat()).gid === gid
   // Another group gets no more than everybody.

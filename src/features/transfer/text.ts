@@ -54,7 +54,7 @@ export async function* textOf(
 async function* startingWhole(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Buffer, void> {
   let start: Buffer | undefined = Buffer.alloc(0)
   for await (const given of chunks) {
-    // A stream may give text, though its type says bytes.
+    // A stream may yield text, though its type says bytes.
     const chunk =
       typeof given === 'string'
         ? Buffer.from(given)

@@ -83,7 +83,7 @@ export class AppendQueue {
   // Appends that have paused. The first one is being packed. The others wait for it, and so do those in #submission.
   #paused: PausedAppend[] = []
   #scheduled = false
-  // Whether the engine waits for a submission that ends a series, because it was told that more follows, or has given
+  // Whether the engine waits for a submission that ends a series, because it was notified that more follows, or has delivered
   // outcomes.
   #isAwaited = false
   // Callers that wait until the engine has every append before a sequence number.
@@ -435,7 +435,7 @@ export class AppendQueue {
     this.#native?.submit(NOTHING, false)
   }
 
-  /** Sets the submission aside with its last append, which stands after `before` bytes of others. */
+  /** Sets the submission aside with its last append, which follows `before` bytes of others. */
   #pause(pending: PendingAppend, before: number, isPacked: boolean): void {
     const large = new LargeAppend(this.#submission, before, isPacked)
     this.#last = undefined
@@ -446,7 +446,7 @@ export class AppendQueue {
     setImmediate(this.#nextTurn)
   }
 
-  /** Begins to hand over the first append that has paused, after the appends that stand before it. */
+  /** Begins to hand over the first append that has paused, after the appends that precede it. */
   #begin(): void {
     const [first] = this.#paused
     if (first === undefined || this.#native === undefined || this.#sealing !== undefined) return

@@ -1,4 +1,4 @@
-// Packs encrypted payloads. One whose data key is not at hand is packed as plaintext of the same length, and sealed in place
+// Packs encrypted payloads. One whose data key is not cached is packed as plaintext of the same length, and sealed in place
 // when the key has come. So its event is copied at the call, and keeps its place among the appends.
 
 import { isUtf8 } from 'node:buffer'
@@ -139,7 +139,7 @@ export class EnvelopePacker {
     return isBytes ? PAYLOAD_KIND.bytes : kind
   }
 
-  /** Writes what stands before the payload. */
+  /** Writes what precedes the payload. */
   begin(): void {
     this.#from = this.#packer.at
     if (this.#except === undefined) this.#writeStart()

@@ -40,7 +40,10 @@ export function refusedExpectation(value: unknown, argument: string): Error {
   )
 }
 
-/** Returns the kind of a value, or throws. Makes no garbage if the argument's name is at hand. */
+/**
+ * Returns the kind of a value, or throws. Makes no garbage if the argument's name is already
+ * available.
+ */
 export function expectationKind(value: unknown, argument: string): number {
   const kind = kindOfExpectation(value)
   if (kind === NO_EXPECTATION) throw refusedExpectation(value, argument)
@@ -57,7 +60,7 @@ export function refuseNoMap(value: object, argument: string): void {
   )
 }
 
-/** Says where the version stands in a receipt or an event that was given instead of it. */
+/** Says where the version is in a receipt or an event that was given instead of it. */
 function versionAdvice(value: object): string {
   const { lastVersion, versions, position, link } = value as Readonly<Record<string, unknown>>
   if (typeof lastVersion === 'number' && typeof versions === 'object') {

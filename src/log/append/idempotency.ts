@@ -1,5 +1,5 @@
 // Appends with the same idempotency key, such as a command or a step of a job, are stored once. The ids of their events are
-// derived from the key. The first append for a key stands, whatever a later one contains.
+// derived from the key. The first append for a key wins, whatever a later one contains.
 
 import { afterAppend, fromNative } from '../../base/errors.js'
 import { parseJson } from '../../base/platform.js'

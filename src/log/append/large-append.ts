@@ -22,7 +22,7 @@ export class LargeAppend {
   readonly submission: Submission
   /** Set while its submission waits for data keys. Nothing is handed over or packed until it resolves. */
   sealing: Promise<void> | undefined
-  // Bytes of other appends that stand before it in the submission.
+  // Bytes of other appends that precede it in the submission.
   #before: number
   #uncopied: UncopiedPayload | undefined
   #copiedBytes = 0
@@ -45,12 +45,12 @@ export class LargeAppend {
     })
   }
 
-  /** Keeps one of the appends that stand before it from being stored, and returns whether it is among them. */
+  /** Keeps one of the appends that precede it from being stored, and returns whether it is among them. */
   withdrawEarlier(sequence: number): boolean {
     return withdrawFrom(this.submission.packer.bytes.subarray(0, this.#before), sequence)
   }
 
-  /** Hands over the appends that stand before it. */
+  /** Hands over the appends that precede it. */
   precede(native: StagingTarget): void {
     const { packer } = this.submission
     if (this.#before > 0) native.submit(packer.bytes.subarray(0, this.#before), false)

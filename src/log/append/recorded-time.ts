@@ -7,7 +7,7 @@ import { warn } from '../../base/warnings.js'
 const WORTH_A_WARNING_S = 60
 let hasWarned = false
 
-/** Warns, once in a process, that recorded times stand still until the machine's clock has reached them. */
+/** Warns, once in a process, that recorded times are frozen until the machine's clock has reached them. */
 export function checkRecordedTime(secondsAhead: number, path: string | undefined): void {
   if (secondsAhead < WORTH_A_WARNING_S || hasWarned) return
   hasWarned = true

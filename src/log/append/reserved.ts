@@ -20,8 +20,8 @@ export const isReserved = (entity: unknown): boolean =>
   typeof entity === 'string' && entity.startsWith(RESERVED_PREFIX)
 
 /**
- * Whether a submission with retry headers has an event of a reserved entity. Most have the prefix nowhere. Where it stands, it
- * is an entity if it follows the header of an event, from which whole events lead to the retry header.
+ * Whether a submission with retry headers has an event of a reserved entity. Most have the prefix nowhere. Where it occurs, it
+ * is an entity if it follows the header of an event, from which complete events lead to the retry header.
  */
 export function hasReserved(submission: Uint8Array): boolean {
   const bytes = Buffer.from(submission.buffer, submission.byteOffset, submission.length)

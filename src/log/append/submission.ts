@@ -1,4 +1,4 @@
-// Appends, packed one after another into one growing buffer, each of them whole or not at all. A large one can
+// Appends, packed one after another into one growing buffer, each of them completely or not at all. A large one can
 // pause, so that other work of the event loop gets its turn, and continues where it was.
 import { describe } from '../../base/describe.js'
 import { invalidArgument, limitExceeded, wrapThrown } from '../../base/errors.js'
@@ -35,7 +35,7 @@ export class Submission {
   readonly #eventPacker: EventPacker
   #busy = false
   #readsOptions = false
-  // The rest is about the append that is being packed. Its header stands at #start.
+  // The rest is about the append that is being packed. Its header is at #start.
   #start = 0
   #appended: AppendedEntities = { entities: '' }
   #entities: string[] | undefined
@@ -67,8 +67,8 @@ export class Submission {
    * Packs one append, and returns whether it is complete. After an error the buffer is as it was.
    *
    * Appends with the same `idempotencyKey` are stored once. `budgetOf` returns the time budget for a number of events. With
-   * one, packing may pause and return false. The buffer can be taken away then, the uncopied payload belongs after it, and
-   * `resume` continues.
+   * one, packing may pause and return false. The caller can take the buffer then, the uncopied payload
+   * belongs after it, and `resume` continues.
    */
   append(
     appended: AppendedEntities,

@@ -22,7 +22,7 @@ export class Submissions {
   #native: NativeStore | null | undefined
   readonly #open: Open[] = []
 
-  /** `key` gives that of the store, at the first call. */
+  /** `key` returns that of the store, at the first call. */
   constructor(key: () => string) {
     this.#key = key
   }

@@ -15,7 +15,7 @@ import {
 import { NS_PER_MS } from '../../base/validate/time.js'
 import type { Bytes } from '../../types/index.js'
 
-/** Reads a clock that a caller gave. */
+/** Reads a clock that a caller supplied. */
 function nsOf(value: unknown): bigint {
   if (!isBytes(value, 'clock')) {
     throw invalidArgument('clock', `must be a Uint8Array, not ${describe(value)}`)
@@ -89,7 +89,7 @@ export const clock = Object.freeze(
    * @throws {TetralogError} ERR_INVALID_ARGUMENT if the date is invalid or lies outside 1970 to 2554.
    */
   fromDate(date: Date): Bytes
-  /** Takes milliseconds since 1970, as `Date.now()` gives them. Fractions are kept to the nanosecond. */
+  /** Takes milliseconds since 1970, as `Date.now()` returns them. Fractions are kept to the nanosecond. */
   fromMs(ms: number): Bytes
   /** Takes nanoseconds since 1970, from 0 to 2^64 - 1. */
   fromNs(ns: bigint): Bytes

@@ -33,7 +33,7 @@ const BACKSLASH = 0x5c
 const COMMA = 0x2c
 const COLON = 0x3a
 
-// Finds a quote, a backslash or a character below the space. All others stand in JSON as they are.
+// Finds a quote, a backslash or a character below the space. All others need no escape in JSON.
 const NEEDS_ESCAPE = /[^ !#-[\]-\uffff]/
 
 const IDENTIFIER = /^[A-Za-z_$][\w$]*$/
@@ -141,7 +141,7 @@ export class JsonWriter {
   }
 
   /**
-   * Writes the comma and the key that stand before a member of an object or array. The prefix is empty for the first
+   * Writes the comma and the key that precede a member of an object or array. The prefix is empty for the first
    * member, and undefined for the outermost value.
    */
   #lead(key: string | number, prefix: string | undefined): void {
@@ -330,7 +330,7 @@ function unboxed(value: object): unknown {
 
 const BUFFER_TO_JSON: unknown = Buffer.prototype.toJSON
 
-/** Names an object that is probably there by mistake, although its toJSON() may give a value. */
+/** Names an object that is probably there by mistake, although its toJSON() may return a value. */
 function mistakenKind(value: object): string | undefined {
   if (isPromise(value) || typeof (value as { then?: unknown }).then === 'function') {
     return 'a promise (await it first)'

@@ -1,4 +1,4 @@
-// Payloads and metadata: the kind that a content type stands for, and the value that stored bytes become.
+// Payloads and metadata: the kind that a content type denotes, and the value that stored bytes become.
 import { isUtf8 } from 'node:buffer'
 import { describe } from '../../base/describe.js'
 import { invalidArgument, payloadDecode } from '../../base/errors.js'
@@ -9,7 +9,7 @@ export const JSON_TYPE = 'application/json'
 export const BYTES_TYPE = 'application/octet-stream'
 export const TEXT_TYPE = 'text/plain'
 
-/** Returns the kind of payload that a content type stands for. Its parameters do not matter. */
+/** Returns the kind of payload that a content type denotes. Its parameters do not matter. */
 export function kindOf(contentType: string): number {
   if (contentType === '') return PAYLOAD_KIND.none
   if (contentType === JSON_TYPE) return PAYLOAD_KIND.json

@@ -1,6 +1,6 @@
-// Packed batches of events, little-endian. A batch is a header, the records as they stand in the log, a row for each record
-// that says where its fields are, and the previous links, if they were asked for. A self-contained batch has these, and a
-// string table with its strings.
+// Packed batches of events, little-endian. A batch is a header, the records as they are stored in the log, a row for each
+// record that says where its fields are, and the previous links, if they were asked for. A self-contained batch has these, and
+// a string table with its strings.
 
 import {
   BATCH,
@@ -115,7 +115,7 @@ export class EventBatch {
   }
 
   /**
-   * Whether it still has its memory. A program may give that away with the bytes of an event, as a byte stream does, and
+   * Whether it still has its memory. A program may transfer it with the bytes of an event, as a byte stream does, and
    * Node.js refuses it only in part.
    */
   get hasMemory(): boolean {
@@ -277,7 +277,7 @@ export class EventBatch {
     return Object.freeze(this.#tagReferences(row, count).map((tag) => this.#string(row, tag)))
   }
 
-  /** Reads the references of the tags, which stand in the record as LEB128 after their number. */
+  /** Reads the references of the tags, which are stored in the record as LEB128 after their number. */
   #tagReferences(row: number, count: number): number[] {
     const references: number[] = []
     let at = this.#idAt(row) + UUID_BYTES + 1
@@ -327,7 +327,7 @@ export class EventBatch {
   }
 }
 
-/** Stands outside the class, because a function that is made in a method keeps the batch, and with it the store's files. */
+/** Defined outside the class, because a function that is made in a method keeps the batch, and with it the store's files. */
 function textsIn(texts: ReadonlyMap<number, string>): Texts {
   const get = (_serial: number, reference: number): string => texts.get(reference) as string
   return { get, find: get }
@@ -369,7 +369,7 @@ class SelfContainedBatch extends EventBatch {
 
 const NO_TAGS: readonly string[] = Object.freeze([])
 
-/** Stands in for the engine, because a detached event has everything. */
+/** A stub for the engine, because a detached event has everything. */
 function neverAsked(): never {
   throw new Error('a detached event has its previous link, and keeps its memory')
 }

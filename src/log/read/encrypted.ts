@@ -13,7 +13,7 @@ import {
 import { decodeJson, decodeText, kindOf, type Stored } from '../codec/payload.js'
 import type { EventBatch } from './batch.js'
 
-/** Stands for every key in a read that does not decrypt. */
+/** Replaces every key in a read that does not decrypt. */
 export const WITHHELD: DataKey = new DataKey('')
 WITHHELD.erase()
 

@@ -1,4 +1,4 @@
-// Gives encrypted events their data keys before a program sees them, because `payload` cannot wait for the vault.
+// Attaches data keys to encrypted events before a program sees them, because `payload` cannot wait for the vault.
 
 import type { RecordedEvent } from '../../types/index.js'
 import type { DataKey, DataKeys } from '../codec/envelope.js'
@@ -31,7 +31,7 @@ async function giveFetched(keys: DataKeys, waiting: Map<string, RecordedEvent[]>
   }
 }
 
-/** Lets encrypted events look erased. */
+/** Makes encrypted events appear erased. */
 export function withholdKeys(events: readonly RecordedEvent[]): undefined {
   for (const event of events) if (event.subject !== undefined) setKeyOfEvent(event, WITHHELD)
 }

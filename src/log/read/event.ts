@@ -62,8 +62,8 @@ class LogEvent implements EventView<string, unknown, unknown> {
   }
 
   /**
-   * Returns the batch. The event is read again if the program has given the memory of the batch away with other bytes. It is no
-   * getter, because V8 leaves compiled code for each call of a private one.
+   * Returns the batch. The event is read again if the program has transferred the memory of the batch with other bytes. It is
+   * no getter, because V8 leaves compiled code for each call of a private one.
    */
   #intact(): EventBatch {
     if (!this.#batch.hasMemory) this.#readAgain()
@@ -425,7 +425,7 @@ export function decodeEvent(bytes: Uint8Array, source: BatchSource): RecordedEve
   return eventAt(batch, batch.row(0))
 }
 
-/** Returns the event whose row stands at an offset. */
+/** Returns the event whose row is at an offset. */
 export function eventAt(batch: EventBatch, row: number): RecordedEvent {
   return new LogEvent(batch, row)
 }

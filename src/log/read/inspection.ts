@@ -5,7 +5,7 @@ import { NS_PER_MS } from '../../base/validate/time.js'
 import type { Bytes } from '../../types/index.js'
 import type { CheckedFilter } from './filter.js'
 
-/** Levels that are shown, so that most filters are whole. */
+/** Levels that are shown, so that most filters are complete. */
 const FILTER_DEPTH = 6
 
 /** Written out, since versions of @types/node have different names for it. */
@@ -48,7 +48,7 @@ function shownFilter(filter: CheckedFilter): object {
 
 function shownClocks(range: Readonly<Record<string, Bytes>>): object {
   const bounds = Object.entries(range).map(([name, clock]) => {
-    // The upper bound that a Date stands for goes on with the highest bytes.
+    // The upper bound that a Date represents goes on with the highest bytes.
     const isTime = clock.length >= 8 && clock.subarray(8).every((byte) => byte === 0xff)
     return [name, isTime ? new Date(Number(nsOfClock(clock) / NS_PER_MS)) : clock]
   })

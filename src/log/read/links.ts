@@ -15,7 +15,7 @@ import { type Exported, exportedEvent, exportedEvents } from './exported-event.j
 
 const NO_BYTES = new Uint8Array(0)
 const LINK_DIGITS = 64
-/** The link that a repair gives to the stub of a lost event. */
+/** The link that a repair assigns to the stub of a lost event. */
 const LOST_LINK = Buffer.from('TETRLOST').toString('hex').padEnd(LINK_DIGITS, '0')
 /** Number of broken links that are listed. Further ones only make the report say that it is not `ok`. */
 const LISTED_MAX = 1000
@@ -103,7 +103,7 @@ function whyBroken(
     return 'it is not linked to the event before it'
   }
   if (event.version === 0 && /[^0]/.test(previous)) return 'a first event is linked to another one'
-  // Nobody can tell any more what the link of a redacted event covers.
+  // It is no longer known what the link of a redacted event covers.
   if (event.redacted === true) return undefined
   if (candidates(event, argument).includes(hexOf(event.link))) return undefined
   return previous === LOST_LINK
@@ -111,7 +111,7 @@ function whyBroken(
     : 'its link does not match its content'
 }
 
-/** Computes the links that an event may have. There are several if a value in JSON may also stand for bytes. */
+/** Computes the links that an event may have. There are several if a value in JSON may also represent bytes. */
 function candidates(event: Exported, argument: string): string[] {
   const id = new Uint8Array(16)
   writeUuid(id, 0, event.id, `${argument}.id`)
@@ -157,7 +157,7 @@ function jsonOf(value: unknown, argument: string): Uint8Array {
   }
 }
 
-/** Returns the bytes of `{ base64 }`, which stands for bytes in JSON. */
+/** Returns the bytes of `{ base64 }`, which denotes bytes in JSON. */
 function fromBase64(value: unknown): Uint8Array | undefined {
   const text = (value as { base64?: unknown } | null)?.base64
   return typeof text === 'string' ? Buffer.from(text, 'base64') : undefined

@@ -61,7 +61,7 @@ export class PointReads {
     const length = Math.max(SLAB_BYTES, BATCH.bytes + needed)
     // Cleared, because a view that is sent to another thread takes the whole slab along.
     this.#slab = Buffer.alloc(length)
-    // A transfer of one event's bytes would take the slab away from all its events. The mark is for memory of
+    // A transfer of one event's bytes would detach the slab from all its events. The mark is for memory of
     // JavaScript only: Node.js marks memory of the addon itself, and ends the process if it is marked twice.
     markAsUntransferable(this.#slab.buffer)
     this.#events = new EventBatch(this.#slab, this.#source)
@@ -69,12 +69,12 @@ export class PointReads {
   }
 
   #slabFor(entity: string): Uint8Array {
-    // A slab whose memory was taken away has no length, so it is replaced here too.
+    // A slab whose memory was detached has no length, so it is replaced here too.
     if (this.#at + entity.length * 3 > this.#slab.length) this.#renew(0)
     return this.#slab
   }
 
-  /** Puts a name where its event will stand, and returns its length in bytes. */
+  /** Puts a name where its event will be written, and returns its length in bytes. */
   #put(entity: string): number {
     return putText(this.#slab, this.#at, entity)
   }

@@ -277,7 +277,7 @@ export class Cursor<T> implements WaitingRead {
     })
   }
 
-  /** Ends a read that has nothing to give. */
+  /** Ends a read that has nothing to return. */
   #nothing<R>(value: R): Promise<R> {
     try {
       this.#check()

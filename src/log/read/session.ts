@@ -178,7 +178,7 @@ export class Session {
 
   /** Copies an answer into a slab, where it can stay. Slabs hold several answers, and none is longer than a slab. */
   takeAnswer(length: number): Uint8Array {
-    // A slab whose memory was taken away has no length, so it is replaced here too.
+    // A slab whose memory was detached has no length, so it is replaced here too.
     if (this.#slab === undefined || this.#usedBytes + length > this.#slab.length) {
       this.#slab = lendSlab()
       this.#usedBytes = 0

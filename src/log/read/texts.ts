@@ -13,13 +13,13 @@ export interface Texts {
 }
 
 /**
- * Strings that were looked up. A reference stands for the same string as long as the process lives, but a string may
+ * Strings that were looked up. A reference represents the same string as long as the process lives, but a string may
  * have several references. Two references share a set, and a third one replaces the older of them.
  */
 export class TextCache implements Texts {
   readonly #lookUp: (position: number, serial: number, reference: number) => string
   // Reference and serial number of a set's first string, then of its second, so that a look-up touches one line of the
-  // processor's cache. No string stands at offset 0, so 0 means an empty slot.
+  // processor's cache. No string is at offset 0, so 0 means an empty slot.
   readonly #keys = new Uint32Array(SETS * 4)
   readonly #texts: string[] = new Array(SETS * 2).fill('')
 

@@ -24,7 +24,9 @@ export interface Window {
   readonly signal?: AbortSignal
   /** Whether a follower reads. Callers cannot ask for it. */
   readonly follows?: boolean
-  /** With `false`, encrypted events look erased, and the vault is not asked. Callers cannot ask for it. */
+  /**
+   * With `false`, encrypted events appear erased, and the vault is not asked. Callers cannot ask for it.
+   */
   readonly decrypt?: boolean | undefined
 }
 

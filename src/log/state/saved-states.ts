@@ -34,7 +34,7 @@ export interface FoldFingerprint {
   readonly hasUpcast: boolean
   /** The functions of the fold, by a number that holds in one process. */
   readonly functions: string
-  /** Present if encrypted events looked erased to the fold. */
+  /** Present if encrypted events appeared erased to the fold. */
   readonly decrypt?: false
 }
 

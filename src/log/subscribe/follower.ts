@@ -65,7 +65,7 @@ export function checkpointBefore(start: FollowStart): number | Checkpoint {
 export class Follower<E extends EventType> implements Waiter {
   readonly id: number
   readonly filters: readonly CheckedFilter[]
-  /** The events that it never gives, because retention rules had hidden them. */
+  /** The events that it never returns, because retention rules had hidden them. */
   readonly missed = new Missed()
   readonly #session: Session
   readonly #request: ReadRequest<RecordedEvent<E>>
@@ -82,7 +82,7 @@ export class Follower<E extends EventType> implements Waiter {
    */
   #nextCheckpoint: number | Checkpoint | undefined
   #cursor: Cursor<RecordedEvent<E>> | undefined
-  /** The parts of the batch that the cursor gives out, and the number of those that were given. */
+  /** The parts of the batch that the cursor yields, and the number of those that were yielded. */
   #parts: readonly BatchPart[] = []
   #given = 0
   #gaps: readonly Gap[] = []
@@ -150,7 +150,7 @@ export class Follower<E extends EventType> implements Waiter {
     return this.#isUrgent
   }
 
-  /** Says whether somebody waits for the position to move. Then next() gives empty batches at once, else within 10 ms. */
+  /** Says whether somebody waits for the position to move. Then next() returns empty batches at once, else within 10 ms. */
   hurry(isUrgent: boolean): void {
     if (this.#isUrgent === isUrgent) return
     this.#isUrgent = isUrgent
@@ -159,7 +159,7 @@ export class Follower<E extends EventType> implements Waiter {
 
   /**
    * Returns the next batch, and waits for it. Returns undefined once the follower or the store is closed. While nothing
-   * matches, it gives an empty batch when a number of events have passed.
+   * matches, it returns an empty batch when a number of events have passed.
    */
   async next(idleEvents = 1): Promise<FollowedBatch<E> | undefined> {
     try {

@@ -59,7 +59,7 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
   /** The batch that is being handed out, and the number of its events that were. */
   #batch: FollowedBatch<E> = { events: [], upTo: -1, live: false }
   #given = 0
-  /** Whether the loop has been told that nothing more was waiting, by asking for more. */
+  /** Whether the loop has learned that nothing more was waiting, by asking for more. */
   #isLive = false
   #filling: Promise<boolean> | undefined
   readonly #publishEnd: ((error?: unknown) => void) | undefined

@@ -45,7 +45,7 @@ export class LocalDialer implements Dialer {
   found: DiscoveryFile | undefined
   /** Whether the thread of this process has the lock. */
   hasLock = false
-  /** Hears how far the thread of this process is with opening the store. */
+  /** Receives the progress of this process's thread in opening the store. */
   onProgress: ((progress: OpenProgress) => void) | undefined
   readonly #directory: string
   readonly #options: WritingOptions

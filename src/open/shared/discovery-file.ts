@@ -6,7 +6,7 @@ import { parseJson, pid, stringifyJson } from '../../base/platform.js'
 const NAME = 'LINK'
 
 export interface DiscoveryFile {
-  /** The name of a socket in the directory, or with `isOutside` its whole address. */
+  /** The name of a socket in the directory, or with `isOutside` its full address. */
   readonly socket: string
   readonly isOutside: boolean
   readonly pid: number
@@ -19,7 +19,7 @@ export interface DiscoveryFile {
   readonly isOpening?: boolean
 }
 
-/** Returns undefined if there is none, or none that is whole. Rejects if this process may not read it. */
+/** Returns undefined if there is none, or it is incomplete. Rejects if this process may not read it. */
 export async function readDiscoveryFile(directory: string): Promise<DiscoveryFile | undefined> {
   try {
     const file = parseJson(await readFile(join(directory, NAME), 'utf8')) as DiscoveryFile
@@ -45,7 +45,7 @@ export async function writeDiscoveryFile(directory: string, content: DiscoveryFi
   await removeDiscoveryFile(directory)
   const file = await open(join(directory, NAME), 'wx', 0o600)
   try {
-    // Only root may give files away. Others may choose among their own groups.
+    // Only root may change a file's owner. Others may choose among their own groups.
     await file.chown(uid, gid).catch(() => file.chown(-1, gid).catch(() => {}))
     const isOfGroup = (await file.stat()).gid === gid
     await file.chmod(isOfGroup ? mode : mode & 0o606).catch(() => {})

@@ -38,7 +38,7 @@ export async function joinDirectory(
     }
   }
   let isOver = false
-  // Nothing else does while the dialer pauses, also after it was told to give up.
+  // Nothing else does while the dialer pauses, also after it was asked to give up.
   const alive = new KeepAlive()
   alive.set(true)
   void (async () => {

@@ -157,7 +157,7 @@ export class Access {
     }
     // The TLS handshake has checked the client's certificate.
     if (tls?.ca !== undefined) return { right: 'append' }
-    // A site can point its own name at this machine. Its pages then count as ours, and only the name gives them away.
+    // A site can point its own name at this machine. Its pages then count as ours, and only the name reveals them.
     const name = nameOf(hostOf(headers))
     if (isLoopback(name) || name.endsWith('.localhost')) return { right: 'append' }
     // Browsers speak HTTP/2 only over TLS, where the certificate proves the name.

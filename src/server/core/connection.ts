@@ -9,7 +9,7 @@ import { HttpError, refuseSocket } from './problem.js'
 const PARTING_MS = 2000
 
 export class Connection {
-  /** Whether it came when there were too many, and is only held to be told so. */
+  /** Whether it came when there were too many, and is only held to be notified of that. */
   readonly isSurplus: boolean
   /** The caller's IP address. */
   readonly address: string | undefined

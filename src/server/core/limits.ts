@@ -4,7 +4,7 @@ const MIB = 1024 * KIB
 
 export const LIMITS = {
   connections: 10_000,
-  /** Further connections that are held only to be told of the limit. */
+  /** Further connections that are held only to be notified of the limit. */
   refusedConnections: 256,
   /** Requests under way, without streams. */
   requests: 2048,
@@ -30,7 +30,7 @@ export const LIMITS = {
   /** Time for which a reader may take nothing. */
   stallMs: 60_000,
   heartbeatMs: 15_000,
-  /** Time that a stop gives to calls under way. Docker kills after 10 seconds. */
+  /** Time that a stop allows for calls under way. Docker kills after 10 seconds. */
   stopMs: 8000,
   /** Time between two checks of the files of tokens and certificates. */
   pollMs: 500,

@@ -24,7 +24,7 @@ import { contextOf, type Store, storeOf } from '../../store.js'
 import type { Restriction } from './claim.js'
 import { RestrictedSession } from './restricted-session.js'
 
-/** Returns the settings that a server gives to the appends of its clients. */
+/** Returns the settings that a server applies to the appends of its clients. */
 export const clientSettingsOf = ({ shared }: StoreContext): AppendSettings =>
   shared === undefined ? { maxPayloadBytes: 0, durability: 0 } : appendSettingsOf(shared)
 

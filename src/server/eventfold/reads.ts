@@ -1,5 +1,5 @@
-// The calls ReadStream, ReadAll and ListStreams. Each answers with one message, which is whole or refused: clients take
-// what they get for all there is.
+// The calls ReadStream, ReadAll and ListStreams. Each answers with one message, which is complete or refused: clients
+// take what they get for all there is.
 import type { Store } from '../../store.js'
 import type { SessionRequest } from '../core/session-reads.js'
 import type { Exchange } from '../grpc/exchange.js'

@@ -217,7 +217,7 @@ export class Exchange {
     this.#onStop ??= () => {
       if (!stream.readableEnded) this.fail(stopping())
     }
-    // What a caller has sent before it went away still counts, such as its last acknowledgements.
+    // What a caller has sent before it disconnected still counts, such as its last acknowledgements.
     while (this.#trailers === OK) {
       const message = frames.take()
       if (message !== undefined) {
@@ -307,7 +307,7 @@ export class Exchange {
     this.#stopSender()
   }
 
-  /** Tells a caller that is still sending to stop, once the status is on its way. */
+  /** Asks a caller that is still sending to stop, once the status is on its way. */
   #stopSender(): void {
     const stream = this.#stream
     stream.resume()
@@ -350,5 +350,5 @@ export class Exchange {
   }
 }
 
-/** The reason of every abort. Nobody is told it, and making one for each would cost a stack trace. */
+/** The reason of every abort. It is never reported, and making one for each would cost a stack trace. */
 const OVER = new GrpcError('CANCELLED', 'The call is over.')

@@ -18,7 +18,9 @@ export class Frames {
     return this.#end - this.#start
   }
 
-  /** The number of bytes behind the next message; negative until that is whole. Throws if its prefix is refused. */
+  /**
+   * The number of bytes behind the next message; negative until that is complete. Throws if its prefix is refused.
+   */
   get surplus(): number {
     if (this.length < PREFIX_BYTES) return -1
     if (this.#bytes[this.#start] !== 0) {
@@ -44,7 +46,7 @@ export class Frames {
     this.#end += chunk.length
   }
 
-  /** Returns the next message, if it is whole. */
+  /** Returns the next message, if it is complete. */
   take(): Buffer | undefined {
     const { surplus } = this
     if (surplus < 0) return undefined

@@ -11,7 +11,7 @@ export const LIMITS = {
   requestBytes: 4 * MIB,
   /** For calls that need no permission. */
   openRequestBytes: 4 * KIB,
-  /** Clients take 4 MiB unless they are told otherwise, and say so themselves. */
+  /** Clients take 4 MiB unless configured otherwise, and say so themselves. */
   answerBytes: 64 * MIB,
   /** Of a streamed request, beyond the message that its method takes next. */
   readAheadBytes: MIB,

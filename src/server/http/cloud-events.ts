@@ -97,7 +97,7 @@ async function payloadOf(body: Buffer, contentType: string): Promise<unknown> {
   throw invalidArgument('body', `must be JSON for the content type ${describe(contentType)}`)
 }
 
-/** Not all senders escape values, so a percent sign without two digits stands for itself. */
+/** Not all senders escape values, so a percent sign without two digits denotes itself. */
 function decodeHeader(value: string, name: string): string {
   const unquoted = /^"(.*)"$/.exec(value)?.[1]?.replace(/\\(.)/g, '$1') ?? value
   const unescaped = unquoted.replace(/%([\da-f]{2})/gi, (_, hex) =>

@@ -34,7 +34,7 @@ export function isNotModified(headers: IncomingHttpHeaders, etag: string | undef
   return known.some((one) => one.trim().replace(/^W\//, '') === etag)
 }
 
-/** Returns the expected version that the headers of an append stand for. */
+/** Returns the expected version that the headers of an append specify. */
 export function expectedByHeaders(
   { 'if-match': match, 'if-none-match': noneMatch }: IncomingHttpHeaders,
   events: readonly NewEvent[],

@@ -38,7 +38,7 @@ export class Exchange {
   isAbandoned = false
   /** Is set on a node, for callers with a permission. */
   session: SessionRequest | undefined
-  // Node.js gives the classes of HTTP/2 the methods of these, as far as they are used here.
+  // Node.js implements the methods of these in its HTTP/2 classes, as far as they are used here.
   readonly #request: IncomingMessage
   readonly #response: ServerResponse
   readonly #stream: ServerHttp2Stream | undefined
@@ -90,7 +90,7 @@ export class Exchange {
     this.#abandoned?.abort(null)
   }
 
-  /** Ends the answer so that its reader sees that it is not whole. */
+  /** Ends the answer so that its reader sees that it is not complete. */
   cut(): void {
     this.abandon()
     if (this.#stream === undefined) this.#request.socket.destroy()
@@ -145,7 +145,7 @@ export class Exchange {
         reject(reason)
       }
       const end = (): void => {
-        // Over HTTP/2, a body that was broken off ends too. Half of a list of lines would look whole.
+        // Over HTTP/2, a body that was broken off ends too. Half of a list of lines would look complete.
         if (this.#stream?.closed || this.#stream?.aborted) return void this.abandon()
         stop()
         resolve(Buffer.concat(chunks.splice(0)))

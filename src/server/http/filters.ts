@@ -64,7 +64,7 @@ export function timeOf(
   return text === null ? undefined : dateOf(text, name)
 }
 
-/** Returns the filters of a body as the store takes them: JSON has no dates, so `since` and `until` stand for `clock`. */
+/** Returns the filters of a body as the store takes them: JSON has no dates, so `since` and `until` map to `clock`. */
 export function matchOf(match: unknown): unknown {
   const withClock = (filter: unknown): unknown => {
     if (!isRecord(filter) || !('since' in filter || 'until' in filter)) return filter

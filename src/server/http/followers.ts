@@ -24,7 +24,7 @@ export class Followers {
   }
 
   messageOf(event: RecordedEvent, isLimited: boolean): string {
-    // Only a redaction changes what stands at a position. A limited token may see another previous link.
+    // Only a redaction changes what is stored at a position. A limited token may see another previous link.
     const isShared = this.#ends.size > 1 && !event.redacted && !isLimited
     const kept = isShared ? this.#messages.get(event.position) : undefined
     if (kept !== undefined) return kept

@@ -12,7 +12,7 @@ export interface Source<T> {
   /** Begins a read after the last item that `textOf` was given. */
   read(): AsyncIterable<readonly T[]>
   textOf(item: T): string
-  /** Returns what stands for a batch without items. */
+  /** Returns the text for a batch without items. */
   textOfNone?(): string
   /** Whether no more items are wanted. */
   isDone?(): boolean

@@ -33,7 +33,7 @@ export interface Answer {
 
 export interface Route {
   readonly method: 'GET' | 'POST' | 'PUT' | 'DELETE'
-  /** `{name}` stands for one part of a path, and a star at the end for all the rest. */
+  /** `{name}` denotes one part of a path, and a star at the end all the rest. */
   readonly path: string
   /** The permission that it needs; `null` if everybody may call it. */
   readonly right: Permission | null

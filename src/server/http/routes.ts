@@ -286,7 +286,7 @@ export function findRoute(method: string, url: string): Found {
   for (const { route, pattern } of PATTERNS) {
     const match = pattern.exec(path)
     if (match === null) continue
-    // A fixed path stands before a pattern that also matches it.
+    // A fixed path precedes a pattern that also matches it.
     first ??= route.path
     if (route.path !== first) continue
     const methods = route.method === 'GET' ? ['GET', 'HEAD'] : [route.method]

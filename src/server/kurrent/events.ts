@@ -47,7 +47,7 @@ export function newEventOf(entity: string, proposed: ProposedEvent): NewEvent {
     payload: data,
     contentType: contentTypeOf(data, contentType === JSON_TYPE),
   }
-  // A key without a value would make the store look for unknown keys.
+  // A key without a value would make the store check for unknown keys.
   if (metadata.length === 0) return event
   return Object.assign(event, {
     metadata: hasJson(metadata) ? new JsonText(asBuffer(metadata).toString()) : metadata,

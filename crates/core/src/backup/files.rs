@@ -1,5 +1,5 @@
 //! Copies of single files. Each is written under a temporary name, so that a file with its own name
-//! is whole.
+//! is intact.
 
 use std::io::ErrorKind;
 use std::ops::Range;
@@ -106,7 +106,7 @@ fn copy_frames(
     })
 }
 
-/// Reads whole frames from an offset on, a piece or a little more, and verifies them. Returns their length.
+/// Reads intact frames from an offset on, a piece or a little more, and verifies them. Returns their length.
 fn read_frames(from: &dyn File, part: &Part, start: u64, buffer: &mut Vec<u8>) -> Result<usize> {
     let (segment, left) = (&part.source, (part.end - start) as usize);
     let read = |buffer: &mut Vec<u8>, range: Range<usize>| {
@@ -167,7 +167,7 @@ pub(super) fn copy_index(from: &dyn Fs, source: &Path, fs: &dyn Fs, path: &Path)
     })
 }
 
-/// Writes a file beside its place, syncs it, and gives it its name.
+/// Writes a file beside its place, syncs it, and renames it.
 fn write_whole(
     fs: &dyn Fs,
     path: &Path,

@@ -153,7 +153,7 @@ impl Target {
                 end == HEADER_PAGE || own.crc_before(end)? == part.source.crc_before(end)?;
             Ok(end <= part.end && is_same)
         };
-        // Where the last frame here is damaged, the whole ones before it tell.
+        // Where the last frame here is damaged, the intact ones before it decide.
         Ok(is_in_part(self.end_of(own)?)? || is_in_part(end_of_whole(own)?)?)
     }
 
@@ -200,7 +200,7 @@ impl Target {
     pub(super) fn commit(&self, manifest: &Manifest) -> Result<()> {
         let head = self.directory.join(published::NAME);
         if self.fs.kind(&head).at(&head)?.is_some() {
-            // HEAD says how far the backup before goes. Both backups are whole without it.
+            // HEAD says how far the backup before goes. Both backups are complete without it.
             self.fs.remove(&head).at(&head)?;
             self.fs.sync_dir(&self.directory).at(&self.directory)?;
         }
@@ -252,7 +252,7 @@ impl Target {
     }
 }
 
-/// End of the last whole frame of a segment.
+/// End of the last intact frame of a segment.
 fn end_of_whole(segment: &Arc<Segment>) -> Result<u64> {
     let mut scanner = Scanner::new(segment, HEADER_PAGE, segment.file_length()?);
     let mut end = HEADER_PAGE;

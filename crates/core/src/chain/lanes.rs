@@ -42,7 +42,7 @@ enum Mode {
     Digest,
 }
 
-/// Inputs with the same number of whole blocks that wait until every lane has one, each with the
+/// Inputs with the same number of full blocks that wait until every lane has one, each with the
 /// index of its result.
 type Waiting<'a> = Vec<(usize, &'a [u8])>;
 
@@ -126,7 +126,7 @@ impl Lanes {
         out
     }
 
-    /// Hashes the waiting inputs, all of `blocks` whole blocks, and stores the results.
+    /// Hashes the waiting inputs, all of `blocks` full blocks, and stores the results.
     fn flush(&self, mode: Mode, blocks: usize, waiting: &mut Waiting<'_>, out: &mut [Hash]) {
         let hashed = match blocks {
             1 => self.gather::<64>(mode, waiting),
@@ -167,7 +167,7 @@ impl Lanes {
         self.compress(mode, lanes.get(..waiting.len()).unwrap_or_default(), last)
     }
 
-    /// Hashes the rest of an input. `state` is what its whole blocks gave.
+    /// Hashes the rest of an input. `state` is the result of its full blocks.
     fn finish(&self, mode: Mode, state: &Hash, rest: &[u8]) -> Hash {
         let mut block = [0; BLOCK];
         for (to, from) in block.iter_mut().zip(rest) {
@@ -187,7 +187,7 @@ impl Lanes {
         }
     }
 
-    /// Hashes inputs of whole blocks. `last` are the flags of the last block.
+    /// Hashes inputs of full blocks. `last` are the flags of the last block.
     fn compress<const N: usize>(&self, mode: Mode, lanes: &[&[u8; N]], last: u8) -> Output {
         let mut out = [0; LANES * 32];
         let (key, flags) = self.key(mode);

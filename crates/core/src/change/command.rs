@@ -5,7 +5,7 @@
 use crate::format::state::{StateKind, StateValue};
 use crate::format::tombstone::Tombstone;
 
-/// Bytes that a value takes in a log beside its name, which stands there twice, and its content.
+/// Bytes that a value takes in a log beside its name, which is stored there twice, and its content.
 const VALUE_OVERHEAD: usize = 256;
 
 /// The state that a node's copy had when a command was prepared, and still has to have.
@@ -17,7 +17,7 @@ pub(crate) struct Precondition {
     pub(crate) changes: Option<u64>,
 }
 
-/// Fences a command: a value that must still be as it was read. `None` stands for no value.
+/// Fences a command: a value that must still be as it was read. `None` represents no value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FencingToken {
     /// Its kind.

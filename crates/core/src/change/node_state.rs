@@ -10,7 +10,7 @@ use super::Extent;
 pub(crate) const COMPLETE: &str = "complete";
 
 /// The value [`COMPLETE`] of a log: the number of its stubs, if it has any. It counts only with the same number,
-/// because a node that has lost events which the others have would give new events other links than they do.
+/// because a node that has lost events which the others have would compute different links for new events.
 pub(crate) fn complete_value(stubs: u64) -> Vec<u8> {
     Some(stubs)
         .filter(|stubs| *stubs > 0)

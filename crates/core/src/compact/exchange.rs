@@ -147,7 +147,7 @@ fn is_up_to_date(source: &RemovalPlan, view: &View, fresh: &View) -> Result<bool
     {
         return Ok(false);
     }
-    // The records that stay tell only of the decisions that were known.
+    // The records that stay reflect only the decisions that were known.
     let range = part.base()..part.base() + u64::from(part.count());
     for place in after.decisions().skip(before.decision_count()) {
         let own = fresh.tombstone_at(place)?.1.positions.locals(&range);

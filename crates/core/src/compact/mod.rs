@@ -20,7 +20,7 @@ use crate::recovery::remove_aside;
 use crate::segment::SegmentHeader;
 use crate::state::StateLog;
 
-/// Most passes over the log that give segments other MACs.
+/// Most passes over the log that replace the MACs of segments.
 const PASSES_MAX: usize = 3;
 
 /// The extent of a compaction.
@@ -127,7 +127,7 @@ pub struct Compacted {
     pub files_left: u64,
 }
 
-/// Compacts a store, or only tells what that would remove.
+/// Compacts a store, or only reports what that would remove.
 pub(crate) fn run(
     store: &RawStore,
     state: StateLog<'_>,

@@ -20,7 +20,7 @@ pub(super) struct Names {
     checksum: Checksum,
     /// Hashes of the entities that keep their names, because events of them remain.
     named: HashSet<[u64; 2]>,
-    /// Names of entities for which one of the segments has only what stands in for them.
+    /// Names of entities for which one of the segments has only a placeholder.
     found: HashMap<[u64; 2], String>,
     /// New references by old ones, for entities and for other strings of the current segment.
     entities: HashMap<u32, u32>,
@@ -82,7 +82,7 @@ impl Names {
         self.unnamed.contains(&reference)
     }
 
-    /// The new reference to an entity's name, or to what stands in for it. `frame` is the offset of the frame
+    /// The new reference to an entity's name, or to its placeholder. `frame` is the offset of the frame
     /// that gets the definition.
     pub(super) fn entity(
         &mut self,
@@ -130,7 +130,7 @@ impl Names {
 
     fn define(&mut self, text: &str, definitions: &mut Vec<u8>, frame: u64) -> u32 {
         let hash = name_hash(self.store_id, text.as_bytes());
-        // A text that stands in for a name has the hash of that name.
+        // A placeholder for a name has the hash of that name.
         let is_plain = !is_stand_in(text.as_bytes());
         if let Some(known) = self.known.get(&hash).filter(|_| is_plain) {
             return *known;

@@ -23,7 +23,7 @@ const SYNC_BYTES: u64 = 4 << 20;
 /// others.
 const TOGETHER: usize = 1024;
 
-/// Frames of which nothing is left but purge stubs. The next frame stands for them.
+/// Frames of which nothing is left but purge stubs. The next frame represents them.
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
     /// Position of the first of these events. `None` if no frame waits.
@@ -45,7 +45,7 @@ impl Waiting {
 pub(super) struct KeptFrame<'a> {
     /// The header of the frame as it was.
     pub(super) header: &'a FrameHeader,
-    /// Number of frames that it stood for.
+    /// Number of frames that it represented.
     pub(super) frames: u64,
     pub(super) definitions: &'a [u8],
     pub(super) records: &'a [u8],
@@ -61,7 +61,7 @@ pub(super) struct Output {
     number: u64,
     pub(super) checksum: Checksum,
     running: RunningHash,
-    /// Frames so far, and those that they stand for.
+    /// Frames so far, and those that they represent.
     frames: u64,
     waiting: Waiting,
     /// Bytes that are not written yet.
@@ -124,7 +124,7 @@ impl Output {
         self.push(count, base, recorded_us, 0, &[], None)
     }
 
-    /// Writes a frame with records, which also stands for those that wait. `events` are the removed ones of
+    /// Writes a frame with records, which also represents those that wait. `events` are the removed ones of
     /// the frame, counted from the first one that waits.
     pub(super) fn keep(&mut self, kept: &KeptFrame<'_>, events: &[PurgeStub]) -> Result<()> {
         let KeptFrame { header, frames, .. } = *kept;
@@ -159,7 +159,7 @@ impl Output {
             purge_stubs: &purge_stubs,
             tombstone: kept.map_or(&[], |kept| kept.tombstone),
         };
-        // References, and names that stand in for others, can be longer than before.
+        // References, and placeholder names, can be longer than before.
         let length = parts.length(self.checksum.mac_len());
         self.check_length(length, FRAME_MAX_BYTES)?;
         self.check_room(length)?;

@@ -1,11 +1,11 @@
 //! Chooses the purged events of which a record stays, because something depends on it. From these few one
-//! can tell of each entity what was hidden, and by whom.
+//! can determine for each entity what was hidden, and by whom.
 //!
 //! - The first and the newest event of an entity: its states and its next event depend on them.
 //! - The newest event of an entity that a retention rule has hidden, for each rule and fact: a state that
-//!   lacks such events is told by them.
+//!   lacks such events is detected through them.
 //! - The first and the newest event of an entity among those that the same decisions of people concern: a
-//!   state that was made before such a decision is told by them.
+//!   state that was made before such a decision is detected through them.
 
 use std::sync::Arc;
 

@@ -63,12 +63,12 @@ pub(super) fn rewrite(
         is_salvaged: headers().any(|header| header.is_salvaged),
         ..first.clone()
     };
-    // Only the work that protects a store gives MACs to what has none.
+    // Only the work that protects a store adds MACs to what has none.
     let integrity = shared
         .integrity()
         .filter(|integrity| integrity.adopts || headers().all(|header| header.protected.is_some()));
     let header = header.protected_by(integrity, view.protected_from().unwrap_or(0));
-    // The tree of a protected store is made of whole links.
+    // The tree of a protected store is made of full-length links.
     let nothing = RoaringTreemap::new();
     let unlinked = if shared.integrity().is_some() { &nothing } else { unlinked };
     let path = shared.segments_directory().join(file_name(header.number, header.generation));

@@ -1,6 +1,6 @@
 //! Removes what readers do not see from the segments of the log, one segment after the other.
 //!
-//! Invariant: the old file of a segment counts until the manifest lists the new one, which is whole and
+//! Invariant: the old file of a segment counts until the manifest lists the new one, which is intact and
 //! synced by then.
 
 use std::slice;
@@ -219,7 +219,7 @@ fn redaction_bytes(view: &View, part: &Part, local: u32) -> Result<Option<u64>> 
     redaction_saves(view, found.segment, position, found.bytes(), &found.parse()?)
 }
 
-/// Tells what there is to be done.
+/// Estimates the work to be done.
 fn estimate(view: &View, task: Task<'_>) -> Result<Compacted> {
     let mut sum = Compacted::default();
     let mut last = None;
@@ -231,7 +231,7 @@ fn estimate(view: &View, task: Task<'_>) -> Result<Compacted> {
         let segment = part.segment();
         sum.segments += u64::from(last.replace(segment.serial) != Some(segment.serial));
         sum.events += found.count();
-        // The index tells where each event ends, more or less. Reading the log would take longer than the
+        // The index records roughly where each event ends. Reading the log would take longer than the
         // compaction.
         let Extent { start, end, .. } = part.extent();
         let records = u64::from(part.count()) - part.purged()?.len();

@@ -24,7 +24,7 @@ pub struct AtRisk {
     /// Its name.
     pub entity: String,
     /// For each fact the oldest version that the deletion changes. Snapshots that have it are of no use
-    /// with it. The empty fact stands for events that a compaction has removed.
+    /// with it. The empty fact denotes events that a compaction has removed.
     pub changed: BTreeMap<String, u64>,
 }
 
@@ -49,7 +49,7 @@ pub(crate) fn at_risk(
         if nth.is_multiple_of(PACE_EVENTS) {
             pace()?;
         }
-        // Of what a compaction has removed, enough records are left to tell the entities.
+        // Of what a compaction has removed, enough records are left to identify the entities.
         let known = view.with_record_left(position, |segment, record| {
             let is_removed = record.kept == Kept::Place;
             let fact =

@@ -1,5 +1,5 @@
 //! The entities of which readers see no event any more, as far as somebody has asked. Deletions change
-//! them, and appends to one of them. So only a deletion makes all of them be looked at again.
+//! them, and appends to one of them. So only a deletion requires checking all of them again.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::positions::Positions;
 
 /// Entities whose heads are looked up together.
 const AT_ONCE: usize = 256;
-/// New events that a thread looks at which must not wait.
+/// New events that a thread may scan if it must not block.
 const FEW: u64 = 1 << 10;
 const NO_PACE: Pace<'_> = &|| Ok(());
 
@@ -61,7 +61,7 @@ fn continued(view: &View, end: u64) -> Result<Positions> {
     Ok(Positions::from_sorted(newest.into_iter()))
 }
 
-/// Looks at every entity that was empty once.
+/// Checks every entity that was empty once.
 fn find(view: &View) -> Result<Positions> {
     let mut recent = None;
     let mut newest = Vec::new();

@@ -10,7 +10,7 @@ use crate::index::{EntityEntry, LOST, Part};
 use crate::log::View;
 use crate::positions::Positions;
 
-/// Events of an entity that are looked at together.
+/// Events of an entity that are checked in one batch.
 const POSTINGS_AT_ONCE: u32 = 256;
 
 /// The newest version of an entity, from `first_version` on and before the position `end`, that only
@@ -49,7 +49,7 @@ fn newest_missing(
     is_hidden: &dyn Fn(u64) -> bool,
 ) -> Result<Option<u64>> {
     let Some(head) = view.head_of(entity)? else { return Ok(None) };
-    // Version and position of the record after the one that is looked at.
+    // Version and position of the record after the one that is being checked.
     let mut next = (head.version, head.position);
     for found in view.parts_of(entity, head.position) {
         let (nth, entry) = found?;

@@ -23,11 +23,11 @@ use crate::state::{StateLog, StateSlot, snapshot_name};
 
 /// Most events that are hidden in one commit.
 const COMMIT_EVENTS: usize = 1 << 20;
-/// Events that are looked at in one step.
+/// Events that are checked in one step.
 const STEP_EVENTS: usize = 1 << 16;
 /// Entities whose bounds are remembered.
 const ENTITIES_MAX: usize = 1 << 18;
-/// Sets of deleted events that are told apart by their times.
+/// Sets of deleted events that are distinguished by their times.
 const DECISIONS_MAX: usize = 64;
 
 /// The age above which events are hidden.
@@ -64,7 +64,7 @@ pub struct Found {
     pub version: u64,
 }
 
-/// The application of a rule, in steps. Hidden events of an entity stand before two bounds, so few things
+/// The application of a rule, in steps. Hidden events of an entity precede two bounds, so few things
 /// have to be remembered.
 #[derive(Debug)]
 pub struct Expiry {
@@ -73,7 +73,7 @@ pub struct Expiry {
     rule: Retention,
     /// Events that the rule is about.
     filters: Vec<Filter>,
-    /// The next position to look at, and the end of the search.
+    /// The next position to check, and the end of the search.
     next: u64,
     end: u64,
     /// Events before this position are too old.
@@ -250,7 +250,7 @@ impl Expiry {
         Ok(hidden)
     }
 
-    /// Looks at the next events.
+    /// Scans the next events.
     fn look(&mut self) -> Result<()> {
         let step = ReadSpec {
             from: Some(self.next),
@@ -335,7 +335,7 @@ impl Expiry {
     /// position. A snapshot of that event is then made again, from all events.
     fn is_outdated(&self, entity: &str, newest: u64) -> Result<bool> {
         let time = self.store.with_view(|view| {
-            // Of an event without a record nobody can tell how old it is.
+            // The age of an event without a record is unknown.
             Ok(if view.purge_stub(newest)?.is_some() { 0 } else { view.recorded_at(newest)? })
         })?;
         let mut later = self.decisions.iter().filter(|(at, _)| *at >= time).peekable();
@@ -353,7 +353,7 @@ impl Expiry {
     }
 }
 
-/// An event as a rule looks at it.
+/// The parts of an event that a rule checks.
 #[derive(Debug)]
 struct Event {
     position: u64,

@@ -3,7 +3,7 @@
 
 use crate::filter::Filter;
 
-/// Separates the parts of the text. It may stand in the name of a rule, but in no other part.
+/// Separates the parts of the text. It may occur in the name of a rule, but in no other part.
 const MARK: char = '\0';
 const FACTS: &str = "facts";
 const HISTORIES: &str = "histories";
@@ -14,7 +14,7 @@ const SNAPSHOT: char = '=';
 /// Bytes of the longest list of facts. Without a list they may be any.
 const LIST_MAX_BYTES: usize = 1000;
 
-/// What a rule takes away.
+/// What a rule removes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Takes {
     /// Events of these facts; of some that are not listed if there are none.
@@ -24,7 +24,7 @@ pub(crate) enum Takes {
 }
 
 impl Takes {
-    /// What a rule takes away by some filters, which all name facts or none does.
+    /// What a rule removes by some filters, which all name facts or none does.
     pub(super) fn by(filters: &[Filter]) -> Self {
         if filters.iter().any(|filter| filter.fact.is_none()) {
             return Self::Histories;
@@ -94,7 +94,7 @@ impl<'a> Hider<'a> {
 pub struct StateNeeds {
     /// The name of its snapshots, if it has any.
     pub snapshot: Option<String>,
-    /// The facts that it is about; `None` stands for all.
+    /// The facts that it is about; `None` means all.
     pub facts: Option<Vec<String>>,
     /// Rules of older versions that are known to have hidden nothing of this.
     pub unrelated: Vec<String>,

@@ -39,7 +39,7 @@ pub(crate) use uncounted::count_uncounted;
 
 /// Events between two calls of the pace.
 const PACE_EVENTS: u64 = 1 << 12;
-/// If more than one in 32 of a part's events are looked up, its index tells their entities faster than
+/// If more than one in 32 of a part's events are looked up, its index yields their entities faster than
 /// their records.
 const DENSE: u64 = 32;
 
@@ -112,7 +112,7 @@ pub(crate) fn remove(
     Ok(Tombstone { removal, is_undone, id, events, entities, positions, emptied })
 }
 
-/// The events that have any of these fields. An empty list stands for payload and metadata.
+/// The events that have any of these fields. An empty list means payload and metadata.
 /// Events that a retention rule has hidden may have had them if they were purged from the files, and then
 /// snapshots still do.
 fn having(
@@ -145,7 +145,7 @@ fn having(
     Ok(Positions::from_sorted(having.into_iter()))
 }
 
-/// Picks the events of which other redactions leave any of these fields. An empty list stands for
+/// Picks the events of which other redactions leave any of these fields. An empty list means
 /// payload and metadata.
 fn still_having(
     view: &View,

@@ -1,6 +1,6 @@
 //! Entities that indexes fail to count. An index counts an entity at its first event, which keeps its record
 //! in every compaction. But that record can be lost with damage, and if the events after it have no records,
-//! a repair cannot tell whose it was.
+//! a repair cannot determine its entity.
 
 use crate::error::{Error, Result};
 use crate::fs::{borrowing, wait_policy};

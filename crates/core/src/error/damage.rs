@@ -1,6 +1,6 @@
 //! Damage of the log, and its description in messages.
 
-/// The number that stands for the MANIFEST in [`Damage::segment`]. Segments count from 1.
+/// The number that represents the MANIFEST in [`Damage::segment`]. Segments count from 1.
 pub(crate) const MANIFEST: u64 = 0;
 
 /// A damaged stretch of the log. The engine never cuts one off, and never skips one in silence.
@@ -10,7 +10,7 @@ pub struct Damage {
     pub segment: u64,
     /// First damaged byte within the segment's file.
     pub offset: u64,
-    /// Bytes up to the next whole frame or record, or to the end of the segment.
+    /// Bytes up to the next intact frame or record, or to the end of the segment.
     pub length: u64,
     /// A description of the damage.
     pub reason: String,

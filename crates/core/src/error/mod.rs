@@ -49,7 +49,7 @@ impl fmt::Display for Expected {
 pub enum Written {
     /// Nothing was written.
     No,
-    /// Only reopening the store can tell.
+    /// Only reopening the store can determine the outcome.
     Unknown,
 }
 
@@ -222,7 +222,7 @@ pub enum Error {
     Locked {
         /// The store's directory.
         path: PathBuf,
-        /// The process that holds the lock, where the system tells.
+        /// The process that holds the lock, if the system reports it.
         pid: Option<u32>,
         /// Whether the store was to be repaired.
         repairing: bool,

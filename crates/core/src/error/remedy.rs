@@ -34,7 +34,7 @@ pub enum Remedy {
 }
 
 impl Error {
-    /// The way out of the error, if the message alone does not tell it.
+    /// The way out of the error, if the message alone does not explain it.
     pub fn remedy(&self) -> Option<Remedy> {
         match self {
             Self::Locked { repairing: true, .. } => None,

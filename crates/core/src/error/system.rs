@@ -19,7 +19,7 @@ pub(super) const PASSING: [&str; 12] = [
     "ETXTBSY",
 ];
 
-/// The name that Linux and Node.js give to an error of the system.
+/// The name that Linux and Node.js use for a system error.
 pub(super) fn errno_name(error: &io::Error) -> String {
     use io::ErrorKind::{
         AlreadyExists, CrossesDevices, DirectoryNotEmpty, ExecutableFileBusy, Interrupted,
@@ -64,7 +64,7 @@ pub(super) fn errno_name(error: &io::Error) -> String {
     name.to_owned()
 }
 
-/// Advice on an error of the operating system whose own message gives none.
+/// Advice on an error of the operating system whose own message has none.
 pub(super) fn advice(errno: &str) -> &'static str {
     match errno {
         "ENOTDIR" => "; a store needs a directory",

@@ -8,7 +8,7 @@ use crate::limits::{GLOB_MAX_BYTES, GLOB_PIECE_MAX_CHARS};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Glob {
     source: String,
-    /// What stands before the first star.
+    /// What precedes the first star.
     first: Piece,
     /// What follows each star.
     rest: Vec<Piece>,

@@ -41,7 +41,7 @@ impl Pattern {
     }
 
     /// Reads a scope pattern: `a/*` is `a` and everything below it, `*` is everything. Any other
-    /// trailing `*` gives `None`, because a prefix of bytes would take in neighbours (`org:acme*`
+    /// trailing `*` returns `None`, because a prefix of bytes would take in neighbours (`org:acme*`
     /// matches `org:acme2`).
     pub fn scope(text: &str) -> Option<Self> {
         if text == "*" {
@@ -142,7 +142,7 @@ pub struct Filter {
     pub within: Option<Arc<Restriction>>,
 }
 
-/// The parts of an event that a filter looks at.
+/// The parts of an event that a filter checks.
 #[derive(Debug)]
 pub(crate) struct Coordinates<'a, T> {
     pub(crate) entity: &'a str,
@@ -185,7 +185,7 @@ impl Filter {
         self.scope.as_deref().into_iter().chain(within)
     }
 
-    /// Whether the filter looks at what only the record can decide: payload, metadata and id.
+    /// Whether the filter checks what only the record can decide: payload, metadata and id.
     pub(crate) fn reads_content(&self) -> bool {
         self.payload.is_some() || self.metadata.is_some() || self.id.is_some()
     }

@@ -77,7 +77,7 @@ impl Followers {
                 result => {
                     let mut interests = self.interests.lock();
                     if result.is_err() {
-                        // Their reads tell what is wrong.
+                        // Their reads report the error.
                         interests.wake_all(awaited);
                     }
                     let (next, ids) = interests.take_woken();
@@ -96,8 +96,8 @@ impl Followers {
         wait_policy::without_waiting(|| self.woken())
     }
 
-    /// Tells `sink` once, by an empty delivery, when another process or listener has published more than
-    /// was looked at here.
+    /// Notifies `sink` once, by an empty delivery, when another process or listener has published more
+    /// than was checked here.
     pub fn watch(&self, sink: Arc<dyn OutcomeSink>) -> Result<()> {
         self.shared.check_open()?;
         if let Some(tailer) = &self.tailer {

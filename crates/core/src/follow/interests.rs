@@ -1,4 +1,4 @@
-//! The followers that wait. New events are looked at once for all of them, so followers that
+//! The followers that wait. New events are checked once for all of them, so followers that
 //! nothing concerns cost little, however many there are.
 
 use hashbrown::HashMap;
@@ -24,8 +24,8 @@ struct Interest {
 #[derive(Debug, Default)]
 pub(crate) struct Interests {
     waiting: HashMap<u32, Interest>,
-    /// The first position that was not looked at for them. It never goes back, because followers have been
-    /// told that nothing is there for them before it.
+    /// The first position that was not checked for them. It never goes back, because followers have been
+    /// notified that nothing is there for them before it.
     next: u64,
     /// Followers that were found to have events.
     woken: Vec<u32>,
@@ -47,7 +47,7 @@ impl Interests {
                 return Ok(false);
             }
         }
-        // Another thread has looked at later events meanwhile. Nobody would look at them for this follower.
+        // Another thread has checked later events meanwhile. Nobody would check them for this follower.
         if self.next > view.end() {
             return Ok(false);
         }
@@ -65,8 +65,8 @@ impl Interests {
         }
     }
 
-    /// Passes over all events before `end` if nobody wants any. That is so mostly, and takes no look
-    /// at the log.
+    /// Passes over all events before `end` if nobody wants any. That is so mostly, and needs no
+    /// access to the log.
     pub(crate) fn pass(&mut self, end: u64, awaited: &Awaited) -> bool {
         let passes = self.woken.is_empty() && awaited.has_none(&(self.next..end));
         if passes {
@@ -75,7 +75,7 @@ impl Interests {
         passes
     }
 
-    /// Looks at new events. Returns false if some are left.
+    /// Scans new events. Returns false if some are left.
     pub(crate) fn look(&mut self, view: &View, awaited: &Awaited) -> Result<bool> {
         let mut read = 0;
         while !self.waiting.is_empty() {
@@ -107,12 +107,12 @@ impl Interests {
         Ok(true)
     }
 
-    /// Whether events before `end` were not looked at yet.
+    /// Whether events before `end` were not checked yet.
     pub(crate) fn is_behind(&self, end: u64) -> bool {
         self.next < end
     }
 
-    /// Wakes everybody, because nobody can tell what the new events are.
+    /// Wakes everybody, because the new events are unknown.
     pub(crate) fn wake_all(&mut self, awaited: &Awaited) {
         let ids: Vec<u32> = self.waiting.keys().copied().collect();
         for id in ids {

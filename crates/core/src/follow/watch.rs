@@ -1,5 +1,5 @@
-//! Tells a read-only store that the writer of its log, in another process, has published. A thread
-//! waits for that, from the first time that somebody asks for it.
+//! Notifies a read-only store that the writer of its log, in another process, has published. A
+//! thread waits for that, from the first time that somebody asks for it.
 
 use std::sync::Arc;
 
@@ -26,7 +26,8 @@ pub(crate) struct WriterWatch {
 }
 
 impl WriterWatch {
-    /// Tells `sink` once, by an empty delivery, when the writer has published more than was read.
+    /// Notifies `sink` once, by an empty delivery, when the writer has published more than was
+    /// read.
     pub(crate) fn tell(
         self: &Arc<Self>,
         shared: &Arc<Shared>,

@@ -1,8 +1,8 @@
-//! CRC-32 (IEEE 802.3, reflected, as in zlib), salted with the segment and the offset. Whole bytes
-//! that stand in another file, at another offset or inside a payload never match.
+//! CRC-32 (IEEE 802.3, reflected, as in zlib), salted with the segment and the offset. Intact bytes
+//! in another file, at another offset or inside a payload never match.
 //!
-//! In a protected segment a MAC stands beside each CRC. A *piece* is a definition, a record or a block of
-//! purge stubs as it is stored: its CRC, its other bytes, and there its MAC, which the CRC covers.
+//! In a protected segment a MAC is stored beside each CRC. A *piece* is a definition, a record or a block
+//! of purge stubs as it is stored: its CRC, its other bytes, and there its MAC, which the CRC covers.
 
 use std::sync::Arc;
 

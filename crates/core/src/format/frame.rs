@@ -34,13 +34,13 @@ pub(crate) const DEFINITION_HEADER_LEN: usize = CRC_LEN + 2;
 
 /// Flag: a consensus block, which is reserved, follows the header.
 pub(crate) const FLAG_CONSENSUS: u8 = 1;
-/// Flag: definitions of strings stand before the records, after their total length (u32).
+/// Flag: definitions of strings precede the records, after their total length (u32).
 pub(crate) const FLAG_DEFINITIONS: u8 = 2;
 /// Flag: a [`Tombstone`] follows the records, after its length (u32). Only such a frame of events
 /// may have no events.
 pub(crate) const FLAG_TOMBSTONE: u8 = 4;
 /// Flag: the records of some events were removed. The purge stubs of these events, and what is kept of
-/// frames that this one stands for, follow the other records.
+/// frames that this one represents, follow the other records.
 pub(crate) const FLAG_PURGE_STUBS: u8 = 8;
 /// Flag: a repair could not recover the recorded time. It is an estimate, so the links of the frame's events
 /// cannot be checked.
@@ -108,7 +108,7 @@ pub(crate) struct FrameHeader {
     pub(crate) count: u32,
     /// Bytes of this segment that were synced when the frame was built.
     pub(crate) durable_upto: u32,
-    /// Events of the frame without a record. It stands in the place of `durable_upto`, with
+    /// Events of the frame without a record. It replaces `durable_upto`, with
     /// [`FLAG_PURGE_STUBS`].
     pub(crate) purged: u32,
     /// The recorded time, in microseconds since 1970.
@@ -450,7 +450,7 @@ impl<'a> Frame<'a> {
             .then_some((self.offset + self.records_end as u64, purge_stubs))
     }
 
-    /// Number of frames that the frame stands for, itself included.
+    /// Number of frames that the frame represents, itself included.
     pub(crate) fn stands_for(&self) -> u64 {
         self.purge_stubs().map_or(1, |(_, purge_stubs)| purge_stubs.frames)
     }
@@ -555,7 +555,7 @@ impl Seal {
     }
 }
 
-/// Builds a whole frame without events.
+/// Builds a complete frame without events.
 pub(crate) fn build_plain(
     mut header: FrameHeader,
     body: &[u8],

@@ -1,7 +1,7 @@
 //! The MAC of protected stores: the tag of AES-256-GCM-SIV (RFC 8452) without plaintext.
 //!
 //! A file has one nonce, so the RFC's subkeys are derived once for it. That is safe with this mode alone:
-//! GMAC or Poly1305 would give their key away when a crash or a restore reuses an offset.
+//! GMAC or Poly1305 would leak their key when a crash or a restore reuses an offset.
 
 use std::fmt;
 

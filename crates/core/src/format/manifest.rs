@@ -37,7 +37,8 @@ const KNOWN: u64 = TOMBSTONE | EXPIRY | COMPACTED | THINNED | SALVAGED | PROTECT
 pub(crate) const SEGMENTS_MAX: u64 = 1 << 24;
 /// Compatible feature: the store has a state log. Versions that do not know it clear the bit.
 const STATE_LOG: u64 = 1;
-/// Read-compatible feature: the store is a node. Without its journal it would give positions that others have.
+/// Read-compatible feature: the store is a node. Without its journal it would assign positions that others
+/// have.
 const NODE: u64 = 1;
 
 /// The contents of a manifest.

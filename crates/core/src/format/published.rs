@@ -36,9 +36,9 @@ pub(crate) struct Published {
     /// The boot of the machine in which the page was written.
     pub(crate) boot_id: [u8; 16],
     /// Whether the page is in the file that it was written to, and not in a copy; `None` if the
-    /// system cannot tell.
+    /// system cannot determine that.
     pub(crate) in_place: Option<bool>,
-    /// Whether the volume is still mounted as it was; `None` if the system cannot tell.
+    /// Whether the volume is still mounted as it was; `None` if the system cannot determine that.
     pub(crate) still_mounted: Option<bool>,
     /// The active segment.
     pub(crate) segment: u64,
@@ -69,7 +69,7 @@ impl Published {
     /// volume may lack what was not synced, also if it takes the place of the volume.
     pub(crate) fn is_exact(&self, host: &dyn Host) -> bool {
         let boot = host.boot_id();
-        // A boot id of zeros means that boots cannot be told apart.
+        // A boot id of zeros means that boots cannot be distinguished.
         let is_same = self.in_place == Some(true) && self.still_mounted != Some(false);
         is_same && self.is_live(boot) && boot != [0; 16]
     }
@@ -141,12 +141,12 @@ impl Published {
     }
 }
 
-/// What tells a file and its mount from others.
+/// What distinguishes a file and its mount from others.
 #[derive(Debug, Clone, Copy)]
 struct Marks {
-    /// Tells the file from its copies; 0 if the system cannot.
+    /// Distinguishes the file from its copies; 0 if the system cannot.
     file: u32,
-    /// Tells the mount from others, in 24 bits; 0 if the system cannot.
+    /// Distinguishes the mount from others, in 24 bits; 0 if the system cannot.
     mount: u32,
 }
 
@@ -168,7 +168,7 @@ pub(crate) struct PublishedPage {
     file: Arc<dyn File>,
     path: PathBuf,
     marks: Marks,
-    /// The bytes that the only writer has put there; `None` while nobody can tell.
+    /// The bytes that the only writer has put there; `None` while they are unknown.
     stored: Mutex<Option<Vec<u8>>>,
 }
 
@@ -279,7 +279,7 @@ impl PublishedPage {
     }
 }
 
-/// Tells the readers of a store that its files are being replaced.
+/// Notifies the readers of a store that its files are being replaced.
 ///
 /// Readers hold the page open. So it is marked, and a new page with the same content takes its
 /// path. The new page is written beforehand, so that the notice itself needs no disk space.

@@ -28,7 +28,7 @@ pub(crate) struct PurgeStub {
     pub(crate) ends_append: bool,
     /// Its link. Only the beginning is left unless an event that remains follows it.
     pub(crate) link: Hash,
-    /// Its id, if the caller gave it.
+    /// Its id, if the caller supplied it.
     pub(crate) id: Option<RemovedId>,
 }
 
@@ -47,19 +47,19 @@ impl RemovedId {
     }
 }
 
-/// The frames that a frame stands for, and the stubs of its purged events.
+/// The frames that a frame represents, and the stubs of its purged events.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct PurgeStubs<'a> {
     /// Bytes from the frame's start to the block.
     pub(crate) distance: u32,
-    /// Number of frames that the frame stands for, itself included.
+    /// Number of frames that the frame represents, itself included.
     pub(crate) frames: u64,
     purged: Places<'a>,
     /// Purged events that end an append.
     ends: Places<'a>,
     /// Purged events with a whole link.
     linked: Places<'a>,
-    /// Purged events whose caller gave an id, and those whose id is a derived one.
+    /// Purged events whose caller supplied an id, and those whose id is a derived one.
     named: Places<'a>,
     derived: Places<'a>,
     links: &'a [u8],
@@ -172,7 +172,7 @@ impl<'a> PurgeStubs<'a> {
         found
     }
 
-    /// Number of them with an id that the caller gave.
+    /// Number of them with an id that the caller supplied.
     pub(crate) fn named(&self) -> u32 {
         self.named.count
     }
@@ -312,7 +312,7 @@ impl<'a> Places<'a> {
     }
 }
 
-/// Looks for ascending places in a set.
+/// Searches for ascending places in a set.
 struct Cursor<R> {
     row: Option<Range<u32>>,
     rows: R,

@@ -36,8 +36,8 @@ pub(crate) fn is_cut(link: &Hash) -> bool {
     start.iter().any(|byte| *byte != 0) && rest.iter().all(|byte| *byte == 0)
 }
 
-/// The link of an event that was lost with damage. A repair gives it to the event's stub. It is a cut link, so
-/// that of the entity's next event is taken as given.
+/// The link of an event that was lost with damage. A repair assigns it to the event's stub. It is a cut link,
+/// so that of the entity's next event is taken as given.
 pub(crate) const LOST_LINK: Hash = *b"TETRLOST\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0";
 
 /// Bytes that [`preview`] needs: the fixed part and the longest reference.
@@ -61,7 +61,7 @@ const METADATA_SHIFT: u32 = 4;
 /// Flag: payload, metadata or tags, or a part of them, were removed from the file.
 const FLAG_REDACTED: u8 = 0x40;
 /// Flag: the event was removed from the file. Its place among the events of its entity remains, and
-/// hashes of a caller-given id stand in the place of the id.
+/// hashes of a caller-given id replace the id.
 const FLAG_REMOVED: u8 = 0x80;
 
 /// How much of an event compaction has left in the file. The event's link can be checked only with
@@ -169,7 +169,7 @@ pub(crate) fn checked<'a>(bytes: &'a [u8], checksum: &Checksum, offset: u64) -> 
     piece.get(..piece.len() - checksum.mac_len())
 }
 
-/// Checks some of the records that follow each other from the start of `bytes` on, which stands at an offset.
+/// Checks some of the records that follow each other from the start of `bytes` on, which is at an offset.
 /// Returns how many are as they were written, at most `most`. It is 0 only if the first one is not.
 #[inline]
 pub(crate) fn count_checked(bytes: &[u8], checksum: &Checksum, offset: u64, most: u64) -> usize {
@@ -270,7 +270,7 @@ impl<'a> Record<'a> {
         self.kept == Kept::Place
     }
 
-    /// Whether the record stands for an event that was lost with damage.
+    /// Whether the record represents an event that was lost with damage.
     pub(crate) fn is_lost(&self) -> bool {
         self.is_removed() && *self.link == LOST_LINK
     }

@@ -18,7 +18,7 @@ pub enum StateKind {
     Retention,
     /// What is known of each read model.
     Model,
-    /// A value by which the nodes of a cluster tell each other something.
+    /// A value by which the nodes of a cluster exchange information.
     Node,
 }
 

@@ -53,7 +53,7 @@ pub(super) fn changed_bytes(syndrome: u32, length: usize) -> impl Iterator<Item 
         let bits = BY_HIGHEST_BYTE.get((off_by >> 24) as usize).copied().unwrap_or_default();
         let own = TABLE.get(usize::from(bits)).copied().unwrap_or_default();
         let flip = (bits != 0 && own == off_by).then_some(Flip { at, bits });
-        // One step back gives the error before the byte after this offset.
+        // One step back yields the error before the byte after this offset.
         off_by = (off_by ^ own) << 8 | u32::from(bits);
         flip
     })

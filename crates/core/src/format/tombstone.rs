@@ -71,7 +71,7 @@ fn text(reader: &mut Reader<'_>) -> Option<String> {
 pub enum Removal {
     /// Nothing of them is left.
     Delete,
-    /// These fields are gone. An empty list stands for the whole payload and metadata.
+    /// These fields are gone. An empty list means the whole payload and metadata.
     Redact(Vec<Field>),
     /// Nothing of them is left, because the retention rule of this name says so. It is never taken back.
     Expire(String),

@@ -40,7 +40,7 @@ pub use removals::KEEPS_USED_FILES;
 pub(crate) use residency::Moment;
 pub(crate) use system::ALLOCATES_HOLES;
 
-/// Bytes that differ after every start of the system, where it tells.
+/// Bytes that differ after every start of the system, if it reports them.
 pub(crate) fn boot() -> Option<Vec<u8>> {
     system::boot()
 }
@@ -98,10 +98,10 @@ pub trait Fs: Send + Sync + Debug {
     fn permissions(&self, _directory: &Path) -> Option<FilePermissions> {
         None
     }
-    /// Gives a new directory the permissions of a store's.
+    /// Sets a store's permissions on a new directory.
     fn set_permissions(&self, _directory: &Path, _rights: &FilePermissions) {}
     /// A file that was made through this file system, and that the store's owner cannot write to,
-    /// because this process may not give it away.
+    /// because this process may not change its owner.
     fn foreign_file(&self) -> Option<PathBuf> {
         None
     }
@@ -113,7 +113,7 @@ pub trait Fs: Send + Sync + Debug {
     }
     /// Lists the names in a directory, in no particular order.
     fn list(&self, path: &Path) -> io::Result<Vec<String>>;
-    /// Tells what a path leads to; `None` if there is nothing.
+    /// Returns what a path leads to; `None` if there is nothing.
     fn kind(&self, path: &Path) -> io::Result<Option<Kind>>;
     /// Renames a file and replaces the one that has the new name. Durable after `sync_dir` of the
     /// directory.
@@ -138,7 +138,7 @@ pub trait Fs: Send + Sync + Debug {
     fn lock(&self, _path: &Path) -> io::Result<Option<Arc<dyn File>>> {
         refused()
     }
-    /// Finds the process that holds the lock on a file, where the system tells.
+    /// Finds the process that holds the lock on a file, if the system reports it.
     fn lock_holder(&self, _path: &Path) -> Option<u32> {
         None
     }
@@ -215,7 +215,7 @@ pub trait File: Send + Sync + Debug {
     }
     /// Wakes all who wait at an offset, after the bytes there have changed.
     fn wake_at(&self, _offset: u64) {}
-    /// A number that tells the file from its copies while the machine runs; `None` where there is
+    /// A number that distinguishes the file from its copies while the machine runs; `None` where there is
     /// none.
     fn identity(&self) -> Option<u64> {
         None
@@ -225,7 +225,7 @@ pub trait File: Send + Sync + Debug {
     fn mount(&self) -> Option<u64> {
         None
     }
-    /// Number of names that lead to the file; `None` where the system does not tell.
+    /// Number of names that lead to the file; `None` where the system does not report it.
     fn links(&self) -> Option<u64> {
         None
     }

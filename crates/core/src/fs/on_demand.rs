@@ -227,7 +227,7 @@ impl<T: Resource> Drop for Slot<T> {
         let resource = unsafe { Box::from_raw(open) };
         // Where files in use are kept, the space comes back later, and whoever removes the file must find it closed.
         if *self.is_removed.get_mut() && !super::KEEPS_USED_FILES {
-            // Giving back the space of a large file takes long, and the last owner may be the thread that
+            // Freeing the space of a large file takes long, and the last owner may be the thread that
             // runs JavaScript. Without a thread it happens here.
             let _ =
                 thread::Builder::new().name("tetralog-free".into()).spawn(move || drop(resource));

@@ -29,8 +29,8 @@ impl FilePermissions {
         self.files.map_or(0o666, |mode| mode & 0o600)
     }
 
-    /// Gives a new file its permissions, as far as this process may. Returns whether the store's owner can
-    /// write to it.
+    /// Sets the permissions of a new file, as far as this process may. Returns whether the store's owner
+    /// can write to it.
     pub(super) fn give_file(&self, file: &fs::File) -> bool {
         self.give(file, self.files).unwrap_or(true)
     }
@@ -42,7 +42,7 @@ impl FilePermissions {
     }
 }
 
-/// Gives a new directory that is in no store the owner and group of the one around it, if this process
+/// Assigns a new directory outside any store the owner and group of the one around it, if this process
 /// may. So whoever has that can use a store that root has made there.
 #[cfg(unix)]
 pub(super) fn inherit_owner(path: &Path) {
@@ -82,7 +82,7 @@ impl FilePermissions {
         use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
         let mut now = file.metadata()?;
         if (now.uid(), now.gid()) != (self.owner, self.group) {
-            // Only root may give files away. Others may choose among their own groups.
+            // Only root may change a file's owner. Others may choose among their own groups.
             if fchown(file, Some(self.owner), Some(self.group)).is_err() {
                 let _ = fchown(file, None, Some(self.group));
             }

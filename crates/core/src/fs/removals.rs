@@ -30,7 +30,7 @@ fn move_away(store: &Folder, (folder, name): (&Folder, &Path)) -> io::Result<Pat
     }
 }
 
-/// Takes a file's name away at once, and removes the file if nobody uses it.
+/// Frees a file's name at once, and removes the file if nobody uses it.
 pub(super) fn remove(store: &Folder, file: (&Folder, &Path)) -> io::Result<()> {
     move_away(store, file)?;
     finish(store);

@@ -127,8 +127,8 @@ impl StoreDirectory {
         held.iter().try_for_each(|(name, identity)| self.check_file(name, *identity))
     }
 
-    /// Fails if a name of the directory leads to another file. The handle of the directory gives the
-    /// answer in half the time that the whole path takes.
+    /// Fails if a name of the directory leads to another file. The handle of the directory answers
+    /// in half the time that the full path takes.
     fn check_file(&self, name: &Path, identity: Identity) -> io::Result<()> {
         let last = name.file_name().unwrap_or_default().to_string_lossy();
         check_identity((&self.folder, name), identity, &last)
@@ -149,7 +149,7 @@ impl StoreDirectory {
 }
 
 /// Fails if a path in a folder leads to another file or directory, or to none. Other errors are
-/// ignored, because they tell neither.
+/// ignored, because they prove neither.
 fn check_identity(
     (folder, path): (&Folder, &Path),
     identity: Identity,

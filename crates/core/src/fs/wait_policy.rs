@@ -4,7 +4,7 @@
 //! [`without_waiting`]. Every access to mapped bytes first calls [`super::Map::at_hand`], which
 //! fails with [`Error::WouldWait`] if the bytes are not in memory or the step has used up its
 //! allowance. The step then ends, and a thread that may wait repeats it. All other threads pay for
-//! one look at a thread-local.
+//! one read of a thread-local.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ use crate::error::{Error, Result};
 const BYTES: usize = 256 << 10;
 /// Time that such a step may take. Twice as long would be noticeable in an event loop.
 const TIME: Duration = Duration::from_millis(1);
-/// Accesses between two looks at the clock.
+/// Accesses between two reads of the clock.
 const ACCESSES_PER_LOOK: u32 = 32;
 
 /// The rest of a step's allowance. It is in cells because every access takes from it.
@@ -111,7 +111,7 @@ impl Allowance {
                 Ok(())
             }
             _ => {
-                // The allowance stays used up: the next access looks at the clock again.
+                // The allowance stays used up: the next access reads the clock again.
                 self.accesses.set(ACCESSES_PER_LOOK - 1);
                 Err(Error::WouldWait)
             }

@@ -4,8 +4,8 @@
 //! block is checked when it is first touched. So opening a file reads one page, and a cold point
 //! read a few more, however large the file is.
 //!
-//! A file is written once, front to back, and never synced. After a power cut, the CRCs tell which
-//! of its blocks are whole.
+//! A file is written once, front to back, and never synced. After a power cut, the CRCs show which
+//! of its blocks are intact.
 //!
 //! In a protected store MACs follow the table: one for each block of the body, then a random salt for these, and
 //! the MAC of the header page and that salt. A file may replace another one of the same stretch, and the salt
@@ -100,7 +100,7 @@ pub(super) struct Blocks {
 }
 
 impl Blocks {
-    /// Opens a file whose header page is whole and has this magic. Returns the fields of its kind
+    /// Opens a file whose header page is intact and has this magic. Returns the fields of its kind
     /// too.
     ///
     /// Returns `None` if there is no such file. Fails only if the process cannot open or map any
@@ -203,7 +203,7 @@ impl Blocks {
     /// Announces that a range of the body will be read soon, so that several waits overlap.
     ///
     /// It is loaded from memory into the processor's cache. If `now` is given, it is also read from
-    /// the disk; only threads that may wait for the disk give it.
+    /// the disk; only threads that may wait for the disk pass it.
     #[inline]
     pub(super) fn prefetch(&self, range: Range<usize>, now: Option<Moment>) {
         if let Bytes::Mapped(map) = &self.bytes {
@@ -305,7 +305,7 @@ impl WordReader<'_> {
         }
         match bytes.get(start..).and_then(<[u8]>::first_chunk) {
             Some(word) => Ok(u64::from_le_bytes(*word)),
-            // The word stands in two blocks.
+            // The word spans two blocks.
             None => Ok(u64_at(self.blocks.get(at..at + size_of::<u64>())?, 0)),
         }
     }
@@ -443,8 +443,8 @@ impl<'a> BlockWriter<'a> {
         Ok(())
     }
 
-    /// Completes the file: writes the rest of the body, the table and the header page, then gives
-    /// it its name.
+    /// Completes the file: writes the rest of the body, the table and the header page, then
+    /// renames it.
     pub(super) fn finish(mut self, magic: [u8; 8], fields: &[u8]) -> Result<()> {
         debug_assert!(fields.len() <= FIELDS_MAX);
         let length = self.position();

@@ -16,7 +16,7 @@ use crate::segment::{Found, Scanner, Segment};
 /// The result of a scan over frames.
 #[derive(Debug)]
 pub(crate) struct Scanned {
-    /// End of the last whole frame, or of the seal.
+    /// End of the last intact frame, or of the seal.
     pub(crate) end: u64,
     /// Position of the next event.
     pub(crate) next_position: u64,
@@ -42,7 +42,7 @@ pub(crate) struct FrameScan<'a> {
     pub(crate) base: u64,
     /// Offset at which to stop.
     pub(crate) limit: u64,
-    /// Whether to go on at the next whole frame after damage, and leave a hole.
+    /// Whether to go on at the next intact frame after damage, and leave a hole.
     pub(crate) past_damage: bool,
     /// Totals over the frames before the first.
     pub(crate) before: FrameTotals,
@@ -58,7 +58,7 @@ pub(crate) struct Indexed {
     pub(crate) totals: FrameTotals,
 }
 
-/// Reads whole frames of a growing log into a tail, up to `limit`, or until the tail has reached a
+/// Reads intact frames of a growing log into a tail, up to `limit`, or until the tail has reached a
 /// run's size. Adds the frames to the totals in `frames`.
 pub(crate) fn follow_frames(
     segment: &Arc<Segment>,
@@ -71,7 +71,7 @@ pub(crate) fn follow_frames(
     add_frames(segment, tail, start..limit, false, frames, (RUN_MAX_EVENTS, room))
 }
 
-/// Reads frames into a tail, up to `limit`. After damage it goes on at the next whole frame, and
+/// Reads frames into a tail, up to `limit`. After damage it goes on at the next intact frame, and
 /// leaves a hole.
 pub(crate) fn index_past_damage(
     segment: &Arc<Segment>,
@@ -197,7 +197,7 @@ impl FrameScan<'_> {
     }
 }
 
-/// Leaves a hole up to the next whole frame, at which the scanner stands.
+/// Leaves a hole up to the next intact frame, where the scanner is.
 fn skip_damage(
     segment: &Segment,
     tail: &Tail,
@@ -225,16 +225,16 @@ fn skip_damage(
     Ok(())
 }
 
-/// Whether this number of events can have stood in this number of bytes of a segment. Positions in a
+/// Whether this number of events could fit in this number of bytes of a segment. Positions in a
 /// damaged or hostile file are trusted only as far as the file's size allows.
 pub(crate) fn is_plausible(segment: &Segment, events: u64, bytes: u64) -> bool {
     let least = if segment.header.is_thinned { LINK_REMAINS } else { MIN_LEN };
     events <= bytes / least as u64
 }
 
-/// Adds a whole frame's events. The inner error says why it is not the next frame.
+/// Adds an intact frame's events. The inner error says why it is not the next frame.
 ///
-/// A whole frame of a newer version is neither damage nor a torn write, so the store is refused as
+/// An intact frame of a newer version is neither damage nor a torn write, so the store is refused as
 /// it is.
 fn add_frame(
     segment: &Segment,

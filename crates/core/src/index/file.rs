@@ -444,13 +444,13 @@ impl IndexFile {
         Ok(regions.get_or_init(|| Zone::regions(&zones)))
     }
 
-    /// Local numbers of events that stand apart from their zones.
+    /// Local numbers of events that are outliers in their zones.
     pub(crate) fn apart(&self) -> Result<RoaringBitmap> {
         let Contents { blocks, sections, .. } = self.contents()?;
         Ok(set::read(blocks.get(sections.apart.clone())?))
     }
 
-    /// Calls `each` with the events that stand apart, by clock and then by position, until it
+    /// Calls `each` with the outliers, by clock and then by position, until it
     /// returns false.
     pub(crate) fn each_late(
         &self,
@@ -511,7 +511,7 @@ fn stored(value: &[u8]) -> Result<Set<'_>> {
     Ok(set::stored(value))
 }
 
-/// Calls `each` with the entries whose names match. Names with a common prefix stand together.
+/// Calls `each` with the entries whose names match. Names with a common prefix are adjacent.
 fn each_match<'a>(
     table: Table<'a>,
     criterion: &Criterion<'_>,

@@ -24,9 +24,9 @@ pub(crate) fn name_hash(store_id: [u8; 16], name: &[u8]) -> [u64; 2] {
     [hash.h1, hash.h2]
 }
 
-/// The start of every stand-in. It sorts after all other characters.
+/// The start of every placeholder. It sorts after all other characters.
 pub(crate) const STAND_IN_START: &str = "\u{10ffff}";
-/// Digits of each half of the hash in a stand-in.
+/// Digits of each half of the hash in a placeholder.
 const HALF_DIGITS: usize = 16;
 
 /// The name that an entity has in a segment from which all of its events were removed. It has the same
@@ -36,13 +36,13 @@ pub(crate) fn stand_in(store_id: [u8; 16], name: &str) -> String {
     format!("{STAND_IN_START}{high:016x}{low:016x}*")
 }
 
-/// Whether a name stands in for that of an entity.
+/// Whether a name is a placeholder for that of an entity.
 #[inline]
 pub(crate) fn is_stand_in(name: &[u8]) -> bool {
     name.last() == Some(&b'*') && hash_in_stand_in(name).is_some()
 }
 
-/// Whether two names are of the same entity. One of them may stand in for the other.
+/// Whether two names are of the same entity. One of them may be a placeholder for the other.
 #[inline]
 pub(crate) fn is_same_entity(store_id: [u8; 16], one: &str, other: &str) -> bool {
     let hash = |name: &str| name_hash(store_id, name.as_bytes());

@@ -1,4 +1,4 @@
-//! The header of an index file says what the index covers and where its sections stand.
+//! The header of an index file says what the index covers and where its sections are.
 
 use std::ops::Range;
 
@@ -50,7 +50,7 @@ pub(super) struct Sections {
     /// Whether every derived id also has its row under [`super::ANY_ENTITY`]. It has none in files
     /// of version 0.1.
     pub(super) finds_derived: bool,
-    /// The set of events whose clocks stand apart from their zone.
+    /// The set of events whose clocks are outliers in their zone.
     pub(super) apart: Range<usize>,
     /// By name: first version, distance to the previous event, count, local numbers.
     pub(super) entities: table::TableRanges,
@@ -58,7 +58,7 @@ pub(super) struct Sections {
     pub(super) facts: table::TableRanges,
     pub(super) scopes: table::TableRanges,
     pub(super) tags: table::TableRanges,
-    /// By clock, for events that stand apart: the set of events.
+    /// By clock, for outliers: the set of events.
     pub(super) late: table::TableRanges,
     /// Offsets of the frames with a tombstone. The header has this range only if there are any, or if
     /// events were removed.

@@ -136,7 +136,7 @@ enum Criterion<'f> {
 
 impl<'f> Criterion<'f> {
     /// The criteria of a filter, the cheapest first. Patterns of entities come last, because they
-    /// need a look at every entity that matches.
+    /// have to check every entity that matches.
     fn of(filter: &'f Filter) -> impl Iterator<Item = Self> {
         let is_exact = |patterns: &&[Pattern]| patterns.iter().all(Pattern::is_exact);
         let every_tag = filter.tags_all.iter().flat_map(|tags| match tags.as_slice() {
@@ -154,7 +154,7 @@ impl<'f> Criterion<'f> {
     }
 
     /// Whether a pattern matches a name in an index. Purged events are listed under an empty fact and under
-    /// stand-ins for entities, which a wildcard must not take for names.
+    /// placeholders for entities, which a wildcard must not take for names.
     fn matches(&self, pattern: &Pattern, name: &str) -> bool {
         let is_of_purged = match (self, pattern) {
             (Self::Fact(_), _) => name.is_empty(),
@@ -258,8 +258,8 @@ impl Part {
 
     /// The zones with any of these events, in order.
     ///
-    /// A zone is a run of consecutive events with the range of their clocks. Events that stand
-    /// apart from their zone are outside of that range, and [`Part::each_late`] returns them
+    /// A zone is a run of consecutive events with the range of their clocks. A zone's outliers
+    /// are outside of that range, and [`Part::each_late`] returns them
     /// instead. So all events in the order of clocks are a merge of two lists: the zones by
     /// smallest clock, without the events of [`Part::apart`], and the late events.
     pub(crate) fn zones(&self, events: Range<u32>) -> Result<Vec<Zone>> {
@@ -274,7 +274,7 @@ impl Part {
         }
     }
 
-    /// Local numbers of the events that stand apart from their zones.
+    /// Local numbers of the events that are outliers in their zones.
     fn apart(&self) -> Result<RoaringBitmap> {
         match self {
             // Zones of a tail contain all their events, because a tail is small.
@@ -283,7 +283,7 @@ impl Part {
         }
     }
 
-    /// Calls `each` with the events within a range of clocks that stand apart from their zones, by
+    /// Calls `each` with the zones' outliers within a range of clocks, by
     /// clock and then by position, until it returns false.
     pub(crate) fn each_late(
         &self,
@@ -377,7 +377,7 @@ impl Part {
     }
 
     /// Number of events in `range` that satisfy any of the filters; `None` if the index alone
-    /// cannot tell.
+    /// is not enough.
     pub(crate) fn count_matches(
         &self,
         filters: &[Filter],
@@ -397,7 +397,7 @@ impl Part {
         Ok(found.maybe.is_empty().then(|| found.sure.len()))
     }
 
-    /// Number of these events that satisfy any of the filters; `None` if the index alone cannot tell.
+    /// Number of these events that satisfy any of the filters; `None` if the index alone is not enough.
     pub(crate) fn count_matches_among(
         &self,
         filters: &[Filter],
@@ -529,7 +529,7 @@ impl Part {
     }
 
     /// Divides events by their zones: a zone may lie within the range of clocks, or at its edge.
-    /// Events that stand apart from their zones are decided by their own clocks.
+    /// The zones' outliers are decided by their own clocks.
     fn by_clock(&self, hits: RoaringBitmap, clock: &ClockRange) -> Result<Candidates> {
         let mut within = RoaringBitmap::new();
         let mut edge = RoaringBitmap::new();

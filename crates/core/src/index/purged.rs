@@ -75,7 +75,7 @@ impl PurgedRanges {
     }
 }
 
-/// Writes the section of a part with `count` events. `blocks` are as [`PurgedRanges::blocks`] gives them.
+/// Writes the section of a part with `count` events. `blocks` are as [`PurgedRanges::blocks`] returns them.
 pub(super) fn put(
     out: &mut BlockWriter<'_>,
     count: u32,

@@ -1,8 +1,8 @@
 //! A sorted table of names with values in a derived file.
 //!
 //! It consists of the entries one after the other, the offset of every sixteenth entry (the
-//! restarts), and a hash table. A lookup by hash reads two blocks. Names with a common prefix stand
-//! together.
+//! restarts), and a hash table. A lookup by hash reads two blocks. Names with a common prefix are
+//! adjacent.
 
 use std::ops::Range;
 use std::path::Path;

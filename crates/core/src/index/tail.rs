@@ -352,7 +352,7 @@ impl Tail {
         entries.entities.get(entry.slot).map(TailEntity::versions).unwrap_or_default()
     }
 
-    /// Number of an entity, which may be known by its stand-in.
+    /// Number of an entity, which may be known by its placeholder.
     fn slot(&self, entries: &Entries, name: &str) -> Option<u32> {
         let header = &self.segment.header;
         entries.entities.find(name).or_else(|| {

@@ -28,7 +28,7 @@ struct Target<'a> {
 
 impl Tail {
     /// Writes the tail's index to a file, and replaces an existing one. The file is not synced:
-    /// after a power cut, its CRCs tell whether it is whole.
+    /// after a power cut, its CRCs show whether it is intact.
     pub(crate) fn write(&self, fs: &dyn Fs, path: &Path, totals: FrameTotals) -> Result<()> {
         let extent = self.extent();
         let segment = self.segment();
@@ -102,7 +102,7 @@ impl<'a> Target<'a> {
         Ok(writer.finish(&self.out))
     }
 
-    /// Writes the zones, and the events that stand apart from them.
+    /// Writes the zones, and their outliers.
     fn clocks(&mut self, entries: &Entries, sections: &mut Sections) -> Result<()> {
         let mut writer = ZoneWriter::new(&self.out);
         let mut late = Vec::new();

@@ -1,10 +1,11 @@
-//! Zones are runs of consecutive events with the range of their clocks. Some events stand apart
-//! from their zone.
+//! Zones are runs of consecutive events with the range of their clocks. Some events are
+//! outliers in their zone.
 //!
 //! To find them, the longest subsequence of clocks that never fall is taken as the zone's own time.
-//! A clock stands apart if its distance to that time is greater than the time's own length. If more
-//! than half of a zone stands apart, it has no time of its own, and all its events stay together.
-//! So a single clock in 2099 makes no other event late, and neither does a night without events.
+//! A clock is an outlier if its distance to that time is greater than the time's own length. If
+//! more than half of a zone consists of outliers, it has no time of its own, and all its events
+//! stay together. So a single clock in 2099 makes no other event late, and neither does a night
+//! without events.
 
 use std::ops::Range;
 
@@ -29,7 +30,7 @@ pub(super) const REGION_ZONES: usize = 64;
 pub(crate) struct Zone {
     /// Local numbers.
     pub(crate) events: Range<u32>,
-    /// Smallest clock of the events that do not stand apart.
+    /// Smallest clock of the events that are not outliers.
     pub(crate) min: Vec<u8>,
     /// Largest clock of these events.
     pub(crate) max: Vec<u8>,
@@ -57,7 +58,7 @@ impl Zone {
         zones.chunks(REGION_ZONES).filter_map(joined).collect()
     }
 
-    /// Makes the zone of these clocks, and lists the events that stand apart. Returns `None`
+    /// Makes the zone of these clocks, and lists the outliers. Returns `None`
     /// without clocks.
     pub(super) fn summarize(first: u32, clocks: &[&[u8]]) -> Option<(Self, Vec<u32>)> {
         let (min, max) = (clocks.iter().min()?.to_vec(), clocks.iter().max()?.to_vec());

@@ -24,7 +24,7 @@ pub struct JsonMatch(Arc<Parsed>);
 struct Parsed {
     json: Box<str>,
     members: Members,
-    /// A string with its quotes that stands in all JSON that matches, unless that has escapes.
+    /// A string with its quotes that occurs in all JSON that matches, unless that has escapes.
     needle: Option<String>,
 }
 
@@ -79,7 +79,7 @@ impl JsonMatch {
     /// Whether stored bytes are JSON that matches.
     pub(crate) fn matches(&self, stored: &[u8]) -> bool {
         let Ok(text) = std::str::from_utf8(stored) else { return false };
-        // Looking for a string takes a tenth of the time of reading all values.
+        // Searching for a string takes a tenth of the time of reading all values.
         let is_missing = |needle: &String| !text.contains(needle) && !text.contains('\\');
         if self.0.needle.as_ref().is_some_and(is_missing) {
             return false;

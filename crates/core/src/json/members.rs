@@ -2,7 +2,7 @@
 
 use super::scanner::{Begun, Scanner};
 
-/// The text of an object without its members of these names. Everything else stays as it stands.
+/// The text of an object without its members of these names. Everything else stays unchanged.
 /// `None` if the text has none of them, or is no object.
 pub(crate) fn without_members(json: &[u8], names: &[String]) -> Option<Vec<u8>> {
     let mut scanner = Scanner::new(json);

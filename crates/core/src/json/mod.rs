@@ -1,4 +1,4 @@
-//! Looks into stored JSON without building values. What is JSON, and what it means, is decided as
+//! Inspects stored JSON without building values. What is JSON, and what it means, is decided as
 //! by `JSON.parse`, so that a filter agrees with what programs see.
 
 mod matching;
@@ -11,7 +11,7 @@ pub use matching::JsonMatch;
 pub(crate) use members::without_members;
 pub(crate) use values::{Scalar, each_value};
 
-/// Whether a content type stands for JSON. The package reads payloads of the same types as JSON.
+/// Whether a content type denotes JSON. The package reads payloads of the same types as JSON.
 pub(crate) fn is_json(content_type: &str) -> bool {
     if content_type == "application/json" {
         return true;

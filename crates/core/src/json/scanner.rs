@@ -12,7 +12,7 @@ pub(super) enum Begun<'a> {
     Object,
     Array,
     Text(Text<'a>),
-    /// The digits as they stand.
+    /// The digits as written.
     Number(&'a [u8]),
     True,
     False,

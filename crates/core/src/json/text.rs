@@ -12,7 +12,7 @@ pub(super) struct Text<'a> {
 }
 
 impl<'a> Text<'a> {
-    /// Reads the string that begins after a quote. Returns what stands after it, too.
+    /// Reads the string that begins after a quote. Returns what follows it, too.
     #[inline]
     pub(super) fn read(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
         // Most strings are short, and have no escapes.
@@ -44,7 +44,7 @@ impl<'a> Text<'a> {
         }
     }
 
-    /// The string that it stands for.
+    /// The decoded string.
     #[inline]
     pub(super) fn decoded(&self) -> Cow<'a, [u8]> {
         if self.has_escapes { Cow::Owned(self.unescaped()) } else { Cow::Borrowed(self.raw) }
@@ -101,7 +101,7 @@ fn plain_len(bytes: &[u8]) -> Option<usize> {
     Some(plain + bytes.get(plain..)?.iter().position(is_special)?)
 }
 
-/// Reads an escape after its backslash, and returns its code unit and what stands after it.
+/// Reads an escape after its backslash, and returns its code unit and what follows it.
 fn escaped(bytes: &[u8]) -> Option<(u16, &[u8])> {
     let (kind, after) = bytes.split_first()?;
     let unit = match kind {

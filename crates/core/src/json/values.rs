@@ -28,7 +28,7 @@ impl<'a> Scalar<'a> {
     }
 }
 
-/// The bits of the double that the digits stand for. Those of 0 and -0 are the same, as the numbers
+/// The bits of the double that the digits represent. Those of 0 and -0 are the same, as the numbers
 /// are equal.
 pub(super) fn number(digits: &[u8]) -> Option<u64> {
     let number: f64 = std::str::from_utf8(digits).ok()?.parse().ok()?;

@@ -1,4 +1,4 @@
-//! Events by the ids that callers gave, and the appends that they came with.
+//! Events by the ids that callers supplied, and the appends that they came with.
 
 use hashbrown::HashMap;
 
@@ -22,7 +22,7 @@ pub struct Appended {
 }
 
 impl View {
-    /// Finds the position of an entity's event with an id that the caller gave. A derived id can be
+    /// Finds the position of an entity's event with an id that the caller supplied. A derived id can be
     /// looked up under [`ANY_ENTITY`]. The key index answers for the positions that it covers, parts
     /// for the rest.
     pub(crate) fn find_id(&self, entity: &str, id: &[u8; 16]) -> Result<Option<u64>> {
@@ -90,8 +90,9 @@ impl View {
         }
     }
 
-    /// The entity of each event of the append with an idempotency key. An event without a record is told by
-    /// the hash of its id, if an earlier event of the append names its entity. Otherwise the name is empty.
+    /// The entity of each event of the append with an idempotency key. An event without a record is
+    /// identified by the hash of its id, if an earlier event of the append names its entity. Otherwise the
+    /// name is empty.
     pub(crate) fn entities_of(
         &self,
         append: Appended,

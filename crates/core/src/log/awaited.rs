@@ -1,5 +1,5 @@
-//! The names that waiting followers look for. New events are compared with them while they are
-//! indexed, when their names are at hand.
+//! The names that waiting followers match. New events are compared with them while they are
+//! indexed, when their names are available.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,7 +12,7 @@ use smallvec::SmallVec;
 use crate::filter::{Filter, Pattern};
 use crate::index::EventKeys;
 
-/// Most events that are noted for followers before they look.
+/// Most events that are noted for followers before they check.
 const MOST_FOUND: usize = 4096;
 
 /// The numbers of followers.
@@ -156,7 +156,8 @@ impl AwaitedNames {
         wanted
     }
 
-    /// Changes the lists in which a follower with these filters stands, one or more for each filter.
+    /// Changes the lists in which a follower with these filters is listed, one or more for each
+    /// filter.
     fn change(&mut self, filters: &[Filter], change: impl Fn(&mut Ids)) {
         if filters.is_empty() {
             change(&mut self.others);
@@ -165,7 +166,7 @@ impl AwaitedNames {
             let is_exact = |patterns: &&[Pattern]| patterns.iter().all(Pattern::is_exact);
             let has_prefix =
                 |patterns: &&[Pattern]| patterns.iter().all(|one| !one.prefix().is_empty());
-            // Tenants share facts and tags, so their limits tell them apart best.
+            // Tenants share facts and tags, so their limits distinguish them best.
             let within = filter.within.as_deref();
             let own_entities = within.and_then(|own| own.entity.as_deref()).filter(has_prefix);
             let own_scopes = within.and_then(|own| own.scope.as_deref()).filter(has_prefix);

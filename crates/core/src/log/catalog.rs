@@ -204,7 +204,7 @@ impl Catalog {
         Some((file.coverage.clone(), usize::try_from(file.rows).ok()?))
     }
 
-    /// Writes the catalog over the old one. It is not synced: its CRC shows whether it is whole.
+    /// Writes the catalog over the old one. It is not synced: its CRC shows whether it is intact.
     pub(crate) fn write(&self, shared: &Shared) -> Result<()> {
         let (fs, runs) = (&*shared.fs, shared.runs_directory());
         if !self.protected.is_empty() {

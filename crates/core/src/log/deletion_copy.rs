@@ -1,7 +1,7 @@
 //! A second copy of all blocks that hide events or show them again, in the file `segments/deletions`.
 //!
 //! It counts only where the log is damaged, and only as far as it is of the same log. So it never
-//! contradicts a log that is whole, which it is made from again when it lacks something.
+//! contradicts a log that is intact, which it is made from again when it lacks something.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -33,8 +33,8 @@ const MAX_BYTES: u64 = 4 << 30;
 pub(crate) struct CopiedBlock {
     /// Position of the first event that came with the block or after it.
     pub(crate) base: u64,
-    /// The beginning of the link of the event before that, which tells the log from others. Zeros if there is
-    /// none, or it could not be read.
+    /// The beginning of the link of the event before that, which distinguishes the log from others. Zeros if
+    /// there is none, or it could not be read.
     pub(crate) link: [u8; 8],
     pub(crate) recorded_us: u64,
     pub(crate) block: Tombstone,
@@ -74,7 +74,7 @@ struct Contents {
     blocks: Vec<CopiedBlock>,
     /// Whether nothing follows the blocks that cannot be read.
     is_whole: bool,
-    /// Whether a writer would give each block the MAC that it has.
+    /// Whether a writer would compute for each block the MAC that it has.
     is_current: bool,
     bytes: Vec<u8>,
     has_other_name: bool,

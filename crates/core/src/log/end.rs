@@ -116,7 +116,7 @@ impl End {
         }
     }
 
-    /// Moves past a sealed segment that stands for the one that was read, and ends later.
+    /// Moves past a sealed segment that replaces the one that was read, and ends later.
     pub(crate) fn skip_to(&mut self, index: &IndexFile) {
         self.segment = Arc::clone(index.segment());
         self.offset = index.extent().end;

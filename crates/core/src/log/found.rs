@@ -49,7 +49,7 @@ pub(crate) struct RecordPrefix<'a> {
 }
 
 impl<'a> RecordPrefix<'a> {
-    /// Reads the prefix of the record with a local number in a part. `offset` is what the part gave
+    /// Reads the prefix of the record with a local number in a part. `offset` is what the part returned
     /// for it.
     #[inline]
     pub(crate) fn of(part: &'a Part, local: u32, offset: Option<u32>) -> Result<Self> {

@@ -1,4 +1,4 @@
-//! Finds events by their ids, whoever gave them. An entity has an id once.
+//! Finds events by their ids, whoever assigned them. An entity has an id once.
 
 use super::found::RecordPrefix;
 use super::view::View;
@@ -41,7 +41,7 @@ pub(crate) fn made_at_ms(id: &[u8; 16]) -> Option<u64> {
 }
 
 impl View {
-    /// Looks for an event by its id, and compares it as far as it is still in the files.
+    /// Searches for an event by its id, and compares it as far as it is still in the files.
     pub(crate) fn identify(&self, wanted: &Identity) -> Result<Known> {
         let Identity { entity, id, scope, fact } = wanted;
         let found = match self.find_id(entity, id)? {

@@ -58,7 +58,7 @@ impl Layout {
             | of(|header| header.is_salvaged, SALVAGED)
     }
 
-    /// Puts a segment that was written again, with its index, in the place of those that it stands for, and
+    /// Puts a segment that was written again, with its index, in the place of those that it replaces, and
     /// returns the old parts.
     pub(super) fn exchange(
         &mut self,
@@ -73,7 +73,7 @@ impl Layout {
         let start = self.parts.partition_point(|part| part.segment().header.number < first_number);
         let end = self.parts.partition_point(|part| part.segment().header.number <= number);
         let old = self.parts.splice(start..end, [Part::File(Arc::clone(index))]).collect();
-        // What was derived from the old records is looked at again.
+        // What was derived from the old records is checked again.
         let tombstones = Arc::make_mut(&mut self.tombstones);
         tombstones.move_frames(first_number..=number, tombstone_offsets);
         old

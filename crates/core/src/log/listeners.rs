@@ -12,7 +12,7 @@ use crate::outcome::OutcomeSink;
 #[derive(Debug, Default)]
 pub(crate) struct Listener {
     pub(crate) awaited: Awaited,
-    /// Told once, by an empty delivery, of the next events that are published.
+    /// Notified once, by an empty delivery, of the next events that are published.
     sink: Mutex<Option<Arc<dyn OutcomeSink>>>,
 }
 
@@ -33,7 +33,8 @@ impl Listener {
 #[derive(Debug, Default)]
 pub(crate) struct Listeners {
     all: RwLock<Vec<Arc<Listener>>>,
-    /// Whether there ever were two at a time. One alone hears of events by the outcomes of its own appends.
+    /// Whether there ever were two at a time. One alone learns of events by the outcomes of its own
+    /// appends.
     are_several: AtomicBool,
 }
 

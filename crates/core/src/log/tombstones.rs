@@ -44,7 +44,7 @@ pub(crate) struct TombstoneSet {
     frames: Vec<FrameAddress>,
     /// Frames whose deletions were made by retention rules.
     expiries: Vec<FrameAddress>,
-    /// Blocks whose frames are lost, by the addresses that stand for theirs.
+    /// Blocks whose frames are lost, by the addresses that replace theirs.
     restored: BTreeMap<FrameAddress, CopiedBlock>,
 }
 
@@ -177,7 +177,7 @@ impl TombstoneSet {
         of(&self.frames, TOMBSTONE) | of(&self.expiries, EXPIRY) | tags
     }
 
-    /// Notes where the frames with blocks stand after their segments were written again, as the last of
+    /// Notes where the frames with blocks are after their segments were written again, as the last of
     /// them.
     pub(crate) fn move_frames(&mut self, segments: RangeInclusive<u64>, offsets: &[u32]) {
         let own = self.frames.iter().copied().filter(|(number, _)| segments.contains(number));
@@ -197,7 +197,7 @@ impl TombstoneSet {
         Positions::from_sorted(redacted.iter().filter(has_same))
     }
 
-    /// Lists of fields that are removed from an event. An empty list stands for payload and metadata.
+    /// Lists of fields that are removed from an event. An empty list means payload and metadata.
     pub(crate) fn redactions_of(&self, position: u64) -> impl Iterator<Item = &[Field]> {
         self.redactions.of(position)
     }

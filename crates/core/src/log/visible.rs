@@ -17,7 +17,7 @@ use crate::fs::{borrowing, wait_policy};
 use crate::index::{EntityEntry, EntityHead, LOST, Part};
 use crate::positions::Positions;
 
-/// Events of an entity that are looked at together to find one that is not hidden.
+/// Events of an entity that are checked in one batch to find one that is not hidden.
 const POSTINGS_AT_ONCE: u32 = 256;
 /// Events that are searched at once for one that is hidden.
 const LOOK_EVENTS: u64 = 1 << 16;
@@ -149,7 +149,7 @@ impl View {
     }
 
     /// Number of events of a part that match any of the filters and are visible; `None` if the index
-    /// alone cannot tell.
+    /// alone is not enough.
     pub(crate) fn count_matches(
         &self,
         part: &Part,

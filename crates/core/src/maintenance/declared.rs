@@ -11,8 +11,8 @@ use crate::log::{Layout, Shared};
 use crate::progress::Unobserved;
 use crate::segment::Segment;
 
-/// Gives a new part its value files before it is used, so that no query has to scan it. What fails is left to
-/// [`build_missing`].
+/// Builds the value files of a new part before it is used, so that no query has to scan it. What fails is left
+/// to [`build_missing`].
 pub(crate) fn add_value_files(
     shared: &Shared,
     part: &IndexFile,

@@ -282,7 +282,7 @@ fn merge_from(shared: &Shared, family: Family, from: u64, pace: Pace<'_>) -> Res
 }
 
 /// Renews the files of the key index that cover some of these events, because their segments were written
-/// again: frames stand elsewhere, and purged events may have lost their links.
+/// again: frames have moved, and purged events may have lost their links.
 pub(crate) fn renew_key_index(shared: &Shared, positions: &Positions) -> Result<()> {
     let (view, owner) = (shared.view(), &shared.owner);
     let link_of = |position| {

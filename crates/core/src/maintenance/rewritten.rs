@@ -11,7 +11,7 @@ use crate::log::{Layout, Shared, View};
 use crate::positions::Positions;
 use crate::segment::{HEADER_PAGE, Segment, file_name};
 
-/// Uses the segments that the manifest lists in another generation, or that stand for several. Returns
+/// Uses the segments that the manifest lists in another generation, or that replace several. Returns
 /// whether there are any.
 pub(crate) fn take_rewritten(shared: &Shared) -> Result<bool> {
     let _one_at_a_time = shared.rebuilding.lock();
@@ -42,7 +42,7 @@ pub(crate) fn take_rewritten(shared: &Shared) -> Result<bool> {
     Ok(found)
 }
 
-/// Uses all segments that were written again. One may stand for the segment that is being read, so the log is
+/// Uses all segments that were written again. One may replace the segment that is being read, so the log is
 /// read on first.
 pub(crate) fn catch_up(shared: &Shared) -> Result<bool> {
     if let Some(tailer) = shared.tailer.get() {
@@ -51,7 +51,7 @@ pub(crate) fn catch_up(shared: &Shared) -> Result<bool> {
     take_rewritten(shared)
 }
 
-/// Uses a segment that stands for the one that is being read, which ends before it. `None` if it was written
+/// Uses a segment that replaces the one that is being read, which ends before it. `None` if it was written
 /// once more meanwhile.
 pub(crate) fn take_joined(shared: &Shared, listed: (u64, u64)) -> Result<Option<Arc<IndexFile>>> {
     let _one_at_a_time = shared.rebuilding.lock();
@@ -61,7 +61,7 @@ pub(crate) fn take_joined(shared: &Shared, listed: (u64, u64)) -> Result<Option<
     Ok(Some(index))
 }
 
-/// Puts a segment in the place of those that it stands for.
+/// Puts a segment in the place of those that it replaces.
 fn take(shared: &Shared, layout: &Layout, index: &Arc<IndexFile>) -> Result<()> {
     let header = &index.segment().header;
     for old in layout.segments.iter().filter(|old| header.stands_for(old.header.number)) {

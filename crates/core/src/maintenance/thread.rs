@@ -182,7 +182,7 @@ impl MaintenanceThread {
     }
 
     /// Returns the file of a segment with at least `size` bytes: the prepared one, or a new one. A
-    /// file that could not be synced is never returned again, because nobody can tell what the
+    /// file that could not be synced is never returned again, because it is unknown what the
     /// disk has of it.
     pub(crate) fn take_spare(&self, number: u64, size: u64) -> Result<Spare> {
         let mut state = self.state.lock();
@@ -261,7 +261,7 @@ impl MaintenanceThread {
     }
 
     /// Lists a segment that was written again in the manifest, durably. From then on the files of those that
-    /// it stands for count no more.
+    /// it replaces count no more.
     pub(crate) fn list_rewritten(&self, new: &SegmentHeader) -> Result<()> {
         let mut manifest = self.manifest.lock();
         let mut next = manifest.clone();

@@ -18,7 +18,7 @@ pub(super) struct CheckedFrames {
 }
 
 impl CheckedFrames {
-    /// The range of offsets in a segment within which all definitions are whole.
+    /// The range of offsets in a segment within which all definitions are intact.
     #[inline]
     pub(super) fn of(&self, segment: &Segment) -> Range<u32> {
         if self.serial == segment.serial { self.offsets.clone() } else { 0..0 }

@@ -4,8 +4,8 @@
 //!
 //! The size of the heap bounds the memory, however large the log is. If clocks roughly follow
 //! positions, time is linear, because each pass visits only a few zones. This holds for any number
-//! of events that stand apart. If clocks have no order at all, every pass reads all matching
-//! events, so n events cost n²/131,072 looks at records.
+//! of outliers. If clocks have no order at all, every pass reads all matching
+//! events, so n events cost n²/131,072 record reads.
 
 use std::cmp::Reverse;
 use std::vec::IntoIter;
@@ -166,7 +166,7 @@ impl ClockOrder {
         }
     }
 
-    /// Number of matching events, if all are wanted and the indexes alone can tell.
+    /// Number of matching events, if all are wanted and the indexes alone can answer.
     pub(super) fn count(&self, view: &View, interrupt: &Interrupt) -> Result<Option<u64>> {
         if self.finished {
             return Ok(Some(0));

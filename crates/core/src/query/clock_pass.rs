@@ -1,5 +1,5 @@
 //! One pass of a read in the order of clocks. It visits only zones that can contain the next events.
-//! Events that stand apart from their zone come from separate lists, which are sorted by clock.
+//! The zones' outliers come from separate lists, which are sorted by clock.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
@@ -59,7 +59,7 @@ pub(super) struct Pass<'a, R> {
     interrupt: &'a Interrupt,
     most: usize,
     last: Option<R>,
-    /// Whether the filters look at more than names, so that records have to be checked.
+    /// Whether the filters test more than names, so that records have to be checked.
     check: bool,
     /// The selected events. The top is the last of them in reading order, which is the first to
     /// drop.
@@ -167,7 +167,7 @@ impl<'a, R: Rank> Pass<'a, R> {
         Ok(())
     }
 
-    /// Selects among the events that stand apart from their zones. Their list is sorted by clock, and is
+    /// Selects among the zones' outliers. Their list is sorted by clock, and is
     /// read only where it can have the next ones.
     fn add_late(
         &mut self,
@@ -201,8 +201,8 @@ impl<'a, R: Rank> Pass<'a, R> {
         Ok(())
     }
 
-    /// Selects an event if it matches, is still to be returned and among the next ones. One that stands
-    /// apart from the given zone is left out.
+    /// Selects an event if it matches, is still to be returned and among the next ones. An outlier of
+    /// the given zone is left out.
     fn add(
         &mut self,
         Visited { nth, part }: Visited<'_>,

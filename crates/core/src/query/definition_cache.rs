@@ -12,7 +12,7 @@ use crate::segment::Segment;
 const STRETCHES: usize = 1 << 12;
 /// Frames that are remembered, a power of two.
 const FRAMES: usize = 1 << 12;
-/// Bytes of a stretch of a segment. Definitions stand side by side, so a stretch has dozens of
+/// Bytes of a stretch of a segment. Definitions are adjacent, so a stretch has dozens of
 /// them.
 const STRETCH: u32 = 256;
 /// Bytes for each bit of a stretch, fewer than the shortest definition has.
@@ -26,7 +26,7 @@ pub(super) struct DefinitionCache {
     frames: Box<[(u64, FrameInfo)]>,
 }
 
-/// The definitions in a stretch of a segment that were found whole.
+/// The definitions in a stretch of a segment that were found intact.
 #[derive(Debug, Default, Clone, Copy)]
 struct Definitions {
     /// Key of the stretch; 0 if the entry is free.
@@ -54,7 +54,7 @@ impl DefinitionCache {
         }
     }
 
-    /// Whether the definition of a string was found whole.
+    /// Whether the definition of a string was found intact.
     #[inline]
     pub(super) fn has_definition(&self, segment: &Segment, reference: u32) -> bool {
         let (key, bit) = locate(segment, reference);

@@ -11,7 +11,7 @@ use crate::log::View;
 /// The deletions that are still to be listed.
 #[derive(Debug, Default)]
 pub(super) struct DeletionList {
-    /// Number of frames with blocks that are still to be looked at; `None` before the first look.
+    /// Number of frames with blocks that are still to be checked; `None` before the first check.
     left: Option<usize>,
     /// Deletions that were taken back, or listed.
     done: HashSet<[u8; 16]>,

@@ -73,7 +73,7 @@ pub(super) fn pack(
             pushed.map_err(|error| with_lost_position(error, position))
         };
         let Some(recent) = recent else { return push(builder) };
-        // The event itself is whole even if the previous one is damaged. The error comes when the
+        // The event itself is intact even if the previous one is damaged. The error comes when the
         // caller asks for the link.
         let link = match previous_link(view, position, record.back, recent) {
             Err(Error::Corrupt { .. }) => GENESIS,
@@ -86,7 +86,7 @@ pub(super) fn pack(
     })
 }
 
-/// The link of the entity's previous event, which stands `back` positions before this one.
+/// The link of the entity's previous event, which is `back` positions before this one.
 fn previous_link(view: &View, position: u64, back: u64, recent: &RecentLinks) -> Result<Hash> {
     if back == 0 {
         return Ok(GENESIS);

@@ -44,7 +44,7 @@ pub(super) fn local_range(view: &View, part: usize, positions: &Range<u64>) -> O
     (start < end).then(|| (start - base) as u32..(end - base) as u32)
 }
 
-/// Number of matching events in some parts, if their indexes alone can tell.
+/// Number of matching events in some parts, if their indexes alone can answer.
 pub(super) fn count_by_indexes(
     view: &View,
     parts: Range<usize>,

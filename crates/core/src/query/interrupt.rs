@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 use crate::fs::wait_policy;
 use crate::progress::{OpenProgress, Progress};
 
-/// Tells whether a read was cancelled. Long loops check it at regular intervals.
+/// Signals whether a read was cancelled. Long loops check it at regular intervals.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Interrupt(Arc<AtomicBool>);
 

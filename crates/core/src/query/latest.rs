@@ -53,8 +53,8 @@ impl Latest {
         Self { entities, within, at: 0, found: Vec::new(), given: Vec::new() }
     }
 
-    /// Looks again for all but so many first events, because an entity whose event is hidden by now may have
-    /// an older one.
+    /// Searches again for all but so many first events, because an entity whose event is hidden by now may
+    /// have an older one.
     pub(super) fn go_on_after(&mut self, events: u64) {
         self.given.truncate(events as usize);
         self.at = self.given.last().copied().unwrap_or(0);

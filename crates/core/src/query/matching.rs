@@ -1,4 +1,4 @@
-//! Tells which hidden events a query may match.
+//! Determines which hidden events a query may match.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub(crate) fn matching(view: &View, filters: &[Filter], events: &Positions) -> R
     Ok(Positions::from_sorted(matching.into_iter()))
 }
 
-/// Selects the events that may match any of the filters, as far as indexes tell.
+/// Selects the events that may match any of the filters, as far as indexes show.
 pub(crate) fn may_match(
     view: &View,
     filters: &[Filter],
@@ -88,7 +88,7 @@ fn range_in(view: &View, part: &Part, positions: &Range<u64>) -> Option<Range<u3
 }
 
 /// Selects the events of a part that match any of the filters. Of what a compaction has removed, only the
-/// entity can tell that it does not match.
+/// entity can show that it does not match.
 fn matching_in(
     part: &Part,
     filters: &[Filter],

@@ -71,7 +71,7 @@ impl NameMerge {
         within: Option<Arc<Restriction>>,
     ) -> Result<Self> {
         // Numbers would not have the lost events. Entities are listed all the same, because they
-        // tell what can still be read.
+        // show what can still be read.
         if of != Coordinate::Entity
             && let Some(hole) = view.first_hole(0)
         {

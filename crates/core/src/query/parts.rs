@@ -108,7 +108,7 @@ pub(super) fn divide(view: &View, batch: &BatchBuilder, next: u64) -> Result<Vec
     Ok(parts)
 }
 
-/// Groups missed events by the events of a batch between which they stood.
+/// Groups missed events by the events of a batch between which they were.
 pub(super) fn gaps(batch: &BatchBuilder, missed: &Positions) -> Vec<Gap> {
     let mut gaps: Vec<Gap> = Vec::new();
     let (mut next, mut in_gap) = (0, false);

@@ -106,7 +106,7 @@ impl ReadPlan {
         Ok(())
     }
 
-    /// Number of events that are left, if the indexes alone can tell.
+    /// Number of events that are left, if the indexes alone can answer.
     pub(super) fn count(&mut self, view: &View, interrupt: &Interrupt) -> Result<Option<u64>> {
         if view.is_damaged() {
             return match self {
@@ -128,7 +128,7 @@ impl ReadPlan {
         }
     }
 
-    /// Number of next events that stand one after another in a part.
+    /// Number of next events that are contiguous in a part.
     pub(super) fn in_a_row(&self) -> u64 {
         match self {
             Self::Everything(everything) => everything.in_a_row(),
@@ -150,7 +150,7 @@ impl ReadPlan {
         }
     }
 
-    /// Whether the records of the events stand one after another in the log.
+    /// Whether the records of the events are contiguous in the log.
     pub(super) fn is_scan(&self) -> bool {
         matches!(self, Self::Everything(Everything { backwards: false, .. }))
     }

@@ -242,7 +242,7 @@ impl Read {
                 // The others have to be sorted.
                 let in_order = self.spec.order == Order::Position
                     || filters.iter().all(|filter| filter.entity.is_some());
-                // Without a declared index, any number of events may have to be looked into.
+                // Without a declared index, any number of events may have to be inspected.
                 if filters.iter().any(Filter::reads_content) {
                     let is_indexed =
                         self.shared.layout().declared.as_ref().is_some_and(|indexes| {
@@ -281,7 +281,7 @@ impl Read {
         })
     }
 
-    /// Counts the events if the indexes can tell at once. Returns `None` if another thread has to
+    /// Counts the events if the indexes can answer at once. Returns `None` if another thread has to
     /// count.
     pub fn count_now(&self) -> Result<Option<u64>> {
         let is_list = matches!(self.spec.subject, Subject::Names { .. } | Subject::Deletions);

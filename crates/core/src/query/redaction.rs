@@ -28,7 +28,7 @@ pub(crate) fn redacted(
     }
 }
 
-/// Runs work on an event's record as readers see it, and tells it whether something was redacted.
+/// Runs work on an event's record as readers see it, with a flag for whether something was redacted.
 #[inline]
 pub(super) fn as_seen<T>(
     view: &View,

@@ -51,7 +51,7 @@ pub(super) struct Running {
     last: Option<LastEvent>,
     /// Number of hits so far.
     pub(super) hits: u64,
-    /// Packs records that stand one after another in the log.
+    /// Packs records that are contiguous in the log.
     pub(super) scan: Scan,
     /// Packs records that lie apart.
     pub(super) fetch: Fetch,
@@ -167,7 +167,7 @@ impl Running {
         Ok(None)
     }
 
-    /// Number of events that are left, if the indexes alone can tell.
+    /// Number of events that are left, if the indexes alone can answer.
     pub(super) fn count_by_indexes(&mut self) -> Result<Option<u64>> {
         if self.checks_all {
             return Ok(None);

@@ -86,7 +86,7 @@ impl Search {
         backwards: bool,
         view: &View,
     ) -> Self {
-        // The additional last part has no events. It stands for events that may be lost after the
+        // The additional last part has no events. It represents events that may be lost after the
         // last real part.
         let parts = 0..view.parts().len() + 1;
         let (few, used) = (FEW_EVENTS, Used::default());
@@ -184,7 +184,7 @@ impl Search {
         Ok(PartHits::Bitmap { hits, maybe: found.maybe })
     }
 
-    /// Number of matching events, if the indexes alone can tell.
+    /// Number of matching events, if the indexes alone can answer.
     pub(super) fn count(&self, view: &View, interrupt: &Interrupt) -> Result<Option<u64>> {
         count_by_indexes(view, self.parts.clone(), &self.positions, &self.filters, interrupt)
     }
@@ -242,7 +242,7 @@ fn few_events(
     Ok(Some(hits))
 }
 
-/// Says that filters look into records, too, if they do.
+/// Says that filters inspect records, too, if they do.
 pub(super) fn content(filters: &[Filter]) -> &'static str {
     let reads = filters.iter().any(Filter::reads_content);
     if reads { ", then payloads and metadata of the records that are left" } else { "" }

@@ -112,7 +112,7 @@ impl Source {
         Ok(links)
     }
 
-    /// Looks whether the files of a closed store were cut meanwhile, because reading a map past
+    /// Checks whether the files of a closed store were cut meanwhile, because reading a map past
     /// the end of its file ends the process. Nobody cuts the files of an open store unless a disk or
     /// a person damages them.
     fn look_for_cut(&self, view: &View, positions: &[u64]) -> Result<()> {

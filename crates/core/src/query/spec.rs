@@ -35,8 +35,8 @@ pub enum Subject {
     },
     /// The deletions that are in force, newest first.
     Deletions,
-    /// The newest event of each entity that has one. A long read may give an entity again, if events are
-    /// hidden or an index is replaced meanwhile; the later one counts.
+    /// The newest event of each entity that has one. A long read may return an entity again, if events
+    /// are hidden or an index is replaced meanwhile; the later one counts.
     Latest(Entities),
 }
 
@@ -177,7 +177,7 @@ impl ReadSpec {
         let malformed = || Error::invalid(Argument::Read, "is malformed");
         let mut reader = Reader::new(bytes);
         let header = reader.take(spec::BYTES).ok_or_else(malformed)?;
-        // NaN stands for a missing number, and -1 for the place before position 0.
+        // NaN means a missing number, and -1 the place before position 0.
         let number = |argument: Argument, at: usize| -> Result<Option<i64>> {
             let value = f64_at(header, at);
             match position(value) {

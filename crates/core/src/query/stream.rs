@@ -280,7 +280,7 @@ impl Stream {
         self.collected.as_mut().and_then(Vec::pop).transpose()
     }
 
-    /// Number of events on an undamaged log. Versions have no gaps, so the newest one tells it if
+    /// Number of events on an undamaged log. Versions have no gaps, so the newest one determines it if
     /// nothing is hidden.
     pub(super) fn count(&mut self, view: &View) -> Result<u64> {
         let hidden = &view.tombstones().hidden;

@@ -24,7 +24,7 @@ use crate::writer::Writer;
 /// Most tries of a read-only opening that meets a writer in the middle of a rotation.
 const OPEN_TRIES: usize = 20;
 
-/// Work on a log that is whole and open for writing, before any of its threads runs.
+/// Work on a log that is intact and open for writing, before any of its threads runs.
 type Prepare = fn(&RawStore) -> Result<()>;
 
 impl RawStore {

@@ -41,7 +41,7 @@ pub(super) fn recover_active(
     let own = published.filter(|published| published.segment == active.header.number);
     let exact = own.filter(|published| published.is_exact(&*shared.host) && !published.poisoned);
     // A reader beside a live writer must not see frames that the writer has not published. A boot
-    // id of zeros means that this boot cannot be told from others.
+    // id of zeros means that this boot cannot be distinguished from others.
     let boot = shared.host.boot_id();
     let limit = match own.filter(|published| published.is_live(boot) && boot != [0; 16]) {
         Some(published) if shared.options.read_only => published.offset.min(length),
@@ -128,7 +128,7 @@ struct Proven {
     /// the page cache keeps the rest.
     durable: u64,
     next_position: Option<u64>,
-    /// Some bytes after the last whole frame cannot be read. Nobody can tell what stood there, so
+    /// Some bytes after the last intact frame cannot be read. Their content is unknown, so
     /// nothing counts as torn.
     unreadable: bool,
 }
@@ -173,7 +173,7 @@ fn proven(
     Ok(proven)
 }
 
-/// Reports damage below the proven offset, and skips it so that whole events stay readable. Returns
+/// Reports damage below the proven offset, and skips it so that intact events stay readable. Returns
 /// the position up to which reads have to go, so that they meet events that are lost at the end.
 fn skip_proven_damage(
     shared: &Shared,
@@ -197,7 +197,7 @@ fn skip_proven_damage(
                 visible += events;
                 lost.positions = Some((scanned.next_position, visible - 1));
             }
-            // Zeros that can be read are the end of the log, whatever stands after them.
+            // Zeros that can be read are the end of the log, whatever follows them.
             None if scanned.end >= proven.offset && scanned.stop != Some(UNREADABLE) => {}
             // Nobody knows how many there were.
             _ => visible += 1,

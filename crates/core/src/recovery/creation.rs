@@ -129,7 +129,8 @@ pub(crate) fn create(shared: &Shared) -> Result<Manifest> {
     Ok(manifest)
 }
 
-/// Fails if a first backup to this directory has not finished. Its segments are whole, but not all.
+/// Fails if a first backup to this directory has not finished. Its segments are intact, but not
+/// all.
 fn refuse_unfinished(directory: &Path, names: &[String]) -> Result<()> {
     if names.iter().any(|name| name == UNFINISHED) {
         let reason = "this is an unfinished backup: run the backup again";

@@ -1,12 +1,12 @@
-//! Recovery: finds out on opening what a store holds, how much of it is whole, and where the log
+//! Recovery: finds out on opening what a store holds, how much of it is intact, and where the log
 //! goes on.
 //!
 //! Invariant: nothing is cut that could have been acknowledged as durable. D is the highest offset
-//! of the active segment that is proven to have been synced, by the `durable upto` of any whole
+//! of the active segment that is proven to have been synced, by the `durable upto` of any intact
 //! frame, by HEAD, or by a clean close. Damage below D stays, and the store opens
-//! read-only. Torn bytes above D are copied aside, then zeroed. Whole frames above D may be only in
-//! the page cache, so they are written again and synced before anything is published, and before a
-//! run covers them.
+//! read-only. Torn bytes above D are copied aside, then zeroed. Intact frames above D may be only
+//! in the page cache, so they are written again and synced before anything is published, and before
+//! a run covers them.
 
 mod active;
 mod aside;
@@ -54,7 +54,7 @@ pub(crate) const TORN: &str = "torn";
 pub struct Recovery {
     /// The store was closed in order, or is new.
     pub clean: bool,
-    /// Bytes after the last whole frame that were copied aside and zeroed.
+    /// Bytes after the last intact frame that were copied aside and zeroed.
     pub torn_bytes: u64,
     /// Events that were read again because no index file covered them.
     pub replayed_events: u64,
@@ -87,7 +87,7 @@ pub(crate) fn recover(
         && let Some(last) = found.segments.last_mut()
         && let Ok(opened) = shared.open_segment(&last.path, mode)?
     {
-        // The segment was not kept open for writing while another one stood after it.
+        // The segment was not kept open for writing while another one followed it.
         *last = Arc::new(opened);
     }
     let Some(mut active) = found.segments.pop() else {
@@ -117,8 +117,8 @@ pub(crate) fn recover(
     } else {
         Vec::new()
     };
-    // The damage is reported first, because nothing may be written from here on that relies on a
-    // whole log.
+    // The damage is reported first, because nothing may be written from here on that relies on
+    // an intact log.
     shared.report(found.unreadable.damage());
     shared.report(&found.corrected);
     shared.report(manifest.damage.as_slice());

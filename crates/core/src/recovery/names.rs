@@ -8,12 +8,12 @@ use crate::error::{AtPath, Error, Result};
 use crate::format::{manifest, published};
 use crate::fs::Fs;
 
-/// Name of the file that stands beside a first backup until it is whole.
+/// Name of the file that exists beside a first backup until it is complete.
 pub(crate) const UNFINISHED: &str = "UNFINISHED";
 /// Name of the file with which a node's id is made.
 pub(crate) const NODE: &str = "NODE";
 const SEGMENTS: &str = "segments";
-/// Names that may stand in a directory before a store is made there.
+/// Names that may exist in a directory before a store is made there.
 const OWN: [&str; 14] = [
     LOCK,
     "LINK",

@@ -71,7 +71,7 @@ pub(crate) fn listed_headers(
     Ok(headers)
 }
 
-/// The segments without MACs that stand below the watermark. `None` if no segment is protected.
+/// The segments without MACs that are below the watermark. `None` if no segment is protected.
 fn legacy_of(headers: &[SegmentHeader]) -> Option<Legacy> {
     let from = headers.iter().filter_map(|header| Some(header.protected?.from)).min()?;
     let is_legacy = |(own, next): &(&SegmentHeader, &SegmentHeader)| {

@@ -1,4 +1,4 @@
-//! Recovery of the log's end: cuts torn bytes, and makes whole frames durable that may be only in
+//! Recovery of the log's end: cuts torn bytes, and makes intact frames durable that may be only in
 //! the page cache.
 
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use crate::limits::{FRAME_MAX_BYTES, UNSYNCED_MAX_BYTES};
 use crate::log::Shared;
 use crate::segment::{HEADER_PAGE, Segment};
 
-/// Copies the bytes after the last whole frame aside, zeroes them, and syncs. Returns their
+/// Copies the bytes after the last intact frame aside, zeroes them, and syncs. Returns their
 /// number.
 pub(super) fn cut_torn_bytes(
     shared: &Shared,
@@ -48,7 +48,7 @@ fn torn_path(shared: &Shared, active: &Segment, end: u64) -> Result<PathBuf> {
     Err(Error::format(&directory, "holds too many torn tails; remove old ones"))
 }
 
-/// Writes the whole frames above the durable offset again, in place and past the page cache, and
+/// Writes the intact frames above the durable offset again, in place and past the page cache, and
 /// syncs. They may have been in the cache only, and a sync alone does not bring back pages whose
 /// write has failed. The header page is written too if nothing after it is known to be durable.
 ///

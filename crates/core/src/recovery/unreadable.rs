@@ -95,7 +95,7 @@ impl Unreadable {
         ends.max().map(|end| end.min(POSITION_MAX))
     }
 
-    /// Adds the lost positions to the damage. Nobody can tell which of several neighbours held
+    /// Adds the lost positions to the damage. It is unknown which of several neighbours held
     /// which positions, so each names those of all.
     pub(super) fn locate(&mut self, layout: &Layout, published: Option<Published>) {
         let numbers: Vec<u64> = self.0.iter().map(|damage| damage.segment).collect();

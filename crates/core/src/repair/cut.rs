@@ -107,7 +107,7 @@ impl Plan {
         Ok(())
     }
 
-    /// The recorded time of the last whole frame before an offset of a segment.
+    /// The recorded time of the last intact frame before an offset of a segment.
     fn time_before(&self, damage: (u64, u64)) -> Result<u64> {
         // A manifest may list any number, so the numbers below it are too many to try.
         let listed = Manifest::read(&*self.changed(), &self.directory)?.map(|one| one.segments);
@@ -141,7 +141,7 @@ impl Plan {
         manifest.segments = vec![(1, 1)];
     }
 
-    /// Returns the segment and the offset up to which the log is whole before a damage. The offset
+    /// Returns the segment and the offset up to which the log is intact before a damage. The offset
     /// is the end of a frame, or 0 if nothing of the segment can be kept.
     fn whole_before(&self, damage: &Damage) -> Result<(u64, u64)> {
         let nothing = (damage.segment, 0);

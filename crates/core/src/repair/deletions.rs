@@ -1,6 +1,6 @@
 //! Deletions of a log that is repaired: frames that hide events or show them again, and the blocks in them.
 //!
-//! What was hidden stays so. A block whose frame is damaged, or stands after a cut, is written again: in its
+//! What was hidden stays so. A block whose frame is damaged, or is after a cut, is written again: in its
 //! old place where it fits, or else at the end of the log.
 
 use std::collections::HashSet;
@@ -112,7 +112,7 @@ fn put_block(
     parts.assemble(out, std::iter::empty(), checksum, (offset, 0), |_| {});
 }
 
-/// Damaged bytes between two whole frames that lack no event.
+/// Damaged bytes between two intact frames that lack no event.
 struct Gap {
     offsets: Range<u64>,
     /// Position of the next event, and the recorded time of the frame before.
@@ -142,7 +142,7 @@ impl Gap {
         Ok((next == base).then_some(Self { offsets, base, recorded_us }))
     }
 
-    /// The blocks that stood here, if they fill the gap.
+    /// The blocks that were here, if they fill the gap.
     fn filled_with(&self, blocks: &[CopiedBlock], checksum: &Checksum) -> Option<Vec<u8>> {
         let mut out = Vec::new();
         for one in blocks.iter().filter(|one| one.base == self.base) {
@@ -152,7 +152,7 @@ impl Gap {
         (out.len() as u64 == self.length()).then_some(out)
     }
 
-    /// As many frames that do nothing as stood here.
+    /// As many frames that do nothing as were here.
     fn filled_with_nothing(&self, frames: u64, checksum: &Checksum) -> Option<Vec<u8>> {
         let shortest = (checksum.header_len() + checksum.trailer_len()) as u64;
         let mut left = self.length();
@@ -191,7 +191,7 @@ impl Plan {
         Ok(gap.filled_with_nothing(frames, checksum).map(|bytes| (Action::Clear, bytes)))
     }
 
-    /// Number of frames that are missing in the first gap of a segment, as far as the next segment tells.
+    /// Number of frames that are missing in the first gap of a segment, as far as the next segment shows.
     fn frames_missing_in(&self, segment: &Arc<Segment>) -> Result<u64> {
         let Some(next) = self.next_header(segment.header.number)? else { return Ok(1) };
         let (mut frames, mut gaps) = (0, 0);

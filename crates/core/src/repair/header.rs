@@ -44,7 +44,7 @@ impl Plan {
                 || catalogued.as_ref().is_some_and(|one| one.protected.is_some())
         });
         if is_protected {
-            // The MACs of the frames need the whole salt, which no CRC gives. And only an authentic header proves
+            // The MACs of the frames need the whole salt, which no CRC reveals. And only an authentic header proves
             // that they belong to this segment.
             ways.extend(catalogued.map(|header| header.encode()));
             ways.retain(|way| {
@@ -61,7 +61,7 @@ impl Plan {
             let bytes = read(&*file, &path, 0, usize::MAX)?;
             let name = (number, generation);
             let found = find_salt(&bytes);
-            // Two salts are as good as each other if they give one checksum.
+            // Two salts are as good as each other if they yield the same checksum.
             let is_same = |one: [u8; 8], other| {
                 Checksum::new(one).of(0, &[]) == Checksum::new(other).of(0, &[])
             };

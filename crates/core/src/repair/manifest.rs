@@ -38,7 +38,7 @@ pub(super) fn correct_or_rebuild(
     Ok(from_segments(fs, directory, integrity)?.map(|manifest| (manifest.encode(), false)))
 }
 
-/// Makes a manifest that lists the existing segments, but for those that a later file stands for. A segment
+/// Makes a manifest that lists the existing segments, but for those that a later file replaces. A segment
 /// that is missing between them is listed too, so that it counts as damage.
 pub(super) fn from_segments(
     fs: &dyn Fs,

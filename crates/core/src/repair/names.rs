@@ -152,7 +152,7 @@ pub(super) fn header_of(
     }
 }
 
-/// Chooses the copy of a segment with the most whole frames.
+/// Chooses the copy of a segment with the most intact frames.
 fn longest(fs: &dyn Fs, mut copies: Vec<PathBuf>) -> Result<Option<PathBuf>> {
     if copies.len() < 2 {
         return Ok(copies.pop());

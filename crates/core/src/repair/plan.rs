@@ -188,7 +188,7 @@ impl Plan {
         self.noted.push(Damage { segment, offset: 0, length: 0, reason, positions, entities });
     }
 
-    /// Makes a manifest again that is whole, but older than the log or of another store. Segments
+    /// Makes a manifest again that is intact, but older than the log or of another store. Segments
     /// that it does not list would count as lost.
     fn complete_manifest(&mut self) -> Result<()> {
         let Ok(Some(manifest)) = Manifest::read(&*self.fs, &self.directory) else { return Ok(()) };
@@ -289,7 +289,7 @@ impl Plan {
         Segment::open(&*self.changed(), path, OpenMode::Read, self.integrity.as_ref())
     }
 
-    /// Completes the header of a new file. It is protected, unless it stands for a legacy segment.
+    /// Completes the header of a new file. It is protected, unless it replaces a legacy segment.
     pub(super) fn protect(&self, header: SegmentHeader) -> SegmentHeader {
         let integrity =
             self.integrity.as_ref().filter(|own| header.number > own.legacy.last_segment);
@@ -365,7 +365,7 @@ impl Plan {
             bytes.resize(read + TRAILER_LEN, 0);
         }
         let mut ways = correction::correct_frame(&bytes, &segment.checksum, damage.offset);
-        // A seal may be whole, and not fit the frames before it any more.
+        // A seal may be intact, and not fit the frames before it any more.
         ways.retain(|way| !bytes.starts_with(way));
         let mut action = Action::Correct;
         if ways.is_empty() {

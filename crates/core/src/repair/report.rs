@@ -17,7 +17,7 @@ pub enum Action {
     Manifest,
     /// The file gets the name of the segment that it holds. Nothing is lost.
     Rename,
-    /// What hides events, and was damaged or stands after a cut, is written again from its copy. Nothing
+    /// What hides events, and was damaged or is after a cut, is written again from its copy. Nothing
     /// is lost.
     Deletions,
     /// A damaged record without events is replaced by one that does nothing. Nothing but a deletion can
@@ -29,7 +29,7 @@ pub enum Action {
     Salvage,
     /// The log is cut and ends here from now on.
     Cut,
-    /// The file is removed, because it stands after the cut.
+    /// The file is removed, because it is after the cut.
     Remove,
 }
 
@@ -61,7 +61,7 @@ pub struct RepairReport {
     pub lost: Option<(u64, u64)>,
     /// The events that this repair replaces by stubs.
     pub replaced: Losses,
-    /// Number of lost events whose records are intact: they stand after a cut, or their position or one of their
+    /// Number of lost events whose records are intact: they are after a cut, or their position or one of their
     /// strings is lost. The files that are kept aside have them.
     pub lost_whole: u64,
     /// Number of kept events whose recorded time is an estimate.
@@ -91,7 +91,7 @@ pub struct StateDamage {
 pub struct LostValue {
     /// Its kind.
     pub kind: StateKind,
-    /// Its name. `None` stands for others of the kind, whose names nobody knows.
+    /// Its name. `None` means others of the kind, whose names nobody knows.
     pub name: Option<String>,
 }
 

@@ -8,7 +8,7 @@ use super::HEADER_PAGE;
 use crate::error::{AtPath, Result};
 use crate::fs::{File, Fs, OpenMode, read_around};
 
-/// Bytes to check after a header page, where the first frame would stand.
+/// Bytes to check after a header page, where the first frame would be.
 pub(crate) const LOOK_BYTES: u64 = 64 << 10;
 
 /// Whether a file holds nothing after its header page.

@@ -279,7 +279,7 @@ impl Segment {
     }
 
     /// Checks whether somebody has cut the file, if it is mapped. If so, read calls replace the
-    /// map. A file that was removed stays whole as long as it is mapped.
+    /// map. A file that was removed stays intact as long as it is mapped.
     pub(crate) fn look_for_cut(&self) -> Result<()> {
         if borrowing(|| self.map().is_none()) {
             return Ok(());

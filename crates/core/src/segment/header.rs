@@ -15,12 +15,12 @@ pub(crate) const HEADER_PAGE: u64 = 4096;
 const MAGIC: [u8; 8] = *b"TETRALOG";
 /// Feature: content was removed from the file, and some records are purge stubs.
 const COMPACTED: u64 = 1;
-/// Feature: purged events may have no record, or one that names their facts, and the file may stand for
+/// Feature: purged events may have no record, or one that names their facts, and the file may represent
 /// several segments.
 const THINNED: u64 = 2;
 /// Feature: a repair has written the file, which may have stubs of lost events.
 const SALVAGED: u64 = 4;
-/// Feature: a MAC stands beside every CRC.
+/// Feature: a MAC is stored beside every CRC.
 const PROTECTED: u64 = 8;
 /// Features that this version knows. A reader must know the incompatible ones, and a writer the
 /// read-compatible ones too; the third word of features may be unknown to both.
@@ -50,7 +50,7 @@ pub(crate) struct Protected {
 pub(crate) struct SegmentHeader {
     pub(crate) store_id: [u8; 16],
     pub(crate) number: u64,
-    /// Number of the first segment that the file stands for. It is the own one unless a compaction has
+    /// Number of the first segment that the file represents. It is the own one unless a compaction has
     /// joined segments.
     pub(crate) first_number: u64,
     pub(crate) generation: u64,
@@ -157,7 +157,7 @@ impl SegmentHeader {
         self.store_id == *store_id && (self.number, self.generation) == name
     }
 
-    /// Whether the file stands for the segment with a number.
+    /// Whether the file represents the segment with a number.
     pub(crate) fn stands_for(&self, number: u64) -> bool {
         (self.first_number..=self.number).contains(&number)
     }

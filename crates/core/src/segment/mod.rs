@@ -60,7 +60,7 @@ pub(crate) const SHORT_RECORD: u64 = 384;
 /// its map would read it page by page.
 const PAGE: usize = 4096;
 
-/// Counts the segments that this process opens, to give each a serial number from 1 on. 0 is none.
+/// Counts the segments that this process opens, to assign each a serial number from 1 on. 0 is none.
 static OPENED: AtomicU32 = AtomicU32::new(1);
 
 /// An open segment. Shared by the writer and all readers.
@@ -79,7 +79,7 @@ pub(crate) struct Segment {
     fs: OnceLock<Arc<dyn Fs>>,
     /// Position after the last event, where it is known.
     next_position: OnceLock<u64>,
-    /// Offset after the last whole frame. Grows while the segment is active.
+    /// Offset after the last intact frame. Grows while the segment is active.
     end: AtomicU64,
     sealed: AtomicBool,
     /// The file became shorter than its map, or the device cannot read all of it. Touching such a
@@ -108,7 +108,7 @@ impl Segment {
         self.file()?.sync().at(&self.path)
     }
 
-    /// Offset after the last whole frame.
+    /// Offset after the last intact frame.
     pub(crate) fn end(&self) -> u64 {
         self.end.load(Ordering::Acquire)
     }
@@ -320,7 +320,7 @@ impl Segment {
     }
 
     /// The reason why a frame's header is damaged. Only the CRC of the whole frame covers the header's MAC, and so
-    /// tells an accident from tampering.
+    /// distinguishes an accident from tampering.
     #[cold]
     fn header_fault_at(&self, offset: u64, bytes: &[u8]) -> &'static str {
         let header = FrameHeader::checked(bytes, &self.checksum.without_key(), offset);

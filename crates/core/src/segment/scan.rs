@@ -14,14 +14,14 @@ use crate::fs::{File, UNREADABLE, UNREADABLE_BYTES, read_around};
 const FIRST_CHUNK: usize = 16 << 10;
 const CHUNK: usize = 1 << 20;
 
-/// The result of a look at the scanner's offset.
+/// The result of reading at the scanner's offset.
 #[derive(Debug)]
 pub(crate) enum Found<'a> {
-    /// A whole frame; the scanner moved past it.
+    /// An intact frame; the scanner moved past it.
     Frame(Frame<'a>),
     /// Zeros: the log's end, or a hole in it.
     Zeros,
-    /// Bytes that are no whole frame.
+    /// Bytes that are not an intact frame.
     Damaged(&'static str),
     /// The limit of the scan is reached.
     Limit,
@@ -108,7 +108,7 @@ impl Scanner {
         }
     }
 
-    /// Moves to the next offset with a whole frame. False if there is none.
+    /// Moves to the next offset with an intact frame. False if there is none.
     pub(crate) fn resync(&mut self) -> Result<bool> {
         let checksum = self.segment.checksum.clone();
         let mut at = (self.offset + 1).next_multiple_of(ALIGNMENT);

@@ -14,7 +14,7 @@ use crate::progress::Unobserved;
 use crate::repair::{self, Action, Corrected, LostValue, RepairStep, StateDamage, StateReport};
 use crate::segment::{file_name, parse_file_name};
 
-/// Names that are looked at together.
+/// Names that are checked in one batch.
 const NAMES_AT_ONCE: usize = 4096;
 
 impl StateLog<'_> {
@@ -46,7 +46,7 @@ impl StateLog<'_> {
         Ok(loss::is_noted(self.store)? && !self.verify()?.damage.is_empty())
     }
 
-    /// Writes a damaged or lost state log anew, with the values that are whole.
+    /// Writes a damaged or lost state log anew, with the values that are intact.
     pub(crate) fn renew(self) -> Result<()> {
         // Opening does not read every byte.
         self.verify()?;

@@ -42,7 +42,7 @@ impl Current {
     }
 
     /// Finds out which state log is in use, whatever has become of the file. The second value is false
-    /// if it has to be written again. `None` if nobody can tell.
+    /// if it has to be written again. `None` if that cannot be determined.
     pub(super) fn find(
         file_system: &dyn Fs,
         directory: &Path,
@@ -61,7 +61,7 @@ impl Current {
         Ok(found.filter(|(copy, _)| copy.number == newest).map(|(copy, _)| (copy, false)))
     }
 
-    /// Reads a file. One changed byte is corrected in memory, which the second value tells.
+    /// Reads a file. One changed byte is corrected in memory, which the second value reports.
     fn read_file(
         file_system: &dyn Fs,
         path: &Path,
@@ -130,7 +130,7 @@ impl Current {
         Ok(())
     }
 
-    /// Whether the file and its copy are there and whole, and name this state log.
+    /// Whether the file and its copy are there and intact, and name this state log.
     pub(super) fn is_noted(
         self,
         file_system: &dyn Fs,

@@ -1,6 +1,6 @@
 //! The file that says that a state log has taken the place of one that had lost values. The new one
-//! is whole, so nothing else would tell a verification of the damage. A repair tells it, and removes the
-//! file.
+//! is intact, so nothing else would reveal the damage to a verification. A repair reports it, and
+//! removes the file.
 
 use super::DIRECTORY;
 use crate::error::{AtPath, Result};

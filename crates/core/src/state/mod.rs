@@ -44,7 +44,7 @@ const PAGE_BYTES: usize = 1 << 20;
 
 impl StateKind {
     /// Whether a lost value has to be noticed when it is asked for. Snapshots are made again, and hidden
-    /// events tell of those that cannot be. A key that is set aside is lost with its consumer.
+    /// events reveal those that cannot be. A key that is set aside is lost with its consumer.
     fn is_missed(self) -> bool {
         matches!(self, Self::Meta | Self::Consumer | Self::Model | Self::Retention)
     }
@@ -111,7 +111,7 @@ enum Newest {
     Stored(Stored),
     /// The value was never set.
     Absent,
-    /// Nobody can tell whether the value was ever set.
+    /// It is unknown whether the value was ever set.
     Lost,
 }
 
@@ -137,7 +137,7 @@ impl<'a> StateLog<'a> {
             Newest::Stored(stored) if (kind, name) == (StateKind::Node, COMPLETE) => {
                 Ok(stored.value.filter(|value| *value == complete_value(self.store.stubs())))
             }
-            // The log is looked at after the state log, so it has everything that the value depends on.
+            // The log is read after the state log, so it has everything that the value depends on.
             Newest::Stored(stored) if self.is_within_log(&stored)? => Ok(stored.value),
             Newest::Stored(_) | Newest::Lost if !kind.is_missed() => Ok(None),
             Newest::Stored(_) | Newest::Lost => Err(Error::StateLost { name: name.to_owned() }),
@@ -271,7 +271,7 @@ impl<'a> StateLog<'a> {
         }
     }
 
-    /// Looks after damage that was met, once: corrects it, and writes the values anew where that is
+    /// Handles damage that was met, once: corrects it, and writes the values anew where that is
     /// possible. Returns whether they have to be read again.
     fn tend(self, open: &Arc<StateStore>) -> Result<bool> {
         let is_whole = open.is_named && !open.is_damaged();
@@ -321,7 +321,7 @@ impl<'a> StateLog<'a> {
         Ok(found.clone())
     }
 
-    /// The state log in use, and whether the file that says so is whole.
+    /// The state log in use, and whether the file that says so is intact.
     fn current(self) -> Result<Option<(Current, bool)>> {
         let directory = self.store.directory().join(DIRECTORY);
         Current::find(self.store.fs(), &directory, self.store.id())

@@ -39,17 +39,17 @@ pub(super) fn entity_of(kind: StateKind, name: &str) -> String {
     entity
 }
 
-/// Stands for all values of a kind whose names nobody knows. No name has this entity.
+/// Represents all values of a kind whose names nobody knows. No name has this entity.
 pub(super) fn others_of(kind: StateKind) -> String {
     format!("{}/{MARK}{CUT}", kind.name())
 }
 
-/// The kind of the value that an entity stands for.
+/// The kind of the value that an entity represents.
 pub(super) fn kind_of(entity: &str) -> Option<StateKind> {
     StateKind::from_name(entity.split_once('/')?.0)
 }
 
-/// The name of the value that an entity stands for; only its beginning if it was cut.
+/// The name of the value that an entity represents; only its beginning if it was cut.
 pub(super) fn name_of(entity: &str) -> String {
     let mut characters = entity.split_once('/').map_or("", |(_, name)| name).chars();
     let mut name = String::new();

@@ -117,8 +117,8 @@ fn finish(outer: &RawStore, made: &mut StateStore, from: Option<From<'_>>) -> Re
     Ok(())
 }
 
-/// Gives the newest events of the values that the store `next` will need, some at a time. Those of lost
-/// values say so.
+/// Passes on the newest events of the values that the store `next` will need, some at a time. Those of
+/// lost values say so.
 pub(super) fn each_newest(
     from: &StateStore,
     outer: &RawStore,

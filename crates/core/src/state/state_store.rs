@@ -30,7 +30,7 @@ const FIRST_SEGMENT_BYTES: u64 = 64 << 10;
 /// Size up to which segments grow.
 const SEGMENT_MAX_BYTES: u64 = 64 * SEGMENT_MIN_BYTES;
 
-/// Keys of a consumer that are looked at together.
+/// Keys of a consumer that are checked in one batch.
 const KEYS_AT_ONCE: usize = 1024;
 
 /// An open store of values.
@@ -40,13 +40,13 @@ pub(crate) struct StateStore {
     pub(super) store: RawStore,
     /// Bytes of log below which no replacement is tried again.
     pub(super) postponed_to: AtomicU64,
-    /// Whether `CURRENT` was whole when this store was opened.
+    /// Whether `CURRENT` was intact when this store was opened.
     pub(super) is_named: bool,
-    /// Whether `CURRENT` is whole and its name durable. A process may have been killed before it was.
+    /// Whether `CURRENT` is intact and its name durable. A process may have been killed before it was.
     pub(super) is_settled: AtomicBool,
     /// What was wrong with the files. The store then reads them as they were corrected in memory.
     pub(super) corrected: Option<Corrected>,
-    /// Whether damage was looked after, as far as it can be.
+    /// Whether damage was handled, as far as it can be.
     pub(super) is_tended: AtomicBool,
     /// Damage hides how many events there were at the end, or which entities there are.
     is_end_unknown: AtomicBool,

@@ -1,5 +1,5 @@
-//! Values as events of the state log. The payload is the value, and the metadata tell what it depends on,
-//! and its full name.
+//! Values as events of the state log. The payload is the value, and the metadata record what it depends
+//! on, and its full name.
 
 use crate::chain::{GENESIS, MetadataKind};
 use crate::codec::{Reader, put_u64};

@@ -14,7 +14,7 @@ use crate::error::{Error, KeyFault, Result};
 use crate::progress::{OpenProgress, Progress, WorkCounter};
 use crate::replication::Node;
 
-/// Time after which a compaction that waits for another one looks whether it was cancelled.
+/// Time after which a compaction that waits for another one checks whether it was cancelled.
 const LOOK: Duration = Duration::from_millis(50);
 
 /// The turn to compact a store.
@@ -73,7 +73,7 @@ impl Progress for Considerate<'_> {
 }
 
 impl Store {
-    /// Removes from the files what readers do not see any more. With `dry_run` it only tells what
+    /// Removes from the files what readers do not see any more. With `dry_run` it only reports what
     /// that would be, in a read-only store too.
     ///
     /// Reads and appends go on meanwhile. When it is cancelled or fails, the rest is left to the next

@@ -97,13 +97,13 @@ impl Store {
         tags.iter().map(|tag| Field::Tag(view.name_hash(tag))).collect()
     }
 
-    /// Tells what [`Store::delete`] would remove.
+    /// Reports what [`Store::delete`] would remove.
     pub fn would_delete(&self, read: &Read, removal: &Removal) -> Result<Deleted> {
         let tombstone = self.removal_of(read, removal)?;
         self.deleted(&tombstone, false, Some(read.subject()), &|| read.check_cancelled())
     }
 
-    /// Tells of each query whether [`Store::delete`] would change events that it may match.
+    /// Reports for each query whether [`Store::delete`] would change events that it may match.
     pub fn would_change(
         &self,
         read: &Read,
@@ -232,7 +232,7 @@ impl Store {
     }
 
     /// Whether retention rules may have hidden events that a query matches, within its positions. Of what a
-    /// compaction has removed, only the entity can tell that it does not match.
+    /// compaction has removed, only the entity can show that it does not match.
     pub fn may_have_expired(&self, query: &ReadSpec) -> Result<bool> {
         let Subject::Query(filters) = &query.subject else { return Ok(false) };
         self.raw.with_view(|view| {

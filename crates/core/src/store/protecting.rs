@@ -1,4 +1,4 @@
-//! Protects a store that was made without keys, and tells how a store is protected.
+//! Protects a store that was made without keys, and reports how a store is protected.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -107,7 +107,7 @@ fn synced_elsewhere(shared: &Shared, view: &View) -> Result<u64> {
         .and_then(|page| page.read())
         .filter(|one| one.store_id == shared.store_id && one.is_live(shared.host.boot_id()));
     let Some(published) = published else {
-        // The writer is gone, or cannot be heard. Windows syncs a file only for one who may write it.
+        // The writer is gone, or is unreachable. Windows syncs a file only for one who may write it.
         if let Some(last) = view.segments().last().filter(|_| cfg!(unix)) {
             last.sync()?;
         }

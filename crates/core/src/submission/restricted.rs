@@ -1,5 +1,5 @@
 //! Appends of callers with a limited token. The server puts the restriction into the append, so that every node
-//! gives the same verdict.
+//! reaches the same verdict.
 
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ impl<'a> Restricted<'a> {
             if !within.has_scope(event.scope) {
                 return refuse(format!("the scope of events[{index}]"));
             }
-            // Such an id could stand for an idempotency key of somebody else.
+            // Such an id could collide with an idempotency key of somebody else.
             if !append.once && event.id.is_some_and(|id| is_derived(&id)) {
                 return refuse(format!("the id of events[{index}], a UUID of version 8,"));
             }

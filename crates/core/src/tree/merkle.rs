@@ -1,4 +1,4 @@
-//! The hashes and the shape of the tree, as in RFC 6962, section 2.1. A range of leaves stands for their subtree.
+//! The hashes and the shape of the tree, as in RFC 6962, section 2.1. A range of leaves represents their subtree.
 
 use std::ops::Range;
 
@@ -10,7 +10,7 @@ pub(super) fn node_hash(left: &Hash, right: &Hash) -> Hash {
     Sha256::new().chain_update([1]).chain_update(left).chain_update(right).finalize().into()
 }
 
-/// Computes the root of a tree whose leaves are at hand.
+/// Computes the root of a tree whose leaves are in memory.
 pub(super) fn root_of(leaves: &[impl AsRef<[u8]>]) -> Hash {
     match leaves {
         [] => Sha256::digest([]).into(),

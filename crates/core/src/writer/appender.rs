@@ -170,7 +170,7 @@ impl Appender {
         Ok(())
     }
 
-    /// Writes a whole frame after the last one.
+    /// Writes a complete frame after the last one.
     pub(super) fn write_frame(&self, frame: &[u8]) -> Result<()> {
         let (segment, offset) = (self.end.segment(), self.end.offset());
         let file = segment.file()?;

@@ -207,7 +207,7 @@ impl Backlog {
     }
 
     /// Notes the outcomes of an item that is about to be put. Returns false, and notes nothing, if some of
-    /// its work was given up meanwhile: its caller was told that it is not written.
+    /// its work was given up meanwhile: its caller was notified that it is not written.
     pub(crate) fn set_outcomes(&self, outcomes: Vec<(u32, Outcome)>) -> bool {
         let mut entries = self.entries.lock();
         if !outcomes.iter().all(|(serial, _)| entries.find(*serial).is_some()) {

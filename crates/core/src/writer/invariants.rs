@@ -118,7 +118,7 @@ mod tests {
         Store::open_with(fs, host, "/store".into(), StoreOptions::default()).unwrap()
     }
 
-    /// Reads all files but HEAD, which tells other processes of the poison, and LOCK, which closing clears.
+    /// Reads all files but HEAD, which notifies other processes of the poison, and LOCK, which closing clears.
     fn files(fs: &MemoryFs, directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
         let mut all = BTreeMap::new();
         let is_data = |name: &&String| *name != published::NAME && *name != LOCK;

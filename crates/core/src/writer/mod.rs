@@ -279,7 +279,7 @@ impl Writer {
         self.maintenance.renew_key_index(positions)
     }
 
-    /// Takes a segment that was written again into use, and tells readers in other processes.
+    /// Takes a segment that was written again into use, and notifies readers in other processes.
     pub(crate) fn list_rewritten(&self, segment: &Segment) -> Result<()> {
         self.maintenance.list_rewritten(&segment.header)?;
         self.release.lock().store_published(false);
@@ -343,7 +343,7 @@ impl Writer {
     }
 
     /// Runs a step of the writer. A panic in it poisons the store, so that nothing more is
-    /// acknowledged, and gives `None`. The thread goes on, to reject further appends.
+    /// acknowledged, and returns `None`. The thread goes on, to reject further appends.
     fn supervise<T>(&self, step: impl FnOnce() -> T) -> Option<T> {
         let done = catch_unwind(AssertUnwindSafe(step));
         if done.is_err() {

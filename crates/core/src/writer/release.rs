@@ -123,7 +123,7 @@ impl Release {
     }
 
     /// Wakes the readers in other processes that wait, unless that was done a moment ago: it takes a
-    /// twentieth of an append, and those who were woken look again by themselves.
+    /// twentieth of an append, and those who were woken check again by themselves.
     fn wake_readers(&mut self) {
         if self.woken_at.is_none_or(|woken_at| woken_at.elapsed() >= WAKE_INTERVAL) {
             self.published_page.wake();

@@ -22,7 +22,7 @@ use crate::submission::Append;
 #[derive(Debug)]
 pub(super) struct Trial {
     pub(super) tail: Arc<Tail>,
-    /// Stands for the tail where heads and dictionary remember numbers. No position is as high.
+    /// Identifies the tail where heads and dictionary remember numbers. No position is as high.
     pub(super) key: u64,
     /// The layout of the log, and the same with the tail.
     layouts: Option<(Arc<Layout>, Arc<Layout>)>,
@@ -54,7 +54,7 @@ pub(crate) struct Tried {
     pub(crate) commit: Vec<u8>,
     pub(crate) events: u64,
     pub(crate) has_tombstone: bool,
-    /// Whether other nodes need not hear of it.
+    /// Whether other nodes need not be notified of it.
     pub(crate) is_empty: bool,
 }
 

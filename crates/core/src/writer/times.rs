@@ -1,4 +1,4 @@
-//! Times and ids that the writer gives to events: the recorded time, and the clocks and ids that
+//! Times and ids that the writer assigns to events: the recorded time, and the clocks and ids that
 //! callers leave out.
 
 use crate::submission::TOKEN_MASK;

@@ -23,7 +23,7 @@ use crate::submission::Append;
 /// others.
 const GROUP_BYTES: u64 = 4 << 20;
 
-/// Entities of an append's conditions up to which their heads are looked at. They stay in memory.
+/// Entities of an append's conditions up to which their heads are checked. They stay in memory.
 const FEW_ENTITIES: usize = 16;
 
 /// Events of the open group that a condition on payloads checks one by one. Declared indexes have only committed
@@ -34,7 +34,7 @@ impl Sequencer {
     /// Validates one append, with what it hides from readers or shows again. It leaves no trace unless the
     /// verdict is `Accepted`.
     ///
-    /// The verdict depends on the log and the append alone, so that every machine would give the same.
+    /// The verdict depends on the log and the append alone, so that every machine would reach the same.
     pub(super) fn validate(
         &mut self,
         append: &Append<'_>,
@@ -115,7 +115,7 @@ impl Sequencer {
         locals.iter().any(|local| tail.base() + u64::from(*local) >= group.base)
     }
 
-    /// Looks for the append with the same idempotency key as this one, by its first id.
+    /// Searches for the append with the same idempotency key as this one, by its first id.
     fn find_first(&self, append: &Append<'_>, view: &View) -> Result<IdSearch> {
         let id = append.events.first().and_then(|event| event.id).unwrap_or_default();
         if self.may_be_in_group(ANY_ENTITY, &id) {
@@ -125,7 +125,7 @@ impl Sequencer {
         Ok(stored.map_or(IdSearch::New, |stored| IdSearch::Duplicate(stored.receipt())))
     }
 
-    /// Looks for an append without ids that an RPC client has sent before. Its caller has called once, so the
+    /// Searches for an append without ids that an RPC client has sent before. Its caller has called once, so the
     /// receipt is no duplicate.
     fn find_sent_before(&self, append: &Append<'_>, view: &View) -> Result<IdSearch> {
         // Another node may have stored its repetition.
@@ -147,7 +147,7 @@ impl Sequencer {
         Ok(IdSearch::Duplicate(receipt(append, first, versions, false)))
     }
 
-    /// Looks for an earlier append with the same ids.
+    /// Searches for an earlier append with the same ids.
     fn find_duplicate(&mut self, append: &Append<'_>, view: &View) -> Result<IdSearch> {
         let written = view.cut(self.group.base);
         let mut found = Vec::with_capacity(append.events.len());
@@ -184,7 +184,7 @@ impl Sequencer {
         Ok(IdSearch::Duplicate(Receipt { deleted, ..receipt(append, first, versions, true) }))
     }
 
-    /// Looks for the ids that are not found yet among those that the store made. Nobody knows such ids of
+    /// Searches for the ids that are not found yet among those that the store made. Nobody knows such ids of
     /// the open group.
     fn find_made_ids(
         &mut self,
@@ -389,7 +389,7 @@ fn is_newest_undeleted(
     Ok(newest.is_some_and(|newest| newest.version == version))
 }
 
-/// The result of looking for an append's ids.
+/// The result of searching for an append's ids.
 enum IdSearch {
     /// None of them is stored.
     New,

@@ -71,7 +71,7 @@ impl Effect {
 pub struct Image {
     names: BTreeMap<PathBuf, Node>,
     files: BTreeMap<Inode, Arc<Content>>,
-    /// Tells the files of a volume from those of its snapshots.
+    /// Distinguishes the files of a volume from those of its snapshots.
     pub(super) volume: u64,
 }
 

@@ -108,6 +108,6 @@ export interface PullReplies {
   readonly isInUse: boolean
 }
 
-/** Returns the entries that give received events back. */
+/** Returns the entries that release received events. */
 export const releasesOf = (grants: readonly Grant[]): Entry[] =>
   grants.map(([position, , leaseId]) => ({ position, action: 'release', leaseId }))

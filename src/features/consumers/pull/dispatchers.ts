@@ -26,7 +26,7 @@ import {
 import { Dispatcher } from './dispatcher.js'
 import { checkDefinition, checkReceive, checkSettle, selectionOf } from './options.js'
 
-/** The pause before a consumer that is changing its owner is looked for again, and the time that this may take. */
+/** The pause before a consumer that is changing its owner is searched for again, and the time that this may take. */
 const RETRY_MS = 50
 const FAILOVER_MS = 20_000
 
@@ -34,7 +34,7 @@ const FAILOVER_MS = 20_000
 export interface OtherNodes {
   /** Returns undefined if no other node answers for the consumer. A `receive` may come back empty before its wait is over. */
   request(request: PullRequest, signal: AbortSignal | undefined): Promise<OwnerReply>
-  /** Takes the consumer away from the node that has it, and keeps it during some work. */
+  /** Takes over the consumer from the node that owns it, and keeps it during some work. */
   preempt<T>(name: string, work: () => Promise<T>): Promise<T>
 }
 

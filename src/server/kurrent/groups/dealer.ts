@@ -30,7 +30,7 @@ import { LINGER_MS, Settlements, type Verdict } from './settlements.js'
 const FIRST_RECEIVED = 10
 const MAX_RECEIVED = 1000
 const WAIT_MS = 60_000
-/** How often it looks for an Update or Delete through another server, and for events behind those of a full reader. */
+/** How often it checks for an Update or Delete through another server, and for events behind those of a full reader. */
 const CHECK_MS = 1000
 
 export class Dealer {
@@ -85,7 +85,7 @@ export class Dealer {
     this.wake()
   }
 
-  /** Gives the reader's events back. That counts as an attempt, unless the server has ended the call. */
+  /** Releases the reader's events. That counts as an attempt, unless the server has ended the call. */
   leave(reader: Reader): Promise<void> {
     const index = this.readers.indexOf(reader)
     if (index >= 0) this.readers.splice(index, 1)

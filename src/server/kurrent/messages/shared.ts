@@ -21,7 +21,7 @@ export const MAX_EVENTS = 65_536
 /** For lists that only the server writes. */
 export const ANY_NUMBER = Number.POSITIVE_INFINITY
 
-/** Stands for 2^63 − 1 and above: the end of a stream, and the revision of a tombstone. */
+/** Represents 2^63 − 1 and above: the end of a stream, and the revision of a tombstone. */
 export const END = Number.MAX_SAFE_INTEGER
 export const INT64_MAX = 2n ** 63n - 1n
 

@@ -1,4 +1,4 @@
-// What a name stands for: a stream, $all with its filter, or links that are computed from a query. Reads, subscriptions and
+// What a name denotes: a stream, $all with its filter, or links that are computed from a query. Reads, subscriptions and
 // groups all go through a view.
 import { answering } from '../../../base/loop/turn-budget.js'
 import { now, pause } from '../../../base/platform.js'

@@ -5,7 +5,7 @@ import type { WriteOptions } from '../messages/streams.js'
 import { isMetastream, streamName } from '../names.js'
 import type { StreamState } from '../stream-state.js'
 
-/** The numbers that stand for states, where a message has only a revision. */
+/** The numbers that represent states, where a message has only a revision. */
 export const STATE_CODES = { none: -1, any: -2, exists: -4, deleted: -5, tombstoned: -6 } as const
 
 export type Expected = number | keyof typeof STATE_CODES
@@ -81,7 +81,7 @@ export function isMet({ expected, purpose, state, actual, isSoftDeleted }: Obser
   }
 }
 
-/** Whether clients are told of a failed check as a deleted stream, not as a wrong version. */
+/** Whether clients see a failed check as a deleted stream, not as a wrong version. */
 export const isAboutDeletion = ({ state, expected, isSoftDeleted }: Observed): boolean =>
   state.isTombstoned || (isSoftDeleted && expected === 'exists')
 
@@ -89,6 +89,6 @@ export const isAboutDeletion = ({ state, expected, isSoftDeleted }: Observed): b
 export const conflictMessage = ({ stream, expected, actual }: Observed): string =>
   `The write has failed with WrongExpectedVersion. Stream: ${stream}, Expected version: ${codeOf(expected)}, Actual version: ${actual}`
 
-/** The fields with which responses give the revision of a stream. */
+/** The fields with which responses report the revision of a stream. */
 export const currentOf = (revision = -1): { current: number } | { currentNone: true } =>
   revision < 0 ? { currentNone: true } : { current: revision }

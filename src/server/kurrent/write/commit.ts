@@ -119,7 +119,7 @@ async function readAndAppend(call: Call, write: Write): Promise<Outcome | undefi
   if (refusal && (appended.length === 0 || appended.some(({ state }) => state.isTombstoned)))
     return refusal
 
-  // A refused append may be a retry. The store looks at ids first, so an expectation that nothing meets finds that out.
+  // A refused append may be a retry. The store checks ids first, so an expectation that nothing meets finds that out.
   const extra = refusal ? [] : revivals(events, appended)
   let result = refusal ? undefined : await tryAppend(call, write, unchanged(observed), extra)
   if (result === 'moved') return undefined

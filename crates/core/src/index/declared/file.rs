@@ -140,7 +140,7 @@ impl ValueFile {
 }
 
 /// Estimates where the rows of a hash begin, and prefetches them.
-/// The first guess is hundreds of rows off, and the row there tells by how many.
+/// The first guess is hundreds of rows off, and the row there shows by how many.
 fn guess(blocks: &Blocks, words: &WordReader<'_>, hash: u32) -> Result<usize> {
     let count = blocks.length() / ROW;
     let Some(last) = count.checked_sub(1) else { return Ok(0) };

@@ -80,7 +80,7 @@ pub(crate) struct Narrowing<'a> {
 }
 
 impl Narrowing<'_> {
-    /// The events of a range that may match a filter, in order. `None` if no index can tell.
+    /// The events of a range that may match a filter, in order. `None` if no index can answer.
     pub(super) fn candidates(
         self,
         part: &Part,

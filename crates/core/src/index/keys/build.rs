@@ -169,8 +169,8 @@ pub(crate) fn merge(
     Ok(KeyFile::open(fs, &path, owner, family, positions))
 }
 
-/// Makes a file again for a log of which segments were written again. Its last frame may stand elsewhere
-/// now, and `link_of` gives the links that have changed.
+/// Makes a file again for a log of which segments were written again. Its last frame may be elsewhere
+/// now, and `link_of` returns the links that have changed.
 pub(crate) fn renew(
     fs: &dyn Fs,
     owner: &Owner,

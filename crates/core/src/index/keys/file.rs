@@ -92,7 +92,7 @@ fn salt<'a>(owner: &'a Owner, family: Family, positions: &Range<u64>) -> Salt<'a
 }
 
 impl KeyFile {
-    /// Opens the file of a family that covers these positions. Returns `None` if there is no whole
+    /// Opens the file of a family that covers these positions. Returns `None` if there is no intact
     /// one.
     pub(crate) fn open(
         fs: &dyn Fs,

@@ -9,7 +9,7 @@ use crate::log::Shared;
 use crate::maintenance;
 use crate::segment::Segment;
 
-/// An event that is whole.
+/// An event that is intact.
 #[derive(Debug)]
 pub(super) struct CheckedEvent {
     pub(super) version: u64,

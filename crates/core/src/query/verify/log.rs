@@ -132,7 +132,7 @@ fn first_after(segment: &Segment, view: &View) -> u64 {
     let next = view.segments().iter().find(|other| other.header.number > number);
     match next {
         Some(next) if next.header.follows(&segment.header) => next.header.base_position,
-        // The next segment cannot be opened. The indexes of this one tell where it ends.
+        // The next segment cannot be opened. The indexes of this one show where it ends.
         _ => {
             let own = view.parts().iter().filter(|part| part.segment().header.number == number);
             let ends = own.map(|part| part.base() + u64::from(part.count()));
@@ -182,7 +182,7 @@ fn check_next(
     }
 }
 
-/// Checks that a whole frame continues the frames before it, and checks each of its events.
+/// Checks that an intact frame continues the frames before it, and checks each of its events.
 fn check_frame(
     verification: &mut Verification,
     view: &View,

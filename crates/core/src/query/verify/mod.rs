@@ -178,14 +178,14 @@ impl Verification {
         }
     }
 
-    /// Counts events without a record. What is left of them is whole.
+    /// Counts events without a record. What is left of them is intact.
     fn count_removed(&mut self, segment: &Segment, purge_stubs: &PurgeStubs<'_>) {
         let count = u64::from(purge_stubs.count());
         self.report.events += count;
         self.report.authenticated += if segment.checksum.mac().is_some() { count } else { 0 };
     }
 
-    /// Counts an event that is whole.
+    /// Counts an event that is intact.
     fn count_event(&mut self, event: CheckedEvent) {
         self.report.events += 1;
         self.report.authenticated += u64::from(event.is_authentic);

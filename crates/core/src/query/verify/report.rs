@@ -19,11 +19,11 @@ pub struct VerifyProgress {
 pub struct VerifyReport {
     /// Whether nothing is damaged.
     pub ok: bool,
-    /// Number of whole events.
+    /// Number of intact events.
     pub events: u64,
     /// Number of those whose MAC was checked.
     pub authenticated: u64,
-    /// Number of entities whose first event is whole.
+    /// Number of entities whose first event is intact.
     pub entities: u64,
     /// Every damaged stretch.
     pub damage: Vec<Damage>,

@@ -1,4 +1,4 @@
-//! The bytes between two whole frames: finds the intact records in them, and their positions.
+//! The bytes between two intact frames: finds the intact records in them, and their positions.
 //!
 //! A record does not store its position. It is counted from the border of its frame, or from another
 //! record of an unbroken run. The rules here are exact: a record that none of them places is not kept.
@@ -93,7 +93,7 @@ impl Gap {
         self.positions.end = end.unwrap_or(0).clamp(self.positions.start, self.positions.end);
     }
 
-    /// Whether a frame that hides events may have stood here.
+    /// Whether a frame that hides events may have been here.
     pub(super) fn may_hide_events(&self) -> bool {
         let mut next = self.offsets.start;
         for Fragment { offset, header, .. } in &self.fragments {

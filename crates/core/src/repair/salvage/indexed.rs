@@ -32,7 +32,7 @@ pub(super) fn place_records(survey: &mut Survey, indexes: &[Arc<IndexFile>]) {
 
 /// Describes the lost events, and recovers the strings whose definitions are damaged.
 pub(super) fn describe(survey: &mut Survey, indexes: &[Arc<IndexFile>]) {
-    // One record is enough for each string, but for tags, which have to be told apart by their order.
+    // One record is enough for each string, but for tags, which have to be distinguished by their order.
     let mut lacking = HashMap::new();
     for position in survey.positions() {
         let Some(record) = survey.record(position) else { continue };

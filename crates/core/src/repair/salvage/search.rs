@@ -166,7 +166,7 @@ impl Survey {
         }
     }
 
-    /// Gives a frame whose time was not found the likeliest one.
+    /// Assigns the likeliest time to a frame whose time was not found.
     fn estimate_time(&mut self, frame: usize) {
         let Some(latest) = self.frames.get(frame).and_then(|start| start.latest_us) else { return };
         let earliest = self.earliest(frame);

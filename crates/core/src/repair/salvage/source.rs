@@ -45,7 +45,7 @@ impl Source {
         FrameHeader::checked(self.rest(offset), &self.checksum, offset)
     }
 
-    /// The frame at an offset, if it is whole.
+    /// The frame at an offset, if it is intact.
     pub(super) fn frame(&self, offset: u64) -> Option<Frame<'_>> {
         self.frame_header(offset)?;
         let bytes = self.rest(offset);
@@ -77,7 +77,7 @@ impl Source {
         Record::parse(self.record_bytes(offset))
     }
 
-    /// The string that a reference stands for, if its definition is intact or it was recovered.
+    /// The string that a reference represents, if its definition is intact or it was recovered.
     pub(super) fn text(&self, reference: u32) -> Option<&str> {
         if reference == 0 {
             return Some("");

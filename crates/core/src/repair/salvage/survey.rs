@@ -32,7 +32,7 @@ pub(super) struct FrameStart {
     pub(super) is_estimated: bool,
     /// For a frame whose header is lost, the latest time that it can have.
     pub(super) latest_us: Option<u64>,
-    /// Whether it is a whole frame of the old segment.
+    /// Whether it is an intact frame of the old segment.
     pub(super) is_whole: bool,
     pub(super) tombstone: Vec<u8>,
 }
@@ -125,7 +125,7 @@ impl Survey {
         Some(survey)
     }
 
-    /// Adds the bytes between two whole frames. `next` has the position and the time after them.
+    /// Adds the bytes between two intact frames. `next` has the position and the time after them.
     fn add_gap(&mut self, offsets: Range<u64>, next: Option<(u64, u64)>, time: u64, most: u64) {
         let gap = Gap::scan(&self.source, offsets, (self.positions().end, time), next, most);
         self.slots
@@ -251,7 +251,7 @@ impl Survey {
     }
 }
 
-/// The next whole frame from an offset on that has one of these bases.
+/// The next intact frame from an offset on that has one of these bases.
 fn next_frame(source: &Source, offset: u64, bases: Range<u64>) -> Option<Frame<'_>> {
     let offsets = (offset..source.length()).step_by(ALIGNMENT as usize);
     offsets.filter_map(|offset| source.frame(offset)).find(|frame| {

@@ -50,16 +50,16 @@ struct Writer<'a> {
     checksum: Checksum,
     running: RunningHash,
     bytes: Vec<u8>,
-    /// Frames of the log that those written so far stand for.
+    /// Frames of the log that those written so far represent.
     frames: u64,
     recorded_us: u64,
     references: HashMap<&'a str, u32>,
-    /// The name of each entity in this segment, by its hash. It may be a stand-in.
+    /// The name of each entity in this segment, by its hash. It may be a placeholder.
     names: HashMap<[u64; 2], &'a str>,
     body: Body,
 }
 
-/// Writes the segment with a new header. Its frames stand for all up to `next_log_index`, if that is given.
+/// Writes the segment with a new header. Its frames represent all up to `next_log_index`, if that is given.
 pub(super) fn write(
     survey: &Survey,
     header: &SegmentHeader,
@@ -97,7 +97,7 @@ pub(super) fn write(
     Ok(Written { bytes, next_log_index: header.base_log_index + frames + 1, recorded_us })
 }
 
-/// A segment has one name for each entity: a stand-in only if no record has the real one.
+/// A segment has one name for each entity: a placeholder only if no record has the real one.
 fn entity_names(survey: &Survey) -> HashMap<[u64; 2], &str> {
     let records = survey.positions().filter_map(|position| survey.record(position));
     let mut names: HashMap<[u64; 2], &str> = HashMap::new();
@@ -251,7 +251,7 @@ impl<'a> Writer<'a> {
         })
     }
 
-    /// Writes the frame under construction. It stands for so many frames of the log.
+    /// Writes the frame under construction. It represents so many frames of the log.
     fn flush(&mut self, start: &FrameStart, frames: u64) -> Result<()> {
         let Body { definitions, records, links, purged, count } = std::mem::take(&mut self.body);
         let is_plain =
