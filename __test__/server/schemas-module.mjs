@@ -9,6 +9,7 @@ export default {
   noted: z.string().default('nothing'),
   doubled: z.number().transform((value) => value * 2),
   checked: z.number().refine((value) => setTimeout(5, value > 0)),
+  parsed: z.string().refine(async (text) => JSON.parse(text) !== null),
   registered: z.object({ name: z.string() }),
 }
 

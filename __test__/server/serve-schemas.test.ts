@@ -199,3 +199,19 @@ test('a server does not start with a bad module', async () => {
     message: expect.stringMatching(/^--schemas names .* cannot be loaded/),
   })
 })
+
+test('payloads that make an asynchronous check throw neither stop the server nor reach its log', async () => {
+  const flags = ['--create', '--port', '0', '--schemas', fileURLToPath(schemas)]
+  const serve = startServe([temporaryFolder(), ...flags])
+  const { url, token } = await serve.started()
+  const post = async (payload: string) => {
+    const body = JSON.stringify({ entity: 'a', fact: 'parsed', payload })
+    return (await fetch(`${url}/events`, { method: 'POST', headers: bearer(token), body })).status
+  }
+  for (let i = 0; i < 6; i++) expect(await post('PRIVATE')).toBe(400)
+  expect(await post('1')).toBe(201)
+  await vi.waitFor(() => expect(serve.logs('warning').length).toBeGreaterThanOrEqual(6))
+  for (const { message } of serve.logs('warning'))
+    expect(message).toMatch(/^A promise was rejected.*schemas-module\.mjs/s)
+  expect(JSON.stringify(serve.logs())).not.toContain('PRIVATE')
+})

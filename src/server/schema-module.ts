@@ -1,8 +1,10 @@
 // Loads the module with a server's schemas.
+import process from 'node:process'
 import { pathToFileURL } from 'node:url'
 import { describe, messageOf } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import { within } from '../base/loop/time.js'
+import { warn } from '../base/warnings.js'
 import { PayloadSchemas } from '../log/append/payload-schemas.js'
 
 const LOADING_MS = 30_000
@@ -11,6 +13,25 @@ export interface SchemaModule {
   readonly schemas: PayloadSchemas
   /** The facts whose payloads clients may encrypt, so that no server can validate them. */
   readonly encrypted: ReadonlySet<string>
+}
+
+/**
+ * Keeps a schema from ending this thread. zod runs an asynchronous check twice and drops the first promise, so any payload that
+ * makes the check throw is an unhandled rejection too.
+ */
+export function surviveRejections(): void {
+  process.on('unhandledRejection', (error) => {
+    // Its message may quote a payload.
+    const { stack = '', message = '' } = error instanceof Error ? error : {}
+    const frames = stack.includes(message)
+      ? stack.slice(stack.indexOf(message) + message.length)
+      : ''
+    const advice = 'let asynchronous checks return false instead of throwing'
+    warn(
+      'TETRALOG_SERVER_FAILED',
+      `A promise was rejected, probably in a schema: ${advice}.${frames}`,
+    )
+  })
 }
 
 export async function loadSchemas(path: string): Promise<SchemaModule> {

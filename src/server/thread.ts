@@ -23,7 +23,7 @@ import { singleConnection } from '../rpc/dialer.js'
 import { handshake } from '../rpc/handshake.js'
 import { storeOf } from '../store.js'
 import { listen } from './listen.js'
-import { loadSchemas } from './schema-module.js'
+import { loadSchemas, surviveRejections } from './schema-module.js'
 
 /** The program's thread answers in the end, however busy it is, and no other one can. */
 const PROGRAM = singleConnection({
@@ -88,6 +88,7 @@ async function run(served: Served): Promise<ServerNews> {
     new Logger(logLevel, (logLine) => parent.postMessage({ logLine } satisfies ServerNews))
   const schemaModule =
     settings.schemas === undefined ? undefined : await loadSchemas(settings.schemas)
+  if (schemaModule !== undefined) surviveRejections()
   const store = storeOf(await open(served, schemaModule?.schemas))
   try {
     const { close, ...listening } = await listen(store, { ...settings, logger, schemaModule })
