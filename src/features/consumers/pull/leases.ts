@@ -42,7 +42,9 @@ export class Leases {
   /** Earlier runs may have delivered the events up to here. */
   readonly #earlierUpTo: number
   #grantedUpTo: number
-  #toInherit: LeasingRecord['leases']
+  #toInherit: LeasingRecord | undefined
+  /** Keys that have failed. `record()` removes those whose attempts are cleared, or saved with the key. */
+  readonly #failed = new Set<LeasedKey>()
   /** Begins at random, so that the ids of different runs differ. */
   #lastId = randomInt(2 ** 47)
   #sweepAt = Number.POSITIVE_INFINITY
@@ -53,7 +55,7 @@ export class Leases {
     this.#retries = retries
     this.#earlierUpTo = earlier ? (earlier.upTo ?? origin.open.session.native.newest()) : -1
     this.#grantedUpTo = this.#earlierUpTo
-    this.#toInherit = earlier?.leases ?? []
+    this.#toInherit = earlier
   }
 
   get size(): number {
@@ -61,25 +63,41 @@ export class Leases {
   }
 
   record(isClosed: boolean): LeasingRecord {
-    const leases = [...this.#toInherit]
+    const leases = [...(this.#toInherit?.leases ?? [])]
     for (const [position, { id, key, worker }] of this.#active)
       if (worker !== undefined) leases.push([position, id, key.countedAttempts])
-    return { leases, upTo: isClosed ? this.#grantedUpTo : undefined }
+    const failures = [...(this.#toInherit?.failures ?? [])]
+    for (const key of this.#failed) {
+      if (key.isAside || key.state === 'done' || key.countedAttempts === 0) this.#failed.delete(key)
+      else failures.push([key.nextPosition, key.countedAttempts])
+    }
+    return { leases, failures, upTo: isClosed ? this.#grantedUpTo : undefined }
   }
 
-  /** Takes over the leases that workers had in the last run. */
+  /** Takes over the failed attempts of the last run, and the leases that workers had. */
   async inherit(): Promise<void> {
-    const { schedule } = this.#dependencies
-    for (const [position, id, attempts] of this.#toInherit) {
-      const key = await this.#keyOf(position)
-      if (key === undefined || key.state === 'parked' || !(await this.#isNext(key, position)))
-        continue
-      schedule.seize(key, { position })
-      key.countedAttempts = attempts
-      key.attempts = Math.max(key.attempts, attempts)
+    const { failures = [], leases = [] } = this.#toInherit ?? {}
+    for (const [position, attempts] of failures) {
+      const key = await this.#restore(position, attempts)
+      if (key !== undefined) this.#failed.add(key)
+    }
+    for (const [position, id, attempts] of leases) {
+      const key = await this.#restore(position, attempts)
+      if (key === undefined) continue
+      this.#dependencies.schedule.seize(key, { position })
       this.#begin(key, id, '')
     }
-    this.#toInherit = []
+    this.#toInherit = undefined
+  }
+
+  /** Sets the attempts at an event, and returns its key. Returns undefined unless it is the next event of that key. */
+  async #restore(position: number, attempts: number): Promise<LeasedKey | undefined> {
+    const key = await this.#keyOf(position)
+    if (key === undefined || key.state === 'parked' || !(await this.#isNext(key, position)))
+      return undefined
+    key.countedAttempts = attempts
+    key.attempts = Math.max(key.attempts, attempts)
+    return key
   }
 
   async #isNext(key: LeasedKey, position: number): Promise<boolean> {
@@ -175,6 +193,7 @@ export class Leases {
 
   #fail(key: LeasedKey, action: keyof typeof CAUSES, message: string): EntryResult {
     const failure = { position: key.nextPosition, cause: CAUSES[action], message, error: message }
+    this.#failed.add(key)
     return this.#retries.failed(key, failure)
   }
 
