@@ -165,6 +165,47 @@ test('after a restart, unsettled events come again, and the others do not', asyn
   expect(await consumers.get('c')).toMatchObject({ parked: 1 })
 })
 
+test.each(['entity', 'log', 'none'] as const)(
+  'with the order %s, attempts count across restarts',
+  async (order) => {
+    const folder = temporaryFolder()
+    await (await pulled('a', { order, attempts: 3 }, await openStore(folder))).store.close()
+    const seen: string[] = []
+    for (let run = 0; run < 5; run++) {
+      const store = await openStore(folder)
+      const leases = await store.consumers.receive('c')
+      seen.push(shown(leases))
+      const action = run === 1 ? 'release' : 'retry'
+      if (leases.length > 0) await store.consumers.settle('c', { [action]: [0] })
+      await store.close()
+    }
+    expect(seen).toEqual(['0#1', '0#2', '0#2', '0#3', ''])
+  },
+)
+
+test('create() and receive() follow earlier calls that nobody has awaited', async () => {
+  const store = await memoryStore()
+  const { consumers } = store
+  const receiveAfter = async (...calls: Promise<unknown>[]) =>
+    shown((await Promise.all([consumers.receive('c'), ...calls]))[0])
+  const append = (entities: string) => store.append(jobs(entities))
+  expect(await receiveAfter(append('a'), consumers.create('c', {}, { from: 'now' }))).toBe('')
+  await Promise.all([append('b'), consumers.create('d', {}, { from: 'now' }), append('c')])
+  expect(shown(await consumers.receive('d'))).toBe('2#1')
+  expect(await receiveAfter(append('b'), store.delete('b'))).toBe('2#1')
+  expect(await receiveAfter(consumers.reset('c', { from: 'start' }))).toBe('0#1 2#1')
+})
+
+test('close() finishes an earlier settle() and create()', async () => {
+  const folder = temporaryFolder()
+  const { store, consumers, receive, settle } = await pulled('aa', {}, await openStore(folder))
+  await receive()
+  const calls = [store.append(jobs('a')), settle({ done: [0] }), consumers.create('d', {})]
+  await Promise.all([store.close(), ...calls])
+  const again = (await openStore(folder)).consumers
+  expect([shown(await again.receive('c')), shown(await again.receive('d'))]).toEqual(['1#1', '0#1'])
+})
+
 test('create() again keeps the checkpoint; reset() and delete() work while receivers wait', async () => {
   const { consumers, receive, settle } = await pulled('a')
   await receive()

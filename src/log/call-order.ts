@@ -116,6 +116,12 @@ export class CallOrder {
     return new Promise((resolve) => last.onSettled.push(resolve))
   }
 
+  /** Like `settled()`, and includes the calls of `runBeside()` about a subject. */
+  settledAbout(subject: string): Promise<unknown> | undefined {
+    if (!this.#subjects.isLocked(subject)) return this.settled()
+    return Promise.all([this.settled(), this.#subjects.run(subject, async () => {})])
+  }
+
   /** Adds a call to the last step, or to a new one. */
   #stepFor(batch: OrderOptions['batch']): Step {
     const last = this.#steps.at(-1)

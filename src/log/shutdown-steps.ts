@@ -23,6 +23,11 @@ export class ShutdownSteps {
     return this.#isClosing
   }
 
+  /** Whether closing has reached a stage, so that it takes no more steps. */
+  hasReached(stage: Stage): boolean {
+    return this.#ending > STAGES.indexOf(stage)
+  }
+
   /** Adds a function that ends something when the store closes. Returns a function that takes it back. */
   add(stage: Stage, close: () => Promise<void>): () => void {
     const steps = this.#byStage.get(stage) ?? new Set()
@@ -35,7 +40,7 @@ export class ShutdownSteps {
 
   /** Lets work end before the log closes, until the returned function is called. Throws if it comes too late. */
   begin(stage: Stage): () => void {
-    if (this.#ending > STAGES.indexOf(stage)) throw closed()
+    if (this.hasReached(stage)) throw closed()
     let end = (): void => {}
     const ended = new Promise<void>((resolve) => {
       end = resolve

@@ -1,13 +1,14 @@
 // consumers.create(), receive() and settle(), in the process that calls them.
 
 import { consumerRunning, readOnly } from '../../../base/errors.js'
+import { unlessAborted } from '../../../base/loop/abort.js'
 import { KeepAlive } from '../../../base/loop/alive.js'
 import { now, pid } from '../../../base/platform.js'
 import { optionalSignal, readFields } from '../../../base/validate/options.js'
 import type { StoreContext } from '../../../log/context.js'
 import { refuseInvalid } from '../../../log/read/query.js'
 import { readHead } from '../../../log/read/single-events.js'
-import { presentStart } from '../../../log/subscribe/follower.js'
+import type { ShutdownSteps } from '../../../log/shutdown-steps.js'
 import { followedFilters } from '../../../log/subscribe/options.js'
 import type { Lease, SettleResult } from '../../../types/index.js'
 import { consumerName } from '../options.js'
@@ -24,7 +25,7 @@ import {
 import { checkReceive, entriesOf, pullOptions } from './options.js'
 
 export async function createConsumer(
-  { session, info, order, writer, ownConsumers }: StoreContext,
+  { session, info, order, writer, ownConsumers, shutdown }: StoreContext,
   givenName: unknown,
   match: unknown,
   givenOptions: unknown,
@@ -36,10 +37,22 @@ export async function createConsumer(
   refuseInvalid(session, filters)
   if (info.readOnly) throw readOnly()
   if (ownConsumers.has(name)) throw consumerRunning(name, pid, 'here')
-  const start = presentStart(session, options.start)
-  return order.runBeside(name, async () =>
-    writer.call(CREATE_CONSUMER, { ...options, name, filters, start: await start }),
-  )
+  return beforeClosing(shutdown, async () => {
+    const start = options.start === 'now' ? order.run((slot) => slot.position()) : options.start
+    const create = async () =>
+      writer.call(CREATE_CONSUMER, { ...options, name, filters, start: await start })
+    await Promise.all([start, order.runBeside(name, create)])
+  })
+}
+
+/** Makes `close()` wait for a call, before it stops the dispatchers. */
+async function beforeClosing<T>(shutdown: ShutdownSteps, call: () => Promise<T>): Promise<T> {
+  const ended = shutdown.hasReached('consumers') ? undefined : shutdown.begin('consumers')
+  try {
+    return await call()
+  } finally {
+    ended?.()
+  }
 }
 
 export async function receiveEvents(
@@ -52,6 +65,8 @@ export async function receiveEvents(
   const alive = new KeepAlive()
   alive.set(receive.waitMs > 0)
   try {
+    const earlier = open.order.settledAbout(receive.name)
+    if (earlier !== undefined) await unlessAborted(earlier, signal)
     for (const until = now() + receive.waitMs; ; ) {
       open.session.refuseIfClosed()
       signal?.throwIfAborted()
@@ -105,7 +120,7 @@ export async function settleEvents(
 ): Promise<SettleResult> {
   const settle = { name: consumerName(name), entries: entriesOf(settlement) }
   open.session.refuseIfClosed()
-  const { results } = await settleAfterWrites(open, settle)
+  const { results } = await beforeClosing(open.shutdown, () => settleAfterWrites(open, settle))
   const ignored = settle.entries.filter((_, index) => results[index] === 'ignored')
   return { ignored: ignored.map(({ position }) => position) }
 }

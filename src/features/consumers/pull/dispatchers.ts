@@ -161,7 +161,7 @@ export class Dispatchers {
   async #start(name: string, define: () => Promise<Definition>): Promise<Dispatcher | undefined> {
     const open = this.#openOf()
     if (open.info.readOnly) throw readOnly()
-    if (open.shutdown.isClosing) throw closed()
+    if (open.shutdown.hasReached('commands')) throw closed()
     const starting = Dispatcher.start(open, name, define)
     // The store's own workers settle their events in the stage before.
     const unregister = open.shutdown.add('commands', async () => (await starting)?.stop())
