@@ -183,6 +183,18 @@ test.each(['entity', 'log', 'none'] as const)(
   },
 )
 
+test('the pause before a retry outlasts a restart', async () => {
+  const folder = temporaryFolder()
+  const options = { retryDelayMs: [600_000, 600_000] } as const
+  const { store, receive, settle } = await pulled('ab', options, await openStore(folder))
+  await receive(1)
+  await settle({ retry: [0] })
+  await store.close()
+  const { consumers } = await openStore(folder)
+  expect(shown(await consumers.receive('c', { waitMs: 10_000 }))).toBe('1#1')
+  expect(await consumers.receive('c', { waitMs: 50 })).toEqual([])
+})
+
 test('create() and receive() follow earlier calls that nobody has awaited', async () => {
   const store = await memoryStore()
   const { consumers } = store

@@ -5,7 +5,7 @@ import { outputIsClosed } from '../native/binding.js'
 import type { Progress } from '../types/index.js'
 import { printable, printableLines } from './text.js'
 
-/** The reader of the output has exited, as `head` does. */
+/** The reader of the output has closed it, as `head` does. */
 export class OutputClosed extends Error {}
 
 /** The output cannot be written, because a disk is full, say. */
@@ -58,7 +58,7 @@ export class Terminal {
   }
 
   /**
-   * Ends the command when the reader of its output has exited, also while there is nothing to write. It is for commands
+   * Ends the command when the reader of its output has closed it, also while there is nothing to write. It is for commands
    * that do nothing else.
    */
   endWithReader(): void {

@@ -141,7 +141,7 @@ export async function skip(
   )
 }
 
-/** The time for which a consumer that is changing its owner is searched for. */
+/** How long to search for a consumer that is changing its owner. */
 const UNPARK_MS = 5000
 
 /** Takes up the events that are parked now, in the consumer where it runs or else in its records. Returns their number. */

@@ -42,8 +42,6 @@ export interface PullRecord {
 export interface LeasingRecord {
   /** The leases of workers that renew them. */
   readonly leases: readonly (readonly [position: number, id: number, countedAttempts: number])[]
-  /** The failed attempts at events whose keys have no record yet. */
-  readonly failures?: readonly (readonly [position: number, countedAttempts: number])[]
   /** No later event was ever leased. It is known only after a run has closed. */
   readonly upTo?: number | undefined
 }

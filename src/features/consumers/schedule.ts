@@ -27,7 +27,7 @@ const MOST_AHEAD = 4096
 export class Schedule<E extends Positioned> {
   readonly #concurrency: number
   readonly #limits: ScheduleLimits
-  /** Whether the log is one key. It is set aside only when it is parked, and then nothing else is done. */
+  /** Whether the log is one key. It is set aside only when it is parked or a run ends, and then nothing else is done. */
   readonly #isOneKey: boolean
   readonly #keys = new Map<string, Key<E>>()
   readonly #ready = new Queue<Key<E>>()
@@ -333,6 +333,12 @@ export class Schedule<E extends Positioned> {
       else oldest = Math.min(oldest ?? key.begunAt, key.begunAt)
     }
     return oldest
+  }
+
+  /** Sets aside the keys whose next event has failed, so that their attempts are saved. It is for the end of a run. */
+  setAsideFailed(): void {
+    for (const key of this.#keys.values())
+      if (!key.isAside && key.countedAttempts > 0) this.#leave(key)
   }
 
   #canLeave(key: Key<E>): boolean {

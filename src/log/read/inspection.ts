@@ -5,7 +5,7 @@ import { NS_PER_MS } from '../../base/validate/time.js'
 import type { Bytes } from '../../types/index.js'
 import type { CheckedFilter } from './filter.js'
 
-/** Levels that are shown, so that most filters are complete. */
+/** Levels that are shown, so that most filters appear in full. */
 const FILTER_DEPTH = 6
 
 /** Written out, since versions of @types/node have different names for it. */

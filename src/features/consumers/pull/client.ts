@@ -3,6 +3,7 @@
 import { consumerRunning, readOnly } from '../../../base/errors.js'
 import { unlessAborted } from '../../../base/loop/abort.js'
 import { KeepAlive } from '../../../base/loop/alive.js'
+import { within } from '../../../base/loop/time.js'
 import { now, pid } from '../../../base/platform.js'
 import { optionalSignal, readFields } from '../../../base/validate/options.js'
 import type { StoreContext } from '../../../log/context.js'
@@ -24,6 +25,9 @@ import {
 } from './calls.js'
 import { checkReceive, entriesOf, pullOptions } from './options.js'
 
+/** How long closing waits for a call. Without a limit, it would wait for the failover of a consumer's node. */
+const CLOSING_MS = 2000
+
 export async function createConsumer(
   { session, info, order, writer, ownConsumers, shutdown }: StoreContext,
   givenName: unknown,
@@ -37,22 +41,16 @@ export async function createConsumer(
   refuseInvalid(session, filters)
   if (info.readOnly) throw readOnly()
   if (ownConsumers.has(name)) throw consumerRunning(name, pid, 'here')
-  return beforeClosing(shutdown, async () => {
-    const start = options.start === 'now' ? order.run((slot) => slot.position()) : options.start
-    const create = async () =>
-      writer.call(CREATE_CONSUMER, { ...options, name, filters, start: await start })
-    await Promise.all([start, order.runBeside(name, create)])
-  })
+  const start = options.start === 'now' ? order.run((slot) => slot.position()) : options.start
+  const create = async () =>
+    writer.call(CREATE_CONSUMER, { ...options, name, filters, start: await start })
+  await beforeClosing(shutdown, Promise.all([start, order.runBeside(name, create)]))
 }
 
 /** Makes `close()` wait for a call, before it stops the dispatchers. */
-async function beforeClosing<T>(shutdown: ShutdownSteps, call: () => Promise<T>): Promise<T> {
-  const ended = shutdown.hasReached('consumers') ? undefined : shutdown.begin('consumers')
-  try {
-    return await call()
-  } finally {
-    ended?.()
-  }
+function beforeClosing<T>(shutdown: ShutdownSteps, call: Promise<T>): Promise<T> {
+  const wait = async () => void (await within(CLOSING_MS, call, undefined))
+  return call.finally(shutdown.add('consumers', wait))
 }
 
 export async function receiveEvents(
@@ -65,9 +63,10 @@ export async function receiveEvents(
   const alive = new KeepAlive()
   alive.set(receive.waitMs > 0)
   try {
+    const until = now() + receive.waitMs
     const earlier = open.order.settledAbout(receive.name)
     if (earlier !== undefined) await unlessAborted(earlier, signal)
-    for (const until = now() + receive.waitMs; ; ) {
+    for (;;) {
       open.session.refuseIfClosed()
       signal?.throwIfAborted()
       const waitMs = Math.min(Math.max(Math.ceil(until - now()), 0), receive.waitMs)
@@ -120,7 +119,7 @@ export async function settleEvents(
 ): Promise<SettleResult> {
   const settle = { name: consumerName(name), entries: entriesOf(settlement) }
   open.session.refuseIfClosed()
-  const { results } = await beforeClosing(open.shutdown, () => settleAfterWrites(open, settle))
+  const { results } = await beforeClosing(open.shutdown, settleAfterWrites(open, settle))
   const ignored = settle.entries.filter((_, index) => results[index] === 'ignored')
   return { ignored: ignored.map(({ position }) => position) }
 }

@@ -26,7 +26,7 @@ import {
 import { Dispatcher } from './dispatcher.js'
 import { checkDefinition, checkReceive, checkSettle, selectionOf } from './options.js'
 
-/** The pause before a consumer that is changing its owner is searched for again, and the time that this may take. */
+/** The pause before searching again for a consumer that is changing its owner, and the time that this may take. */
 const RETRY_MS = 50
 const FAILOVER_MS = 20_000
 

@@ -42,9 +42,7 @@ export class Leases {
   /** Earlier runs may have delivered the events up to here. */
   readonly #earlierUpTo: number
   #grantedUpTo: number
-  #toInherit: LeasingRecord | undefined
-  /** Keys that have failed. `record()` removes those whose attempts are cleared, or saved with the key. */
-  readonly #failed = new Set<LeasedKey>()
+  #toInherit: LeasingRecord['leases']
   /** Begins at random, so that the ids of different runs differ. */
   #lastId = randomInt(2 ** 47)
   #sweepAt = Number.POSITIVE_INFINITY
@@ -55,7 +53,7 @@ export class Leases {
     this.#retries = retries
     this.#earlierUpTo = earlier ? (earlier.upTo ?? origin.open.session.native.newest()) : -1
     this.#grantedUpTo = this.#earlierUpTo
-    this.#toInherit = earlier
+    this.#toInherit = earlier?.leases ?? []
   }
 
   get size(): number {
@@ -63,41 +61,25 @@ export class Leases {
   }
 
   record(isClosed: boolean): LeasingRecord {
-    const leases = [...(this.#toInherit?.leases ?? [])]
+    const leases = [...this.#toInherit]
     for (const [position, { id, key, worker }] of this.#active)
       if (worker !== undefined) leases.push([position, id, key.countedAttempts])
-    const failures = [...(this.#toInherit?.failures ?? [])]
-    for (const key of this.#failed) {
-      if (key.isAside || key.state === 'done' || key.countedAttempts === 0) this.#failed.delete(key)
-      else failures.push([key.nextPosition, key.countedAttempts])
-    }
-    return { leases, failures, upTo: isClosed ? this.#grantedUpTo : undefined }
+    return { leases, upTo: isClosed ? this.#grantedUpTo : undefined }
   }
 
-  /** Takes over the failed attempts of the last run, and the leases that workers had. */
+  /** Takes over the leases that workers had in the last run. */
   async inherit(): Promise<void> {
-    const { failures = [], leases = [] } = this.#toInherit ?? {}
-    for (const [position, attempts] of failures) {
-      const key = await this.#restore(position, attempts)
-      if (key !== undefined) this.#failed.add(key)
-    }
-    for (const [position, id, attempts] of leases) {
-      const key = await this.#restore(position, attempts)
-      if (key === undefined) continue
-      this.#dependencies.schedule.seize(key, { position })
+    const { schedule } = this.#dependencies
+    for (const [position, id, attempts] of this.#toInherit) {
+      const key = await this.#keyOf(position)
+      if (key === undefined || key.state === 'parked' || !(await this.#isNext(key, position)))
+        continue
+      schedule.seize(key, { position })
+      key.countedAttempts = attempts
+      key.attempts = Math.max(key.attempts, attempts)
       this.#begin(key, id, '')
     }
-    this.#toInherit = undefined
-  }
-
-  /** Sets the attempts at an event, and returns its key. Returns undefined unless it is the next event of that key. */
-  async #restore(position: number, attempts: number): Promise<LeasedKey | undefined> {
-    const key = await this.#keyOf(position)
-    if (key === undefined || key.state === 'parked' || !(await this.#isNext(key, position)))
-      return undefined
-    key.countedAttempts = attempts
-    key.attempts = Math.max(key.attempts, attempts)
-    return key
+    this.#toInherit = []
   }
 
   async #isNext(key: LeasedKey, position: number): Promise<boolean> {
@@ -193,7 +175,6 @@ export class Leases {
 
   #fail(key: LeasedKey, action: keyof typeof CAUSES, message: string): EntryResult {
     const failure = { position: key.nextPosition, cause: CAUSES[action], message, error: message }
-    this.#failed.add(key)
     return this.#retries.failed(key, failure)
   }
 

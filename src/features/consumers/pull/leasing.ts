@@ -123,7 +123,8 @@ export class Leasing implements Delivering<Positioned> {
   stop(): Promise<void> {
     this.#isStopped = true
     for (const receiver of this.#receivers) receiver.answer(undefined)
-    return this.#mutex.run(async () => {})
+    // A program may open the store for a single poll, and its failures have to add up.
+    return this.#mutex.run(async () => this.#dependencies.schedule.setAsideFailed())
   }
 
   async #serve(): Promise<void> {
