@@ -5,6 +5,7 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Store, uuidFrom } from '../../../index.js'
+import { Source } from '../../../src/cli/kurrent/source.js'
 import { END, type EventRecord } from '../../../src/server/kurrent/messages/shared.js'
 import { ReadRequest, ReadResponse } from '../../../src/server/kurrent/messages/streams.js'
 import { startCommand, tetralog } from '../../helpers/command.js'
@@ -102,6 +103,54 @@ test('an import keeps revisions and deletions, and says what it leaves out', asy
   expect([await client.append('a', [proposed()], { revision: 7 }), await client.read('b')]).toEqual(
     [8, 'stream-deleted'],
   )
+})
+
+test.each([false, true])(
+  'an import keeps the revisions of streams that were scavenged whole (after an earlier one: %s)',
+  async (isSecond) => {
+    const { url, store, token } = await served({ store: await openStore(temporaryFolder()) })
+    const [source, directory] = [bareClient(url), newDirectory()]
+    const streams = ['truncated', 'deleted', 'aged', 'beyond']
+    const add = () =>
+      store.append(streams.map((entity) => ({ entity, fact: 'f', clock: new Date(0) })))
+    await add()
+    if (isSecond) await tetralog(importing(directory, addressOf(url)))
+    await add()
+    await add()
+    await source.append('$$truncated', [proposed('$metadata', '{"$tb":3}')])
+    await source.remove('Delete', 'deleted')
+    await source.append('$$aged', [proposed('$metadata', '{"$maxAge":86400}')])
+    for (const name of ['$$beyond', '$$unused'])
+      await source.append(name, [proposed('$metadata', '{"$tb":5}')])
+    await tetralog(['scavenge', url, '--yes', '--token', token])
+    const { stderr } = await tetralog(importing(directory, addressOf(url)))
+    expect(stderr).toMatch(/^\$tb is above .*: (beyond, unused|unused, beyond)$/m)
+    expect((await tetralog(importing(directory, addressOf(url)))).stderr).not.toContain('scavenged')
+
+    const copy = bareClient((await served({ store: await openStore(directory) })).url)
+    for (const client of [source, copy]) {
+      for (const name of streams) {
+        expect(await client.append(name, [proposed()], { revision: 2 })).toBe(3)
+        expect(await client.read(name)).toEqual(name === 'beyond' ? [] : [`3@${name}`])
+      }
+      expect(await client.append('unused', [proposed()], { none: true })).toBe(0)
+    }
+  },
+)
+
+test('an import does not take an event that is appended meanwhile for a scavenged one', async () => {
+  const { url, store } = await served()
+  await bareClient(url).append('$$a', [proposed('$metadata', '{"$tb":5}')])
+  const { lastRevision } = Source.prototype
+  const asking = vi.spyOn(Source.prototype, 'lastRevision')
+  onTestFinished(() => asking.mockRestore())
+  asking.mockImplementationOnce(async function (this: Source, name) {
+    await store.append({ entity: 'a', fact: 'late' })
+    return lastRevision.call(this, name)
+  })
+  const directory = newDirectory()
+  await tetralog(importing(directory, addressOf(url)))
+  expect((await contentOf(directory)).at(-1)).toMatch(/^0@a late/)
 })
 
 test('an import that fails at any step gives the same store when it is run again', async () => {

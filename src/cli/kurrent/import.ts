@@ -10,8 +10,13 @@ import {
   textOf,
 } from '../../server/kurrent/messages/shared.js'
 import type { ReadOptions } from '../../server/kurrent/messages/streams.js'
-import { baseOf, isMetastream } from '../../server/kurrent/names.js'
-import { objectIn } from '../../server/kurrent/stream-state.js'
+import {
+  baseOf,
+  isMetastream,
+  isStreamName,
+  METASTREAM_PREFIX,
+} from '../../server/kurrent/names.js'
+import { objectIn, StreamState } from '../../server/kurrent/stream-state.js'
 import type { Store } from '../../store.js'
 import { counted, type Terminal } from '../terminal.js'
 import { type Source, SourceError } from './source.js'
@@ -20,6 +25,8 @@ import { Target } from './target.js'
 const CHECKPOINT = 'kurrent-import'
 const RETRY_MS = 1000
 const MAX_NAMED = 20
+/** Streams whose last revisions are asked for at a time. */
+const MAX_ASKED = 32
 
 /** The last event of the source that was handled. */
 interface Checkpoint extends Position {
@@ -31,6 +38,7 @@ const FINDINGS = {
   projections: 'Projections do not run in Tetralog, so replace them',
   acls: '$acl is not enforced, so use limited tokens for',
   ids: 'Events with the id of an earlier one in their stream have new ids',
+  truncated: '$tb is above the end of the stream and hides its next events, so check it for',
 }
 
 export class KurrentImport {
@@ -59,6 +67,7 @@ export class KurrentImport {
     await this.#target.deleteGaps()
     try {
       await this.#copy({ count: END }, newest?.commit)
+      await this.#copyEnds(newest?.commit)
       for (const group of (await this.#source.groups().catch(unlessRefused)) ?? [])
         this.#found('groups', group)
     } finally {
@@ -121,6 +130,35 @@ export class KurrentImport {
         share: Math.min(commit / end, 1),
       })
     }
+  }
+
+  /** A stream whose last event is scavenged has its metadata in $all, but not its last revision. */
+  async #copyEnds(end: number | undefined): Promise<void> {
+    const listing = this.#store.entities({ prefix: METASTREAM_PREFIX, signal: this.#signal })
+    for await (const metastreams of listing.batches()) {
+      const streams = metastreams
+        .map(({ entity }) => baseOf(entity))
+        .filter((stream) => isStreamName(stream) && !stream.startsWith('$'))
+      const lastRevisions = new Map<string, number>()
+      while (streams.length > 0)
+        await Promise.all(
+          streams.splice(0, MAX_ASKED).map((stream) => this.#askEnd(stream, lastRevisions)),
+        )
+      if (lastRevisions.size === 0) continue
+      // Events that were appended since the last read must not be taken for scavenged ones.
+      await this.#copy({ count: END }, end)
+      await this.#target.extend(lastRevisions)
+    }
+  }
+
+  /** Adds the source's last revision of a stream that shows no event here, if that is further on. */
+  async #askEnd(stream: string, lastRevisions: Map<string, number>): Promise<void> {
+    const state = await StreamState.of(this.#store, stream)
+    const newest = await this.#store.latest(stream)
+    if (state.isTombstoned || (newest !== undefined && state.shows(newest))) return
+    const last = (await this.#source.lastRevision(stream).catch(unlessRefused)) ?? -1
+    if (last > state.last) lastRevisions.set(stream, last)
+    if (state.first > Math.max(last, state.last) + 1) this.#found('truncated', stream)
   }
 
   #inspect(record: EventRecord): void {

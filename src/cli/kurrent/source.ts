@@ -11,7 +11,7 @@ import { unescape as decoded } from 'node:querystring'
 import { Frames } from '../../server/grpc/frames.js'
 import { GrpcError, STATUS } from '../../server/grpc/status.js'
 import { InfoResponse, ListRequest } from '../../server/kurrent/messages/groups.js'
-import type { EventRecord } from '../../server/kurrent/messages/shared.js'
+import { END, type EventRecord } from '../../server/kurrent/messages/shared.js'
 import {
   type ReadOptions,
   ReadRequest,
@@ -93,6 +93,24 @@ export class Source {
   async readOne(options: ReadOptions): Promise<EventRecord | undefined> {
     for await (const [event] of this.read({ ...options, count: 1 })) return event
     return undefined
+  }
+
+  /** Returns the last revision of a stream, even if that event is scavenged; -1 if the source names none. */
+  async lastRevision(name: string): Promise<number> {
+    const request = ReadRequest.frame({
+      options: {
+        stream: { name, end: true },
+        backwards: true,
+        count: 1,
+        noFilter: true,
+        uuids: { text: true },
+        control: { compatibility: 1 },
+      },
+    })
+    let last = -1
+    for await (const responses of this.#call(READ, request.take(), ReadResponse.decode))
+      for (const { lastRevision = END } of responses) if (lastRevision < END) last = lastRevision
+    return last
   }
 
   /** Returns the names of the persistent subscriptions. */

@@ -68,15 +68,7 @@ export class Target {
         this.counts.skipped++
         continue
       }
-      if (revision - end.next > MAX_GAP)
-        throw refusal(copy, `more than ${MAX_GAP} revisions before it are missing`)
-      for (; end.next < revision; this.counts.gaps++) {
-        const id = uuidFrom(`${GAP.fact} ${end.next}@${entity}`)
-        await this.#add({
-          event: { ...GAP, entity, id, clock: copy.event.clock },
-          revision: end.next++,
-        })
-      }
+      if (end.next < revision) await this.#addGaps(copy.event, revision)
       end.next++
       end.isTombstoned = isTombstone(copy.event)
       this.counts.events++
@@ -86,8 +78,28 @@ export class Target {
     if (this.counts.gaps > gaps) await this.deleteGaps()
   }
 
+  /** Makes streams go on after these revisions. All that the source has up to them must be written already. */
+  async extend(lastRevisions: ReadonlyMap<string, number>): Promise<void> {
+    await this.#readEnds([...lastRevisions.keys()])
+    for (const [entity, last] of lastRevisions) await this.#addGaps({ ...GAP, entity }, last + 1)
+    await this.#flush()
+    await this.deleteGaps()
+  }
+
   async deleteGaps(): Promise<void> {
     if ((await this.#store.query(GAP).first()) !== undefined) await this.#store.delete(GAP)
+  }
+
+  /** Fills the stream of an event up to its revision. */
+  async #addGaps(event: NewEvent, revision: number): Promise<void> {
+    const { entity, clock } = event
+    const end = this.#endOf(entity)
+    if (revision - end.next > MAX_GAP)
+      throw refusal({ event, revision }, `more than ${MAX_GAP} revisions before it are missing`)
+    for (; end.next < revision; this.counts.gaps++) {
+      const id = uuidFrom(`${GAP.fact} ${end.next}@${entity}`)
+      await this.#add({ event: { ...GAP, entity, id, clock }, revision: end.next++ })
+    }
   }
 
   #endOf(entity: string): StreamEnd {

@@ -24,6 +24,16 @@ export function objectIn(data: Uint8Array): Record<string, unknown> {
 const positive = (value: unknown): number | undefined =>
   Number.isInteger(value) && (value as number) > 0 ? (value as number) : undefined
 
+function oldestNsOf(settings: Record<string, unknown>): bigint | undefined {
+  const maxAge = positive(settings.$maxAge)
+  return maxAge === undefined
+    ? undefined
+    : (BigInt(dateNow()) - BigInt(maxAge) * 1000n) * 1_000_000n
+}
+
+const isOlder = (event: RecordedEvent, ns: bigint | undefined): boolean =>
+  ns !== undefined && createdNs(event) < ns
+
 export class StreamState {
   readonly settings: Readonly<Record<string, unknown>>
   /** The store's versions of the stream and its metastream; -1 without events. */
@@ -43,12 +53,15 @@ export class StreamState {
     const [newest, meta] = await store.latest([stream, metastreamOf(stream)])
     const version = newest?.version ?? -1
     if (meta === undefined) return new StreamState(meta, {}, version, version, 0)
-    const last = newest?.version ?? (await store.version(stream, { hidden: true }))
-    // An append between the two reads would count as hidden.
-    if (newest === undefined && last >= 0 && (await store.latest(stream)) !== undefined)
-      return StreamState.of(store, stream)
     const settings = objectIn(storedBytes(meta).payload)
     let first = positive(settings.$tb) ?? 0
+    // An import may have deleted placeholders after an event that is hidden here and scavenged at its source.
+    const isHidden =
+      newest === undefined || version < first || isOlder(newest, oldestNsOf(settings))
+    const last = isHidden ? await store.version(stream, { hidden: true }) : version
+    // An append between the two reads would count as hidden.
+    if (last > version && (await store.version(stream)) !== version)
+      return StreamState.of(store, stream)
     if (first >= END) {
       // A soft delete hides what was stored before it.
       const later =
@@ -75,9 +88,7 @@ export class StreamState {
     this.isTombstoned = meta !== undefined && isTombstone(meta)
     this.hasDeletionMark = (positive(settings.$tb) ?? 0) >= END
     this.isSoftDeleted = this.hasDeletionMark && truncateBefore > last
-    const maxAge = positive(settings.$maxAge)
-    this.#oldestNs =
-      maxAge === undefined ? undefined : (BigInt(dateNow()) - BigInt(maxAge) * 1000n) * 1_000_000n
+    this.#oldestNs = oldestNsOf(settings)
   }
 
   get exists(): boolean {
@@ -86,7 +97,7 @@ export class StreamState {
 
   shows(event: RecordedEvent): boolean {
     if (this.isTombstoned || event.version < this.first) return false
-    return this.#oldestNs === undefined || createdNs(event) >= this.#oldestNs
+    return !isOlder(event, this.#oldestNs)
   }
 }
 

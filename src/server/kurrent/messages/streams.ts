@@ -26,6 +26,7 @@ const ReadOptions = message({
   filter: [7, FilterOptions],
   noFilter: [8, flag],
   uuids: [9, UuidOption],
+  control: [10, message({ compatibility: [1, uint] })],
 })
 export type ReadOptions = ValueOf<typeof ReadOptions>
 
@@ -36,6 +37,7 @@ export const ReadResponse = message({
   confirmation: [2, message({ id: [1, string] })],
   checkpoint: [3, message({ commit: [1, uint], prepare: [2, uint], time: [3, Milliseconds] })],
   notFound: [4, message({ stream: [1, StreamName] })],
+  lastRevision: [6, uint],
   caughtUp: [8, message({ time: [1, Milliseconds], revision: [2, uint], position: [3, Position] })],
 })
 export type ReadResponse = ValueOf<typeof ReadResponse>

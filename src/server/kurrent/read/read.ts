@@ -20,7 +20,8 @@ export async function read(call: Call, request: Request): Promise<void> {
   const { store, exchange } = call
   const {
     view,
-    options: { backwards = false, count = 0 },
+    lastRevision = -1,
+    options: { backwards = false, count = 0, control },
   } = request
   const responses = new Responses(exchange)
   const range = rangeOf(request)
@@ -65,6 +66,8 @@ export async function read(call: Call, request: Request): Promise<void> {
   })
   if (left === count && !(await exists(call, request)))
     responses.put({ notFound: { stream: view.name } })
+  // Without an event, nothing else tells an import where the stream goes on.
+  if (left === count && lastRevision >= 0 && control?.compatibility) responses.put({ lastRevision })
   await responses.end()
 }
 
