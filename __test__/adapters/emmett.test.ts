@@ -10,7 +10,8 @@ import {
   STREAM_DOES_NOT_EXIST,
   STREAM_EXISTS,
 } from '@event-driven-io/emmett'
-import { expect, test, vi } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { manualTime, Store } from '../../index.js'
 import { emmettStore } from '../../src/emmett/index.js'
 import { refusedArgument, rejectedArgument } from '../helpers/refusals.js'
 import { memoryStore } from '../helpers/stores.js'
@@ -93,6 +94,49 @@ test("Emmett's command handler retries conflicts, and works after old events are
   await Promise.all([double(), double(), double()])
   await store.delete('s', { upTo: 0 })
   expect(await double()).toMatchObject({ newState: 6, nextExpectedStreamVersion: 4n })
+})
+
+test('a stream is not aggregated without its expired events, unless they are before `from`', async () => {
+  const time = manualTime()
+  const store = await Store.memory({ time })
+  onTestFinished(() => store.close())
+  const events = emmettStore(store)
+  for (const stream of ['part', 'whole', 'deleted'])
+    await events.appendToStream(stream, added(1, 2, 4))
+  await store.delete('deleted', { upTo: 6 })
+  time.advance(120_000)
+  await store.retention.set({ name: 'part', match: { entity: 'part' }, maxCount: 1 })
+  await store.retention.set({ name: 'whole', match: { entity: 'whole' }, maxAgeMs: 60_000 })
+  const aggregate = (stream: string, read = {}) => events.aggregateStream(stream, { ...sum, read })
+  for (const read of [{}, { from: 2n }, { to: 1n }, { maxCount: 1n }]) {
+    await expect(aggregate('part', read)).rejects.toMatchObject({
+      code: 'ERR_HISTORY_HIDDEN',
+      entity: 'part',
+      version: 1,
+      message: expect.stringContaining('from: 3n'),
+    })
+    await expect(aggregate('whole', read)).rejects.toMatchObject({ code: 'ERR_HISTORY_HIDDEN' })
+  }
+  expect(await aggregate('whole', { from: 4n })).toMatchObject({ state: 0 })
+  for (const read of [{}, { from: 1n }])
+    expect(await aggregate('deleted', read)).toMatchObject({ state: 6 })
+  expect((await events.readStream('part')).events).toMatchObject(added(4))
+  const load = vi.spyOn(store, 'load')
+  expect(await aggregate('part', { from: 3n })).toMatchObject({ state: 4 })
+  expect(load).not.toHaveBeenCalled()
+})
+
+test('a processor gets the events of all streams, but no system events', async () => {
+  const [store, seen] = [await memoryStore(), [] as string[]]
+  const events = emmettStore(store)
+  await store.append([
+    { entity: '$consumer/other', fact: '$again' },
+    { entity: '$$s', fact: '$metadata', payload: {} },
+  ])
+  for (const stream of ['$mine', '$$mine']) await events.appendToStream(stream, added(1))
+  const eachMessage = ({ type }: Added) => void seen.push(type)
+  await (await events.process(reactor<Added>({ processorId: 'r', eachMessage }))).upTo()
+  expect(seen).toEqual(['Added', 'Added'])
 })
 
 test('events are downcast and upcast, and the hook gets them as they were given', async () => {

@@ -390,6 +390,16 @@ export function isStateLost(error: unknown): boolean {
   return hasCode(error, 'ERR_STATE_LOST')
 }
 
+/** Makes the error of Emmett's `aggregateStream()`, whose stream positions are versions plus one. */
+export function streamHistoryHidden(entity: string, version: number, cause: Error): TetralogError {
+  return coded(
+    'ERR_HISTORY_HIDDEN',
+    `Events of the stream '${entity}' up to position ${version + 1} have expired or were lost: give read: { from: ${version + 2}n } to make a state from the later ones.`,
+    { entity, version },
+    { cause },
+  )
+}
+
 export function snapshotNeeded(entity: string, version: number, name: string): TetralogError {
   return coded(
     'ERR_HISTORY_HIDDEN',

@@ -31,7 +31,7 @@ export function emmettStore(store: Store, options: EmmettStoreOptions = {}): Emm
     },
     async aggregateStream(stream, { initialState, evolve, read }) {
       let state = initialState()
-      const found = await streams.read(stream, read, (event) => {
+      const found = await streams.aggregate(stream, read, (event) => {
         state = evolve(state, event as never)
       })
       return { ...found, state }

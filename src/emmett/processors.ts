@@ -4,6 +4,7 @@ import type { Store } from '../../index.js'
 import { describe } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import { aborted } from '../base/loop/abort.js'
+import { isSystemEvent } from '../base/system-events.js'
 import { warn } from '../base/warnings.js'
 import type { Consumer, ConsumerOptions, Delivery, RecordedEvent } from '../types/index.js'
 import { toStored } from './events.js'
@@ -38,7 +39,7 @@ export async function runProcessor(store: Store, processor: Processor): Promise<
     warn('TETRALOG_HANDLER_FAILED', `The processor '${id}' has stopped with an error: ${error}`)
 
   const handle = async (event: RecordedEvent, { signal }: Delivery): Promise<void> => {
-    if (event.entity.startsWith('$')) return
+    if (isSystemEvent(event.entity, event.fact)) return
     await start()
     // A processor that Emmett has closed, as on SIGTERM, would drop the event.
     if (processor.isActive !== false) {

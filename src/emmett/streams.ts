@@ -2,9 +2,10 @@
 
 import { type Store, type TetralogError, uuidV7 } from '../../index.js'
 import { describe } from '../base/describe.js'
-import { hasCode, invalidArgument } from '../base/errors.js'
+import { hasCode, invalidArgument, streamHistoryHidden } from '../base/errors.js'
+import { wellFormed } from '../base/validate/text.js'
 import { warn } from '../base/warnings.js'
-import type { ExpectedVersion, Receipt } from '../types/index.js'
+import type { ExpectedVersion, Receipt, RecordedEvent } from '../types/index.js'
 import { type AnyEvent, converted, toNewEvent, toStored } from './events.js'
 import type {
   Appended,
@@ -108,10 +109,50 @@ export class Streams {
     }
   }
 
+  /** Reads for a state, so it rejects where `load()` does, unless the missing events are before `from`. */
+  async aggregate(
+    stream: string,
+    options: StreamRead<AnyEvent> | undefined,
+    onEvent: (event: Stored) => void,
+  ): Promise<StreamState> {
+    const { from, to, maxCount, expectedStreamVersion, schema } = options ?? {}
+    if (from !== undefined || to !== undefined || maxCount !== undefined) {
+      // `load()` cannot read a range, so it is only asked why events are missing.
+      return this.read(stream, options, onEvent, (first) =>
+        this.#load(stream, () => {}).catch((error: TetralogError<'ERR_HISTORY_HIDDEN'>) => {
+          if (!hasCode(error, 'ERR_HISTORY_HIDDEN') || error.version >= first) throw error
+        }),
+      )
+    }
+    const version = await this.#load(stream, (event) =>
+      onEvent(converted(toStored(event), schema?.versioning?.upcast)),
+    )
+    this.#check(stream, version, expectedStreamVersion)
+    return { currentStreamVersion: BigInt(version + 1), streamExists: version >= 0 }
+  }
+
+  /** Returns the version of the last event. */
+  async #load(stream: string, onEvent: (event: RecordedEvent) => void): Promise<number> {
+    const fold = {
+      initial: () => null,
+      apply: (_: null, event: RecordedEvent) => void onEvent(event),
+    }
+    const { version } = await this.#store
+      .load(fold, wellFormed(stream, 'entity'))
+      .catch((error: unknown) => {
+        if (!hasCode(error, 'ERR_HISTORY_HIDDEN')) throw error
+        const hidden = error as TetralogError<'ERR_HISTORY_HIDDEN'>
+        throw streamHistoryHidden(stream, hidden.version, hidden)
+      })
+    return version
+  }
+
+  /** `onGap` gets the first version of the range that is missing, or may be because the stream has no event. */
   async read(
     stream: string,
     options: StreamRead<AnyEvent> | undefined,
     onEvent: (event: Stored) => void,
+    onGap?: (version: number) => Promise<unknown>,
   ): Promise<StreamState> {
     const { from = 1n, to, maxCount, expectedStreamVersion, schema } = options ?? {}
     const window = {
@@ -120,8 +161,11 @@ export class Streams {
     }
     const end = to === undefined ? Number.POSITIVE_INFINITY : countOf(to, 'to')
     let last = -1
+    let gap: number | undefined
     reading: for await (const batch of this.#store.stream(stream, window).batches()) {
       for (const event of batch) {
+        const next = Math.max(last + 1, window.from)
+        if (event.version > next && next < end) gap ??= next
         if (event.version >= end) break reading
         last = event.version
         onEvent(converted(toStored(event), schema?.versioning?.upcast))
@@ -130,6 +174,8 @@ export class Streams {
     const hasReachedEnd =
       to === undefined && maxCount === undefined && (last >= 0 || window.from === 0)
     const version = hasReachedEnd ? last : await this.#store.version(stream)
+    if (version < 0) gap = window.from
+    if (gap !== undefined) await onGap?.(gap)
     this.#check(stream, version, expectedStreamVersion)
     // An event that was appended after an empty read must not count as seen.
     const seen = last >= 0 ? last : Math.min(version, window.from - 1)

@@ -80,6 +80,7 @@ export interface EmmettStore {
     stream: string,
     options?: StreamRead<E, Old>,
   ): Promise<StreamState & { events: Stored<E>[] }>
+  /** Rejects with ERR_HISTORY_HIDDEN, like `load()`, if events from `read.from` on have expired or were lost. */
   aggregateStream<S, E extends EmmettEvent, Old extends EmmettEvent = E>(
     stream: string,
     aggregation: Aggregation<S, E, Old>,

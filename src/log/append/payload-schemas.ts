@@ -6,6 +6,7 @@ import { describe, isRecord } from '../../base/describe.js'
 import { CodedError, invalidArgument, payloadRefused, wrapThrown } from '../../base/errors.js'
 import { packing } from '../../base/loop/turn-budget.js'
 import { parseJson } from '../../base/platform.js'
+import { AGAIN, isSystemEvent } from '../../base/system-events.js'
 import { isThenable } from '../../base/thenable.js'
 import { isBytes } from '../../base/validate/bytes.js'
 import { suggest } from '../../base/validate/suggestion.js'
@@ -13,16 +14,8 @@ import { PAYLOAD_KIND } from '../../native/layouts.js'
 import type { Schemas, StandardSchemaResult, StandardSchemaV1 } from '../../types/index.js'
 import { isRawJson, memberPath } from '../codec/json.js'
 import { kindOf } from '../codec/payload.js'
-import { isReserved } from './reserved.js'
 
-/** The fact that the store appends by itself, when the effects of a consumer are to be made again. It has no payload. */
-export const AGAIN = '$again'
-
-/** These need no schema: resets of consumers, and the stream metadata of KurrentDB's protocol. */
-const isSystemEvent = (entity: string, fact: string): boolean =>
-  fact === AGAIN
-    ? isReserved(entity)
-    : (fact === '$metadata' || fact === '$streamDeleted') && entity.startsWith('$$')
+export { AGAIN }
 
 /** What a schema has given for a payload, after a time. */
 class Answer {

@@ -1,9 +1,10 @@
 // Entities that the store writes itself. Their events change how it works, so a caller of a server needs `admin` for them.
+import { RESERVED_PREFIX } from '../../base/system-events.js'
 import { APPEND, EVENT, RETRY_HEADER } from '../../native/layouts.js'
 import { endsOf, viewOf } from './packed.js'
 
-/** The events of these entities count the resets of a consumer. */
-export const RESERVED_PREFIX = '$consumer/'
+export { RESERVED_PREFIX }
+
 /** The subject of the error message. */
 export const APPENDING_RESERVED = `Appending to an entity that begins with '${RESERVED_PREFIX}'`
 
