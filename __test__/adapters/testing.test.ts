@@ -46,6 +46,38 @@ test.each([
   await expect(run()).rejects.toThrow(AssertionError)
 })
 
+test.each([
+  { payload: Buffer.from('a') },
+  { payload: { at: new Date(0) } },
+  { payload: { a: 1, b: undefined } },
+  { payload: Buffer.from('{"a":1}'), contentType: 'application/json' },
+  { metadata: Buffer.from('a') },
+  { metadata: { at: new Date(0) } },
+  { id: '0192F0C1-0000-7000-8000-00000000000A' },
+  { id: undefined, scope: undefined, contentType: undefined },
+])('an event is expected as it was appended: %o', async (fields) => {
+  const event = { ...paid, ...fields }
+  await given()
+    .when((store) => store.append(event))
+    .appends(event)
+})
+
+test("a payload is expected as a schema's input or output, and no other passes", async () => {
+  const schemas = { paid: z.object({ n: z.number().transform((n) => n * 100) }) }
+  const paying = given()
+    .with({ schemas })
+    .when((store) => store.append({ ...paid, payload: { n: 1 }, metadata: { at: new Date(0) } }))
+  for (const n of [1, 100]) await paying.appends({ payload: { n } })
+  await paying.appends({ metadata: { at: new Date(0) } })
+  for (const other of [
+    { payload: { n: 2 } },
+    { payload: { n: 1n } },
+    { payload: undefined },
+    { metadata: { at: new Date(1) } },
+  ])
+    await expect(paying.appends(other)).rejects.toThrow(AssertionError)
+})
+
 test('time passes between the history and the action', async () => {
   await given(placed)
     .after(5000)

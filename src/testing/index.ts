@@ -1,6 +1,7 @@
 // The entry 'tetralog/testing': given, when, then, on a real store in memory.
 
 import { type AssertPredicate, deepStrictEqual, fail, rejects } from 'node:assert'
+import { isDeepStrictEqual } from 'node:util'
 import { isDate } from 'node:util/types'
 import { manualTime, Store } from '../../index.js'
 import { invalidArgument } from '../base/errors.js'
@@ -46,7 +47,7 @@ export interface Scenario<Events extends EventType = AnyEvents> {
   when(...events: Given<Events>[]): Scenario<Events>
   /** Delivers all events to the consumers again, which must append nothing more. */
   twice(): Scenario<Events>
-  /** Expects exactly these new events, in this order. Only the fields that are given are compared. */
+  /** Expects exactly these new events, in this order. Only the fields that are given are compared, as the store would store them. */
   appends(...events: OneOrMore<Expected<Events>>[]): Promise<void>
   /** Expects the last `when` to fail. `error` is as in `assert.rejects()`. */
   rejects(error?: RegExp | object): Promise<void>
@@ -95,7 +96,9 @@ function scenarioOf(plan: Plan): Scenario {
     twice: () => add({ run: replay }),
     appends: (...given) =>
       execute(plan, async (_, events) => {
-        const expected = given.flat().map(comparable)
+        const expected: object[] = []
+        for (const [index, one] of given.flat().entries())
+          expected.push(comparable(await withStoredValues(one, events[index], plan.setup)))
         deepStrictEqual(
           events.map((event, index) => fieldsOf(event, expected[index])),
           expected,
@@ -167,10 +170,59 @@ async function execute(
   }
 }
 
+/** Converts a payload or metadata that differs from the actual one, because it may be given as it was appended. */
+async function withStoredValues(
+  expected: Expected,
+  actual: RecordedEvent | undefined,
+  { schemas, upcast }: Setup,
+): Promise<Expected> {
+  if (actual === undefined) return expected
+  const { entity, fact } = actual
+  const { payload, metadata, contentType } = expected
+  const differs = (field: 'payload' | 'metadata'): boolean =>
+    field in expected && !isDeepStrictEqual(expected[field], actual[field])
+  return {
+    ...expected,
+    ...(differs('payload') &&
+      (await readBack('payload', { entity, fact, payload, contentType }, { schemas, upcast }))),
+    ...(differs('metadata') && (await readBack('metadata', { entity, fact, metadata }))),
+  }
+}
+
+/** Returns a field of an event as a store reads it back; nothing if the store refuses the event. */
+async function readBack(
+  field: 'payload' | 'metadata',
+  event: NewEvent,
+  options: MemoryOptions = {},
+): Promise<Expected> {
+  const store = await Store.memory(options)
+  try {
+    await store.append(event)
+    return { [field]: (await store.event(0))?.[field] }
+  } catch {
+    // The value is compared as it is given, so the assertion shows the difference.
+    return {}
+  } finally {
+    await store.close()
+  }
+}
+
 /** Writes an expected event in the terms of a stored one. */
-function comparable({ expect: _, encrypt, clock, tags, ...rest }: Expected): object {
+function comparable({
+  expect: _,
+  encrypt,
+  clock,
+  tags,
+  id,
+  scope,
+  contentType,
+  ...rest
+}: Expected): object {
   return {
     ...rest,
+    ...(id !== undefined && { id: id.toLowerCase() }),
+    ...(scope !== undefined && { scope }),
+    ...(contentType !== undefined && { contentType }),
     ...(encrypt && { subject: encrypt.subject }),
     ...(clock && (isDate(clock) ? { occurredAt: clock } : { clock: new Uint8Array(clock) })),
     ...(tags && { tags: [...new Set(tags)].sort() }),
