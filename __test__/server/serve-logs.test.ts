@@ -1,13 +1,18 @@
+import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { appendFileSync } from 'node:fs'
 import { connect } from 'node:http2'
 import { expect, test } from 'vitest'
 import { Store } from '../../index.js'
 import { Logger } from '../../src/base/logger.js'
+import { RecordsRequest, SessionRequest } from '../../src/server/kurrent/messages/records.js'
+import { BatchRequest } from '../../src/server/kurrent/messages/streams.js'
 import { tetralog } from '../helpers/command.js'
 import { temporaryFolder } from '../helpers/stores.js'
+import { bareClient, framed, proposed, RECORDS, STREAMS } from './kurrent/bare.js'
 import { startServe } from './serve-process.js'
 import { bearer, eventually, TOKENS, tokensFile } from './servers.js'
+import { fileWith, SECRET, signed } from './signing.js'
 
 test('serve logs refusals, deletions, warnings and requests, without payloads, names or tokens', async () => {
   const [data, tokens] = [temporaryFolder(), tokensFile()]
@@ -75,6 +80,54 @@ test('serve logs refusals, deletions, warnings and requests, without payloads, n
   expect(logs('warning')).toMatchObject([{ code: 'TETRALOG_SERVER_FILE' }])
   for (const secret of ['hush', token, ...Object.values(TOKENS)])
     expect(stderr).not.toContain(secret)
+}, 60_000)
+
+test('serve logs refusals inside a connection or a streaming call, and sums up their flood', async () => {
+  const words = [temporaryFolder(), '--create', '--port', '0', '--jwt-secret', fileWith(SECRET)]
+  const { started, logs, stop } = startServe(words)
+  const { url } = await started()
+  const token = signed({ tetralog: { right: 'append', entity: 'own*' } })
+  const store = await Store.connect(url, { token })
+  const refused = (call: Promise<unknown>) =>
+    expect(call).rejects.toMatchObject({ code: 'ERR_FORBIDDEN' })
+  await store.append({ entity: 'own', fact: 'f' })
+  await expect(store.append({ entity: 'own', fact: 'f', expect: 'none' })).rejects.toThrow()
+  await store.load({ name: 'count', initial: () => 0, apply: (n: number) => n + 1 }, 'own')
+  await refused(store.append({ entity: 'hush', fact: 'f', payload: 'hush' }))
+  await refused(store.delete('own-hush'))
+  await refused(store.meta.get('hush'))
+  await store.close()
+
+  const client = bareClient(url, bearer(token))
+  const batch = (...streams: string[]) => {
+    const requests = streams.map((stream) => ({
+      correlationId: { text: randomUUID() },
+      options: { stream, any: true as const },
+      events: [proposed()],
+      isFinal: true,
+    }))
+    return client.call(`${STREAMS}/BatchAppend`, framed(BatchRequest, ...requests))
+  }
+  await batch('own', 'hush')
+  const records = [{ stream: 'hush', schema: { name: 'f', format: 1 } }]
+  await client.call(`${RECORDS}/AppendSession`, framed(SessionRequest, { stream: 'hush', records }))
+  await client.call(`${RECORDS}/AppendRecords`, framed(RecordsRequest, { records }))
+  await eventually(() => expect(logs('refused')).toHaveLength(6))
+  await batch(...Array<string>(100).fill('hush'))
+  const { stderr } = await stop('SIGTERM')
+
+  expect(logs('refused').slice(0, 6)).toMatchObject([
+    { level: 'warn', protocol: 'rpc', route: 'append()', status: 403, address: expect.any(String) },
+    { protocol: 'rpc', route: 'delete() or redact()', status: 403 },
+    { protocol: 'rpc', status: 403 },
+    { protocol: 'grpc', route: `${STREAMS}/BatchAppend`, status: 7 },
+    { route: `${RECORDS}/AppendSession`, status: 7 },
+    { route: `${RECORDS}/AppendRecords`, status: 7 },
+  ])
+  const suppressed = logs('suppressed').reduce((sum, { count }) => sum + count, 0)
+  expect(suppressed).toBeGreaterThan(0)
+  expect(logs('refused').length + suppressed).toBe(106)
+  for (const secret of ['hush', token]) expect(stderr).not.toContain(secret)
 }, 60_000)
 
 test('a flood is summed up, and hides no other kind of line', () => {

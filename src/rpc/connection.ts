@@ -15,6 +15,7 @@ import { demand, type Permission } from '../base/permissions.js'
 import { clearTimeout, setTimeout, stringifyJson } from '../base/platform.js'
 import type { KeyRing } from '../base/secrets.js'
 import { type AppendSettings, updateRetryHeaders } from '../log/append/packed.js'
+import { hasError } from '../log/append/receipt.js'
 import { APPENDING_RESERVED, hasReserved } from '../log/append/reserved.js'
 import { APPEND_CALL } from '../log/calls.js'
 import type { StoreContext } from '../log/context.js'
@@ -60,6 +61,8 @@ export interface ConnectionOptions {
   admit?(handshakeRequest: HandshakeRequest): Pick<HandshakeResponse, 'proof' | 'key'>
   /** Set if the client has to prove that it has one of these keys. */
   readonly keys?: KeyRing | undefined
+  /** Is told the action of a call that was refused for the client's token, as a whole or for some of its appends. */
+  readonly onForbidden?: ((action: string) => void) | undefined
   /** Gives up the lock of a shared directory. */
   resign?(): void
   /** Ends the connection that a client has had before. Resolves when its calls have ended. */
@@ -280,6 +283,7 @@ export class Connection implements Receiver {
     const span = 'lasts' in kind && kind.lasts === 'long-lived' ? 'longLived' : 'short'
     this.#calls.set(id, call)
     this.#callBytes[span] += bytes
+    const action = row?.action ?? 'Reading'
     let value: unknown
     try {
       if (this.#calls.size > MOST_CALLS || this.#callBytes.longLived > PAUSE_BYTES) {
@@ -287,7 +291,7 @@ export class Connection implements Receiver {
           `A connection may have ${MOST_CALLS} calls and subscriptions at a time, with ${PAUSE_BYTES >> 20} MiB of filters: end some, or connect once more.`,
         )
       }
-      demand(this.#options.right, row?.right ?? 'read', row?.action ?? 'Reading')
+      demand(this.#options.right, row?.right ?? 'read', action)
       if (span === 'longLived') this.#reserve(0)
       this.#pauseIfFull()
       const result =
@@ -296,9 +300,15 @@ export class Connection implements Receiver {
           : this.#write(row, given, call)
       value = await result
       if (reading !== undefined && mayBeLarge(value)) this.#reserve(value.length)
+      // The engine refuses the appends of a limited token one by one, in their outcomes.
+      const isLimitedAppend = row === APPEND_CALL && this.#options.open.isLimited
+      if (isLimitedAppend && hasError(value as Uint8Array, 'ERR_FORBIDDEN'))
+        this.#options.onForbidden?.(action)
       this.#send(KIND.result, id, value)
-    } catch (error) {
-      this.#refuse(id, fromNative(error), call)
+    } catch (thrown) {
+      const error = fromNative(thrown)
+      if (hasCode(error, 'ERR_FORBIDDEN')) this.#options.onForbidden?.(action)
+      this.#refuse(id, error, call)
     } finally {
       if (value instanceof EngineBytes) value.batch.release()
       this.#calls.delete(id)

@@ -169,6 +169,7 @@ export class Dispatcher implements Responder {
         head,
         inNameOf(this.#stores.of(caller.restriction), caller),
         right,
+        (route) => this.#log?.forbidden('rpc', { connection, caller, route, start }),
       )
     } catch (error) {
       const refusal = httpErrorOf(error, 'GET')
@@ -259,13 +260,16 @@ export class Dispatcher implements Responder {
         : (this.#shared.access.callerOf(asking) ??
           (await this.#admission.verify(connection, asking)))
       if (stream.destroyed) return
-      this.#log?.grpc({ connection, caller, route: headers[':path'] ?? '', start: now() }, stream)
+      const onForbidden = this.#log?.grpc(
+        { connection, caller, route: headers[':path'] ?? '', start: now() },
+        stream,
+      )
       const { right, reason, restriction } = caller ?? {}
       const store = this.#stores.of(restriction)
       const cut = (): void => void stream.destroy(new Error('The call was cut.'))
       const release = this.#admission.admit(connection, 'streams', asking, caller, cut)
       stream.once('close', connection.begin(ignore))
-      const known = { right, reason, restriction, store, connection }
+      const known = { right, reason, restriction, store, connection, onForbidden }
       void this.#grpc.handle(stream, headers, known).then(release)
     } catch (error) {
       if (stream.destroyed || stream.closed || stream.headersSent) return void stream.destroy()

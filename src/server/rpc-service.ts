@@ -46,6 +46,7 @@ export class RpcService {
     head: Buffer,
     store: Store,
     right: Permission,
+    onForbidden?: ConnectionOptions['onForbidden'],
   ): void {
     const context = contextOf(store, 'serve')
     this.#server.handleUpgrade(request, socket, head, (client) => {
@@ -57,7 +58,12 @@ export class RpcService {
         return client.close(1002, `the subprotocol is ${SUBPROTOCOL}`)
       const writer = this.#schemas && validatingWriter(context.writer, this.#schemas, channel)
       const open = writer ? Object.create(context, { writer: { value: writer } }) : context
-      const connection = this.#connections.add(channel, { ...this.#options, open, right })
+      const connection = this.#connections.add(channel, {
+        ...this.#options,
+        open,
+        right,
+        onForbidden,
+      })
       this.#sockets.add(client, socket, channel, connection)
     })
   }

@@ -66,10 +66,12 @@ export function newer<S>([one, other]: readonly (Snapshot<S> | undefined)[]):
 
 /** Reads a state from the state log, with its data keys if it is an encrypted one. */
 async function storedState(
-  { state, session }: StoreContext,
+  { state, session, isLimited }: StoreContext,
   key: StateKey,
   kind: 'plain' | 'encrypted',
 ): Promise<(SavedState & { readonly keys?: readonly DataKey[] }) | undefined> {
+  // The server would refuse it, and log that.
+  if (isLimited) return undefined
   const copy = await newestCopy(state, key)
   if (copy === undefined || kind === 'plain') return copy && readCopy(copy)
   const decrypted = session.keys && (await decryptState(key, copy, session.keys))

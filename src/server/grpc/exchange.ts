@@ -37,6 +37,8 @@ export class Exchange {
   readonly headers: IncomingHttpHeaders
   /** Is set if the caller's token is limited. */
   restriction: Restriction | undefined
+  /** A method calls it when it denies one request in a response, instead of ending the call. */
+  onForbidden: (() => void) | undefined
   /** Resolves when the stream is closed. */
   readonly closed: Promise<void>
   /** Is set on a node, for callers with a permission. */

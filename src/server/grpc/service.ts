@@ -22,6 +22,7 @@ interface Caller {
   /** The store as it sees it. */
   readonly store: Store
   readonly connection: { readonly bytesRead: number; readonly isReused: boolean }
+  readonly onForbidden?: Exchange['onForbidden']
 }
 
 export class GrpcService {
@@ -61,6 +62,7 @@ export class GrpcService {
     if (stream.destroyed) return
     const exchange = new Exchange(stream, headers, this.#shared)
     exchange.restriction = caller.restriction
+    exchange.onForbidden = caller.onForbidden
     this.#open.add(exchange)
     const closed = exchange.closed.then(() => {
       this.#open.delete(exchange)

@@ -138,6 +138,7 @@ class Batches {
     const { error, success } = await this.#commit(append).catch(
       (thrown): BatchResponse => ({ error: failureOf(kurrentErrorOf(thrown)) }),
     )
+    if (error?.code === STATUS.PERMISSION_DENIED) this.#call.exchange.onForbidden?.()
     const { revision, none, any, exists } = append.options
     const stream = append.options.stream?.slice(0, MAX_ECHOED_NAME) ?? ''
     this.#outbox.put({ correlationId, error, success, stream, revision, none, any, exists })
