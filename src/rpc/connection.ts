@@ -61,7 +61,7 @@ export interface ConnectionOptions {
   admit?(handshakeRequest: HandshakeRequest): Pick<HandshakeResponse, 'proof' | 'key'>
   /** Set if the client has to prove that it has one of these keys. */
   readonly keys?: KeyRing | undefined
-  /** Is told the action of a call that was refused for the client's token, as a whole or for some of its appends. */
+  /** Called with the action of a call that was refused for the client's token, as a whole or for some of its appends. */
   readonly onForbidden?: ((action: string) => void) | undefined
   /** Gives up the lock of a shared directory. */
   resign?(): void

@@ -3,7 +3,7 @@
 import { hostname } from 'node:os'
 import { invalidArgument } from '../../base/errors.js'
 import { pid, timeOrigin } from '../../base/platform.js'
-import { RESERVED_PREFIX } from '../../log/append/reserved.js'
+import { RESERVED_PREFIX } from '../../base/system-events.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../log/context.js'
 import type { CheckedFilter } from '../../log/read/filter.js'

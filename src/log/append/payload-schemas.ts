@@ -6,7 +6,7 @@ import { describe, isRecord } from '../../base/describe.js'
 import { CodedError, invalidArgument, payloadRefused, wrapThrown } from '../../base/errors.js'
 import { packing } from '../../base/loop/turn-budget.js'
 import { parseJson } from '../../base/platform.js'
-import { AGAIN, isSystemEvent } from '../../base/system-events.js'
+import { isSystemEvent } from '../../base/system-events.js'
 import { isThenable } from '../../base/thenable.js'
 import { isBytes } from '../../base/validate/bytes.js'
 import { suggest } from '../../base/validate/suggestion.js'
@@ -14,8 +14,6 @@ import { PAYLOAD_KIND } from '../../native/layouts.js'
 import type { Schemas, StandardSchemaResult, StandardSchemaV1 } from '../../types/index.js'
 import { isRawJson, memberPath } from '../codec/json.js'
 import { kindOf } from '../codec/payload.js'
-
-export { AGAIN }
 
 /** What a schema has given for a payload, after a time. */
 class Answer {

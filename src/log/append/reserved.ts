@@ -3,8 +3,6 @@ import { RESERVED_PREFIX } from '../../base/system-events.js'
 import { APPEND, EVENT, RETRY_HEADER } from '../../native/layouts.js'
 import { endsOf, viewOf } from './packed.js'
 
-export { RESERVED_PREFIX }
-
 /** The subject of the error message. */
 export const APPENDING_RESERVED = `Appending to an entity that begins with '${RESERVED_PREFIX}'`
 
