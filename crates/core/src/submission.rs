@@ -1,5 +1,5 @@
 //! Submissions: appends packed into bytes. One call carries all appends that a caller has, and
-//! nothing is allocated for an event before the writer checks it.
+//! nothing is allocated for an event before the writer reads it.
 
 mod builder;
 mod lending;

@@ -1,6 +1,6 @@
 //! Removes what readers do not see from the segments of the log, one segment after the other.
 //!
-//! Invariant: the old file of a segment counts until the manifest lists the new one, which is intact and
+//! Invariant: the old file of a segment counts until the manifest lists the new one, which is complete and
 //! synced by then.
 
 use std::slice;

@@ -42,8 +42,8 @@ impl FilePermissions {
     }
 }
 
-/// Assigns a new directory outside any store the owner and group of the one around it, if this process
-/// may. So whoever has that can use a store that root has made there.
+/// Sets the owner and group of a new directory outside any store to those of its parent, if this process
+/// may. So the parent's owner can use a store that root has made there.
 #[cfg(unix)]
 pub(super) fn inherit_owner(path: &Path) {
     use std::os::unix::fs::{MetadataExt, lchown};

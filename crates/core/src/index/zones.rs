@@ -3,7 +3,7 @@
 //!
 //! To find them, the longest subsequence of clocks that never fall is taken as the zone's own time.
 //! A clock is an outlier if its distance to that time is greater than the time's own length. If
-//! more than half of a zone consists of outliers, it has no time of its own, and all its events
+//! more than half of a zone would be outliers, it has no time of its own, and all its events
 //! stay together. So a single clock in 2099 makes no other event late, and neither does a night
 //! without events.
 

@@ -336,7 +336,7 @@ fn read_used(segment: &Segment) -> Result<Vec<u8>> {
     let mut bytes = vec![0; segment.file_length()? as usize];
     let read = read_around(&*segment.file()?, &mut bytes, 0, &mut Vec::new()).at(&segment.path)?;
     bytes.truncate(read);
-    // The last record may end in zeros, so its frame stays intact.
+    // The last record may end in zeros, so all of its frame is kept.
     let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
     bytes.truncate(used + crate::limits::FRAME_MAX_BYTES as usize);
     bytes.shrink_to_fit();
