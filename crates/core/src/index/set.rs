@@ -64,23 +64,16 @@ pub(super) fn add(stored: &[u8], shift: u32, set: &mut RoaringBitmap) {
         if shift == 0 {
             *set |= bitmap;
         } else {
-            bitmap.into_iter().for_each(|local| raise(set, local.wrapping_add(shift)));
+            set.extend(bitmap.into_iter().map(|local| local.wrapping_add(shift)));
         }
         return;
     }
     let mut reader = Reader::new(bytes);
     let mut last = shift;
-    while let Some(step) = reader.varint() {
-        last = last.wrapping_add(step as u32);
-        raise(set, last);
-    }
-}
-
-/// Adds a number. It is usually the highest of the set, and then nothing has to be searched.
-fn raise(set: &mut RoaringBitmap, number: u32) {
-    if set.try_push(number).is_err() {
-        set.insert(number);
-    }
+    set.extend(std::iter::from_fn(|| {
+        last = last.wrapping_add(reader.varint()? as u32);
+        Some(last)
+    }));
 }
 
 /// A stored bitmap that is read in place.

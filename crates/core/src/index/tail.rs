@@ -566,8 +566,8 @@ fn push(sets: &mut NameMap<RoaringBitmap>, name: &str, known: Option<u32>, local
         .or_else(|| sets.find(name))
         .unwrap_or_else(|| sets.insert(name, RoaringBitmap::new()));
     if let Some(set) = sets.get_mut(number) {
-        // Local numbers only grow, so this is the highest.
-        let _ = set.try_push(local);
+        // `try_push` would search a dense set for its highest number, through up to 8 KiB.
+        set.insert(local);
     }
     number
 }
