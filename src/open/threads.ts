@@ -21,6 +21,12 @@ const PROGRAMS = {
   server: 'dist/src/server/thread.js',
 } as const
 
+/**
+ * V8 collects the whole heap when buffers grow by about 8 MB between two collections of the young generation. With the default
+ * size of that generation, a server that sends events does so several times a second, and takes a third longer.
+ */
+const SERVER_HEAP = { maxYoungGenerationSizeMb: 24 }
+
 function programOf(name: keyof typeof PROGRAMS): string {
   const { resolve } = requireInstalled(
     name === 'server' ? 'serve()' : 'options.shared',
@@ -42,6 +48,7 @@ export function startThread(
     execArgv: [],
     env: process.versions.pnp === undefined ? env : process.env,
     name: `tetralog ${name}`,
+    ...(name === 'server' && { resourceLimits: SERVER_HEAP }),
   })
   return worker.on('message', ({ warning }: Partial<ThreadWarning>) => {
     if (warning !== undefined)
