@@ -5,12 +5,12 @@ import { onTestFinished } from 'vitest'
 import { Frames } from '../../../src/server/grpc/frames.js'
 import type { Message } from '../../../src/server/grpc/schema.js'
 import { STATUS } from '../../../src/server/grpc/status.js'
+import type { ProposedEvent } from '../../../src/server/kurrent/messages/proposed-event.js'
 import { END } from '../../../src/server/kurrent/messages/shared.js'
 import {
   AppendRequest,
   AppendResponse,
   DeleteRequest,
-  type ProposedEvent,
   type ReadOptions,
   ReadRequest,
   ReadResponse,

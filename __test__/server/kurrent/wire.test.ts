@@ -13,6 +13,10 @@ import {
   GroupRequest,
   InfoRequest,
 } from '../../../src/server/kurrent/messages/groups.js'
+import {
+  ProposedEvent,
+  ProposedFields,
+} from '../../../src/server/kurrent/messages/proposed-event.js'
 import { RecordsRequest, SessionRequest } from '../../../src/server/kurrent/messages/records.js'
 import { textOf, Uuid, uuidOf } from '../../../src/server/kurrent/messages/shared.js'
 import {
@@ -179,16 +183,46 @@ const SAMPLES = [
   sample(`${GROUPS}/Read`, GroupRequest, { options: { group: 'g', all: true, bufferSize: -1 } }),
 ]
 
+const edits = fc.array(fc.tuple(fc.nat(), fc.nat(255), fc.constantFrom(1, 1, 1, 0, 9)), {
+  maxLength: 3,
+})
+
+function edited(bytes: Buffer, changes: [number, number, number][]): Buffer {
+  const mutated = [...bytes]
+  for (const [at, byte, removed] of changes) mutated.splice(at % mutated.length, removed, byte)
+  return Buffer.from(mutated)
+}
+
 const mutants = fc
-  .tuple(
-    fc.constantFrom(...SAMPLES),
-    fc.array(fc.tuple(fc.nat(), fc.nat(255), fc.constantFrom(1, 1, 1, 0, 9)), { maxLength: 3 }),
-  )
-  .map(([{ bytes, ...rest }, edits]) => {
-    const mutated = [...bytes]
-    for (const [at, byte, removed] of edits) mutated.splice(at % mutated.length, removed, byte)
-    return { ...rest, bytes: Buffer.from(mutated) }
+  .tuple(fc.constantFrom(...SAMPLES), edits)
+  .map(([{ bytes, ...rest }, changes]) => ({ ...rest, bytes: edited(bytes, changes) }))
+
+test('an appended event is read as its table says, whatever its bytes are', () => {
+  const byHand = schema.message({ event: [1, ProposedEvent] })
+  const byTable = schema.message({ event: [1, ProposedFields] })
+  const outcome = (type: typeof byHand, bytes: Buffer) => {
+    try {
+      return type.decode(bytes)
+    } catch (error) {
+      return String(error)
+    }
+  }
+  const events = fc.record({
+    id: fc.boolean().map((isStructured) => uuidOf(ID, isStructured)),
+    properties: fc
+      .constantFrom(0, 2, 2, 64, 65)
+      .map((n) => Array(n).fill({ key: 'k', value: 'ü' })),
+    metadata: fc.uint8Array(),
+    data: fc.uint8Array(),
   })
+  fc.assert(
+    fc.property(events, edits, (event, changes) => {
+      const bytes = edited(byTable.encode({ event }), changes)
+      expect(outcome(byHand, bytes)).toEqual(outcome(byTable, bytes))
+    }),
+    cases(1000),
+  )
+})
 
 test('a mutated message is decoded or refused with a status', () => {
   fc.assert(

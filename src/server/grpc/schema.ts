@@ -8,7 +8,7 @@ const MAX_FIELDS = 2 ** 21
 const MAX_DEPTH = 100
 
 /** What is left for the message that is being decoded. */
-interface Allowance {
+export interface Allowance {
   fields: number
   depth: number
 }
@@ -38,8 +38,15 @@ export type Values<F extends Fields> = {
     | undefined
 }
 
-const tooMany = (what: string): GrpcError =>
+export const tooMany = (what: string): GrpcError =>
   new GrpcError('INVALID_ARGUMENT', `The request has more than ${what}: send less in one call.`)
+
+/** Goes to the next field, and counts it. Returns false at the end. */
+export function nextField(reader: Reader, left: Allowance): boolean {
+  if (!reader.next()) return false
+  if (--left.fields < 0) throw tooMany(`${MAX_FIELDS} fields`)
+  return true
+}
 
 export function message<const F extends Fields>(fields: F): Message<Values<F>> {
   const all = Object.entries(fields).map(([name, [number, type, max]]) => ({
@@ -53,8 +60,7 @@ export function message<const F extends Fields>(fields: F): Message<Values<F>> {
   function readFields(reader: Reader, left: Allowance): Values<F> {
     if (--left.depth < 0) throw tooMany(`${MAX_DEPTH} levels`)
     const values: Record<string, unknown> = {}
-    while (reader.next()) {
-      if (--left.fields < 0) throw tooMany(`${MAX_FIELDS} fields`)
+    while (nextField(reader, left)) {
       const field = byNumber.get(reader.field)
       if (field === undefined) reader.skip()
       else if (field.max === undefined) values[field.name] = field.type.read(reader, left)

@@ -10,8 +10,8 @@ import { PAYLOAD_KIND } from '../../native/layouts.js'
 import type { NewEvent, RecordedEvent } from '../../types/index.js'
 import { NO_BYTES } from '../grpc/protobuf.js'
 import { GrpcError } from '../grpc/status.js'
+import type { ProposedEvent } from './messages/proposed-event.js'
 import { commitOf, END, type EventRecord, propertyOf, textOf, uuidOf } from './messages/shared.js'
-import type { ProposedEvent } from './messages/streams.js'
 import { baseOf, isMetastream, LINK_TYPE, TOMBSTONE_TYPE } from './names.js'
 
 /** For bytes that a client calls JSON although they are not, which is the default of the Python client. */

@@ -31,10 +31,8 @@ const Revision: Type<number> = {
     value === END ? writer.int64(field, INT64_MAX) : writer.uint64(field, value),
 }
 
-export const Uuid = message({
-  structured: [1, message({ high: [1, int64], low: [2, int64] })],
-  text: [2, string],
-})
+export const StructuredUuid = message({ high: [1, int64], low: [2, int64] })
+export const Uuid = message({ structured: [1, StructuredUuid], text: [2, string] })
 export type Uuid = ValueOf<typeof Uuid>
 
 export const UuidOption = message({ structured: [1, flag], text: [2, flag] })

@@ -1,14 +1,13 @@
 // The messages of event_store.client.streams.Streams.
-import { bool, bytes, flag, message, string, uint, type ValueOf } from '../../grpc/schema.js'
+import { bool, flag, message, string, uint, type ValueOf } from '../../grpc/schema.js'
+import { ProposedEvent } from './proposed-event.js'
 import {
   FilterOptions,
   InAll,
   InStream,
   MAX_EVENTS,
-  MAX_PROPERTIES,
   Milliseconds,
   Position,
-  Property,
   ResolvedEvent,
   Status,
   StreamName,
@@ -53,14 +52,6 @@ const WriteOptions = message({
   timeout: [7, Milliseconds],
 })
 export type WriteOptions = ValueOf<typeof WriteOptions>
-
-const ProposedEvent = message({
-  id: [1, Uuid],
-  properties: [2, Property, MAX_PROPERTIES],
-  metadata: [3, bytes],
-  data: [4, bytes],
-})
-export type ProposedEvent = ValueOf<typeof ProposedEvent>
 
 const Success = message({ current: [1, uint], currentNone: [2, flag], position: [3, Position] })
 
