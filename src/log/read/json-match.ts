@@ -18,14 +18,14 @@ export function checkJsonMatch(value: unknown, argument: string, depth = 1): Jso
   if (depth > MAX_DEPTH) {
     throw invalidArgument(argument, `is nested more than ${MAX_DEPTH} levels deep`)
   }
-  const members = Object.keys(value).map((key) => {
-    const wanted: unknown = (value as Record<string, unknown>)[key]
-    return [key, checkWanted(wanted, `${argument}.${key}`, depth)] as const
-  })
-  if (members.length === 0) {
+  // A spread reads each member once, and keeps one that is named __proto__ as an own property.
+  const copy: Record<string, unknown> = { ...value }
+  const keys = Object.keys(copy)
+  if (keys.length === 0) {
     throw invalidArgument(argument, 'has no members: leave it out to match every event')
   }
-  return Object.freeze(Object.fromEntries(members))
+  for (const key of keys) copy[key] = checkWanted(copy[key], `${argument}.${key}`, depth)
+  return Object.freeze(copy) as JsonMatch
 }
 
 function checkWanted(wanted: unknown, argument: string, depth: number): JsonMatch[string] {

@@ -14,6 +14,9 @@ use super::system::page_size;
 /// Pages of a window, one for each bit of a word.
 const WINDOW_PAGES: usize = 64;
 
+/// Windows of a group, one for each bit of half a word.
+const GROUP_WINDOWS: usize = 32;
+
 /// A second, counted from 1. An answer of the kernel is valid until its second has passed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Moment(u32);
@@ -49,6 +52,9 @@ pub(super) struct Residency {
     /// Size of a page, as a power of two.
     page_bits: u32,
     windows: Box<[Window]>,
+    /// For each group of windows a moment in the high half, and a bit for each window that was wholly in memory
+    /// then. Unlike the windows of a large log, these stay in the processor's cache.
+    groups: Box<[AtomicU64]>,
 }
 
 impl Residency {
@@ -56,13 +62,36 @@ impl Residency {
         let page = page_size();
         let count = length.div_ceil(page * WINDOW_PAGES);
         let windows = (0..count).map(|_| Window::default()).collect();
-        Self { page_bits: page.trailing_zeros(), windows }
+        let groups = (0..count.div_ceil(GROUP_WINDOWS)).map(|_| AtomicU64::new(0)).collect();
+        Self { page_bits: page.trailing_zeros(), windows, groups }
     }
 
     /// Whether all pages of a range of bytes are in memory.
     /// `ask` gets the number of a page, and fills in a byte for each page from there on. The lowest
     /// bit of the byte says whether the page is in memory.
+    #[inline]
     pub(super) fn holds(
+        &self,
+        range: &Range<usize>,
+        now: Moment,
+        ask: impl Fn(usize, &mut [u8; WINDOW_PAGES]) -> bool,
+    ) -> bool {
+        let window_of = |at: usize| (at >> self.page_bits) / WINDOW_PAGES;
+        let nth = window_of(range.start);
+        let is_whole = nth == window_of(range.end.saturating_sub(1))
+            && self.whole_windows(nth, now) >> (nth % GROUP_WINDOWS) & 1 == 1;
+        is_whole || self.pages_hold(range, now, ask)
+    }
+
+    /// The bits of a window's group, or none if they are old.
+    #[inline]
+    fn whole_windows(&self, nth: usize, now: Moment) -> u32 {
+        let group = self.groups.get(nth / GROUP_WINDOWS).map_or(0, |it| it.load(Ordering::Relaxed));
+        if (group >> 32) as u32 == now.0 { group as u32 } else { 0 }
+    }
+
+    #[inline(never)]
+    fn pages_hold(
         &self,
         range: &Range<usize>,
         now: Moment,
@@ -104,6 +133,11 @@ impl Residency {
         let pages = answer.iter().rev().fold(0, |word, byte| word << 1 | u64::from(byte & 1));
         window.pages.store(pages, Ordering::Relaxed);
         window.answered.store(now.0, Ordering::Release);
+        if let Some(group) = self.groups.get(nth / GROUP_WINDOWS).filter(|_| pages == u64::MAX) {
+            // A race between threads loses a bit, and the window answers instead.
+            let whole = self.whole_windows(nth, now) | 1 << (nth % GROUP_WINDOWS);
+            group.store(u64::from(now.0) << 32 | u64::from(whole), Ordering::Relaxed);
+        }
         pages & wanted == wanted
     }
 }
@@ -149,5 +183,25 @@ mod tests {
         assert_eq!(calls.get(), 3);
         assert!(residency.holds(&(page * 60..page * 70), later, ask));
         assert_eq!(calls.get(), 4);
+    }
+
+    #[test]
+    fn a_whole_window_answers_neither_for_its_neighbour_nor_for_a_later_moment() {
+        let window = page_size() * WINDOW_PAGES;
+        let residency = Residency::new(window * GROUP_WINDOWS * 2);
+        let answer_with = |byte| {
+            move |_, answer: &mut [u8; WINDOW_PAGES]| {
+                answer.fill(byte);
+                true
+            }
+        };
+        let (all, none) = (answer_with(1), answer_with(0));
+        assert!(residency.holds(&(0..1), Moment(1), all));
+        assert!(residency.holds(&(1..window), Moment(1), none));
+        assert!(!residency.holds(&(1..window + 1), Moment(1), none));
+        let next_group = window * GROUP_WINDOWS;
+        assert!(!residency.holds(&(next_group..next_group + 1), Moment(1), none));
+        assert!(residency.holds(&(window..window + 1), Moment(2), all));
+        assert!(!residency.holds(&(0..1), Moment(2), none));
     }
 }

@@ -1,6 +1,7 @@
 //! Conditions on the members of stored JSON.
 
 use std::borrow::Cow;
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
@@ -66,10 +67,10 @@ impl JsonMatch {
 
     /// The path of its first member, with a dot before each name.
     pub(crate) fn first_path(&self) -> String {
-        let (mut path, mut next) = (String::new(), self.0.members.0.first());
+        let (mut path, mut next) = (String::new(), self.0.members.first());
         while let Some((name, wanted)) = next.take() {
             path.extend([".", &String::from_utf8_lossy(name)]);
-            if let Wanted::Members(Members(below)) = wanted {
+            if let Wanted::Members(below) = wanted {
                 next = below.first();
             }
         }
@@ -89,7 +90,13 @@ impl JsonMatch {
     }
 }
 
-/// The conditions on the members of an object, sorted by key.
+/// Orders keys so that most comparisons need none of their bytes.
+#[inline]
+fn by_length(a: &[u8], b: &[u8]) -> Ordering {
+    a.len().cmp(&b.len()).then_with(|| a.cmp(b))
+}
+
+/// The conditions on the members of an object, sorted with [`by_length`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Members(Vec<(Box<[u8]>, Wanted)>);
 
@@ -128,9 +135,14 @@ impl Members {
         if let Some(count) = counts.max().filter(|count| *count > FILTER_MAX_ITEMS) {
             return Err(too_many(Argument::FilterField(field), count as u32));
         }
-        members.sort_by(|(a, _), (b, _)| a.cmp(b));
-        let has_each_once = members.is_sorted_by(|(a, _), (b, _)| a < b);
+        members.sort_by(|(a, _), (b, _)| by_length(a, b));
+        let has_each_once = members.is_sorted_by(|(a, _), (b, _)| a != b);
         Ok((has_each_once && !members.is_empty()).then_some(Self(members)))
+    }
+
+    /// The first member in the order of the alphabet.
+    fn first(&self) -> Option<&(Box<[u8]>, Wanted)> {
+        self.0.iter().min_by_key(|(key, _)| key)
     }
 
     fn get(&self, name: &str) -> Option<&Wanted> {
@@ -162,7 +174,7 @@ impl Members {
         while scanner.has_next(b'}', is_first)? {
             is_first = false;
             let key = scanner.key()?.decoded();
-            let nth = members.binary_search_by(|(wanted, _)| wanted.as_ref().cmp(&key));
+            let nth = members.binary_search_by(|(wanted, _)| by_length(wanted, &key));
             let wanted = nth.ok().and_then(|nth| members.get(nth).zip(matching.get_mut(nth)));
             if let Some(((_, wanted), matches)) = wanted {
                 // The last one of several members with the same key counts.
@@ -186,11 +198,10 @@ impl Wanted {
     fn matches_next(&self, scanner: &mut Scanner<'_>) -> Option<bool> {
         match self {
             Self::Members(members) => members.matches_next(scanner),
-            Self::OneOf(scalars) => {
-                let value = scanner.begin()?;
-                scanner.finish(value)?;
-                Some(scalars.contain(value))
-            }
+            Self::OneOf(scalars) => match scanner.begin()? {
+                open @ (Begun::Object | Begun::Array) => scanner.finish(open).map(|()| false),
+                scalar => Some(scalars.contain(scalar)),
+            },
         }
     }
 }

@@ -1,6 +1,10 @@
 //! Reads JSON value by value. It uses no recursion, because stored JSON may be nested to any depth.
 //!
 //! Each method returns `None` if the bytes are not JSON. They have to be UTF-8.
+#![expect(
+    clippy::inline_always,
+    reason = "a token that is returned through memory stalls its reader"
+)]
 
 use smallvec::SmallVec;
 
@@ -30,7 +34,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Begins the next value.
-    #[inline]
+    #[inline(always)]
     pub(super) fn begin(&mut self) -> Option<Begun<'a>> {
         self.skip_space();
         let (first, after) = self.rest.split_first()?;
@@ -63,7 +67,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Reads the key of an object's next member, whose value can be begun then.
-    #[inline]
+    #[inline(always)]
     pub(super) fn key(&mut self) -> Option<Text<'a>> {
         self.skip_space();
         let key = self.text()?;
@@ -101,6 +105,9 @@ impl<'a> Scanner<'a> {
     /// Reads the next value, whatever it is.
     #[inline]
     pub(super) fn skip(&mut self) -> Option<()> {
+        if self.rest.first() == Some(&b'"') {
+            return self.text().map(drop);
+        }
         match self.begin()? {
             open @ (Begun::Object | Begun::Array) => self.finish(open),
             _ => Some(()),
@@ -163,7 +170,7 @@ impl<'a> Scanner<'a> {
         Some(())
     }
 
-    #[inline]
+    #[inline(always)]
     fn text(&mut self) -> Option<Text<'a>> {
         let inside = self.rest.strip_prefix(b"\"")?;
         let (text, after) = Text::read(inside)?;

@@ -13,7 +13,8 @@ pub(super) struct Text<'a> {
 
 impl<'a> Text<'a> {
     /// Reads the string that begins after a quote. Returns what follows it, too.
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "as in the scanner")]
     pub(super) fn read(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
         // Most strings are short, and have no escapes.
         if let Some(length) = bytes.first_chunk().and_then(first_special)
@@ -21,20 +22,20 @@ impl<'a> Text<'a> {
         {
             return Some((Self { raw, has_escapes: false }, after));
         }
-        Self::read_any(bytes)
+        let (length, has_escapes) = Self::measure(bytes)?;
+        let (raw, rest) = bytes.split_at_checked(length)?;
+        Some((Self { raw, has_escapes }, rest.get(1..)?))
     }
 
+    /// The length of any string, and whether it has escapes.
     #[inline(never)]
-    fn read_any(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
+    fn measure(bytes: &[u8]) -> Option<(usize, bool)> {
         let mut has_escapes = false;
         let mut rest = bytes;
         loop {
             let (special, after) = rest.get(plain_len(rest)?..)?.split_first()?;
             match special {
-                b'"' => {
-                    let raw = bytes.get(..bytes.len() - after.len() - 1)?;
-                    return Some((Self { raw, has_escapes }, after));
-                }
+                b'"' => return Some((bytes.len() - after.len() - 1, has_escapes)),
                 b'\\' => {
                     has_escapes = true;
                     rest = escaped(after)?.1;

@@ -6,11 +6,11 @@
 use std::hint::black_box;
 use std::ops::Range;
 
-use super::batch::BatchBuilder;
+use super::batch::{BatchBuilder, RecordContext};
 use super::checked_frames::CheckedFrames;
 use super::definition_cache::DefinitionCache;
-use super::found_event::find_event;
-use super::hit::{Hit, matches_found};
+use super::found_event::{self, FoundEvent, find_event};
+use super::hit::{Hit, matches_parsed};
 use super::recent::RecentLinks;
 use crate::error::Result;
 use crate::filter::Filter;
@@ -97,14 +97,32 @@ fn pack(
     recent: Option<&mut RecentLinks>,
     filters: Option<&[Filter]>,
 ) -> Result<bool> {
-    let event = find_event(prefix, builder.definitions())?;
-    if let Some(filters) = filters {
-        let matches = matches_found(view, event.position, &event.found, filters);
-        if !matches.map_err(|error| with_lost_position(error, event.position))? {
-            return Ok(false);
+    let FoundEvent { found, position, frame } = find_event(prefix, builder.definitions())?;
+    let lost = |error| with_lost_position(error, position);
+    let stored = (found.segment, found.bytes(), &found.parse().map_err(lost)?);
+    if let Some(filters) = filters
+        && !matches_parsed(view, position, stored, filters).map_err(lost)?
+    {
+        return Ok(false);
+    }
+    let context = RecordContext::new(position, frame.recorded_us);
+    found_event::pack(view, builder, recent, stored, context, &CheckedFrames::default())?;
+    Ok(true)
+}
+
+/// Prefetches what records refer to, unless it is remembered: the headers of their frames, and the names of their
+/// entities.
+fn prefetch_references(prefixes: &[RecordPrefix<'_>], definitions: &DefinitionCache) {
+    for prefix in prefixes {
+        let (segment, offset) = (prefix.segment, prefix.offset);
+        let RecordPreview { distance, entity, .. } = prefix.preview();
+        if !definitions.has_frame(segment, offset, distance) {
+            segment.prefetch_head(offset.saturating_sub(distance.into()));
+        }
+        if !definitions.has_definition(segment, entity) {
+            segment.prefetch_head(entity.into());
         }
     }
-    event.pack(view, builder, recent, &CheckedFrames::default()).map(|()| true)
 }
 
 /// A group of hits on its way into a batch.
@@ -126,6 +144,7 @@ impl Fetch {
     /// is the number of hits that the read can still use.
     pub(super) fn next_group(&mut self, wanted: u64) -> (&mut Vec<Hit>, usize) {
         self.clear();
+        self.group.reserve(wanted.min(GROUP / 4) as usize);
         (&mut self.group, wanted.min(GROUP) as usize)
     }
 
@@ -168,9 +187,7 @@ impl Fetch {
         (0..PREFETCHED).for_each(prefetch);
         // A few candidates, as of a declared index, seldom share frames and names.
         if (located.len() as u64) < GROUP / 4 && located.first().is_some_and(|one| one.hit.check) {
-            for prefix in &prefixes {
-                prefix.segment.prefetch_references(prefix.offset, &prefix.preview());
-            }
+            prefetch_references(&prefixes, builder.definitions());
         }
         let mut packed = 0;
         for (nth, (prefix, one)) in prefixes.iter().zip(&located).enumerate() {

@@ -8,9 +8,10 @@ use super::redaction::as_seen;
 use crate::chain::MetadataKind;
 use crate::error::Result;
 use crate::filter::{Coordinates, Filter};
+use crate::format::record::Record;
 use crate::index::Part;
-use crate::json::is_json;
 use crate::log::{FoundRecord, View, record_of};
+use crate::segment::Segment;
 
 /// An event that a plan found.
 #[derive(Debug, Clone, Copy)]
@@ -100,16 +101,30 @@ pub(super) fn matches_found(
     found: &FoundRecord<'_>,
     filters: &[Filter],
 ) -> Result<bool> {
-    let segment = found.segment;
-    as_seen(view, position, (segment, found.bytes(), &found.parse()?), |_, record, _| {
+    matches_parsed(view, position, (found.segment, found.bytes(), &found.parse()?), filters)
+}
+
+/// Like [`matches_found`], for a record that was parsed too.
+pub(super) fn matches_parsed(
+    view: &View,
+    position: u64,
+    stored: (&Segment, &[u8], &Record<'_>),
+    filters: &[Filter],
+) -> Result<bool> {
+    let segment = stored.0;
+    as_seen(view, position, stored, |_, record, _| {
         // A string is looked up only if a filter asks for it.
         let text = |is_asked: fn(&Filter) -> bool, reference| {
             let is_asked = filters.iter().any(is_asked);
             if is_asked { segment.string(reference) } else { Ok(Cow::Borrowed("")) }
         };
         let has_tags = |filter: &Filter| filter.tags_any.is_some() || filter.tags_all.is_some();
-        let tags = record.tags().map(|tag| text(has_tags, tag)).collect::<Result<Vec<_>>>()?;
-        let content_type = text(|filter| filter.payload.is_some(), record.content_type)?;
+        let mut tags = Vec::new();
+        if filters.iter().any(has_tags) {
+            tags = record.tags().map(|tag| segment.string(tag)).collect::<Result<_>>()?;
+        }
+        let reads_payload = filters.iter().any(|filter| filter.payload.is_some());
+        let is_json = reads_payload && segment.is_json_type(record.content_type)?;
         let event = Coordinates {
             entity: &text(|filter| filter.entities().next().is_some(), record.entity)?,
             fact: &text(|filter| filter.fact.is_some(), record.fact)?,
@@ -117,7 +132,7 @@ pub(super) fn matches_found(
             clock: record.clock,
             id: record.id,
             tags: &tags,
-            payload: is_json(&content_type).then_some(record.payload),
+            payload: is_json.then_some(record.payload),
             metadata: (record.metadata_kind == MetadataKind::Json).then_some(record.metadata),
         };
         Ok(filters.iter().any(|filter| filter.matches(&event)))

@@ -1,7 +1,7 @@
 //! A segment's file. It is held open while it is written to; later it is opened when it is touched.
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -163,6 +163,7 @@ impl Segment {
             sealed: AtomicBool::new(false),
             avoids_map: AtomicBool::new(false),
             header_fault: OnceLock::new(),
+            json_type: AtomicU32::new(0),
         }
     }
 

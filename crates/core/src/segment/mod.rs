@@ -19,6 +19,7 @@ use crate::format::mac::Of;
 use crate::format::purge_stubs::{self, PurgeStubs};
 use crate::format::record::{self, LINK_AT, RecordPreview};
 use crate::fs::{Fs, Map, Moment, OnDemand, UNREADABLE, is_unreadable, read_exact_at, wait_policy};
+use crate::json::is_json;
 use crate::limits::{ENTITY_MAX_BYTES, FRAME_MAX_BYTES};
 
 pub(crate) use blank::{LOOK_BYTES, holds_bytes, is_spare, is_unallocated};
@@ -87,6 +88,8 @@ pub(crate) struct Segment {
     avoids_map: AtomicBool,
     /// What is wrong with the header page in the file, if a byte of it was corrected in memory.
     header_fault: OnceLock<&'static str>,
+    /// The reference of the last content type that was found to denote JSON; 0 before that.
+    json_type: AtomicU32,
 }
 
 impl Segment {
@@ -229,12 +232,11 @@ impl Segment {
         }
     }
 
-    /// Prefetches what the record at an offset refers to: the header of its frame, and its entity's name.
-    pub(crate) fn prefetch_references(&self, offset: u64, record: &RecordPreview) {
+    /// Prefetches the header of a frame, or a short name.
+    #[inline]
+    pub(crate) fn prefetch_head(&self, offset: u64) {
         if let Some(map) = self.map() {
-            for at in [offset.saturating_sub(record.distance.into()), record.entity.into()] {
-                map.prefetch(&(at as usize..at as usize + HEADER_LEN));
-            }
+            map.prefetch(&(offset as usize..offset as usize + HEADER_LEN));
         }
     }
 
@@ -384,6 +386,19 @@ impl Segment {
             }
         };
         text.ok_or_else(|| damaged("a string is not UTF-8"))
+    }
+
+    /// Whether the content type that is defined at an offset denotes JSON.
+    #[inline]
+    pub(crate) fn is_json_type(&self, reference: u32) -> Result<bool> {
+        if reference == self.json_type.load(Ordering::Relaxed) {
+            return Ok(reference != 0);
+        }
+        let is_json = is_json(&self.string(reference)?);
+        if is_json {
+            self.json_type.store(reference, Ordering::Relaxed);
+        }
+        Ok(is_json)
     }
 
     /// Damage of this segment, as an error.
