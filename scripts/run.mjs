@@ -1,6 +1,7 @@
 // @ts-check
 import { spawn } from 'node:child_process'
 import { existsSync } from 'node:fs'
+import { constants, setPriority } from 'node:os'
 import { resolve } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 
@@ -43,14 +44,19 @@ export function localCommand(name) {
 
 /**
  * Runs a command at the root of the project, and resolves with its exit code. Its output is shown, unless `isQuiet` leaves
- * it to `onLine` alone. With `showsOnlyFailure` all of it is held back, and shown if the command fails.
+ * it to `onLine` alone. With `showsOnlyFailure` all of it is held back, and shown if the command fails. One that `isInBackground`
+ * gets only the processor time that others leave.
  *
  * @param {string} command
  * @param {readonly string[]} args
- * @param {{ onLine?: (line: string) => void, isQuiet?: boolean, showsOnlyFailure?: boolean, env?: NodeJS.ProcessEnv }} options
+ * @param {{ onLine?: (line: string) => void, isQuiet?: boolean, showsOnlyFailure?: boolean, isInBackground?: boolean, env?: NodeJS.ProcessEnv }} options
  * @returns {Promise<number>}
  */
-export function run(command, args, { onLine, isQuiet, showsOnlyFailure, env } = {}) {
+export function run(
+  command,
+  args,
+  { onLine, isQuiet, showsOnlyFailure, isInBackground, env } = {},
+) {
   return new Promise((resolve) => {
     const errors = showsOnlyFailure ? 'pipe' : 'inherit'
     const child = spawn(isWindows ? `"${command}"` : command, args, {
@@ -59,6 +65,7 @@ export function run(command, args, { onLine, isQuiet, showsOnlyFailure, env } = 
       stdio: ['ignore', onLine ? 'pipe' : errors, errors],
       shell: isWindows,
     })
+    if (isInBackground && child.pid) setPriority(child.pid, constants.priority.PRIORITY_LOW)
     let held = ''
     /** @param {string} text */
     const show = (text) => {

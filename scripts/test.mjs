@@ -19,9 +19,11 @@ const RUST_TESTS = [
 const DOC_TESTS = [...CARGO_TEST, '--doc']
 const showsOnlyFailure = true
 
+/** Uses the time in which the TypeScript tests wait. */
 async function compileRustTests() {
   for (const args of RUST_TESTS) {
-    if ((await run('cargo', [...args, '--no-run'], { showsOnlyFailure })) !== 0) return false
+    const options = { showsOnlyFailure, isInBackground: true }
+    if ((await run('cargo', [...args, '--no-run'], options)) !== 0) return false
   }
   return true
 }
@@ -34,22 +36,24 @@ async function buildAddons() {
   )
 }
 
+async function runCargo(args) {
+  const totals = new Totals()
+  const code = await run('cargo', [...args, '--no-fail-fast'], {
+    onLine(line) {
+      totals.addCargoLine(line)
+      // This names a test that hangs.
+      if (line.includes('has been running for over')) console.log(line)
+    },
+    showsOnlyFailure,
+    // Many tests wait for the disk or for other threads.
+    env: { RUST_TEST_THREADS: process.env.RUST_TEST_THREADS ?? `${availableParallelism() * 2}` },
+  })
+  return totals.settle('cargo test', code)
+}
+
 async function testRust() {
   const totals = new Totals()
-  for (const args of [...RUST_TESTS, DOC_TESTS]) {
-    const part = new Totals()
-    const code = await run('cargo', [...args, '--no-fail-fast'], {
-      onLine(line) {
-        part.addCargoLine(line)
-        // This names a test that hangs.
-        if (line.includes('has been running for over')) console.log(line)
-      },
-      showsOnlyFailure,
-      // Many tests wait for the disk or for other threads.
-      env: { RUST_TEST_THREADS: process.env.RUST_TEST_THREADS ?? `${availableParallelism() + 1}` },
-    })
-    totals.add(part.settle('cargo test', code))
-  }
+  for (const part of await Promise.all([...RUST_TESTS, DOC_TESTS].map(runCargo))) totals.add(part)
   return totals
 }
 
@@ -104,30 +108,28 @@ async function timed(title, work) {
   return result
 }
 
-async function buildAll() {
+const totals = new Totals()
+const add = async (title, suite) => totals.add(await timed(title, suite))
+
+async function testAll() {
   if (!(await build())) return false
   console.log('Compiling the tests and the last release. The first time takes some minutes.')
-  return (await Promise.all([buildAddons(), compileRustTests()])).every(Boolean)
+  const compiled = compileRustTests()
+  if (!(await timed('Build', buildAddons))) return false
+  await add('Platform check', checkPlatform)
+  await add('Type tests', testTypes)
+  await add('TypeScript tests', () => testTypeScript(process.execPath))
+  // The server depends on node:http and node:http2, which change between versions.
+  const newestNode = process.env.TETRALOG_NEWEST_NODE
+  if (newestNode)
+    await add('Server tests on the newest Node.js', () =>
+      testTypeScript(newestNode, ['__test__/server']),
+    )
+  if (!(await timed('Rest of the build', () => compiled))) return false
+  await add('Rust tests', testRust)
+  return true
 }
 
-const suites = {
-  'Platform check': checkPlatform,
-  'Type tests': testTypes,
-  'Rust tests': testRust,
-  'TypeScript tests': () => testTypeScript(process.execPath),
-}
-// The server depends on node:http and node:http2, which change between versions.
-const newestNode = process.env.TETRALOG_NEWEST_NODE
-if (newestNode) {
-  suites['Server tests on the newest Node.js'] = () =>
-    testTypeScript(newestNode, ['__test__/server'])
-}
-
-const totals = new Totals()
-if (await timed('Build', buildAll)) {
-  for (const [title, suite] of Object.entries(suites)) totals.add(await timed(title, suite))
-} else {
-  totals.failed += 1
-}
+if (!(await testAll())) totals.failed += 1
 console.log(`\n${totals}`)
 process.exitCode = totals.failed === 0 ? 0 : 1
