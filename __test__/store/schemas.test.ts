@@ -313,6 +313,7 @@ test('an error that a schema throws becomes the cause', async () => {
       'events[0].payload',
     )
     expect(error.cause).toBe(cause)
+    expect(error.message).toContain('made its schema throw: no such currency')
   }
 })
 

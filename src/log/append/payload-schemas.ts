@@ -1,9 +1,11 @@
 // The schemas of a store. Every payload on its way to the log comes through here, from whichever call, while its event is
 // packed. What is read was validated then, or is older than the schemas, and is never validated.
+
 import { isUtf8 } from 'node:buffer'
 import { isDeepStrictEqual } from 'node:util'
+import { isNativeError } from 'node:util/types'
 import { describe, isRecord } from '../../base/describe.js'
-import { CodedError, invalidArgument, payloadRefused, wrapThrown } from '../../base/errors.js'
+import { CodedError, invalidArgument, payloadRefused } from '../../base/errors.js'
 import { packing } from '../../base/loop/turn-budget.js'
 import { parseJson } from '../../base/platform.js'
 import { isSystemEvent } from '../../base/system-events.js'
@@ -185,10 +187,12 @@ function validate(
   }
 }
 
-const schemaFailed = (argument: string, error: unknown, isEncrypted: boolean): Error =>
-  isEncrypted && !(error instanceof CodedError)
-    ? invalidArgument(argument, `made its schema throw: ${WITHHELD}`)
-    : wrapThrown(argument, error)
+function schemaFailed(argument: string, error: unknown, isEncrypted: boolean): Error {
+  if (error instanceof CodedError) return error
+  if (isEncrypted) return invalidArgument(argument, `made its schema throw: ${WITHHELD}`)
+  const reason = isNativeError(error) ? error.message : 'see the cause'
+  return invalidArgument(argument, `made its schema throw: ${reason}`, undefined, { cause: error })
+}
 
 const WITHHELD = 'the reason is withheld, because it may quote a payload that is to be encrypted'
 
