@@ -12,7 +12,6 @@ export const NIL_UUID = '00000000-0000-0000-0000-000000000000'
 
 const DIGITS = Buffer.from('0123456789abcdef')
 const DASH = 45
-const DASHES = [8, 13, 18, 23]
 
 /** A table, because the processor cannot predict whether a random digit is a letter. */
 const VALUES = new Int8Array(128).fill(-1)
@@ -46,10 +45,11 @@ export function uuidBytes(id: string): Uint8Array {
 /** Writes the 16 bytes of a UUID. Returns false if the value is none. */
 export function parseUuid(bytes: Uint8Array, at: number, value: unknown): boolean {
   if (typeof value !== 'string' || value.length !== 36) return false
-  for (const dash of DASHES) if (value.charCodeAt(dash) !== DASH) return false
   let i = 0
   for (let byte = 0; byte < 16; byte++) {
-    if (value.charCodeAt(i) === DASH) i++
+    if (i === 8 || i === 13 || i === 18 || i === 23) {
+      if (value.charCodeAt(i++) !== DASH) return false
+    }
     const first = digit(value.charCodeAt(i))
     const second = digit(value.charCodeAt(i + 1))
     if (first < 0 || second < 0) return false

@@ -88,10 +88,15 @@ export type Status = ValueOf<typeof Status>
 export const Property = entryOf(string)
 export const MAX_PROPERTIES = 64
 
-export const propertyOf = (
-  { properties }: Pick<EventRecord, 'properties'>,
+/** Of several with the name, the last counts. */
+export function propertyOf(
+  { properties = [] }: Pick<EventRecord, 'properties'>,
   name: string,
-): string | undefined => properties?.findLast(({ key }) => key === name)?.value
+): string | undefined {
+  let found: string | undefined
+  for (const { key, value } of properties) if (key === name) found = value
+  return found
+}
 
 const EventRecord = message({
   id: [1, Uuid],
