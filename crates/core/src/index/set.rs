@@ -26,7 +26,7 @@ const WITHOUT_RUNS_LEN: usize = 4;
 const DESCRIPTORS_AT: usize = 4;
 const DESCRIPTOR_LEN: usize = 4;
 const OFFSET_LEN: usize = 4;
-const VALUES_MAX: usize = 4096;
+pub(super) const VALUES_MAX: usize = 4096;
 const BITS_LEN: usize = 8192;
 
 /// Appends a set.
@@ -64,16 +64,23 @@ pub(super) fn add(stored: &[u8], shift: u32, set: &mut RoaringBitmap) {
         if shift == 0 {
             *set |= bitmap;
         } else {
-            set.extend(bitmap.into_iter().map(|local| local.wrapping_add(shift)));
+            bitmap.into_iter().for_each(|local| raise(set, local.wrapping_add(shift)));
         }
         return;
     }
     let mut reader = Reader::new(bytes);
     let mut last = shift;
-    set.extend(std::iter::from_fn(|| {
-        last = last.wrapping_add(reader.varint()? as u32);
-        Some(last)
-    }));
+    while let Some(step) = reader.varint() {
+        last = last.wrapping_add(step as u32);
+        raise(set, last);
+    }
+}
+
+/// Adds a number. It is usually the highest of the set, and then nothing has to be searched.
+fn raise(set: &mut RoaringBitmap, number: u32) {
+    if set.try_push(number).is_err() {
+        set.insert(number);
+    }
 }
 
 /// A stored bitmap that is read in place.

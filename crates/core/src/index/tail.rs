@@ -17,6 +17,7 @@ use super::declared::TailValues;
 use super::hash::{
     hashes_in_purge_stubs, id_hash, id_hashes, is_same_entity, is_stand_in, stand_in,
 };
+use super::set::VALUES_MAX;
 use super::zones::REGION_ZONES;
 use super::{
     Criterion, EntityEntry, Extent, FrameTotals, LOST, RemovedCount, Versions, ZONE_EVENTS, Zone,
@@ -566,8 +567,10 @@ fn push(sets: &mut NameMap<RoaringBitmap>, name: &str, known: Option<u32>, local
         .or_else(|| sets.find(name))
         .unwrap_or_else(|| sets.insert(name, RoaringBitmap::new()));
     if let Some(set) = sets.get_mut(number) {
-        // `try_push` would search a dense set for its highest number, through up to 8 KiB.
-        set.insert(local);
+        // Local numbers only grow. `try_push` saves a search in a list, but costs one in a dense set.
+        if set.len() > VALUES_MAX as u64 || set.try_push(local).is_err() {
+            set.insert(local);
+        }
     }
     number
 }

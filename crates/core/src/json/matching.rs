@@ -140,7 +140,7 @@ impl Members {
         Ok((has_each_once && !members.is_empty()).then_some(Self(members)))
     }
 
-    /// The first member in the order of the alphabet.
+    /// The member with the bytewise lowest key.
     fn first(&self) -> Option<&(Box<[u8]>, Wanted)> {
         self.0.iter().min_by_key(|(key, _)| key)
     }
