@@ -1,4 +1,5 @@
 // Starts the worker threads of shared and served stores.
+import { totalmem } from 'node:os'
 import { join } from 'node:path'
 import process from 'node:process'
 import { type TransferListItem, Worker } from 'node:worker_threads'
@@ -26,6 +27,11 @@ const PROGRAMS = {
  * size of that generation, a server that sends events does so several times a second, and takes a third longer.
  */
 const SERVER_HEAP = { maxYoungGenerationSizeMb: 24 }
+/** Up to this much memory, the default is no larger. */
+const SMALL_MEMORY_BYTES = 2 * 1024 ** 3
+
+const hasMuchMemory = (): boolean =>
+  Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY) > SMALL_MEMORY_BYTES
 
 function programOf(name: keyof typeof PROGRAMS): string {
   const { resolve } = requireInstalled(
@@ -48,7 +54,7 @@ export function startThread(
     execArgv: [],
     env: process.versions.pnp === undefined ? env : process.env,
     name: `tetralog ${name}`,
-    ...(name === 'server' && { resourceLimits: SERVER_HEAP }),
+    ...(name === 'server' && hasMuchMemory() && { resourceLimits: SERVER_HEAP }),
   })
   return worker.on('message', ({ warning }: Partial<ThreadWarning>) => {
     if (warning !== undefined)
