@@ -111,23 +111,28 @@ async function timed(title, work) {
 const totals = new Totals()
 const add = async (title, suite) => totals.add(await timed(title, suite))
 
-async function testAll() {
-  if (!(await build())) return false
-  console.log('Compiling the tests and the last release. The first time takes some minutes.')
-  const compiled = compileRustTests()
+/** Resolves with whether the addons were built. */
+async function testPackage() {
   if (!(await timed('Build', buildAddons))) return false
   await add('Platform check', checkPlatform)
   await add('Type tests', testTypes)
   await add('TypeScript tests', () => testTypeScript(process.execPath))
   // The server depends on node:http and node:http2, which change between versions.
   const newestNode = process.env.TETRALOG_NEWEST_NODE
-  if (newestNode)
-    await add('Server tests on the newest Node.js', () =>
-      testTypeScript(newestNode, ['__test__/server']),
-    )
-  if (!(await timed('Rest of the build', () => compiled))) return false
-  await add('Rust tests', testRust)
+  if (newestNode) {
+    const testServer = () => testTypeScript(newestNode, ['__test__/server'])
+    await add('Server tests on the newest Node.js', testServer)
+  }
   return true
+}
+
+/** Resolves with whether everything was built. */
+async function testAll() {
+  if (!(await build())) return false
+  console.log('Compiling the tests and the last release. The first time takes some minutes.')
+  const [hasAddons, isCompiled] = await Promise.all([testPackage(), compileRustTests()])
+  if (isCompiled) await add('Rust tests', testRust)
+  return hasAddons && isCompiled
 }
 
 if (!(await testAll())) totals.failed += 1
