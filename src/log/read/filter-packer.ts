@@ -1,8 +1,8 @@
 // Packs filters for the engine.
 
-import { stringifyJson } from '../../base/platform.js'
 import { EXTENSION_HAS, FILTER_HAS, PATTERN_KIND, RANGE_HAS } from '../../native/layouts.js'
-import type { Pattern } from '../../types/index.js'
+import type { JsonMatch, Pattern } from '../../types/index.js'
+import { JsonWriter } from '../codec/json.js'
 import type { Packer } from '../codec/packer.js'
 import { uuidBytes } from '../codec/uuid.js'
 import type { CheckedFilter } from './filter.js'
@@ -76,9 +76,15 @@ export function writeFilter(packer: Packer, filter: CheckedFilter): void {
   }
   if (tags?.any !== undefined) writeStrings(packer, tags.any)
   if (tags?.all !== undefined) writeStrings(packer, tags.all)
-  // JSON escapes halves of surrogate pairs.
-  if (payload !== undefined) packer.lengthAndText(stringifyJson(payload), 'payload')
-  if (metadata !== undefined) packer.lengthAndText(stringifyJson(metadata), 'metadata')
+  if (payload !== undefined) writeJsonMatch(packer, payload, 'payload')
+  if (metadata !== undefined) writeJsonMatch(packer, metadata, 'metadata')
+}
+
+function writeJsonMatch(packer: Packer, match: JsonMatch, field: string): void {
+  packer.u32(0)
+  const start = packer.at
+  new JsonWriter(packer).write(match, field)
+  packer.view.setUint32(start - 4, packer.at - start, true)
 }
 
 function writePatterns(packer: Packer, patterns: readonly Pattern[]): void {

@@ -18,14 +18,19 @@ export function checkJsonMatch(value: unknown, argument: string, depth = 1): Jso
   if (depth > MAX_DEPTH) {
     throw invalidArgument(argument, `is nested more than ${MAX_DEPTH} levels deep`)
   }
-  // A spread reads each member once, and keeps one that is named __proto__ as an own property.
-  const copy: Record<string, unknown> = { ...value }
-  const keys = Object.keys(copy)
+  const keys = Object.keys(value)
   if (keys.length === 0) {
     throw invalidArgument(argument, 'has no members: leave it out to match every event')
   }
-  for (const key of keys) copy[key] = checkWanted(copy[key], `${argument}.${key}`, depth)
-  return Object.freeze(copy) as JsonMatch
+  // No spread, because V8 makes a new hidden class each time that it freezes the result of one.
+  const copy: Record<string, JsonMatch[string]> = {}
+  for (const key of keys) {
+    const wanted = checkWanted((value as JsonMatch)[key], `${argument}.${key}`, depth)
+    // An assignment would not shadow __proto__.
+    if (key in copy) Object.defineProperty(copy, key, { value: wanted, enumerable: true })
+    else copy[key] = wanted
+  }
+  return Object.freeze(copy)
 }
 
 function checkWanted(wanted: unknown, argument: string, depth: number): JsonMatch[string] {

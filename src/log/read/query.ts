@@ -145,8 +145,7 @@ export class LogQuery<E extends EventType = EventType>
   }
 
   #changeWindow(change: Window): Query<E> {
-    const window: Window = Object.freeze({ ...this.#window, ...change })
-    return new LogQuery(this.#session, this.#filters, window)
+    return new LogQuery(this.#session, this.#filters, { ...this.#window, ...change })
   }
 
   from(position: number): Query<E> {

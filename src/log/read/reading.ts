@@ -529,6 +529,10 @@ strictMethods(BaseReading.prototype)
 export async function readAll<T>(cursor: Cursor<T>): Promise<T[]> {
   const first = await cursor.pull()
   if (first === undefined) return []
+  if (cursor.hasEnded && !cursor.stopped) {
+    cursor.cancel()
+    return first
+  }
   for (let items = await cursor.pull(); items !== undefined; items = await cursor.pull()) {
     for (const item of items) first.push(item)
   }
