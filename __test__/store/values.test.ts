@@ -93,3 +93,28 @@ test('a hundred reads at once do not disturb each other, nor the writer', async 
   }
   await Promise.all(writes)
 })
+
+test('a JSON payload is decoded the same whatever else its read returns', async () => {
+  const store = await memoryStore()
+  const json = (entity: string, bytes: Uint8Array) =>
+    store.append({ entity, fact: 'f', contentType: 'application/json', payload: bytes })
+  const texts = ['{"a":"plain text"}', '"\\u00fc"', '7', '{"a":"Grüße 🎉"}', '[null]']
+  for (const text of texts) await json('a', Buffer.from(text))
+  for (let from = 0; from < texts.length; from++) {
+    for (let limit = 1; from + limit <= texts.length; limit++) {
+      const events = await store.stream('a', { from, limit }).toArray()
+      const wanted = texts.slice(from, from + limit).map((text) => JSON.parse(text))
+      expect(events.map(({ payload }) => payload)).toEqual(wanted)
+    }
+  }
+  for (const [entity, bytes] of [
+    ['no JSON', Buffer.from('[1')],
+    ['no UTF-8', Buffer.from('"ü"', 'latin1')],
+  ] as const) {
+    await json(entity, bytes)
+    await json(entity, Buffer.from('2'))
+    const [bad, good] = await store.stream(entity).toArray()
+    await rejected(async () => bad?.payload, 'ERR_PAYLOAD_DECODE')
+    expect(good?.payload).toBe(2)
+  }
+})

@@ -264,6 +264,8 @@ export const BATCH_FLAG = {
   last: 2,
   /** The batch ends with a string table. */
   selfContained: 4,
+  /** The batch is short, and all its payloads are ASCII. */
+  shortAscii: 8,
 } as const
 
 /** The row of an event in a batch. Its first three fields are f64, its last four u8. */

@@ -256,6 +256,8 @@ layouts! {
         LAST = 2,
         /// The batch ends with a string table.
         SELF_CONTAINED = 4,
+        /// The batch is short, and all its payloads are ASCII.
+        SHORT_ASCII = 8,
     }
     /// The row of an event in a batch. Its first three fields are f64, its last four u8.
     row: usize {

@@ -67,7 +67,10 @@ export function decodeText(bytes: Buffer, start: number, end: number, stored: St
 }
 
 export function decodeJson(bytes: Buffer, start: number, end: number, stored: Stored): unknown {
-  const text = decodeText(bytes, start, end, stored)
+  return parseStored(decodeText(bytes, start, end, stored), stored)
+}
+
+export function parseStored(text: string, stored: Stored): unknown {
   try {
     return parseJson(text)
   } catch (error) {

@@ -64,6 +64,8 @@ export class EventBatch {
   readonly view: DataView
   /** Whether it is the last batch of its read. */
   readonly last: boolean
+  /** Whether it is short, and all its payloads are ASCII. */
+  readonly isShortAscii: boolean
   readonly #bytes: Uint8Array
   // Kept beside the bytes, whose getters cost a call each time.
   readonly #buffer: ArrayBuffer
@@ -73,6 +75,7 @@ export class EventBatch {
   readonly #hasPreviousLinks: boolean
   readonly #rowsAt: number
   #wrapped: Buffer | undefined
+  #latin1: string | undefined
   #copying: EventBatch | undefined
   // The content type that was met last, and the encoding of its payloads. Neighbours often share it.
   #typeSerial = -1
@@ -85,14 +88,16 @@ export class EventBatch {
   #linksFrom = 0
 
   constructor(bytes: Uint8Array, source: BatchSource) {
-    const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+    const { buffer, byteOffset } = bytes
+    const view = new DataView(buffer, byteOffset, bytes.length)
     const flags = view.getUint32(BATCH.flags, true)
     this.view = view
     this.count = view.getUint32(BATCH.count, true)
     this.last = (flags & BATCH_FLAG.last) !== 0
+    this.isShortAscii = (flags & BATCH_FLAG.shortAscii) !== 0
     this.#bytes = bytes
-    this.#buffer = bytes.buffer as ArrayBuffer
-    this.#byteOffset = bytes.byteOffset
+    this.#buffer = buffer as ArrayBuffer
+    this.#byteOffset = byteOffset
     this.#source = source
     this.#texts = (flags & BATCH_FLAG.selfContained) === 0 ? source.texts : new StringTable(view)
     this.#hasPreviousLinks = (flags & BATCH_FLAG.previousLinks) !== 0
@@ -216,6 +221,16 @@ export class EventBatch {
 
   payload(row: number): Bytes {
     return this.slice(this.#u32(row + ROW.payloadOffset), this.#u32(row + ROW.payloadLength))
+  }
+
+  /**
+   * Returns a payload as text, if `isShortAscii`. The whole batch is decoded at once, which takes less time than a call into
+   * Node.js for each payload. The result keeps all that text in memory, so it is only for parsing.
+   */
+  asciiPayload(row: number): string {
+    this.#latin1 ??= this.buffer.toString('latin1', 0, this.#rowsAt)
+    const offset = this.#u32(row + ROW.payloadOffset)
+    return this.#latin1.substring(offset, offset + this.#u32(row + ROW.payloadLength))
   }
 
   metadata(row: number): Bytes {

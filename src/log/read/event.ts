@@ -16,7 +16,7 @@ import type {
 } from '../../types/index.js'
 import { checkpointOf } from '../codec/checkpoint.js'
 import type { DataKey } from '../codec/envelope.js'
-import { decodeJson, decodeText } from '../codec/payload.js'
+import { decodeJson, decodeText, parseStored } from '../codec/payload.js'
 import { type BatchSource, batchOf, type Decoded, type EventBatch } from './batch.js'
 import { decryptedPayload, subjectAt } from './encrypted.js'
 
@@ -182,7 +182,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
       case PAYLOAD_KIND.none:
         return undefined
       case PAYLOAD_KIND.json:
-        return this.json()
+        return batch.isShortAscii ? parseStored(batch.asciiPayload(this.#row), this) : this.json()
       case PAYLOAD_KIND.text:
         return this.text()
       default:
