@@ -14,7 +14,7 @@ import {
 } from '../helpers/indexes.js'
 import { keys } from '../helpers/keys.js'
 import { rejected } from '../helpers/refusals.js'
-import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { openStore, positions, temporaryFolder } from '../helpers/stores.js'
 
 vi.setConfig({ testTimeout: 120_000 })
 
@@ -35,7 +35,8 @@ async function indexedFolder(options: StoreOptions = {}): Promise<string> {
 function hashesIn(folder: string): Set<number> {
   const hashes = valueFiles(folder).flatMap((path) => {
     const bytes = readFileSync(path)
-    const length = bytes.readUInt32LE(8) / 8
+    // The number of rows is the last field of the header.
+    const length = bytes.readUInt32LE(16 + bytes.readUInt32LE(16))
     return Array.from({ length }, (_, row) => bytes.readUInt32LE(4096 + row * 8 + 4))
   })
   return new Set(hashes)
@@ -78,6 +79,24 @@ describe.each([
     expect(hashesIn(folder).size).toBe(before - 2)
     await expectIndexed(store)
   })
+})
+
+test('every value is found in its file, also beside one that most events have', async () => {
+  const folder = temporaryFolder()
+  const ids = Array.from({ length: 12_000 }, (_, nth) => (nth % 20 === 0 ? nth : -1))
+  const filling = await openStore(folder, SMALL_SEGMENTS)
+  await filling.indexes.create(CUSTOMER)
+  await filling.append(ids.map((id) => ({ entity: 'e', fact: 'f', ...ofCustomer(id) })))
+  await filling.close()
+  const store = await openStore(folder)
+  expect(await store.indexes.list().first()).toSatisfy(({ sizeBytes }) => sizeBytes > 12_000 * 8)
+  const find = async (id: number, window = {}) =>
+    positions(await store.query(ofCustomer(id), window).toArray())
+  for (const id of ids.filter((id) => id >= 0)) {
+    expect([await find(id), await find(id + 1)]).toEqual([[id], []])
+  }
+  expect(await find(-1)).toHaveLength(11_400)
+  expect(await find(-1, { from: 5999, asOf: 6002 })).toEqual([5999, 6001, 6002])
 })
 
 test('a compaction removes the files that an interrupted one has left', async () => {

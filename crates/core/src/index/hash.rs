@@ -2,6 +2,7 @@
 //! choose names that collide.
 
 use std::hash::Hasher;
+use std::ops::Range;
 
 use siphasher::sip::SipHasher13;
 use siphasher::sip128::{Hasher128, SipHasher13 as SipHasher13Wide};
@@ -146,6 +147,16 @@ pub(super) fn first_near(
         }
         low = high.saturating_sub(step).max(low);
     }
+    first_within(low..high, wanted, word)
+}
+
+/// Finds the same among some words by a binary search.
+#[inline]
+pub(super) fn first_within(
+    Range { start: mut low, end: mut high }: Range<usize>,
+    wanted: u64,
+    word: impl Fn(usize) -> Result<u64>,
+) -> Result<usize> {
     while low < high {
         let middle = low.midpoint(high);
         if word(middle)? < wanted { low = middle + 1 } else { high = middle }

@@ -43,7 +43,8 @@ pub(crate) use build::{
     FrameScan, Indexed, Scanned, follow_frames, index_past_damage, index_runs, is_plausible,
 };
 pub(crate) use declared::{
-    DeclaredIndexes, IndexBuilder, Narrowing, VALUE_FILE_ENDING, value_files_of,
+    DeclaredIndexes, IndexBuilder, Listed, Lookup, Lookups, Narrowing, VALUE_FILE_ENDING,
+    value_files_of,
 };
 pub use declared::{IndexDefinition, IndexStatus};
 pub(crate) use file::IndexFile;
@@ -454,11 +455,11 @@ impl Part {
     pub(crate) fn indexed_candidates(
         &self,
         filter: &Filter,
+        lookups: &[Lookup],
         range: &Range<u32>,
-        narrowing: Option<Narrowing<'_>>,
-    ) -> Result<Option<Vec<u32>>> {
-        let Some(narrowing) = narrowing else { return Ok(None) };
-        let Some(left) = narrowing.candidates(self, filter, range)? else { return Ok(None) };
+        narrowing: Narrowing<'_>,
+    ) -> Result<Option<Listed>> {
+        let Some(left) = narrowing.candidates(self, lookups, range)? else { return Ok(None) };
         // The set of a fact is large, and the records are checked anyway.
         let are_few = left.len() as u64 <= intersect::FEW;
         if left.is_empty()
@@ -466,7 +467,7 @@ impl Part {
         {
             return Ok(Some(left));
         }
-        let Some(mut sets) = self.matching_sets(filter)? else { return Ok(Some(Vec::new())) };
+        let Some(mut sets) = self.matching_sets(filter)? else { return Ok(Some(Listed::new())) };
         sets.push(RoaringBitmap::from_iter(left).into());
         Ok(Some(intersect::intersection(&sets, range.clone()).iter().collect()))
     }
@@ -521,7 +522,9 @@ impl Part {
         range: &Range<u32>,
         narrowing: Option<Narrowing<'_>>,
     ) -> Result<Option<Vec<AnyOf<'_>>>> {
-        match self.indexed_candidates(filter, range, narrowing)? {
+        let Some(narrowing) = narrowing else { return self.matching_sets(filter) };
+        let lookups = narrowing.indexes.lookups(filter);
+        match self.indexed_candidates(filter, &lookups, range, narrowing)? {
             None => self.matching_sets(filter),
             Some(left) if left.is_empty() => Ok(None),
             Some(left) => Ok(Some(vec![RoaringBitmap::from_iter(left).into()])),

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use smallvec::SmallVec;
 
@@ -21,12 +21,19 @@ use crate::limits::{FILTER_MAX_DEPTH, FILTER_MAX_ITEMS};
 pub struct JsonMatch(Arc<Parsed>);
 
 /// Shared, because every read clones its filters.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Eq)]
 struct Parsed {
     json: Box<str>,
     members: Members,
-    /// A string with its quotes that occurs in all JSON that matches, unless that has escapes.
-    needle: Option<String>,
+    /// A string with its quotes that occurs in all JSON that matches, unless that has escapes. It is set at the
+    /// first mismatch, because it saves nothing where all candidates match, as those of an index do.
+    needle: OnceLock<Option<String>>,
+}
+
+impl PartialEq for Parsed {
+    fn eq(&self, other: &Self) -> bool {
+        self.json == other.json
+    }
 }
 
 impl JsonMatch {
@@ -43,8 +50,7 @@ impl JsonMatch {
                 "is not an object of members with values to match",
             )
         })?;
-        let needle = members.only_text().map(|text| ["\"", text, "\""].concat());
-        Ok(Self(Arc::new(Parsed { json: json.into(), members, needle })))
+        Ok(Self(Arc::new(Parsed { json: json.into(), members, needle: OnceLock::new() })))
     }
 
     /// The condition as it was read.
@@ -79,14 +85,19 @@ impl JsonMatch {
 
     /// Whether stored bytes are JSON that matches.
     pub(crate) fn matches(&self, stored: &[u8]) -> bool {
-        let Ok(text) = std::str::from_utf8(stored) else { return false };
-        // Searching for a string takes a tenth of the time of reading all values.
-        let is_missing = |needle: &String| !text.contains(needle) && !text.contains('\\');
-        if self.0.needle.as_ref().is_some_and(is_missing) {
-            return false;
-        }
+        let Parsed { members, needle, .. } = &*self.0;
+        let may_match = match needle.get() {
+            // Searching for a string takes a tenth of the time of reading all values.
+            Some(Some(needle)) => str::from_utf8(stored)
+                .is_ok_and(|text| text.contains(needle) || text.contains('\\')),
+            _ => stored.is_ascii() || str::from_utf8(stored).is_ok(),
+        };
         let mut scanner = Scanner::new(stored);
-        self.0.members.matches_next(&mut scanner) == Some(true) && scanner.is_at_end()
+        if may_match && members.matches_next(&mut scanner) == Some(true) && scanner.is_at_end() {
+            return true;
+        }
+        needle.get_or_init(|| members.only_text().map(|text| ["\"", text, "\""].concat()));
+        false
     }
 }
 
@@ -169,7 +180,8 @@ impl Members {
     /// Reads the rest of an object, and says whether it matches.
     fn matches_object(&self, scanner: &mut Scanner<'_>) -> Option<bool> {
         let Self(members) = self;
-        let mut matching: SmallVec<[bool; 8]> = SmallVec::from_elem(false, members.len());
+        let mut matching: SmallVec<[bool; 8]> = SmallVec::new();
+        matching.resize(members.len(), false);
         let mut is_first = true;
         while scanner.has_next(b'}', is_first)? {
             is_first = false;
@@ -302,6 +314,22 @@ mod tests {
         assert!(!matches(r#"{"a":1}"#, r#"{"a":[1]}"#));
         assert!(matches(r#"{"a":{"b":true}}"#, r#"{"a":{"b":true,"c":0}}"#));
         assert!(!matches(r#"{"a":{"b":true}}"#, r#"{"a":true,"b":true}"#));
+    }
+
+    #[test]
+    fn a_mismatch_changes_no_later_result() {
+        let parse = || JsonMatch::parse(r#"{"a":"x"}"#, FilterField::Payload).unwrap();
+        let used = parse();
+        assert!(!used.matches(b"{}"));
+        assert_eq!(used, parse());
+        for (stored, expected) in [
+            (&br#"{"a":"x"}"#[..], true),
+            (br#"{"a":"\u0078"}"#, true),
+            (br#"{"b":"x"}"#, false),
+            (b"{\"a\":\"x\",\"b\":\"\xc3\"}", false),
+        ] {
+            assert_eq!([parse().matches(stored), used.matches(stored)], [expected; 2]);
+        }
     }
 
     #[test]

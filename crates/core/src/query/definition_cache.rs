@@ -9,9 +9,9 @@ use crate::log::FoundRecord;
 use crate::segment::Segment;
 
 /// Stretches that are remembered, a power of two.
-const STRETCHES: usize = 1 << 12;
+const STRETCHES: usize = 1 << 14;
 /// Frames that are remembered, a power of two.
-const FRAMES: usize = 1 << 12;
+const FRAMES: usize = 1 << 14;
 /// Bytes of a stretch of a segment. Definitions are adjacent, so a stretch has dozens of
 /// them.
 const STRETCH: u32 = 256;
@@ -59,7 +59,7 @@ impl DefinitionCache {
     pub(super) fn has_definition(&self, segment: &Segment, reference: u32) -> bool {
         let (key, bit) = locate(segment, reference);
         let cached = self.definitions.get(slot(key, STRETCHES));
-        cached.is_some_and(|cached| cached.key == key && cached.whole & bit != 0)
+        cached.is_some_and(|cached| (cached.key == key) & (cached.whole & bit != 0))
     }
 
     /// Checks the definition of a string, unless it was checked before.

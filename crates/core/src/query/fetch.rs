@@ -24,6 +24,8 @@ use crate::segment::SHORT_RECORD;
 
 /// Hits of a group. The number keeps a disk busy, and a short read short.
 const GROUP: u64 = 128;
+/// Most hits of a small group.
+const FEW: usize = 32;
 /// Records that are loaded into the processor's cache ahead of the one being packed. The processor
 /// handles only a few requests at a time, and drops the rest.
 const PREFETCHED: usize = 4;
@@ -113,14 +115,20 @@ fn pack(
 /// Prefetches what records refer to, unless it is remembered: the headers of their frames, and the names of their
 /// entities.
 fn prefetch_references(prefixes: &[RecordPrefix<'_>], definitions: &DefinitionCache) {
-    for prefix in prefixes {
-        let (segment, offset) = (prefix.segment, prefix.offset);
+    // No branch depends on the answers in this loop, so that its cache misses overlap.
+    let mut known = [(true, true); FEW];
+    for (known, prefix) in known.iter_mut().zip(prefixes) {
         let RecordPreview { distance, entity, .. } = prefix.preview();
-        if !definitions.has_frame(segment, offset, distance) {
-            segment.prefetch_head(offset.saturating_sub(distance.into()));
+        let has_frame = definitions.has_frame(prefix.segment, prefix.offset, distance);
+        *known = (has_frame, definitions.has_definition(prefix.segment, entity));
+    }
+    for ((has_frame, has_name), prefix) in known.into_iter().zip(prefixes) {
+        if !has_frame {
+            let distance = prefix.preview().distance;
+            prefix.segment.prefetch_head(prefix.offset.saturating_sub(distance.into()));
         }
-        if !definitions.has_definition(segment, entity) {
-            segment.prefetch_head(entity.into());
+        if !has_name {
+            prefix.segment.prefetch_head(prefix.preview().entity.into());
         }
     }
 }
@@ -144,7 +152,7 @@ impl Fetch {
     /// is the number of hits that the read can still use.
     pub(super) fn next_group(&mut self, wanted: u64) -> (&mut Vec<Hit>, usize) {
         self.clear();
-        self.group.reserve(wanted.min(GROUP / 4) as usize);
+        self.group.reserve(wanted.min(FEW as u64) as usize);
         (&mut self.group, wanted.min(GROUP) as usize)
     }
 
@@ -186,7 +194,7 @@ impl Fetch {
         };
         (0..PREFETCHED).for_each(prefetch);
         // A few candidates, as of a declared index, seldom share frames and names.
-        if (located.len() as u64) < GROUP / 4 && located.first().is_some_and(|one| one.hit.check) {
+        if located.len() <= FEW && located.first().is_some_and(|one| one.hit.check) {
             prefetch_references(&prefixes, builder.definitions());
         }
         let mut packed = 0;

@@ -2,7 +2,6 @@
 //! the candidates of the current part are in memory.
 
 use std::ops::Range;
-use std::vec;
 
 use roaring::RoaringBitmap;
 use roaring::bitmap;
@@ -12,7 +11,7 @@ use super::interrupt::Interrupt;
 use crate::error::Result;
 use crate::filter::{Filter, Pattern};
 use crate::fs::wait_policy;
-use crate::index::{EntityEntry, LOST, Part};
+use crate::index::{EntityEntry, LOST, Listed, Lookups, Part};
 use crate::log::View;
 
 /// Most events of named entities in a part that are checked one by one. With more events, the
@@ -25,6 +24,8 @@ const PREFETCHED_PARTS: usize = 16;
 /// Finds the events that match any of the filters.
 pub(super) struct Search {
     filters: Vec<Filter>,
+    /// What a single filter asks of declared indexes.
+    lookups: Lookups,
     positions: Range<u64>,
     /// Parts that are still to be searched.
     parts: Range<usize>,
@@ -53,7 +54,7 @@ enum PartHits {
     /// The events of named entities or indexed values. All have to be checked, unless the filter names
     /// nothing but entities.
     Postings {
-        hits: vec::IntoIter<u32>,
+        hits: <Listed as IntoIterator>::IntoIter,
         check: bool,
     },
 }
@@ -90,8 +91,13 @@ impl Search {
         // last real part.
         let parts = 0..view.parts().len() + 1;
         let (few, used) = (FEW_EVENTS, Used::default());
+        let lookups = match (view.declared(), filters.as_slice()) {
+            (Some(indexes), [filter]) => indexes.lookups(filter),
+            _ => Lookups::new(),
+        };
         Self {
             filters,
+            lookups,
             positions,
             parts,
             backwards,
@@ -143,9 +149,9 @@ impl Search {
     /// A thread that may wait does not, because it would read the disk for parts that it may never reach.
     fn prefetch(&self, view: &View, part: usize) {
         let searched = (self.used.bitmaps + self.used.postings) as usize;
-        if let (Some(indexes), [filter]) = (view.declared(), self.filters.as_slice())
+        if !self.lookups.is_empty()
             && searched.is_multiple_of(PREFETCHED_PARTS)
-            && filter.entity.is_none()
+            && self.filters.iter().all(|filter| filter.entity.is_none())
             && wait_policy::must_not_wait()
         {
             let (before, after) = view.parts().split_at(part + usize::from(self.backwards));
@@ -157,7 +163,9 @@ impl Search {
             let Range { start, end } = self.positions;
             let overlaps =
                 |part: &&Part| part.base() < end && start < part.base() + u64::from(part.count());
-            indexes.prefetch(&next.unwrap_or_default().iter().filter(overlaps), filter);
+            for lookup in &self.lookups {
+                lookup.prefetch(next.unwrap_or_default().iter().filter(overlaps));
+            }
         }
     }
 
@@ -175,7 +183,8 @@ impl Search {
         if let [filter] = self.filters.as_slice()
             && filter.clock.is_none()
             && part.holes().is_empty()
-            && let Some(hits) = part.indexed_candidates(filter, &range, narrowing)?
+            && let Some(narrowing) = narrowing
+            && let Some(hits) = part.indexed_candidates(filter, &self.lookups, &range, narrowing)?
         {
             return Ok(PartHits::Postings { hits: hits.into_iter(), check: true });
         }
@@ -214,7 +223,7 @@ fn few_events(
     filter: &Filter,
     range: &Range<u32>,
     few: u32,
-) -> Result<Option<Vec<u32>>> {
+) -> Result<Option<Listed>> {
     let Some(patterns) = &filter.entity else {
         return Ok(None);
     };
@@ -232,7 +241,7 @@ fn few_events(
     if entries.iter().map(|entry| entry.count).fold(0, u32::saturating_add) > few {
         return Ok(None);
     }
-    let mut hits = Vec::new();
+    let mut hits = Listed::new();
     for entry in &entries {
         hits.extend(part.postings(entry, 0..entry.count)?);
     }

@@ -1,24 +1,32 @@
 //! A value file: one declared index over consecutive positions of a segment. Its body is sorted rows of 8 bytes, with
 //! a hash in the high half, and the event's distance from the first position in the low half.
+//!
+//! The range of hashes is divided evenly into buckets. A directory follows the rows: the number of the first row of
+//! each bucket, and then the number of all rows, 4 bytes each.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::codec::{Reader, put_u32, put_u64};
+use smallvec::SmallVec;
+
+use crate::codec::{Reader, put_u32, put_u64, u32_at};
 use crate::error::{Error, Result};
 use crate::fs::{Fs, OnDemand, Resource, wait_policy};
 use crate::index::IndexFile;
-use crate::index::blocks::{BlockWriter, Blocks, WordReader, beside};
-use crate::index::hash::{first_near, scaled};
+use crate::index::blocks::{BlockWriter, Blocks, beside};
+use crate::index::hash::{first_within, scaled};
 use crate::index::header::salt;
 use crate::index::sorter::Sorter;
 use crate::segment::Segment;
 
-const MAGIC: [u8; 8] = *b"TETRAVAL";
+const MAGIC: [u8; 8] = *b"TETRAVL2";
 const ROW: usize = size_of::<u64>();
-/// Rows by which the second guess of a search is usually off.
-const NEAR: usize = 16;
+const ENTRY: usize = size_of::<u32>();
+/// Average number of rows in a bucket. They fill a cache line.
+const BUCKET_ROWS: usize = 8;
+/// Bounds the directory, which is in memory while a file is written.
+const MOST_BUCKETS: usize = 1 << 18;
 /// Ends the name of every value file.
 pub(crate) const VALUE_FILE_ENDING: &str = ".values";
 
@@ -65,16 +73,37 @@ impl Coverage {
     }
 }
 
-impl Resource for Blocks {}
+/// The body of a value file.
+#[derive(Debug)]
+struct Rows {
+    blocks: Blocks,
+    count: usize,
+}
+
+impl Resource for Rows {}
+
+impl Rows {
+    /// The two entries of the directory that enclose the bucket of a hash.
+    fn entries(&self, hash: u32) -> Range<usize> {
+        let at = self.count * ROW + bucket_of(hash, self.count) * ENTRY;
+        at..at + 2 * ENTRY
+    }
+
+    /// The numbers of the rows in the bucket of a hash.
+    fn bucket(&self, hash: u32) -> Result<Range<usize>> {
+        let entries = self.blocks.get(self.entries(hash))?;
+        Ok(u32_at(entries, 0) as usize..u32_at(entries, ENTRY) as usize)
+    }
+}
 
 /// An open value file.
 #[derive(Debug)]
 pub(crate) struct ValueFile {
     coverage: Coverage,
     pub(super) path: PathBuf,
-    /// Bytes of its rows.
+    /// Bytes of its body.
     pub(super) bytes: u64,
-    blocks: OnDemand<Blocks>,
+    rows: OnDemand<Rows>,
     fs: Arc<dyn Fs>,
 }
 
@@ -82,27 +111,27 @@ impl ValueFile {
     /// Opens a file. `None` if there is no usable one.
     pub(super) fn open(fs: &Arc<dyn Fs>, directory: &Path, coverage: Coverage) -> Option<Self> {
         let path = directory.join(coverage.name());
-        let blocks = open_blocks(&**fs, &path, &coverage).ok()?;
-        let bytes = blocks.length() as u64;
-        let blocks = OnDemand::opened(blocks);
-        blocks.may_close();
-        Some(Self { coverage, path, bytes, blocks, fs: Arc::clone(fs) })
+        let rows = open_rows(&**fs, &path, &coverage).ok()?;
+        let bytes = rows.blocks.length() as u64;
+        let rows = OnDemand::opened(rows);
+        rows.may_close();
+        Some(Self { coverage, path, bytes, rows, fs: Arc::clone(fs) })
     }
 
-    fn blocks(&self) -> Result<&Blocks> {
-        self.blocks.get(|| open_blocks(&*self.fs, &self.path, &self.coverage))
+    fn rows(&self) -> Result<&Rows> {
+        self.rows.get(|| open_rows(&*self.fs, &self.path, &self.coverage))
     }
 
     /// Loads the rows of a hash in several files into the processor's cache, so that the cache misses overlap.
     pub(super) fn prefetch(files: &[Arc<Self>], hash: u32) {
-        let open = || files.iter().filter_map(|file| file.blocks.if_open());
-        for blocks in open() {
-            let at = scaled(row(hash, 0), blocks.length() / ROW) * ROW;
-            blocks.prefetch(at..at + ROW, None);
+        let open = || files.iter().filter_map(|file| file.rows.if_open());
+        for rows in open() {
+            rows.blocks.prefetch(rows.entries(hash), None);
         }
-        for blocks in open() {
-            // The search meets the same error.
-            let _ = guess(blocks, &blocks.words(), hash);
+        // The search meets the same errors.
+        let starts = open().filter_map(|rows| Some((rows, rows.bucket(hash).ok()?.start)));
+        for (rows, start) in starts.collect::<SmallVec<[_; 16]>>() {
+            rows.blocks.prefetch(start * ROW..(start + BUCKET_ROWS + 1) * ROW, None);
         }
     }
 
@@ -113,11 +142,11 @@ impl ValueFile {
         positions: &Range<u64>,
         mut each: impl FnMut(u64),
     ) -> Result<()> {
-        let (blocks, base) = (self.blocks()?, self.coverage.positions.start);
-        let (words, count) = (blocks.words(), blocks.length() / ROW);
+        let (rows, base) = (self.rows()?, self.coverage.positions.start);
+        let (words, bucket) = (rows.blocks.words(), rows.bucket(hash)?);
         let wanted = row(hash, positions.start - base)..row(hash, positions.end - base);
-        let guess = guess(blocks, &words, hash)?;
-        for nth in first_near(count, guess, wanted.start, |nth| words.at(nth * ROW))?..count {
+        let first = first_within(bucket.clone(), wanted.start, |nth| words.at(nth * ROW))?;
+        for nth in first..bucket.end {
             wait_policy::check_allowance()?;
             let found = words.at(nth * ROW)?;
             if !wanted.contains(&found) {
@@ -130,39 +159,37 @@ impl ValueFile {
 
     /// Calls `each` with the hash and the position of every row.
     pub(super) fn each_row(&self, mut each: impl FnMut(u32, u64) -> Result<()>) -> Result<()> {
-        let (blocks, base) = (self.blocks()?, self.coverage.positions.start);
-        let words = blocks.words();
-        (0..blocks.length() / ROW).try_for_each(|nth| {
+        let (rows, base) = (self.rows()?, self.coverage.positions.start);
+        let words = rows.blocks.words();
+        (0..rows.count).try_for_each(|nth| {
             let found = words.at(nth * ROW)?;
             each((found >> 32) as u32, base + u64::from(found as u32))
         })
     }
 }
 
-/// Estimates where the rows of a hash begin, and prefetches them.
-/// The first guess is hundreds of rows off, and the row there shows by how many.
-fn guess(blocks: &Blocks, words: &WordReader<'_>, hash: u32) -> Result<usize> {
-    let count = blocks.length() / ROW;
-    let Some(last) = count.checked_sub(1) else { return Ok(0) };
-    let first = scaled(row(hash, 0), count);
-    let nth = (2 * first).saturating_sub(scaled(words.at(first * ROW)?, count)).min(last);
-    blocks.prefetch(nth.saturating_sub(NEAR) * ROW..(nth + NEAR) * ROW, None);
-    Ok(nth)
+fn buckets(rows: usize) -> usize {
+    (rows / BUCKET_ROWS).clamp(1, MOST_BUCKETS)
+}
+
+fn bucket_of(hash: u32, rows: usize) -> usize {
+    scaled(row(hash, 0), buckets(rows))
 }
 
 fn row(hash: u32, distance: u64) -> u64 {
     u64::from(hash) << 32 | distance
 }
 
-/// The header has the file's name, and the end and the CRC of the last frame that it covers.
-fn open_blocks(fs: &dyn Fs, path: &Path, coverage: &Coverage) -> Result<Blocks> {
+/// The header has the file's name, the end and the CRC of the last frame that it covers, and the number of rows.
+fn open_rows(fs: &dyn Fs, path: &Path, coverage: &Coverage) -> Result<Rows> {
     let stale = || Error::StaleIndex { path: path.to_owned() };
     let opened = Blocks::open(fs, path, MAGIC, salt(&coverage.segment, coverage.key))?;
     let (blocks, fields) = opened.ok_or_else(stale)?;
     let mut reader =
         Reader::new(fields.strip_prefix(coverage.name().as_bytes()).ok_or_else(stale)?);
     let (end, crc) = reader.u64().zip(reader.u32()).ok_or_else(stale)?;
-    if end >= 4 && coverage.segment.has_frame_end(end, crc)? { Ok(blocks) } else { Err(stale()) }
+    let rows = Rows { blocks, count: reader.u32().ok_or_else(stale)? as usize };
+    if end >= 4 && coverage.segment.has_frame_end(end, crc)? { Ok(rows) } else { Err(stale()) }
 }
 
 /// Writes the value file of a part.
@@ -172,6 +199,8 @@ pub(super) struct ValueWriter<'a> {
     name: String,
     out: BlockWriter<'a>,
     rows: Sorter<'a, 1>,
+    /// Each row has bytes of its own in the segment, so they are fewer than 2^32.
+    count: usize,
 }
 
 impl<'a> ValueWriter<'a> {
@@ -185,18 +214,27 @@ impl<'a> ValueWriter<'a> {
         let path = directory.join(&name);
         let out = BlockWriter::create(fs, &path, salt(part.segment(), key))?;
         let rows = Sorter::new(fs, &beside(&path, "sort"), out.is_protected());
-        Ok(Self { part, name, out, rows })
+        Ok(Self { part, name, out, rows, count: 0 })
     }
 
     pub(super) fn push(&mut self, hash: u32, position: u64) -> Result<()> {
+        self.count += 1;
         self.rows.push([row(hash, position - self.part.base())])
     }
 
     pub(super) fn finish(mut self) -> Result<()> {
-        self.rows.drain(|[row]| self.out.push(&row.to_le_bytes()))?;
+        let (mut starts, mut written) = (Vec::with_capacity(buckets(self.count) + 1), 0_u32);
+        self.rows.drain(|[row]| {
+            starts.resize(bucket_of((row >> 32) as u32, self.count) + 1, written.to_le_bytes());
+            written += 1;
+            self.out.push(&row.to_le_bytes())
+        })?;
+        starts.resize(buckets(self.count) + 1, written.to_le_bytes());
+        self.out.push(starts.as_flattened())?;
         let mut fields = self.name.into_bytes();
         put_u64(&mut fields, self.part.extent().end);
         put_u32(&mut fields, self.part.extent().last_frame_crc);
+        put_u32(&mut fields, written);
         self.out.finish(MAGIC, &fields)
     }
 }

@@ -32,6 +32,31 @@ pub(super) type ValueFiles = Mutex<HashMap<u64, Arc<ValueFile>>>;
 /// The same for a tail, which is indexed in memory when a query needs it.
 pub(super) type TailValues = Mutex<HashMap<u64, InMemory>>;
 
+/// Local numbers of the events of a part that an index lists. Mostly they are few.
+pub(crate) type Listed = SmallVec<[u32; 8]>;
+
+/// What a filter asks of one index. A search computes it once, for all parts.
+#[derive(Debug)]
+pub(crate) struct Lookup {
+    /// The key of the definition.
+    key: u64,
+    hashes: SmallVec<[u32; 4]>,
+}
+
+impl Lookup {
+    /// Announces that some parts are about to be searched, if that is for a single value. It opens no file.
+    pub(crate) fn prefetch<'a>(&self, parts: impl Iterator<Item = &'a Part>) {
+        let &[hash] = self.hashes.as_slice() else { return };
+        let open = parts.filter_map(|part| match part {
+            Part::File(part) => part.values.try_lock()?.get(&self.key).cloned(),
+            Part::Tail(_) => None,
+        });
+        ValueFile::prefetch(&open.collect::<SmallVec<[_; 16]>>(), hash);
+    }
+}
+
+pub(crate) type Lookups = SmallVec<[Lookup; 1]>;
+
 /// One declared index of a tail.
 #[derive(Debug, Default)]
 pub(super) struct InMemory {
@@ -63,7 +88,7 @@ pub struct IndexStatus {
     pub definition: IndexDefinition,
     /// The first position that it lacks.
     pub next_position: u64,
-    /// Bytes of its rows.
+    /// Bytes of its rows and directories.
     pub size_bytes: u64,
     /// Bytes of log that it has.
     pub indexed_bytes: u64,
@@ -80,19 +105,19 @@ pub(crate) struct Narrowing<'a> {
 }
 
 impl Narrowing<'_> {
-    /// The events of a range that may match a filter, in order. `None` if no index can answer.
+    /// The events of a range that all lookups find, in order. `None` if no index can answer.
     pub(super) fn candidates(
         self,
         part: &Part,
-        filter: &Filter,
+        lookups: &[Lookup],
         range: &Range<u32>,
-    ) -> Result<Option<Vec<u32>>> {
-        let mut left: Option<Vec<u32>> = None;
-        for definition in &self.indexes.definitions {
-            let Some(hashes) = definition.wanted_by(filter) else { continue };
+    ) -> Result<Option<Listed>> {
+        let mut left: Option<Listed> = None;
+        for Lookup { key, hashes } in lookups {
+            let Some(definition) = self.indexes.definition(*key) else { continue };
             let found = match part {
-                Part::File(file) => self.indexes.find(file, definition, &hashes, range),
-                Part::Tail(tail) => self.find_in_tail(tail, definition, &hashes, range),
+                Part::File(file) => self.indexes.find(file, definition, hashes, range),
+                Part::Tail(tail) => self.find_in_tail(tail, definition, hashes, range),
             };
             if found.is_none() && wait_policy::must_not_wait() {
                 return Err(Error::WouldWait);
@@ -114,7 +139,7 @@ impl Narrowing<'_> {
         definition: &IndexDefinition,
         hashes: &[u32],
         range: &Range<u32>,
-    ) -> Option<Vec<u32>> {
+    ) -> Option<Listed> {
         let published = self.watermark.saturating_sub(tail.base()).min(range.end.into()) as u32;
         let mut values = lock(&tail.values)?;
         let InMemory { count, events } = values.entry(definition.key).or_default();
@@ -138,7 +163,7 @@ impl Narrowing<'_> {
             let before = locals.partition_point(|local| *local < range.start);
             locals.iter().skip(before).take_while(|local| **local < range.end)
         });
-        let mut found = Vec::new();
+        let mut found = Listed::new();
         for local in listed {
             wait_policy::check_allowance().ok()?;
             found.push(*local);
@@ -163,27 +188,22 @@ impl DeclaredIndexes {
         self.definitions.iter().filter(|definition| definition.wanted_by(filter).is_some())
     }
 
-    /// Whether an index serves a filter with at most so many lookups in each part.
-    pub(crate) fn serves(&self, filter: &Filter, lookups: usize) -> bool {
-        let wanted = self.definitions.iter().filter_map(|definition| definition.wanted_by(filter));
-        wanted.map(|hashes| hashes.len()).max().is_some_and(|most| most <= lookups)
+    fn definition(&self, key: u64) -> Option<&IndexDefinition> {
+        self.definitions.iter().find(|definition| definition.key == key)
     }
 
-    /// Announces that some parts are about to be searched for a single value. It opens no file.
-    pub(crate) fn prefetch<'a>(
-        &self,
-        parts: &(impl Iterator<Item = &'a Part> + Clone),
-        filter: &Filter,
-    ) {
-        for definition in &self.definitions {
-            let hashes = definition.wanted_by(filter);
-            let Some(&[hash]) = hashes.as_deref() else { continue };
-            let open = parts.clone().filter_map(|part| match part {
-                Part::File(part) => part.values.try_lock()?.get(&definition.key).cloned(),
-                Part::Tail(_) => None,
-            });
-            ValueFile::prefetch(&open.collect::<SmallVec<[_; 16]>>(), hash);
-        }
+    /// A lookup for each index that serves a filter.
+    pub(crate) fn lookups(&self, filter: &Filter) -> Lookups {
+        let lookup = |definition: &IndexDefinition| {
+            Some(Lookup { key: definition.key, hashes: definition.wanted_by(filter)? })
+        };
+        self.definitions.iter().filter_map(lookup).collect()
+    }
+
+    /// Whether an index serves a filter, and none is asked for more than so many values.
+    pub(crate) fn serves(&self, filter: &Filter, values: usize) -> bool {
+        let most = self.lookups(filter).iter().map(|lookup| lookup.hashes.len()).max();
+        most.is_some_and(|most| most <= values)
     }
 
     fn find(
@@ -192,10 +212,10 @@ impl DeclaredIndexes {
         definition: &IndexDefinition,
         hashes: &[u32],
         range: &Range<u32>,
-    ) -> Option<Vec<u32>> {
+    ) -> Option<Listed> {
         let (file, base) = (self.file_of(part, definition)?, part.base());
         let positions = base + u64::from(range.start)..base + u64::from(range.end);
-        let mut found = Vec::new();
+        let mut found = Listed::new();
         let mut add = |position| found.push((position - base) as u32);
         let result = hashes.iter().try_for_each(|hash| file.find(*hash, &positions, &mut add));
         if matches!(result, Err(Error::StaleIndex { .. })) && !wait_policy::must_not_wait() {
@@ -239,7 +259,7 @@ impl DeclaredIndexes {
 
     /// Frees what a part has of indexes that were deleted.
     pub(crate) fn release_deleted(&self, part: &Part) {
-        let is_declared = |key: &u64| self.definitions.iter().any(|one| one.key == *key);
+        let is_declared = |key: &u64| self.definition(*key).is_some();
         match part {
             Part::File(file) => file.values.lock().retain(|key, _| is_declared(key)),
             Part::Tail(tail) => tail.values.lock().retain(|key, _| is_declared(key)),
