@@ -57,6 +57,21 @@ describe.each([
     await expectIndexed(store)
   })
 
+  // 1,024 rows fill the blocks 1 and 2, and the directory follows.
+  test.each([1, 2, 3])('damage to block %i of a larger file hides no event', async (block) => {
+    const folder = temporaryFolder()
+    const ids = Array.from({ length: 1024 }, (_, id) => id)
+    const filling = await openStore(folder, { ...SMALL_SEGMENTS, ...options })
+    await filling.indexes.create(CUSTOMER)
+    await filling.append(ids.map((id) => ({ entity: 'e', fact: 'f', ...ofCustomer(id) })))
+    await filling.close()
+    expect(valueFiles(folder)).toHaveLength(1)
+    for (const path of valueFiles(folder)) zeroBlock(path, block)
+    const store = await openStore(folder, options)
+    expect(await store.query({ payload: { customer: { id: ids } } }).count()).toBe(1024)
+    await expectIndexed(store, 1)
+  })
+
   test('a restored backup builds its files unasked', async () => {
     const [store, backup] = [
       await openStore(await indexedFolder(options), options),
@@ -89,7 +104,7 @@ test('every value is found in its file, also beside one that most events have', 
   await filling.append(ids.map((id) => ({ entity: 'e', fact: 'f', ...ofCustomer(id) })))
   await filling.close()
   const store = await openStore(folder)
-  expect(await store.indexes.list().first()).toSatisfy(({ sizeBytes }) => sizeBytes > 12_000 * 8)
+  expect(await store.indexes.list().first()).toMatchObject({ sizeBytes: 12_000 * 8 })
   const find = async (id: number, window = {}) =>
     positions(await store.query(ofCustomer(id), window).toArray())
   for (const id of ids.filter((id) => id >= 0)) {

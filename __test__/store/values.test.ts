@@ -107,6 +107,11 @@ test('a JSON payload is decoded the same whatever else its read returns', async 
       expect(events.map(({ payload }) => payload)).toEqual(wanted)
     }
   }
+  const [one, other] = await Promise.all(
+    [0, 1].map((from) => store.stream('a', { from, limit: 2 }).toArray()),
+  )
+  const interleaved = [one?.[0], other?.[0], one?.[1], other?.[1]].map((event) => event?.payload)
+  expect(interleaved).toEqual([{ a: 'plain text' }, 'ü', 'ü', 7])
   for (const [entity, bytes] of [
     ['no JSON', Buffer.from('[1')],
     ['no UTF-8', Buffer.from('"ü"', 'latin1')],

@@ -59,13 +59,15 @@ export interface BatchSource {
 /** Number of previous links that are asked for at once, in a fraction of a millisecond. */
 const LINKS_AT_ONCE = 256
 
+/** The text of the batch that was decoded last. In the batch it would stay on the heap as long as any of its events. */
+const decoded = { serial: 0, text: '' }
+
 export class EventBatch {
   readonly count: number
   readonly view: DataView
   /** Whether it is the last batch of its read. */
   readonly last: boolean
-  /** Whether it is short, and all its payloads are ASCII. */
-  readonly isShortAscii: boolean
+  readonly #isShortAscii: boolean
   readonly #bytes: Uint8Array
   // Kept beside the bytes, whose getters cost a call each time.
   readonly #buffer: ArrayBuffer
@@ -75,7 +77,8 @@ export class EventBatch {
   readonly #hasPreviousLinks: boolean
   readonly #rowsAt: number
   #wrapped: Buffer | undefined
-  #latin1: string | undefined
+  /** Equals `decoded.serial` while that has the text of this batch. */
+  #decodedSerial = -1
   #copying: EventBatch | undefined
   // The content type that was met last, and the encoding of its payloads. Neighbours often share it.
   #typeSerial = -1
@@ -94,7 +97,7 @@ export class EventBatch {
     this.view = view
     this.count = view.getUint32(BATCH.count, true)
     this.last = (flags & BATCH_FLAG.last) !== 0
-    this.isShortAscii = (flags & BATCH_FLAG.shortAscii) !== 0
+    this.#isShortAscii = (flags & BATCH_FLAG.shortAscii) !== 0
     this.#bytes = bytes
     this.#buffer = buffer as ArrayBuffer
     this.#byteOffset = byteOffset
@@ -224,13 +227,17 @@ export class EventBatch {
   }
 
   /**
-   * Returns a payload as text, if `isShortAscii`. The whole batch is decoded at once, which takes less time than a call into
-   * Node.js for each payload. The result keeps all that text in memory, so it is only for parsing.
+   * Returns a payload as text, if that is cheap. A short batch of ASCII is decoded as a whole with its first payload, which saves
+   * a call into Node.js for each of the others. The result keeps all that text in memory, so it is only for parsing.
    */
-  asciiPayload(row: number): string {
-    this.#latin1 ??= this.buffer.toString('latin1', 0, this.#rowsAt)
+  asciiPayload(row: number): string | undefined {
+    if (this.#isShortAscii && row === this.#rowsAt) {
+      decoded.text = this.buffer.toString('latin1', 0, this.#rowsAt)
+      this.#decodedSerial = ++decoded.serial
+    }
+    if (this.#decodedSerial !== decoded.serial) return undefined
     const offset = this.#u32(row + ROW.payloadOffset)
-    return this.#latin1.substring(offset, offset + this.#u32(row + ROW.payloadLength))
+    return decoded.text.substring(offset, offset + this.#u32(row + ROW.payloadLength))
   }
 
   metadata(row: number): Bytes {

@@ -182,7 +182,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
       case PAYLOAD_KIND.none:
         return undefined
       case PAYLOAD_KIND.json:
-        return batch.isShortAscii ? parseStored(batch.asciiPayload(this.#row), this) : this.json()
+        return parseStored(batch.asciiPayload(this.#row) ?? this.text(), this)
       case PAYLOAD_KIND.text:
         return this.text()
       default:

@@ -59,7 +59,7 @@ impl DefinitionCache {
     pub(super) fn has_definition(&self, segment: &Segment, reference: u32) -> bool {
         let (key, bit) = locate(segment, reference);
         let cached = self.definitions.get(slot(key, STRETCHES));
-        cached.is_some_and(|cached| (cached.key == key) & (cached.whole & bit != 0))
+        cached.is_some_and(|cached| cached.key == key && cached.whole & bit != 0)
     }
 
     /// Checks the definition of a string, unless it was checked before.

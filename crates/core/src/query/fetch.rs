@@ -115,7 +115,7 @@ fn pack(
 /// Prefetches what records refer to, unless it is remembered: the headers of their frames, and the names of their
 /// entities.
 fn prefetch_references(prefixes: &[RecordPrefix<'_>], definitions: &DefinitionCache) {
-    // No branch depends on the answers in this loop, so that its cache misses overlap.
+    // All are looked up before any answer is used, so that the cache misses overlap.
     let mut known = [(true, true); FEW];
     for (known, prefix) in known.iter_mut().zip(prefixes) {
         let RecordPreview { distance, entity, .. } = prefix.preview();

@@ -144,6 +144,7 @@ impl Read {
             self.stepping(|read, running| {
                 packing(|builder| {
                     builder.begin_own();
+                    builder.detect_ascii();
                     read.fill(running, builder, limit)?;
                     let batch = builder.finish_own(running.finished, running.view.end());
                     let start = out.get_mut(..batch.len()).ok_or(Error::WouldWait)?;

@@ -101,7 +101,7 @@ impl Rows {
 pub(crate) struct ValueFile {
     coverage: Coverage,
     pub(super) path: PathBuf,
-    /// Bytes of its body.
+    /// Bytes of its rows.
     pub(super) bytes: u64,
     rows: OnDemand<Rows>,
     fs: Arc<dyn Fs>,
@@ -112,7 +112,7 @@ impl ValueFile {
     pub(super) fn open(fs: &Arc<dyn Fs>, directory: &Path, coverage: Coverage) -> Option<Self> {
         let path = directory.join(coverage.name());
         let rows = open_rows(&**fs, &path, &coverage).ok()?;
-        let bytes = rows.blocks.length() as u64;
+        let bytes = (rows.count * ROW) as u64;
         let rows = OnDemand::opened(rows);
         rows.may_close();
         Some(Self { coverage, path, bytes, rows, fs: Arc::clone(fs) })

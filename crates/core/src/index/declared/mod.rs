@@ -35,7 +35,7 @@ pub(super) type TailValues = Mutex<HashMap<u64, InMemory>>;
 /// Local numbers of the events of a part that an index lists. Mostly they are few.
 pub(crate) type Listed = SmallVec<[u32; 8]>;
 
-/// What a filter asks of one index. A search computes it once, for all parts.
+/// What a filter asks of one index. It is the same for all parts.
 #[derive(Debug)]
 pub(crate) struct Lookup {
     /// The key of the definition.
@@ -88,7 +88,7 @@ pub struct IndexStatus {
     pub definition: IndexDefinition,
     /// The first position that it lacks.
     pub next_position: u64,
-    /// Bytes of its rows and directories.
+    /// Bytes of its rows.
     pub size_bytes: u64,
     /// Bytes of log that it has.
     pub indexed_bytes: u64,
