@@ -1,18 +1,26 @@
+import { readdirSync, readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { defineConfig } from 'vitest/config'
 import { SCALE } from './__test__/helpers/seeded.js'
 
-const ALL = [
-  '__test__/**/*.test.ts',
-  'benchmark/**/*.test.ts',
-  'examples/**/*.test.ts',
-  'scripts/**/*.test.mjs',
-]
+const ALL = ['__test__', 'benchmark', 'examples', 'scripts'].flatMap(testsBelow)
 
-/** These cause warnings that come once per process, and would hide them from the files that run after them. */
-const WARN_ONCE = ['fold-snapshots', 'own-consumer', 'places', 'query', 'reading']
-/** The other tests of the store share processes, because loading the package takes longer than most of them. */
-const OF_STORE = `__test__/store/!(${WARN_ONCE.join('|')}).test.ts`
+/** A mock replaces a module for the rest of its process, and these warnings come only once in a process. */
+const CHANGES_PROCESS =
+  /vi\.mock\(|TETRALOG_(APPLY_FAILED|FOLD_CHANGED|LONG_WAIT|NO_PATTERN|NO_SNAPSHOT|RECORDED_AHEAD)/
+
+/** Test files share processes, because loading the package takes longer than most of them. These get one each. */
+const ISOLATED = ALL.filter(
+  (path) =>
+    path.startsWith('__test__/package/') ||
+    CHANGES_PROCESS.test(readFileSync(new URL(path, import.meta.url), 'utf8')),
+)
+
+function testsBelow(folder: string): string[] {
+  return readdirSync(new URL(folder, import.meta.url), { recursive: true, encoding: 'utf8' })
+    .map((name) => `${folder}/${name.replaceAll('\\', '/')}`)
+    .filter((path) => /\.test\.(ts|mjs)$/.test(path) && !path.includes('/node_modules/'))
+}
 
 /** The tests of the store that run again over RPC. The others are about files, opening, or parts of one process. */
 const OF_WRITING = `call-order checkpoints compacting consumer-effects consumer-restarts consumer-signs consuming executing deleting
@@ -33,11 +41,8 @@ const timeout = Number(process.env.TETRALOG_TEST_TIMEOUT) || undefined
 export default defineConfig({
   test: {
     projects: [
-      {
-        extends: true,
-        test: { name: 'default', include: ALL, exclude: [OF_STORE, '**/node_modules/**'] },
-      },
-      { extends: true, test: { name: 'store', include: [OF_STORE], isolate: false } },
+      { extends: true, test: { name: 'default', include: ALL, exclude: ISOLATED, isolate: false } },
+      { extends: true, test: { name: 'isolated', include: ISOLATED } },
       ...Object.entries(OVER_RPC).map(([name, files]) => ({
         extends: true as const,
         test: { name, include: filesOf(files), isolate: false, env: { TETRALOG_WAY: name } },

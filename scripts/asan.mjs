@@ -60,7 +60,7 @@ async function testAddon() {
   copyFileSync(`${folder}/${target}/debug/libtetralog_node.so`, addon)
   const code = await run(
     process.execPath,
-    [localCommand('vitest'), 'run', '--project=default', '--project=store', '__test__/store'],
+    [localCommand('vitest'), 'run', '--project=default', '--project=isolated', '__test__/store'],
     {
       env: {
         LD_PRELOAD: preloaded,

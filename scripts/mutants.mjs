@@ -81,7 +81,7 @@ function vitest({ target, test }) {
     '-t',
     pattern,
     '--project=default',
-    '--project=store',
+    '--project=isolated',
     '--reporter=json',
   ]
   const child = spawnSync(localCommand('vitest'), args, { cwd: copy, ...TIME_LIMIT })

@@ -4,8 +4,8 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import type { Journal } from '../../index.js'
+import { atEnd } from '../helpers/cleanup.js'
 import { temporaryFolder } from '../helpers/stores.js'
-import { atEnd } from '../rpc/processes.js'
 
 const PROGRAM = fileURLToPath(new URL('./child-node.mjs', import.meta.url))
 

@@ -1,6 +1,6 @@
 // Runs before each test file. A hook at the top of another helper would reach only the first file of a process.
-import { afterEach, beforeEach, expect } from 'vitest'
-import { closeStores, removeFolders } from './cleanup.js'
+import { afterAll, afterEach, beforeEach, expect, vi } from 'vitest'
+import { closeStores, removeFolders, runEndings } from './cleanup.js'
 import { failOnWarnings } from './warnings.js'
 
 // Node.js 20 starts three times slower with this variable. Only the tests of the package need it, to reach a registry.
@@ -8,6 +8,8 @@ if (!/__test__.package/.test(expect.getState().testPath ?? ''))
   delete process.env.NODE_EXTRA_CA_CERTS
 
 failOnWarnings()
+afterAll(() => void vi.unstubAllEnvs().useRealTimers())
 afterEach(closeStores)
+afterEach(runEndings, 60_000)
 // It runs after the test's own hooks, which end the servers that watch files in these folders.
 beforeEach(({ onTestFinished }) => onTestFinished(removeFolders))

@@ -1,9 +1,10 @@
 // The tests that every journal has to pass.
 import { createHash, randomBytes } from 'node:crypto'
 import { inspect } from 'node:util'
-import { afterEach, expect, test, vi } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { type Journal, type JournalCallOptions, TetralogError } from '../../index.js'
 import { within } from '../../src/base/loop/time.js'
+import { atEnd } from '../helpers/cleanup.js'
 import { eventually, PASSWORD, type Server } from '../helpers/journal-servers.js'
 
 export const NOTHING = new Uint8Array()
@@ -24,12 +25,9 @@ export async function fill(journal: Journal, count: number): Promise<Journal> {
 let names = 0
 export const newName = () => `j${++names}`
 
-const opened: Journal[] = []
-afterEach(() => Promise.all(opened.splice(0).map((journal) => journal.close())))
-
 /** Closes a journal after the test. */
 export function kept(journal: Journal): Journal {
-  opened.push(journal)
+  atEnd(() => journal.close())
   return journal
 }
 

@@ -2,23 +2,15 @@
 import { cpSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
-import { afterEach, expect } from 'vitest'
+import { expect } from 'vitest'
 import { type ConnectOptions, Store } from '../../index.js'
 import { type Program, start } from '../helpers/child.js'
+import { atEnd } from '../helpers/cleanup.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { eventually } from '../server/servers.js'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
 const DEADLINE_MS = 3_600_000
-
-const endings: (() => Promise<unknown>)[] = []
-
-// This runs before the folders are removed and the stores of servers are closed.
-afterEach(async () => {
-  for (const end of endings.splice(0).reverse()) await end()
-}, 60_000)
-
-export const atEnd = (end: () => Promise<unknown>): void => void endings.push(end)
 
 /** The built package. */
 export const MAIN = pathToFileURL(join(root, 'dist/index.js')).href

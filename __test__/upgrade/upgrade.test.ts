@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { RestrictedStores } from '../../src/server/core/restricted-store.js'
+import { atEnd } from '../helpers/cleanup.js'
 import {
   freePort,
   hasNats,
@@ -17,7 +18,6 @@ import {
 import { keys } from '../helpers/keys.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
-import { atEnd } from '../rpc/processes.js'
 import { hasNginx, startNginx } from '../server/documented.js'
 import { eventually, TOKENS, tokensFile } from '../server/servers.js'
 

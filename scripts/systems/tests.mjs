@@ -35,7 +35,13 @@ export async function runTests(system, node, files) {
   rmSync(report, { force: true })
   const timeout = system.isEmulated ? 600_000 : 120_000
   const args = [
-    ...['node_modules/vitest/vitest.mjs', 'run', '--project=default', '--project=store', ...files],
+    ...[
+      'node_modules/vitest/vitest.mjs',
+      'run',
+      '--project=default',
+      '--project=isolated',
+      ...files,
+    ],
     ...['--reporter=default', '--reporter=json', `--outputFile.json=${report}`],
     ...(names.length > 0 ? [`--testNamePattern=^(?!.*(${names.join('|')}))`] : []),
   ]
