@@ -195,10 +195,31 @@ pub(crate) fn u64_at(bytes: &[u8], at: usize) -> u64 {
     bytes.get(at..).and_then(<[u8]>::first_chunk).map_or(0, |chunk| u64::from_le_bytes(*chunk))
 }
 
+/// Length of the bytes without the zeros at their end. Files are prepared with megabytes of zeros, so it compares blocks.
+pub fn used_length(bytes: &[u8]) -> usize {
+    static ZEROS: [u8; 1024] = [0; 1024];
+    let blank = bytes.rchunks_exact(ZEROS.len()).take_while(|block| *block == ZEROS).count();
+    let rest = bytes.get(..bytes.len() - blank * ZEROS.len()).unwrap_or_default();
+    rest.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
+
+    #[test]
+    fn the_used_length_ends_with_the_last_byte_that_is_not_zero() {
+        for length in [0, 1, 1023, 1024, 1025, 2048, 3000] {
+            let mut bytes = vec![0; length];
+            assert_eq!(used_length(&bytes), 0);
+            for at in 0..length {
+                bytes[at] = 1;
+                assert_eq!(used_length(&bytes), at + 1);
+                bytes[at] = u8::from(at % 700 == 0);
+            }
+        }
+    }
 
     proptest! {
         #![proptest_config(crate::seeded::cases(256))]

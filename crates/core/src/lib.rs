@@ -69,6 +69,7 @@ mod writer;
 pub use backup::Backup;
 pub use chain::{Digester, Digestible, GENESIS, Hash, MetadataKind, content_hash, link};
 pub use change::{Extent, FencingToken, values_of_change};
+pub use codec::used_length;
 pub use compact::{Compacted, Compaction};
 pub use deletion::{Age, AtRisk, Expiry, Found, Retention, StateNeeds};
 pub use derived_id::derive_ids;

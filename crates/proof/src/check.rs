@@ -179,7 +179,7 @@ pub fn public_files(image: &Image) -> BTreeMap<&Path, Vec<u8>> {
     let files = image.files().filter(|(path, _)| public(path));
     files
         .filter_map(|(path, inode)| Some((path, image.content(inode)?.bytes())))
-        .filter(|(_, bytes)| bytes.iter().any(|byte| *byte != 0))
+        .filter(|(_, bytes)| tetralog_core::used_length(bytes) > 0)
         .collect()
 }
 

@@ -4,6 +4,7 @@
 use std::io;
 use std::path::Path;
 
+use crate::codec::used_length;
 use crate::error::{AtPath, Result};
 use crate::fs::{File, Fs, OpenMode, read_exact_at};
 
@@ -35,7 +36,7 @@ fn copy(fs: &dyn Fs, from: &Path, to: &Path) -> io::Result<()> {
     while at < length {
         let mut piece = vec![0; PIECE.min(length - at) as usize];
         read_exact_at(&*file, &mut piece, at)?;
-        if piece.iter().any(|byte| *byte != 0) {
+        if used_length(&piece) > 0 {
             copy.write_at(&piece, at)?;
         }
         at += piece.len() as u64;

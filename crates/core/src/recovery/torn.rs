@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 
 use super::TORN;
+use crate::codec::used_length;
 use crate::error::{AtPath, Error, Result};
 use crate::fs::{UNREADABLE_BYTES, is_unreadable, read_exact_at};
 use crate::limits::{FRAME_MAX_BYTES, UNSYNCED_MAX_BYTES};
@@ -22,7 +23,7 @@ pub(super) fn cut_torn_bytes(
     let mut bytes = vec![0; reach.saturating_sub(end) as usize];
     let read = active.file()?.read_at(&mut bytes, end).at(&active.path)?;
     bytes.truncate(read);
-    let torn = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+    let torn = used_length(&bytes);
     if torn == 0 {
         return Ok(0);
     }

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use super::HEADER_PAGE;
+use crate::codec::used_length;
 use crate::error::{AtPath, Result};
 use crate::fs::{File, Fs, OpenMode, read_around};
 
@@ -33,7 +34,7 @@ pub(crate) fn holds_bytes(file: &dyn File, range: Range<u64>) -> io::Result<bool
     let mut at = range.start;
     while at < range.end {
         let read = read_around(file, &mut bytes, at, &mut unreadable)?;
-        if !unreadable.is_empty() || bytes.iter().take(read).any(|byte| *byte != 0) {
+        if !unreadable.is_empty() || used_length(bytes.get(..read).unwrap_or_default()) > 0 {
             return Ok(true);
         }
         if read < bytes.len() {

@@ -8,7 +8,7 @@ use super::{append, event, small};
 use tetralog_core::fs::{Fs, Kind, MemoryFs, OpenMode};
 use tetralog_core::{
     BatchEvent, Host, NewEvent, RepairOptions, RepairReport, Result, Store, StoreOptions,
-    SystemHost, Unobserved, repair_with,
+    SystemHost, Unobserved, repair_with, used_length,
 };
 
 pub(crate) type Files = BTreeMap<PathBuf, Vec<u8>>;
@@ -37,7 +37,7 @@ pub(crate) fn restored(files: &Files) -> MemoryFs {
         fs.create_dir_all(path.parent().unwrap()).unwrap();
         let file = fs.open(path, OpenMode::Create).unwrap();
         file.allocate(bytes.len() as u64).unwrap();
-        let used = bytes.iter().rposition(|b| *b != 0).map_or(0, |last| last + 1);
+        let used = used_length(bytes);
         file.write_at(&bytes[..used], 0).unwrap();
     }
     fs

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use tetralog_core::{
     AppendOptions, Batch, BatchEvent, Damage, Error, ReadSpec, Removal, Store, Subject,
-    SubmissionBuilder,
+    SubmissionBuilder, used_length,
 };
 
 use crate::common::images::{Files, open, open_reader, repaired, root, segment, snapshot};
@@ -137,14 +137,10 @@ fn check_damaged(files: &Files, example: &Example, what: &str) {
     }
 }
 
-fn used(bytes: &[u8]) -> usize {
-    bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
-}
-
 /// Changes a file in all ways, at every `step` bytes, and checks each.
 fn damage_file(example: &Example, path: &Path, step: usize) -> usize {
     let bytes = &example.files[path];
-    let end = used(bytes);
+    let end = used_length(bytes);
     let mut variants: Vec<(String, Option<Vec<u8>>)> = vec![("missing".to_owned(), None)];
     let mut add = |what: String, apply: &dyn Fn(&mut Vec<u8>)| {
         let mut changed = bytes.clone();

@@ -10,7 +10,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use tetralog_core::fs::Fs;
-use tetralog_core::{Batch, BatchEvent, Host, Store, SystemHost, Unobserved, repair_with};
+use tetralog_core::{
+    Batch, BatchEvent, Host, Store, SystemHost, Unobserved, repair_with, used_length,
+};
 
 use crate::common::images::{Files, example, open, restored, root, segment, snapshot};
 use crate::common::{self, verify};
@@ -98,10 +100,6 @@ fn check_repair(files: &Files, whole: &Files, path: &Path, what: &str) {
     assert!(after[path] == whole[path], "{what}: it is as it was");
 }
 
-fn used(bytes: &[u8]) -> usize {
-    bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
-}
-
 /// For `scripts/damage.mjs`, which keeps it.
 fn counted(what: &str, number: usize) {
     println!("counted {what}: {number}");
@@ -109,7 +107,7 @@ fn counted(what: &str, number: usize) {
 
 fn flip_all(name: &str, big: usize, path: &Path, sampled: usize, bits: &[u8]) {
     let (files, events) = example(big);
-    let length = (used(&files[path]) + 64).min(files[path].len());
+    let length = (used_length(&files[path]) + 64).min(files[path].len());
     let mut counts: BTreeMap<Outcome, usize> = BTreeMap::new();
     let mut harmless = Vec::new();
     let filling = if is_full() { 499 } else { 40_009 };
@@ -134,7 +132,7 @@ fn flip_all(name: &str, big: usize, path: &Path, sampled: usize, bits: &[u8]) {
     for (outcome, number) in counts {
         counted(&format!("flips of {name}, {outcome:?}").to_lowercase(), number);
     }
-    let end = used(&files[path]);
+    let end = used_length(&files[path]);
     assert!(harmless.iter().all(|at| *at >= end), "only after the log: {harmless:?}");
 }
 
@@ -156,7 +154,7 @@ fn every_flipped_byte_of_the_manifest_is_named_and_put_right() {
 #[test]
 fn a_store_cut_at_any_length_loses_nothing_in_silence() {
     let (files, events) = example(40);
-    let end = used(&files[&segment(1)]);
+    let end = used_length(&files[&segment(1)]);
     let lengths = (0..end + 64).step_by(step(37));
     counted("lengths cut at", lengths.len());
     for length in lengths {

@@ -12,7 +12,7 @@ use proptest::prelude::*;
 use tetralog_core::fs::{Fs, MemoryFs};
 use tetralog_core::{
     Action, AppendOptions, BatchEvent, Compaction, Filter, NewEvent, Pattern, ReadSpec, Removal,
-    RepairOptions, RepairReport, StateNeeds, Store, Subject, Unobserved,
+    RepairOptions, RepairReport, StateNeeds, Store, Subject, Unobserved, used_length,
 };
 
 use crate::common::images::{Files, open, repaired, repaired_with, root, segment, snapshot};
@@ -108,10 +108,6 @@ fn segments(files: &Files) -> Vec<PathBuf> {
         .filter(|path| path.extension().is_some_and(|ending| ending == "seg"))
         .cloned()
         .collect()
-}
-
-fn used(bytes: &[u8]) -> usize {
-    bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
 }
 
 fn without_indexes(files: &Files) -> Files {
@@ -273,7 +269,7 @@ fn a_zeroed_page_costs_only_the_events_on_it() {
     let example = example(Shape { deletes: true, ..USUAL });
     let mut count = 0;
     for path in segments(&example.files) {
-        let pages = used(&example.files[&path]).div_ceil(PAGE);
+        let pages = used_length(&example.files[&path]).div_ceil(PAGE);
         let sample = |page: &usize| is_full || [1, 9, pages - 1].contains(page);
         for page in (0..pages).filter(sample) {
             for files in [example.files.clone(), without_indexes(&example.files)] {
@@ -547,7 +543,7 @@ proptest! {
         let mut damaged = if has_indexes { example.files.clone() } else { without_indexes(&example.files) };
         for ([file, place], length, fill) in holes {
             let path = file.get(&segments(&example.files)).clone();
-            let start = place.index(used(&example.files[&path]).max(1)) / length * length;
+            let start = place.index(used_length(&example.files[&path]).max(1)) / length * length;
             damaged.get_mut(&path).unwrap().iter_mut().skip(start).take(length).for_each(|byte| *byte = fill);
         }
         check_life_goes_on(&repair(&example, &damaged));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use tetralog_core::{Error, StateKind, StateReport, StateValue, Store};
+use tetralog_core::{Error, StateKind, StateReport, StateValue, Store, used_length};
 
 use crate::common::images::{Files, open, open_reader, repaired, root, snapshot};
 use crate::common::{append, event};
@@ -151,10 +151,6 @@ fn of_state(files: &Files) -> Vec<PathBuf> {
     files.keys().filter(|path| path.starts_with(&own)).cloned().collect()
 }
 
-fn used(bytes: &[u8]) -> usize {
-    bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
-}
-
 fn short(path: &Path) -> String {
     path.strip_prefix(root()).unwrap().display().to_string()
 }
@@ -169,7 +165,7 @@ fn a_whole_state_log_has_every_value() {
 fn one_changed_bit_in_any_file_of_the_state_log_loses_nothing() {
     let (files, values) = example();
     for path in of_state(&files) {
-        let length = used(&files[&path]);
+        let length = used_length(&files[&path]);
         let step = (length / 40).max(1) | 1;
         for at in (0..length).step_by(step) {
             let mut flipped = files.clone();
@@ -184,7 +180,7 @@ fn one_changed_bit_in_any_file_of_the_state_log_loses_nothing() {
 fn a_zeroed_page_a_cut_or_a_missing_file_never_brings_back_an_older_value() {
     let (files, values) = example();
     for path in of_state(&files) {
-        let length = used(&files[&path]);
+        let length = used_length(&files[&path]);
         let name = short(&path);
         for page in (0..length).step_by(512) {
             let mut zeroed = files.clone();

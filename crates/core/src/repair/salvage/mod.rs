@@ -18,6 +18,7 @@ use std::sync::Arc;
 use super::changed::Change;
 use super::plan::Plan;
 use super::report::{Action, RepairStep};
+use crate::codec::used_length;
 use crate::error::{AtPath, Damage, Error, MANIFEST, Result};
 use crate::format::manifest::{COMPACTED, Manifest, SALVAGED, THINNED};
 use crate::format::published;
@@ -337,8 +338,7 @@ fn read_used(segment: &Segment) -> Result<Vec<u8>> {
     let read = read_around(&*segment.file()?, &mut bytes, 0, &mut Vec::new()).at(&segment.path)?;
     bytes.truncate(read);
     // The last record may end in zeros, so all of its frame is kept.
-    let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-    bytes.truncate(used + crate::limits::FRAME_MAX_BYTES as usize);
+    bytes.truncate(used_length(&bytes) + crate::limits::FRAME_MAX_BYTES as usize);
     bytes.shrink_to_fit();
     Ok(bytes)
 }

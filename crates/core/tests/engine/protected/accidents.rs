@@ -3,13 +3,13 @@
 
 use std::path::PathBuf;
 
-use tetralog_core::{BatchEvent, Error, Subject};
+use tetralog_core::{BatchEvent, Error, Subject, used_length};
 
 use super::forger::frames;
 use super::forgery::repairs_truthfully;
 use super::{
     closed, example, has_ending, lies, open, pay, protected_example, read, reading, repairing,
-    segments, step, truth, used, whole_answers, without_indexes,
+    segments, step, truth, whole_answers, without_indexes,
 };
 use crate::common::images::{Files, repaired_with, root};
 use crate::common::{kept, keyed, small, verify};
@@ -23,7 +23,7 @@ fn every_flipped_byte_is_named_and_put_right() {
     let files = protected_example();
     let truth = truth(&files, keyed(&[1]));
     for path in segments(&files) {
-        for at in (0..152).chain(4092..used(&files[&path])).step_by(step(29)) {
+        for at in (0..152).chain(4092..used_length(&files[&path])).step_by(step(29)) {
             let what = format!("byte {at} of {}", path.display());
             let mut flipped = files.clone();
             flipped.get_mut(&path).unwrap()[at] ^= 0x20;
@@ -52,7 +52,7 @@ fn a_repair_keeps_the_events_around_zeroed_bytes() {
     for path in segments(&files) {
         let records: Vec<_> =
             frames(&files[&path]).into_iter().flat_map(|frame| frame.records).collect();
-        for start in (4096..used(&files[&path]) - 24).step_by(step(9) * 7) {
+        for start in (4096..used_length(&files[&path]) - 24).step_by(step(9) * 7) {
             let what = format!("bytes from {start} on of {}", path.display());
             let mut zeroed = files.clone();
             zeroed.get_mut(&path).unwrap()[start..start + 24].fill(0);
@@ -72,7 +72,7 @@ fn a_segment_that_is_truncated_anywhere_makes_no_read_lie() {
     let files = protected_example();
     let (truth, events) = (truth(&files, keyed(&[1])), events_of(&files));
     for path in segments(&files) {
-        let lengths = (4096..used(&files[&path])).step_by(step(149));
+        let lengths = (4096..used_length(&files[&path])).step_by(step(149));
         for length in [0, 100, 4095].into_iter().chain(lengths) {
             let what = format!("{length} bytes of {}", path.display());
             let mut truncated = files.clone();
@@ -113,7 +113,7 @@ fn one_flipped_bit_in_the_state_log_loses_no_value() {
     let is_of_state =
         |path: &&PathBuf| has_ending(path, "seg") && !path.starts_with(root().join("segments"));
     let path = files.keys().find(is_of_state).unwrap();
-    for at in (0..152).chain(4092..used(&files[path])).step_by(step(29)) {
+    for at in (0..152).chain(4092..used_length(&files[path])).step_by(step(29)) {
         let mut flipped = files.clone();
         flipped.get_mut(path).unwrap()[at] ^= 0x20;
         let (store, _) = open(&flipped, keyed(&[1])).unwrap();
@@ -173,7 +173,7 @@ fn a_repair_without_indexes_keeps_nothing_but_true_events() {
     let files = without_indexes(&protected_example());
     let events = events_of(&files);
     for path in segments(&files) {
-        for start in (4096..used(&files[&path]) - 8).step_by(step(13) * 7) {
+        for start in (4096..used_length(&files[&path]) - 8).step_by(step(13) * 7) {
             let mut zeroed = files.clone();
             zeroed
                 .get_mut(&path)

@@ -16,7 +16,7 @@ use tetralog_core::{
     AppendOptions, Batch, BatchEvent, Compaction, Coordinate, Error, Field, Filter, FilterField,
     Identity, Integrity, JsonMatch, KeyFault, MetadataKind, NewEvent, Put, ReadSpec, Removal,
     RepairOptions, Result, StateKind, StateValue, Store, StoreOptions, Subject, SystemHost,
-    Unobserved, unpack_names,
+    Unobserved, unpack_names, used_length,
 };
 
 use crate::common::images::{Files, restored, root, snapshot};
@@ -141,7 +141,7 @@ fn example_in(empty: &Files, options: StoreOptions) -> Files {
     let mut files = closed(&store, &fs);
     for (_, bytes) in files.iter_mut().filter(|(path, _)| has_ending(path, "seg")) {
         // Each trial copies the files.
-        bytes.truncate(8192.max(used(bytes).next_multiple_of(4096)));
+        bytes.truncate(8192.max(used_length(bytes).next_multiple_of(4096)));
     }
     files
 }
@@ -166,10 +166,6 @@ fn without_indexes(files: &Files) -> Files {
     let mut files = files.clone();
     files.retain(|path, _| !has_ending(path, "idx") && !path.starts_with(root().join("runs")));
     files
-}
-
-fn used(bytes: &[u8]) -> usize {
-    bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
 }
 
 fn read(store: &Store, subject: Subject) -> Result<Vec<BatchEvent>> {
