@@ -76,7 +76,7 @@ export class Proposer {
   /** Puts the next change, or goes on with the one under way. Returns false if another node was faster. */
   async putNext(withAppends: boolean): Promise<boolean> {
     if (this.#underWay === undefined) {
-      const proposal = await this.#judge(withAppends)
+      const proposal = await this.#validate(withAppends)
       if (proposal === undefined) return true
       this.#underWay = { proposal, since: now(), part: 0, offset: 0 }
     }
@@ -116,7 +116,7 @@ export class Proposer {
   }
 
   /** Returns the change to put. Undefined if all outcomes could leave without one. */
-  async #judge(withAppends: boolean): Promise<NativeProposal | undefined> {
+  async #validate(withAppends: boolean): Promise<NativeProposal | undefined> {
     let proposal = await this.#propose(withAppends ? ALL : 0, ALL)
     if (this.#needsItem(proposal)) return proposal
     // A refusal counts only if this copy has all that was stored before the call. Callers may receive "not written" meanwhile.

@@ -111,10 +111,10 @@ export class Deduplication {
       // What is left is pruned the next time.
       this.prune(dateNow()).catch(() => {})
     }
-    return this.#clients.run(checked.client, () => untilCurrent(() => this.#judge(checked, work)))
+    return this.#clients.run(checked.client, () => untilCurrent(() => this.#runOnce(checked, work)))
   }
 
-  async #judge<T>(header: RetryHeader, work: (effect: Effect) => Promise<T>): Promise<T> {
+  async #runOnce<T>(header: RetryHeader, work: (effect: Effect) => Promise<T>): Promise<T> {
     const stored = await this.#read(CLIENTS + header.client)
     const record = stored.value && (decodeRecord(stored.value) as ClientRecord)
     const fencingTokens = [stored]
