@@ -1,4 +1,5 @@
 // Builds, runs every test of the project and ends with the line "N passed, N failed". A suite that passes prints one line.
+import { execFileSync } from 'node:child_process'
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { availableParallelism, tmpdir } from 'node:os'
 import { delimiter, dirname, join } from 'node:path'
@@ -7,23 +8,35 @@ import { buildRelease, UPGRADED_FROM } from './build-release.mjs'
 import { localCommand, root, run } from './run.mjs'
 import { Totals } from './totals.mjs'
 
-const unoptimised = (name) => ['--config', `profile.dev.package.tetralog-${name}.opt-level=0`]
-// Every call names the same packages. Another selection changes the features of dependencies, and compiles the engine again.
-const CARGO_TEST = ['test', '--workspace', '--exclude', 'tetralog-node']
-/** With `DOC_TESTS` these are `cargo test --workspace`. The bindings have their tests in TypeScript. */
-const RUST_TESTS = [
-  [...CARGO_TEST, '--test', '*'],
-  // Unit tests compile their crates a second time, and run for seconds. Optimising them would take minutes.
-  [...CARGO_TEST, '--lib', ...['core', 'proof'].flatMap(unoptimised)],
+// Another selection of packages can change the features of dependencies, and compile the engine again.
+const WORKSPACE = ['--workspace', '--exclude', 'tetralog-node']
+/** Unit tests compile the engine a second time, and run for seconds. Optimising them would take minutes. */
+const UNIT_TESTS = [
+  ...['-p', 'tetralog-core', '--lib'],
+  ...['--config', 'profile.dev.package.tetralog-core.opt-level=0'],
 ]
-const DOC_TESTS = [...CARGO_TEST, '--doc']
+/** This program has no timeouts, so it can run while others take the processor. */
+const SIMULATED = 'simulated'
+// An incremental build takes longer the first time, and its tests run slower.
+const CARGO_ENV = { CARGO_INCREMENTAL: '0' }
 const showsOnlyFailure = true
 
-/** Uses the time in which the TypeScript tests wait. */
+const testProgram = (name) => [...WORKSPACE, '--test', name]
+
+/** The names of all test programs. The bindings have their tests in TypeScript. */
+function testPrograms() {
+  const words = ['metadata', '--no-deps', '--format-version', '1']
+  const { packages } = JSON.parse(execFileSync('cargo', words, { cwd: root, encoding: 'utf8' }))
+  return packages
+    .flatMap(({ targets }) => targets)
+    .filter(({ kind }) => kind.includes('test'))
+    .map(({ name }) => name)
+}
+
 async function compileRustTests() {
-  for (const args of RUST_TESTS) {
-    const options = { showsOnlyFailure, isInBackground: true }
-    if ((await run('cargo', [...args, '--no-run'], options)) !== 0) return false
+  for (const args of [testProgram('*'), UNIT_TESTS]) {
+    const options = { showsOnlyFailure, isInBackground: true, env: CARGO_ENV }
+    if ((await run('cargo', ['test', ...args, '--no-run'], options)) !== 0) return false
   }
   return true
 }
@@ -36,24 +49,30 @@ async function buildAddons() {
   )
 }
 
-async function runCargo(args) {
+async function runCargo(args, { isInBackground = false } = {}) {
   const totals = new Totals()
-  const code = await run('cargo', [...args, '--no-fail-fast'], {
+  // Many tests wait for the disk or for other threads.
+  const threads = availableParallelism() * (isInBackground ? 1 : 2)
+  const code = await run('cargo', ['test', ...args, '--no-fail-fast'], {
     onLine(line) {
       totals.addCargoLine(line)
       // This names a test that hangs.
-      if (line.includes('has been running for over')) console.log(line)
+      if (!isInBackground && line.includes('has been running for over')) console.log(line)
     },
     showsOnlyFailure,
-    // Many tests wait for the disk or for other threads.
-    env: { RUST_TEST_THREADS: process.env.RUST_TEST_THREADS ?? `${availableParallelism() * 2}` },
+    isInBackground,
+    env: { ...CARGO_ENV, RUST_TEST_THREADS: process.env.RUST_TEST_THREADS ?? `${threads}` },
   })
   return totals.settle('cargo test', code)
 }
 
-async function testRust() {
+/** Runs the other Rust tests side by side, and counts those of `simulated` with them. */
+async function testRust(simulated) {
   const totals = new Totals()
-  for (const part of await Promise.all([...RUST_TESTS, DOC_TESTS].map(runCargo))) totals.add(part)
+  const programs = testPrograms().filter((name) => name !== SIMULATED)
+  const others = [...programs.map(testProgram), UNIT_TESTS, [...WORKSPACE, '--doc']]
+  for (const part of await Promise.all([simulated, ...others.map((args) => runCargo(args))]))
+    totals.add(part)
   return totals
 }
 
@@ -130,8 +149,13 @@ async function testPackage() {
 async function testAll() {
   if (!(await build())) return false
   console.log('Compiling the tests and the last release. The first time takes some minutes.')
-  const [hasAddons, isCompiled] = await Promise.all([testPackage(), compileRustTests()])
-  if (isCompiled) await add('Rust tests', testRust)
+  // These two use the time in which the TypeScript tests wait.
+  const compiled = compileRustTests()
+  const simulated = compiled.then(
+    (isCompiled) => isCompiled && runCargo(testProgram(SIMULATED), { isInBackground: true }),
+  )
+  const [hasAddons, isCompiled] = await Promise.all([testPackage(), compiled])
+  if (isCompiled) await add('Rust tests', () => testRust(simulated))
   return hasAddons && isCompiled
 }
 

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use tetralog_core::used_length;
+
 const PAGE: u64 = 4096;
 
 /// The bytes of a file. Missing pages are zeros.
@@ -25,7 +27,7 @@ pub enum Bytes {
 impl Bytes {
     /// Copies the bytes of a write.
     pub fn of(bytes: &[u8]) -> Self {
-        if bytes.iter().all(|byte| *byte == 0) {
+        if used_length(bytes) == 0 {
             return Self::Zeros(bytes.len() as u64);
         }
         Self::These(bytes.into())
@@ -135,22 +137,4 @@ fn pieces(offset: u64, length: u64) -> impl Iterator<Item = (u64, Range<usize>, 
         let within = (from - page * PAGE) as usize..(to - page * PAGE) as usize;
         (from < to).then_some((page, within, from - offset))
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn written_bytes_read_back_and_all_others_are_zeros() {
-        let mut content = Content::default();
-        content.grow(10_000);
-        content.write(&Bytes::of(&[7; 5000]), 4000);
-        content.zero(4090..4200);
-        let bytes = content.bytes();
-        let wanted = |at: usize| (4000..9000).contains(&at) && !(4090..4200).contains(&at);
-        assert!((0..10_000).all(|at| bytes[at] == if wanted(at) { 7 } else { 0 }));
-        assert!(content.is_untouched(12_288..20_000));
-        assert!(!content.is_untouched(4096..4097));
-    }
 }

@@ -25,7 +25,8 @@ impl Line {
         }
     }
 
-    fn encode(&self) -> Option<String> {
+    /// The line as text. `None` if it is not reported.
+    pub fn encode(&self) -> Option<String> {
         let text = match self {
             Self::Submitting(number) => format!("submitting {number}\n"),
             Self::Promised(Promise::Acknowledged { append, position, durable }) => {
@@ -66,29 +67,5 @@ impl Line {
             _ => return None,
         };
         Some(Self::Promised(promise))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_line_reads_back_as_written() {
-        let lines = [
-            Line::Submitting(7),
-            Line::Promised(Promise::Acknowledged { append: 1, position: 2, durable: true }),
-            Line::Promised(Promise::Acknowledged { append: 1, position: 2, durable: false }),
-            Line::Promised(Promise::Synced),
-            Line::Promised(Promise::SyncedBelow(9)),
-            Line::Promised(Promise::Reached { entity: "a b".to_owned(), version: 3 }),
-            Line::Promised(Promise::KeptAside(5)),
-            Line::Failed("no space left".to_owned()),
-        ];
-        for line in lines {
-            let text = line.encode().unwrap();
-            let read = Line::decode(text.strip_suffix('\n').unwrap());
-            assert_eq!(format!("{:?}", read.unwrap()), format!("{line:?}"));
-        }
     }
 }

@@ -8,7 +8,7 @@ mod failing;
 mod full;
 mod kill;
 mod life;
-mod line;
+pub mod line;
 pub mod mounts;
 mod power;
 pub mod process;
