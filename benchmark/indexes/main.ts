@@ -80,6 +80,8 @@ async function measureFilled({ events, folder, rounds }: Settings, measure: Meas
   await measure({
     name: `${ordersOfCustomer} events of a customer`,
     ...{ unit: 'reads/s', size, isWarmedUp: true, keepsGarbage: true },
+    // A round takes a fifth of a second, and rounds differ by more than the contenders do.
+    rounds: rounds * 7,
     contenders: [
       reader('by an indexed member', 'tetralog', (id) =>
         query(store, { payload: { customer: { id } } }),
