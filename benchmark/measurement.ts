@@ -121,7 +121,10 @@ export function median(numbers: readonly number[]): number {
 }
 
 /** The best median of a kind: the highest rate, or the lowest time or size. */
-export function best(results: readonly Result[], kind: Kind): Result | undefined {
+export function best<R extends Omit<Result, 'rounds'>>(
+  results: readonly R[],
+  kind: Kind,
+): R | undefined {
   const ordered = results
     .filter((result) => result.kind === kind)
     .sort((a, b) => (a.unit.endsWith('/s') ? b.median - a.median : a.median - b.median))

@@ -1,13 +1,13 @@
 // The common part of programs that measure one side of a store, and write the results as data.
 import { parseArgs } from 'node:util'
-import { printResults, writeResults } from './compare/results.js'
+import { printResults, type StoredResult, writeResults } from './compare/results.js'
 import { describeRun, type Header } from './machine.js'
 import { type Measurement, type Result, type Settings, take } from './measurement.js'
 import { inNewFolder, resultsFolder, run, storesFolder, wholeNumber } from './options.js'
 
 /** The file of results that a program writes. */
 export interface Measured extends Header {
-  readonly results: readonly Result[]
+  readonly results: readonly StoredResult[]
 }
 
 /** Takes a measurement, prints its results, and keeps them. */

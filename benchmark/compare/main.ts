@@ -99,7 +99,7 @@ async function compare(options: Options, folder: string): Promise<void> {
   const { events: count, entities, rounds } = options
   const described = describeRun(folder)
   const installed = options.hasPeers ? installedPeers() : { peers: [], missing: [] }
-  let comparison: Comparison = {
+  let comparison: Comparison<Result> = {
     ...described,
     settings: { events: count, entities, rounds },
     ...describePeers(installed),

@@ -5,10 +5,13 @@ import type { Peers } from '../contenders/install.js'
 import { formatValue, formatWhole } from '../format.js'
 import type { Header } from '../machine.js'
 import type { Parts, Result, Unit } from '../measurement.js'
-import { name as nameOfHold } from '../measurements/hold.js'
+import { mostMs, name as nameOfHold } from '../measurements/hold.js'
 import type { Options } from './options.js'
 
-export interface Comparison extends Header {
+/** A result as it is stored. Of its rounds, only a delay of the event loop keeps the number of those above the limit. */
+export type StoredResult = Omit<Result, 'rounds'> & { readonly longRounds?: string }
+
+export interface Comparison<R = StoredResult> extends Header {
   readonly settings: Pick<Options, 'events' | 'entities' | 'rounds'>
   readonly peers: readonly {
     readonly name: string
@@ -17,7 +20,7 @@ export interface Comparison extends Header {
   }[]
   /** The reasons why some peers are missing. */
   readonly missing: readonly string[]
-  readonly results: readonly Result[]
+  readonly results: readonly R[]
 }
 
 export function describePeers({ peers, missing }: Peers): Pick<Comparison, 'peers' | 'missing'> {
@@ -52,15 +55,17 @@ export function printResults(results: readonly Result[]): void {
   }
 }
 
-/** Writes results as data. Only the delays of the event loop keep their rounds, which their table counts. */
+/** Writes results as data. */
 export function writeResults<T extends { readonly results: readonly Result[] }>(
   folder: string,
   name: string,
   run: T,
 ): void {
-  const results = run.results.map((one) =>
-    one.measurement === nameOfHold ? one : { ...one, rounds: undefined },
-  )
+  const results = run.results.map(({ rounds, ...one }): StoredResult => {
+    if (one.measurement !== nameOfHold) return one
+    const long = rounds.filter((ms) => ms > mostMs)
+    return { ...one, longRounds: `${long.length} of ${rounds.length}` }
+  })
   mkdirSync(folder, { recursive: true })
   writeFileSync(join(folder, `${name}.json`), `${JSON.stringify({ ...run, results }, null, 1)}\n`)
 }

@@ -1,9 +1,9 @@
 // The tables of docs/performance.md and benchmark/README.md, in Markdown.
-import type { Comparison } from '../compare/results.js'
+import type { Comparison, StoredResult } from '../compare/results.js'
 import { formatShort, formatValue, formatWhole } from '../format.js'
 import type { EntitiesResult, Growth } from '../growth/results.js'
 import type { Header } from '../machine.js'
-import { best, type Result } from '../measurement.js'
+import { best } from '../measurement.js'
 import { mostMs, name as nameOfHold } from '../measurements/hold.js'
 import type { Measured } from '../program.js'
 
@@ -51,7 +51,7 @@ export function suiteTable(suite: Measured): string {
   return [describeRun(suite), table(['', '', 'Tetralog', 'beside', 'ratio'], rows)].join('\n\n')
 }
 
-function byMeasurement({ results }: Measured): [string, Result[]][] {
+function byMeasurement({ results }: Measured): [string, StoredResult[]][] {
   const names = [...new Set(results.map(({ measurement }) => measurement))]
   return names.map((name) => [name, results.filter(({ measurement }) => measurement === name)])
 }
@@ -59,8 +59,8 @@ function byMeasurement({ results }: Measured): [string, Result[]][] {
 /** Makes a row for each way of using Tetralog. Only the first row has the measurement's name. */
 function rowsOfTetralog(
   measurement: string,
-  results: readonly Result[],
-  others: (result: Result) => Row,
+  results: readonly StoredResult[],
+  others: (result: StoredResult) => Row,
 ): Row[] {
   const ours = results.filter(({ kind }) => kind === 'tetralog')
   return ours.map((result, nth) => {
@@ -72,11 +72,10 @@ function rowsOfTetralog(
 /** The table of the longest holds of the event loop, with their parts. */
 export function holdsTable({ results }: Comparison): string {
   const holds = results.filter(({ measurement }) => measurement === nameOfHold)
-  const rows = holds.map(({ contender, median, rounds, unit, parts }): Row => {
+  const rows = holds.map(({ contender, median, longRounds = '', unit, parts }): Row => {
     const numbers = [median, ...['own', 'collecting', 'gap'].map((name) => parts?.[name])]
     const cells = numbers.map((ms) => (ms === undefined ? '–' : formatValue(ms, unit)))
-    const longer = rounds.filter((ms) => ms > mostMs).length
-    return [contender, ...cells, `${longer} of ${rounds.length}`]
+    return [contender, ...cells, longRounds]
   })
   const parts = ['work of its own', 'garbage collection', 'gap on the clock']
   return table(['ms', 'longest hold', ...parts, `rounds above ${mostMs} ms`], rows)
