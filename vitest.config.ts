@@ -1,19 +1,22 @@
-import { readdirSync, readFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { defineConfig } from 'vitest/config'
 import { SCALE } from './__test__/helpers/seeded.js'
 
-const ALL = ['__test__', 'benchmark', 'examples', 'scripts'].flatMap(testsBelow)
+// The copy in which `npm run proof mutants` runs has only some of these folders.
+const ALL = ['__test__', 'benchmark', 'examples', 'scripts']
+  .filter((folder) => existsSync(new URL(folder, import.meta.url)))
+  .flatMap(testsBelow)
 
-/** A mock replaces a module for the rest of its process, and these warnings come only once in a process. */
-const CHANGES_PROCESS =
-  /vi\.mock\(|TETRALOG_(APPLY_FAILED|FOLD_CHANGED|LONG_WAIT|NO_PATTERN|NO_SNAPSHOT|RECORDED_AHEAD)/
+/** Mocks and open sockets belong to the whole process, and these warnings come only once in it. */
+const NEEDS_OWN_PROCESS =
+  /vi\.mock\(|getActiveResourcesInfo|TETRALOG_(APPLY_FAILED|FOLD_CHANGED|LONG_WAIT|NO_PATTERN|NO_SNAPSHOT|RECORDED_AHEAD)/
 
 /** Test files share processes, because loading the package takes longer than most of them. These get one each. */
 const ISOLATED = ALL.filter(
   (path) =>
     path.startsWith('__test__/package/') ||
-    CHANGES_PROCESS.test(readFileSync(new URL(path, import.meta.url), 'utf8')),
+    NEEDS_OWN_PROCESS.test(readFileSync(new URL(path, import.meta.url), 'utf8')),
 )
 
 function testsBelow(folder: string): string[] {

@@ -51,13 +51,17 @@ async function buildAddons() {
 
 async function runCargo(args, { isInBackground = false } = {}) {
   const totals = new Totals()
+  const slow = new Map()
   // Many tests wait for the disk or for other threads.
   const threads = availableParallelism() * (isInBackground ? 1 : 2)
   const code = await run('cargo', ['test', ...args, '--no-fail-fast'], {
     onLine(line) {
       totals.addCargoLine(line)
-      // This names a test that hangs.
-      if (!isInBackground && line.includes('has been running for over')) console.log(line)
+      const [, name] = line.split(' ')
+      clearTimeout(slow.get(name))
+      // This names a test that hangs. In the background, a minute is no sign of that yet.
+      if (line.includes('has been running for over'))
+        slow.set(name, setTimeout(console.log, isInBackground ? 600_000 : 0, line).unref())
     },
     showsOnlyFailure,
     isInBackground,
