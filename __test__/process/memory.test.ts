@@ -126,14 +126,16 @@ test.runIf(process.platform === 'linux')(
   'memory goes back after a burst of readers',
   { timeout: 2 * DEADLINE_MS },
   async () => {
-    const ended = await run(BURST, [temporaryFolder()], ['--expose-gc'], DEADLINE_MS)
+    // V8's young generation would otherwise grow by up to 32 MiB, which are not the store's.
+    const flags = ['--expose-gc', '--max-semi-space-size=1']
+    const ended = await run(BURST, [temporaryFolder()], flags, DEADLINE_MS)
     expect(ended).toMatchObject({ code: 0, stderr: '' })
     const { before, most, after } = JSON.parse(ended.stdout) as Record<
       'before' | 'most' | 'after',
       number
     >
     expect(most).toBeGreaterThan(before + 100)
-    // 24 MiB of memory are kept for the next batches.
-    expect(after).toBeLessThan(before + 50)
+    // The pool keeps 24 MiB for the next batches, and the allocator at most 15.5 MiB.
+    expect(after).toBeLessThan(before + 45)
   },
 )
