@@ -9,6 +9,7 @@ use tetralog_core::fs::{DiskFs, Fs, MemoryFs, OpenMode};
 use tetralog_core::{
     AppendOptions, Backup, BatchEvent, Error, OpenProgress, Progress, ReadSpec, Removal, Result,
     StateKind, StateValue, Store, StoreOptions, Subject, SubmissionBuilder, Unobserved,
+    used_length,
 };
 
 use crate::common::images::{Files, open, open_reader, repaired, restored, root, snapshot};
@@ -329,7 +330,7 @@ fn whatever_is_damaged_in_a_backup_the_next_one_is_whole_or_names_the_backup() {
     append(&store, &[event("a", "f", b"next")]).unwrap();
     let events = all(&store).unwrap();
     for (path, bytes) in whole.iter().filter(|(_, bytes)| !bytes.is_empty()) {
-        let used = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) + 1;
+        let used = used_length(bytes).max(1);
         let flip = |at: usize| {
             let mut flipped = bytes.clone();
             flipped[at] ^= 1;

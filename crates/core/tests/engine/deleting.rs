@@ -5,7 +5,7 @@ use std::path::Path;
 use tetralog_core::{
     AppendOptions, Batch, BatchEvent, Compaction, Condition, Coordinate, Deleted, Entities, Error,
     Expected, Field, Filter, FilterField, JsonMatch, MetadataKind, NewEvent, Pattern, ReadSpec,
-    Removal, Result, Store, StoreOptions, Subject, Unobserved,
+    Removal, Result, Store, StoreOptions, Subject, Unobserved, used_length,
 };
 
 use crate::common::{
@@ -347,7 +347,7 @@ fn a_repair_keeps_deletions_and_what_the_manifest_says_of_them() {
         (root.path().join("segments/0000000001.seg"), root.path().join("MANIFEST"));
     // The frame of the deletion is the last one. A byte of what it hides is changed.
     let mut bytes = std::fs::read(&segment).unwrap();
-    let last = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+    let last = used_length(&bytes) - 1;
     bytes[last - 12] ^= 0x10;
     std::fs::write(&segment, bytes).unwrap();
     let damaged = Store::open(root.path(), small()).unwrap();

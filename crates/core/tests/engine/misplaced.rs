@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use tetralog_core::{
     Action, Batch, BatchEvent, Host, ReadSpec, RepairReport, Store, Subject, SystemHost,
-    Unobserved, repair_with,
+    Unobserved, repair_with, used_length,
 };
 
 use crate::common::images::{
@@ -219,7 +219,7 @@ fn a_file_that_lacks_its_end_after_the_last_event_loses_nothing() {
     let events = events_of(&files);
     for number in 1..=3 {
         let whole = &files[&segment(number)];
-        let end = (whole.iter().rposition(|byte| *byte != 0).unwrap() + 1).next_multiple_of(8);
+        let end = used_length(whole).next_multiple_of(8);
         for missing in [1, 2, 8, 50, 95, 96] {
             let mut cut = files.clone();
             cut.get_mut(&segment(number)).unwrap().truncate(end - missing);
@@ -231,7 +231,7 @@ fn a_file_that_lacks_its_end_after_the_last_event_loses_nothing() {
     // The last byte of the newest append, which nothing follows.
     let mut cut = files.clone();
     let last = cut.get_mut(&segment(4)).unwrap();
-    let end = last.iter().rposition(|byte| *byte != 0).unwrap();
+    let end = used_length(last) - 1;
     last.truncate(end);
     assert_eq!(check_repair(&cut, &events, "the last byte").lost, None);
 }

@@ -9,7 +9,7 @@ use std::{fs, io};
 use tetralog_core::fs::Fs;
 use tetralog_core::{
     Action, BatchEvent, Host, RepairOptions, RepairReport, Store, StoreOptions, SystemHost,
-    Unobserved, repair_with,
+    Unobserved, repair_with, used_length,
 };
 
 use crate::common::images::{
@@ -95,7 +95,7 @@ fn check_flips(
 #[test]
 fn a_flipped_byte_is_put_right_wherever_it_is() {
     let (files, events) = example(40);
-    let used = files[&segment(1)].iter().rposition(|b| *b != 0).unwrap() + 1;
+    let used = used_length(&files[&segment(1)]);
     check_flips(
         &files,
         &events,
@@ -109,7 +109,7 @@ fn a_flipped_byte_is_put_right_wherever_it_is() {
 #[test]
 fn a_flipped_byte_of_a_sealed_segment_is_put_right() {
     let (files, events) = example(200_000);
-    let used = files[&segment(1)].iter().rposition(|b| *b != 0).unwrap() + 1;
+    let used = used_length(&files[&segment(1)]);
     let places = [10, 4100, 4150, 5000, 300_000].into_iter().chain((used - 96..used).step_by(11));
     check_flips(&files, &events, &segment(1), places);
 }
@@ -118,7 +118,7 @@ fn a_flipped_byte_of_a_sealed_segment_is_put_right() {
 fn several_flipped_bytes_of_several_frames_are_put_right() {
     let (mut files, events) = example(40);
     let whole = files[&segment(1)].clone();
-    let used = whole.iter().rposition(|b| *b != 0).unwrap() + 1;
+    let used = used_length(&whole);
     for at in (4200..used).step_by(350) {
         files.get_mut(&segment(1)).unwrap()[at] ^= 0x81;
     }
@@ -167,7 +167,7 @@ fn a_lost_seal_is_written_again() {
     let (mut files, events) = example(200_000);
     let bytes = files.get_mut(&segment(1)).unwrap();
     // Frames end at multiples of eight, and their CRC may end with a zero.
-    let used = (bytes.iter().rposition(|b| *b != 0).unwrap() + 1).next_multiple_of(8);
+    let used = used_length(bytes).next_multiple_of(8);
     bytes[used - 96..used].fill(0);
     let report = check(&files, &events, "seal");
     assert_eq!(report.steps[0].action, Action::Seal);
@@ -206,7 +206,7 @@ fn where_bytes_are_gone_only_their_events_are_lost_and_the_old_file_is_kept_asid
 #[test]
 fn a_store_cut_at_any_length_is_repaired_to_what_is_left_of_it() {
     let (files, events) = example(40);
-    let used = files[&segment(1)].iter().rposition(|b| *b != 0).unwrap() + 1;
+    let used = used_length(&files[&segment(1)]);
     for length in (0..4200).step_by(701).chain((4200..used).step_by(97)) {
         let mut cut = files.clone();
         cut.get_mut(&segment(1)).unwrap().truncate(length);

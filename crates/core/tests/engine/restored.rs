@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tetralog_core::fs::{DiskFs, Fs, OpenMode};
 use tetralog_core::{
     BatchEvent, Durability, StateKind, StateValue, Store, StoreOptions, SystemHost, Unobserved,
-    repair,
+    repair, used_length,
 };
 
 use crate::common::images::{
@@ -74,7 +74,7 @@ fn check_whole(files: &Files, events: &[BatchEvent], newer: &Files, what: &str) 
     let left = newer.iter().filter(|(path, bytes)| is_segment(path) && files[*path] == **bytes);
     for (path, bytes) in left {
         // The newest segment was appended to.
-        let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+        let used = used_length(bytes);
         let is_kept = after.values().any(|kept| kept.starts_with(&bytes[..used]));
         assert!(is_kept, "{what}: {}", path.display());
     }

@@ -9,6 +9,7 @@ use tetralog_core::fs::{Fs, MemoryFs, OpenMode};
 use tetralog_core::{
     Action, AppendOptions, Batch, BatchEvent, Compacted, Compaction, Error, ReadSpec, Removal,
     RepairOptions, Result, Store, StoreOptions, Subject, SubmissionBuilder, SystemHost, Unobserved,
+    used_length,
 };
 
 use crate::common::images::{Files, repaired, repaired_with, root, segment, snapshot};
@@ -191,7 +192,7 @@ fn previous_links_are_right_after_a_repair_that_has_cut_off_a_compacted_deletion
     let newest = harmed.keys().rfind(|path| last(path) && is_compacted(path)).cloned().unwrap();
     // The deletion and the seal are the last frames.
     let bytes = harmed.get_mut(&newest).unwrap();
-    let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+    let used = used_length(bytes) - 1;
     bytes[used - 150..=used].fill(0x5a);
     let cut = RepairOptions { cut: true, ..common::REPAIR };
     let (report, after) = repaired_with(&harmed, cut).unwrap();

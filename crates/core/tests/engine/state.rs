@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tetralog_core::fs::{Fs, MemoryFs};
 use tetralog_core::{
     Argument, Durability, Error, Result, StateKind, StateValue, Store, StoreOptions, SystemHost,
+    used_length,
 };
 
 use crate::common::images::{Files, open, open_reader, restored, root, snapshot};
@@ -153,7 +154,7 @@ fn some_values_take_some_kilobytes() {
     let bytes: usize = example()
         .iter()
         .filter(|(path, _)| is_of_state(path))
-        .map(|(_, bytes)| bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1))
+        .map(|(_, bytes)| used_length(bytes))
         .sum();
     assert!(bytes < 48 << 10, "{bytes} bytes");
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use tetralog_core::fs::MemoryFs;
-use tetralog_core::{Compaction, Error, StateKind, StateValue, Store, Unobserved};
+use tetralog_core::{Compaction, Error, StateKind, StateValue, Store, Unobserved, used_length};
 
 use crate::common::images::{Files, open, open_reader, root, snapshot};
 use crate::common::{self, append, event};
@@ -173,7 +173,7 @@ fn damage(files: &mut Files, file: u64, at: u64, how: How) {
     }
     let path = &paths[share_of(paths.len(), file)];
     let bytes = files.get_mut(path).unwrap();
-    let used = bytes.iter().rposition(|byte| *byte != 0).map_or(1, |last| last + 1);
+    let used = used_length(bytes).max(1);
     let at = share_of(used, at).min(bytes.len().saturating_sub(1));
     match how {
         How::Flip(bits) if !bytes.is_empty() => bytes[at] ^= bits,

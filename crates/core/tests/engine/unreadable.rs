@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tetralog_core::fs::Fs;
 use tetralog_core::{
     Action, BatchEvent, Host, ReadSpec, RepairReport, Result, Store, Subject, SystemHost,
-    Unobserved, repair_with,
+    Unobserved, repair_with, used_length,
 };
 
 use crate::common::images::{Files, example, restored, root, segment, with_listed_spare};
@@ -96,7 +96,7 @@ fn an_unreadable_page_of_a_sealed_segment_is_named_and_passed_around() {
 #[test]
 fn an_unreadable_page_in_use_makes_the_store_read_only() {
     let (files, events) = example(40);
-    let used = files[&segment(1)].iter().rposition(|byte| *byte != 0).unwrap() as u64;
+    let used = used_length(&files[&segment(1)]) as u64 - 1;
     for page in (PAGE..used).step_by(PAGE as usize) {
         let fs = with_bad_page(&files, &segment(1), page);
         let store = open(&fs).unwrap();
@@ -112,7 +112,7 @@ fn an_unreadable_page_in_use_makes_the_store_read_only() {
 fn an_unreadable_tail_is_never_taken_for_torn() {
     let (mut files, events) = example(40);
     files.remove(&root().join("HEAD"));
-    let used = files[&segment(1)].iter().rposition(|byte| *byte != 0).unwrap() as u64;
+    let used = used_length(&files[&segment(1)]) as u64 - 1;
     let fs = with_bad_page(&files, &segment(1), used - used % PAGE);
     let store = open(&fs).unwrap();
     assert!(!store.damage().is_empty());
@@ -125,7 +125,7 @@ fn an_unreadable_tail_is_never_taken_for_torn() {
 fn an_unreadable_page_after_the_log_is_no_dead_end() {
     let (mut files, events) = example(40);
     files.remove(&root().join("HEAD"));
-    let used = files[&segment(1)].iter().rposition(|byte| *byte != 0).unwrap() as u64;
+    let used = used_length(&files[&segment(1)]) as u64 - 1;
     // On a disk the file keeps its length when the store is closed.
     files.get_mut(&segment(1)).unwrap().resize(1 << 20, 0);
     let (first, last) = (used / PAGE + 1, files[&segment(1)].len() as u64 / PAGE - 1);

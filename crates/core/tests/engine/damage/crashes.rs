@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tetralog_core::fs::{Fs, MemoryFs, OpenMode};
-use tetralog_core::{Durability, Store, StoreOptions, SystemHost};
+use tetralog_core::{Durability, Store, StoreOptions, SystemHost, used_length};
 
 use crate::common::images::{
     Files, example, open, restored, root, segment, snapshot, with_listed_spare,
@@ -51,7 +51,7 @@ fn an_active_segment_whose_header_is_zeroed_is_no_spare() {
 fn a_torn_tail_is_cut_kept_aside_and_swallows_nothing() {
     let (files, events) = example(40);
     let path = segment(1);
-    let used = files[&path].iter().rposition(|b| *b != 0).unwrap() + 1;
+    let used = used_length(&files[&path]);
     let end = used.next_multiple_of(8);
     let mut torn = files.clone();
     torn.remove(&root().join("HEAD"));
@@ -108,7 +108,7 @@ fn what_was_cut_never_comes_back() {
 fn a_store_cut_anywhere_after_its_proven_end_opens_with_whole_appends_only() {
     let (files, events) = example(40);
     let path = segment(1);
-    let used = files[&path].iter().rposition(|b| *b != 0).unwrap() + 1;
+    let used = used_length(&files[&path]);
     // Without HEAD, only the frames say what was durable: all but the last.
     for at in (used.saturating_sub(500)..used).step_by(7) {
         let mut torn = files.clone();
@@ -125,7 +125,7 @@ fn a_store_cut_anywhere_after_its_proven_end_opens_with_whole_appends_only() {
 fn a_whole_frame_of_a_newer_version_is_refused_not_cut() {
     let (files, _) = example(40);
     let path = segment(1);
-    let used = files[&path].iter().rposition(|b| *b != 0).unwrap() + 1;
+    let used = used_length(&files[&path]);
     let end = used.next_multiple_of(8);
     let salt = files[&path][96..104].to_vec();
     let crc = |offset: usize, bytes: &[u8]| {
@@ -230,7 +230,7 @@ fn the_end_of_a_segment_that_is_not_the_last_is_never_cut() {
     files.remove(&segment(2));
     let path = segment(1);
     let bytes = files.get_mut(&path).unwrap();
-    let used = bytes.iter().rposition(|byte| *byte != 0).unwrap() + 1;
+    let used = used_length(bytes);
     // The seal and the frame before it.
     bytes[used - 150..used].fill(9);
     let before = bytes.clone();

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use tetralog_core::fs::{Fs, MemoryFs, OpenMode};
-use tetralog_core::{Batch, Filter, NewEvent, Store, StoreOptions, SystemHost};
+use tetralog_core::{Batch, Filter, NewEvent, Store, StoreOptions, SystemHost, used_length};
 
 use super::{check, flip_and_check};
 use crate::common::images::{Files, example, open, open_reader, root, segment, snapshot};
@@ -57,7 +57,7 @@ fn one_by_one(payloads: &[&[u8]]) -> Files {
 fn every_flipped_byte_of_the_active_segment_is_noticed() {
     let (files, events) = example(40);
     let path = segment(1);
-    let used = files[&path].iter().rposition(|b| *b != 0).unwrap() + 1;
+    let used = used_length(&files[&path]);
     for at in (0..4096).step_by(17).chain(4096..used) {
         flip_and_check(&files, &events, &path, at, true);
     }
@@ -68,7 +68,7 @@ fn flipped_bytes_of_a_sealed_segment_are_noticed() {
     let (files, events) = example(200_000);
     assert!(files.contains_key(&segment(2)), "the example has rotated");
     let path = segment(1);
-    let used = files[&path].iter().rposition(|b| *b != 0).unwrap() + 1;
+    let used = used_length(&files[&path]);
     let ends = (4096..5200).step_by(3).chain(used - 300..used);
     for at in (0..4096).step_by(257).chain(ends).chain((5200..used).step_by(31_013)) {
         flip_and_check(&files, &events, &path, at, true);
