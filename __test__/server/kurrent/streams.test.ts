@@ -84,6 +84,19 @@ describe.each([
     await expect(append('s*')).rejects.toThrow('A stream name must')
     await expect(append('s')).resolves.toMatchObject({ success: true })
   })
+
+  test('half of an emoji in a type fails only its own append', async () => {
+    const { client } = await withClient()
+    const append = (type: string) => client.appendToStream('s', events(1, type), way)
+    await append('first')
+    const outcomes = await Promise.allSettled(['before', '😀'.slice(0, 1), 'after'].map(append))
+    expect(outcomes).toMatchObject([
+      { value: { success: true } },
+      { reason: { type: 'unknown', message: expect.stringContaining('is not UTF-8') } },
+      { value: { success: true } },
+    ])
+    expect(await namesIn(client.readStream('s'))).toEqual(['0@s', '1@s', '2@s'])
+  })
 })
 
 test('appends that nobody awaits keep their order, also with metadata', async () => {

@@ -340,6 +340,32 @@ test('each append of a batch gets its own answer, also if parts alternate', asyn
   })
 })
 
+test('a part that cannot be read fails its whole append, and no other', async () => {
+  const { client, store } = await withClient()
+  const correlationId = { text: ID }
+  const brokenName = batch({ options: { ...options, stream: 'broken' } })
+  brokenName[brokenName.indexOf('broken')] = 0xff
+  const { status, messages } = await client.call(
+    `${STREAMS}/BatchAppend`,
+    Buffer.concat([
+      batch({ correlationId, isFinal: false }),
+      batch({ correlationId, isFinal: false, events: Array(65_537).fill({}) }),
+      batch({ correlationId }),
+      brokenName,
+      batch(),
+    ]),
+  )
+  expect([status, messages.map(BatchResponse.decode)]).toMatchObject([
+    'OK',
+    [
+      { correlationId, error: { code: 3, message: expect.stringContaining('65536 events') } },
+      { error: { code: 3, message: expect.stringContaining('is not UTF-8') } },
+      { success: { current: 0 } },
+    ],
+  ])
+  expect(await store.head()).toBe(0)
+})
+
 test('parts that wait for their end count against the memory of the server', async () => {
   const { client, metric } = await withClient({ limits: { allBodyBytes: MIB } })
   const { stream, ended } = client.open(`${STREAMS}/BatchAppend`)

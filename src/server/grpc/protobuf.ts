@@ -31,6 +31,16 @@ function malformed(problem: string): GrpcError {
   )
 }
 
+/** A string is not UTF-8. Unlike other malformed messages, a generated client can send this one. */
+export class NotUtf8 extends GrpcError {
+  constructor(field: number) {
+    super(
+      'INTERNAL',
+      `The string in field ${field} is not UTF-8. Send no broken characters, such as half of an emoji.`,
+    )
+  }
+}
+
 /** Reads the fields of a stranger's message. It trusts no length, and each step uses up at least a byte. */
 export class Reader {
   /** The number of the field that `next()` has come to. */
@@ -93,7 +103,7 @@ export class Reader {
     if (recent !== undefined && this.#hasAt(start, recent)) return recent
     const text = this.#bytes.toString('utf8', start, this.#at)
     if (text.includes('\ufffd') && !isUtf8(this.#bytes.subarray(start, this.#at))) {
-      throw malformed(`field ${this.field} is not UTF-8`)
+      throw new NotUtf8(this.field)
     }
     if (length < RECENT.length && text.length === length) RECENT[length] = text
     return text

@@ -1,5 +1,6 @@
 // Errors as KurrentDB's clients recognise them: the Node.js clients by trailers, the Python client by the words of the message.
 import { TetralogError } from '../../base/errors.js'
+import { NotUtf8 } from '../grpc/protobuf.js'
 import { escaped, GrpcError, grpcErrorOf } from '../grpc/status.js'
 
 export const invalid = (message: string): GrpcError => new GrpcError('INVALID_ARGUMENT', message)
@@ -31,6 +32,8 @@ export class TooLarge extends GrpcError {
 }
 
 export function kurrentErrorOf(error: unknown): GrpcError {
+  // Clients take INTERNAL for a broken node, and try again.
+  if (error instanceof NotUtf8) return invalid(error.message)
   const usual = grpcErrorOf(error)
   if (!(error instanceof TetralogError)) return usual
   if (usual.status === 'PERMISSION_DENIED') return accessDenied(usual.message)

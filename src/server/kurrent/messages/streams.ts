@@ -80,6 +80,9 @@ export const BatchRequest = message({
 })
 export type BatchRequest = ValueOf<typeof BatchRequest>
 
+/** The fields that are needed to answer a BatchRequest whose others cannot be read. */
+export const BatchEnvelope = message({ correlationId: [1, Uuid], isFinal: [4, bool] })
+
 export const BatchResponse = message({
   correlationId: [1, Uuid],
   error: [2, Status],

@@ -13,6 +13,7 @@ import { newEventOf } from '../events.js'
 import { positionOf, type Status, textOf, type Uuid } from '../messages/shared.js'
 import {
   BadRequest,
+  BatchEnvelope,
   BatchRequest,
   BatchResponse,
   MaximumAppendSizeExceeded,
@@ -40,6 +41,20 @@ interface Append {
   heldBytes: number
 }
 
+/** One message of an append, with the reason if its options or events cannot be read. */
+type Part = BatchRequest & { readonly error?: unknown }
+
+/** Throws only if there is no append to answer. */
+function partOf(request: Buffer): Part {
+  try {
+    return BatchRequest.decode(request)
+  } catch (error) {
+    const envelope = BatchEnvelope.decode(request)
+    if (envelope.correlationId === undefined) throw error
+    return { ...envelope, error }
+  }
+}
+
 export const batchAppend = (call: Call, requests: Requests): Promise<void> =>
   new Batches(call).run(requests)
 
@@ -63,7 +78,7 @@ class Batches {
     try {
       for await (const request of requests) {
         if (exchange.shared.isStopping) throw stopping()
-        this.#take(BatchRequest.decode(request), request.length)
+        this.#take(partOf(request), request.length)
         while (this.#isFull) await this.#progress()
       }
     } finally {
@@ -95,7 +110,7 @@ class Batches {
     this.#wake?.()
   }
 
-  #take({ correlationId, options = {}, events = [], isFinal }: BatchRequest, bytes: number): void {
+  #take({ correlationId, options = {}, events = [], isFinal, error }: Part, bytes: number): void {
     const id = textOf(correlationId)
     if (!isUuid(id)) throw invalid('correlation_id must be a UUID.')
     const append = this.#arriving.get(id) ?? {
@@ -110,13 +125,14 @@ class Batches {
     } = append
     if (content instanceof Collected) {
       try {
+        if (error !== undefined) throw error
         content.add(
           events.map((event) => newEventOf(stream, event)),
           bytes,
         )
         this.#hold(append, APPEND_OVERHEAD + content.heldBytes)
-      } catch (error) {
-        append.content = kurrentErrorOf(error)
+      } catch (thrown) {
+        append.content = kurrentErrorOf(thrown)
         this.#hold(append, isFinal ? 0 : APPEND_OVERHEAD + stream.length)
       }
     }
