@@ -119,3 +119,10 @@ test('a handler that fails or loops fails the test', async () => {
   await expect(run(() => Promise.reject(new Error('broken')))).rejects.toThrow('broken')
   await expect(run((store) => store.append(paid))).rejects.toThrow(/do not stop/)
 })
+
+test('a scenario that is awaited without a check fails the test', async () => {
+  await expect(async () => await given(placed).when(pay)).rejects.toMatchObject({
+    code: 'ERR_INVALID_ARGUMENT',
+    message: expect.stringContaining('end it with appends()'),
+  })
+})

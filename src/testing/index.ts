@@ -88,7 +88,7 @@ export function given(...events: OneOrMore<NewEvent>[]): Scenario {
 
 function scenarioOf(plan: Plan): Scenario {
   const add = (step: Step): Scenario => scenarioOf({ ...plan, steps: [...plan.steps, step] })
-  return {
+  const scenario: Scenario = {
     with: (setup) => scenarioOf({ ...plan, setup: { ...plan.setup, ...setup } }),
     after: (ms) => add({ run: ({ time }) => time.advance(ms) }),
     when: (...inputs: (Action | OneOrMore<NewEvent>)[]) =>
@@ -117,6 +117,15 @@ function scenarioOf(plan: Plan): Scenario {
         deepStrictEqual((await store.load(fold, over as string)).state, state),
       ),
   }
+  // biome-ignore lint/suspicious/noThenProperty: a test that awaits an unfinished scenario must not pass
+  return Object.assign(scenario, { then: refuseAwait })
+}
+
+function refuseAwait(): never {
+  throw invalidArgument(
+    'the scenario',
+    'checks nothing: end it with appends(), rejects() or folds()',
+  )
 }
 
 async function act(
