@@ -11,7 +11,7 @@ import { besideTable } from './table.js'
 const usage = `Usage: npm run bench beside -- --with CLONE [options]
 
   --with CLONE      another clone, after "npm ci && npm run build -- --release" there
-  --program NAME    only this one of compare, follow, keep, link, cluster and engines
+  --program NAME    only this one of compare, follow, keep, trust, link, cluster and engines
   --only TEXT       only measurements whose names contain it, of compare or of --program (not engines)
   --rounds N        rounds of each measurement (default: 9)
   --runs N          how often both programs are started, with that many rounds each time (default: 1)`
@@ -21,6 +21,7 @@ const PROGRAMS = {
   compare: ['--events', '200000', '--entities', '1000000'],
   follow: ['--events', '200000'],
   keep: ['--events', '200000'],
+  trust: ['--events', '200000'],
   link: ['--events', '20000'],
   cluster: ['--events', '20000'],
   engines: [],

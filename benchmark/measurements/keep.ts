@@ -168,6 +168,7 @@ export function besideDeletions(
   const measure = (
     name: string,
     count: number,
+    unit: Measurement['unit'],
     read: (store: Store) => Promise<void>,
   ): Measurement => {
     const contender = (name: string, kind: Contender['kind'], store: Store): Contender => ({
@@ -177,7 +178,7 @@ export function besideDeletions(
     })
     return {
       name: `${name} beside deletions`,
-      unit: 'reads/s',
+      unit,
       size: `${events} events of ${payloadBytes} bytes`,
       contenders: [
         contender('none', 'control', none),
@@ -187,15 +188,15 @@ export function besideDeletions(
     }
   }
   return [
-    measure('streams', streams, async (store) => {
+    measure('streams', streams, 'reads/s', async (store) => {
       for (const name of names) touch((await store.stream(name).toArray()).length)
     }),
-    measure('latest', streams * 20, async (store) => {
+    measure('latest', streams * 20, 'reads/s', async (store) => {
       for (let nth = 0; nth < streams * 20; nth += 1) {
         touch((await store.latest(names[nth % streams] ?? ''))?.version ?? 0)
       }
     }),
-    measure('scan', events, async (store) => {
+    measure('scan', events, 'events/s', async (store) => {
       let sum = 0
       for await (const batch of store.all<WorkloadEvent>().batches()) {
         for (const event of batch) sum += touchTwo(event)
