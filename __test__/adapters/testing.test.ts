@@ -125,4 +125,6 @@ test('a scenario that is awaited without a check fails the test', async () => {
     code: 'ERR_INVALID_ARGUMENT',
     message: expect.stringContaining('end it with appends()'),
   })
+  const start = await Promise.resolve(given(placed))
+  await start.when(pay).appends(paid)
 })

@@ -117,6 +117,8 @@ function scenarioOf(plan: Plan): Scenario {
         deepStrictEqual((await store.load(fold, over as string)).state, state),
       ),
   }
+  // An async helper may return the start of a scenario.
+  if (!plan.steps.some(({ isWhen }) => isWhen)) return scenario
   // biome-ignore lint/suspicious/noThenProperty: a test that awaits an unfinished scenario must not pass
   return Object.assign(scenario, { then: refuseAwait })
 }
