@@ -3,6 +3,9 @@
 //! Asking the kernel costs a system call, so an answer for a window of pages is kept for a second.
 //! Pages in use are hardly ever evicted that soon, and a wrong answer costs a page fault, not
 //! correctness.
+//!
+//! Scattered reads of a large log would still ask for thousands of windows each second. So in each
+//! new second, one window that is wholly in memory confirms the answers for its neighbours.
 
 use std::ops::Range;
 use std::sync::OnceLock;
@@ -16,6 +19,9 @@ const WINDOW_PAGES: usize = 64;
 
 /// Windows of a group, one for each bit of half a word.
 const GROUP_WINDOWS: usize = 32;
+
+/// Seconds after which every window is asked for again, however often its neighbours were confirmed.
+const PERIOD: u32 = 8;
 
 /// A second, counted from 1. An answer of the kernel is valid until its second has passed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -133,12 +139,20 @@ impl Residency {
         let pages = answer.iter().rev().fold(0, |word, byte| word << 1 | u64::from(byte & 1));
         window.pages.store(pages, Ordering::Relaxed);
         window.answered.store(now.0, Ordering::Release);
-        if let Some(group) = self.groups.get(nth / GROUP_WINDOWS).filter(|_| pages == u64::MAX) {
-            // A race between threads loses a bit, and the window answers instead.
-            let whole = self.whole_windows(nth, now) | 1 << (nth % GROUP_WINDOWS);
-            group.store(u64::from(now.0) << 32 | u64::from(whole), Ordering::Relaxed);
-        }
+        self.update_group(nth, pages == u64::MAX, now);
         pages & wanted == wanted
+    }
+
+    /// Notes the kernel's answer for a window. The first one of a moment confirms or drops the others of its group.
+    fn update_group(&self, nth: usize, is_whole: bool, now: Moment) {
+        let Some(group) = self.groups.get(nth / GROUP_WINDOWS) else { return };
+        let (before, own) = (group.load(Ordering::Relaxed), 1 << (nth % GROUP_WINDOWS));
+        let answered = (before >> 32) as u32;
+        let are_valid = answered == now.0 || is_whole && answered / PERIOD == now.0 / PERIOD;
+        let others = if are_valid { before as u32 & !own } else { 0 };
+        let whole = if is_whole { others | own } else { others };
+        // A race between threads loses a bit, and the window answers instead.
+        group.store(u64::from(now.0) << 32 | u64::from(whole), Ordering::Relaxed);
     }
 }
 
@@ -183,6 +197,32 @@ mod tests {
         assert_eq!(calls.get(), 3);
         assert!(residency.holds(&(page * 60..page * 70), later, ask));
         assert_eq!(calls.get(), 4);
+    }
+
+    #[test]
+    fn a_whole_window_confirms_its_group_until_the_period_ends_or_a_page_is_missing() {
+        let window = page_size() * WINDOW_PAGES;
+        let residency = Residency::new(window * GROUP_WINDOWS * 2);
+        let calls_for = |windows: Range<usize>, second, byte| {
+            let calls = Cell::new(0);
+            let ask = |_, answer: &mut [u8; WINDOW_PAGES]| {
+                calls.set(calls.get() + 1);
+                answer.fill(byte);
+                true
+            };
+            for start in windows.map(|nth| nth * window) {
+                assert_eq!(residency.holds(&(start..start + 1), Moment(second), ask), byte == 1);
+            }
+            calls.get()
+        };
+        let all = || 0..GROUP_WINDOWS * 2;
+        assert_eq!(calls_for(all(), 1, 1), GROUP_WINDOWS * 2);
+        assert_eq!(calls_for(all(), 2, 1), 2);
+        assert_eq!(calls_for(all(), PERIOD - 1, 1), 2);
+        assert_eq!(calls_for(all(), PERIOD, 1), GROUP_WINDOWS * 2);
+        assert_eq!(calls_for(0..1, PERIOD + 1, 0), 1);
+        assert_eq!(calls_for(all(), PERIOD + 1, 1), GROUP_WINDOWS + 1);
+        assert_eq!(calls_for(all(), PERIOD + 2, 0), GROUP_WINDOWS * 2);
     }
 
     #[test]
