@@ -23,6 +23,7 @@ export const FILTER_KEYS = [
   'id',
 ] as const
 const CLOCK_KEYS = ['from', 'to', 'before'] as const
+const PATTERN_KEYS = ['exact', 'prefix', 'glob'] as const
 const TAG_KEYS = ['any', 'all'] as const
 
 /** A filter that belongs to the store: checked, copied and frozen. */
@@ -43,8 +44,10 @@ interface CheckedRange extends ClockRange {
 /** One filter, which matches every event. */
 export const EVERYTHING: readonly CheckedFilter[] = Object.freeze([Object.freeze({})])
 
-/** Reads each key that is there, once. One that is there but undefined is refused. */
-function givenFields<K extends string>(
+type Check<T> = (value: unknown, argument: string) => T
+
+/** Refuses what is no object, or has an unknown key. */
+function knownFields<K extends string>(
   value: unknown,
   argument: string,
   known: readonly K[],
@@ -53,19 +56,16 @@ function givenFields<K extends string>(
     throw invalidArgument(argument, `must be a plain object, not ${describe(value)}`)
   }
   refuseUnknownKeys(value, argument, known)
-  const fields: { [P in K]?: unknown } = {}
-  for (const key of known) {
-    if (!(key in value)) continue
-    const field = (value as Fields<K>)[key]
-    if (field === undefined) {
-      throw invalidArgument(
-        `${argument}.${key}`,
-        'is undefined, which would match everything: leave the key out to mean that',
-      )
-    }
-    fields[key] = field
-  }
-  return fields
+  return value
+}
+
+/** Checks the value of a key that is there. */
+function field<T>(value: unknown, argument: string, check: Check<T>): T {
+  if (value !== undefined) return check(value, argument)
+  throw invalidArgument(
+    argument,
+    'is undefined, which would match everything: leave the key out to mean that',
+  )
 }
 
 /** Checks one filter or a list of them. */
@@ -84,30 +84,29 @@ export function checkFilter(value: unknown, argument: string): CheckedFilter {
   if (typeof value === 'string') {
     throw invalidArgument(argument, `must be a filter, like { entity: ${describe(value)} }`)
   }
-  const given = givenFields(value, argument, FILTER_KEYS)
+  const given = knownFields(value, argument, FILTER_KEYS)
   const filter: { -readonly [K in keyof CheckedFilter]: CheckedFilter[K] } = {}
-  if (given.entity !== undefined) filter.entity = checkPatterns(given.entity, `${argument}.entity`)
-  if (given.fact !== undefined) filter.fact = checkFactPatterns(given.fact, `${argument}.fact`)
-  if (given.scope !== undefined) filter.scope = checkScopes(given.scope, `${argument}.scope`)
-  if (given.clock !== undefined) filter.clock = checkRange(given.clock, `${argument}.clock`)
-  if (given.tags !== undefined) filter.tags = checkTags(given.tags, `${argument}.tags`)
-  for (const key of ['payload', 'metadata'] as const) {
-    const wanted = given[key]
-    if (wanted !== undefined) filter[key] = checkJsonMatch(wanted, `${argument}.${key}`)
-  }
-  if (given.id !== undefined) filter.id = eachOf(given.id, `${argument}.id`, checkId)
+  // Each key has a line of its own, because V8 looks up a literal key much faster than one in a variable.
+  if ('entity' in given) filter.entity = field(given.entity, `${argument}.entity`, checkPatterns)
+  if ('fact' in given) filter.fact = field(given.fact, `${argument}.fact`, checkFactPatterns)
+  if ('scope' in given) filter.scope = field(given.scope, `${argument}.scope`, checkScopes)
+  if ('clock' in given) filter.clock = field(given.clock, `${argument}.clock`, checkRange)
+  if ('tags' in given) filter.tags = field(given.tags, `${argument}.tags`, checkTags)
+  if ('payload' in given)
+    filter.payload = field(given.payload, `${argument}.payload`, checkJsonMatch)
+  if ('metadata' in given)
+    filter.metadata = field(given.metadata, `${argument}.metadata`, checkJsonMatch)
+  if ('id' in given) filter.id = field(given.id, `${argument}.id`, checkIds)
   return Object.freeze(filter)
 }
 
 /** Checks one value, or each of a list. */
-function eachOf<T>(
-  value: unknown,
-  argument: string,
-  check: (one: unknown, argument: string) => T,
-): readonly T[] {
+function eachOf<T>(value: unknown, argument: string, check: Check<T>): readonly T[] {
   if (!Array.isArray(value)) return Object.freeze([check(value, argument)])
   return Object.freeze(Array.from(value, (one: unknown, i) => check(one, `${argument}[${i}]`)))
 }
+
+const checkIds: Check<readonly string[]> = (value, argument) => eachOf(value, argument, checkId)
 
 function checkId(value: unknown, argument: string): string {
   writeUuid(new Uint8Array(16), 0, value, argument)
@@ -152,12 +151,13 @@ function objectPattern(value: unknown, argument: string): Pattern {
       `must be a string, { exact }, { prefix } or { glob }, not ${describe(value)}`,
     )
   }
-  const given = Object.entries(givenFields(value, argument, ['exact', 'prefix', 'glob']))
-  const [kind, text] = given[0] ?? []
-  if (given.length !== 1) throw invalidArgument(argument, 'must have one of exact, prefix and glob')
-  const checked = wellFormed(text, `${argument}.${kind}`)
-  if (kind === 'glob') refuseInvalidGlob(checked, argument)
-  return Object.freeze({ [kind as string]: checked }) as unknown as Pattern
+  const given = knownFields(value, argument, PATTERN_KEYS)
+  const [kind, ...others] = PATTERN_KEYS.filter((key) => key in given)
+  if (kind === undefined || others.length > 0)
+    throw invalidArgument(argument, 'must have one of exact, prefix and glob')
+  const text = field(given[kind], `${argument}.${kind}`, wellFormed)
+  if (kind === 'glob') refuseInvalidGlob(text, argument)
+  return Object.freeze({ [kind]: text }) as unknown as Pattern
 }
 
 export function checkFactPatterns(value: unknown, argument: string): readonly (string | Glob)[] {
@@ -209,11 +209,13 @@ function checkRange(value: unknown, argument: string): CheckedRange {
       `must be a range, { from, to, before } with one or more of these, not ${describe(value)}`,
     )
   }
-  const given = givenFields(value, argument, CLOCK_KEYS)
+  const given = knownFields(value, argument, CLOCK_KEYS)
   const range: { -readonly [K in keyof CheckedRange]: CheckedRange[K] } = {}
   for (const key of CLOCK_KEYS) {
-    const bound = given[key]
-    if (bound !== undefined) range[key] = clockBound(bound, key, `${argument}.${key}`)
+    if (!(key in given)) continue
+    range[key] = field(given[key], `${argument}.${key}`, (bound, own) =>
+      clockBound(bound, key, own),
+    )
   }
   return Object.freeze(range)
 }
@@ -231,9 +233,9 @@ function checkTags(value: unknown, argument: string): NonNullable<Filter['tags']
       `must say whether one of the tags is enough: { any: ${list} } or { all: ${list} }`,
     )
   }
-  const given = givenFields(value, argument, TAG_KEYS)
+  const given = knownFields(value, argument, TAG_KEYS)
   const tags: { any?: readonly string[]; all?: readonly string[] } = {}
-  if (given.any !== undefined) tags.any = checkTagList(given.any, `${argument}.any`)
-  if (given.all !== undefined) tags.all = checkTagList(given.all, `${argument}.all`)
+  if ('any' in given) tags.any = field(given.any, `${argument}.any`, checkTagList)
+  if ('all' in given) tags.all = field(given.all, `${argument}.all`, checkTagList)
   return Object.freeze(tags)
 }

@@ -58,7 +58,7 @@ impl DefinitionCache {
     #[inline]
     pub(super) fn has_definition(&self, segment: &Segment, reference: u32) -> bool {
         let (key, bit) = locate(segment, reference);
-        let cached = self.definitions.get(slot(key, STRETCHES));
+        let cached = self.definitions.get(stretch_slot(key));
         cached.is_some_and(|cached| cached.key == key && cached.whole & bit != 0)
     }
 
@@ -75,7 +75,7 @@ impl DefinitionCache {
     fn check_new(&mut self, segment: &Segment, reference: u32) -> Result<()> {
         segment.string(reference)?;
         let (key, bit) = locate(segment, reference);
-        if let Some(cached) = self.definitions.get_mut(slot(key, STRETCHES)) {
+        if let Some(cached) = self.definitions.get_mut(stretch_slot(key)) {
             let others = if cached.key == key { cached.whole } else { 0 };
             *cached = Definitions { key, whole: others | bit };
         }
@@ -127,8 +127,14 @@ fn key(segment: &Segment, offset: u64) -> u64 {
     u64::from(segment.serial) << 32 | offset & u64::from(u32::MAX)
 }
 
-/// The slot of a key in a table of `count` slots.
+/// The slot of a key in a table of `count` slots. Fibonacci hashing spreads consecutive keys evenly.
 #[inline]
 fn slot(key: u64, count: usize) -> usize {
-    (key.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as usize & (count - 1)
+    (key.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - count.ilog2())) as usize
+}
+
+/// Adjacent stretches get adjacent slots, so that they share cache lines and never displace each other.
+#[inline]
+fn stretch_slot(key: u64) -> usize {
+    slot(key >> 32, STRETCHES).wrapping_add(key as usize) % STRETCHES
 }
