@@ -1,18 +1,15 @@
 // The programs of docs/access.md, with a real browser on another origin.
-import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { decodeJwt, SignJWT } from 'jose'
-import { chromium } from 'playwright-core'
 import { expect, onTestFinished, test } from 'vitest'
+import { hasChromium, launchChromium } from './browser.js'
 import { blocks } from './documented.js'
 import { eventually, replaceFile, served } from './servers.js'
 import { fileWith, SECRET } from './signing.js'
 
-const executablePath = spawnSync('sh', ['-c', 'command -v chromium']).stdout.toString().trim()
-
-test.runIf(executablePath)(
+test.runIf(hasChromium)(
   'a page follows its own events, across a change of token',
   { timeout: 120_000 },
   async () => {
@@ -41,10 +38,7 @@ test.runIf(executablePath)(
       store.append(['acme/1', 'acme2/1'].map((entity) => ({ entity, fact: 'f' })))
     await appendToBoth()
 
-    const browser = await chromium.launch({
-      executablePath,
-      args: ['--disable-gpu', '--disable-background-networking'],
-    })
+    const browser = await launchChromium()
     onTestFinished(() => browser.close(), 120_000)
     const page = await browser.newPage()
     await page.goto(origin, { waitUntil: 'commit' })

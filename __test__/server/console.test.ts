@@ -1,17 +1,11 @@
 // The console in Chromium, behind a proxy that puts it under a path.
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
-import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { createServer, request } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { delimiter, join } from 'node:path'
-import {
-  type Browser,
-  type BrowserContextOptions,
-  chromium,
-  type Page,
-  type Route,
-} from 'playwright-core'
+import { join } from 'node:path'
+import type { Browser, BrowserContextOptions, Page, Route } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type ServeOptions, Store } from '../../index.js'
 import { serveOptions } from '../../src/open/serve-options.js'
@@ -22,6 +16,7 @@ import { keys, secretOf } from '../helpers/encryption.js'
 import { SIGNING, verifier } from '../helpers/keys.js'
 import { eventsOf, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
+import { hasChromium, launchChromium } from './browser.js'
 import { journalOnFiles } from './journal-on-files.js'
 import { limitedAccess } from './signing.js'
 
@@ -47,11 +42,6 @@ describe('the files of the console', () => {
     (path) => expect(consoleFile(path)).toBeUndefined(),
   )
 })
-
-const executablePath = (process.env.PATH ?? '')
-  .split(delimiter)
-  .flatMap((folder) => ['chromium', 'chromium-browser'].map((name) => join(folder, name)))
-  .find((path) => existsSync(path))
 
 let browser: Browser
 
@@ -152,10 +142,9 @@ async function park(store: Store, name: string, failing: Set<string>, message: s
   return handled
 }
 
-describe.skipIf(executablePath === undefined)('the console (needs chromium on PATH)', () => {
+describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
   beforeAll(async () => {
-    const args = ['--disable-gpu', '--disable-quic', '--disable-background-networking']
-    browser = await chromium.launch({ executablePath: executablePath ?? '', args })
+    browser = await launchChromium()
   })
   afterAll(() => browser.close())
 
