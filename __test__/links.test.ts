@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type EventJson, verifyLinks } from '../index.js'
+import { anyCharacter } from './helpers/characters.js'
 import { cases } from './helpers/seeded.js'
 import { memoryStore } from './helpers/stores.js'
 
@@ -84,7 +85,7 @@ test('an event that is missing, swapped or repeated breaks the chain', async () 
 
 test('any JSON payload and metadata verify after a round trip', async () => {
   const store = await memoryStore()
-  const value = fc.jsonValue({ noUnicodeString: false }).filter((json) => json !== undefined)
+  const value = fc.jsonValue({ stringUnit: anyCharacter }).filter((json) => json !== undefined)
   await fc.assert(
     fc.asyncProperty(value, value, async (payload, metadata) => {
       const { position } = await store.append({

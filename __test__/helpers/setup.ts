@@ -8,7 +8,7 @@ if (!/__test__.package/.test(expect.getState().testPath ?? ''))
   delete process.env.NODE_EXTRA_CA_CERTS
 
 failOnWarnings()
-afterAll(() => void vi.unstubAllEnvs().useRealTimers())
+afterAll(() => void vi.unstubAllEnvs().useRealTimers().restoreAllMocks().clearAllMocks())
 afterEach(closeStores)
 afterEach(runEndings, 60_000)
 // It runs after the test's own hooks, which end the servers that watch files in these folders.

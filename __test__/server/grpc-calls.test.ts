@@ -5,6 +5,7 @@ import { describe, expect, test, vi } from 'vitest'
 import { fromNativeText } from '../../src/base/errors.js'
 import { EVENTFOLD } from '../../src/server/eventfold/methods.js'
 import { healthOf } from '../../src/server/grpc/health.js'
+import { anyCharacter } from '../helpers/characters.js'
 import { cases } from '../helpers/seeded.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import {
@@ -60,7 +61,7 @@ describe('Append', () => {
     const { call } = await served()
     const space = fc.constantFrom('', ' ', '\r\n\t', '\ufeff')
     const json = fc
-      .tuple(space, fc.json({ stringUnit: 'binary' }), space)
+      .tuple(space, fc.json({ stringUnit: anyCharacter }), space)
       .map((parts) => parts.join(''))
     const odd = fc.constantFrom(
       'null',

@@ -10,6 +10,7 @@ import { timeoutOf } from '../../src/server/grpc/headers.js'
 import { PIECE_BYTES } from '../../src/server/grpc/limits.js'
 import { plainRequest } from '../../src/server/grpc/plain-request.js'
 import { GrpcError } from '../../src/server/grpc/status.js'
+import { anyCharacter } from '../helpers/characters.js'
 import { cases } from '../helpers/seeded.js'
 import { eventsOf } from '../helpers/stores.js'
 import {
@@ -80,7 +81,7 @@ describe('bytes of strangers', () => {
       '7d01020304',
       '7b08017b7c7c',
     )
-    const text = fc.string({ unit: 'binary' })
+    const text = fc.string({ unit: anyCharacter })
     const u64 = fc.oneof(fc.bigInt(0n, 2n ** 64n - 1n), fc.maxSafeNat().map(BigInt))
     const safe = (value: bigint) => Math.min(Number(value), Number.MAX_SAFE_INTEGER)
     fc.assert(

@@ -2,6 +2,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { isJson, JsonScanner } from '../../src/features/transfer/json-scanner.js'
 import { withoutSpaces } from '../../src/features/transfer/json-text.js'
+import { anyCharacter } from '../helpers/characters.js'
 import { cases } from '../helpers/seeded.js'
 
 function parses(text: string): boolean {
@@ -14,7 +15,7 @@ function parses(text: string): boolean {
 }
 
 const valid = fc
-  .tuple(fc.jsonValue({ stringUnit: 'binary', maxDepth: 3 }), fc.nat(2))
+  .tuple(fc.jsonValue({ stringUnit: anyCharacter, maxDepth: 3 }), fc.nat(2))
   .map(([value, indent]) => JSON.stringify(value, null, indent))
 const signs = fc.constantFrom(...'{}[],:"\\ \n\0-+.eE01u', 'true', 'null', '\\u00e4', '""', 'ä')
 const changed = fc

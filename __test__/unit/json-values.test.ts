@@ -6,6 +6,7 @@ import { afterEach, describe, expect, test } from 'vitest'
 import { TetralogError } from '../../src/base/errors.js'
 import { JsonWriter } from '../../src/log/codec/json.js'
 import { Packer } from '../../src/log/codec/packer.js'
+import { anyCharacter } from '../helpers/characters.js'
 import { refusedArgument } from '../helpers/refusals.js'
 import { cases } from '../helpers/seeded.js'
 
@@ -162,7 +163,7 @@ describe('is stored as JSON.stringify gives it:', () => {
         { maxDepth: 4, withCrossShrink: true },
         fc.oneof(fc.jsonValue({ maxDepth: 1 }), ...leaves),
         fc.array(tie('value'), { maxLength: 4 }),
-        fc.dictionary(fc.string({ unit: 'binary' }), tie('value'), { maxKeys: 4 }),
+        fc.dictionary(fc.string({ unit: anyCharacter }), tie('value'), { maxKeys: 4 }),
         tie('value').map((inner) => ({ toJSON: () => inner })),
       ),
     }))

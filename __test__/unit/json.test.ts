@@ -2,6 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { JsonWriter } from '../../src/log/codec/json.js'
 import { Packer } from '../../src/log/codec/packer.js'
+import { anyCharacter } from '../helpers/characters.js'
 import { refusedArgument } from '../helpers/refusals.js'
 import { cases } from '../helpers/seeded.js'
 
@@ -14,7 +15,7 @@ function write(value: unknown): string {
 describe('JSON', () => {
   test('of any value is what JSON.stringify gives', () => {
     fc.assert(
-      fc.property(fc.jsonValue({ maxDepth: 5, stringUnit: 'binary' }), (value) => {
+      fc.property(fc.jsonValue({ maxDepth: 5, stringUnit: anyCharacter }), (value) => {
         expect(write(value)).toBe(JSON.stringify(value))
       }),
       cases(500),
