@@ -1,6 +1,7 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
-import { defineConfig } from 'vitest/config'
+import { fileURLToPath } from 'node:url'
+import { defineConfig, type ViteUserConfig } from 'vitest/config'
 import { SCALE } from './__test__/helpers/seeded.js'
 
 // The copy in which `npm run proof mutants` runs has only some of these folders.
@@ -38,19 +39,48 @@ const OVER_RPC = {
 const filesOf = (names: string): string[] =>
   names.split(/\s+/).map((name) => `__test__/store/${name}.test.ts`)
 
+const folderOf = (name: string): string =>
+  fileURLToPath(new URL(name, import.meta.url)).replaceAll('\\', '/')
+
+/**
+ * Lets Node.js load the sources from dist/, which is faster than Vitest's loader, and so is the code afterwards. Only
+ * `npm test` asks for it, because it has just built dist/.
+ */
+const FROM_DIST: ViteUserConfig = {
+  plugins: [
+    {
+      name: 'from-dist',
+      enforce: 'pre',
+      async resolveId(path, importer) {
+        const [, name] = (await this.resolve(path, importer))?.id.split(folderOf('src/')) ?? []
+        // This entry is bundled in dist/, so it would have classes of its own.
+        if (name === undefined || name === 'proof/index.ts') return undefined
+        return folderOf('dist/src/') + name.replace(/\.ts$/, '.js')
+      },
+    },
+  ],
+}
+const LOADING = process.env.TETRALOG_TEST_DIST === undefined ? {} : FROM_DIST
+
 /** Set by `npm run test:systems`, in milliseconds. The flag --hookTimeout does not reach projects. */
 const timeout = Number(process.env.TETRALOG_TEST_TIMEOUT) || undefined
 
 export default defineConfig({
   test: {
     projects: [
-      { extends: true, test: { name: 'default', include: ALL, exclude: ISOLATED, isolate: false } },
+      {
+        extends: true,
+        ...LOADING,
+        test: { name: 'default', include: ALL, exclude: ISOLATED, isolate: false },
+      },
       { extends: true, test: { name: 'isolated', include: ISOLATED } },
       ...Object.entries(OVER_RPC).map(([name, files]) => ({
         extends: true as const,
+        ...LOADING,
         test: { name, include: filesOf(files), isolate: false, env: { TETRALOG_WAY: name } },
       })),
     ],
+    server: { deps: { external: [/\/dist\/src\//] } },
     setupFiles: ['__test__/helpers/setup.ts'],
     // `npm run test:package` runs these: they install bundlers, compilers and a registry.
     exclude: process.env.TETRALOG_PACKAGE === 'full' ? [] : ['__test__/package/full/**'],

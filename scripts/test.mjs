@@ -86,7 +86,7 @@ async function testTypeScript(node, args = []) {
   const reporters = ['--reporter=minimal', '--reporter=json', `--outputFile.json=${report}`]
   const totals = new Totals()
   const code = await run(node, ['node_modules/vitest/vitest.mjs', 'run', ...args, ...reporters], {
-    env: { PATH: `${dirname(node)}${delimiter}${process.env.PATH}` },
+    env: { PATH: `${dirname(node)}${delimiter}${process.env.PATH}`, TETRALOG_TEST_DIST: '1' },
   })
   try {
     totals.addVitestReport(JSON.parse(readFileSync(report, 'utf8')))
