@@ -241,7 +241,9 @@ mod tests {
         assert!(!residency.holds(&(1..window + 1), Moment(1), none));
         let next_group = window * GROUP_WINDOWS;
         assert!(!residency.holds(&(next_group..next_group + 1), Moment(1), none));
-        assert!(residency.holds(&(window..window + 1), Moment(2), all));
         assert!(!residency.holds(&(0..1), Moment(2), none));
+        assert!(residency.holds(&(0..1), Moment(3), all));
+        assert!(residency.holds(&(window..window + 1), Moment(PERIOD), all));
+        assert!(!residency.holds(&(0..1), Moment(PERIOD), none));
     }
 }
