@@ -50,13 +50,14 @@ fn named(known: &Known) -> NewEvent<'_> {
 
 /// Appends batches whose clocks mostly rise; some are late, and one is far ahead.
 fn fill(store: &Store, log: &mut Vec<Known>, batches: u64, numbers: &mut Numbers) {
+    let mut versions: BTreeMap<String, u64> =
+        log.iter().map(|known| (known.entity.clone(), known.version)).collect();
     for _ in 0..batches {
         let mut batch = Vec::new();
         for _ in 0..BATCH {
             let position = (log.len() + batch.len()) as u64;
             let entity = format!("entity:{}", numbers.below(ENTITIES));
-            let known = log.iter().chain(&batch);
-            let version = known.filter(|known: &&Known| known.entity == entity).count() as u64;
+            let version = *versions.entry(entity.clone()).and_modify(|it| *it += 1).or_default();
             let clock = match numbers.below(200) {
                 0..10 => numbers.below(position + 1),
                 10 => u64::MAX - position,
