@@ -62,6 +62,13 @@ const FROM_DIST: ViteUserConfig = {
 }
 const LOADING = process.env.TETRALOG_TEST_DIST === undefined ? {} : FROM_DIST
 
+/** Test code seldom runs long enough to repay its optimisation, and a small heap is collected all the time. */
+const V8_FLAGS = [
+  ...['--min-semi-space-size=16', '--initial-old-space-size=256', '--no-flush-bytecode'],
+  // Later versions lack this flag.
+  ...(process.versions.node.startsWith('20.') ? ['--interrupt-budget=2000000'] : []),
+]
+
 /** Set by `npm run test:systems`, in milliseconds. The flag --hookTimeout does not reach projects. */
 const timeout = Number(process.env.TETRALOG_TEST_TIMEOUT) || undefined
 
@@ -86,6 +93,7 @@ export default defineConfig({
     exclude: process.env.TETRALOG_PACKAGE === 'full' ? [] : ['__test__/package/full/**'],
     // A crash in the addon must not take the whole run with it.
     pool: 'forks',
+    execArgv: V8_FLAGS,
     // Many tests wait for timers and other processes, so two cores take three files at a time.
     maxWorkers: availableParallelism() + 1,
     testTimeout: timeout ?? 30_000 * SCALE,

@@ -194,6 +194,7 @@ test('npm installs from git, and builds what is missing', async () => {
   const git = (...args: string[]) =>
     run(root, 'git', `--git-dir=${folder}/source.git`, `--work-tree=${root}`, ...args)
   await run(folder, 'git', 'init', '--quiet', '--bare', 'source.git')
+  await git('config', 'core.compression', '0')
   await git('add', '--all')
   // The build of the addon takes minutes, so only `npm run test:package` includes it.
   const addons = readdirSync(root).filter((name) => /^tetralog\..*\.node$/.test(name))
