@@ -44,7 +44,7 @@ const folderOf = (name: string): string =>
 
 /**
  * Lets Node.js load the sources from dist/, which is faster than Vitest's loader, and so is the code afterwards. Only
- * `npm test` asks for it, because it has just built dist/.
+ * `npm test` asks for it, because it has just built dist/. The test kit and the adapter then use the bundle, as for users.
  */
 const FROM_DIST: ViteUserConfig = {
   plugins: [
@@ -62,7 +62,7 @@ const FROM_DIST: ViteUserConfig = {
 }
 const LOADING = process.env.TETRALOG_TEST_DIST === undefined ? {} : FROM_DIST
 
-/** Test code seldom runs long enough to repay its optimisation, and a small heap is collected all the time. */
+/** A larger heap needs fewer garbage collections, and most test code does not run long enough to repay its optimisation. */
 const V8_FLAGS = [
   ...['--min-semi-space-size=16', '--initial-old-space-size=256', '--no-flush-bytecode'],
   // Later versions lack this flag.

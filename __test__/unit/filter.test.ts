@@ -75,6 +75,8 @@ describe('a filter', () => {
     refusedArgument(() => pack({ tags: { all: undefined } }), 'filter.tags.all')
     refusedArgument(() => pack({ entity: ['a', undefined] }), 'filter.entity[1]')
     refusedArgument(() => pack({ entity: { exact: undefined } }), 'filter.entity.exact')
+    const entity = { exact: 'a', prefix: undefined }
+    refusedArgument(() => pack({ entity }), 'filter.entity.prefix')
   })
 
   test('of a wrong form is refused', () => {

@@ -152,10 +152,12 @@ function objectPattern(value: unknown, argument: string): Pattern {
     )
   }
   const given = knownFields(value, argument, PATTERN_KEYS)
-  const [kind, ...others] = PATTERN_KEYS.filter((key) => key in given)
-  if (kind === undefined || others.length > 0)
+  const [first, ...others] = PATTERN_KEYS.filter((key) => key in given).map(
+    (key) => [key, field(given[key], `${argument}.${key}`, wellFormed)] as const,
+  )
+  if (first === undefined || others.length > 0)
     throw invalidArgument(argument, 'must have one of exact, prefix and glob')
-  const text = field(given[kind], `${argument}.${kind}`, wellFormed)
+  const [kind, text] = first
   if (kind === 'glob') refuseInvalidGlob(text, argument)
   return Object.freeze({ [kind]: text }) as unknown as Pattern
 }

@@ -134,7 +134,7 @@ impl Map {
     #[expect(clippy::unused_self, reason = "Rust offers no such instruction for this processor")]
     pub(crate) fn prefetch(&self, _range: &Range<usize>) {}
 
-    /// Whether a range was in memory when the kernel was last asked, at most a second before `now`.
+    /// Whether a range was in memory when the kernel was last asked, shortly before `now`.
     fn is_resident(&self, range: &Range<usize>, now: Moment) -> bool {
         let residency = self.residency.get_or_init(|| Residency::new(self.raw.len()));
         residency

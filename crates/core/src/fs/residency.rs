@@ -23,7 +23,7 @@ const GROUP_WINDOWS: usize = 32;
 /// Seconds after which every window is asked for again, however often its neighbours were confirmed.
 const PERIOD: u32 = 8;
 
-/// A second, counted from 1. An answer of the kernel is valid until its second has passed.
+/// A second, counted from 1. An answer of the kernel is valid in its second, and longer if it is confirmed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Moment(u32);
 
@@ -58,8 +58,8 @@ pub(super) struct Residency {
     /// Size of a page, as a power of two.
     page_bits: u32,
     windows: Box<[Window]>,
-    /// For each group of windows a moment in the high half, and a bit for each window that was wholly in memory
-    /// then. Unlike the windows of a large log, these stay in the processor's cache.
+    /// For each group of windows a moment in the high half, and a bit for each window that counts as wholly
+    /// in memory then. Unlike the windows of a large log, these stay in the processor's cache.
     groups: Box<[AtomicU64]>,
 }
 
@@ -151,7 +151,7 @@ impl Residency {
         let are_valid = answered == now.0 || is_whole && answered / PERIOD == now.0 / PERIOD;
         let others = if are_valid { before as u32 & !own } else { 0 };
         let whole = if is_whole { others | own } else { others };
-        // A race between threads loses a bit, and the window answers instead.
+        // A race between threads loses or restores a bit, which costs a system call or a page fault.
         group.store(u64::from(now.0) << 32 | u64::from(whole), Ordering::Relaxed);
     }
 }
