@@ -16,8 +16,8 @@ use super::{File, Fs, Kind, Map, OpenMode};
 pub struct MemoryFs {
     tree: Mutex<Tree>,
 }
-/// All files and directories, by path.
 
+/// All files and directories, by path.
 #[derive(Debug, Default)]
 struct Tree {
     files: BTreeMap<PathBuf, Arc<MemoryFile>>,
@@ -84,6 +84,10 @@ impl Fs for MemoryFs {
             return Ok(None);
         }
         Ok(Some(Arc::new(Locked(file))))
+    }
+
+    fn may_have_writer(&self) -> bool {
+        self.tree.lock().files.values().any(|file| file.locked.load(Ordering::Acquire))
     }
 
     fn keeps_allocations(&self, _path: &Path) -> bool {

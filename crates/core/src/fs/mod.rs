@@ -138,6 +138,10 @@ pub trait Fs: Send + Sync + Debug {
     fn lock(&self, _path: &Path) -> io::Result<Option<Arc<dyn File>>> {
         refused()
     }
+    /// Whether a writer may be changing the files. On a disk, that cannot be ruled out.
+    fn may_have_writer(&self) -> bool {
+        true
+    }
     /// Finds the process that holds the lock on a file, if the system reports it.
     fn lock_holder(&self, _path: &Path) -> Option<u32> {
         None

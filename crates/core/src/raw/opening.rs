@@ -166,10 +166,13 @@ impl RawStore {
                 // A compaction goes on beside it.
                 tries = 1;
             }
-            match Self::try_open_reader(fs, host, directory, options, watch) {
-                Ok(store) if store.shared.is_damaged() && tries < OPEN_TRIES => {}
-                Err(Error::Corrupt { .. }) if tries < OPEN_TRIES => {}
-                Err(Error::Io { errno, .. }) if errno == "ENOENT" && tries < OPEN_TRIES => {}
+            let had_writer = fs.may_have_writer();
+            let opened = Self::try_open_reader(fs, host, directory, options, watch);
+            let may_retry = tries < OPEN_TRIES && (had_writer || fs.may_have_writer());
+            match opened {
+                Ok(store) if store.shared.is_damaged() && may_retry => {}
+                Err(Error::Corrupt { .. }) if may_retry => {}
+                Err(Error::Io { errno, .. }) if errno == "ENOENT" && may_retry => {}
                 result => return result?.unless_closed_by_damage(),
             }
             // A writer may have rotated while its files were read. Real damage stays.

@@ -155,6 +155,11 @@ impl Fs for ChangedFs {
         }
     }
 
+    /// Only repairs ask this, and they hold the store's lock.
+    fn may_have_writer(&self) -> bool {
+        false
+    }
+
     fn keeps_allocations(&self, path: &Path) -> bool {
         self.base.keeps_allocations(path)
     }

@@ -96,6 +96,10 @@ impl<W: Watcher + 'static> Fs for WatchedFs<W> {
         self.inner.lock(path)
     }
 
+    fn may_have_writer(&self) -> bool {
+        self.inner.may_have_writer()
+    }
+
     fn keeps_allocations(&self, path: &Path) -> bool {
         self.inner.keeps_allocations(path)
     }
