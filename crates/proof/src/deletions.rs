@@ -6,6 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 
+use memchr::memmem;
 use tetralog_core::{
     AppendOptions, Compaction, Deleted, Error, NewEvent, ReadSpec, Removal, Result, StateKind,
     StateValue, Store, StoreOptions, Subject, SubmissionBuilder, Unobserved,
@@ -266,9 +267,9 @@ fn compact(
     for (path, inode) in image.files() {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let bytes = image.content(inode).map(Content::bytes).unwrap_or_default();
-        let is_outdated = |at: &[u8]| at.starts_with(VALUE.as_bytes()) && !at.starts_with(&value);
-        if bytes.windows(SECRET.len()).any(|at| at == SECRET)
-            || bytes.windows(VALUE.len() + 2).any(is_outdated)
+        let is_outdated = |at: usize| !bytes[at..].starts_with(&value);
+        if memmem::find(&bytes, SECRET).is_some()
+            || memmem::find_iter(&bytes, VALUE).any(is_outdated)
         {
             return Err(format!("{name} has what was deleted"));
         }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use memchr::memmem;
 use tetralog_core::{
     AppendOptions, Compacted, Compaction, Error, Expected, Field, Filter, NewEvent, Order,
     ReadSpec, Removal, Store, StoreOptions, Subject, SubmissionBuilder, Unobserved,
@@ -49,7 +50,7 @@ fn holding(directory: &Path, text: &str) -> Vec<String> {
     let holds = |path: &Path| {
         // Files are replaced in the background.
         let bytes = std::fs::read(path).unwrap_or_default();
-        bytes.windows(text.len()).any(|window| window == text.as_bytes())
+        memmem::find(&bytes, text.as_bytes()).is_some()
     };
     let found = files(directory, "").into_iter().filter(|path| holds(path));
     found.map(|path| path.display().to_string()).collect()

@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use memchr::memmem;
 use tetralog_core::fs::{Fs, MemoryFs};
 use tetralog_core::{
     AppendOptions, Compacted, Compaction, Error, OpenProgress, Progress, ReadSpec, Removal, Result,
@@ -45,7 +46,7 @@ fn files(fs: &dyn Fs) -> Files {
 fn found<'a>(fs: &dyn Fs, texts: &[&'a str]) -> Vec<&'a str> {
     let files = files(fs);
     let is_in = |text: &&&str| {
-        let in_file = |bytes: &Vec<u8>| bytes.windows(text.len()).any(|at| at == text.as_bytes());
+        let in_file = |bytes: &Vec<u8>| memmem::find(bytes, text.as_bytes()).is_some();
         files.values().any(in_file)
     };
     texts.iter().filter(is_in).copied().collect()

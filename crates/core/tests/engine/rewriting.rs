@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use memchr::memmem;
 use tetralog_core::fs::{Fs, MemoryFs, OpenMode};
 use tetralog_core::{
     Action, AppendOptions, Batch, BatchEvent, Compacted, Compaction, Error, ReadSpec, Removal,
@@ -47,8 +48,7 @@ fn files(fs: &dyn Fs) -> Files {
 fn secrets(fs: &dyn Fs) -> Vec<String> {
     let mut files = Files::new();
     snapshot(fs, Path::new("/"), &mut files);
-    let has_any = |bytes: &[u8]| bytes.windows(6).any(|window| window == b"secret");
-    files.retain(|_, bytes| has_any(bytes));
+    files.retain(|_, bytes| memmem::find(bytes, b"secret").is_some());
     files.into_keys().map(|path| path.display().to_string()).collect()
 }
 
@@ -262,7 +262,7 @@ fn the_next_compaction_removes_links_that_an_interrupted_one_has_left_in_the_key
     store.delete(&secret, &Removal::Delete, nothing.finish()).unwrap();
     let holders = || {
         let mut files = files(&*fs);
-        files.retain(|_, bytes| bytes.windows(link.len()).any(|window| window == link));
+        files.retain(|_, bytes| memmem::find(bytes, &link).is_some());
         files.into_keys().collect::<Vec<_>>()
     };
     fails.is_set.store(true, Ordering::Relaxed);

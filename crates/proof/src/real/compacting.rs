@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{sleep, spawn};
 use std::time::Duration;
 
+use memchr::memmem;
 use tetralog_core::{
     AppendOptions, Compaction, NewEvent, Removal, Result, Store, Subject, Unobserved,
 };
@@ -170,7 +171,7 @@ fn settle(life: &Life, directory: &Path, least: u64) -> Verdict {
     let mut numbers = Vec::new();
     for (path, bytes) in public_files(directory)? {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        if bytes.windows(2 * SCRAP.len()).any(|part| part == SCRAP.repeat(2).as_bytes()) {
+        if memmem::find(&bytes, SCRAP.repeat(2).as_bytes()).is_some() {
             return Err(format!("{name} has what was deleted"));
         }
         numbers.push(name.split('.').next().unwrap_or_default().to_owned());
