@@ -8,17 +8,16 @@ import { buildRelease, UPGRADED_FROM } from './build-release.mjs'
 import { localCommand, root, run } from './run.mjs'
 import { Totals } from './totals.mjs'
 
-// Another selection of packages can change the features of dependencies, and compile the engine again.
-const WORKSPACE = ['--workspace', '--exclude', 'tetralog-node']
+// With this profile and these packages, the tests use the engine that was compiled for the addon. Another selection of
+// packages changes the features of dependencies, and compiles it again.
+const WORKSPACE = ['--profile', 'quick', '--workspace']
 /** Unit tests compile the engine a second time, and run for seconds. Optimising them would take minutes. */
 const UNIT_TESTS = [
-  ...['-p', 'tetralog-core', '--lib'],
-  ...['--config', 'profile.dev.package.tetralog-core.opt-level=0'],
+  ...['--profile', 'quick', '-p', 'tetralog-core', '--lib'],
+  ...['--config', 'profile.quick.package.tetralog-core.opt-level=0'],
 ]
 /** This program has no timeouts, so it can run while others take the processor. */
 const SIMULATED = 'simulated'
-// An incremental build takes longer the first time, and its tests run slower.
-const CARGO_ENV = { CARGO_INCREMENTAL: '0' }
 const showsOnlyFailure = true
 
 const testProgram = (name) => [...WORKSPACE, '--test', name]
@@ -35,18 +34,19 @@ function testPrograms() {
 
 async function compileRustTests() {
   for (const args of [testProgram('*'), UNIT_TESTS]) {
-    const options = { showsOnlyFailure, isInBackground: true, env: CARGO_ENV }
+    const options = { showsOnlyFailure, isInBackground: true }
     if ((await run('cargo', ['test', ...args, '--no-run'], options)) !== 0) return false
   }
   return true
 }
 
-/** Builds the last release and the addon with faults, one after the other, because both start from the clone's build. */
-async function buildAddons() {
-  return (
-    (await buildRelease(UPGRADED_FROM)) &&
-    (await run(process.execPath, ['scripts/build-faults.mjs'], { showsOnlyFailure })) === 0
-  )
+/** Resolves with whether the addon with faults was built, and gives its path to the tests. */
+async function buildFaults() {
+  const onLine = (path) => {
+    process.env.TETRALOG_FAULTS_ADDON = path
+  }
+  const args = ['scripts/build-faults.mjs']
+  return (await run(process.execPath, args, { onLine, showsOnlyFailure })) === 0
 }
 
 async function runCargo(args, { isInBackground = false } = {}) {
@@ -65,7 +65,7 @@ async function runCargo(args, { isInBackground = false } = {}) {
     },
     showsOnlyFailure,
     isInBackground,
-    env: { ...CARGO_ENV, RUST_TEST_THREADS: process.env.RUST_TEST_THREADS ?? `${threads}` },
+    env: { RUST_TEST_THREADS: process.env.RUST_TEST_THREADS ?? `${threads}` },
   })
   return totals.settle('cargo test', code)
 }
@@ -135,8 +135,8 @@ const totals = new Totals()
 const add = async (title, suite) => totals.add(await timed(title, suite))
 
 /** Resolves with whether the addons were built. */
-async function testPackage() {
-  if (!(await timed('Build', buildAddons))) return false
+async function testPackage(builds) {
+  if ((await timed('Build', () => Promise.all(builds))).includes(false)) return false
   await add('Platform check', checkPlatform)
   await add('Type tests', testTypes)
   await add('TypeScript tests', () => testTypeScript(process.execPath))
@@ -153,12 +153,15 @@ async function testPackage() {
 async function testAll() {
   if (!(await build())) return false
   console.log('Compiling the tests and the last release. The first time takes some minutes.')
+  // This comes first, because it copies Cargo's folder before it returns.
+  const release = buildRelease(UPGRADED_FROM)
+  const faults = buildFaults()
   // These two use the time in which the TypeScript tests wait.
-  const compiled = compileRustTests()
+  const compiled = faults.then(compileRustTests)
   const simulated = compiled.then(
     (isCompiled) => isCompiled && runCargo(testProgram(SIMULATED), { isInBackground: true }),
   )
-  const [hasAddons, isCompiled] = await Promise.all([testPackage(), compiled])
+  const [hasAddons, isCompiled] = await Promise.all([testPackage([release, faults]), compiled])
   if (isCompiled) await add('Rust tests', () => testRust(simulated))
   return hasAddons && isCompiled
 }
