@@ -33,8 +33,14 @@ const BITS_LEN: usize = 8192;
 pub(super) fn put(out: &mut Vec<u8>, set: &RoaringBitmap) {
     if set.len() > LIST_MAX {
         out.push(BITMAP);
+        let start = out.len();
         // Writing to a vector cannot fail.
-        let _ = set.serialize_into(out);
+        let _ = set.serialize_into(&mut *out);
+        debug_assert!(
+            RoaringBitmap::deserialize_from(out.get(start..).unwrap_or_default())
+                .is_ok_and(|stored| stored == *set),
+            "a stored bitmap is valid, because reads do not check it"
+        );
         return;
     }
     out.push(LIST);
