@@ -8,8 +8,8 @@ import { buildRelease, UPGRADED_FROM } from './build-release.mjs'
 import { localCommand, root, run } from './run.mjs'
 import { Totals } from './totals.mjs'
 
-// With this profile and these packages, the tests use the engine that was compiled for the addon. Another selection of
-// packages changes the features of dependencies, and compiles it again.
+// With this profile and these packages, the test programs use the engine that was compiled for the addon. Another selection
+// of packages changes the features of dependencies, and compiles it again.
 const WORKSPACE = ['--profile', 'quick', '--workspace']
 /** Unit tests compile the engine a second time, and run for seconds. Optimising them would take minutes. */
 const UNIT_TESTS = [

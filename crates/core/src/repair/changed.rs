@@ -155,7 +155,8 @@ impl Fs for ChangedFs {
         }
     }
 
-    /// Only repairs ask this, and they hold the store's lock.
+    /// A repair holds the store's lock. A state log that is corrected in memory has no lock, but is
+    /// opened without retries.
     fn may_have_writer(&self) -> bool {
         false
     }
