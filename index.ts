@@ -1,4 +1,5 @@
 export { type ErrorCode, type ErrorDetails, TetralogError } from './src/base/errors.js'
+export { PermanentError, RetryLater } from './src/base/handler-errors.js'
 export { generateKey } from './src/base/secrets.js'
 export { generateSigner } from './src/base/signer.js'
 export { clock } from './src/log/codec/clock.js'
@@ -39,6 +40,7 @@ export type {
   Deletion,
   DeletionTrace,
   Delivery,
+  Due,
   Durability,
   Encrypt,
   EncryptionOptions,
@@ -144,4 +146,5 @@ export type {
   VerifyOptions,
   VerifyReport,
   Where,
+  WorkerInfo,
 } from './src/types/index.js'

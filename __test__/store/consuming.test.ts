@@ -113,7 +113,7 @@ test('a new consumer begins at the start, now, or at a position', async () => {
 test('a place is saved when events are handled, not for each event that goes by', async () => {
   const time = manualTime()
   const store = await Store.memory({ time })
-  const set = vi.spyOn(contextOf(store, 'consume').state, 'set')
+  const set = vi.spyOn(contextOf(store, 'consume').state, 'commit')
   const consumer = await store.consume('c', { entity: 'a' }, () => {})
   const savesAfter = async (entity: string): Promise<number> => {
     set.mockClear()
@@ -345,6 +345,8 @@ test('a store that is opened to be read shows consumers, and runs none', async (
       missed: 0,
       unfinished: 0,
       parked: 0,
+      scheduled: 0,
+      workers: [],
       error: undefined,
       running: false,
       paused: false,

@@ -48,6 +48,9 @@ export function unknownCall(name: string): ErrorData {
   return { code: 'ERR_FORMAT', message, path: '', isUnknownCall: true }
 }
 
+export const isUnknownCall = (error: unknown): boolean =>
+  (error as { readonly isUnknownCall?: boolean }).isUnknownCall === true
+
 /** Says that a client has reconnected during a call, with a token that covers other events. */
 export function limitsChanged(): ErrorData {
   const message =

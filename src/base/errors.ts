@@ -427,6 +427,14 @@ export function consumerRunning(
   )
 }
 
+export function definitionInUse(name: string): TetralogError {
+  return coded(
+    'ERR_CONSUMER_RUNNING',
+    `The consumer '${name}' has workers that run with another filter, order or due, and they would lose events if it changed. Pass the same ones, use another name, or close the workers first.`,
+    { consumer: name, pid: undefined },
+  )
+}
+
 export function consumerClosed(name: string): TetralogError {
   return coded('ERR_CLOSED', `The consumer '${name}' is closed: start it again to continue.`, {})
 }

@@ -17,7 +17,7 @@ import type { PeerAddress } from '../log/node-settings.js'
 import type { FencingToken } from '../log/writer.js'
 import type { Cluster } from './cluster.js'
 import { CONSUMER_LEASES, type Lease } from './leases.js'
-import { PullLink } from './pull-link.js'
+import { PullForwarder } from './pull-forwarder.js'
 
 /** A change waits this long for a lease before it asks whether a consumer runs, and this long for the answer. */
 const ASK_AFTER_MS = 1500
@@ -47,17 +47,17 @@ export class NodeConsumerLeases implements ConsumerLeases {
   constructor(
     cluster: Cluster,
     askHere: AskHere,
-    open: ConsumerContext,
+    context: ConsumerContext,
     link: PeerAddress | undefined,
   ) {
     this.#cluster = cluster
-    open.dispatchers.nodes = new PullLink(cluster, open, link)
+    context.pullConsumers.nodes = new PullForwarder(cluster, context, link)
     cluster.requests.onRequest = async (leased, given) => {
       const [name, request] = [
         leased.slice(CONSUMER_LEASES.length),
         given as ConsumerRequest | Moved | Pull,
       ]
-      if (request.to === 'pull') return open.dispatchers.requestHere(request.given, undefined)
+      if (request.to === 'pull') return context.pullConsumers.requestHere(request.given, undefined)
       if (request.to === 'moved') return { value: this.#endings.get(request.given)?.abort() }
       const answer = await askHere(name, request)
       // Who has asked sees of the consumer only what is saved.

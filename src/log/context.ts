@@ -50,8 +50,8 @@ export interface StoreContext {
   /** The steps that have to finish before the log closes. */
   readonly shutdown: ShutdownSteps
   readonly ownModels: Set<OwnModel>
-  /** Names of this open store's consumers, running or on standby. */
-  readonly ownConsumers: Set<string>
+  /** This open store's consumers by name, running or on standby. A worker is one with `distribute`. */
+  readonly ownConsumers: Map<string, 'handler' | 'worker'>
   /** False if it was opened to be read, or with a token that is limited or may only read. */
   readonly maySaveState: boolean
   /** Whether its token may only read. */

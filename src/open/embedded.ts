@@ -5,7 +5,7 @@ import { Mutex } from '../base/loop/mutex.js'
 import { systemTime, type Time } from '../base/loop/time.js'
 import { channels, traced } from '../base/telemetry.js'
 import { ConsumerOwners } from '../features/consumers/owners.js'
-import { Dispatchers } from '../features/consumers/pull/dispatchers.js'
+import { PullConsumers } from '../features/consumers/pull/pull-consumers.js'
 import { RetentionRules } from '../features/deletion/retention.js'
 import { ReadModels } from '../features/folds/read-models.js'
 import { resumeIndexes } from '../features/indexes/managing.js'
@@ -121,7 +121,7 @@ export function newContext(session: Session, queue: AppendQueue) {
     shutdown,
     order: new CallOrder(session, queue, shutdown),
     ownModels: new Set<OwnModel>(),
-    ownConsumers: new Set<string>(),
+    ownConsumers: new Map(),
   }
 }
 
@@ -156,7 +156,7 @@ export async function openOwn(
     retention,
     models,
     owners: new ConsumerOwners(state),
-    dispatchers: new Dispatchers(() => context),
+    pullConsumers: new PullConsumers(() => context),
     submissions: new Submissions(() => native.key()),
     sharedLocks: new SharedLocks(fresh.contention),
     snapshotLocks: new Locks(),

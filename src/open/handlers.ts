@@ -4,11 +4,12 @@ import { fromNative, invalidArgument } from '../base/errors.js'
 import { parseJson } from '../base/platform.js'
 import { FORWARD, REMOVE_NODE } from '../cluster/calls.js'
 import type { Cluster } from '../cluster/cluster.js'
-import { answerForwarded, FORWARD_PULL } from '../cluster/pull-link.js'
+import { answerForwarded, FORWARD_PULL } from '../cluster/pull-forwarder.js'
 import { removeNodeHere } from '../cluster/removal.js'
 import * as consumerCalls from '../features/consumers/calls.js'
 import { noteHandover } from '../features/consumers/handover.js'
 import * as consumers from '../features/consumers/managing.js'
+import { consumerInfo } from '../features/consumers/progress.js'
 import * as pullCalls from '../features/consumers/pull/calls.js'
 import * as deletionCalls from '../features/deletion/calls.js'
 import { compactHere } from '../features/deletion/compact.js'
@@ -164,25 +165,30 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
 
   handle(consumerCalls.HOLD_CONSUMER, consumers.hold),
   handle(consumerCalls.SAVE_CONSUMER, consumers.save),
+  handle(consumerCalls.COMMIT_CONSUMER, consumers.save),
+  handle(consumerCalls.READ_CLOCK, async ({ time }) => time.now()),
+  handle(consumerCalls.FLUSH_CONSUMER, consumers.flush),
   handle(consumerCalls.NOTE_HANDOVER, noteHandover),
   handle(consumerCalls.SAVE_CONSUMERS, consumers.saveAll),
   handle(consumerCalls.AWAIT_CONSUMER, consumers.awaitPosition),
-  handle(consumerCalls.GET_CONSUMER, consumers.get),
+  handle(consumerCalls.GET_CONSUMER, (open, name) => consumerInfo(open, name)),
   handle(consumerCalls.LIST_PARKED, consumers.parked),
   handleOnce(consumerCalls.RETRY_PARKED, consumers.retry),
   handleOnce(consumerCalls.SKIP_PARKED, consumers.skip),
   handleOnce(consumerCalls.RESET_CONSUMER, consumers.reset),
   handleOnce(consumerCalls.DELETE_CONSUMER, consumers.remove),
 
-  handle(pullCalls.CREATE_CONSUMER, async ({ dispatchers, cluster }, definition) => {
-    await catchUpIfPossible(cluster)
-    await dispatchers.create(definition)
-  }),
-  handle(pullCalls.RECEIVE, ({ dispatchers }, given, call) =>
-    dispatchers.receive(given, call.signal),
+  ...[pullCalls.CREATE_CONSUMER, pullCalls.CREATE_TIMED].map((create) =>
+    handle(create, async ({ pullConsumers, cluster }, definition) => {
+      await catchUpIfPossible(cluster)
+      await pullConsumers.create(definition)
+    }),
   ),
-  handle(pullCalls.SETTLE, ({ dispatchers }, given, call) =>
-    dispatchers.settle(given, call.signal),
+  handle(pullCalls.RECEIVE, ({ pullConsumers }, given, call) =>
+    pullConsumers.receive(given, call.signal),
+  ),
+  ...[pullCalls.SETTLE, pullCalls.SETTLE_DEFERRING].map((settle) =>
+    handle(settle, ({ pullConsumers }, given, call) => pullConsumers.settle(given, call.signal)),
   ),
   handle(FORWARD_PULL, (open, given, call) =>
     answerForwarded(open, clusterOf(open), given, call.signal),

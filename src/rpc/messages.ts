@@ -4,7 +4,7 @@ import { parseJson, stringifyJson } from '../base/platform.js'
 import type { NativeBatch } from '../native/binding.js'
 
 /** The newest version of the RPC protocol. Both sides name theirs, and use the smaller one. */
-export const VERSION = 3
+export const VERSION = 4
 
 export const KIND = {
   call: 1,

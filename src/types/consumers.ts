@@ -36,20 +36,33 @@ export interface Failure {
   readonly error: unknown
 }
 
+/** When an event is due: at a time that it carries, plus an offset. */
+export interface Due {
+  /**
+   * `'occurredAt'`, or the path to an ISO 8601 time or to milliseconds since 1970, such as `'payload.endsAt'`. It reads the stored
+   * event, so the field must not be encrypted. Default: `'occurredAt'`.
+   */
+  readonly at?: string | readonly string[] | undefined
+  /** Milliseconds after that time, or before it if negative. Default: 0. */
+  readonly afterMs?: number | undefined
+}
+
 export interface ConsumerOptions {
   /** Where a new consumer begins: with the oldest event, the next one after the call, or a position. Default: `'start'`. */
   readonly from?: 'start' | 'now' | number | undefined
   /** The unit within which events are handled one at a time, in log order. With `'none'`, no event waits for another. Default: `'entity'`. */
   readonly order?: 'entity' | 'scope' | 'log' | 'none' | undefined
+  /** Makes each event a durable timer: it is delivered when it is due, in the order of the due times. It implies `order: 'none'`. */
+  readonly due?: Due | undefined
   /** Shares the events among all processes that consume this name, instead of running in one of them. */
   readonly distribute?: boolean | undefined
   /** With `distribute`: milliseconds after which the events of a silent worker go to the others. Default: 5000. */
   readonly leaseMs?: number | undefined
   /** Number of entities (or scopes) whose events are handled concurrently, from 1 to 1024. Default: 1. */
   readonly concurrency?: number | undefined
-  /** Maximum attempts per event. Attempts made while nothing succeeds do not count. Default: 10. */
+  /** Maximum attempts per event. Retries during an outage do not count. Default: 10. */
   readonly attempts?: number | undefined
-  /** The initial and the maximum delay before a retry, in milliseconds. Default: `[100, 30_000]`. */
+  /** The initial and the maximum delay before a retry, in milliseconds, up to a year. Default: `[100, 30_000]`. */
   readonly retryDelayMs?: readonly [first: number, most: number] | undefined
   /** After the last attempt: park (dead-letter) the entity until somebody intervenes, or stop the consumer. Default: `'park'`. */
   readonly onExhausted?: 'park' | 'stop' | undefined
@@ -61,17 +74,17 @@ export interface ConsumerOptions {
   readonly onRetry?: ((failure: Failure) => void) | undefined
   /** Called when an event is parked (dead-lettered). */
   readonly onParked?: ((failure: Failure) => void) | undefined
-  /** Called when nothing succeeds any more. From then on single attempts are made, until one succeeds. */
+  /** Called when nothing succeeds any more. Until something does, retries are throttled and do not count. */
   readonly onPaused?: ((failure: Failure) => void) | undefined
 }
 
 /** The options of a pull consumer, whose events workers fetch with `consumers.receive()`. */
-export interface PullOptions extends Pick<ConsumerOptions, 'from' | 'order'> {
+export interface PullOptions extends Pick<ConsumerOptions, 'from' | 'order' | 'due'> {
   /** Maximum attempts per event. After the last one it is parked (dead-lettered). Default: 10. */
   readonly attempts?: number | undefined
   /** Milliseconds within which a received event has to be settled or renewed, up to a day. Default: 30,000. */
   readonly leaseMs?: number | undefined
-  /** Backs off between attempts, and pauses while nothing succeeds, as `consume()` does. By default a retry is immediate. */
+  /** Backs off between attempts, and dead-letters nothing during an outage, as `consume()` does. By default a retry is immediate. */
   readonly retryDelayMs?: readonly [first: number, most: number] | undefined
   /** Any JSON of up to 16 KiB, which `consumers.get()` returns. */
   readonly metadata?: unknown
@@ -97,27 +110,31 @@ export interface Lease {
   readonly event: RecordedEvent
   /** Number of the attempt, from 1. */
   readonly attempt: number
+  /** The id of this lease, for `settle()`. Unlike the event's position, it cannot affect a later lease of the same event. */
+  readonly lease: string
 }
 
-/** What became of received events, by their positions. A position may be in one list only. */
-export interface Settlement {
+/** What became of received events, by their leases or positions. Each may be in one list only. */
+export interface Settlement<Id extends number | string = number> {
   /** Handled. This also counts after the lease has expired. */
-  readonly done?: readonly number[] | undefined
+  readonly done?: readonly Id[] | undefined
   /** Failed: delivered again, or parked after the last attempt. */
-  readonly retry?: readonly number[] | undefined
+  readonly retry?: readonly Id[] | undefined
   /** Failed for good: parked (dead-lettered) at once. */
-  readonly park?: readonly number[] | undefined
+  readonly park?: readonly Id[] | undefined
   /** Not attempted: delivered again with the same attempt number. */
-  readonly release?: readonly number[] | undefined
+  readonly release?: readonly Id[] | undefined
+  /** The time before which the events in `release` are not delivered again. */
+  readonly retryAt?: Date | string | undefined
   /** Still being handled: their leases begin anew. */
-  readonly renew?: readonly number[] | undefined
+  readonly renew?: readonly Id[] | undefined
   /** Why the events in `retry` and `park` have failed. */
   readonly error?: string | undefined
 }
 
-export interface SettleResult {
-  /** Positions for which the call changed nothing, because they were settled before or their leases have expired. */
-  readonly ignored: readonly number[]
+export interface SettleResult<Id extends number | string = number> {
+  /** The leases or positions for which the call changed nothing, because they were settled before or their leases have expired. */
+  readonly ignored: readonly Id[]
 }
 
 /** A consumer in this process, either running or on standby. */
@@ -133,7 +150,8 @@ export interface Consumer extends AsyncDisposable {
   /** Whether everything that was stored at the last check of the log has been handled. False while it is not active. */
   readonly live: boolean
   /**
-   * Resolves when everything up to a position is done or parked; default: the current head. Rejects if the consumer stops
+   * Resolves when everything up to a position is done or parked; default: the current head. Of timers, it waits only for those that
+   * are due. Rejects if the consumer stops
    * first.
    */
   upTo(position?: number): Promise<void>
@@ -150,15 +168,26 @@ export interface Consumer extends AsyncDisposable {
   close(options?: { readonly timeoutMs?: number | undefined }): Promise<void>
 }
 
+/** A process that runs a consumer with `distribute`. */
+export interface WorkerInfo {
+  readonly host: string
+  readonly pid: number
+  /** Whether its most recent attempts have all failed. */
+  readonly failing: boolean
+}
+
 /** The state of a consumer, which may be running or not. */
 export interface ConsumerInfo {
   readonly name: string
   /** Everything up to here is done, parked or waiting for another attempt. */
   readonly position: number
-  /** Number of positions from the first event that is neither done nor parked, up to the head. */
+  /**
+   * Number of positions from the first event that is neither done nor parked, up to the head. With `due`, it is the number of
+   * unfinished timers that are due, plus the positions that the consumer has not read.
+   */
   readonly lag: number
   /**
-   * Number of matching events that are never delivered, because they expired before the consumer reached them. For purged
+   * Number of matching events that are never delivered, because they expired before they were handled. For purged
    * events only entity and fact are known, so some may not have matched.
    */
   readonly missed: number
@@ -169,12 +198,20 @@ export interface ConsumerInfo {
   readonly unfinished: number
   /** Number of parked entities or scopes. */
   readonly parked: number
+  /** Number of timers that have not been delivered. One whose event is deleted counts until it is due. */
+  readonly scheduled: number
+  /** The due time of the first of them. */
+  readonly nextDueAt: Date | undefined
   /** Message of the newest failure among the unfinished and parked ones; undefined if none of them has failed. */
   readonly error: string | undefined
   readonly running: boolean
-  /** Whether nothing succeeds any more, so that only single attempts are made. */
+  /** Whether nothing succeeds any more, so that retries are throttled and do not count. */
   readonly paused: boolean
+  /** The attached workers, for a consumer with `distribute`. */
+  readonly workers: readonly WorkerInfo[]
   readonly filters: readonly Filter[]
+  /** Present for a consumer with timers. */
+  readonly due?: Due
   /** Present for a pull consumer, and for one with `distribute`. */
   readonly pull?: PullSettings
 }
@@ -195,15 +232,19 @@ export interface Parked {
 
 /** The consumers of a store, running or not. */
 export interface Consumers {
-  /** Creates a pull consumer. If it exists, this sets its filters and options, and keeps its checkpoint. */
+  /**
+   * Creates a pull consumer. If it exists, this sets its filters and options, and keeps its checkpoint. While workers with
+   * `distribute` are attached, their options stay, and another filter, `order` or `due` rejects with ERR_CONSUMER_RUNNING.
+   */
   create(name: string, match?: Filter | readonly Filter[], options?: PullOptions): Promise<void>
   /**
    * Leases the next events of a pull consumer. Returns an empty list if there are none within `waitMs`. Rejects with
    * ERR_OVERLOADED if 1024 calls wait already.
    */
   receive(name: string, options?: ReceiveOptions): Promise<Lease[]>
-  /** Ends or renews leases. Rejects with ERR_INVALID_ARGUMENT, and changes nothing, if an event has not been delivered yet. */
+  /** Ends or renews leases. Rejects with ERR_INVALID_ARGUMENT, and changes nothing, if a lease is not of this consumer, or a position has not been delivered. */
   settle(name: string, settlement: Settlement): Promise<SettleResult>
+  settle(name: string, settlement: Settlement<string>): Promise<SettleResult<string>>
   /** Lists them by name. */
   list(): Reading<ConsumerInfo>
   /** Returns the state of a consumer, or `undefined` if none has this name. */

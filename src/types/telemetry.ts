@@ -110,7 +110,7 @@ export interface ConsumerChange {
   readonly name: string
   /**
    * - `begin`, `end`: it runs from now on, or has ended. `error` is what has stopped it, if something has.
-   * - `pause`, `resume`: nothing succeeds any more, so that only single attempts are made, or one has succeeded.
+   * - `pause`, `resume`: nothing succeeds any more, so that retries are throttled, or something has succeeded again.
    * - `park`: an event is dead-lettered after its last attempt, with those of its `key` that come later.
    */
   readonly change: 'begin' | 'end' | 'pause' | 'resume' | 'park'

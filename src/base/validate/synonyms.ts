@@ -46,6 +46,8 @@ const MEANINGS: Readonly<Record<string, string>> = {
   attempts: 'retries maxretries maxattempts retrycount tries',
   concurrency: 'parallelism parallel maxconcurrency workers',
   retryDelayMs: 'backoff delay delayms retrydelay',
+  due: 'dueat runat startafter schedule timer',
+  afterMs: 'after delay delayms offset offsetms',
   // Values: expected versions, durabilities and orders.
   none: 'nostream emptystream notexists new off never async false',
   exists: 'streamexists',

@@ -6,9 +6,11 @@ import { LogQuery } from '../../log/read/query.js'
 import { checkpointBefore } from '../../log/subscribe/follower.js'
 import type { RecordedEvent } from '../../types/index.js'
 import { type Handover, idOf, type Period, sendNote } from './handover.js'
-import { deliverable, Key, type KeyRecord, keyOf, triedAnew } from './key.js'
-import { type ConsumerRecord, readRecord } from './records.js'
+import { deliverable, keyOf, type Positioned, pendingAt } from './key.js'
+import { type ConsumerRecord, listKeys, readRecord } from './records.js'
 import type { Job } from './start.js'
+import type { ConsumerState } from './state.js'
+import { scheduleTimer } from './timers.js'
 
 /** Events that are compared at once. */
 const PAGE = 1024
@@ -24,8 +26,8 @@ export interface Standby {
 
 /** `position` is how far this process has run the consumer itself, if it has. */
 export async function beginStandby(job: Job, position: number | undefined): Promise<Standby> {
-  const { open, name, filters, holder } = job
-  const record = await readRecord(open.state, name).catch(() => undefined)
+  const { context, name, filters, holder } = job
+  const record = await readRecord(context.state, name).catch(() => undefined)
   if (record === undefined)
     return { since: undefined, after: positionOf(checkpointBefore(job.start)) }
   const { since, holder: owner } = record
@@ -34,7 +36,7 @@ export async function beginStandby(job: Job, position: number | undefined): Prom
   const after = Math.min(positionOf(record.after), position ?? Number.POSITIVE_INFINITY)
   const waits = idOf(filters)
   if (waits === idOf(record.filters)) return { since, after }
-  return { since, after, noted: sendNote(open, name, since, { waits, after }) }
+  return { since, after, noted: sendNote(context, name, since, { waits, after }) }
 }
 
 function warnOfOwnProcess(consumer: string): void {
@@ -45,57 +47,63 @@ function warnOfOwnProcess(consumer: string): void {
 }
 
 /** Returns the period of the filters in a record. It ends before the events that are still to be backfilled. */
-export function periodOf(record: ConsumerRecord, keys: ReadonlyMap<string, KeyRecord>): Period {
+export async function periodOf({ context, name }: Job, record: ConsumerRecord): Promise<Period> {
   let upTo = positionOf(record.after)
-  for (const { backfill, position } of keys.values())
-    if (backfill !== undefined) upTo = Math.min(upTo, position - 1)
+  for await (const page of listKeys(context.state, name, record.since))
+    for (const [, { backfill, position }] of page) if (backfill) upTo = Math.min(upTo, position - 1)
   return { filters: record.filters, upTo }
 }
 
-/** Returns the records of the keys that have events to backfill, for an owner whose filters are not those of the record. */
-export async function backfilledKeys(
+/** Gives an owner whose filters differ from those of the stored record the events that it has missed, as waiting keys or timers. */
+export async function backfill<E extends Positioned>(
   job: Job,
-  record: ConsumerRecord,
-  keys: ReadonlyMap<string, KeyRecord>,
+  state: ConsumerState<E>,
+  stored: ConsumerRecord,
   { waiting, periods }: Handover,
   standby: Standby | undefined,
-): Promise<Map<string, KeyRecord>> {
+): Promise<void> {
   const id = idOf(job.filters)
-  const checkpoint = positionOf(record.after)
-  const isOfRecord = standby !== undefined && (standby.since ?? record.since) === record.since
+  const checkpoint = positionOf(stored.after)
+  const isOfRecord = standby !== undefined && (standby.since ?? stored.since) === stored.since
   const waitsAfter = waiting.find(([other]) => other === id)?.[1] ?? checkpoint
   let after = Math.max(
     Math.min(waitsAfter, isOfRecord ? standby.after : checkpoint),
     periods.findLast(({ filters }) => idOf(filters) === id)?.upTo ?? -1,
   )
   const passed = new Map<string, number[]>()
-  for (const { filters, upTo } of [...periods, { filters: record.filters, upTo: checkpoint }]) {
+  for (const { filters, upTo } of [...periods, { filters: stored.filters, upTo: checkpoint }]) {
     for await (const event of passedEvents(job, after, {
       filters,
       upTo: Math.min(upTo, checkpoint),
     })) {
       const key = keyOf(job.options.order, event)
-      if (passed.get(key)?.push(event.position) === undefined) passed.set(key, [event.position])
+      if (job.options.due) scheduleTimer(state, event)
+      else if (passed.get(key)?.push(event.position) === undefined)
+        passed.set(key, [event.position])
     }
     after = Math.max(after, upTo)
   }
-  const changed = new Map<string, KeyRecord>()
+  await state.waiting.withKeys(
+    [...passed.keys()],
+    () => true,
+    () => {},
+  )
   for (const [name, found] of passed) {
-    const key = keys.get(name) ?? { ...new Key(name).record, position: checkpoint + 1 }
-    const { before = key.position, positions: earlier = [] } = key.backfill ?? {}
+    const record = state.waiting.get(name)?.record
+    const { before = record?.position ?? checkpoint + 1, positions: earlier = [] } =
+      record?.backfill ?? {}
     const positions = [...new Set([...earlier, ...found])]
       .filter((position) => position < before)
       .sort((one, other) => one - other)
     const [first] = positions
     if (first !== undefined)
-      changed.set(name, { ...triedAnew(key, first), backfill: { positions, before } })
+      state.waiting.add(name, { ...pendingAt(first), backfill: { positions, before } })
   }
-  return changed
 }
 
 /** Yields the events of a period that match the job's filters and not those of the period. */
 async function* passedEvents(
-  { open: { session }, name, filters }: Job,
+  { context: { session }, name, filters }: Job,
   first: number,
   period: Period,
 ): AsyncGenerator<RecordedEvent, void> {
@@ -104,13 +112,18 @@ async function* passedEvents(
       after,
       asOf: period.upTo,
       limit: PAGE,
+      decrypt: false,
     }).toArray()
     const last = wanted.at(-1)?.position
     if (last === undefined) return
-    const open = new Map(wanted.map((event) => [event.position, event]))
-    for await (const { position } of new LogQuery(session, period.filters, { after, asOf: last }))
-      open.delete(position)
-    yield* deliverable(name, filters, [...open.values()])
+    const skipped = new Map(wanted.map((event) => [event.position, event]))
+    for await (const { position } of new LogQuery(session, period.filters, {
+      after,
+      asOf: last,
+      decrypt: false,
+    }))
+      skipped.delete(position)
+    yield* deliverable(name, filters, [...skipped.values()])
     after = last
   }
 }

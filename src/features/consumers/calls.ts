@@ -5,6 +5,7 @@ import type { ConsumerInfo, Parked } from '../../types/index.js'
 import type { NamedNote } from './handover.js'
 import type { OwnerCall } from './owners.js'
 import type { Owner } from './records.js'
+import type { Saved } from './saving.js'
 
 export interface Hold {
   readonly name: string
@@ -21,15 +22,6 @@ export const HOLD_CONSUMER: CallDeclaration<Hold, void, OwnerCall> = {
   timesOutAtFirst: true,
 }
 
-/** What a consumer saves at once. */
-export interface Saved {
-  /** The records of keys. Undefined removes one. */
-  readonly keys?: readonly (readonly [key: string, record: Uint8Array | undefined])[]
-  readonly record?: Uint8Array
-  /** The position that it depends on. */
-  readonly restsOn: number
-}
-
 export interface SavedBy extends Saved {
   readonly name: string
   /** The owner's id. */
@@ -41,6 +33,16 @@ export const SAVE_CONSUMER: CallDeclaration<SavedBy, void> = {
   action: 'consume()',
   right: 'append',
   writes: 'checkpoint',
+}
+
+/** The same, under a name that writers without timers and queues reject. */
+export const COMMIT_CONSUMER: typeof SAVE_CONSUMER = { ...SAVE_CONSUMER, name: 'commitConsumer' }
+
+/** Returns the writer's time, by which timers are due. */
+export const READ_CLOCK: CallDeclaration<undefined, number> = {
+  name: 'readClock',
+  action: 'consume()',
+  right: 'read',
 }
 
 /** Leaves a note for the next owner of a consumer. */
@@ -78,6 +80,15 @@ export const GET_CONSUMER: CallDeclaration<string, ConsumerInfo | undefined> = {
   action: 'consumers.get()',
 }
 
+/** Lets a running consumer save, so that the caller can read its parked keys from the state log. */
+export const FLUSH_CONSUMER: CallDeclaration<string, void> = {
+  ...READ,
+  name: 'flushConsumer',
+  action: 'consumers.parked()',
+  since: 4,
+}
+
+/** For clients and writers of earlier releases. It returns all parked keys at once. */
 export const LIST_PARKED: CallDeclaration<string, Parked[]> = {
   ...READ,
   name: 'listParked',

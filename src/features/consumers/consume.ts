@@ -8,13 +8,14 @@ import { refuseInvalid } from '../../log/read/query.js'
 import { presentStart } from '../../log/subscribe/follower.js'
 import { followedFilters } from '../../log/subscribe/options.js'
 import type { Consumer } from '../../types/index.js'
+import { warnOfRules } from './due.js'
 import { consumerName, consumerOptions, handlerOf } from './options.js'
 import { OwnedConsumer } from './owned-consumer.js'
 import { Worker } from './pull/worker.js'
 import { type Handler, newOwner } from './start.js'
 
 export async function consume(
-  open: StoreContext,
+  context: StoreContext,
   givenName: unknown,
   match: unknown,
   givenHandler: unknown,
@@ -22,9 +23,11 @@ export async function consume(
 ): Promise<Consumer> {
   const name = consumerName(givenName)
   const filters = followedFilters(match, 'filter')
-  const handler = inPresentContext(tracedHandler(open.path, name, handlerOf<Handler>(givenHandler)))
+  const handler = inPresentContext(
+    tracedHandler(context.path, name, handlerOf<Handler>(givenHandler)),
+  )
   const options = consumerOptions(givenOptions)
-  const { session, info, ownConsumers, shutdown } = open
+  const { session, info, ownConsumers, shutdown } = context
   session.refuseIfClosed()
   refuseInvalid(session, filters)
   if (shutdown.isClosing) throw closed()
@@ -34,12 +37,13 @@ export async function consume(
   // What is appended from here on comes, although the consumer begins later.
   const present = presentStart(session, options.start)
   // The name is taken before anything is awaited.
-  ownConsumers.add(name)
+  ownConsumers.set(name, options.distribute ? 'worker' : 'handler')
   const onEnd = (): void => void ownConsumers.delete(name)
   try {
     // A reset that was called before needs the consumer stopped.
-    const [start] = await Promise.all([present, open.order.settled()])
-    const job = { open, name, filters, handler, options, start, holder: newOwner() }
+    const [start] = await Promise.all([present, context.order.settled()])
+    await warnOfRules(context, name, { filters, due: options.due })
+    const job = { context, name, filters, handler, options, start, holder: newOwner() }
     return await (options.distribute ? Worker : OwnedConsumer).begin(job, onEnd)
   } catch (error) {
     onEnd()

@@ -1,182 +1,196 @@
-// A running consumer: takes events from the log, and tracks up to where they are done.
+// One run of a consumer. A consumer has to deliver each event at least once, in order within its key, and resume after a crash,
+// while some events fail and others are not due yet. This class drives the parts that do so: it reads the log into the schedule,
+// loads retries and timers when they are due, lets a `DeliveryStrategy` hand out events, and saves the progress.
 
 import { consumerClosed, hasCode } from '../../base/errors.js'
+import { within } from '../../base/loop/time.js'
 import { nextTick } from '../../base/platform.js'
 import { rejectTraced } from '../../base/rejection.js'
 import { publishChange } from '../../base/telemetry.js'
-import { Follower } from '../../log/subscribe/follower.js'
-import type { EventType, RecordedEvent } from '../../types/index.js'
-import { ConsumerCheckpoint } from './checkpoint.js'
-import { withoutDeleted } from './erasure.js'
-import {
-  deliverable,
-  isSelected,
-  type Key,
-  keyOf,
-  OpenKeys,
-  type ParkedSelection,
-  type Positioned,
-} from './key.js'
-import { warnOfLongWait } from './long-wait.js'
+import { warn } from '../../base/warnings.js'
+import { syncStore } from '../../log/close.js'
+import { type FollowedBatch, Follower } from '../../log/subscribe/follower.js'
+import type { EventType, RecordedEvent, WorkerInfo } from '../../types/index.js'
+import { Alarms } from './alarms.js'
+import { Autosave } from './autosave.js'
+import { deliverable, keyOf, type Positioned } from './key.js'
 import { CLOSING_MS } from './options.js'
-import type { ConsumerRequest, OwnerReply, Progress, RunningConsumerCalls } from './owners.js'
+import type { ConsumerRequest, OwnerReply, RunningConsumerCalls } from './owners.js'
+import { type ParkedSelection, passDeleted, retryParked, skipParked } from './parked.js'
+import { type Progress, progressOf } from './progress.js'
 import type { RunState } from './records.js'
-import type { Retries } from './retries.js'
+import { Retries, type RetryOptions } from './retries.js'
 import type { RunningHandlers } from './running-handlers.js'
-import type { Prepared } from './start.js'
-import { Timers } from './timers.js'
+import type { ConsumerState } from './state.js'
+import { scheduleTimer, Timers } from './timers.js'
 
-/** How a consumer's events go out: to a handler (`handling.ts`), or as leases (`pull/leasing.ts`). */
-export interface Delivering<E extends Positioned> {
-  readonly retries: Retries<E>
+/** JavaScript timers do not notice when the clock jumps, so a consumer with waiting events also checks this often. */
+const CLOCK_CHECK_MS = 1000
+/** `get()` waits this long for new timers to be scheduled, so that it counts those that were just appended. */
+const SCHEDULING_MS = 200
+
+/** How events go out: to a handler (`handler-runner.ts`), or as leases (`pull/lease-dispatcher.ts`). */
+export interface DeliveryStrategy<E extends Positioned> {
   readonly handlers?: RunningHandlers
+  readonly workers?: readonly WorkerInfo[]
   /** A save that `upTo()` has to wait for. */
   readonly saving?: Promise<void> | undefined
   /** Returns what the schedule keeps of an event. */
   keep(event: RecordedEvent): E
+  /** Returns the same for due timers, or undefined where an event is hidden. */
+  read(positions: readonly number[]): Promise<(E | undefined)[]>
   runState(isClosed: boolean): RunState
   /** Delivers the events that are due. */
   run(): void
   stop(limitMs: number, reason: unknown): Promise<void>
+  /** Called for an event that was parked without an attempt. */
+  onParked?(event: RecordedEvent, error: Error): void
   /** Called if the last save is rejected, because the name has another owner. */
   handOver?(): Promise<void>
 }
 
-/** What a consumer provides for that. */
-export interface ConsumerHooks {
-  readonly timers: Timers
-  /** Saves everything that has changed by now. */
-  readonly saveNow: () => Promise<void>
-  /** Called when something was done, has failed or is due. The consumer then calls `run`. */
-  readonly onChange: () => void
-  /** Called with what stops the consumer. */
-  readonly onFailure: (error: unknown) => void
-}
-
-/** Somebody who waits for the consumer to get further. */
 interface Waiter {
   isDone(): boolean
   resolve(value?: PromiseLike<never>): void
 }
 
-export class LogConsumer<E extends Positioned, D extends Delivering<E> = Delivering<E>>
+export class LogConsumer<E extends Positioned, D extends DeliveryStrategy<E> = DeliveryStrategy<E>>
   implements RunningConsumerCalls
 {
-  readonly delivering: D
+  readonly state: ConsumerState<E>
+  readonly alarms: Alarms
+  readonly retries: Retries<E>
+  readonly delivery: D
   readonly stopped: Promise<void>
-  readonly #dependencies: Prepared<E>
-  readonly #timers: Timers
-  readonly #checkpoint: ConsumerCheckpoint<E>
+  readonly #timers: Timers<E> | undefined
   readonly #follower: Follower<EventType>
+  readonly #autosave: Autosave<E>
+  readonly #wakeBy: (time: number) => void
   #isLive = false
+  #hasCaughtUp: boolean
+  /** The count of missed events above which the consumer warns. */
+  #missedWithoutWarning: number
+  /** The head of the log when the consumer last fell behind. */
+  #catchUpTo: number | undefined
   #waiters: Waiter[] = []
-  /** Lets more events be taken from the log. */
   #onRoom: (() => void) | undefined
+  #loading: Promise<void> | undefined
+  #isCheckingClock = false
   #ending: Promise<void> | undefined
   #settle!: { resolve(): void; reject(error: unknown): void }
 
-  readonly #onChange = (): void => {
-    const { schedule } = this.#dependencies
-    this.delivering.run()
-    this.#checkpoint.changed()
-    if (this.#waiters.length > 0) this.#settleWaiters()
-    if (this.#onRoom === undefined || !schedule.hasRoom) return
-    this.#onRoom()
-    this.#onRoom = undefined
+  /** Call this when an event has finished, failed or become due. */
+  readonly onChange = (): void => {
+    this.#wake()
+    this.#autosave.changed()
   }
 
-  readonly #onFailure = (error: unknown): void => {
+  /** Stops the consumer with an error. */
+  readonly onFailure = (error: unknown): void => {
     this.#ending ??= this.#end(CLOSING_MS, { error })
   }
 
-  constructor(dependencies: Prepared<E>, deliver: (hooks: ConsumerHooks) => D) {
-    const { origin, filters, record, schedule, save } = dependencies
-    const { session, time } = origin.open
-    this.#dependencies = dependencies
-    this.#timers = new Timers(time)
-    this.#follower = new Follower(session, filters, record.after)
-    this.#checkpoint = new ConsumerCheckpoint({
-      open: origin.open,
-      name: origin.name,
-      record,
-      schedule,
-      save,
-      runState: (isClosed) => this.delivering.runState(isClosed),
-      missed: this.#follower.missed,
-      onChange: this.#onChange,
-      fail: this.#onFailure,
-    })
-    this.delivering = deliver({
-      timers: this.#timers,
-      saveNow: () => this.#checkpoint.save(),
-      onChange: this.#onChange,
-      onFailure: this.#onFailure,
-    })
+  constructor(
+    state: ConsumerState<E>,
+    options: RetryOptions,
+    createDelivery: (consumer: LogConsumer<E>) => D,
+  ) {
+    const { context, record, name } = state
+    this.state = state
+    this.alarms = new Alarms(context.time)
+    this.retries = new Retries(state, options, this.alarms, this.onChange)
+    // Only a handler that gets events straight from the log needs their data keys now.
+    const decrypt = record.due || record.pull ? false : undefined
+    this.#follower = new Follower(context.session, record.filters, record.after, undefined, decrypt)
+    this.#timers = record.due && new Timers(state, (positions) => this.delivery.read(positions))
+    this.#autosave = new Autosave(this)
+    this.#wakeBy = this.alarms.earliest(this.onChange)
+    this.#hasCaughtUp = record.hasCaughtUp === true
+    this.#missedWithoutWarning = state.missed
+    this.delivery = createDelivery(this)
+    state.hooks = {
+      fields: (checkpoint) => ({
+        ...this.delivery.runState(this.#ending !== undefined),
+        missed: this.#follower.missed.upTo(checkpoint),
+        hasCaughtUp: this.#hasCaughtUp,
+      }),
+      openTimers: () => this.#timers?.open ?? [],
+      // Handlers may have written without waiting for it. Those of a pull consumer wait before they settle.
+      async sync() {
+        if (record.pull !== undefined) return
+        await context.order.settled()
+        if (context.queue.size > 0) await syncStore(context)
+      },
+    }
     this.stopped = new Promise((resolve, reject) => {
       this.#settle = { resolve, reject }
     })
-    publishChange({
-      path: origin.open.path,
-      name: this.name,
-      change: 'begin',
-      position: this.position,
-    })
-    void this.#takeEvents()
-  }
-
-  get name(): string {
-    return this.#dependencies.origin.name
+    publishChange({ path: context.path, name, change: 'begin', position: this.position })
+    this.#readLog().catch(this.onFailure)
   }
 
   get position(): number {
-    const { schedule } = this.#dependencies
+    const { schedule, waiting, record } = this.state
     // A follower that waits reports other events only some time after it has passed them.
-    schedule.passed(this.#follower.position)
-    return schedule.checkpoint
+    waiting.logReadTo = Math.max(waiting.logReadTo, this.#follower.position)
+    const wholeLog = record.order === 'log' ? waiting.unfinishedInMemory.get('') : undefined
+    return Math.min(schedule.checkpoint, (wholeLog?.nextPosition ?? Infinity) - 1)
   }
 
   get live(): boolean {
-    return this.#isLive && this.#dependencies.schedule.isIdle && this.#follower.isConnected
+    const { schedule, waiting } = this.state
+    const isIdle = schedule.isDone(waiting.logReadTo) && schedule.keys.size === 0
+    return this.#isLive && isIdle && this.#loading === undefined && this.#follower.isConnected
   }
 
-  progress(): Progress {
-    const open = new OpenKeys()
-    for (const key of this.#dependencies.schedule.keys) {
-      const position = key.nextPosition
-      if (key.isAside || key.begunAt !== undefined) open.add({ ...key.record, position })
-    }
-    const { position } = this
-    const { first, unfinished, parked, error } = open
-    const done = Math.min(position, first - 1)
-    return {
-      position,
-      done,
-      missed: this.#checkpoint.missed,
-      unfinished,
-      parked,
-      error,
-      paused: this.delivering.retries.isPaused,
-    }
+  async progress(): Promise<Progress> {
+    const { state } = this
+    const { schedule, waiting, context } = state
+    if (this.#timers)
+      await within(SCHEDULING_MS, this.#readTo(context.session.native.newest()), undefined)
+    return state.lock.run(() =>
+      progressOf(state.timers, context.time.now(), {
+        position: this.position,
+        waiting: waiting.summary('memory'),
+        missed: { events: state.missed + this.#follower.missed.found, upTo: waiting.logReadTo },
+        started: [...schedule.keys.values()].filter((key) => key.startedAt !== undefined).length,
+        openTimers: this.#timers?.open,
+        paused: this.retries.isPaused,
+        workers: this.delivery.workers,
+      }),
+    )
   }
 
-  async upTo(upTo: number): Promise<void> {
-    const { origin, schedule } = this.#dependencies
-    if (this.#ending !== undefined) throw consumerClosed(this.name)
-    if (schedule.isDone(upTo)) return
-    const { handlers } = this.delivering
-    const warning = handlers && warnOfLongWait(this.name, upTo, handlers, origin.open.time)
+  async upTo(position: number): Promise<void> {
+    const { schedule, name, context } = this.state
+    const timers = this.#timers
+    if (timers) await this.#readTo(position)
+    const now = timers ? await timers.writerTime() : 0
+    if (this.#ending !== undefined) throw consumerClosed(name)
+    const isDone = (): boolean => schedule.isDone(position) && (timers?.areDoneBy(now) ?? true)
+    if (isDone()) return
+    const warning = this.delivery.handlers?.warnOfLongWait(position, context.time)
     try {
-      await this.#until(() => schedule.isDone(upTo))
+      const done = this.#until(isDone)
+      // What is due is decided by the clock, even if its alarm has not rung.
+      if (timers) this.#wake()
+      await done
     } finally {
       warning?.cancel()
     }
-    await this.delivering.saving
+    await this.delivery.saving
   }
 
-  /** Resolves when the schedule has the events up to a position, or is full, or the consumer ends. */
-  async readTo(position: number): Promise<void> {
-    const { schedule } = this.#dependencies
-    const isRead = (): boolean => schedule.addedUpTo >= position || !schedule.hasRoom
+  /** Resolves when the schedule has the events up to a position and those that are due, or is full, or the consumer ends. */
+  async catchUp(position: number): Promise<void> {
+    await this.#readTo(position)
+    await this.loadDue()
+  }
+
+  async #readTo(position: number): Promise<void> {
+    const { schedule, waiting } = this.state
+    const isRead = (): boolean =>
+      !schedule.hasRoom || (waiting.logReadTo >= position && !this.#timers?.isBehind)
     if (this.#ending === undefined && !isRead()) await this.#until(isRead).catch(() => {})
   }
 
@@ -191,62 +205,149 @@ export class LogConsumer<E extends Positioned, D extends Delivering<E> = Deliver
     return { value: await this[to](given as never, only) }
   }
 
-  #settleWaiters(): void {
-    this.#waiters = this.#waiters.filter((waiter) => {
-      const isDone = waiter.isDone()
-      if (isDone) waiter.resolve()
-      return !isDone
-    })
-    this.#follower.hurry(this.#waiters.length > 0)
+  retry(key?: string, only?: ParkedSelection): Promise<number> {
+    return retryParked(this.state, key, only).finally(this.onChange)
+  }
+
+  skip(key: string, only?: ParkedSelection): Promise<boolean> {
+    return skipParked(this.state, key, only).finally(this.onChange)
+  }
+
+  passDeleted(key: string): Promise<void> {
+    return passDeleted(this.state, key).finally(this.onChange)
+  }
+
+  async saved(): Promise<number> {
+    const time = this.alarms.now()
+    await this.state.save()
+    this.#wake()
+    return time
   }
 
   /** Says whether waiting keeps the process alive. */
   keepAlive(keepsAlive: boolean): void {
     if (keepsAlive) this.#follower.ref()
     else this.#follower.unref()
-    this.#timers.keepAlive(keepsAlive)
+    this.alarms.keepAlive(keepsAlive)
   }
 
-  /** Takes up parked keys again, one or all. Returns their number. */
-  async retry(name?: string, only?: ParkedSelection): Promise<number> {
-    const { schedule } = this.#dependencies
-    const isMeant = (key: Key<E>): boolean =>
-      (name === undefined || key.name === name) && isSelected(key, only)
-    const keys = [...schedule.keys].filter((key) => key.state === 'parked' && isMeant(key))
-    for (const key of keys) schedule.resume(key)
-    await this.saved()
-    this.#onChange()
-    return keys.length
+  /** Does whatever has become possible. */
+  #wake(): void {
+    if (this.#ending !== undefined) return
+    const now = this.alarms.now()
+    this.delivery.run()
+    if (this.state.waiting.size > 0 || this.#timers !== undefined) this.#watchDueTimes(now)
+    if (this.#waiters.length > 0) {
+      this.#waiters = this.#waiters.filter((waiter) => !waiter.isDone() || void waiter.resolve())
+      this.#follower.hurry(this.#waiters.length > 0)
+    }
+    if (this.#onRoom === undefined || !this.#hasRoom) return
+    this.#onRoom()
+    this.#onRoom = undefined
   }
 
-  /** Saves a key anew, because its events were deleted or redacted. A parked one goes on if its event is gone. */
-  async passDeleted(name: string): Promise<void> {
-    const { schedule, origin, record } = this.#dependencies
-    const key = schedule.get(name)
-    const left = key && (await withoutDeleted(origin.open, record, name, key.record))
-    if (key?.state === 'parked' && left?.position !== key.position) schedule.resume(key)
-    else if (key !== undefined) schedule.changedAgain([key])
-    await this.saved()
-    this.#onChange()
+  /** Sets an alarm for whatever falls due after `now`. What was due by then is waiting for a handler, not for the clock. */
+  #watchDueTimes(now: number): void {
+    void this.loadDue()
+    const times = [
+      this.retries.nextRetryAt,
+      this.state.waiting.nextLoadAt,
+      this.#timers?.nextLoadAt,
+    ]
+    for (const time of times) if (time !== undefined && time > now) this.#wakeBy(time)
+    if (this.#isCheckingClock || this.state.waiting.unfinished + this.state.timers.size === 0)
+      return
+    this.#isCheckingClock = true
+    const check = async (): Promise<void> => {
+      await this.#timers?.writerTime().catch(() => {})
+      this.#isCheckingClock = false
+      this.#wake()
+    }
+    this.alarms.after(CLOCK_CHECK_MS, check, 'maintenance')
   }
 
-  /** Gives up the event that a parked key has failed with. Returns whether there is one. */
-  async skip(name: string, only?: ParkedSelection): Promise<boolean> {
-    const { schedule } = this.#dependencies
-    const key = schedule.get(name)
-    const isDue = key?.state === 'parked' && isSelected(key, only)
-    if (isDue) schedule.resume(key, true)
-    // Also if it is not due: an earlier attempt of the call may not be saved yet.
-    await this.saved()
-    this.#onChange()
-    return isDue
+  /** Loads the next retries and timers that are due from disk. Returns undefined if there are none. Never rejects. */
+  loadDue(): Promise<void> | undefined {
+    if (this.#loading !== undefined || this.#ending !== undefined) return this.#loading
+    const [{ waiting, context }, timers, now] = [this.state, this.#timers, this.alarms.now()]
+    const loads = [
+      ...(waiting.nextLoadAt <= now ? [waiting.loadDue(now)] : []),
+      ...(timers !== undefined && timers.nextLoadAt <= now ? [timers.loadDue()] : []),
+    ]
+    if (loads.length === 0) return undefined
+    this.#loading = Promise.all(loads).then(() => {
+      this.#loading = undefined
+      this.onChange()
+    }, this.onFailure)
+    context.time.during(this.#loading)
+    return this.#loading
   }
 
-  /** Resolves when the state log has everything that has changed by now. */
-  async saved(): Promise<number> {
-    const time = this.#timers.now()
-    await this.#checkpoint.save()
-    return time
+  get #hasRoom(): boolean {
+    return this.state.schedule.hasRoom && !this.state.isSaveUrgent
+  }
+
+  async #readLog(): Promise<void> {
+    const { schedule, waiting, record, name } = this.state
+    // The caller of consume() has the consumer before its handler is called.
+    await new Promise<void>(nextTick)
+    await this.#timers?.writerTime()
+    for (;;) {
+      while (!this.#hasRoom) {
+        await new Promise<void>((resolve) => {
+          this.#onRoom = resolve
+          this.onChange()
+        })
+      }
+      if (this.#isLive && schedule.keys.size === 0 && !this.#loading) this.retries.noteEpoch()
+      const batch = await this.#follower.next()
+      if (this.#ending !== undefined) return
+      if (batch === undefined) return void this.end()
+      const events = deliverable(name, record.filters, batch.events)
+      if (!waiting.hasEvicted || this.#timers) this.#add(batch, events)
+      else {
+        const keys = events.map((event) => keyOf(record.order, event))
+        const add = (evicted: ReadonlySet<string>): void =>
+          this.#add(
+            batch,
+            events.filter((_, index) => !evicted.has(keys[index] as string)),
+          )
+        const adding = waiting.withEvicted(keys, add)
+        this.state.context.time.during(adding)
+        await adding
+      }
+      this.onChange()
+    }
+  }
+
+  #add({ upTo, live }: FollowedBatch<EventType>, events: readonly RecordedEvent[]): void {
+    const { state, delivery } = this
+    const { schedule, waiting, record, context } = state
+    for (const event of events) {
+      if (this.#timers === undefined) schedule.add(keyOf(record.order, event), delivery.keep(event))
+      else {
+        const error = scheduleTimer(state, event)
+        if (error !== undefined) delivery.onParked?.(event, error)
+      }
+    }
+    waiting.logReadTo = Math.max(waiting.logReadTo, upTo)
+    this.#catchUpTo = live ? undefined : (this.#catchUpTo ?? context.session.native.newest())
+    if (this.#timers) this.#timers.isBehind = upTo < (this.#catchUpTo ?? -1)
+    this.#warnOfMissed()
+    this.#isLive = live
+    this.#hasCaughtUp ||= live
+  }
+
+  /** Warns once. A new consumer does not warn of the events that expired before it first caught up. */
+  #warnOfMissed(): void {
+    const missed = this.state.missed + this.#follower.missed.found
+    if (missed <= this.#missedWithoutWarning) return
+    this.#missedWithoutWarning = this.#hasCaughtUp ? Infinity : missed
+    if (!this.#hasCaughtUp) return
+    warn(
+      'TETRALOG_EVENTS_MISSED',
+      `The consumer '${this.state.name}' misses events, because retention rules have hidden them before it reached them, or they were lost to damage. store.consumers.get() says how many. Let it run more often, or the rules keep events for longer.`,
+    )
   }
 
   /** Closes the consumer. Resolves when it has ended, and so after the handler that has called, if one has. */
@@ -255,56 +356,28 @@ export class LogConsumer<E extends Positioned, D extends Delivering<E> = Deliver
     await this.#ending
   }
 
-  async #takeEvents(): Promise<void> {
-    const { schedule, record, filters } = this.#dependencies
-    // The caller of consume() has the consumer before its handler is called.
-    await new Promise<void>(nextTick)
-    try {
-      for (;;) {
-        while (!schedule.hasRoom) await this.#room()
-        if (this.#isLive && schedule.isIdle) this.delivering.retries.noteEpoch()
-        const batch = await this.#follower.next()
-        if (this.#ending !== undefined) return
-        if (batch === undefined) return void this.end()
-        for (const event of deliverable(this.name, filters, batch.events))
-          schedule.add(keyOf(record.order, event), this.delivering.keep(event))
-        schedule.passed(batch.upTo)
-        this.#isLive = batch.live
-        this.#checkpoint.noteRead(batch)
-        this.#onChange()
-      }
-    } catch (error) {
-      this.#onFailure(error)
-    }
-  }
-
-  #room(): Promise<void> {
-    return new Promise((resolve) => {
-      this.#onRoom = resolve
-    })
-  }
-
   /** Stops delivering events, waits for running handlers, and saves the checkpoint. */
   async #end(limitMs: number, failure: { readonly error: unknown } | undefined): Promise<void> {
-    const closed = consumerClosed(this.name)
+    const { state } = this
+    const { name, context } = state
     this.#follower.close()
-    this.#timers.cancel()
-    await this.delivering.stop(limitMs, closed)
+    this.alarms.cancel()
+    await this.delivery.stop(limitMs, consumerClosed(name))
+    // The next owner need not wait for this one to come back.
+    state.record = { ...state.record, holder: undefined }
     // The error that stopped the consumer says more than those that follow from it.
-    const end = await this.#checkpoint.close().then(
+    const end = await state.save('ifMoved').then(
       () => failure,
       async (error: unknown) => {
-        if (hasCode(error, 'ERR_CONSUMER_RUNNING')) await this.delivering.handOver?.()
+        if (hasCode(error, 'ERR_CONSUMER_RUNNING')) await this.delivery.handOver?.()
         return failure ?? { error }
       },
     )
-    const { path } = this.#dependencies.origin.open
-    const { name, position } = this
-    publishChange({ path, name, change: 'end', position, ...end })
-    for (const { resolve } of this.#waiters) {
-      rejectTraced(resolve, end === undefined ? consumerClosed(this.name) : end.error)
+    publishChange({ path: context.path, name, change: 'end', position: this.position, ...end })
+    for (const { isDone, resolve } of this.#waiters.splice(0)) {
+      if (end === undefined && isDone()) resolve()
+      else rejectTraced(resolve, end === undefined ? consumerClosed(name) : end.error)
     }
-    this.#waiters = []
     if (end === undefined) this.#settle.resolve()
     else this.#settle.reject(end.error)
   }

@@ -1,5 +1,6 @@
 // store.consumers: inspects and changes consumers, running or not, in any process.
 
+import { isUnknownCall } from '../../base/error-data.js'
 import { consumerRunning, invalidArgument } from '../../base/errors.js'
 import { pid } from '../../base/platform.js'
 import { boolean, readFields } from '../../base/validate/options.js'
@@ -8,9 +9,10 @@ import type { StoreContext } from '../../log/context.js'
 import { Listing } from '../../log/read/listing.js'
 import { startOf } from '../../log/subscribe/options.js'
 import type { Writer } from '../../log/writer.js'
-import type { Consumers } from '../../types/index.js'
+import type { ConsumerInfo, Consumers } from '../../types/index.js'
 import {
   DELETE_CONSUMER,
+  FLUSH_CONSUMER,
   GET_CONSUMER,
   LIST_PARKED,
   RESET_CONSUMER,
@@ -18,35 +20,48 @@ import {
   SKIP_PARKED,
 } from './calls.js'
 import { consumerName } from './options.js'
+import { listParked } from './parked.js'
 import { createConsumer, receiveEvents, settleEvents } from './pull/client.js'
-import { listAllRecords } from './records.js'
+import { knownRecord } from './records.js'
 
-export function consumersOf(open: StoreContext): Consumers {
-  const { session, state, order, ownConsumers } = open
+export function consumersOf(context: StoreContext): Consumers {
+  const { session, state, order, ownConsumers } = context
   const writer = (): Writer => {
     session.refuseIfClosed()
-    return open.writer
+    return context.writer
   }
   const stopped = (name: string): string => {
     if (ownConsumers.has(name)) throw consumerRunning(name, pid, 'here')
     return name
   }
+  const get = async (name: string): Promise<ConsumerInfo | undefined> => {
+    const info = await writer().call(GET_CONSUMER, name)
+    // The writer of an earlier release knows neither timers nor workers.
+    return info && { ...info, scheduled: info.scheduled ?? 0, workers: info.workers ?? [] }
+  }
   return {
-    create: async (name, match, options) => createConsumer(open, name, match, options),
-    receive: async (name, options) => receiveEvents(open, name, options),
-    settle: async (name, settlement) => settleEvents(open, name, settlement),
+    create: async (name, match, options) => createConsumer(context, name, match, options),
+    receive: async (name, options) => receiveEvents(context, name, options),
+    settle: async (name: string, settlement: unknown) =>
+      settleEvents(context, name, settlement) as never,
     list: () =>
       new Listing('consumers', async function* () {
-        for await (const page of listAllRecords(state)) {
-          const infos = await Promise.all(page.map(([name]) => writer().call(GET_CONSUMER, name)))
+        for await (const page of state.listAll('consumer', '')) {
+          const infos = await Promise.all(page.map(({ name }) => get(name)))
           yield infos.filter((info) => info !== undefined)
         }
       }),
-    get: async (name) => writer().call(GET_CONSUMER, consumerName(name)),
+    get: async (name) => get(consumerName(name)),
     parked(given) {
       const name = consumerName(given)
       return new Listing(`what '${name}' has parked`, async function* () {
-        yield await writer().call(LIST_PARKED, name)
+        try {
+          await writer().call(FLUSH_CONSUMER, name)
+        } catch (error) {
+          if (!isUnknownCall(error)) throw error
+          return void (yield await writer().call(LIST_PARKED, name))
+        }
+        yield* listParked(context, name, await knownRecord(state, name))
       })
     },
     async retry(given, key) {

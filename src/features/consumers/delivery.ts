@@ -17,7 +17,7 @@ import { asEffects } from '../lineage/members.js'
 
 /** The consumer that an append is made for. */
 export interface Origin {
-  readonly open: StoreContext
+  readonly context: StoreContext
   readonly name: string
   /** Number of times that its appends were to be made anew. */
   readonly generation: number
@@ -60,8 +60,8 @@ export class EventDelivery implements Delivery {
     return shown('Delivery', fieldsOf, inspecting)
   }
 
-  isFor({ open, name }: Pick<Origin, 'open' | 'name'>): boolean {
-    return this.#origin.open === open && this.#origin.name === name
+  isFor({ context, name }: Pick<Origin, 'context' | 'name'>): boolean {
+    return this.#origin.context === context && this.#origin.name === name
   }
 
   /** Calls the handler. */
@@ -102,7 +102,7 @@ export class EventDelivery implements Delivery {
         throw invalidArgument('options.step', `must be a string, not ${describe(step)}`)
       }
       return this.#take('options.step', step, (idempotencyKey) =>
-        appendOnce(this.#origin.open, idempotencyKey, this.#effects(events), rest),
+        appendOnce(this.#origin.context, idempotencyKey, this.#effects(events), rest),
       )
     }
   }
@@ -118,7 +118,7 @@ export class EventDelivery implements Delivery {
       // Decisions on several entities need no ids of their own.
       const step = ['execute', options?.id ?? null, typeof over === 'string' ? over : null]
       return this.#take('options.id', step, (idempotencyKey) =>
-        (executeOn(this.#origin.open, () => idempotencyKey) as typeof call)(
+        (executeOn(this.#origin.context, () => idempotencyKey) as typeof call)(
           fold,
           over,
           this.#deciding(decide),
@@ -148,9 +148,16 @@ export class EventDelivery implements Delivery {
     step: unknown,
     act: (idempotencyKey: Uint8Array) => Promise<T>,
   ): Promise<T> {
-    const { open, name, generation } = this.#origin
+    const { context, name, generation } = this.#origin
     const link = Buffer.from(this.#event.link).toString('hex')
-    const idempotencyKey = stringifyJson(['consumer', open.info.id, generation, name, link, step])
+    const idempotencyKey = stringifyJson([
+      'consumer',
+      context.info.id,
+      generation,
+      name,
+      link,
+      step,
+    ])
     this.#taken ??= new Set()
     if (this.#taken.has(idempotencyKey)) {
       throw invalidArgument(

@@ -1,13 +1,23 @@
 // Erases what the records of consumers hold of hidden events: entity names, error messages and the terms of filters.
 
+import { positionOf } from '../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../log/context.js'
-import { decodeRecord, encodeRecord } from '../../log/state/records.js'
+import { countMissed } from '../../log/read/missed.js'
 import { type FilterTerms, withoutTerms } from '../snapshots/filter-terms.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import type { ConsumerContext } from './context.js'
 import { erasePeriods } from './handover.js'
-import { eventsOfKey, type KeyRecord, triedAnew } from './key.js'
-import { type ConsumerRecord, encodeKey, keyRecordName, listKeys, listRecords } from './records.js'
+import { eventsOfKey, type KeyRecord, pendingAt } from './key.js'
+import type { Selection } from './options.js'
+import {
+  type ConsumerRecord,
+  decodeConsumer,
+  encodeConsumer,
+  encodeKey,
+  keyRecordName,
+  listKeys,
+  listRecords,
+} from './records.js'
 
 /** Replaces the message of an error, which may quote any event of the entity. */
 export const ERASED =
@@ -16,39 +26,59 @@ export const ERASED =
 /** Returns what is left of a key's record. Undefined if the key has no event that can be seen from there on. */
 export async function withoutDeleted(
   { session }: StoreContext,
-  consumer: Pick<ConsumerRecord, 'filters' | 'order'>,
+  consumer: Selection,
   key: string,
   record: KeyRecord,
 ): Promise<KeyRecord | undefined> {
   const { deletionEpoch, hasExpired } = session.native
   if (deletionEpoch === 0 && !hasExpired) return record
   const { position } = record
-  const window = { after: position - 1, limit: 1 }
+  const window = { after: position - 1, limit: 1, decrypt: false }
   const [next] = await eventsOfKey(session, consumer, key, window).toArray()
   if (next === undefined) return undefined
-  if (next.position !== position) return triedAnew(record, next.position)
+  if (next.position !== position) return pendingAt(next.position, record)
   if (record.error === '' || record.error === ERASED) return record
   const read = { forgettings: record.errorEpoch ?? 0, version: next.version }
   return (await isOutdated(session, read, next.entity)) ? { ...record, error: ERASED } : record
 }
 
-/** Lets consumers go on behind deleted events, erases messages, and removes the records of keys that have no others. */
-export async function passDeletedEvents(open: ConsumerContext): Promise<void> {
-  const { state } = open
-  for await (const page of listRecords(state)) {
-    for (const [name, consumer] of page) {
-      await open.owners.ask(name, 'saved')
-      for await (const keys of listKeys(state, name, consumer.since)) {
-        for (const [key, record] of keys) {
-          if (record === undefined) continue
-          const left = await withoutDeleted(open, consumer, key, record)
-          if (left === record) continue
-          if ((await open.owners.ask(name, 'passDeleted', key)) !== undefined) continue
-          const value = left && encodeKey(left, consumer.since)
-          await state.set('waiting', keyRecordName(name, key), value, -1)
-        }
+/** Moves waiting keys past deleted events, erases their messages, and removes the records of keys that have no other events. */
+export async function passDeletedEvents(context: ConsumerContext): Promise<void> {
+  const { state, owners } = context
+  for await (const [name, consumer] of listRecords(state)) {
+    await owners.ask(name, 'saved')
+    for await (const page of listKeys(state, name, consumer.since)) {
+      for (const [key, record] of page) {
+        const left = await withoutDeleted(context, consumer, key, record)
+        if (left === record || (await owners.ask(name, 'passDeleted', key)) !== undefined) continue
+        await dropSummary(context, name, await expiredBetween(context, consumer, key, record, left))
+        const value = left && encodeKey(left, consumer.since)
+        await state.set('waiting', keyRecordName(name, key), value, -1)
       }
     }
+  }
+}
+
+async function expiredBetween(
+  { session }: StoreContext,
+  consumer: ConsumerRecord,
+  key: string,
+  from: KeyRecord,
+  to: KeyRecord | undefined,
+): Promise<number> {
+  const end = consumer.order === 'none' ? Number(key) : positionOf(consumer.after)
+  const window = { after: from.position - 1, asOf: Math.min((to?.position ?? Infinity) - 1, end) }
+  return countMissed(session, eventsOfKey(session, consumer, key, {}).filters, window)
+}
+
+/** The summary of a stopped consumer has names and a message, and must match its keys. The next run makes a new one. */
+async function dropSummary({ state }: StoreContext, name: string, expired: number): Promise<void> {
+  for (;;) {
+    const bytes = await state.get('consumer', name)
+    const record = bytes && decodeConsumer(bytes)
+    if (!bytes || !record || (record.waiting === undefined && expired === 0)) return
+    const next = { ...record, waiting: undefined, missed: (record.missed ?? 0) + expired }
+    if (await state.replace('consumer', name, bytes, encodeConsumer(next))) return
   }
 }
 
@@ -62,7 +92,7 @@ export async function eraseFilterTerms(
 ): Promise<void> {
   for await (const page of state.list('consumer', '')) {
     for (const { name, value } of page) {
-      const record = decodeRecord(value) as ConsumerRecord
+      const record = decodeConsumer(value)
       await erasePeriods(state, name, async (filters) =>
         withoutTerms(filters, await terms.erased(filters)),
       )
@@ -72,7 +102,7 @@ export async function eraseFilterTerms(
         record.pull !== undefined ||
         owners.names.includes(name) ||
         (await owners.runsElsewhere(name))
-      const next = encodeRecord({ ...record, filters: withoutTerms(record.filters, erased) })
+      const next = encodeConsumer({ ...record, filters: withoutTerms(record.filters, erased) })
       if (isInUse || !(await state.replace('consumer', name, value, next)))
         terms.keep(`the consumer '${name}'`, erased)
     }

@@ -3,12 +3,13 @@
 import { inspect } from 'node:util'
 import { isNativeError } from 'node:util/types'
 import { hasCode } from '../../base/errors.js'
+import { isPermanent, type RetryLater } from '../../base/handler-errors.js'
 import { queueMicrotask } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
 import { asStored } from '../../log/read/event.js'
 import type { Failure } from '../../types/index.js'
 import type { CheckedConsumerOptions } from './options.js'
-import type { Outcome } from './retries.js'
+import type { Deferral, Outcome } from './retries.js'
 
 /** Cuts an error message to a length that every record can have. */
 export const shortened = (message: string): string => message.slice(0, 1000).toWellFormed()
@@ -16,11 +17,15 @@ export const shortened = (message: string): string => message.slice(0, 1000).toW
 export const textOf = (error: unknown): string =>
   shortened(isNativeError(error) ? error.message : inspect(error, { depth: 0 }))
 
-/** An erased subject is no outage, however many events fail because of it. */
-export const causeOf = (error: unknown): 'event' | 'unknown' =>
-  hasCode(error, 'ERR_KEY') && (error as { reason?: unknown }).reason === 'erased'
-    ? 'event'
-    : 'unknown'
+export function causeOf(error: unknown): 'permanent' | 'event' | 'unknown' {
+  if (isPermanent(error)) return 'permanent'
+  // An erased subject is no outage, however many events fail because of it.
+  const isErased = hasCode(error, 'ERR_KEY') && (error as { reason?: unknown }).reason === 'erased'
+  return isErased ? 'event' : 'unknown'
+}
+
+export const deferralOf = ({ when }: RetryLater): Deferral =>
+  typeof when === 'number' ? { retryAfterMs: when } : { retryAt: when.getTime() }
 
 export class FailureReports {
   readonly #name: string
@@ -34,7 +39,8 @@ export class FailureReports {
 
   report(failure: Failure, outcome: Outcome): void {
     const { onPaused, onRetry, onParked } = this.#options
-    if (onRetry === undefined) this.#warnOnce(failure)
+    const isHeard = onRetry !== undefined || (outcome === 'park' && onParked !== undefined)
+    if (!isHeard) this.#warnOnce(failure)
     if (outcome === 'pause') notify(onPaused, failure)
     if (outcome !== 'stop') notify(outcome === 'park' ? onParked : onRetry, failure)
   }

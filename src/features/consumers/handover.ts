@@ -10,10 +10,10 @@ import type { StateLog } from '../../log/state/state-log.js'
 import type { Checkpoint } from '../../types/index.js'
 import { NOTE_HANDOVER } from './calls.js'
 import type { ConsumerContext } from './context.js'
-import { readRecord } from './records.js'
+import { handoverName, nullIfLost, readRecord } from './records.js'
 
-const MOST_FINISHED = 64
-const MOST_RELEASES = 8
+const MAX_FINISHED = 64
+const MAX_RELEASES = 8
 
 /** Filters that the consumer had up to a position. */
 export interface Period {
@@ -40,8 +40,9 @@ export type HandoverNote =
 export const idOf = (filters: readonly CheckedFilter[]): string =>
   createHash('sha256').update(stringifyJson(filters)).digest('base64url')
 
-/** No consumer has an empty name, so no key has this one. */
-const nameOf = (consumer: string): string => `\0${consumer}`
+/** Returns null if the note is lost. A consumer can run without it. */
+const read = (state: StateLog, name: string): Promise<Uint8Array | undefined | null> =>
+  state.get('waiting', handoverName(name)).catch(nullIfLost)
 
 function decode(bytes: Uint8Array | undefined, since: string): Handover {
   const stored = bytes && (decodeRecord(bytes) as Handover)
@@ -53,12 +54,12 @@ export async function readHandover(
   name: string,
   since: string,
 ): Promise<Handover> {
-  return decode(await state.get('waiting', nameOf(name)), since)
+  return decode((await read(state, name)) ?? undefined, since)
 }
 
 export async function removeHandover(state: StateLog, name: string): Promise<void> {
-  if ((await state.get('waiting', nameOf(name))) !== undefined)
-    await state.set('waiting', nameOf(name), undefined, -1)
+  if ((await read(state, name)) !== undefined)
+    await state.set('waiting', handoverName(name), undefined, -1)
 }
 
 /** Replaces the earlier filters of a consumer by what `erase` leaves of them. */
@@ -68,15 +69,15 @@ export async function erasePeriods(
   erase: (filters: Period['filters']) => Promise<Period['filters']>,
 ): Promise<void> {
   for (;;) {
-    const before = await state.get('waiting', nameOf(name))
-    if (before === undefined) return
+    const before = await read(state, name)
+    if (!before) return
     const handover = decodeRecord(before) as Handover
     const periods: Period[] = []
     for (const period of handover.periods)
       periods.push({ ...period, filters: await erase(period.filters) })
     const after = encodeRecord({ ...handover, periods })
     if (Buffer.compare(before, after) === 0) return
-    if (await state.replace('waiting', nameOf(name), before, after)) return
+    if (await state.replace('waiting', handoverName(name), before, after)) return
   }
 }
 
@@ -94,17 +95,17 @@ function withNote(handover: Handover, note: HandoverNote): Handover {
   const { finished, waiting, periods } = handover
   if ('finished' in note) {
     const all = new Set([...finished, ...note.finished])
-    return { ...handover, finished: [...all].slice(-MOST_FINISHED) }
+    return { ...handover, finished: [...all].slice(-MAX_FINISHED) }
   }
   const id = 'waits' in note ? note.waits : note.begins
   const others = waiting.filter(([other]) => other !== id)
   if ('begins' in note) {
     const isKnown = stringifyJson(periods.at(-1)) === stringifyJson(note.ended)
     const all = isKnown ? periods : [...periods, note.ended]
-    return { ...handover, waiting: others, periods: all.slice(-MOST_RELEASES) }
+    return { ...handover, waiting: others, periods: all.slice(-MAX_RELEASES) }
   }
   const after = Math.min(note.after, waiting.find(([other]) => other === id)?.[1] ?? note.after)
-  return { ...handover, waiting: [...others, [id, after] as const].slice(-MOST_RELEASES) }
+  return { ...handover, waiting: [...others, [id, after] as const].slice(-MAX_RELEASES) }
 }
 
 export interface NamedNote {
@@ -121,7 +122,7 @@ export function noteHandover(
   return owners.inOrder(async () => {
     const record = await readRecord(state, name)
     if (record?.since !== since || ('waits' in note && note.waits === idOf(record.filters))) return
-    await state.change('waiting', nameOf(name), (bytes) =>
+    await state.change('waiting', handoverName(name), (bytes) =>
       encodeRecord(withNote(decode(bytes, since), note)),
     )
   })

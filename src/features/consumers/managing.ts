@@ -1,63 +1,51 @@
 // Handles the writer calls for consumers. A call about a running consumer is carried out by that consumer.
 
 import { describe } from '../../base/describe.js'
-import { fromNative, hasCode, invalidArgument, isOutdatedDecision } from '../../base/errors.js'
+import { hasCode, invalidArgument, isOutdatedDecision } from '../../base/errors.js'
 import { unlessAborted } from '../../base/loop/abort.js'
 import { now, wait } from '../../base/platform.js'
 import { AGAIN } from '../../base/system-events.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import { appendHere } from '../../log/own-append.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
-import type { Session } from '../../log/read/session.js'
 import { readHead } from '../../log/read/single-events.js'
-import { querySpec } from '../../log/read/spec.js'
-import { encodeRecord } from '../../log/state/records.js'
-import type { Call, Effect, NewValue } from '../../log/writer.js'
-import type { ConsumerInfo, Parked } from '../../types/index.js'
+import type { Call, Effect } from '../../log/writer.js'
+import type { Parked } from '../../types/index.js'
 import type { AwaitedPosition, Hold, ParkedKey, Reset, SavedBy } from './calls.js'
 import type { ConsumerContext } from './context.js'
 import { removeHandover } from './handover.js'
-import {
-  eventsOfKey,
-  isSelected,
-  type KeyRecord,
-  OpenKeys,
-  type ParkedSelection,
-  triedAnew,
-} from './key.js'
+import type { Positioned } from './key.js'
 import { consumerName } from './options.js'
-import type { OwnerCall, Progress } from './owners.js'
-import { settingsOf } from './pull/options.js'
+import type { OwnerCall } from './owners.js'
+import { listParked, type ParkedSelection, parkedKeys, retryParked, skipParked } from './parked.js'
 import {
-  type ConsumerRecord,
-  encodeKey,
+  decodeKey,
+  encodeConsumer,
   keyRecordName,
-  listKeys,
+  knownRecord,
   nullIfLost,
+  pageName,
   readRecord,
   unknownConsumer,
 } from './records.js'
+import { valuesOf } from './saving.js'
 import { checkpointOf, checkStart, resetsOf } from './start.js'
+import { ConsumerState } from './state.js'
 
 export async function hold(
-  { owners, dispatchers }: ConsumerContext,
+  { owners, pullConsumers }: ConsumerContext,
   { name, holder }: Hold,
   call: OwnerCall,
 ): Promise<void> {
-  await dispatchers.stopIfIdle(name)
+  await pullConsumers.stopIfIdle(name)
   return owners.hold(consumerName(name), holder, call)
 }
 
-export function save(
-  { owners }: ConsumerContext,
-  { name, holding, keys = [], record, restsOn }: SavedBy,
-): Promise<void> {
-  return owners.whileHeld(name, holding, (state) =>
-    Promise.all([
-      ...keys.map(([key, value]) => state.set('waiting', keyRecordName(name, key), value, restsOn)),
-      record && state.set('consumer', name, record, restsOn),
-    ]),
-  )
+export function save({ owners }: ConsumerContext, saved: SavedBy): Promise<void> {
+  return owners.commit(saved.name, saved.holding, valuesOf(saved.name, saved))
+}
+
+export async function flush({ owners }: ConsumerContext, name: string): Promise<void> {
+  await owners.ask(name, 'saved')
 }
 
 /** Makes all running consumers save their checkpoints. One that cannot notifies its owner. */
@@ -79,60 +67,27 @@ export async function awaitPosition(
   )
 }
 
-export async function get(open: ConsumerContext, name: string): Promise<ConsumerInfo | undefined> {
-  const record = await readRecord(open.state, name)
-  if (record === undefined) return undefined
-  const running = (await open.owners.ask(name, 'progress'))?.value
-  const { position, done, missed, unfinished, parked, error, paused } =
-    running ?? (await savedProgress(open, name, record))
-  return {
-    name,
-    position,
-    lag: Math.max((await readHead(open.session)) - done, 0),
-    missed: missed.events + (await missedAfter(open.session, record.filters, missed.upTo)),
-    unfinished,
-    parked,
-    error,
-    running: running ? !open.dispatchers.isIdle(name) : await open.owners.runsElsewhere(name),
-    paused,
-    filters: record.filters,
-    ...(record.pull && { pull: settingsOf(record.order, record.pull) }),
-  }
-}
-
-export async function parked(open: ConsumerContext, name: string): Promise<Parked[]> {
-  await open.owners.ask(name, 'saved')
-  const consumer = await readRecord(open.state, name)
-  if (consumer === undefined) throw await unknownConsumer(open.state, name)
+export async function parked(context: ConsumerContext, name: string): Promise<Parked[]> {
+  await flush(context, name)
   const all: Parked[] = []
-  for await (const [key, record] of parkedKeys(open, name, consumer.since)) {
-    const { position, attempts, error, parkedAt = 0 } = record
-    const rest = eventsOfKey(open.session, consumer, key, { after: position })
-    all.push({
-      key,
-      position,
-      waiting: await rest.count(),
-      attempts,
-      error,
-      parkedAt: new Date(parkedAt),
-    })
-  }
+  const record = await knownRecord(context.state, name)
+  for await (const page of listParked(context, name, record)) all.push(...page)
   return all
 }
 
 export const retry = (
-  open: ConsumerContext,
+  context: ConsumerContext,
   parked: ParkedKey<string | undefined>,
   effect: Effect,
-): Promise<number> => unpark(open, 'retry', parked, effect)
+): Promise<number> => unpark(context, 'retry', parked, effect)
 
 export async function skip(
-  open: ConsumerContext,
+  context: ConsumerContext,
   parked: ParkedKey,
   effect: Effect,
   { isRepeated, retry }: Call,
 ): Promise<void> {
-  const count = await unpark(open, 'skip', parked, effect)
+  const count = await unpark(context, 'skip', parked, effect)
   // A client of version 1 cannot be informed of what its first attempt has done.
   if (count > 0 || (isRepeated && retry === undefined)) return
   throw invalidArgument(
@@ -144,21 +99,25 @@ export async function skip(
 /** How long to search for a consumer that is changing its owner. */
 const UNPARK_MS = 5000
 
-/** Takes up the events that are parked now, in the consumer where it runs or else in its records. Returns their number. */
+/** Retries or skips the events that are parked now, whether the consumer runs or not. Returns their number. */
 async function unpark(
-  open: ConsumerContext,
+  context: ConsumerContext,
   how: 'retry' | 'skip',
   parked: ParkedKey<string | undefined>,
   effect: Effect,
 ): Promise<number> {
-  const only = await effect.plan(() => selectParked(open, parked))
+  const only = await effect.plan(() => selectParked(context, parked))
   for (const until = now() + UNPARK_MS; ; await wait(50)) {
     // An owner that fails to save has acted all the same, and saves later.
-    const running = await open.owners.ask(parked.name, how, parked.key, only).catch(throwUnknown)
+    const running = await context.owners.ask(parked.name, how, parked.key, only).catch(throwUnknown)
     if (running !== undefined || only.count === 0)
       return Math.max(Number(running?.value ?? 0), only.count)
     try {
-      await changeParked(open, parked, only, effect, how === 'skip' ? 1 : 0)
+      await changeStopped(context, parked.name, effect, (state) =>
+        how === 'skip'
+          ? skipParked(state, parked.key as string, only)
+          : retryParked(state, parked.key, only),
+      )
       return only.count
     } catch (error) {
       if (!hasCode(error, 'ERR_CONSUMER_RUNNING')) throw error
@@ -169,44 +128,37 @@ async function unpark(
 }
 
 export function reset(
-  open: ConsumerContext,
+  context: ConsumerContext,
   { name, start, isAgain, since }: Reset,
   effect: Effect,
 ): Promise<void> {
-  return open.dispatchers.whileStopped(name, async () => {
-    const old = await readRecord(open.state, name).catch(nullIfLost)
-    if (old === undefined) throw await unknownConsumer(open.state, name)
+  return context.pullConsumers.whileStopped(name, async () => {
+    const old = await readRecord(context.state, name).catch(nullIfLost)
+    if (old === undefined) throw await unknownConsumer(context.state, name)
     // A client without a retry header has sent it before.
     if (old?.since === since) return
-    await checkStart(open, start)
-    const after = await checkpointOf(open, start)
+    await checkStart(context, start)
+    const after = await checkpointOf(context, start)
     // With this id, a retry stores no second event.
-    if (isAgain) await appendHere(open, { entity: resetsOf(name), fact: AGAIN, id: since })
-    const { order = 'entity', filters = [], pull } = old ?? {}
-    // Records of keys belong to the consumer as it was before, so they no longer count.
-    const hasCaughtUp = positionOf(after) >= open.session.native.newest()
-    const value = encodeRecord({
-      after,
-      hasCaughtUp,
-      order,
-      filters,
-      since,
-      pull,
-    } satisfies ConsumerRecord)
+    if (isAgain) await appendHere(context, { entity: resetsOf(name), fact: AGAIN, id: since })
+    const { order = 'entity', filters = [], due, pull } = old ?? {}
+    const hasCaughtUp = positionOf(after) >= context.session.native.newest()
+    // With another `since`, the records of its keys stop counting.
+    const value = encodeConsumer({ after, hasCaughtUp, order, filters, due, since, pull })
     await effect
-      .commit([{ kind: 'consumer', name, value, restsOn: await readHead(open.session) }])
+      .commit([{ kind: 'consumer', name, value, restsOn: await readHead(context.session) }])
       .catch((error: unknown) =>
         isAgain && !isOutdatedDecision(error) ? throwUnknown(error) : Promise.reject(error),
       )
-    await removeKeys(open, name, since)
+    await removeLeftovers(context, name, since)
   })
 }
 
-export function remove(open: ConsumerContext, name: string, effect: Effect): Promise<boolean> {
-  return open.dispatchers.whileStopped(name, async () => {
-    if ((await readRecord(open.state, name).catch(nullIfLost)) === undefined) return false
+export function remove(context: ConsumerContext, name: string, effect: Effect): Promise<boolean> {
+  return context.pullConsumers.whileStopped(name, async () => {
+    if ((await readRecord(context.state, name).catch(nullIfLost)) === undefined) return false
     await effect.commit([{ kind: 'consumer', name, value: undefined, restsOn: -1 }], true)
-    await removeKeys(open, name, '')
+    await removeLeftovers(context, name, '')
     return true
   })
 }
@@ -216,107 +168,51 @@ function throwUnknown(error: unknown): never {
   throw Object.assign(error as Error, { written: 'unknown' })
 }
 
-async function savedProgress(
-  open: ConsumerContext,
-  name: string,
-  record: ConsumerRecord,
-): Promise<Progress> {
-  const position = positionOf(record.after)
-  const { first, unfinished, parked, error } = await savedKeys(open, name, record.since)
-  const missed = { events: record.missed ?? 0, upTo: position }
-  return {
-    position,
-    done: Math.min(position, first - 1),
-    missed,
-    unfinished,
-    parked,
-    error,
-    paused: false,
-  }
-}
-
-/** Returns the number of events after a position that a consumer will miss, because retention rules hide them already. */
-async function missedAfter(
-  { native }: Session,
-  filters: readonly CheckedFilter[],
-  after: number,
-): Promise<number> {
-  if (!native.hasExpired) return 0
-  try {
-    return await native.missed(querySpec(filters, { after }, undefined))
-  } catch (error) {
-    throw fromNative(error)
-  }
-}
-
-async function savedKeys(
-  { state }: ConsumerContext,
-  name: string,
-  since: string,
-): Promise<OpenKeys> {
-  const keys = new OpenKeys()
-  for await (const page of listKeys(state, name, since)) {
-    for (const [, record] of page) if (record !== undefined) keys.add(record)
-  }
-  return keys
-}
-
-async function* parkedKeys(
-  { state }: ConsumerContext,
-  name: string,
-  since: string,
-): AsyncGenerator<readonly [key: string, record: KeyRecord], void> {
-  for await (const page of listKeys(state, name, since)) {
-    for (const [key, record] of page) if (record?.parkedAt !== undefined) yield [key, record]
-  }
-}
-
 /** Finds the parked events of one key, or of all. */
 async function selectParked(
-  open: ConsumerContext,
-  { name, key: one }: ParkedKey<string | undefined>,
+  context: ConsumerContext,
+  { name, key }: ParkedKey<string | undefined>,
 ): Promise<ParkedSelection> {
   // A running consumer also has parked keys without a record, whose events were deleted.
-  const savedAt = (await open.owners.ask(name, 'saved'))?.value ?? Number.MIN_SAFE_INTEGER
-  const since = (await readRecord(open.state, name))?.since
-  if (since === undefined) throw await unknownConsumer(open.state, name)
-  let selection: ParkedSelection = { count: 0, parkedUpTo: savedAt }
-  for await (const [key, { position, parkedAt = 0 }] of parkedKeys(open, name, since)) {
-    if (one !== undefined && key !== one) continue
-    const parkedUpTo = Math.max(selection.parkedUpTo, parkedAt)
-    selection = { count: selection.count + 1, parkedUpTo, ...(key === one && { position }) }
+  let parkedUpTo = (await context.owners.ask(name, 'saved'))?.value ?? Number.MIN_SAFE_INTEGER
+  let [count, position]: [number, number | undefined] = [0, undefined]
+  for await (const page of parkedKeys(context, name, await knownRecord(context.state, name), key)) {
+    count += page.length
+    for (const [, { parkedAt = 0 }] of page) parkedUpTo = Math.max(parkedUpTo, parkedAt)
+    if (key !== undefined) position = page[0]?.[1].position
   }
-  return selection
+  return { count, parkedUpTo, position }
 }
 
-/** Takes up parked keys of a consumer that does not run, and skips so many events of each. */
-async function changeParked(
-  open: ConsumerContext,
-  { name, key: one }: ParkedKey<string | undefined>,
-  only: ParkedSelection,
-  effect: Effect,
-  skipped: 0 | 1,
+/** Opens the state of a consumer that does not run, and keeps the consumer from starting while it is changed. */
+function changeStopped(
+  context: ConsumerContext,
+  name: string,
+  { fencingTokens }: Effect,
+  change: (state: ConsumerState<Positioned>) => Promise<unknown>,
 ): Promise<void> {
-  return open.owners.whileStopped(name, async () => {
-    const since = (await readRecord(open.state, name))?.since
-    if (since === undefined) throw await unknownConsumer(open.state, name)
-    const changes: NewValue[] = []
-    for await (const [key, record] of parkedKeys(open, name, since)) {
-      if ((one !== undefined && key !== one) || !isSelected(record, only)) continue
-      const value = encodeKey(triedAnew(record, record.position + skipped), since)
-      changes.push({ kind: 'waiting', name: keyRecordName(name, key), value, restsOn: -1 })
-    }
-    if (changes.length > 0) await effect.commit(changes, only.count)
+  return context.owners.whileStopped(name, async () => {
+    const record = await knownRecord(context.state, name)
+    const state = ConsumerState.ofStopped(context, name, record, (saved) =>
+      context.state.commit(valuesOf(name, saved), fencingTokens),
+    )
+    await state.restore()
+    await change(state)
   })
 }
 
-/** Removes the records of keys that do not belong to the consumer as it is. */
-async function removeKeys({ state }: ConsumerContext, name: string, since: string): Promise<void> {
+/** Removes what a consumer had before it was reset or deleted. */
+async function removeLeftovers(
+  { state }: ConsumerContext,
+  name: string,
+  since: string,
+): Promise<void> {
   await removeHandover(state, name)
-  for await (const page of listKeys(state, name, since)) {
-    const old = page.filter(([, record]) => record === undefined)
-    await Promise.all(
-      old.map(([key]) => state.set('waiting', keyRecordName(name, key), undefined, -1)),
-    )
+  for (const prefix of [keyRecordName(name, ''), pageName(name, '')]) {
+    const hasKeys = prefix === keyRecordName(name, '')
+    for await (const page of state.find('waiting', prefix)) {
+      const old = page.filter(({ value }) => !(hasKeys && value && decodeKey(value, since)))
+      await Promise.all(old.map((entry) => state.set('waiting', entry.name, undefined, -1)))
+    }
   }
 }

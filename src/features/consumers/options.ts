@@ -5,6 +5,7 @@ import { invalidArgument } from '../../base/errors.js'
 import { inPresentContext } from '../../base/loop/context.js'
 import {
   boolean,
+  type Fields,
   integer,
   oneOf,
   optionalFunction,
@@ -12,15 +13,18 @@ import {
   readFields,
 } from '../../base/validate/options.js'
 import { wellFormed } from '../../base/validate/text.js'
+import type { CheckedFilter } from '../../log/read/filter.js'
 import type { Session } from '../../log/read/session.js'
 import { readHead } from '../../log/read/single-events.js'
 import type { FollowStart } from '../../log/subscribe/follower.js'
 import { startOf } from '../../log/subscribe/options.js'
 import type { ConsumerOptions, Failure } from '../../types/index.js'
+import { type CheckedDue, checkDue } from './due.js'
 
 const KEYS = [
   'from',
   'order',
+  'due',
   'concurrency',
   'distribute',
   'leaseMs',
@@ -35,15 +39,22 @@ const KEYS = [
 ] as const
 export const CLOSING_MS = 5000
 const DAY_MS = 24 * 3_600_000
+const YEAR_MS = 366 * DAY_MS
 /** The longest name. The entity that counts its resets has a name of 1024 bytes at most. */
 const NAME_MAX_BYTES = 1000
 
 export type Order = NonNullable<ConsumerOptions['order']>
 type Listener = (failure: Failure) => void
 
-export interface CheckedConsumerOptions {
-  readonly start: FollowStart | 'now'
+/** Which events a consumer gets, and when. All workers of a consumer must agree on it. */
+export interface Selection {
+  readonly filters: readonly CheckedFilter[]
   readonly order: Order
+  readonly due?: CheckedDue | undefined
+}
+
+export interface CheckedConsumerOptions extends Pick<Selection, 'order' | 'due'> {
+  readonly start: FollowStart | 'now'
   readonly concurrency: number
   readonly distribute: boolean
   readonly leaseMs: number
@@ -75,7 +86,7 @@ export function handlerOf<H>(value: unknown): H {
 
 export function consumerOptions(options: unknown): CheckedConsumerOptions {
   const given = options === undefined ? {} : readFields(options, 'options', KEYS)
-  const { order, concurrency, attempts, onExhausted } = given
+  const { concurrency, attempts, onExhausted } = given
   const distribute = boolean(given.distribute ?? false, 'options.distribute')
   if (!distribute && given.leaseMs !== undefined)
     throw invalidArgument('options.leaseMs', 'needs distribute: true')
@@ -87,7 +98,7 @@ export function consumerOptions(options: unknown): CheckedConsumerOptions {
   }
   return {
     start: startOf(given),
-    order: orderOf(order),
+    ...orderingOf(given),
     distribute,
     leaseMs: leaseMsOf(given.leaseMs ?? 5000),
     concurrency:
@@ -106,8 +117,16 @@ export function consumerOptions(options: unknown): CheckedConsumerOptions {
   }
 }
 
-export const orderOf = (value: unknown = 'entity'): Order =>
-  oneOf(value, 'options.order', ['entity', 'scope', 'log', 'none'])
+export function orderingOf(given: Fields<'order' | 'due'>): Pick<Selection, 'order' | 'due'> {
+  const due = checkDue(given.due)
+  const { order: wanted = due ? 'none' : 'entity' } = given
+  const order = oneOf(wanted, 'options.order', ['entity', 'scope', 'log', 'none'])
+  if (due === undefined || order === 'none') return { order, due }
+  throw invalidArgument(
+    'options.order',
+    `cannot be '${order}' with due, because a late timer would hold up an early one: leave order out`,
+  )
+}
 
 export const attemptsOf = (value: unknown = 10): number =>
   integer(value, 'options.attempts', 1, 1_000_000)
@@ -132,8 +151,8 @@ export function delaysOf(value: unknown): readonly [number, number] {
       `must be the first and the longest pause, like [100, 30000], not ${describe(value)}`,
     )
   }
-  const first = integer(value[0], 'options.retryDelayMs[0]', 1, DAY_MS)
-  return [first, integer(value[1], 'options.retryDelayMs[1]', first, DAY_MS)]
+  const first = integer(value[0], 'options.retryDelayMs[0]', 1, YEAR_MS)
+  return [first, integer(value[1], 'options.retryDelayMs[1]', first, YEAR_MS)]
 }
 
 function listener(value: unknown, argument: string): Listener | undefined {

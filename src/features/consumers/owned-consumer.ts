@@ -12,10 +12,10 @@ import { strictMethods } from '../../base/validate/arity.js'
 import { type InspectArguments, shown, shownFilters } from '../../log/read/inspection.js'
 import type { Consumer, RecordedEvent } from '../../types/index.js'
 import { beginStandby, type Standby } from './backfill.js'
-import { AWAIT_CONSUMER, HOLD_CONSUMER } from './calls.js'
+import { AWAIT_CONSUMER, GET_CONSUMER, HOLD_CONSUMER } from './calls.js'
 import { LogConsumer } from './consumer.js'
 import { presentDelivery } from './delivery.js'
-import { Handling } from './handling.js'
+import { HandlerRunner } from './handler-runner.js'
 import { awaitedPosition, CLOSING_MS, closingTimeout } from './options.js'
 import type { OwnerReply, OwnerRequest } from './owners.js'
 import { type HandlerJob, prepare } from './start.js'
@@ -24,6 +24,8 @@ import { type HandlerJob, prepare } from './start.js'
 const PAUSE_MS = 20
 /** How long consume() waits until other processes can know of a standby's filters. The journal may be down. */
 const NOTING_MS = 500
+/** How long close() waits for the writer to release the name. */
+const RELEASE_MS = 3000
 
 /** Whether an error ends a run, and not the consumer. Events after the saved checkpoint come again, here or elsewhere. */
 const isInterruption = (error: unknown): boolean =>
@@ -41,8 +43,8 @@ export class OwnedConsumer implements Consumer {
   readonly #alive = new KeepAlive()
   #keepsAlive = true
   #holds = false
-  /** What has ended the ownership. Its checkpoint may be one of a log that is gone, and is not saved any more. */
-  #loss: { readonly error: unknown } | undefined
+  /** Aborted with the error that ended the ownership. The checkpoint may belong to a log that is gone, so it is not saved. */
+  readonly #lost = new AbortController()
   #running: LogConsumer<RecordedEvent> | undefined
   /** The position at which it stopped running. */
   #position = -1
@@ -60,7 +62,7 @@ export class OwnedConsumer implements Consumer {
   /** Resolves when the consumer runs, or is on standby. `onEnd` is called when it has ended. */
   static async begin(job: HandlerJob, onEnd: () => void): Promise<Consumer> {
     const consumer = new OwnedConsumer(job, onEnd)
-    const { open, name, holder, options } = job
+    const { context, name, holder, options } = job
     const begun = new Promise<void>((resolve, reject) => {
       consumer.#begun = { resolve, reject }
     })
@@ -68,10 +70,10 @@ export class OwnedConsumer implements Consumer {
     const abort = (): void => consumer.#fail(options.signal?.reason)
     consumer.#alive.set(true)
     onAbort(options.signal, abort)
-    open.writer
+    context.writer
       .call(HOLD_CONSUMER, { name, holder }, { signal: consumer.#hold.signal, ask })
       .catch((error: unknown) => {
-        consumer.#loss = { error }
+        consumer.#lost.abort(error)
         consumer.#fail(error)
       })
     try {
@@ -143,17 +145,15 @@ export class OwnedConsumer implements Consumer {
 
   async #run(): Promise<void> {
     if (this.#running !== undefined || this.#ending !== undefined) return
-    const prepared = await prepare<RecordedEvent>(this.#job, this.#standby)
+    const job = this.#job
+    const prepared = await prepare<RecordedEvent>(job, this.#standby, this.#lost.signal)
     this.#standby = undefined
     if (this.#ending !== undefined) return
     this.#noteBegun()
-    const { handler, options } = this.#job
     const running = new LogConsumer(
-      {
-        ...prepared,
-        save: (saved) => (this.#loss ? Promise.reject(this.#loss.error) : prepared.save(saved)),
-      },
-      (hooks) => new Handling({ ...prepared, ...hooks, handler, options }),
+      prepared.state,
+      job.options,
+      (consumer) => new HandlerRunner(consumer, job, prepared),
     )
     this.#running = running
     this.#applyKeepsAlive()
@@ -183,25 +183,25 @@ export class OwnedConsumer implements Consumer {
   /** Lets `consume()` resolve. From here on the consumer ends with the store and the signal. */
   #noteBegun(): void {
     if (this.#begun === undefined) return
-    const { open, options } = this.#job
-    if (open.shutdown.isClosing) throw closed()
+    const { context, options } = this.#job
+    if (context.shutdown.isClosing) throw closed()
     options.signal?.throwIfAborted()
-    this.#unregister = open.shutdown.add('consumers', () => this.end())
+    this.#unregister = context.shutdown.add('consumers', () => this.end())
     onAbort(options.signal, this.#onAbort)
     this.#begun.resolve()
     this.#begun = undefined
   }
 
   async upTo(position?: number): Promise<void> {
-    const { open, name } = this.#job
-    const upTo = await awaitedPosition(open.session, position)
+    const { context, name } = this.#job
+    const upTo = await awaitedPosition(context.session, position)
     for (;;) {
       if (this.#ending !== undefined) throw consumerClosed(name)
       const running = this.#running
       try {
         if (running !== undefined) return await running.upTo(upTo)
         if (
-          await open.writer.call(
+          await context.writer.call(
             AWAIT_CONSUMER,
             { name, position: upTo },
             { signal: this.#hold.signal },
@@ -231,7 +231,7 @@ export class OwnedConsumer implements Consumer {
   #applyKeepsAlive(): this {
     this.#running?.keepAlive(this.#keepsAlive)
     // One that runs elsewhere keeps it alive while it waits for a server too.
-    const isWaiting = this.#running === undefined || this.#job.open.writer.isOverRpc
+    const isWaiting = this.#running === undefined || this.#job.context.writer.isOverRpc
     this.#alive.set(this.#keepsAlive && isWaiting && this.#ending === undefined)
     return this
   }
@@ -264,7 +264,12 @@ export class OwnedConsumer implements Consumer {
       () => undefined,
       (error: unknown) => (isInterruption(error) ? undefined : { error }),
     )
+    const hasRun = this.#running !== undefined && !this.#lost.signal.aborted
     this.#hold.abort()
+    // The writer takes calls in order. So once it has answered this one, it has released the name.
+    const { writer, session } = this.#job.context
+    if (hasRun && writer.isOverRpc && session.health.problem === undefined)
+      await within(RELEASE_MS, writer.call(GET_CONSUMER, ''), undefined).catch(() => {})
     this.#alive.set(false)
     this.#unregister?.()
     this.#onEnd()
@@ -282,7 +287,8 @@ export class OwnedConsumer implements Consumer {
     const fieldsOf = (): object => {
       const { name, position, live } = this
       const filters = shownFilters(this.#job.filters)
-      const { unfinished = 0, parked = 0, paused = false } = this.#running?.progress() ?? {}
+      const { unfinished = 0, parked = 0 } = this.#running?.state.waiting ?? {}
+      const paused = this.#running?.retries.isPaused ?? false
       const closed = this.#ending !== undefined
       const active = closed || this.active ? undefined : false
       return { name, filters, active, position, live, unfinished, parked, paused, closed }

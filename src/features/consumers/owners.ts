@@ -6,33 +6,22 @@ import { aborted, offAbort, onAbort } from '../../base/loop/abort.js'
 import { Mutex } from '../../base/loop/mutex.js'
 import { within } from '../../base/loop/time.js'
 import { isAlive, now, setTimeout } from '../../base/platform.js'
-import type { StateLog, ValueSetter } from '../../log/state/state-log.js'
-import type { Call, FencingToken } from '../../log/writer.js'
-import type { ParkedSelection } from './key.js'
+import type { StateLog } from '../../log/state/state-log.js'
+import type { Call, FencingToken, NewValue } from '../../log/writer.js'
+import type { ParkedSelection } from './parked.js'
+import type { Progress } from './progress.js'
 import { type Owner, readRecord } from './records.js'
 
 /** An owner that has lost its connection, or its writer, has this long to come back, unless its process is seen to be gone. */
 const GRACE_MS = 3000
 const POLL_MS = 50
-/** The writer waits this long for the reply of an owner. */
-const ANSWER_MS = 5000
 
-/** The state of a consumer that runs. */
-export interface Progress {
-  readonly position: number
-  /** Everything up to here is done or parked. */
-  readonly done: number
-  /** The number of events that it has missed up to a position, to which the log was read. */
-  readonly missed: { readonly events: number; readonly upTo: number }
-  readonly unfinished: number
-  readonly parked: number
-  readonly error: string | undefined
-  readonly paused: boolean
-}
+/** How long the writer waits for the reply of an owner. Each parked key that the request is about adds a millisecond. */
+const answerMs = ({ only }: ConsumerRequest): number => 5000 + (only?.count ?? 0)
 
 /** What the writer asks of a consumer that runs, by name. */
 export interface RunningConsumerCalls {
-  progress(): Progress
+  progress(): Promise<Progress>
   /** Saves everything that has changed by now. Returns the time of the call on the consumer's clock; an owner of version 1 does not. */
   saved(): Promise<number | undefined>
   retry(key: string | undefined, only?: ParkedSelection): Promise<number>
@@ -178,16 +167,13 @@ export class ConsumerOwners {
     for (const tell of [...this.#onFree]) tell()
   }
 
-  /** Saves what an owner sends, unless another one has had the name since. */
-  async whileHeld(
-    name: string,
-    holding: string,
-    save: (state: ValueSetter) => Promise<unknown>,
-  ): Promise<void> {
+  /** Saves what an owner sends, all or nothing, unless another owner has had the name since. */
+  async commit(name: string, holding: string, values: readonly NewValue[]): Promise<void> {
     const recorded = this.#last.has(name) ? undefined : await readRecord(this.#state, name)
     if ((this.#last.get(name) ?? recorded?.holder?.holding) !== holding) throw this.#running(name)
     if (!this.#isHere(name)) throw consumerRunning(name, undefined, 'node')
-    await save(this.#state.fenced(this.#nodes?.fencingTokenOf(name))).catch((error: unknown) => {
+    const token = this.#nodes?.fencingTokenOf(name)
+    await this.#state.commit(values, token ? [token] : []).catch((error: unknown) => {
       throw isOutdatedDecision(error) ? consumerRunning(name, undefined, 'node') : error
     })
   }
@@ -228,7 +214,11 @@ export class ConsumerOwners {
     if (this.#isHere(name)) return (await this.#askHere(name, request)) as never
     // Figures are asked for often, and the saved ones are at most a second old.
     if (to === 'progress') return undefined
-    return (await this.#nodes?.ask(name, request, to === 'upTo' ? undefined : ANSWER_MS)) as never
+    return (await this.#nodes?.ask(
+      name,
+      request,
+      to === 'upTo' ? undefined : answerMs(request),
+    )) as never
   }
 
   #isHere(name: string): boolean {
@@ -246,7 +236,9 @@ export class ConsumerOwners {
         return undefined
       },
     )
-    return request.to === 'upTo' || !call.isOverRpc ? answer : within(ANSWER_MS, answer, undefined)
+    return request.to === 'upTo' || !call.isOverRpc
+      ? answer
+      : within(answerMs(request), answer, undefined)
   }
 
   #running(name: string): Error {

@@ -1,34 +1,58 @@
-// Records of consumers in the state log, as JSON. A consumer has a record of its own, and one for each key that was set
-// aside.
+// What the state log holds for a consumer: its own record, one record for each waiting key, and the pages of its queues.
+// docs/format.md has the layout.
 
 import { describe } from '../../base/describe.js'
-import { invalidArgument, isStateLost } from '../../base/errors.js'
+import { invalidArgument, isStateLost, stateLost } from '../../base/errors.js'
 import { suggest } from '../../base/validate/suggestion.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
+import type { SavedQueue } from '../../log/state/due-queue.js'
 import { decodeRecord, encodeRecord } from '../../log/state/records.js'
-import type { StateEntry, StateLog } from '../../log/state/state-log.js'
-import type { Checkpoint } from '../../types/index.js'
+import type { StateLog } from '../../log/state/state-log.js'
+import type { Checkpoint, WorkerInfo } from '../../types/index.js'
 import type { RunMarker } from './crashes.js'
-import type { KeyRecord } from './key.js'
-import type { Order } from './options.js'
+import { type KeyRecord, pendingAt } from './key.js'
+import type { Selection } from './options.js'
 
-export interface ConsumerRecord extends RunState {
-  /** Everything up to here is done, but for the keys that are aside. */
+export interface ConsumerRecord extends Selection, RunState {
+  /** The checkpoint. Everything up to here is done, belongs to a waiting key, or is among the timers. */
   readonly after: Checkpoint | number
   /** Positions of later events that are done too. */
   readonly ahead?: readonly number[] | undefined
-  readonly order: Order
-  readonly filters: readonly CheckedFilter[]
-  /** Number of events up to the checkpoint that retention rules had hidden before the consumer came to them. */
+  /** How many events expired before they were handled. */
   readonly missed?: number | undefined
-  /** Whether it has ever been at the end of the log, so that what it misses is news. */
+  /** Whether it has ever reached the end of the log. From then on, a missed event deserves a warning. */
   readonly hasCaughtUp?: boolean | undefined
-  /** Differs after each reset. Records of keys belong to the consumer only if theirs is the same. */
+  /** A random id that changes with each reset. A key's record counts only if it has the same. */
   readonly since: string
-  /** The owner that runs it from another process, until that closes it. The next writer leaves it to that owner. */
+  /** The owner that runs it from another process, until that closes it. The next writer waits for this owner. */
   readonly holder?: Owner | undefined
   /** Present for a pull consumer. */
   readonly pull?: PullRecord | undefined
+  /** Missing if an earlier release wrote the record, or a save was interrupted. */
+  readonly waiting?: WaitingSummary | undefined
+  readonly timers?: SavedQueue | undefined
+}
+
+export interface NewestFailure {
+  readonly key: string
+  readonly error: string
+  readonly failedAt: number
+}
+
+export interface WaitingSummary {
+  readonly unfinished: number
+  readonly parked: number
+  /** The lowest position of an unfinished key. */
+  readonly first: number | undefined
+  readonly newest: NewestFailure | undefined
+  readonly successes: number
+  /** Lets a run start without reading all keys. It is present if some keys did not fit into memory. */
+  readonly index:
+    | {
+        readonly cached: readonly string[]
+        readonly evicted: { readonly parked: number }
+        readonly retries: SavedQueue
+      }
+    | undefined
 }
 
 export interface PullRecord {
@@ -40,17 +64,23 @@ export interface PullRecord {
 }
 
 export interface LeasingRecord {
-  /** The leases of workers that renew them. */
-  readonly leases: readonly (readonly [position: number, id: number, countedAttempts: number])[]
+  /** The leases of workers, which the next run takes over. */
+  readonly leases: readonly (readonly [
+    position: number,
+    id: number,
+    counted: number,
+    worker?: string,
+  ])[]
+  readonly workers?: readonly (readonly [id: string, info: WorkerInfo])[] | undefined
   /** No later event was ever leased. It is known only after a run has closed. */
   readonly upTo?: number | undefined
 }
 
 /** What a run leaves for the next one, beside the checkpoint. */
 export interface RunState {
-  /** Is there once a pull consumer has run. */
+  /** Present once a pull consumer has run. */
   readonly leasing?: LeasingRecord | undefined
-  /** Is there while a crash of the run may be the fault of an event. */
+  /** Present while a crash of the run may be the fault of an event. */
   readonly run?: RunMarker | undefined
 }
 
@@ -60,42 +90,27 @@ export interface Owner {
   readonly holding: string
   readonly host: string
   readonly pid: number
-  /** When its process began. Together with `pid`, it identifies that. */
+  /** When its process began. Together with `pid`, it identifies the process. */
   readonly startedAt?: number | undefined
 }
 
-/** A key's record as the state log has it, with names that stores have had from the beginning. */
-interface StoredKey
-  extends Omit<KeyRecord, 'countedAttempts' | 'failedInOutage' | 'retriedAfterOutage'> {
-  readonly counted: number
-  readonly isAlone: boolean
-  readonly hadSecondChance: boolean
-  readonly since: string
+// A release without timers would deliver their events at once, and drop the schedule. It does refuse a consumer that has a waiting
+// key and another order, and it quotes that order. So a consumer with timers is stored with this order and one placeholder key, and
+// its pull options have a name that such a release does not know.
+const TIMED_ORDER = 'of timers, which need a newer release of Tetralog'
+export const PLACEHOLDER_KEY = '\0'
+export const PLACEHOLDER: KeyRecord = pendingAt(0)
+
+export function encodeConsumer(record: ConsumerRecord): Uint8Array {
+  if (record.due === undefined) return encodeRecord(record)
+  return encodeRecord({ ...record, order: TIMED_ORDER, pull: undefined, timedPull: record.pull })
 }
 
-/** Packs a key's record for the consumer as it is since a reset. */
-export function encodeKey(record: KeyRecord, since: string): Uint8Array {
-  const { countedAttempts, failedInOutage, retriedAfterOutage, ...rest } = record
-  const stored: StoredKey = {
-    ...rest,
-    counted: countedAttempts,
-    isAlone: failedInOutage,
-    hadSecondChance: retriedAfterOutage,
-    since,
-  }
-  return encodeRecord(stored)
-}
-
-/** Returns undefined for a record from before a reset. */
-function decodeKey(bytes: Uint8Array, present: string): KeyRecord | undefined {
-  const { counted, isAlone, hadSecondChance, since, ...rest } = decodeRecord(bytes) as StoredKey
-  if (since !== present) return undefined
-  return {
-    ...rest,
-    countedAttempts: counted,
-    failedInOutage: isAlone,
-    retriedAfterOutage: hadSecondChance,
-  }
+export function decodeConsumer(bytes: Uint8Array): ConsumerRecord {
+  const stored = decodeRecord(bytes) as ConsumerRecord & { readonly timedPull?: PullRecord }
+  if ((stored.order as string) !== TIMED_ORDER) return stored
+  const { timedPull, ...rest } = stored
+  return { ...rest, order: 'none', pull: timedPull }
 }
 
 export async function readRecord(
@@ -103,58 +118,70 @@ export async function readRecord(
   name: string,
 ): Promise<ConsumerRecord | undefined> {
   const bytes = await state.get('consumer', name)
-  return bytes === undefined ? undefined : (decodeRecord(bytes) as ConsumerRecord)
+  return bytes && decodeConsumer(bytes)
 }
 
-type Records = AsyncGenerator<readonly (readonly [name: string, record: ConsumerRecord])[], void>
+/** Rejects if no consumer has the name. */
+export async function knownRecord(state: StateLog, name: string): Promise<ConsumerRecord> {
+  return (await readRecord(state, name)) ?? Promise.reject(await unknownConsumer(state, name))
+}
 
 /** Lists the consumers. Lost ones are left out. */
-export const listRecords = (state: StateLog): Records => decoded(state.list('consumer', ''))
-
-/** Lists the consumers, and rejects with ERR_STATE_LOST at the end if some are lost. */
-export const listAllRecords = (state: StateLog): Records => decoded(state.listAll('consumer', ''))
-
-async function* decoded(pages: AsyncIterable<readonly StateEntry[]>): Records {
-  for await (const page of pages) {
-    yield page.map(({ name, value }) => [name, decodeRecord(value) as ConsumerRecord] as const)
-  }
+export async function* listRecords(
+  state: StateLog,
+): AsyncGenerator<readonly [name: string, record: ConsumerRecord], void> {
+  for await (const page of state.list('consumer', ''))
+    for (const { name, value } of page) yield [name, decodeConsumer(value)]
 }
 
-/** The name of a key's record. That of no other consumer begins with the same text. */
-export function keyRecordName(consumer: string, key: string): string {
-  return keyPrefix(consumer) + key
+// A consumer's name is not empty and has no NUL, so the names below never collide.
+export const keyRecordName = (consumer: string, key: string): string => `${consumer}\0${key}`
+export const pageName = (consumer: string, page: string): string => `\0${consumer}\0${page}`
+export const handoverName = (consumer: string): string => `\0${consumer}`
+
+export const encodeKey = (record: KeyRecord, since: string): Uint8Array =>
+  encodeRecord({ ...record, since })
+
+/** Returns undefined for a record from before a reset. */
+export function decodeKey(bytes: Uint8Array, current: string): KeyRecord | undefined {
+  const { since, ...record } = decodeRecord(bytes) as KeyRecord & { readonly since: string }
+  return since === current ? record : undefined
 }
 
-function keyPrefix(consumer: string): string {
-  return `${consumer}\0`
+export async function readKey(
+  state: StateLog,
+  consumer: string,
+  since: string,
+  key: string,
+): Promise<KeyRecord | undefined> {
+  const bytes = await state.get('waiting', keyRecordName(consumer, key))
+  return bytes && decodeKey(bytes, since)
 }
 
-/**
- * Lists the keys of a consumer that were set aside. Records from before a reset, and lost ones, are given as undefined: with
- * a record that counts, the consumer itself would be lost.
- */
+export type KeyPage = readonly (readonly [key: string, record: KeyRecord])[]
+
+/** Lists the waiting keys of a consumer. Rejects if one is lost, because the consumer would skip its events. */
 export async function* listKeys(
   state: StateLog,
   consumer: string,
   since: string,
-): AsyncGenerator<readonly (readonly [key: string, record: KeyRecord | undefined])[], void> {
-  const prefix = keyPrefix(consumer)
+): AsyncGenerator<KeyPage, void> {
+  const prefix = keyRecordName(consumer, '')
   for await (const page of state.find('waiting', prefix)) {
-    yield page.map(
-      ({ name, value }) => [name.slice(prefix.length), value && decodeKey(value, since)] as const,
-    )
+    yield page.flatMap(({ name, value }) => {
+      if (value === undefined) throw stateLost(consumer)
+      const [key, record] = [name.slice(prefix.length), decodeKey(value, since)]
+      return record === undefined || key === PLACEHOLDER_KEY ? [] : [[key, record] as const]
+    })
   }
 }
 
-/** Makes the error for a name that no consumer has ever had. */
+/** Makes the error for a name that no consumer has. Suggestions come from the first page of names, which bounds the cost. */
 export async function unknownConsumer(state: StateLog, name: string): Promise<Error> {
-  const names: string[] = []
-  for await (const page of listRecords(state)) names.push(...page.map(([known]) => known))
-  return invalidArgument(
-    'name',
-    `is ${describe(name)}, but no consumer has this name`,
-    suggest(name, names),
-  )
+  const page = (await state.list('consumer', '').next()).value ?? []
+  const known = page.map((entry) => entry.name)
+  const problem = `is ${describe(name)}, but no consumer has this name`
+  return invalidArgument('name', problem, suggest(name, known))
 }
 
 /** Returns null for a record that may be lost, because it is about to be replaced. */

@@ -1,254 +1,231 @@
-// The retry policy of every consumer: backoff, dead-lettering, the pause during an outage, and setting slow keys aside.
+// The retry policy of every consumer: backoff, dead-lettering, and what changes during an outage.
+//
+// Nobody can tell a long run of bad events from an outage, except by trying the events behind them. So new events are always
+// delivered, and failing ones never hold them up. An outage affects only the failed events: their attempts stop counting, so none
+// is dead-lettered, and their retries are throttled, so the service that is down gets a few requests instead of all of them.
 
 import { publishChange } from '../../base/telemetry.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
-import type { ConsumerChange, RecordedEvent } from '../../types/index.js'
-import type { Origin } from './delivery.js'
-import { deliverable, eventsOfKey, type Key, type Positioned } from './key.js'
-import type { Order } from './options.js'
-import { Outage, pauseAfter } from './outage.js'
-import type { Schedule } from './schedule.js'
-import type { Timers } from './timers.js'
+import type { ConsumerChange } from '../../types/index.js'
+import type { Alarms } from './alarms.js'
+import { type Key, type KeyRecord, type Positioned, pendingAt } from './key.js'
+import type { ConsumerState } from './state.js'
 
-/** A key whose event was begun this long ago is set aside. */
+/** After this long, a running handler stops holding back other keys. */
 export const SLOW_MS = 1000
-/** Events of a key that are read again at once. */
-const READ_AGAIN = 64
+/** The longest time between two retries during an outage, if some are due. */
+const PROBE_MS = 100
+/** After successes, an outage is announced once this many keys have failed in a row, or nothing has succeeded for this long. */
+const ANNOUNCE_AFTER = { keys: 20, ms: 1000 } as const
+/** A failed event is held to be at fault once there has been one success for every three waiting keys. */
+const FAILURES_PER_SUCCESS = 3
 
-export interface RetryPolicy {
-  readonly order: Order
+export interface RetryOptions {
   readonly attempts: number
   /** Without it, a retry is immediate, and every attempt counts. */
   readonly retryDelayMs?: readonly [first: number, most: number] | undefined
   readonly onExhausted?: 'park' | 'stop'
 }
 
-export interface RetriesDependencies<E extends Positioned> {
-  readonly origin: Origin
-  readonly filters: readonly CheckedFilter[]
-  readonly options: RetryPolicy
-  readonly schedule: Schedule<E>
-  readonly timers: Timers
-  /** Called when something was done, has failed or is due. */
-  readonly onChange: () => void
-}
-
 /**
  * What a failure is blamed on.
  *
- * - `unknown`: it may be the sign of an outage.
- * - `event`: it is no sign of an outage, and does not count during one.
+ * - `unknown`: the event, or an outage.
+ * - `event`: it is no sign of an outage, but does not count during one.
  * - `crash`: it always counts.
- * - `fatal`: no further attempt is made.
+ * - `permanent`: no further attempt is made.
+ * - `worker`: a worker at which everything fails. It does not count.
+ * - `undelivered`: no handler has started, so it is no attempt at all.
  */
-export type Cause = 'unknown' | 'event' | 'crash' | 'fatal'
+export type Cause = 'unknown' | 'event' | 'crash' | 'permanent' | 'worker' | 'undelivered'
 
 export interface FailedAttempt {
-  readonly position: number
   readonly cause: Cause
   readonly message: string
   readonly error: unknown
+  /** The number of attempts that this stands for. Default: 1. */
+  readonly attempts?: number
 }
 
-/** What follows a failure. `pause` is a retry that begins an outage. */
+/** When a deferred event is due: at a time, or after a delay. */
+export interface Deferral {
+  readonly retryAt?: number
+  readonly retryAfterMs?: number
+}
+
+/** What follows a failure. `pause` is a retry that announces an outage. */
 export type Outcome = 'retry' | 'pause' | 'park' | 'stop'
 
-/** A single attempt during an outage. */
-interface Probe<E extends Positioned> {
-  readonly key: Key<E> | undefined
-  readonly begunAt: number
-  /** Number of these attempts in this outage, with the one that comes next. */
-  readonly count: number
-  /** Whether the next one is due. */
-  isDue: boolean
-}
-
 export class Retries<E extends Positioned> {
-  readonly #dependencies: RetriesDependencies<E>
-  readonly #delays: readonly [first: number, most: number]
-  readonly #outage = new Outage()
-  /** Undefined while there is no outage. */
-  #probe: Probe<E> | undefined
-  /** Keys that have failed while nothing has succeeded. They get another chance after the next success. */
-  readonly #alone = new Set<Key<E>>()
-  /** No event in memory was read before this number of deletions was known. */
+  /** Whether an outage has been announced. */
+  isPaused = false
+  readonly #state: ConsumerState<E>
+  readonly #options: RetryOptions
+  readonly #alarms: Alarms
+  readonly #onChange: () => void
+  /** The keys that have failed since the last success, and are not known to be at fault. Two of them make an outage. */
+  readonly #suspects = new Set<string>()
+  /** The time of the first of these failures. */
+  #failingSince = 0
+  #hasSucceeded = false
+  /** The count of successes when a failed event last recovered. That shows that failures can pass, so earlier successes prove nothing. */
+  #recoveredAt = 0
+  #nextProbeAt = 0
+  #prefersWaiting = true
+  /** Until then new events go first, so that failing retries take at most half of the handlers' time. */
+  #prefersNewUntil = 0
+  /** No event in the window was read before this deletion epoch. */
   #epoch = 0
   #isWatching = false
 
-  constructor(dependencies: RetriesDependencies<E>) {
-    const { schedule, timers, options } = dependencies
-    this.#dependencies = dependencies
-    this.#delays = options.retryDelayMs ?? [0, 0]
+  constructor(
+    state: ConsumerState<E>,
+    options: RetryOptions,
+    alarms: Alarms,
+    onChange: () => void,
+  ) {
+    this.#state = state
+    this.#options = options
+    this.#alarms = alarms
+    this.#onChange = onChange
     this.noteEpoch()
-    for (const key of schedule.keys) {
-      if (key.failedInOutage) this.#alone.add(key)
-      if (key.state !== 'resting') continue
-      this.#wakeAfter(key, Math.min(Math.max(key.dueAt - timers.now(), 0), this.#delays[1]))
-    }
   }
 
-  /** Whether nothing succeeds any more. */
-  get isPaused(): boolean {
-    return this.#outage.isOn
-  }
-
-  get #backsOff(): boolean {
-    return this.#dependencies.options.retryDelayMs !== undefined
-  }
-
-  /** Says that no event is in memory, so that later ones have all deletions so far. */
+  /** Call this while the window is empty. */
   noteEpoch(): void {
-    this.#epoch = this.#dependencies.origin.open.session.native.deletionEpoch
+    this.#epoch = this.#state.context.session.native.deletionEpoch
   }
 
-  /** Takes the next key that is due. */
-  next(isAsideLast = false): Key<E> | undefined {
-    const { schedule, timers } = this.#dependencies
-    const probe = this.#probe
-    if (probe === undefined) return schedule.take(isAsideLast)
-    const isBusy = probe.key?.state === 'running' && timers.now() - probe.begunAt < SLOW_MS
-    if (!probe.isDue || isBusy) return undefined
-    // Keys that have not been tried alternate with those that have failed.
-    const key = schedule.take(probe.count % 2 === 1)
-    if (key !== undefined) this.#probeLater(key, probe.count + 1)
+  /** The time at which `take()` can return the next waiting key. */
+  get nextRetryAt(): number {
+    return Math.max(this.#state.waiting.nextDueAt, this.isPaused ? this.#nextProbeAt : 0)
+  }
+
+  /** Takes the next key to run. Waiting keys and new ones alternate, unless `prefersNew`. */
+  take(prefersNew = false): Key<E> | undefined {
+    const now = this.#alarms.now()
+    const dueBy = this.isPaused && now < this.#nextProbeAt ? -Infinity : now
+    const prefersWaiting = this.#prefersWaiting && !prefersNew && now >= this.#prefersNewUntil
+    const key = this.#state.schedule.take(dueBy, prefersWaiting)
+    if (key === undefined) return undefined
+    key.startedAt ??= now
+    this.#prefersWaiting = key.record === undefined
+    if (this.isPaused && key.attempts > 0)
+      this.#nextProbeAt = now + Math.min(this.#options.retryDelayMs?.[0] ?? 0, PROBE_MS)
     return key
   }
 
-  /** Reads the next events of a key that was set aside. The result is for `Schedule.load()`. */
-  async readAgain(key: Key<E>): Promise<{ events: readonly RecordedEvent[]; readTo: number }> {
-    const { origin, filters, options } = this.#dependencies
-    const { session } = origin.open
-    const { seen } = key
-    key.readEpoch = session.native.deletionEpoch
-    const consumer = { filters, order: options.order }
-    for (let after = key.position - 1; ; ) {
-      const window = { after, limit: READ_AGAIN }
-      const found = await eventsOfKey(session, consumer, key.name, window).toArray()
-      // Later ones come from the log.
-      const read = found.filter((event) => event.position <= seen)
-      const readTo = read.length < READ_AGAIN ? seen : (read.at(-1)?.position ?? seen)
-      const events = deliverable(origin.name, filters, read)
-      if (events.length > 0 || readTo === seen) return { events: key.openOf(events), readTo }
-      after = readTo
-    }
-  }
-
-  /** Sets keys aside that take long, and checks again after a time. */
+  /** Starts to look for slow handlers, until none is running. */
   watch(afterMs = SLOW_MS): void {
     if (this.#isWatching) return
     this.#isWatching = true
-    const { schedule, timers, onChange } = this.#dependencies
-    timers.after(afterMs, () => {
+    this.#alarms.after(afterMs, () => {
       this.#isWatching = false
-      const now = timers.now()
-      const oldest = schedule.setAside(now - SLOW_MS)
+      const now = this.#alarms.now()
+      const oldest = this.#state.schedule.setAsideSlow(now - SLOW_MS)
       if (oldest !== undefined) this.watch(Math.max(oldest + SLOW_MS - now, 100))
-      onChange()
+      this.#onChange()
     })
   }
 
   succeeded(key: Key<E>): void {
-    const { schedule } = this.#dependencies
+    const { schedule, waiting } = this.#state
+    waiting.noteSuccess()
+    if (key.attempts > 0) this.#recoveredAt = waiting.successes
     schedule.done(key)
-    this.#outage.succeeded()
-    if (this.#probe !== undefined) this.#publish('resume', { position: schedule.checkpoint })
-    this.#probe = undefined
-    if (this.#alone.size === 0) return
-    for (const other of this.#alone) {
-      other.failedInOutage = false
-      if (other.state !== 'parked') continue
-      schedule.resume(other)
-      other.retriedAfterOutage = true
-    }
-    this.#alone.clear()
+    this.#hasSucceeded = true
+    if (this.#suspects.size > 0) this.#suspects.clear()
+    if (this.isPaused) this.#publish('resume', { position: schedule.checkpoint })
+    this.isPaused = false
   }
 
-  failed(key: Key<E>, failure: FailedAttempt): Outcome {
-    const { cause, message } = failure
-    key.attempts++
-    key.error = message
-    key.errorEpoch = key.readEpoch ?? this.#epoch
-    key.failedAt = this.#dependencies.timers.now()
-    this.watch()
-    if (cause === 'fatal') {
-      key.failedInOutage = false
-      this.#alone.delete(key)
-      return this.#park(key, failure)
-    }
-    if (cause === 'unknown' && this.#backsOff) {
-      if (key.attempts === 1 && !key.retriedAfterOutage) {
-        key.failedInOutage = true
-        this.#alone.add(key)
-      }
-      this.#outage.failed(key.name)
-    }
-    const counts = cause === 'crash' || !this.#outage.isOn
-    return counts ? this.#failedAlone(key, failure) : this.#failedInOutage(key, failure)
+  /** Delivers the event again at a time that the handler chose. This is no attempt. */
+  defer(key: Key<E>, { retryAt, retryAfterMs = 0 }: Deferral): void {
+    const now = this.#noteTimeLost(key)
+    const dueAt = Math.ceil(retryAt ?? now + retryAfterMs)
+    const record = key.record ?? pendingAt(key.nextPosition)
+    this.#state.schedule.postpone(key, {
+      ...record,
+      dueAt: Math.max(dueAt, now + 1),
+      isDeferred: true,
+    })
   }
 
-  /** Makes the key ready again. The attempt does not count. */
-  #failedInOutage(key: Key<E>, { position, error }: FailedAttempt): Outcome {
-    const { schedule } = this.#dependencies
-    schedule.rest(key)
-    schedule.wake(key)
-    if (this.#probe !== undefined) return 'retry'
-    this.#probeLater(undefined, 1)
-    this.#publish('pause', { position, error })
-    return 'pause'
-  }
-
-  #failedAlone(key: Key<E>, failure: FailedAttempt): Outcome {
-    const { schedule, options, timers } = this.#dependencies
-    key.countedAttempts++
-    if (key.countedAttempts < options.attempts) {
-      const pauseMs = this.#backsOff ? pauseAfter(key.countedAttempts, this.#delays) : 0
-      key.dueAt = timers.now() + pauseMs
-      schedule.rest(key)
-      this.#wakeAfter(key, pauseMs)
-      return 'retry'
+  failed(key: Key<E>, { cause, message, error, attempts = 1 }: FailedAttempt): Outcome {
+    const { schedule, waiting } = this.#state
+    const { retryDelayMs, onExhausted } = this.#options
+    const now = this.#noteTimeLost(key)
+    const before = key.record ?? pendingAt(key.nextPosition)
+    const { position, successes = waiting.successes } = before
+    const mayBeOutage = cause === 'unknown' && retryDelayMs !== undefined
+    if (mayBeOutage) this.#suspect(key, successes, now)
+    const isExcused = this.#suspects.size > 1 && (cause === 'unknown' || cause === 'event')
+    const isBlameless = cause === 'worker' || cause === 'undelivered'
+    // A first attempt counts even in an outage, so that bad events in a row get no more attempts than a single one.
+    const counts = !isBlameless && (!isExcused || before.attempts === 0)
+    const record: KeyRecord = {
+      ...before,
+      attempts: before.attempts + (cause === 'undelivered' ? 0 : attempts),
+      counted: before.counted + (counts ? attempts : 0),
+      isDeferred: undefined,
+      failedAt: now,
+      error: message,
+      errorEpoch: key.readEpoch ?? this.#epoch,
+      successes,
+      isAlone: mayBeOutage && successes === waiting.successes && !before.hadSecondChance,
     }
-    if (options.onExhausted !== 'stop') return this.#park(key, failure)
-    // The next consumer of this name makes all attempts again.
-    key.countedAttempts = 0
-    schedule.rest(key)
-    return 'stop'
-  }
-
-  #park(key: Key<E>, { position, error }: FailedAttempt): Outcome {
-    this.#dependencies.schedule.park(key, this.#dependencies.timers.now())
-    this.#outage.gaveUp(key.name)
+    const isExhausted = !isBlameless && !isExcused && record.counted >= this.#options.attempts
+    if (cause !== 'permanent' && !isExhausted) {
+      const dueAt = now + (retryDelayMs ? backoff(record.attempts, retryDelayMs) : 0)
+      schedule.postpone(key, { ...record, dueAt }, retryDelayMs === undefined)
+      return this.#announce(now, { position, error }) ? 'pause' : 'retry'
+    }
+    if (onExhausted === 'stop') {
+      // The next consumer of this name makes all attempts again.
+      schedule.postpone(key, { ...record, attempts: 0, counted: 0, dueAt: 0 })
+      return 'stop'
+    }
+    schedule.postpone(key, { ...record, parkedAt: now })
+    this.#suspects.delete(key.name)
     this.#publish('park', { position, key: key.name, error })
     return 'park'
+  }
+
+  /** Returns the present time. */
+  #noteTimeLost({ startedAt }: Key<E>): number {
+    const now = this.#alarms.now()
+    this.#prefersNewUntil = now + Math.min(now - (startedAt ?? now), SLOW_MS)
+    return now
+  }
+
+  #suspect(key: Key<E>, successesAtFirstFailure: number, now: number): void {
+    const { successes, unfinished } = this.#state.waiting
+    const since = successes - Math.max(successesAtFirstFailure, this.#recoveredAt)
+    if (since > 0 && since * FAILURES_PER_SUCCESS >= unfinished) return
+    if (this.#suspects.size === 0) this.#failingSince = now
+    if (this.#suspects.size < ANNOUNCE_AFTER.keys) this.#suspects.add(key.name)
+  }
+
+  /** Announces an outage, unless that has happened, or the failures may just be a few in a row among successes. */
+  #announce(now: number, failure: Pick<ConsumerChange, 'position' | 'error'>): boolean {
+    const keys = this.#suspects.size
+    const isCertain = keys >= ANNOUNCE_AFTER.keys || now - this.#failingSince >= ANNOUNCE_AFTER.ms
+    if (this.isPaused || keys < 2 || (this.#hasSucceeded && !isCertain)) return false
+    this.isPaused = true
+    this.#publish('pause', failure)
+    return true
   }
 
   #publish(
     change: ConsumerChange['change'],
     more: Pick<ConsumerChange, 'position' | 'key' | 'error'>,
   ): void {
-    const { open, name } = this.#dependencies.origin
-    publishChange({ path: open.path, name, change, ...more })
+    const { context, name } = this.#state
+    publishChange({ path: context.path, name, change, ...more })
   }
+}
 
-  #wakeAfter(key: Key<E>, pauseMs: number): void {
-    const { schedule, timers, onChange } = this.#dependencies
-    if (!this.#backsOff) {
-      schedule.wakeFirst(key)
-      return
-    }
-    timers.after(pauseMs, () => {
-      schedule.wake(key)
-      onChange()
-    })
-  }
-
-  /** Lets the next single attempt come after a pause. `key` is the one that is tried now. */
-  #probeLater(key: Key<E> | undefined, count: number): void {
-    const { timers, onChange } = this.#dependencies
-    const probe: Probe<E> = { key, begunAt: timers.now(), count, isDue: false }
-    this.#probe = probe
-    timers.after(pauseAfter(count, this.#delays), () => {
-      probe.isDue = true
-      if (this.#probe === probe) onChange()
-    })
-  }
+/** Returns the delay after a number of failures. It doubles, and has jitter so that not all retries come at once. */
+function backoff(failures: number, [first, most]: readonly [number, number]): number {
+  const longest = Math.min(first * 2 ** Math.max(failures - 1, 0), most)
+  return Math.ceil(longest * (0.5 + Math.random() / 2))
 }

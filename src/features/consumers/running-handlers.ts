@@ -1,9 +1,13 @@
 // The handlers of a consumer that have not ended.
 
 import { FOREVER_MS } from '../../base/loop/alive.js'
-import { within } from '../../base/loop/time.js'
+import { type Time, type Timer, within } from '../../base/loop/time.js'
 import { warn } from '../../base/warnings.js'
 import { type EventDelivery, presentDelivery } from './delivery.js'
+
+const LONG_WAIT_MS = 10_000
+/** The warning of a long wait comes once in a process. */
+let hasWarnedOfLongWait = false
 
 export class RunningHandlers {
   readonly #consumer: string
@@ -12,10 +16,6 @@ export class RunningHandlers {
 
   constructor(consumer: string) {
     this.#consumer = consumer
-  }
-
-  get deliveries(): readonly EventDelivery[] {
-    return [...this.#running]
   }
 
   add(delivery: EventDelivery): void {
@@ -29,6 +29,25 @@ export class RunningHandlers {
     return wasRunning
   }
 
+  /**
+   * Warns if a handler that `upTo()` waits for still runs after a long time, unless the timer is cancelled. The handler may have
+   * made that call itself, and then neither ends. Nobody can know that for certain, so the call is not rejected.
+   */
+  warnOfLongWait(upTo: number, time: Time): Timer {
+    const awaited = [...this.#running].filter(({ position }) => position <= upTo)
+    const timer = time.after(LONG_WAIT_MS, () => {
+      const slow = awaited.find((delivery) => this.#running.has(delivery))
+      if (slow === undefined || hasWarnedOfLongWait) return
+      hasWarnedOfLongWait = true
+      warn(
+        'TETRALOG_LONG_WAIT',
+        `upTo() of the consumer '${this.#consumer}' has waited 10 seconds for the handler of the event at position ${slow.position}. If this handler awaits upTo() itself, neither ends.`,
+      )
+    })
+    timer.unref()
+    return timer
+  }
+
   /** Waits for the handlers. After a time, which is the machine's because a test may not move its own, it aborts their signals. */
   async drain(limitMs: number, reason: unknown): Promise<void> {
     const caller = presentDelivery()
@@ -40,7 +59,7 @@ export class RunningHandlers {
       })
       await within(Math.min(limitMs, FOREVER_MS), idle, undefined)
     }
-    const left = this.deliveries
+    const left = [...this.#running]
     this.#running.clear()
     for (const delivery of left) {
       delivery.abort(reason)

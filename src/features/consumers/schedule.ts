@@ -1,110 +1,74 @@
-// The schedule of a consumer: which event is handled next, and up to where everything is done. It knows no store, no promise
-// and no clock.
+// Decides which event of a consumer is handled next, and tracks the checkpoint. It does no I/O, and reads no clock.
 //
-// Events come in the order of the log, and those of a key are handled in that order. A key that takes long is set aside: the
-// checkpoint moves past it, and its events leave memory, to be read again when they are due.
-import { type HeldEvent, Key, type KeyRecord, type Positioned } from './key.js'
+// New events enter a window in memory, in the order of the log, and the checkpoint is the position before the oldest open one.
+// A key that fails or takes long would hold the window back. So it becomes a waiting key (`waiting-keys.ts`): its events leave the
+// window, and are read again when the key is due.
+import { Heap } from '../../base/heap.js'
+import { Queue } from '../../base/queue.js'
+import type { DueEntry } from '../../log/state/due-queue.js'
+import { type HeldEvent, Key, type KeyRecord, type Positioned, pendingAt } from './key.js'
+import type { WaitingKeys } from './waiting-keys.js'
 
 export interface ScheduleLimits {
-  /** Events in memory from which on no more are taken from the log. */
-  readonly held: number
-  /** Keys that were set aside, and run beside the others. */
-  readonly beside: number
-  /** Keys that are aside and not parked. With more, the checkpoint waits for the others. */
-  readonly aside: number
+  readonly concurrency: number
+  /** The size of the window, in events. */
+  readonly window: number
+  /** How many slow handlers may run in addition to `concurrency`. */
+  readonly slow: number
 }
 
-const HANDLER_LIMITS: ScheduleLimits = { held: 1024, beside: 64, aside: 1024 }
-/** Leases cost little memory, because only positions are held. */
-export const LEASE_LIMITS: ScheduleLimits = {
-  held: 4096,
-  beside: Number.POSITIVE_INFINITY,
-  aside: 16_384,
-}
-/** Done events after the checkpoint that are remembered. Any others come again when the consumer starts again. */
-const MOST_AHEAD = 4096
+/** How many finished events after the checkpoint are remembered. Any others are delivered again after a restart. */
+const MAX_AHEAD = 4096
+/** Slow keys cannot be evicted from memory. Beyond this number they stay in the window, which stops the reading. */
+const MAX_SLOW_KEYS = 16_384
 
 export class Schedule<E extends Positioned> {
-  readonly #concurrency: number
-  readonly #limits: ScheduleLimits
-  /** Whether the log is one key. It is set aside only when it is parked or a run ends, and then nothing else is done. */
+  readonly limits: ScheduleLimits
+  readonly #waiting: WaitingKeys<E>
+  /** Whether the whole log is one key, so that nothing else can run while it waits. */
   readonly #isOneKey: boolean
+  /** The keys in the window. */
   readonly #keys = new Map<string, Key<E>>()
+  readonly #window = new Queue<HeldEvent<E>>()
+  // A key may have changed since it was put into one of these, so whoever takes it checks its state.
+  readonly #released = new Queue<Key<E>>()
   readonly #ready = new Queue<Key<E>>()
-  readonly #readyBeside = new Queue<Key<E>>()
-  readonly #readyFirst = new Queue<Key<E>>()
-  readonly #changed = new Set<Key<E>>()
-  /** Events from the first open one on, in the order of the log. Those before #first are done. */
-  readonly #held: HeldEvent<E>[] = []
-  #first = 0
-  /** Positions of done events that the checkpoint has not passed, because an earlier event is open. */
+  readonly #timers = new Heap<Key<E>>(
+    (one, other) => (one.timerDueAt ?? 0) - (other.timerDueAt ?? 0) || +one.name - +other.name,
+  )
+  /** Finished positions that the checkpoint has not passed, because an earlier event is open. */
   readonly #doneAhead: Set<number>
-  #upTo: number
   #running = 0
-  #retriesRunning = 0
-  #keysSetAside = 0
-  #parked = 0
-  #doneCount = 0
+  #slow = 0
 
-  /** `checkpoint` and `ahead` are those that the last consumer of the name has left. */
+  /** `ahead` is what the last run saved. */
   constructor(
-    concurrency: number,
+    waiting: WaitingKeys<E>,
+    limits: ScheduleLimits,
     isOneKey: boolean,
-    checkpoint: number,
     ahead: readonly number[] = [],
-    limits = HANDLER_LIMITS,
   ) {
-    this.#concurrency = concurrency
-    this.#limits = limits
+    this.#waiting = waiting
+    this.limits = limits
     this.#isOneKey = isOneKey
-    this.#upTo = checkpoint
     this.#doneAhead = new Set(ahead)
   }
 
-  /** Number of events that were handled or given up. */
-  get doneCount(): number {
-    return this.#doneCount
-  }
-
-  /** Every event up to here was added. */
-  get addedUpTo(): number {
-    return this.#upTo
-  }
-
-  /** Whether more events can be taken from the log. */
+  /** Whether more events can be read from the log. */
   get hasRoom(): boolean {
-    if (this.#isOneKey && this.#keysSetAside + this.#parked > 0) return false
+    if (this.#isOneKey && this.#waiting.size > 0) return false
     this.#dropDone()
-    return this.#held.length - this.#first < this.#limits.held
+    return this.#window.length < this.limits.window
   }
 
-  /** Everything up to here is done, but for keys that are aside. */
+  /** Everything up to here is done, belongs to a waiting key, or is scheduled as a timer. */
   get checkpoint(): number {
     this.#dropDone()
-    const next = this.#held[this.#first]
-    return next === undefined ? this.#upTo : next.event.position - 1
+    const next = this.#window.first
+    return next === undefined ? this.#waiting.logReadTo : next.event.position - 1
   }
 
-  /** No event before this position is open, but for those of parked keys. */
-  get firstOpen(): number {
-    let first = this.checkpoint + 1
-    if (this.#keysSetAside === 0) return first
-    for (const key of this.#keys.values())
-      if (key.isAside && key.state !== 'parked') first = Math.min(first, key.position)
-    return first
-  }
-
-  /** Number of keys that are aside and not parked. */
-  get keysSetAside(): number {
-    return this.#keysSetAside
-  }
-
-  /** Whether any key is running. */
-  get isRunning(): boolean {
-    return this.#running + this.#retriesRunning > 0
-  }
-
-  /** Positions after the checkpoint that are done. */
+  /** The finished positions after the checkpoint. */
   get ahead(): readonly number[] {
     const { checkpoint } = this
     for (const position of this.#doneAhead)
@@ -113,305 +77,198 @@ export class Schedule<E extends Positioned> {
   }
 
   #dropDone(): void {
-    const held = this.#held
-    for (let next = held[this.#first]; next?.isOpen === false; next = held[this.#first]) {
-      this.#doneAhead.delete(next.event.position)
-      this.#first++
-    }
-    if (this.#first === held.length || this.#first >= this.#limits.held) {
-      held.splice(0, this.#first)
-      this.#first = 0
-    }
+    while (this.#window.first?.isOpen === false)
+      this.#doneAhead.delete((this.#window.shift() as HeldEvent<E>).event.position)
   }
 
-  get keys(): IterableIterator<Key<E>> {
-    return this.#keys.values()
+  get isRunning(): boolean {
+    return this.#running + this.#slow > 0
   }
 
+  /** The keys in the window. */
+  get keys(): ReadonlyMap<string, Key<E>> {
+    return this.#keys
+  }
+
+  /** Returns a key if it is in memory. */
   get(name: string): Key<E> | undefined {
-    return this.#keys.get(name)
+    return this.#keys.get(name) ?? this.#waiting.get(name)
   }
 
-  /** Whether everything up to a position is done or parked. */
+  /** Whether everything up to a position is done or parked, leaving timers aside. */
   isDone(position: number): boolean {
-    if (this.#isOneKey && this.#parked > 0) return true
-    if (this.checkpoint < position) return false
-    if (this.#keysSetAside === 0) return true
-    for (const key of this.#keys.values()) {
-      if (key.isAside && key.state !== 'parked' && key.position <= position) return false
-    }
-    return true
+    if (this.#isOneKey && this.#waiting.parked > 0) return true
+    return this.checkpoint >= position && !this.#waiting.hasUnfinishedUpTo(position)
   }
 
-  /** Whether everything that was added is done or parked. */
-  get isIdle(): boolean {
-    return this.isDone(this.#upTo)
-  }
-
-  /** Takes back a key that was aside when the consumer stopped. */
-  restore(name: string, record: KeyRecord): Key<E> {
-    const key = Key.restored<E>(name, record, this.#upTo)
-    this.#keys.set(name, key)
-    if (key.state === 'parked') this.#parked++
-    else this.#keysSetAside++
-    return key
-  }
-
-  /** Adds the next event of the log. */
+  /** Adds the next event of the log. Its key must not be one that waits on disk only. */
   add(name: string, event: E): void {
     if (this.#doneAhead.has(event.position)) return
     let key = this.#keys.get(name)
-    if (key?.isAside) {
-      key.seen = Math.max(key.seen, event.position)
-      // The checkpoint moves past the event, so the key needs a record.
-      if (!key.isSaved) this.#changed.add(key)
-      return
-    }
     if (key === undefined) {
+      if (this.#waiting.absorb(name, event.position)) return
       key = new Key(name)
       this.#keys.set(name, key)
       this.#ready.push(key)
     }
     const held = { event, isOpen: true }
     key.events.push(held)
-    this.#held.push(held)
+    this.#window.push(held)
   }
 
-  /** Notes that every event up to a position was added. */
-  passed(upTo: number): void {
-    this.#upTo = Math.max(this.#upTo, upTo)
+  /** Adds a timer that is due. The checkpoint has passed its event long ago. */
+  addTimer(event: E, dueAt: number): void {
+    const key = new Key<E>(String(event.position))
+    if (this.get(key.name) !== undefined) return
+    key.timerDueAt = dueAt
+    key.events.push({ event, isOpen: false })
+    this.#keys.set(key.name, key)
+    this.#timers.push(key)
+  }
+
+  /** The timers that were added, and are neither finished nor waiting. */
+  get openTimers(): DueEntry[] {
+    return [...this.#keys.values()].map((key) => [key.timerDueAt ?? 0, key.nextPosition])
   }
 
   /**
-   * Returns the next key to be handled, if a handler is free. Keys that are aside come first, unless `isAsideLast`. They may
-   * have no event in memory: `load` it.
+   * Returns the next key to run, if a handler is free. Waiting keys qualify if they are due by `dueBy`. Their events may not be in
+   * memory, and then the caller has to `load` them.
    */
-  take(isAsideLast = false): Key<E> | undefined {
-    for (let key = this.#readyFirst.shift(); key !== undefined; key = this.#readyFirst.shift())
-      if (key.state === 'ready') return this.#run(key)
-    return this.#start(!isAsideLast) ?? this.#start(isAsideLast)
-  }
-
-  #start(isAside: boolean): Key<E> | undefined {
-    const isFree = isAside
-      ? this.#retriesRunning < this.#limits.beside
-      : this.#running < this.#concurrency
-    const queue = isAside ? this.#readyBeside : this.#ready
-    if (!isFree) return undefined
-    for (;;) {
-      const key = queue.shift()
-      if (key === undefined) return undefined
-      // A key that was set aside while it was ready is in both queues.
-      if (key.state === 'ready' && key.isAside === isAside) return this.#run(key)
-    }
-  }
-
-  #run(key: Key<E>): Key<E> {
-    key.state = 'running'
-    if (key.isAside) this.#retriesRunning++
-    else this.#running++
+  take(dueBy: number, prefersWaiting: boolean): Key<E> | undefined {
+    if (this.#running >= this.limits.concurrency) return undefined
+    const key =
+      this.#takeReleased() ??
+      (prefersWaiting ? this.#waiting.takeDue(dueBy) : undefined) ??
+      this.#takeNew() ??
+      this.#waiting.takeDue(dueBy)
+    if (key !== undefined) this.#start(key)
     return key
   }
 
-  /** Takes a key out of turn, whether it is ready, resting or parked. `next` is its next event. */
+  #takeReleased(): Key<E> | undefined {
+    for (;;) {
+      const key = this.#released.shift()
+      if (key === undefined || key.state === 'released') return key
+    }
+  }
+
+  #takeNew(): Key<E> | undefined {
+    for (;;) {
+      const key = this.#ready.shift() ?? this.#timers.shift()
+      if (key === undefined || (key.state === 'idle' && key.record === undefined)) return key
+    }
+  }
+
+  #start(key: Key<E>): void {
+    key.state = 'running'
+    this.#running++
+  }
+
+  #stop(key: Key<E>): void {
+    if (key.isSlow) this.#slow--
+    else this.#running--
+    key.isSlow = false
+    key.state = 'idle'
+  }
+
+  /** Runs a key out of turn, even if it is parked or not due. `next` is its next event. */
   seize(key: Key<E>, next: E): void {
-    if (key.state === 'parked') this.resume(key)
-    this.#run(key)
+    this.#start(key)
+    if (key.isParked) this.#waiting.put(key, pendingAt(next.position, key.record))
     if (key.events.length === 0) this.load(key, [next], next.position)
   }
 
-  /** Puts events of a running key that is aside into memory. Returns whether there is one to be handled. */
+  /** Gives a running key the events that were read again. Returns false if there are none, which ends its turn. */
   load(key: Key<E>, events: readonly E[], readTo: number): boolean {
     key.events = events.map((event) => ({ event, isOpen: false }))
     key.readTo = readTo
     const [next] = events
     if (next === undefined) {
       this.#stop(key)
-      this.#goOnAside(key)
-      return false
+      this.#waiting.resume(key, key.nextPosition)
+    } else if (next.position !== key.record?.position) {
+      this.#waiting.put(key, pendingAt(next.position, key.record))
     }
-    if (next.position !== key.position) key.clearAttempts()
-    key.position = next.position
-    return true
+    return next !== undefined
   }
 
-  /** Notes that the next event of a running key is done. */
+  /** Finishes the next event of a running key. */
   done(key: Key<E>): void {
     this.#stop(key)
     const held = key.events.shift() as HeldEvent<E>
     held.isOpen = false
-    this.#pass(held.event.position)
-    key.clearAttempts()
-    if (key.isAside) {
-      key.position = held.event.position + 1
-      this.#goOnAside(key)
-    } else if (key.events.length > 0) {
-      key.state = 'ready'
-      this.#ready.push(key)
-    } else {
-      key.state = 'done'
+    key.startedAt = undefined
+    this.#noteDone(held.event.position)
+    if (key.record !== undefined) this.#waiting.resume(key, held.event.position + 1)
+    else if (key.events.length > 0) this.#ready.push(key)
+    else {
+      key.state = 'gone'
       this.#keys.delete(key.name)
     }
   }
 
-  #pass(position: number): void {
-    this.#doneCount++
-    if (position > this.checkpoint && this.#doneAhead.size < MOST_AHEAD)
+  /** Gives up the event of a parked key, and continues after it. */
+  skip(key: Key<E>): void {
+    this.#noteDone(key.nextPosition)
+    this.#waiting.resume(key, key.nextPosition + 1)
+  }
+
+  #noteDone(position: number): void {
+    if (position > this.checkpoint && this.#doneAhead.size < MAX_AHEAD)
       this.#doneAhead.add(position)
   }
 
-  #goOnAside(key: Key<E>): void {
-    this.#changed.add(key)
-    if (key.events.length === 0) {
-      key.position = Math.max(key.position, key.readTo + 1)
-      if (key.position > key.seen) {
-        key.state = 'done'
-        this.#keys.delete(key.name)
-        this.#keysSetAside--
-        return
-      }
-    }
-    key.state = 'ready'
-    this.#readyBeside.push(key)
-  }
-
-  /** Lets a running key whose attempt has failed wait for `wake`. */
-  rest(key: Key<E>): void {
+  /** Undoes `take`. The key is the next to run. */
+  release(key: Key<E>): void {
     this.#stop(key)
-    key.state = 'resting'
-    if (key.isAside) this.#unload(key)
+    key.state = 'released'
+    this.#released.push(key)
   }
 
-  wake(key: Key<E>): void {
-    if (key.state !== 'resting') return
-    key.state = 'ready'
-    if (key.isAside) this.#readyBeside.push(key)
-    else this.#ready.push(key)
-  }
-
-  /** Wakes a key, which is taken before all others, whatever the concurrency. */
-  wakeFirst(key: Key<E>): void {
-    key.state = 'ready'
-    this.#readyFirst.push(key)
-  }
-
-  /** Undoes `take`. */
-  putBack(key: Key<E>): void {
-    this.#stop(key)
-    this.wakeFirst(key)
-  }
-
-  /** Lets a running key wait for somebody. */
-  park(key: Key<E>, now: number): void {
-    this.#stop(key)
-    key.state = 'parked'
-    key.parkedAt = now
-    if (key.isAside) this.#unload(key)
-    else this.#leave(key)
-    this.#keysSetAside--
-    this.#parked++
-  }
-
-  /** Takes up a parked key again. With `skip`, it goes on after the event that has failed. */
-  resume(key: Key<E>, skip = false): void {
-    this.#parked--
-    this.#keysSetAside++
-    key.clearAttempts()
-    if (skip) this.#pass(key.position++)
-    this.#goOnAside(key)
+  /** Makes a running key wait, as its record says. With `isImmediate`, it is the next to run. */
+  postpone(key: Key<E>, record: KeyRecord, isImmediate = false): void {
+    if (isImmediate) this.release(key)
+    else this.#stop(key)
+    key.startedAt = undefined
+    this.#setAside(key, record, 0)
   }
 
   /**
-   * Sets keys aside whose next event was begun at `since` or earlier. Returns the time at which the oldest of the others was
-   * begun.
+   * Lets the keys that were started by `since` stop holding back the window and other handlers. Returns the time at which the
+   * oldest of the remaining ones was started.
    */
-  setAside(since: number): number | undefined {
+  setAsideSlow(since: number): number | undefined {
+    if (this.#isOneKey) return undefined
     let oldest: number | undefined
-    for (const key of this.#keys.values()) {
-      if (key.isAside || key.begunAt === undefined) continue
-      if (key.begunAt <= since && this.#canLeave(key)) this.#leave(key)
-      else oldest = Math.min(oldest ?? key.begunAt, key.begunAt)
+    for (const key of [...this.#waiting.unfinishedInMemory.values(), ...this.#keys.values()]) {
+      const [{ startedAt }, isRunning] = [key, key.state === 'running']
+      if (startedAt === undefined || key.isSlow || (key.record && !isRunning)) continue
+      const isFull =
+        this.#waiting.unfinishedInMemory.size >= MAX_SLOW_KEYS ||
+        (isRunning && this.#slow >= this.limits.slow)
+      if (startedAt > since || isFull) {
+        oldest = Math.min(oldest ?? startedAt, startedAt)
+        continue
+      }
+      if (key.record === undefined) this.#setAside(key, pendingAt(key.nextPosition), 1)
+      if (!isRunning) continue
+      key.isSlow = true
+      this.#running--
+      this.#slow++
     }
     return oldest
   }
 
-  /** Sets aside the keys whose next event has failed, so that their attempts are saved. It is for the end of a run. */
-  setAsideFailed(): void {
-    for (const key of this.#keys.values())
-      if (!key.isAside && key.countedAttempts > 0) this.#leave(key)
-  }
-
-  #canLeave(key: Key<E>): boolean {
-    if (this.#isOneKey || this.#keysSetAside >= this.#limits.aside) return false
-    return key.state !== 'running' || this.#retriesRunning < this.#limits.beside
-  }
-
-  #leave(key: Key<E>): void {
-    const { events } = key
-    for (const held of events) held.isOpen = false
-    key.isAside = true
-    key.position = events[0]?.event.position ?? 0
-    key.seen = events.at(-1)?.event.position ?? 0
-    this.#keysSetAside++
-    this.#changed.add(key)
-    if (key.state === 'running') {
-      this.#running--
-      this.#retriesRunning++
-      events.length = 1
-      key.readTo = key.position
-    } else {
-      this.#unload(key)
-      if (key.state === 'ready') this.#readyBeside.push(key)
+  /** Makes a key a waiting one. It keeps only `kept` of its events, because each may hold a whole batch in memory. */
+  #setAside(key: Key<E>, record: KeyRecord, kept: 0 | 1): void {
+    if (key.record === undefined) {
+      for (const held of key.events) held.isOpen = false
+      key.seen = key.events.at(-1)?.event.position ?? record.position
+      this.#keys.delete(key.name)
     }
-  }
-
-  /** Drops the events of a key that is aside, because each of them holds a batch in memory. */
-  #unload(key: Key<E>): void {
-    key.events = []
-    key.readTo = key.position - 1
-    this.#changed.add(key)
-  }
-
-  #stop(key: Key<E>): void {
-    if (key.isAside) this.#retriesRunning--
-    else this.#running--
-  }
-
-  /** Returns the keys whose records have changed since the last call. */
-  takeChanged(): Key<E>[] {
-    const changed = [...this.#changed].filter((key) => key.state !== 'done' || key.isSaved)
-    this.#changed.clear()
-    return changed
-  }
-
-  /** Takes back keys whose records could not be saved, or have to be saved again. */
-  changedAgain(keys: readonly Key<E>[]): void {
-    const changed = [...keys, ...this.#changed]
-    this.#changed.clear()
-    for (const key of changed) this.#changed.add(key)
-  }
-}
-
-/** A first-in, first-out list. Taking costs the same however long it is. */
-export class Queue<T> {
-  #items: T[] = []
-  #first = 0
-
-  push(item: T): void {
-    this.#items.push(item)
-  }
-
-  shift(): T | undefined {
-    const item = this.#items[this.#first]
-    if (item === undefined) return undefined
-    this.#first++
-    if (this.#first === this.#items.length) {
-      this.#items.length = 0
-      this.#first = 0
-    } else if (this.#first >= 1024) {
-      this.#items.splice(0, this.#first)
-      this.#first = 0
-    }
-    return item
+    key.events.length = kept
+    key.readTo = record.position - 1 + kept
+    this.#waiting.put(key, record)
   }
 }

@@ -2,40 +2,46 @@
 
 import { hostname } from 'node:os'
 import { invalidArgument } from '../../base/errors.js'
-import { pid, timeOrigin } from '../../base/platform.js'
+import { pid, stringifyJson, timeOrigin } from '../../base/platform.js'
 import { RESERVED_PREFIX } from '../../base/system-events.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../log/context.js'
+import { readEvents } from '../../log/read/by-position.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
-import { readEvent, readHead, readVersion } from '../../log/read/single-events.js'
-import { encodeRecord } from '../../log/state/records.js'
+import { readHead, readVersion } from '../../log/read/single-events.js'
 import { checkpointBefore, Follower, type FollowStart } from '../../log/subscribe/follower.js'
 import type { Checkpoint, Delivery, RecordedEvent } from '../../types/index.js'
-import { backfilledKeys, periodOf, type Standby } from './backfill.js'
-import type { Saved } from './calls.js'
-import { SAVE_CONSUMER } from './calls.js'
+import { backfill, periodOf, type Standby } from './backfill.js'
+import { COMMIT_CONSUMER, SAVE_CONSUMER } from './calls.js'
 import { Crashes } from './crashes.js'
 import type { Origin } from './delivery.js'
 import { idOf, readHandover, sendNote } from './handover.js'
-import type { KeyRecord, Positioned } from './key.js'
+import type { Positioned } from './key.js'
 import type { CheckedConsumerOptions } from './options.js'
 import {
   type ConsumerRecord,
   encodeKey,
   type LeasingRecord,
-  listKeys,
   type Owner,
+  PLACEHOLDER,
+  PLACEHOLDER_KEY,
   type PullRecord,
+  pageName,
   readRecord,
 } from './records.js'
-import { LEASE_LIMITS, Schedule } from './schedule.js'
+import type { SaveCall } from './saving.js'
+import { ConsumerState } from './state.js'
+
+/** A lease costs little memory, because only its position is held. So pull consumers read further ahead. */
+const LIMITS = { handler: { window: 1024, slow: 64 }, pull: { window: 4096, slow: Infinity } }
 
 /** A consumer that is to be run. */
 export interface Job {
-  readonly open: StoreContext
+  readonly context: StoreContext
   readonly name: string
   readonly filters: readonly CheckedFilter[]
-  readonly options: Pick<CheckedConsumerOptions, 'order' | 'concurrency' | 'lineage'>
+  readonly options: Pick<CheckedConsumerOptions, 'order' | 'due' | 'concurrency' | 'lineage'> &
+    Pick<PullRecord, 'retryDelayMs'>
   readonly pull?: PullRecord
   /** Where a new consumer begins. */
   readonly start: FollowStart
@@ -51,19 +57,15 @@ export interface HandlerJob extends Job {
   readonly options: CheckedConsumerOptions
 }
 
-/** The state with which a run begins. */
+/** What a run begins with. */
 export interface Prepared<E extends Positioned> {
   readonly origin: Origin
-  readonly filters: readonly CheckedFilter[]
-  readonly record: ConsumerRecord
-  readonly schedule: Schedule<E>
-  readonly crashes: Crashes<E>
-  /** Events that an earlier owner has done, although the record says otherwise. */
+  readonly state: ConsumerState<E>
+  readonly crashes: Crashes
+  /** Events that an earlier owner has finished, although the record says otherwise. */
   readonly finished: readonly Checkpoint[]
   /** The leases of the last run. */
   readonly earlier: LeasingRecord | undefined
-  /** Rejects with ERR_CONSUMER_RUNNING if the name has gone to another process. */
-  readonly save: (saved: Saved) => Promise<void>
 }
 
 export function newOwner(): Owner {
@@ -75,79 +77,82 @@ export function resetsOf(consumer: string): string {
   return RESERVED_PREFIX + consumer
 }
 
-/** Reads where the consumer of this name has stopped, and notes that this one goes on. */
+/** Loads the state that the last run left, and records that this one continues it. Saves reject once `lost` is aborted. */
 export async function prepare<E extends Positioned>(
   job: Job,
-  standby: Standby | undefined,
+  standby?: Standby,
+  lost?: AbortSignal,
 ): Promise<Prepared<E>> {
-  const { open, name, filters, pull, options, start, holder } = job
-  const { session, state, writer } = open
-  const stored = await readRecord(state, name)
-  const after = stored?.after ?? (await checkpointOf(open, start))
+  const { context, name, filters, pull, options, start, holder } = job
+  const { session, writer, time } = context
+  const { order, due, concurrency } = options
+  const stored = await readRecord(context.state, name)
+  const after = stored?.after ?? (await checkpointOf(context, start))
   const since = stored?.since ?? crypto.randomUUID()
-  const ahead = stored?.ahead
-  const checkpoint = positionOf(after)
-  // A record of an older version does not say it.
-  const hasCaughtUp = stored ? stored.hasCaughtUp !== false : checkpoint >= session.native.newest()
-  const missed = stored?.missed
-  const progress = { after, ahead, missed, hasCaughtUp }
-  const keys = new Map<string, KeyRecord>()
-  for await (const page of listKeys(state, name, since)) {
-    for (const [key, waiting] of page) if (waiting !== undefined) keys.set(key, waiting)
+  const record: ConsumerRecord = {
+    ...stored,
+    ...{ after, since, order, filters, due, pull },
+    // The record of an earlier release does not say it.
+    hasCaughtUp: stored
+      ? stored.hasCaughtUp !== false
+      : positionOf(after) >= session.native.newest(),
+    holder: writer.isOverRpc ? holder : undefined,
+    leasing: pull && { ...stored?.leasing, leases: stored?.leasing?.leases ?? [], upTo: undefined },
   }
-  if (stored !== undefined && stored.order !== options.order && keys.size > 0) {
+  const write: SaveCall = async (saved, needsCurrentWriter) => {
+    lost?.throwIfAborted()
+    const call = needsCurrentWriter ? COMMIT_CONSUMER : SAVE_CONSUMER
+    await writer.call(call, { ...saved, name, holding: holder.holding })
+  }
+  const limits = { concurrency, ...LIMITS[pull ? 'pull' : 'handler'] }
+  const state = new ConsumerState<E>({ context, name, stored, record, limits, write })
+  await state.restore(options.retryDelayMs?.[1] ?? 0)
+  if (stored !== undefined) await adopt(state, stored)
+  if (due || stored?.due)
+    state.extra.keys.set(PLACEHOLDER_KEY, due && encodeKey(PLACEHOLDER, since))
+
+  const generation = (await readVersion(session, resetsOf(name))) + 1
+  await checkStart(context, stored?.after ?? start)
+  const handover = await readHandover(context.state, name, since)
+  const hasOtherFilters = stored !== undefined && idOf(stored.filters) !== idOf(filters)
+  const ended = hasOtherFilters && (await periodOf(job, stored))
+  if (hasOtherFilters) await backfill(job, state, stored, handover, standby)
+
+  const head = await readHead(session)
+  const isQuiet = (): boolean => state.isQuiet(head, time.now())
+  const crashes = new Crashes(stored?.run, holder.holding, concurrency, isQuiet)
+  state.record = { ...record, run: pull ? undefined : crashes.marker }
+  await state.save('always')
+  if (ended) await sendNote(context, name, since, { begins: idOf(filters), ended })
+  const origin = { context, name, generation, lineage: options.lineage }
+  const finished = handover.finished.filter((one) => due || !state.schedule.isDone(positionOf(one)))
+  return { origin, state, crashes, finished, earlier: stored?.leasing }
+}
+
+/** Refuses options that do not fit the events that are waiting, and removes pages that an earlier release has left unused. */
+async function adopt<E extends Positioned>(
+  { context, name, record, waiting, timers, extra }: ConsumerState<E>,
+  stored: ConsumerRecord,
+): Promise<void> {
+  if (stringifyJson(stored.due) !== stringifyJson(record.due) && timers.size + waiting.size > 0) {
     throw invalidArgument(
-      'options.order',
-      `is '${options.order}', but events of '${name}' still wait in the order '${stored.order}': let it finish them in that order, or use consumers.skip() or reset()`,
+      'options.due',
+      `differs from that of '${name}', whose events are already scheduled or waiting: use another name, or call consumers.reset() first`,
     )
   }
-  const generation = (await readVersion(session, resetsOf(name))) + 1
-  await checkStart(open, stored?.after ?? start)
-  const handover = await readHandover(state, name, since)
-  const other = stored && idOf(stored.filters) !== idOf(filters) ? stored : undefined
-  const backfilled = other ? [...(await backfilledKeys(job, other, keys, handover, standby))] : []
-
-  const { concurrency } = options
-  const schedule = new Schedule<E>(
-    concurrency,
-    options.order === 'log',
-    checkpoint,
-    ahead,
-    pull && LEASE_LIMITS,
-  )
-  const oldestFirst = [...new Map([...keys, ...backfilled])].sort(
-    ([, a], [, b]) => a.position - b.position,
-  )
-  for (const [key, waiting] of oldestFirst) schedule.restore(key, waiting)
-  const head = await readHead(session)
-  const crashes = new Crashes(schedule, {
-    marker: stored?.run,
-    holding: holder.holding,
-    head,
-    concurrency,
-  })
-  const earlier = stored?.leasing
-  const record: ConsumerRecord = {
-    ...progress,
-    order: options.order,
-    filters,
-    since,
-    holder: writer.isOverRpc ? holder : undefined,
-    ...(pull ? { pull, leasing: { leases: earlier?.leases ?? [] } } : { run: crashes.marker }),
+  if (stored.order !== record.order && waiting.size > 0) {
+    throw invalidArgument(
+      'options.order',
+      `is '${record.order}', but events of '${name}' still wait in the order '${stored.order}': let it finish them in that order, or use consumers.skip() or reset()`,
+    )
   }
-  const save = (saved: Saved): Promise<void> =>
-    writer.call(SAVE_CONSUMER, { ...saved, name, holding: holder.holding })
-  await save({
-    keys: backfilled.map(([key, waiting]) => [key, encodeKey(waiting, since)]),
-    record: encodeRecord(record),
-    restsOn: checkpoint,
-  })
-  if (other)
-    await sendNote(open, name, since, { begins: idOf(filters), ended: periodOf(other, keys) })
-  const { firstOpen } = schedule
-  const finished = handover.finished.filter((one) => positionOf(one) >= firstOpen)
-  const origin = { open, name, generation, lineage: options.lineage }
-  return { origin, filters, record, schedule, crashes, finished, earlier, save }
+  if (stored.waiting !== undefined) return
+  const prefix = pageName(name, '')
+  for await (const page of context.state.find(
+    'waiting',
+    prefix + (stored.timers ? 'retries/' : ''),
+  ))
+    for (const entry of page) extra.pages.set(entry.name.slice(prefix.length), undefined)
 }
 
 /** Throws if the log does not have the starting checkpoint. */
@@ -165,5 +170,5 @@ export async function checkpointOf(
 ): Promise<number | Checkpoint> {
   const checkpoint = checkpointBefore(start)
   if (typeof checkpoint === 'string' || checkpoint < 0) return checkpoint
-  return (await readEvent(session, checkpoint))?.checkpoint ?? checkpoint
+  return (await readEvents(session, [checkpoint], false))[0]?.checkpoint ?? checkpoint
 }

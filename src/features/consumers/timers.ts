@@ -1,47 +1,104 @@
-// The timers of a consumer, which end together, and keep the process alive together or not at all.
-import type { Time, Timer } from '../../base/loop/time.js'
+// Durable timers. With the option `due`, the events that a consumer reads go into a queue on disk instead of the window, and come
+// out of it when they are due. From there on they are handled like any other event.
 
-export class Timers {
-  readonly #time: Time
-  readonly #timers = new Set<Timer>()
-  #keepsAlive = true
-  #isCancelled = false
+import { publishChange } from '../../base/telemetry.js'
+import type { DueEntry } from '../../log/state/due-queue.js'
+import type { RecordedEvent } from '../../types/index.js'
+import { READ_CLOCK } from './calls.js'
+import { type CheckedDue, dueTimeOf } from './due.js'
+import { shortened } from './failures.js'
+import { type Positioned, pendingAt } from './key.js'
+import type { ConsumerState } from './state.js'
 
-  constructor(time: Time) {
-    this.#time = time
+/** Due timers are read in batches of at least this size. */
+const MIN_BATCH = 256
+
+/** Schedules the timer of an event. If the event has no valid time, this parks it, and returns the error. */
+export function scheduleTimer<E extends Positioned>(
+  { context, name, record, timers, waiting }: ConsumerState<E>,
+  event: RecordedEvent,
+): Error | undefined {
+  const [{ position }, dueAt] = [event, dueTimeOf(record.due as CheckedDue, event)]
+  if (typeof dueAt === 'number') return void timers.push([dueAt, position])
+  const [key, now, error] = [String(position), context.time.now(), new Error(dueAt)]
+  if (waiting.get(key) !== undefined) return undefined
+  waiting.add(key, {
+    ...pendingAt(position),
+    error: shortened(dueAt),
+    failedAt: now,
+    parkedAt: now,
+  })
+  publishChange({ path: context.path, name, change: 'park', position, key, error })
+  return error
+}
+
+export class Timers<E extends Positioned> {
+  /** While the consumer is catching up, an unread event may be due before all known ones. So nothing is delivered. */
+  isBehind = true
+  readonly #state: ConsumerState<E>
+  readonly #read: (positions: readonly number[]) => Promise<(E | undefined)[]>
+  readonly #limit: number
+  /** The due timers whose events are being read. */
+  #loading: DueEntry[] = []
+  /** The writer's clock minus this process's. */
+  #clockOffset = 0
+
+  constructor(
+    state: ConsumerState<E>,
+    read: (positions: readonly number[]) => Promise<(E | undefined)[]>,
+  ) {
+    const { concurrency, window } = state.schedule.limits
+    this.#state = state
+    this.#read = read
+    this.#limit = Math.max(Math.min(2 * concurrency, window), MIN_BATCH)
   }
 
-  now(): number {
-    return this.#time.now()
+  /** Returns the time on the writer's clock. A connected process asks for it, because its own clock may be ahead. */
+  async writerTime(): Promise<number> {
+    const { session, writer, time } = this.#state.context
+    if (!session.isRemote) return time.now()
+    const now = await writer.call(READ_CLOCK, undefined)
+    this.#clockOffset = now - time.now()
+    return now
   }
 
-  /** Notes work that goes on, for tests that move the time. */
-  during(work: Promise<unknown>): void {
-    this.#time.during(work)
+  /** The timers that have left the queue, and are neither finished nor waiting for a retry. */
+  get open(): DueEntry[] {
+    return [...this.#loading, ...this.#state.schedule.openTimers]
   }
 
-  /** Calls back once, unless `cancel` was called. */
-  after(ms: number, callback: () => void): void {
-    if (this.#isCancelled) return
-    const timer = this.#time.after(ms, () => {
-      this.#timers.delete(timer)
-      callback()
+  /** The time on this process's clock from which `loadDue()` has work, or Infinity while it has to wait for something else. */
+  get nextLoadAt(): number {
+    const { schedule, timers } = this.#state
+    const hasRoom = schedule.keys.size <= this.#limit / 2
+    return hasRoom && !this.isBehind ? timers.nextDueAt - this.#clockOffset : Infinity
+  }
+
+  /** Whether all timers that are due by a time have been delivered, and are finished or waiting. */
+  areDoneBy(time: number): boolean {
+    if (this.#state.timers.nextDueAt <= time || this.#loading.length > 0) return false
+    for (const { timerDueAt = 0 } of this.#state.schedule.keys.values())
+      if (timerDueAt <= time) return false
+    return true
+  }
+
+  /** Moves the next due timers into the schedule. A timer whose event is hidden ends here. */
+  async loadDue(): Promise<void> {
+    const state = this.#state
+    const { schedule, timers, waiting, lock } = state
+    const [now, entries] = [await this.writerTime(), this.#loading]
+    await lock.run(() => timers.takeDue(now, entries, this.#limit - schedule.keys.size))
+    const positions = entries.map(([, position]) => position)
+    const events = await this.#read(positions)
+    const hidden = positions.filter((_, index) => events[index] === undefined)
+    await Promise.all(hidden.map((position) => state.countIfExpired(position)))
+    // After an interrupted save, a timer can also be a waiting key.
+    await waiting.withEvicted(positions.map(String), (evicted) => {
+      for (const [index, [dueAt, position]] of entries.entries()) {
+        const event = events[index]
+        if (event !== undefined && !evicted.has(String(position))) schedule.addTimer(event, dueAt)
+      }
+      this.#loading = []
     })
-    this.#timers.add(timer)
-    if (!this.#keepsAlive) timer.unref()
-  }
-
-  keepAlive(keepsAlive: boolean): void {
-    this.#keepsAlive = keepsAlive
-    for (const timer of this.#timers) {
-      if (keepsAlive) timer.ref()
-      else timer.unref()
-    }
-  }
-
-  cancel(): void {
-    this.#isCancelled = true
-    for (const timer of this.#timers) timer.cancel()
-    this.#timers.clear()
   }
 }

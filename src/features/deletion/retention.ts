@@ -19,6 +19,7 @@ import type { StateLog } from '../../log/state/state-log.js'
 import type { Effect } from '../../log/writer.js'
 import type { NativeExpiry } from '../../native/binding.js'
 import type { Retention } from '../../types/index.js'
+import { warnOfTimers } from '../consumers/due.js'
 import { DELETE_RULE, RULE_DRY_RUN, SET_RULE } from './calls.js'
 import { ExpiredSpace } from './expired-space.js'
 import { retentionRule, ruleName } from './retention-options.js'
@@ -39,7 +40,8 @@ export interface Readers {
   hide(rule: string, expiry: NativeExpiry): Promise<number>
 }
 
-export function retentionOf({ session, state, writer, order, ownModels }: StoreContext): Retention {
+export function retentionOf(context: StoreContext): Retention {
+  const { session, state, writer, order, ownModels } = context
   async function set(rule: unknown, options: unknown): Promise<unknown> {
     const checked = retentionRule(rule)
     // map() and forEach() pass an index.
@@ -52,7 +54,10 @@ export function retentionOf({ session, state, writer, order, ownModels }: StoreC
     }
     // The rule must know of read models that are about to begin.
     const begun = Promise.allSettled([...ownModels].map(({ begun }) => begun))
-    return order.run(() => begun.then(() => writer.call(SET_RULE, checked)))
+    const result = await order.run(() => begun.then(() => writer.call(SET_RULE, checked)))
+    // The rule is set, even if the store has closed since.
+    await warnOfTimers(context, checked).catch(() => {})
+    return result
   }
   return {
     set: set as Retention['set'],

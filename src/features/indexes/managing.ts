@@ -4,10 +4,11 @@ import { CodedError } from '../../base/errors.js'
 import { parseJson, pause, wait } from '../../base/platform.js'
 import type { WriterContext } from '../../log/context.js'
 import { reportProgress } from '../../log/progress-call.js'
+import { shownPath } from '../../log/read/member-path.js'
 import type { Session } from '../../log/read/session.js'
 import type { Call, Effect } from '../../log/writer.js'
 import type { IndexInfo, Progress } from '../../types/index.js'
-import { type CheckedIndex, checkIndex, encodeIndex, shownPath } from './definition.js'
+import { type CheckedIndex, checkIndex, encodeIndex } from './definition.js'
 
 const MAX_INDEXES = 32
 /** crates/core/src/state/indexes.rs reads the values with this prefix. */

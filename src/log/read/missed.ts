@@ -1,5 +1,25 @@
 // Counts the events that a follower never gets, because retention rules had hidden them when it came to them.
 
+import { fromNative } from '../../base/errors.js'
+import type { CheckedFilter } from './filter.js'
+import type { Session } from './session.js'
+import { querySpec } from './spec.js'
+import type { Window } from './window.js'
+
+/** Counts the matching events in a range of positions that retention rules hide. */
+export async function countMissed(
+  { native }: Session,
+  filters: readonly CheckedFilter[],
+  range: Pick<Window, 'after' | 'asOf'>,
+): Promise<number> {
+  if (!native.hasExpired || filters.length === 0) return 0
+  try {
+    return await native.missed(querySpec(filters, range, undefined))
+  } catch (error) {
+    throw fromNative(error)
+  }
+}
+
 /** Missed events between two that a follower gets. */
 export interface Gap {
   /** Position of the last of them. */

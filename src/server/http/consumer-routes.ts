@@ -22,6 +22,7 @@ import {
   orNull,
   ref,
   TEXT,
+  TIME,
 } from './schemas.js'
 import { appendEffects, createConsumer, receiveEvents, settleEvents } from './workers.js'
 
@@ -34,7 +35,7 @@ const OF_WRITES = {
 }
 
 const optional = (schema: Schema, description: string): Schema => about(orNull(schema), description)
-const POSITIONS = listOf(COUNT)
+const LEASES = listOf(about({ anyOf: [TEXT, COUNT] }, 'A lease, or the position of its event.'))
 
 export const CONSUMER_ROUTES: readonly Route[] = [
   {
@@ -110,6 +111,10 @@ export const CONSUMER_ROUTES: readonly Route[] = [
           { ...TEXT, enum: ['entity', 'scope', 'log', 'none', null] },
           'The unit whose events are leased one at a time. Default: entity.',
         ),
+        'due?': about(
+          { anyOf: [ref('Due'), NULL] },
+          'Delivers each event when it is due, in the order of the due times.',
+        ),
         'attempts?': optional(
           { ...COUNT, minimum: 1 },
           'Attempts before an event is parked. Default: 10.',
@@ -127,7 +132,11 @@ export const CONSUMER_ROUTES: readonly Route[] = [
       false,
     ),
     answers: { 200: json('The consumer.', ref('Consumer')) },
-    problems: { ...OF_WRITES, 404: 'It was deleted meanwhile.' },
+    problems: {
+      ...OF_WRITES,
+      404: 'It was deleted meanwhile.',
+      409: 'The consumer runs with consume(), its workers have another filter, order or due, or the store is read-only.',
+    },
     answer: createConsumer,
   },
   {
@@ -164,7 +173,13 @@ export const CONSUMER_ROUTES: readonly Route[] = [
     answers: {
       200: json(
         'The leased events, if there are any.',
-        listOf(objectOf({ event: ref('Event'), attempt: COUNT })),
+        listOf(
+          objectOf({
+            event: ref('Event'),
+            attempt: COUNT,
+            lease: about(TEXT, 'The id to settle it with.'),
+          }),
+        ),
       ),
     },
     problems: { ...NO_CONSUMER, ...OF_WRITES },
@@ -177,23 +192,27 @@ export const CONSUMER_ROUTES: readonly Route[] = [
     path: '/consumers/{name}/settle',
     right: 'append',
     id: 'settle',
-    summary: 'Ends or renews leases, by the positions of their events',
+    summary: 'Ends or renews leases',
     parameters: [CONSUMER],
     body: jsonBody(
       onlyOf({
-        'done?': optional(POSITIONS, 'Handled.'),
-        'retry?': optional(POSITIONS, 'Failed: delivered again, or parked after the last attempt.'),
-        'park?': optional(POSITIONS, 'Failed for good.'),
-        'release?': optional(POSITIONS, 'Not attempted.'),
-        'renew?': optional(POSITIONS, 'Still being handled.'),
+        'done?': optional(LEASES, 'Handled.'),
+        'retry?': optional(LEASES, 'Failed: delivered again, or parked after the last attempt.'),
+        'park?': optional(LEASES, 'Failed for good.'),
+        'release?': optional(LEASES, 'Not attempted.'),
+        'retryAt?': optional(
+          TIME,
+          'The time before which those in release are not delivered again.',
+        ),
+        'renew?': optional(LEASES, 'Still being handled.'),
         'error?': optional(TEXT, 'Why those in retry and park have failed.'),
       }),
       false,
     ),
     answers: {
       200: json(
-        'The positions that were settled before, or whose leases had expired.',
-        objectOf({ ignored: POSITIONS }),
+        'The leases that were settled before, or had expired.',
+        objectOf({ ignored: LEASES }),
       ),
     },
     problems: { ...NO_CONSUMER, ...OF_WRITES },

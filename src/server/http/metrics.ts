@@ -73,8 +73,14 @@ export class Metrics {
 
   async text(store: Store): Promise<string> {
     const [stats, consumers] = await Promise.all([store.stats(), store.consumers.list().toArray()])
-    const ofConsumers = (field: keyof ConsumerInfo): Sample[] =>
-      consumers.map((one) => [`{consumer="${printableInQuotes(one.name)}"}`, Number(one[field])])
+    const labels = consumers.map(({ name }) => `{consumer="${printableInQuotes(name)}"}`)
+    const ofConsumers = (
+      read: (consumer: ConsumerInfo) => number | boolean | undefined,
+    ): Sample[] =>
+      consumers.flatMap((consumer, index): Sample[] => {
+        const value = read(consumer)
+        return value === undefined ? [] : [[labels[index] as string, Number(value)]]
+      })
     const refusals = [...this.#refusals].map(([limit, n]): Sample => [`{limit="${limit}"}`, n])
     return [
       gauge('events', 'Events in the store.', stats.events),
@@ -88,10 +94,41 @@ export class Metrics {
       gauge('read_only', '1 if the store refuses appends.', Number(store.readOnly)),
       gauge('damaged_places', 'Damaged locations that were found.', store.damage.length),
       ...(stats.cluster === undefined ? [] : ofNode(stats.cluster)),
-      gauge('consumer_lag', 'Positions that a consumer is behind.', ofConsumers('lag')),
-      gauge('consumer_parked', 'Keys that a consumer has parked.', ofConsumers('parked')),
-      gauge('consumer_running', '1 if a consumer runs.', ofConsumers('running')),
-      gauge('consumer_paused', '1 if nothing succeeds in a consumer.', ofConsumers('paused')),
+      gauge(
+        'consumer_lag',
+        'Positions that a consumer is behind.',
+        ofConsumers((one) => one.lag),
+      ),
+      gauge(
+        'consumer_parked',
+        'Keys that a consumer has parked.',
+        ofConsumers((one) => one.parked),
+      ),
+      gauge(
+        'consumer_running',
+        '1 if a consumer runs.',
+        ofConsumers((one) => one.running),
+      ),
+      gauge(
+        'consumer_paused',
+        '1 if nothing succeeds in a consumer.',
+        ofConsumers((one) => one.paused),
+      ),
+      gauge(
+        'consumer_workers',
+        'Workers that are attached to a consumer.',
+        ofConsumers((one) => one.pull && one.workers.length),
+      ),
+      gauge(
+        'consumer_scheduled',
+        'Timers that a consumer has not delivered.',
+        ofConsumers((one) => one.due && one.scheduled),
+      ),
+      gauge(
+        'consumer_next_due_timestamp_seconds',
+        "Due time of a consumer's next timer.",
+        ofConsumers((one) => one.nextDueAt && +one.nextDueAt / 1000),
+      ),
       gauge('connections', 'Open connections.', this.#connections()),
       gauge('requests_under_way', 'Requests in progress, without streams.', this.#load.requests),
       gauge('streams', 'Open event streams, RPC connections and gRPC calls.', this.#load.streams),

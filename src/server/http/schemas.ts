@@ -25,7 +25,7 @@ export const TEXT: Schema = { type: 'string' }
 export const FLAG: Schema = { type: 'boolean' }
 export const COUNT: Schema = { type: 'integer', minimum: 0, maximum: Number.MAX_SAFE_INTEGER }
 const POSITION: Schema = { ...COUNT, minimum: -1 }
-const TIME: Schema = { type: 'string', format: 'date-time' }
+export const TIME: Schema = { type: 'string', format: 'date-time' }
 export const UUID: Schema = { type: 'string', format: 'uuid' }
 const HEX: Schema = { type: 'string', pattern: '^([0-9a-f]{2})*$' }
 export const nameOf = (maxLength: number): Schema => ({ type: 'string', minLength: 1, maxLength })
@@ -222,10 +222,14 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
     missed: COUNT,
     unfinished: COUNT,
     parked: COUNT,
+    scheduled: COUNT,
+    'nextDueAt?': TIME,
     'error?': TEXT,
     running: FLAG,
     paused: FLAG,
+    workers: listOf(objectOf({ host: TEXT, pid: COUNT, failing: FLAG })),
     filters: listOf({ type: 'object' }),
+    'due?': ref('Due'),
     'pull?': objectOf({
       order: TEXT,
       attempts: COUNT,
@@ -233,6 +237,13 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
       'retryDelayMs?': listOf(COUNT),
       'metadata?': {},
     }),
+  }),
+  Due: onlyOf({
+    'at?': about(
+      { anyOf: [TEXT, listOf(TEXT)], examples: ['payload.endsAt'] },
+      'occurredAt, or the path to an ISO 8601 time or to milliseconds since 1970. Default: occurredAt.',
+    ),
+    'afterMs?': about({ type: 'integer' }, 'Milliseconds after that time. Default: 0.'),
   }),
   Parked: objectOf({
     key: TEXT,

@@ -2,18 +2,13 @@
 import { hasCode } from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { EventDelivery } from '../../features/consumers/delivery.js'
+import { receiveEvents as receiveLeases } from '../../features/consumers/pull/client.js'
+import { PULL_OPTIONS, SETTLEMENT_LISTS } from '../../features/consumers/pull/options.js'
 import { readRecord } from '../../features/consumers/records.js'
 import { resetsOf } from '../../features/consumers/start.js'
 import { writeLine } from '../../features/transfer/ndjson.js'
 import { contextOf } from '../../store.js'
-import type {
-  AppendOptions,
-  Filter,
-  Lease,
-  PullOptions,
-  ReceiveOptions,
-  Settlement,
-} from '../../types/index.js'
+import type { AppendOptions, Filter, Lease, PullOptions, Settlement } from '../../types/index.js'
 import { stopping } from '../core/problem.js'
 import { admitAppend, sendReceipt } from './appending.js'
 import { LISTS_BODY_BYTES, readObject, readPosted } from './bodies.js'
@@ -27,16 +22,7 @@ const BODY = { limit: LISTS_BODY_BYTES, allowsNull: true }
 
 export async function createConsumer(call: Call): Promise<void> {
   const { store, exchange, parameters } = call
-  const members = [
-    'match',
-    'from',
-    'order',
-    'attempts',
-    'leaseMs',
-    'retryDelayMs',
-    'metadata',
-  ] as const
-  const { match, ...options } = await readObject(exchange, members, BODY)
+  const { match, ...options } = await readObject(exchange, ['match', ...PULL_OPTIONS], BODY)
   await store.consumers.create(
     parameters.get('name') as string,
     matchOf(match) as Filter,
@@ -55,17 +41,19 @@ export async function receiveEvents(call: Call): Promise<void> {
   const { store, exchange, parameters } = call
   const name = parameters.get('name') as string
   const options = await readObject(exchange, ['limit', 'waitMs'], { allowsNull: true })
+  const textOf = ({ event, attempt, lease }: Lease): string =>
+    `{"event":${writeLine(event)},"attempt":${attempt},"lease":"${lease}"}`
+  const send = async (leases: Lease[]): Promise<void> => {
+    exchange.session?.saw(Math.max(-1, ...leases.map(({ event }) => event.position)))
+    if (!exchange.isAbandoned) await sendList(exchange, leases, textOf)
+    // Nobody has seen these events. Once a part is sent, the leases have to expire.
+    if (!exchange.hasBegun && leases.length > 0)
+      await store.consumers.settle(name, { release: leases.map(({ lease }) => lease) })
+  }
   const leases = await untilOver(call, (signal) =>
-    store.consumers.receive(name, { ...options, signal } as ReceiveOptions),
+    receiveLeases(contextOf(store, 'receive'), name, { ...options, signal }, send),
   ).catch((error) => refuse(call, error))
-  const positions = leases.map(({ event }) => event.position)
-  exchange.session?.saw(Math.max(-1, ...positions))
-  const textOf = ({ event, attempt }: Lease): string =>
-    `{"event":${writeLine(event)},"attempt":${attempt}}`
-  if (!exchange.isAbandoned) await sendList(exchange, leases, textOf)
-  // Nobody has seen these events. Once a part is sent, the leases have to expire.
-  if (!exchange.hasBegun && leases.length > 0)
-    await store.consumers.settle(name, { release: positions })
+  if (leases.length === 0) await send(leases)
 }
 
 /** Runs a long poll, which ends when its client leaves or the server stops. */
@@ -86,11 +74,7 @@ async function untilOver<T>(call: Call, poll: (signal: AbortSignal) => Promise<T
 
 export async function settleEvents(call: Call): Promise<void> {
   const { store, exchange, parameters } = call
-  const settlement = await readObject(
-    exchange,
-    ['done', 'retry', 'park', 'release', 'renew', 'error'],
-    BODY,
-  )
+  const settlement = await readObject(exchange, [...SETTLEMENT_LISTS, 'error', 'retryAt'], BODY)
   const result = await store.consumers
     .settle(parameters.get('name') as string, settlement as Settlement)
     .catch((error) => refuse(call, error))
@@ -103,10 +87,10 @@ export async function appendEffects(call: Call): Promise<void> {
   const body = await admitAppend(call, await readPosted(await exchange.body()))
   const cause = await eventOf(call)
   const name = parameters.get('name') as string
-  const open = contextOf(store, 'append')
-  if ((await readRecord(open.state, name)) === undefined) throw noConsumer(name)
+  const context = contextOf(store, 'append')
+  if ((await readRecord(context.state, name)) === undefined) throw noConsumer(name)
   const generation = (await store.version(resetsOf(name))) + 1
-  const { append } = new EventDelivery({ open, name, generation, lineage: false }, cause, 1)
+  const { append } = new EventDelivery({ context, name, generation, lineage: false }, cause, 1)
   const { events, ...options } = body
   const receipt = await append(events, {
     ...(options as AppendOptions),

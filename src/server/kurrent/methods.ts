@@ -86,7 +86,7 @@ export function kurrentServices(storeOf: StoreOf, hasTokens: boolean): MethodTab
       GetInfo: ofGroups('read', (call, request) => getInfo(call, request, groups)),
       List: ofGroups('read', (call, request) => list(call, request, groups)),
       ReplayParked: ofGroups('append', (call, request) =>
-        replayParked(call, request, (name) => groups.dealerOf(name)?.flush()),
+        replayParked(call, request, (name) => groups.dispatcherOf(name)?.flush()),
       ),
       RestartSubsystem: ofGroups('append', (call) => call.answer(Empty, {})),
     }),

@@ -134,7 +134,7 @@ impl<'a> StateLog<'a> {
     /// Returns a value; `None` if there is none.
     ///
     /// Fails with [`Error::StateLost`] if a value of the application, a consumer's checkpoint or a
-    /// retention rule may have been lost. Setting or removing the value ends that.
+    /// retention rule may have been lost, or if a consumer's waiting key is. Setting or removing the value ends that.
     pub fn get(self, kind: StateKind, name: &str) -> Result<Option<Vec<u8>>> {
         if kind == StateKind::Retention && !self.has_current_rules()? {
             return Err(Error::StateLost { name: name.to_owned() });
@@ -146,6 +146,13 @@ impl<'a> StateLog<'a> {
             }
             // The log is read after the state log, so it has everything that the value depends on.
             Newest::Stored(stored) if self.is_within_log(&stored)? => Ok(stored.value),
+            // A running consumer looks keys up without reading its checkpoint again.
+            Newest::Lost
+                if kind == StateKind::Waiting
+                    && self.read((false, false), |open| open.knows(kind, name))? =>
+            {
+                Err(Error::StateLost { name: name.to_owned() })
+            }
             Newest::Stored(_) | Newest::Lost if !kind.is_missed() => Ok(None),
             Newest::Stored(_) | Newest::Lost => Err(Error::StateLost { name: name.to_owned() }),
         }

@@ -242,6 +242,14 @@ impl StateStore {
         }
     }
 
+    /// Whether a value with this name was ever set, even if it cannot be read.
+    pub(super) fn knows(&self, kind: StateKind, name: &str) -> Result<bool> {
+        match self.store.latest(&entity_of(kind, name)) {
+            Err(Error::Corrupt { .. }) => Ok(true),
+            found => Ok(found?.is_some()),
+        }
+    }
+
     /// The newest event of an entity, which [`StateStore::entities`] has found at a position.
     pub(super) fn entry(&self, entity: &str, position: u64, unknown_below: u64) -> Result<Entry> {
         match self.store.event(position).and_then(|batch| self.unpack(batch)) {
@@ -261,8 +269,12 @@ impl StateStore {
         Ok(if is_lost { Entry::Lost(name) } else { Entry::Whole(event) })
     }
 
-    /// Whether a key may be lost that a consumer has set aside. Its events would be passed over.
+    /// Whether one of a consumer's waiting keys may be lost, so that the consumer would skip its events. A consumer may
+    /// have millions of keys, so they are checked only once damage is known.
     fn lacks_keys(&self, consumer: &str, unknown_below: u64) -> Result<bool> {
+        if !self.is_damaged() {
+            return Ok(false);
+        }
         let prefix = prefix_of(StateKind::Waiting, &format!("{consumer}\0"));
         let mut after = None;
         loop {

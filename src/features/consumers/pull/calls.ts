@@ -1,21 +1,19 @@
 // Declares the writer calls for pull consumers. They carry positions: each caller reads the events itself.
 
-import type { CheckedFilter } from '../../../log/read/filter.js'
 import type { FollowStart } from '../../../log/subscribe/follower.js'
 import type { CallDeclaration } from '../../../log/writer.js'
-import type { Order } from '../options.js'
+import type { Selection } from '../options.js'
 import type { PullRecord } from '../records.js'
-import type { Outcome } from '../retries.js'
+import type { Deferral, Outcome } from '../retries.js'
 
-export interface Definition {
+export interface Definition extends Selection {
   readonly name: string
-  readonly filters: readonly CheckedFilter[]
-  readonly order: Order
   readonly pull: PullRecord
   /** Where a new consumer begins. */
   readonly start: FollowStart
-  /** A worker keeps the metadata, and gets ERR_CONSUMER_RUNNING while the consumer is in use with other filters or another order. */
+  /** Set by a worker. It keeps the metadata, and gets ERR_CONSUMER_RUNNING while anybody uses the consumer with another selection. */
   readonly worker?: 'new' | 'standby' | undefined
+  readonly identity?: WorkerIdentity | undefined
 }
 
 export const CREATE_CONSUMER: CallDeclaration<Definition, void> = {
@@ -26,11 +24,22 @@ export const CREATE_CONSUMER: CallDeclaration<Definition, void> = {
   writes: 'checkpoint',
 }
 
+/** The same with `due`, under a name that writers without timers reject. */
+export const CREATE_TIMED: typeof CREATE_CONSUMER = {
+  ...CREATE_CONSUMER,
+  name: 'createTimedConsumer',
+}
+
 /** One call of `consume()` with `distribute`. */
 export interface WorkerIdentity {
   readonly id: string
-  /** Identifies its filters and its order. It gets events only while the consumer has the same. */
+  /** Identifies its filters, order and `due`. It gets events only while the consumer has the same. */
   readonly selection: string
+  // Workers of earlier releases lack these.
+  readonly host?: string | undefined
+  readonly pid?: number | undefined
+  /** Whether its renewals say if the handler has started. */
+  readonly reportsStart?: boolean | undefined
 }
 
 export interface Receive {
@@ -40,7 +49,13 @@ export interface Receive {
   readonly worker?: WorkerIdentity | undefined
 }
 
-export type Grant = readonly [position: number, attempt: number, leaseId: number]
+/** With `mustReport`, a worker renews the lease before it starts the handler. */
+export type Grant = readonly [
+  position: number,
+  attempt: number,
+  leaseId: number,
+  mustReport?: boolean,
+]
 
 /** What a worker shows of its consumer. */
 export interface Status {
@@ -53,6 +68,8 @@ export interface Received extends Status {
   readonly leaseMs: number
   /** See `Origin.generation`. */
   readonly generation: number
+  /** Missing if the dispatcher is of a release without `RetryLater`. */
+  readonly canDefer?: true
 }
 
 /** Returns undefined if the consumer ran nowhere during the wait. */
@@ -63,21 +80,26 @@ export const RECEIVE: CallDeclaration<Receive, Received | undefined> = {
   lasts: 'long',
 }
 
-/** `fail` is a `retry` that is no sign of an outage. */
-export const ACTIONS = ['done', 'retry', 'fail', 'park', 'release', 'renew'] as const
+/** `fail` is a `retry` that is no sign of an outage, and `defer` a `release` until some time. */
+export const ACTIONS = ['done', 'retry', 'fail', 'park', 'release', 'defer', 'renew'] as const
 export type Action = (typeof ACTIONS)[number]
 
-export interface Entry {
+export interface Entry extends Deferral {
   readonly position: number
   readonly action: Action
   /** With it, the entry affects no other lease of the event. */
   readonly leaseId?: number
+  /** Lets `done` count although the lease is unknown, as after a restart of the writer. */
+  readonly anyLease?: boolean
+  /** Set in a renewal if no handler has the event yet. */
+  readonly isWaiting?: boolean
   readonly error?: string
 }
 
 export interface Settle {
   readonly name: string
   readonly entries: readonly Entry[]
+  readonly worker?: WorkerIdentity | undefined
   /** The id of a worker that closes. Its remaining leases are released. */
   readonly leaving?: string | undefined
 }
@@ -96,11 +118,14 @@ export const SETTLE: CallDeclaration<Settle, Settled> = {
   lasts: 'long',
 }
 
+/** The same with `defer`, under a name that writers without it reject. */
+export const SETTLE_DEFERRING: typeof SETTLE = { ...SETTLE, name: 'settleDeferring' }
+
 /** A request to a consumer's dispatcher, which may run on another node. `upTo` is the newest position that its caller knows. */
 export type PullRequest =
   | ({ readonly to: 'receive'; readonly upTo: number } & Receive)
   | ({ readonly to: 'settle' } & Settle)
-  | { readonly to: 'isInUse'; readonly name: string }
+  | { readonly to: 'isInUse'; readonly name: string; readonly byWorkers: boolean }
 
 export interface PullReplies {
   readonly receive: Received

@@ -7,56 +7,68 @@ import { within } from '../../../base/loop/time.js'
 import { now, pid } from '../../../base/platform.js'
 import { optionalSignal, readFields } from '../../../base/validate/options.js'
 import type { StoreContext } from '../../../log/context.js'
+import { readEvents } from '../../../log/read/by-position.js'
 import { refuseInvalid } from '../../../log/read/query.js'
 import { readHead } from '../../../log/read/single-events.js'
 import type { ShutdownSteps } from '../../../log/shutdown-steps.js'
 import { followedFilters } from '../../../log/subscribe/options.js'
-import type { Lease, SettleResult } from '../../../types/index.js'
+import type { Lease, RecordedEvent, SettleResult } from '../../../types/index.js'
+import { warnOfRules } from '../due.js'
 import { consumerName } from '../options.js'
-import { readEvents } from './by-position.js'
 import {
   CREATE_CONSUMER,
+  CREATE_TIMED,
   type Grant,
   RECEIVE,
+  type Received,
   releasesOf,
   SETTLE,
-  type Settle,
-  type Settled,
 } from './calls.js'
-import { checkReceive, entriesOf, pullOptions } from './options.js'
+import { settleAfterWrites, whileRenewing } from './held-leases.js'
+import { checkReceive, entriesOf, leaseText, pullOptions } from './options.js'
 
 /** How long closing waits for a call. Without a limit, it would wait for the failover of a consumer's node. */
 const CLOSING_MS = 2000
 
 export async function createConsumer(
-  { session, info, order, writer, ownConsumers, shutdown }: StoreContext,
+  context: StoreContext,
   givenName: unknown,
   match: unknown,
   givenOptions: unknown,
 ): Promise<void> {
+  const { session, info, order, writer, ownConsumers, shutdown } = context
   const name = consumerName(givenName)
   const filters = followedFilters(match, 'filter')
   const options = pullOptions(givenOptions)
   session.refuseIfClosed()
   refuseInvalid(session, filters)
   if (info.readOnly) throw readOnly()
-  if (ownConsumers.has(name)) throw consumerRunning(name, pid, 'here')
+  if (ownConsumers.get(name) === 'handler') throw consumerRunning(name, pid, 'here')
   const start = options.start === 'now' ? order.run((slot) => slot.position()) : options.start
-  const create = async () =>
-    writer.call(CREATE_CONSUMER, { ...options, name, filters, start: await start })
+  const create = async (): Promise<void> => {
+    await writer.call(options.due ? CREATE_TIMED : CREATE_CONSUMER, {
+      ...options,
+      name,
+      filters,
+      start: await start,
+    })
+    await warnOfRules(context, name, { filters, due: options.due })
+  }
   await beforeClosing(shutdown, Promise.all([start, order.runBeside(name, create)]))
 }
 
-/** Makes `close()` wait for a call, before it stops the dispatchers. */
+/** Makes `close()` wait for a call, before it stops the pullConsumers. */
 function beforeClosing<T>(shutdown: ShutdownSteps, call: Promise<T>): Promise<T> {
   const wait = async () => void (await within(CLOSING_MS, call, undefined))
   return call.finally(shutdown.add('consumers', wait))
 }
 
+/** The leases are renewed until their events are read, and while `deliver` passes them on. */
 export async function receiveEvents(
-  open: StoreContext,
+  context: StoreContext,
   name: unknown,
   options: unknown = {},
+  deliver?: (leases: Lease[]) => Promise<void>,
 ): Promise<Lease[]> {
   const given = readFields(options, 'options', ['limit', 'waitMs', 'signal'])
   const [receive, signal] = [checkReceive({ ...given, name }), optionalSignal(given.signal)]
@@ -64,24 +76,38 @@ export async function receiveEvents(
   alive.set(receive.waitMs > 0)
   try {
     const until = now() + receive.waitMs
-    const earlier = open.order.settledAbout(receive.name)
+    const earlier = context.order.settledAbout(receive.name)
     if (earlier !== undefined) await unlessAborted(earlier, signal)
     for (;;) {
-      open.session.refuseIfClosed()
+      context.session.refuseIfClosed()
       signal?.throwIfAborted()
       const waitMs = Math.min(Math.max(Math.ceil(until - now()), 0), receive.waitMs)
-      const received = await open.writer.call(RECEIVE, { ...receive, waitMs }, { signal })
+      const received = await context.writer.call(RECEIVE, { ...receive, waitMs }, { signal })
       if (!received?.grants.length) return []
-      const leases = await readLeased(open, receive.name, received.grants, signal)
-      if (leases.length > 0) return leases.map(({ event, attempt }) => ({ event, attempt }))
+      const reading = leasesOf(context, receive.name, received, signal).then(async (leases) => {
+        if (leases.length > 0) await deliver?.(leases)
+        return leases
+      })
+      const leases = await whileRenewing(context, receive.name, received, reading)
+      if (leases.length > 0) return leases
     }
   } finally {
     alive.set(false)
   }
 }
 
-export interface HeldLease extends Lease {
-  readonly id: number
+async function leasesOf(
+  context: StoreContext,
+  name: string,
+  { grants }: Received,
+  signal?: AbortSignal,
+): Promise<Lease[]> {
+  const events = await readLeased(context, name, grants, signal)
+  return [...events].map(([[position, attempt, id], event]) => ({
+    event,
+    attempt,
+    lease: leaseText(name, position, id),
+  }))
 }
 
 /** Reads the events of new leases. Releases those that were deleted meanwhile, and all of them after an error. */
@@ -90,7 +116,7 @@ export async function readLeased(
   name: string,
   grants: readonly Grant[],
   signal?: AbortSignal,
-): Promise<HeldLease[]> {
+): Promise<Map<Grant, RecordedEvent>> {
   let unread = grants
   try {
     // The reader of a shared directory may be behind its writer.
@@ -101,10 +127,9 @@ export async function readLeased(
     )
     signal?.throwIfAborted()
     unread = grants.filter((_, index) => events[index] === undefined)
-    return grants.flatMap(([, attempt, id], index) => {
-      const event = events[index]
-      return event === undefined ? [] : { event, attempt, id }
-    })
+    return new Map(
+      grants.flatMap((grant, index) => (events[index] ? [[grant, events[index]] as const] : [])),
+    )
   } finally {
     // If this fails, the leases expire.
     if (unread.length > 0)
@@ -113,21 +138,14 @@ export async function readLeased(
 }
 
 export async function settleEvents(
-  open: StoreContext,
-  name: unknown,
+  context: StoreContext,
+  givenName: unknown,
   settlement: unknown,
-): Promise<SettleResult> {
-  const settle = { name: consumerName(name), entries: entriesOf(settlement) }
-  open.session.refuseIfClosed()
-  const { results } = await beforeClosing(open.shutdown, settleAfterWrites(open, settle))
-  const ignored = settle.entries.filter((_, index) => results[index] === 'ignored')
-  return { ignored: ignored.map(({ position }) => position) }
-}
-
-/** A handler may not have awaited its writes, and its event is not done before they are. */
-export async function settleAfterWrites(open: StoreContext, settle: Settle): Promise<Settled> {
-  const { queue, order, writer } = open
-  if (settle.entries.some(({ action }) => action === 'done'))
-    await Promise.all([queue.settledBefore(queue.sequence), order.settled()])
-  return writer.call(SETTLE, settle)
+): Promise<SettleResult<number | string>> {
+  const name = consumerName(givenName)
+  const entries = entriesOf(name, settlement)
+  context.session.refuseIfClosed()
+  const settling = settleAfterWrites(context, { name, entries: [...entries.values()] })
+  const { results } = await beforeClosing(context.shutdown, settling)
+  return { ignored: [...entries.keys()].filter((_, index) => results[index] === 'ignored') }
 }

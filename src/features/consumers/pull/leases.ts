@@ -2,18 +2,19 @@
 
 import { randomInt } from 'node:crypto'
 import { invalidArgument } from '../../../base/errors.js'
-import { readEvent } from '../../../log/read/single-events.js'
+import { readEvents } from '../../../log/read/by-position.js'
+import type { LogConsumer } from '../consumer.js'
 import { shortened } from '../failures.js'
 import { type Key, keyOf, type Positioned } from '../key.js'
-import type { LeasingRecord, PullRecord } from '../records.js'
-import type { Retries, RetriesDependencies, RetryPolicy } from '../retries.js'
+import type { LeasingRecord } from '../records.js'
+import type { Cause } from '../retries.js'
 import type { Entry, EntryResult, Grant } from './calls.js'
+import type { AttachedWorker, Workers } from './workers.js'
 
 /** The shortest time between two searches for expired leases. */
 const SWEEP_MS = 20
 /** A timer that is this late shows that the thread was blocked, so renewals may be waiting. They get a moment. */
 const BLOCKED = { lateMs: 1000, graceMs: 250 } as const
-const CAUSES = { retry: 'unknown', fail: 'event', park: 'fatal' } as const
 export const EXPIRED = 'The lease expired before the event was settled.'
 const UNEXPLAINED = 'The worker reported a failure without a message.'
 
@@ -22,22 +23,20 @@ export type LeasedKey = Key<Positioned>
 interface ActiveLease {
   readonly id: number
   readonly key: LeasedKey
-  readonly worker: string | undefined
+  readonly worker: AttachedWorker | undefined
   expiresAt: number
-}
-
-export interface LeasesDependencies extends RetriesDependencies<Positioned> {
-  readonly options: RetryPolicy & PullRecord
-  /** What the last run has saved. Undefined for a consumer that is new, or was reset. */
-  readonly earlier: LeasingRecord | undefined
+  /** Whether a handler has the event, as far as is known. Only then does an expiry use up an attempt. */
+  isStarted: boolean
 }
 
 export class Leases {
-  readonly #dependencies: LeasesDependencies
-  readonly #retries: Retries<Positioned>
+  readonly #consumer: LogConsumer<Positioned>
+  readonly #workers: Workers
+  readonly #leaseMs: number
+  readonly #sweepBy: (time: number) => void
   /** By position. */
   readonly #active = new Map<number, ActiveLease>()
-  /** For a key whose next event was delivered before: its position, and the leases that may still report success. */
+  /** For a key whose next event was delivered before: its position, and the expired leases that may still report success. */
   readonly #ended = new WeakMap<LeasedKey, { position: number; expiredIds: readonly number[] }>()
   /** Earlier runs may have delivered the events up to here. */
   readonly #earlierUpTo: number
@@ -45,15 +44,25 @@ export class Leases {
   #toInherit: LeasingRecord['leases']
   /** Begins at random, so that the ids of different runs differ. */
   #lastId = randomInt(2 ** 47)
-  #sweepAt = Number.POSITIVE_INFINITY
 
-  constructor(dependencies: LeasesDependencies, retries: Retries<Positioned>) {
-    const { earlier, origin } = dependencies
-    this.#dependencies = dependencies
-    this.#retries = retries
-    this.#earlierUpTo = earlier ? (earlier.upTo ?? origin.open.session.native.newest()) : -1
+  /** `earlier` is what the last run saved. It is undefined for a consumer that is new, or was reset. */
+  constructor(
+    consumer: LogConsumer<Positioned>,
+    workers: Workers,
+    leaseMs: number,
+    earlier: LeasingRecord | undefined,
+  ) {
+    const { alarms, state } = consumer
+    this.#consumer = consumer
+    this.#workers = workers
+    this.#leaseMs = leaseMs
+    this.#earlierUpTo = earlier ? (earlier.upTo ?? state.context.session.native.newest()) : -1
     this.#grantedUpTo = this.#earlierUpTo
     this.#toInherit = earlier?.leases ?? []
+    this.#sweepBy = alarms.earliest((dueAt) => {
+      if (alarms.now() - dueAt < BLOCKED.lateMs) this.#sweep()
+      else alarms.after(BLOCKED.graceMs, () => this.#sweep())
+    })
   }
 
   get size(): number {
@@ -63,57 +72,64 @@ export class Leases {
   record(isClosed: boolean): LeasingRecord {
     const leases = [...this.#toInherit]
     for (const [position, { id, key, worker }] of this.#active)
-      if (worker !== undefined) leases.push([position, id, key.countedAttempts])
-    return { leases, upTo: isClosed ? this.#grantedUpTo : undefined }
+      if (worker !== undefined) leases.push([position, id, key.record?.counted ?? 0, worker.id])
+    return { leases, workers: this.#workers.infos, upTo: isClosed ? this.#grantedUpTo : undefined }
   }
 
   /** Takes over the leases that workers had in the last run. */
   async inherit(): Promise<void> {
-    const { schedule } = this.#dependencies
-    for (const [position, id, attempts] of this.#toInherit) {
+    const { state } = this.#consumer
+    for (const [position, id, , worker = ''] of this.#toInherit) {
       const key = await this.#keyOf(position)
-      if (key === undefined || key.state === 'parked' || !(await this.#isNext(key, position)))
-        continue
-      schedule.seize(key, { position })
-      key.countedAttempts = attempts
-      key.attempts = Math.max(key.attempts, attempts)
-      this.#begin(key, id, '')
+      if (key === undefined || key.isParked || key.state === 'running') continue
+      const [next] =
+        key.events.length > 0
+          ? [{ position: key.nextPosition }]
+          : (await state.readAgain(key, false)).events
+      if (next?.position !== position || key.state === 'gone') continue
+      state.schedule.seize(key, { position })
+      this.#begin(key, id, this.#workers.see({ id: worker }), true)
     }
     this.#toInherit = []
   }
 
-  async #isNext(key: LeasedKey, position: number): Promise<boolean> {
-    if (key.events.length > 0) return key.nextPosition === position
-    return (await this.#retries.readAgain(key)).events[0]?.position === position
+  /**
+   * Leases the next event of a key that was taken from the schedule. A receiver that `reportsStart` does so with its first renewal,
+   * which costs nothing. But a handler may crash its process before that, so after an expiry the report has to come first.
+   */
+  grant(key: LeasedKey, worker: AttachedWorker | undefined, reportsStart: boolean): Grant {
+    this.#begin(key, ++this.#lastId, worker, !reportsStart)
+    key.readEpoch = this.#consumer.state.context.session.native.deletionEpoch
+    return [key.nextPosition, key.attempts + 1, this.#lastId, key.record?.error === EXPIRED]
   }
 
-  /** Leases the next event of a key that was taken from the schedule. */
-  grant(key: LeasedKey, worker: string | undefined): Grant {
-    this.#begin(key, ++this.#lastId, worker)
-    key.readEpoch = this.#dependencies.origin.open.session.native.deletionEpoch
-    return [key.nextPosition, key.attempts + 1, this.#lastId]
-  }
-
-  #begin(key: LeasedKey, id: number, worker: string | undefined): void {
-    const { leaseMs } = this.#dependencies.options
-    const now = this.#dependencies.timers.now()
-    key.begunAt ??= now
-    this.#active.set(key.nextPosition, { id, key, worker, expiresAt: now + leaseMs })
+  #begin(key: LeasedKey, id: number, worker: AttachedWorker | undefined, isStarted: boolean): void {
+    const now = this.#consumer.alarms.now()
+    key.startedAt ??= now
+    if (worker !== undefined) worker.busy++
+    this.#active.set(key.nextPosition, {
+      id,
+      key,
+      worker,
+      expiresAt: now + this.#leaseMs,
+      isStarted,
+    })
     this.#grantedUpTo = Math.max(this.#grantedUpTo, key.nextPosition)
-    this.#retries.watch()
-    this.#sweepBy(now + leaseMs)
+    this.#consumer.retries.watch()
+    this.#sweepBy(now + this.#leaseMs)
   }
 
   /** Applies all entries, or none if one names an event that was never delivered. */
   async settle(entries: readonly Entry[]): Promise<EntryResult[]> {
     const keys = entries.map(({ position }) => this.#active.get(position)?.key)
     for (const [index, entry] of entries.entries()) keys[index] ??= await this.#lateKeyOf(entry)
-    return entries.map((entry, index) => this.#apply(entry, keys[index]))
+    const hasSuccess = entries.some(({ action }) => action === 'done')
+    return entries.map((entry, index) => this.#apply(entry, keys[index], hasSuccess))
   }
 
-  releaseAllOf(worker: string): void {
-    for (const [position, lease] of this.#active)
-      if (lease.worker === worker) this.#apply({ position, action: 'release' }, lease.key)
+  releaseAllOf(workerId: string): void {
+    for (const [position, { key, worker }] of this.#active)
+      if (worker?.id === workerId) this.#apply({ position, action: 'release' }, key, false)
   }
 
   /** Finds the key of an event that is not leased now. */
@@ -124,42 +140,74 @@ export class Leases {
       key !== undefined &&
       position >= key.nextPosition &&
       position > this.#earlierUpTo &&
-      position !== this.#ended.get(key)?.position
-    if (leaseId !== undefined || !(isAhead || isUndelivered)) return key
+      position !== this.#ended.get(key)?.position &&
+      // An evicted key has lost its entry in `#ended`.
+      !(position === key.nextPosition && key.record?.dueAt)
+    if (!isAhead && !isUndelivered) return key
+    if (leaseId !== undefined) return undefined
     throw invalidArgument(
       `settlement.${action}`,
-      `has the position ${position}, which the consumer '${this.#dependencies.origin.name}' has not delivered: give the positions of received events`,
+      `has the position ${position}, which the consumer '${this.#consumer.state.name}' has not delivered: pass the leases or positions of received events`,
     )
   }
 
   async #keyOf(position: number): Promise<LeasedKey | undefined> {
-    const { origin, options, schedule } = this.#dependencies
-    const event = await readEvent(origin.open.session, position)
-    return event && schedule.get(keyOf(options.order, event))
+    const { context, record, schedule, waiting } = this.#consumer.state
+    const [event] = await readEvents(context.session, [position], false)
+    if (event === undefined) return undefined
+    const name = keyOf(record.order, event)
+    if (waiting.hasEvicted)
+      await waiting.withKeys(
+        [name],
+        (stored) => stored.position === position,
+        () => {},
+      )
+    return schedule.get(name)
   }
 
-  #apply({ position, action, leaseId, error }: Entry, key: LeasedKey | undefined): EntryResult {
-    const { schedule, timers, options } = this.#dependencies
-    if (key === undefined || key.state === 'done' || key.nextPosition !== position) return 'ignored'
+  #apply(entry: Entry, key: LeasedKey | undefined, hasSuccess: boolean): EntryResult {
+    const { position, action, leaseId } = entry
+    const { state, retries, alarms } = this.#consumer
+    if (key === undefined || key.state === 'gone' || key.nextPosition !== position) return 'ignored'
     const lease = this.#active.get(position)
     const holdsLease = lease !== undefined && (leaseId ?? lease.id) === lease.id
     if (action === 'done') {
-      if (!holdsLease && leaseId !== undefined && !this.#expiredIds(key).includes(leaseId))
-        return 'ignored'
-      if (!this.#active.delete(position)) schedule.seize(key, { position })
-      this.#retries.succeeded(key)
+      const counts =
+        holdsLease ||
+        leaseId === undefined ||
+        entry.anyLease ||
+        this.#expiredIds(key).includes(leaseId)
+      if (!counts) return 'ignored'
+      if (lease === undefined) state.schedule.seize(key, { position })
+      else this.#remove(lease)
+      if (holdsLease && lease.worker) this.#workers.succeeded(lease.worker)
+      retries.succeeded(key)
       return 'ok'
     }
     if (!holdsLease) return 'ignored'
     if (action === 'renew') {
-      lease.expiresAt = timers.now() + options.leaseMs
+      lease.expiresAt = alarms.now() + this.#leaseMs
+      // Only a worker says when its handler starts. For `receive()`, that is when the call returns.
+      lease.isStarted = lease.worker === undefined || !entry.isWaiting
       return 'ok'
     }
     this.#end(lease, [])
-    if (action !== 'release')
-      return this.#fail(key, action, shortened(String(error ?? UNEXPLAINED)))
-    schedule.putBack(key)
+    if (action === 'release') state.schedule.release(key)
+    else if (action === 'defer') retries.defer(key, entry)
+    else
+      return this.#fail(
+        key,
+        this.#causeOf(action, lease, hasSuccess),
+        shortened(String(entry.error ?? UNEXPLAINED)),
+      )
     return 'ok'
+  }
+
+  #causeOf(action: Entry['action'], { worker }: ActiveLease, hasSuccess: boolean): Cause {
+    if (action === 'park') return 'permanent'
+    // A settlement with a success shows that neither the service nor the worker is down.
+    if (action === 'fail' || hasSuccess) return 'event'
+    return worker !== undefined && this.#workers.failed(worker) ? 'worker' : 'unknown'
   }
 
   #expiredIds(key: LeasedKey): readonly number[] {
@@ -167,41 +215,35 @@ export class Leases {
     return ended?.position === key.nextPosition ? ended.expiredIds : []
   }
 
-  #end({ key }: ActiveLease, expired: readonly number[]): void {
-    const position = key.nextPosition
-    this.#active.delete(position)
-    this.#ended.set(key, { position, expiredIds: [...this.#expiredIds(key), ...expired] })
+  #remove({ key, worker }: ActiveLease): void {
+    this.#active.delete(key.nextPosition)
+    if (worker !== undefined) worker.busy--
   }
 
-  #fail(key: LeasedKey, action: keyof typeof CAUSES, message: string): EntryResult {
-    const failure = { position: key.nextPosition, cause: CAUSES[action], message, error: message }
-    return this.#retries.failed(key, failure)
-  }
-
-  #sweepBy(time: number): void {
-    if (time >= this.#sweepAt) return
-    const { timers } = this.#dependencies
-    this.#sweepAt = time
-    timers.after(time - timers.now(), () => {
-      if (this.#sweepAt !== time) return
-      this.#sweepAt = Number.POSITIVE_INFINITY
-      if (timers.now() - time < BLOCKED.lateMs) this.#sweep()
-      else timers.after(BLOCKED.graceMs, () => this.#sweep())
+  #end(lease: ActiveLease, expired: readonly number[]): void {
+    const { key } = lease
+    this.#remove(lease)
+    this.#ended.set(key, {
+      position: key.nextPosition,
+      expiredIds: [...this.#expiredIds(key), ...expired],
     })
   }
 
+  #fail(key: LeasedKey, cause: Cause, message: string): EntryResult {
+    return this.#consumer.retries.failed(key, { cause, message, error: message })
+  }
+
   #sweep(): void {
-    const { timers, onChange } = this.#dependencies
-    const now = timers.now()
-    let next = Number.POSITIVE_INFINITY
+    const now = this.#consumer.alarms.now()
+    let next = Infinity
     for (const lease of this.#active.values()) {
       if (lease.expiresAt > now) next = Math.min(next, lease.expiresAt)
       else {
         this.#end(lease, [lease.id])
-        this.#fail(lease.key, 'fail', EXPIRED)
+        this.#fail(lease.key, lease.isStarted ? 'event' : 'undelivered', EXPIRED)
       }
     }
     this.#sweepBy(Math.max(next, now + SWEEP_MS))
-    onChange()
+    this.#consumer.onChange()
   }
 }

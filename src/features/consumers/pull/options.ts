@@ -1,21 +1,47 @@
 // Validates the arguments of pull consumers. The writer validates its calls again, because they may come from any client.
 
+import { crc32 } from 'node:zlib'
 import { describe } from '../../../base/describe.js'
 import { invalidArgument, limitExceeded, wrapThrown } from '../../../base/errors.js'
 import { parseJson, stringifyJson } from '../../../base/platform.js'
+import { isDateValue } from '../../../base/validate/clock.js'
 import { integer, oneOf, readFields } from '../../../base/validate/options.js'
+import { dateOfTime, readTime } from '../../../base/validate/time.js'
 import { checkFilters } from '../../../log/read/filter.js'
 import type { FollowStart } from '../../../log/subscribe/follower.js'
 import { startOf } from '../../../log/subscribe/options.js'
 import type { PullSettings } from '../../../types/index.js'
 import { shortened } from '../failures.js'
 import { idOf } from '../handover.js'
-import { attemptsOf, consumerName, delaysOf, leaseMsOf, type Order, orderOf } from '../options.js'
+import {
+  attemptsOf,
+  consumerName,
+  delaysOf,
+  leaseMsOf,
+  type Order,
+  orderingOf,
+  type Selection,
+} from '../options.js'
 import type { PullRecord } from '../records.js'
-import { ACTIONS, type Definition, type Entry, type Receive, type Settle } from './calls.js'
+import {
+  ACTIONS,
+  type Definition,
+  type Entry,
+  type Receive,
+  type Settle,
+  type WorkerIdentity,
+} from './calls.js'
 
-const OPTIONS = ['from', 'order', 'attempts', 'leaseMs', 'retryDelayMs', 'metadata'] as const
-const LISTS = ['done', 'retry', 'park', 'release', 'renew'] as const
+export const PULL_OPTIONS = [
+  'from',
+  'order',
+  'due',
+  'attempts',
+  'leaseMs',
+  'retryDelayMs',
+  'metadata',
+] as const
+export const SETTLEMENT_LISTS = ['done', 'retry', 'park', 'release', 'renew'] as const
 const MAX_METADATA_BYTES = 16 << 10
 const MAX_EVENTS = 4096
 const MAX_WAIT_MS = 300_000
@@ -23,8 +49,8 @@ const MAX_POSITIONS = 32_768
 
 export function pullOptions(
   options: unknown = {},
-): Pick<Definition, 'order' | 'pull'> & { readonly start: FollowStart | 'now' } {
-  const given = readFields(options, 'options', OPTIONS)
+): Pick<Definition, 'order' | 'due' | 'pull'> & { readonly start: FollowStart | 'now' } {
+  const given = readFields(options, 'options', PULL_OPTIONS)
   const { retryDelayMs, metadata } = given
   const pull = {
     attempts: attemptsOf(given.attempts),
@@ -32,7 +58,7 @@ export function pullOptions(
     retryDelayMs: retryDelayMs === undefined ? undefined : delaysOf(retryDelayMs),
     metadata: metadata === undefined ? undefined : metadataText(metadata),
   }
-  return { start: startOf(given), order: orderOf(given.order), pull }
+  return { start: startOf(given), ...orderingOf(given), pull }
 }
 
 function metadataText(value: unknown): string {
@@ -55,22 +81,44 @@ export function settingsOf(order: Order, { metadata, ...rest }: PullRecord): Pul
 }
 
 export function checkDefinition(given: Definition): Definition {
-  const { order, pull } = pullOptions(settingsOf(given.order, given.pull))
+  const { order, due, pull } = pullOptions({
+    ...settingsOf(given.order, given.pull),
+    due: given.due,
+  })
   const filters = checkFilters(given.filters, 'filter')
-  return { ...given, name: consumerName(given.name), filters, order, pull }
+  return {
+    ...given,
+    name: consumerName(given.name),
+    filters,
+    order,
+    due,
+    pull,
+    identity: checkWorker(given.identity),
+  }
 }
 
 /** See `WorkerIdentity.selection`. */
-export const selectionOf = ({ filters, order }: Pick<Definition, 'filters' | 'order'>): string =>
-  `${order}:${idOf(filters)}`
+export const selectionOf = ({ filters, order, due }: Selection): string =>
+  `${order}:${idOf(filters)}${due ? stringifyJson(due) : ''}`
+
+function checkWorker(worker: WorkerIdentity | undefined): WorkerIdentity | undefined {
+  if (worker === undefined) return undefined
+  const { id, selection, host = '', pid, reportsStart } = worker
+  return {
+    id: String(id).slice(0, 36),
+    selection,
+    host: String(host).slice(0, 255),
+    pid: Number(pid) || 0,
+    reportsStart,
+  }
+}
 
 export function checkReceive(given: { readonly [K in keyof Receive]?: unknown }): Receive {
-  const worker = given.worker as Receive['worker']
   return {
     name: consumerName(given.name),
     limit: integer(given.limit ?? 10, 'options.limit', 1, MAX_EVENTS),
     waitMs: integer(given.waitMs ?? 0, 'options.waitMs', 0, MAX_WAIT_MS),
-    worker: worker && { id: String(worker.id).slice(0, 36), selection: worker.selection },
+    worker: checkWorker(given.worker as Receive['worker']),
   }
 }
 
@@ -81,35 +129,84 @@ function refuseTooMany(count: number): void {
   if (count > MAX_POSITIONS) throw limitExceeded('settlement', 'positions', MAX_POSITIONS, count)
 }
 
-export function entriesOf(settlement: unknown): Entry[] {
-  const given = readFields(settlement, 'settlement', [...LISTS, 'error'])
-  const { error } = given
-  if (error !== undefined && typeof error !== 'string')
-    throw invalidArgument('settlement.error', `must be a string, not ${describe(error)}`)
-  const entries = new Map<number, Entry>()
-  for (const action of LISTS) {
-    const [list, argument] = [given[action] ?? [], `settlement.${action}`]
-    if (!Array.isArray(list))
-      throw invalidArgument(argument, `must be a list of positions, not ${describe(list)}`)
-    refuseTooMany(entries.size + list.length)
-    const isFailure = action === 'retry' || action === 'park'
-    const reason = isFailure && error !== undefined && { error: shortened(error) }
-    for (const [index, value] of list.entries()) {
-      const position = positionOf(value, `${argument}[${index}]`)
-      const other = entries.get(position)?.action ?? action
-      if (other !== action)
-        throw invalidArgument(argument, `has ${position}, and so has '${other}': choose one list`)
-      entries.set(position, { position, action, ...reason })
-    }
-  }
-  return [...entries.values()]
+/** Returns the id of a lease as programs get it. The checksum exposes one that is mistyped, or of another consumer. */
+export function leaseText(name: string, position: number, leaseId: number): string {
+  const text = `${position}.${leaseId.toString(36)}`
+  return `${text}.${crc32(`${name} ${text}`).toString(36)}`
 }
 
-export function checkSettle({ name, entries, leaving }: Settle): Settle {
+function leaseOf(
+  name: string,
+  value: unknown,
+  argument: string,
+): Pick<Entry, 'position' | 'leaseId'> {
+  if (typeof value !== 'string') return { position: positionOf(value, argument) }
+  const [first = '', second = ''] = value.split('.')
+  const [position, leaseId] = [Number(first), Number.parseInt(second, 36)]
+  if (value === leaseText(name, position, leaseId)) return { position, leaseId }
+  const problem = `is ${describe(value)}, which is no lease of the consumer '${name}': pass the lease that receive() returned, or the event's position as a number`
+  throw invalidArgument(argument, problem)
+}
+
+function retryTimeOf(value: unknown): number {
+  const read = typeof value === 'string' ? readTime(value) : undefined
+  const date = typeof read === 'object' ? dateOfTime(read, false) : value
+  if (isDateValue(date) && !Number.isNaN(+date)) return +date
+  throw invalidArgument(
+    'settlement.retryAt',
+    `must be a Date or an ISO 8601 time, not ${describe(value)}`,
+  )
+}
+
+/** Returns the entries of a settlement, each with the lease or position by which the caller named it. */
+export function entriesOf(name: string, settlement: unknown): Map<number | string, Entry> {
+  const given = readFields(settlement, 'settlement', [...SETTLEMENT_LISTS, 'error', 'retryAt'])
+  const { error, retryAt } = given
+  if (error !== undefined && typeof error !== 'string')
+    throw invalidArgument('settlement.error', `must be a string, not ${describe(error)}`)
+  if (retryAt !== undefined && given.release === undefined)
+    throw invalidArgument(
+      'settlement.retryAt',
+      'applies to the events in release, which is missing',
+    )
+  const reason = error !== undefined && { error: shortened(error) }
+  const deferral =
+    retryAt !== undefined && ({ action: 'defer', retryAt: retryTimeOf(retryAt) } as const)
+  const more = {
+    done: { anyLease: true },
+    retry: reason,
+    park: reason,
+    release: deferral,
+    renew: false as const,
+  }
+  const [entries, lists] = [new Map<number | string, Entry>(), new Map<number | string, string>()]
+  for (const action of SETTLEMENT_LISTS) {
+    const [list, argument] = [given[action] ?? [], `settlement.${action}`]
+    if (!Array.isArray(list))
+      throw invalidArgument(
+        argument,
+        `must be a list of leases or positions, not ${describe(list)}`,
+      )
+    refuseTooMany(entries.size + list.length)
+    for (const [index, value] of list.entries()) {
+      const lease = leaseOf(name, value, `${argument}[${index}]`)
+      const other = lists.get(value) ?? action
+      if (other !== action)
+        throw invalidArgument(argument, `has ${value}, and so has '${other}': choose one list`)
+      lists.set(value, action)
+      entries.set(value, { ...lease, action, ...more[action] })
+    }
+  }
+  return entries
+}
+
+export function checkSettle({ name, entries, worker, leaving }: Settle): Settle {
   refuseTooMany(entries.length)
-  for (const { position, action } of entries) {
+  for (const { position, action, retryAt = 0, retryAfterMs = 0 } of entries) {
     positionOf(position, 'settlement')
     oneOf(action, 'settlement', ACTIONS)
+    if (!Number.isFinite(retryAt + retryAfterMs))
+      throw invalidArgument('settlement.retryAt', 'must be a time')
   }
-  return { name: consumerName(name), entries, leaving }
+  return { name: consumerName(name), entries, worker: checkWorker(worker), leaving }
 }

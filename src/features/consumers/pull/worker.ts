@@ -2,6 +2,7 @@
 
 import { inspect } from 'node:util'
 import { closed, consumerClosed, hasCode } from '../../../base/errors.js'
+import { isRetryLater } from '../../../base/handler-errors.js'
 import { offAbort, onAbort, unlessAborted } from '../../../base/loop/abort.js'
 import { KeepAlive } from '../../../base/loop/alive.js'
 import { within } from '../../../base/loop/time.js'
@@ -9,18 +10,26 @@ import { answering } from '../../../base/loop/turn-budget.js'
 import { nextTick, pause, wait } from '../../../base/platform.js'
 import { strictMethods } from '../../../base/validate/arity.js'
 import { type InspectArguments, shown, shownFilters } from '../../../log/read/inspection.js'
-import type { Consumer } from '../../../types/index.js'
+import type { Consumer, RecordedEvent } from '../../../types/index.js'
 import { beginStandby } from '../backfill.js'
 import { AWAIT_CONSUMER } from '../calls.js'
 import { EventDelivery, presentDelivery } from '../delivery.js'
-import { causeOf, FailureReports, textOf } from '../failures.js'
-import { warnOfLongWait } from '../long-wait.js'
+import { causeOf, deferralOf, FailureReports, textOf } from '../failures.js'
 import { awaitedPosition, CLOSING_MS, closingTimeout } from '../options.js'
 import { readRecord } from '../records.js'
 import { RunningHandlers } from '../running-handlers.js'
 import type { HandlerJob } from '../start.js'
-import { CREATE_CONSUMER, RECEIVE, SETTLE, type Status, type WorkerIdentity } from './calls.js'
-import { type HeldLease, readLeased } from './client.js'
+import {
+  CREATE_CONSUMER,
+  CREATE_TIMED,
+  type Grant,
+  RECEIVE,
+  type Received,
+  SETTLE,
+  type Status,
+  type WorkerIdentity,
+} from './calls.js'
+import { readLeased } from './client.js'
 import { HeldLeases } from './held-leases.js'
 import { selectionOf } from './options.js'
 
@@ -32,6 +41,8 @@ const RETRY_MS = 500
 const LEAVING_MS = 3000
 /** A worker's wait outlasts an outage of the writer, and keeps no process alive by itself. */
 const WAIT_FOR_EVENTS: typeof RECEIVE = { ...RECEIVE, lasts: 'long-lived' }
+
+const ACTIONS = { permanent: 'park', event: 'fail', unknown: 'retry' } as const
 
 const mayPass = (error: unknown): boolean =>
   (error as { retryable?: boolean }).retryable === true ||
@@ -57,7 +68,7 @@ export class Worker implements Consumer {
 
   /** Resolves when the worker takes part, or is on standby. `onEnd` is called when it has ended. */
   static async begin(job: HandlerJob, onEnd: () => void): Promise<Consumer> {
-    const [{ shutdown }, { signal }] = [job.open, job.options]
+    const [{ shutdown }, { signal }] = [job.context, job.options]
     const worker = new Worker(job)
     await unlessAborted(worker.#join(), signal)
     if (shutdown.isClosing) throw closed()
@@ -75,12 +86,19 @@ export class Worker implements Consumer {
   }
 
   private constructor(job: HandlerJob) {
-    const { open, name, filters, options, holder } = job
+    const { context, name, filters, options, holder } = job
     this.#job = job
-    this.#identity = { id: holder.holding, selection: selectionOf({ filters, ...options }) }
+    const { holding: id, host, pid } = holder
+    this.#identity = {
+      id,
+      selection: selectionOf({ filters, ...options }),
+      host,
+      pid,
+      reportsStart: true,
+    }
     this.#handlers = new RunningHandlers(name)
     this.#failures = new FailureReports(name, options)
-    this.#leases = new HeldLeases(open, name, (status) => {
+    this.#leases = new HeldLeases(context, { name, worker: this.#identity }, (status) => {
       this.#status = status
     })
     this.stopped = new Promise((resolve, reject) => {
@@ -101,19 +119,23 @@ export class Worker implements Consumer {
   }
 
   get live(): boolean {
-    return this.active && this.#status.live && this.#job.open.session.health.problem === undefined
+    return (
+      this.active && this.#status.live && this.#job.context.session.health.problem === undefined
+    )
   }
 
   /** Creates the consumer, or goes on standby while it runs with other filters or without `distribute`. */
   async #join(): Promise<void> {
-    const { open, name, filters, options, start } = this.#job
-    const { order, attempts, leaseMs, retryDelayMs } = options
+    const { context, name, filters, options, start } = this.#job
+    const { order, due, attempts, leaseMs, retryDelayMs } = options
     const pull = { attempts, leaseMs, retryDelayMs }
     try {
-      await open.writer.call(CREATE_CONSUMER, {
+      await context.writer.call(due ? CREATE_TIMED : CREATE_CONSUMER, {
         name,
         filters,
         order,
+        due,
+        identity: this.#identity,
         pull,
         start,
         worker: this.#state === 'new' ? 'new' : 'standby',
@@ -156,11 +178,11 @@ export class Worker implements Consumer {
   async #isDisplaced(error: unknown): Promise<boolean> {
     if ((error as { argument?: unknown }).argument !== 'name')
       return hasCode(error, 'ERR_CONSUMER_RUNNING')
-    return (await readRecord(this.#job.open.state, this.name)) !== undefined
+    return (await readRecord(this.#job.context.state, this.name)) !== undefined
   }
 
   async #receive(): Promise<void> {
-    const { open, name, options } = this.#job
+    const { context, name, options } = this.#job
     const { signal } = this.#closing
     const limit = options.concurrency - this.#running
     if (limit === 0) {
@@ -174,37 +196,49 @@ export class Worker implements Consumer {
     if (this.#leases.size > 2 * options.concurrency) await this.#leases.flushed()
     const waitMs = this.#status.live ? WAIT_MS.live : WAIT_MS.behind
     const receive = { name, limit, waitMs, worker: this.#identity }
-    const askedAt = open.time.now()
-    const received = await open.writer.call(WAIT_FOR_EVENTS, receive, { signal })
+    const askedAt = context.time.now()
+    const received = await context.writer.call(WAIT_FOR_EVENTS, receive, { signal })
     if (received === undefined || signal.aborted) return
     this.#status = received
-    this.#leases.leaseMs = received.leaseMs
-    const leases = await readLeased(open, name, received.grants)
-    for (const lease of await this.#leases.stillValid(leases, askedAt)) {
-      if (answering.isSpentSampled()) await answering.nextTurn()
-      if (!signal.aborted) void this.#handle(lease, received.generation)
+    this.#leases.add(received)
+    try {
+      const events = await readLeased(context, name, received.grants)
+      for (const grant of await this.#leases.confirm([...events.keys()], askedAt)) {
+        if (answering.isSpentSampled()) await answering.nextTurn()
+        if (!signal.aborted) void this.#handle(events.get(grant) as RecordedEvent, grant, received)
+      }
+    } finally {
+      this.#leases.dropUnused(received.grants)
     }
   }
 
-  async #handle({ event, attempt, id }: HeldLease, generation: number): Promise<void> {
-    const { open, name, handler, options } = this.#job
-    const origin = { open, name, generation, lineage: options.lineage }
+  async #handle(
+    event: RecordedEvent,
+    [position, attempt, leaseId]: Grant,
+    received: Received,
+  ): Promise<void> {
+    const { context, name, handler, options } = this.#job
+    const origin = { context, name, generation: received.generation, lineage: options.lineage }
     const delivery = new EventDelivery(origin, event, attempt)
-    const lease = { position: event.position, leaseId: id }
+    const lease = { position, leaseId }
     this.#running++
     this.#handlers.add(delivery)
-    this.#leases.add(id, delivery)
+    this.#leases.start(leaseId, delivery)
     try {
       await delivery.handTo(handler)
       if (this.#handlers.end(delivery)) this.#leases.report({ ...lease, action: 'done' })
     } catch (error) {
       if (!this.#handlers.end(delivery)) return
       if (delivery.signal.aborted) return this.#leases.report({ ...lease, action: 'release' })
-      const action = causeOf(error) === 'event' ? 'fail' : 'retry'
-      this.#leases.report({ ...lease, action, error: textOf(error) }, (result) => {
-        const outcome = result === 'ok' || result === 'ignored' ? 'retry' : result
-        this.#failures.report({ event, attempt, error }, outcome)
-      })
+      if (isRetryLater(error) && received.canDefer)
+        return this.#leases.report({ ...lease, action: 'defer', ...deferralOf(error) })
+      this.#leases.report(
+        { ...lease, action: ACTIONS[causeOf(error)], error: textOf(error) },
+        (result) => {
+          const outcome = result === 'ok' || result === 'ignored' ? 'retry' : result
+          this.#failures.report({ event, attempt, error }, outcome)
+        },
+      )
     } finally {
       this.#running--
       this.#onFree?.()
@@ -212,18 +246,18 @@ export class Worker implements Consumer {
   }
 
   async upTo(given?: number): Promise<void> {
-    const { open, name } = this.#job
+    const { context, name } = this.#job
     const { signal } = this.#closing
-    const position = await awaitedPosition(open.session, given)
-    const warning = warnOfLongWait(name, position, this.#handlers, open.time)
+    const position = await awaitedPosition(context.session, given)
+    const warning = this.#handlers.warnOfLongWait(position, context.time)
     try {
       signal.throwIfAborted()
-      while (!(await open.writer.call(AWAIT_CONSUMER, { name, position }, { signal })))
+      while (!(await context.writer.call(AWAIT_CONSUMER, { name, position }, { signal })))
         await wait(20)
       if (!this.active) return
       // The listeners of this worker have been called then, and `position` is current.
       await this.#leases.flushed()
-      this.#status = await open.writer.call(SETTLE, { name, entries: [] })
+      this.#status = await context.writer.call(SETTLE, { name, entries: [] })
     } finally {
       warning.cancel()
     }
@@ -266,7 +300,7 @@ export class Worker implements Consumer {
   async #leave(): Promise<void> {
     await this.#leases.flushed()
     const settle = { name: this.name, entries: [], leaving: this.#identity.id }
-    if (this.#state === 'active') this.#status = await this.#job.open.writer.call(SETTLE, settle)
+    if (this.#state === 'active') this.#status = await this.#job.context.writer.call(SETTLE, settle)
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -12,7 +12,6 @@ import { CreateRequest, DeleteRequest, GroupRequest } from '../messages/groups.j
 import { END, textOf } from '../messages/shared.js'
 import { positionFrom, refuseAhead } from '../read/positions.js'
 import { type View, viewOf } from '../read/views.js'
-import { Dealer } from './dealer.js'
 import {
   attemptsOf,
   consumerOf,
@@ -25,6 +24,7 @@ import {
   LEASE_MS,
   settingsOf,
 } from './definition.js'
+import { GroupDispatcher } from './group-dispatcher.js'
 import { refuseFollowingParked } from './parked.js'
 import { Reader } from './reader.js'
 import type { Verdict } from './settlements.js'
@@ -36,11 +36,11 @@ const VERDICTS: readonly Verdict[] = ['retry', 'park', 'retry', 'done', 'done']
 
 export class Groups {
   /** Both are by the name of the consumer. */
-  readonly #dealers = new Map<string, Dealer>()
+  readonly #dispatchers = new Map<string, GroupDispatcher>()
   readonly #locks = new Locks()
 
-  dealerOf(name: GroupName): Dealer | undefined {
-    return this.#dealers.get(consumerOf(name))
+  dispatcherOf(name: GroupName): GroupDispatcher | undefined {
+    return this.#dispatchers.get(consumerOf(name))
   }
 
   async create(call: Call, request: Buffer): Promise<void> {
@@ -89,11 +89,13 @@ export class Groups {
     const name = groupNameOf(options)
     const { bufferSize = 0, uuids } = options
     const capacity = bufferSize > 0 ? Math.min(bufferSize, MAX_BUFFER_SIZE) : DEFAULT_BUFFER_SIZE
-    const [dealer, reader] = await this.#locks.run(consumerOf(name), () =>
+    const [dispatcher, reader] = await this.#locks.run(consumerOf(name), () =>
       this.#join(call, name, capacity, !uuids?.text),
     )
     try {
-      exchange.whenStopping(() => void dealer.leave(reader).then(() => exchange.fail(stopping())))
+      exchange.whenStopping(
+        () => void dispatcher.leave(reader).then(() => exchange.fail(stopping())),
+      )
       exchange.session?.whenCutOff(exchange.shared.limits.cutOffMs, exchange.signal, () =>
         exchange.fail(cutOff()),
       )
@@ -101,13 +103,13 @@ export class Groups {
         const { ack = {}, nack = {} } = GroupRequest.decode(request)
         const verdict = VERDICTS[nack.action ?? 0]
         if (verdict === undefined) throw invalid(`A nack has no action ${nack.action}.`)
-        for (const id of ack.ids ?? []) dealer.answer(reader, textOf(id), 'done')
+        for (const id of ack.ids ?? []) dispatcher.answer(reader, textOf(id), 'done')
         for (const id of nack.ids ?? [])
-          dealer.answer(reader, textOf(id), verdict, nack.reason || undefined)
+          dispatcher.answer(reader, textOf(id), verdict, nack.reason || undefined)
       }
     } finally {
-      await dealer.leave(reader)
-      if (this.dealerOf(name)?.isClosed) this.#dealers.delete(consumerOf(name))
+      await dispatcher.leave(reader)
+      if (this.dispatcherOf(name)?.isClosed) this.#dispatchers.delete(consumerOf(name))
     }
     await reader.drained
     await exchange.answer(NO_BYTES)
@@ -118,33 +120,33 @@ export class Groups {
     name: GroupName,
     capacity: number,
     hasStructuredIds: boolean,
-  ): Promise<[Dealer, Reader]> {
+  ): Promise<[GroupDispatcher, Reader]> {
     const { store } = call
-    await this.dealerOf(name)?.flush()
+    await this.dispatcherOf(name)?.flush()
     const { definition } = await findGroup(store, name)
     const view = await viewOf(store, name.stream, definition.filter)
     const head = await store.head()
-    let dealer = this.dealerOf(name)
-    if (dealer?.definition.id !== definition.id || dealer.isClosed) {
-      dealer?.close()
-      dealer = new Dealer(store, definition, view, head)
-      this.#dealers.set(consumerOf(name), dealer)
+    let dispatcher = this.dispatcherOf(name)
+    if (dispatcher?.definition.id !== definition.id || dispatcher.isClosed) {
+      dispatcher?.close()
+      dispatcher = new GroupDispatcher(store, definition, view, head)
+      this.#dispatchers.set(consumerOf(name), dispatcher)
     }
     const { maxReaders = 0 } = definition.settings
-    if (maxReaders > 0 && dealer.readers.length >= maxReaders) throw groupFull(name)
-    const reader = new Reader(call, capacity, hasStructuredIds, dealer.wake)
+    if (maxReaders > 0 && dispatcher.readers.length >= maxReaders) throw groupFull(name)
+    const reader = new Reader(call, capacity, hasStructuredIds, dispatcher.wake)
     reader.send({ confirmation: { id: `${name.stream}::${name.group}` } })
-    dealer.join(reader)
-    return [dealer, reader]
+    dispatcher.join(reader)
+    return [dispatcher, reader]
   }
 
   async #drop(name: GroupName): Promise<void> {
-    const dealer = this.dealerOf(name)
-    if (dealer === undefined) return
-    dealer.close()
+    const dispatcher = this.dispatcherOf(name)
+    if (dispatcher === undefined) return
+    dispatcher.close()
     await Promise.all([
-      dealer.flush(),
-      ...[...dealer.readers].map((reader) => dealer.leave(reader)),
+      dispatcher.flush(),
+      ...[...dispatcher.readers].map((reader) => dispatcher.leave(reader)),
     ])
   }
 }

@@ -10,7 +10,7 @@ import type { Groups } from './groups.js'
 
 export async function getInfo(call: Call, request: Buffer, groups: Groups): Promise<void> {
   const name = groupNameOf(InfoRequest.decode(request).options)
-  await groups.dealerOf(name)?.flush()
+  await groups.dispatcherOf(name)?.flush()
   const info = await infoOf(call.store, groups, await findGroup(call.store, name))
   await call.answer(InfoResponse, { groups: [info] })
 }
@@ -45,7 +45,7 @@ async function infoOf(
   const head = await store.head()
   const readers =
     groups
-      .dealerOf(definition)
+      .dispatcherOf(definition)
       ?.readers.map((reader) => reader.info(settings.extraStatistics ?? false)) ?? []
   const sum = (name: 'perSecond' | 'total' | 'sinceLastInfo' | 'inFlight'): number =>
     readers.reduce((all, reader) => all + (reader[name] ?? 0), 0)

@@ -9,52 +9,43 @@ import type { Positioned } from '../key.js'
 import type { OwnerReply, OwnerRequest } from '../owners.js'
 import { newOwner, prepare } from '../start.js'
 import type { Definition, PullReplies, PullRequest, Received, Status } from './calls.js'
-import { Leasing } from './leasing.js'
+import { LeaseDispatcher } from './lease-dispatcher.js'
 import { selectionOf } from './options.js'
 
 /** A run ends when nobody has used it for this long. The next call starts another. */
 const IDLE_MS = 10_000
-/** A worker may be between two calls for this long. */
-const WORKER_GAP_MS = 2000
 /** A receiver waits at most this long for the run to read what was appended before the call. */
 const READING_MS = 2000
 
-export class Dispatcher {
+export class PullRun {
   /** Resolves when the checkpoint is saved and the name is released. Rejects with the error that ended the run, if any. */
   readonly stopped: Promise<void>
-  readonly #consumer: LogConsumer<Positioned, Leasing>
+  readonly #consumer: LogConsumer<Positioned, LeaseDispatcher>
   readonly #selection: string
-  readonly #terms: Pick<Received, 'leaseMs' | 'generation'>
+  readonly #terms: Pick<Received, 'leaseMs' | 'generation' | 'canDefer'>
   #calledAt = now()
   /** The last call of `receive()`, whose callers need not wait all the time, as workers do. */
   #polledAt = Number.NEGATIVE_INFINITY
-  #workerSeenAt = Number.NEGATIVE_INFINITY
 
   /** Returns undefined if the name has another owner. `define` is called once the name is taken. */
   static start(
-    open: ConsumerContext,
+    context: ConsumerContext,
     name: string,
     define: () => Promise<Definition>,
-  ): Promise<Dispatcher | undefined> {
+  ): Promise<PullRun | undefined> {
     const [holder, hold] = [newOwner(), new AbortController()]
-    let consumer: LogConsumer<Positioned, Leasing> | undefined
-    const run = async (): Promise<Dispatcher> => {
+    let consumer: LogConsumer<Positioned, LeaseDispatcher> | undefined
+    const run = async (): Promise<PullRun> => {
       const definition = await define()
-      const { order, pull } = definition
-      const options = { order, concurrency: Number.POSITIVE_INFINITY, lineage: false }
-      const prepared = await prepare<Positioned>(
-        { ...definition, open, holder, options },
-        undefined,
-      )
-      consumer = new LogConsumer(
-        prepared,
-        (hooks) => new Leasing({ ...prepared, ...hooks, options: { order, ...pull } }),
-      )
-      const dispatcher = new Dispatcher(consumer, definition, prepared.origin.generation, hold)
-      if (prepared.earlier === undefined) return dispatcher
-      await consumer.readTo(open.session.native.newest())
-      await consumer.delivering.inherit()
-      return dispatcher
+      const { order, due, pull } = definition
+      const options = { ...pull, order, due, concurrency: Infinity, lineage: false }
+      const { state, origin, earlier } = await prepare({ ...definition, context, holder, options })
+      consumer = new LogConsumer(state, pull, (own) => new LeaseDispatcher(own, pull, earlier))
+      const started = new PullRun(consumer, definition, origin.generation, hold)
+      if (earlier === undefined) return started
+      await consumer.catchUp(context.session.native.newest())
+      await consumer.delivery.inherit()
+      return started
     }
     return new Promise((resolve, reject) => {
       const end = (): void => {
@@ -68,7 +59,7 @@ export class Dispatcher {
         else end()
         return undefined
       }
-      open.owners
+      context.owners
         .hold(name, holder, { signal: hold.signal, ask })
         .catch(throwUnlessNameLost)
         .catch(reject)
@@ -77,14 +68,14 @@ export class Dispatcher {
   }
 
   private constructor(
-    consumer: LogConsumer<Positioned, Leasing>,
+    consumer: LogConsumer<Positioned, LeaseDispatcher>,
     definition: Definition,
     generation: number,
     hold: AbortController,
   ) {
     this.#consumer = consumer
     this.#selection = selectionOf(definition)
-    this.#terms = { leaseMs: definition.pull.leaseMs, generation }
+    this.#terms = { leaseMs: definition.pull.leaseMs, generation, canDefer: true }
     consumer.keepAlive(false)
     const idle = setInterval(() => {
       if (!this.isInUse && now() - this.#calledAt >= IDLE_MS) void this.stop()
@@ -98,8 +89,8 @@ export class Dispatcher {
   }
 
   get isInUse(): boolean {
-    const usedUntil = Math.max(this.#polledAt + IDLE_MS, this.#workerSeenAt + WORKER_GAP_MS)
-    return this.#consumer.delivering.isBusy || now() < usedUntil
+    const { isBusy, workers } = this.#consumer.delivery
+    return isBusy || workers.length > 0 || now() < this.#polledAt + IDLE_MS
   }
 
   /** Returns undefined if the run has ended. */
@@ -116,24 +107,22 @@ export class Dispatcher {
     request: PullRequest,
     signal: AbortSignal | undefined,
   ): Promise<PullReplies[PullRequest['to']] | undefined> {
-    const leasing = this.#consumer.delivering
-    if (request.to === 'isInUse') return this.isInUse
+    const dispatcher = this.#consumer.delivery
+    if (request.to === 'isInUse')
+      return request.byWorkers ? dispatcher.workers.length > 0 : this.isInUse
     if (request.to === 'settle') {
-      if (request.leaving !== undefined) this.#workerSeenAt = Number.NEGATIVE_INFINITY
-      else if (request.entries[0]?.leaseId !== undefined) this.#workerSeenAt = now()
-      const results = await leasing.settle(request)
+      const results = await dispatcher.settle(request)
       if (results && request.leaving !== undefined) await this.#consumer.saved()
       return results && { results, ...this.#status }
     }
     if (request.worker === undefined) {
       this.#polledAt = now()
-      await within(READING_MS, this.#consumer.readTo(request.upTo), undefined)
+      await within(READING_MS, this.#consumer.catchUp(request.upTo), undefined)
     } else if (request.worker.selection !== this.#selection) {
       throw consumerRunning(request.name, undefined, 'elsewhere')
     }
-    const grants = await leasing.receive(request, signal)
+    const grants = await dispatcher.receive(request, signal)
     if (request.worker === undefined) this.#polledAt = now()
-    else if (!signal?.aborted) this.#workerSeenAt = now()
     return grants && { grants, ...this.#terms, ...this.#status }
   }
 

@@ -33,7 +33,7 @@ const WAIT_MS = 60_000
 /** How often it checks for an Update or Delete through another server, and for events behind those of a full reader. */
 const CHECK_MS = 1000
 
-export class Dealer {
+export class GroupDispatcher {
   readonly definition: Definition
   readonly readers: Reader[] = []
   readonly #store: Store
@@ -85,13 +85,11 @@ export class Dealer {
     this.wake()
   }
 
-  /** Releases the reader's events. That counts as an attempt, unless the server has ended the call. */
+  /** Releases the reader's events. That is no attempt, because they may only have waited in its buffer. */
   leave(reader: Reader): Promise<void> {
     const index = this.readers.indexOf(reader)
     if (index >= 0) this.readers.splice(index, 1)
-    const verdict = this.isClosed || reader.call.exchange.shared.isStopping ? 'release' : 'retry'
-    for (const { position } of this.#inFlight.of(reader))
-      this.#settle(position, verdict, 'Its subscriber has disconnected.')
+    for (const { position } of this.#inFlight.of(reader)) this.#settle(position, 'release')
     if (this.readers.length === 0) this.close()
     return this.#settlements.flush()
   }

@@ -1,14 +1,16 @@
-// Handles the writer calls for pull consumers. A call goes to the consumer's dispatcher, and starts one if no node has any.
+// Handles the writer calls for pull consumers. A call goes to the consumer's current run, and starts one if no node has any.
 
 import { describe } from '../../../base/describe.js'
 import {
   closed,
   consumerRunning,
+  definitionInUse,
   invalidArgument,
   overloaded,
   readOnly,
 } from '../../../base/errors.js'
 import { Locks } from '../../../base/loop/locks.js'
+import { within } from '../../../base/loop/time.js'
 import { now, stringifyJson, wait } from '../../../base/platform.js'
 import type { ConsumerContext } from '../context.js'
 import type { OwnerReply } from '../owners.js'
@@ -23,14 +25,16 @@ import {
   type Settle,
   type Settled,
 } from './calls.js'
-import { Dispatcher } from './dispatcher.js'
+import { whileRenewing } from './held-leases.js'
 import { checkDefinition, checkReceive, checkSettle, selectionOf } from './options.js'
+import { PullRun } from './pull-run.js'
 
 /** The pause before searching again for a consumer that is changing its owner, and the time that this may take. */
 const RETRY_MS = 50
 const FAILOVER_MS = 20_000
+const ATTACHING_MS = 1000
 
-/** Reaches the dispatchers of other nodes. */
+/** Reaches the pull consumers that run on other nodes. */
 export interface OtherNodes {
   /** Returns undefined if no other node answers for the consumer. A `receive` may come back empty before its wait is over. */
   request(request: PullRequest, signal: AbortSignal | undefined): Promise<OwnerReply>
@@ -38,24 +42,25 @@ export interface OtherNodes {
   preempt<T>(name: string, work: () => Promise<T>): Promise<T>
 }
 
-export class Dispatchers {
+export class PullConsumers {
   /** Set on a node. */
   nodes: OtherNodes | undefined
-  readonly #openOf: () => ConsumerContext
-  readonly #running = new Map<string, Dispatcher>()
+  readonly #contextOf: () => ConsumerContext
+  readonly #running = new Map<string, PullRun>()
   /** Held while a consumer is started or changed. */
   readonly #locks = new Locks()
 
-  constructor(openOf: () => ConsumerContext) {
-    this.#openOf = openOf
+  constructor(contextOf: () => ConsumerContext) {
+    this.#contextOf = contextOf
   }
 
   async create(given: Definition): Promise<void> {
     const definition = checkDefinition(given)
     const { name } = definition
-    const { session, owners } = this.#openOf()
+    const { session, owners } = this.#contextOf()
     for (const until = now() + FAILOVER_MS; ; await wait(RETRY_MS)) {
-      if (await this.#locks.run(name, () => this.#define(definition))) return
+      if (await this.#locks.run(name, () => this.#define(definition)))
+        return this.#attach(definition)
       // Another node may be creating it at this moment.
       const hasOwner = (await owners.ask(name, 'saved')) !== undefined
       await session.catchUp?.()
@@ -69,29 +74,42 @@ export class Dispatchers {
     const { name, worker } = given
     const record = await this.#record(name)
     if (record === undefined && worker === 'standby')
-      throw await unknownConsumer(this.#openOf().state, name)
+      throw await unknownConsumer(this.#contextOf().state, name)
     const pull = worker ? { ...given.pull, metadata: record?.pull?.metadata } : given.pull
     const definition = { ...given, pull }
     const start = async () => (await this.#start(name, async () => definition)) !== undefined
     if (record?.pull === undefined) return start()
-    if (selectionOf(record) === selectionOf(definition)) {
-      if (stringifyJson(record.pull) === stringifyJson(pull)) return true
-    } else if (worker && (await this.#isInUse(name))) {
-      throw consumerRunning(name, undefined, 'elsewhere')
+    const isSame = selectionOf(record) === selectionOf(definition)
+    if (isSame && stringifyJson(record.pull) === stringifyJson(pull)) return true
+    if (worker) {
+      if (!isSame && (await this.#isInUse(name, record, false)))
+        throw consumerRunning(name, undefined, 'elsewhere')
+    } else if (await this.#isInUse(name, record, true)) {
+      // The definition belongs to the workers.
+      if (isSame) return true
+      throw definitionInUse(name)
     }
     return this.#preempt(name, start)
   }
 
-  async #isInUse(name: string): Promise<boolean> {
-    const request = { to: 'isInUse', name } as const
-    return (
-      (await (this.#running.get(name) ?? this.nodes)?.request(request, undefined))?.value === true
-    )
+  async #isInUse(name: string, record: ConsumerRecord, byWorkers: boolean): Promise<boolean> {
+    // The workers of a writer that has gone are about to come back.
+    const run = record.leasing?.workers?.length
+      ? await this.#find(name)
+      : (this.#running.get(name) ?? this.nodes)
+    return (await run?.request({ to: 'isInUse', name, byWorkers }, undefined))?.value === true
+  }
+
+  /** Lets a worker own the definition before it first asks for events. If this fails, that call attaches it. */
+  async #attach({ name, identity }: Definition): Promise<void> {
+    if (identity === undefined) return
+    const attaching = this.#request({ to: 'settle', name, entries: [], worker: identity })
+    await within(ATTACHING_MS, attaching, undefined).catch(() => {})
   }
 
   async receive(given: Receive, signal: AbortSignal | undefined): Promise<Received | undefined> {
     const receive = checkReceive(given)
-    const upTo = this.#openOf().session.native.newest()
+    const upTo = this.#contextOf().session.native.newest()
     for (const until = now() + receive.waitMs; ; ) {
       const waitMs = Math.max(Math.ceil(until - now()), 0)
       const received = await this.#request({ ...receive, to: 'receive', upTo, waitMs }, signal)
@@ -105,7 +123,9 @@ export class Dispatchers {
   /** On a node, the caller must be able to read the events, and what the handlers of earlier ones have appended. */
   async #handOut(name: string, received: Received, signal?: AbortSignal): Promise<Received> {
     try {
-      await this.#openOf().session.catchUp?.()
+      const context = this.#contextOf()
+      if (context.session.catchUp)
+        await whileRenewing(context, name, received, context.session.catchUp())
       signal?.throwIfAborted()
       return received
     } catch (error) {
@@ -132,14 +152,14 @@ export class Dispatchers {
   /** Rejects if the journal is unavailable. */
   async #beforeRetry(): Promise<void> {
     await wait(RETRY_MS)
-    await this.#openOf().session.catchUp?.()
+    await this.#contextOf().session.catchUp?.()
   }
 
   /** Answers another node. */
   async requestHere(request: PullRequest, signal: AbortSignal | undefined): Promise<OwnerReply> {
     const find = async () => this.#running.get(request.name)
-    const dispatcher = (await find()) ?? (await this.#locks.run(request.name, find))
-    return dispatcher?.request(request, signal)
+    const run = (await find()) ?? (await this.#locks.run(request.name, find))
+    return run?.request(request, signal)
   }
 
   async #request<R extends PullRequest>(
@@ -151,47 +171,47 @@ export class Dispatchers {
     return (await target?.request(request, signal))?.value as PullReplies[R['to']] | undefined
   }
 
-  async #find(name: string): Promise<Dispatcher | OtherNodes | undefined> {
+  async #find(name: string): Promise<PullRun | OtherNodes | undefined> {
     if (this.#running.has(name)) return this.#running.get(name)
     await this.#stored(name)
-    if (await this.#openOf().owners.runsElsewhere(name)) return this.nodes
+    if (await this.#contextOf().owners.runsElsewhere(name)) return this.nodes
     return (await this.#start(name, () => this.#stored(name))) ?? this.nodes
   }
 
-  async #start(name: string, define: () => Promise<Definition>): Promise<Dispatcher | undefined> {
-    const open = this.#openOf()
-    if (open.info.readOnly) throw readOnly()
-    if (open.shutdown.hasReached('commands')) throw closed()
-    const starting = Dispatcher.start(open, name, define)
+  async #start(name: string, define: () => Promise<Definition>): Promise<PullRun | undefined> {
+    const context = this.#contextOf()
+    if (context.info.readOnly) throw readOnly()
+    if (context.shutdown.hasReached('commands')) throw closed()
+    const starting = PullRun.start(context, name, define)
     // The store's own workers settle their events in the stage before.
-    const unregister = open.shutdown.add('commands', async () => (await starting)?.stop())
-    const dispatcher = await starting.catch(() => undefined)
+    const unregister = context.shutdown.add('commands', async () => (await starting)?.stop())
+    const run = await starting.catch(() => undefined)
     const forget = (): void => {
       unregister()
-      if (this.#running.get(name) === dispatcher) this.#running.delete(name)
+      if (this.#running.get(name) === run) this.#running.delete(name)
     }
-    if (dispatcher === undefined) unregister()
+    if (run === undefined) unregister()
     else {
-      this.#running.set(name, dispatcher)
-      dispatcher.stopped.then(forget, forget)
+      this.#running.set(name, run)
+      run.stopped.then(forget, forget)
     }
     return starting
   }
 
   #record(name: string): Promise<ConsumerRecord | undefined> {
-    return readRecord(this.#openOf().state, name)
+    return readRecord(this.#contextOf().state, name)
   }
 
   async #stored(name: string): Promise<Definition> {
-    const { session, state } = this.#openOf()
+    const { session, state } = this.#contextOf()
     let record = await this.#record(name)
     if (record?.pull === undefined) {
       await session.catchUp?.()
       record = await this.#record(name)
     }
     if (record === undefined) throw await unknownConsumer(state, name)
-    const { filters, order, pull, after } = record
-    if (pull !== undefined) return { name, filters, order, pull, start: after }
+    const { filters, order, due, pull, after } = record
+    if (pull !== undefined) return { name, filters, order, due, pull, start: after }
     throw invalidArgument(
       'name',
       `is ${describe(name)}, which is not a pull consumer: close its handler, and call consumers.create()`,
@@ -211,7 +231,7 @@ export class Dispatchers {
   /** Changes a consumer while it does not run. A pull consumer is stopped for that, and its receivers wait. */
   whileStopped<T>(name: string, change: () => Promise<T>): Promise<T> {
     return this.#locks.run(name, async () => {
-      const run = (): Promise<T> => this.#openOf().owners.whileStopped(name, change)
+      const run = (): Promise<T> => this.#contextOf().owners.whileStopped(name, change)
       const record = await this.#record(name).catch(nullIfLost)
       return record?.pull === undefined ? run() : this.#preempt(name, run)
     })
@@ -223,7 +243,7 @@ export class Dispatchers {
       return work()
     }
     if (this.nodes === undefined) return run()
-    await this.#openOf().owners.ask(name, 'saved')
+    await this.#contextOf().owners.ask(name, 'saved')
     return this.nodes.preempt(name, run)
   }
 }

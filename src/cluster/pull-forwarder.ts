@@ -6,7 +6,7 @@ import { within } from '../base/loop/time.js'
 import type { ConsumerContext } from '../features/consumers/context.js'
 import type { OwnerReply } from '../features/consumers/owners.js'
 import { type PullRequest, type Received, releasesOf } from '../features/consumers/pull/calls.js'
-import type { OtherNodes } from '../features/consumers/pull/dispatchers.js'
+import type { OtherNodes } from '../features/consumers/pull/pull-consumers.js'
 import type { PeerAddress } from '../log/node-settings.js'
 import type { CallDeclaration } from '../log/writer.js'
 import type { Cluster } from './cluster.js'
@@ -34,19 +34,19 @@ export const FORWARD_PULL: CallDeclaration<ForwardedPull, ForwardedReply | undef
 }
 
 export async function answerForwarded(
-  { dispatchers }: ConsumerContext,
+  { pullConsumers }: ConsumerContext,
   { members }: Cluster,
   { node, request }: ForwardedPull,
   signal: AbortSignal | undefined,
 ): Promise<ForwardedReply | undefined> {
   if (node !== members.id) return undefined
-  return dispatchers.requestHere(request, signal).then(
+  return pullConsumers.requestHere(request, signal).then(
     (reply) => ({ reply }),
     (error: unknown) => ({ error: toData(error) }),
   )
 }
 
-export class PullLink implements OtherNodes {
+export class PullForwarder implements OtherNodes {
   readonly #cluster: Cluster
   readonly #peers: Peers | undefined
 

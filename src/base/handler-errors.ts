@@ -1,0 +1,79 @@
+// The errors with which a consumer's handler says what a failure means.
+import { describe } from './describe.js'
+import { invalidArgument } from './errors.js'
+import { isDateValue } from './validate/clock.js'
+
+// A program may load two copies of the package, and throw the errors of one in a consumer of the other.
+const PERMANENT = Symbol.for('tetralog.PermanentError')
+const LATER = Symbol.for('tetralog.RetryLater')
+
+const has = (value: unknown, brand: symbol): boolean =>
+  typeof value === 'object' && value !== null && brand in value
+
+/**
+ * Throw this in a consumer's handler if trying again cannot help. The event is dead-lettered (parked) at once.
+ *
+ * @example
+ * ```ts
+ * import { PermanentError, Store } from 'tetralog'
+ *
+ * const store = await Store.memory()
+ * await store.append({ entity: 'invoice:1', fact: 'issued' })
+ * const charge = () => {
+ *   throw new PermanentError('The card was declined.')
+ * }
+ * const payments = await store.consume('payments', { fact: 'issued' }, charge, { onParked() {} })
+ * await payments.upTo()
+ * console.log((await store.consumers.parked('payments').first())?.error) // The card was declined.
+ * await store.close()
+ * ```
+ */
+export class PermanentError extends Error {}
+Object.defineProperties(PermanentError.prototype, {
+  name: { value: 'PermanentError', writable: true, configurable: true },
+  [PERMANENT]: { value: true },
+})
+
+/**
+ * Throw this in a consumer's handler to get the event again at a known time, for example after a rate limit. It uses up no attempt.
+ *
+ * @example
+ * ```ts
+ * import { RetryLater, Store } from 'tetralog'
+ *
+ * const store = await Store.memory()
+ * await store.append({ entity: 'invoice:1', fact: 'issued' })
+ * let isLimited = true
+ * const mails = await store.consume('mails', { fact: 'issued' }, (_, { attempt }) => {
+ *   if (!isLimited) return console.log(attempt) // 1
+ *   isLimited = false
+ *   throw new RetryLater(50)
+ * })
+ * await mails.upTo()
+ * await store.close()
+ * ```
+ */
+export class RetryLater extends Error {
+  /** The time of the next delivery, or the milliseconds until then. */
+  readonly when: Date | number
+
+  /** @throws {TetralogError} ERR_INVALID_ARGUMENT if `when` is neither a valid date nor a delay from 0 to 10 years. */
+  constructor(when: Date | number, options?: { readonly cause?: unknown }) {
+    const text = isDateValue(when) && !Number.isNaN(+when) ? `at ${when.toISOString()}` : undefined
+    // A larger number is almost certainly a timestamp, which would postpone the event by decades.
+    const isDelay = typeof when === 'number' && when >= 0 && when <= 3650 * 86_400_000
+    if (text === undefined && !isDelay) {
+      const problem = `must be a valid Date, or a delay in milliseconds of up to 10 years, not ${describe(when)}`
+      throw invalidArgument('when', problem)
+    }
+    super(`The handler asked for the event again ${text ?? `in ${when} ms`}.`, options)
+    this.when = when
+  }
+}
+Object.defineProperties(RetryLater.prototype, {
+  name: { value: 'RetryLater', writable: true, configurable: true },
+  [LATER]: { value: true },
+})
+
+export const isPermanent = (error: unknown): error is PermanentError => has(error, PERMANENT)
+export const isRetryLater = (error: unknown): error is RetryLater => has(error, LATER)

@@ -1,0 +1,123 @@
+// The option `due`: validates it, finds the due time of an event, and warns of retention rules that expire events before it.
+
+import { describe, isRecord } from '../../base/describe.js'
+import { integer, readFields } from '../../base/validate/options.js'
+import { NS_PER_MS, readTime } from '../../base/validate/time.js'
+import { warn } from '../../base/warnings.js'
+import type { StoreContext } from '../../log/context.js'
+import type { CheckedFilter } from '../../log/read/filter.js'
+import { Listing } from '../../log/read/listing.js'
+import { checkMemberPath, shownPath } from '../../log/read/member-path.js'
+import { mayOverlap } from '../../log/read/patterns.js'
+import { type CheckedRule, ruleRecords } from '../../log/state/rule-records.js'
+import type { Due, RecordedEvent } from '../../types/index.js'
+import { listRecords, nullIfLost } from './records.js'
+
+export interface CheckedDue {
+  readonly at: readonly string[]
+  readonly afterMs: number
+}
+
+const CENTURY_MS = 36_525 * 86_400_000
+/** The end of the year 9999. */
+const MAX_TIME_MS = 253_402_300_799_999
+const PATHS = {
+  field: 'occurredAt',
+  examples: "'payload.endsAt' or 'metadata.deliverAt'",
+  aboutArrays: 'must lead to a single time, so it cannot have brackets or stars',
+}
+
+export function checkDue(value: unknown): CheckedDue | undefined {
+  if (value === undefined) return undefined
+  const { at = 'occurredAt', afterMs = 0 } = readFields(value, 'options.due', ['at', 'afterMs'])
+  return {
+    at: checkMemberPath(at, 'options.due.at', PATHS),
+    afterMs: integer(afterMs, 'options.due.afterMs', -CENTURY_MS, CENTURY_MS),
+  }
+}
+
+export const shownDue = ({ at, afterMs }: CheckedDue): Required<Due> => ({
+  at: shownPath(at),
+  afterMs,
+})
+
+/** Returns the due time of an event, or a message that says why it has none. */
+export function dueTimeOf({ at, afterMs }: CheckedDue, event: RecordedEvent): number | string {
+  const value = valueAt(at, event)
+  const time = timeOf(value, event)
+  if (typeof time === 'number') return time + afterMs
+  const isEncrypted = at[0] === 'payload' && value === undefined && event.subject !== undefined
+  const problem = isEncrypted
+    ? 'is missing or encrypted. due.at reads the stored payload, so list the field in encrypt.except'
+    : time
+  return `The event has no due time, because ${at.join('.')} ${problem}.`
+}
+
+/** Reads the stored value, without decrypting or upcasting, so that all processes agree on it. */
+function valueAt([field, ...members]: readonly string[], event: RecordedEvent): unknown {
+  if (field === 'occurredAt') return event.occurredAt?.getTime()
+  try {
+    let value = field === 'payload' ? event.json() : event.metadata
+    for (const name of members)
+      value = isRecord(value) && Object.hasOwn(value, name) ? Reflect.get(value, name) : undefined
+    return value
+  } catch {
+    // The event has no JSON there.
+    return undefined
+  }
+}
+
+function timeOf(value: unknown, { recordedAtUs }: RecordedEvent): number | string {
+  const wanted = 'an ISO 8601 time or milliseconds since 1970'
+  if (value === undefined) return 'is missing'
+  if (typeof value === 'string') {
+    const time = readTime(value)
+    if (typeof time !== 'string') return Number((time.ns + NS_PER_MS - 1n) / NS_PER_MS)
+    return `is ${describe(value)}, not ${wanted}${time && ` (${time})`}`
+  }
+  if (typeof value !== 'number' || Math.abs(value) > MAX_TIME_MS)
+    return `is ${describe(value)}, not ${wanted}`
+  // Seconds would be read as a day in January 1970, and the timer would fire at once.
+  const seconds = recordedAtUs / 1e6
+  if (value > seconds / 2 && value < seconds * 10)
+    return `is ${value}, which looks like seconds instead of ${wanted}`
+  return Math.ceil(value)
+}
+
+type TimedSelection = {
+  readonly filters: readonly CheckedFilter[]
+  readonly due?: CheckedDue | undefined
+}
+
+/** Warns of each retention rule that can expire an event of a new consumer before its timer is due. */
+export async function warnOfRules(
+  { session, state }: StoreContext,
+  consumer: string,
+  selection: TimedSelection,
+): Promise<void> {
+  if (selection.due === undefined) return
+  // Rules that are lost expire nothing.
+  const list = new Listing('retention rules', () => ruleRecords(session, state).list())
+  for (const rule of (await list.toArray().catch(nullIfLost)) ?? [])
+    warnIfTimersExpire(consumer, selection, rule)
+}
+
+/** Warns of each consumer whose timers a new retention rule can expire. */
+export async function warnOfTimers({ state }: StoreContext, rule: CheckedRule): Promise<void> {
+  for await (const [name, record] of listRecords(state)) warnIfTimersExpire(name, record, rule)
+}
+
+function warnIfTimersExpire(
+  consumer: string,
+  { filters, due }: TimedSelection,
+  { name, match, maxAgeMs, maxCount }: CheckedRule,
+): void {
+  if (due === undefined || !mayOverlap(filters, match)) return
+  const isKeptLonger =
+    due.at[0] === 'occurredAt' && maxAgeMs !== undefined && maxAgeMs > due.afterMs
+  if (isKeptLonger && maxCount === undefined) return
+  warn(
+    'TETRALOG_TIMERS_MAY_EXPIRE',
+    `The retention rule '${name}' can expire events before the consumer '${consumer}' is due to handle them. Such timers never fire, and are counted in missed. Exclude these events from the rule, or keep them for longer.`,
+  )
+}

@@ -1,0 +1,119 @@
+// Dead letters: lists the parked keys of a consumer, and retries or skips them.
+
+import type { StoreContext } from '../../log/context.js'
+import type { Parked } from '../../types/index.js'
+import { withoutDeleted } from './erasure.js'
+import { eventsOfKey, type KeyRecord, type Positioned } from './key.js'
+import { type ConsumerRecord, type KeyPage, listKeys, readKey } from './records.js'
+import type { ConsumerState } from './state.js'
+
+/** The parked events that a call of `retry()` or `skip()` found. If the call is repeated, it affects no later ones. */
+export interface ParkedSelection {
+  readonly count: number
+  /** No event that was parked later is among them. */
+  readonly parkedUpTo: number
+  /** The position of the event, for a single key. */
+  readonly position?: number | undefined
+}
+
+const selected =
+  (only: ParkedSelection | undefined) =>
+  ({ parkedAt, position }: KeyRecord): boolean =>
+    parkedAt !== undefined &&
+    parkedAt <= (only?.parkedUpTo ?? parkedAt) &&
+    position === (only?.position ?? position)
+
+/** Lists the saved records of all parked keys, or of one. */
+export async function* parkedKeys(
+  { state }: StoreContext,
+  name: string,
+  { since, waiting }: ConsumerRecord,
+  key?: string,
+): AsyncGenerator<KeyPage, void> {
+  const isParked = ([, record]: readonly [string, KeyRecord | undefined]) =>
+    record?.parkedAt !== undefined
+  // A few parked keys among very many retries are found without reading these.
+  const cached = waiting?.index?.evicted.parked === 0 ? waiting.index.cached.toSorted() : undefined
+  const known = key === undefined ? cached : [key]
+  if (known === undefined) {
+    for await (const page of listKeys(state, name, since)) yield page.filter(isParked)
+    return
+  }
+  const read = known.map(async (one) => [one, await readKey(state, name, since, one)] as const)
+  yield (await Promise.all(read)).filter(isParked) as KeyPage
+}
+
+/** Lists the dead letters as programs see them. The first one comes alone, because each costs a count of the events behind it. */
+export async function* listParked(
+  context: StoreContext,
+  name: string,
+  consumer: ConsumerRecord,
+): AsyncGenerator<Parked[], void> {
+  const describe = async ([key, record]: KeyPage[number]): Promise<Parked> => {
+    const { position, attempts, error, parkedAt = 0 } = record
+    const waiting = await eventsOfKey(context.session, consumer, key, { after: position }).count()
+    return { key, position, waiting, attempts, error, parkedAt: new Date(parkedAt) }
+  }
+  for await (const page of parkedKeys(context, name, consumer)) {
+    yield Promise.all(page.slice(0, 1).map(describe))
+    yield Promise.all(page.slice(1).map(describe))
+  }
+}
+
+/** Lets one parked key continue, or all of them. Returns their number. */
+export async function retryParked<E extends Positioned>(
+  state: ConsumerState<E>,
+  key: string | undefined,
+  only: ParkedSelection | undefined,
+): Promise<number> {
+  const { waiting } = state
+  let count = 0
+  const retry = (names: readonly string[]): Promise<void> =>
+    waiting.withKeys(names, selected(only), (parked) => {
+      waiting.resume(parked)
+      count++
+    })
+  await retry(key === undefined ? waiting.parkedInMemory : [key])
+  if (key === undefined && waiting.parked > 0) {
+    for await (const page of listKeys(state.context.state, state.name, state.record.since)) {
+      await retry(page.filter(([, record]) => selected(only)(record)).map(([name]) => name))
+      if (state.isSaveUrgent) await state.save()
+    }
+  }
+  await state.save()
+  return count
+}
+
+/** Gives up the event of a parked key. Returns whether there is one. */
+export async function skipParked<E extends Positioned>(
+  state: ConsumerState<E>,
+  key: string,
+  only: ParkedSelection | undefined,
+): Promise<boolean> {
+  let isSkipped = false
+  await state.waiting.withKeys([key], selected(only), (parked) => {
+    state.schedule.skip(parked)
+    isSkipped = true
+  })
+  // Even if there is none, an earlier attempt of this call may not be saved yet.
+  await state.save()
+  return isSkipped
+}
+
+/** Saves a key again, because its events were deleted or redacted. A parked key continues if its event is gone. */
+export async function passDeleted<E extends Positioned>(
+  state: ConsumerState<E>,
+  name: string,
+): Promise<void> {
+  const { waiting, context } = state
+  await waiting.withKeys(
+    [name],
+    () => true,
+    () => waiting.changed.add(name),
+  )
+  const key = waiting.get(name)
+  const record = key?.record
+  const left = record && (await withoutDeleted(context, state.record, name, record))
+  if (key?.state === 'idle' && key.record === record && left === undefined) waiting.resume(key)
+  await state.save()
+}

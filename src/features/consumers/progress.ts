@@ -1,0 +1,115 @@
+// What `consumers.get()` reports: from the consumer itself if it runs, and otherwise from its record.
+
+import { positionOf } from '../../log/codec/checkpoint.js'
+import { countMissed } from '../../log/read/missed.js'
+import { readHead } from '../../log/read/single-events.js'
+import type { DueEntry, DueQueue } from '../../log/state/due-queue.js'
+import type { ConsumerInfo, WorkerInfo } from '../../types/index.js'
+import type { ConsumerContext } from './context.js'
+import { shownDue } from './due.js'
+import { settingsOf } from './pull/options.js'
+import { type ConsumerRecord, readRecord, type WaitingSummary } from './records.js'
+import { ConsumerState } from './state.js'
+
+/** What an owner tells the writer. Owners of earlier releases leave out the optional fields. */
+export interface Progress {
+  readonly position: number
+  /** Everything up to here is done or parked, or else counted in `overdue`. */
+  readonly done: number
+  /** The number of events that it has missed up to a position, to which the log was read. */
+  readonly missed: { readonly events: number; readonly upTo: number }
+  readonly unfinished: number
+  readonly parked: number
+  readonly error: string | undefined
+  readonly paused: boolean
+  /** The timers that are due, and neither done nor parked. */
+  readonly overdue?: number
+  readonly scheduled?: number
+  readonly nextDueAt?: number | undefined
+  readonly workers?: readonly WorkerInfo[] | undefined
+}
+
+interface Figures extends Pick<Progress, 'position' | 'missed' | 'paused' | 'workers'> {
+  readonly waiting: WaitingSummary
+  /** The keys in the window that a handler has started. */
+  readonly started: number
+  /** The due timers that have left the queue. Undefined for a consumer without timers. */
+  readonly openTimers: readonly DueEntry[] | undefined
+}
+
+export async function progressOf(
+  timers: DueQueue,
+  now: number,
+  { waiting, started, openTimers, ...rest }: Figures,
+): Promise<Progress> {
+  const { parked, first = Infinity, newest } = waiting
+  const common = { ...rest, unfinished: waiting.unfinished + started, parked, error: newest?.error }
+  if (openTimers === undefined) return { ...common, done: Math.min(rest.position, first - 1) }
+  const scheduled = timers.size + openTimers.length - started
+  const nextDueAt =
+    openTimers.length > started ? Math.min(...openTimers.map(([at]) => at)) : timers.nextDueAt
+  return {
+    ...common,
+    done: rest.position,
+    scheduled,
+    nextDueAt: scheduled > 0 ? nextDueAt : undefined,
+    overdue: waiting.unfinished + openTimers.length + (await timers.countDue(now)),
+  }
+}
+
+async function savedProgress(
+  context: ConsumerContext,
+  name: string,
+  record: ConsumerRecord,
+): Promise<Progress> {
+  const state = ConsumerState.ofStopped(context, name, record, async () => {})
+  if (record.waiting === undefined) await state.restore()
+  const position = positionOf(record.after)
+  return progressOf(state.timers, context.time.now(), {
+    position,
+    waiting: record.waiting ?? state.waiting.summary('memory'),
+    missed: { events: record.missed ?? 0, upTo: position },
+    started: 0,
+    openTimers: record.due && [],
+    paused: false,
+    workers: record.leasing?.workers?.map(([, worker]) => worker),
+  })
+}
+
+export async function consumerInfo(
+  context: ConsumerContext,
+  name: string,
+  isRepeated = false,
+): Promise<ConsumerInfo | undefined> {
+  const { state, session, owners, pullConsumers } = context
+  const record = await readRecord(state, name)
+  if (record === undefined) return undefined
+  const { filters, order, due, pull } = record
+  const own = (await owners.ask(name, 'progress'))?.value
+  // An owner in another process may remove a page of timers right after its record was read.
+  const again = (error: unknown): undefined => {
+    if (isRepeated || due === undefined) throw error
+    return undefined
+  }
+  const progress = own ?? (await savedProgress(context, name, record).catch(again))
+  if (progress === undefined) return consumerInfo(context, name, true)
+  const { position, done, missed, unfinished, parked, error, paused, nextDueAt } = progress
+  const running = own ? !pullConsumers.isIdle(name) : await owners.runsElsewhere(name)
+  return {
+    name,
+    position: order === 'log' ? done : position,
+    lag: Math.max((await readHead(session)) - done, 0) + (progress.overdue ?? 0),
+    missed: missed.events + (await countMissed(session, filters, { after: missed.upTo })),
+    unfinished,
+    parked,
+    scheduled: progress.scheduled ?? 0,
+    nextDueAt: nextDueAt === undefined ? undefined : new Date(nextDueAt),
+    error,
+    running,
+    paused,
+    workers: (running && progress.workers) || [],
+    filters,
+    ...(due && { due: shownDue(due) }),
+    ...(pull && { pull: settingsOf(order, pull) }),
+  }
+}

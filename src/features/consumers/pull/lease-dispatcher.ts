@@ -1,0 +1,236 @@
+// Leases the events of a pull consumer to the receivers that wait, in the order of their calls.
+
+import { overloaded } from '../../../base/errors.js'
+import { offAbort, onAbort } from '../../../base/loop/abort.js'
+import { Mutex } from '../../../base/loop/mutex.js'
+import { clearTimeout, now, setTimeout } from '../../../base/platform.js'
+import { readEvents } from '../../../log/read/by-position.js'
+import type { WorkerInfo } from '../../../types/index.js'
+import type { DeliveryStrategy, LogConsumer } from '../consumer.js'
+import type { Positioned } from '../key.js'
+import type { LeasingRecord, PullRecord, RunState } from '../records.js'
+import { type EntryResult, type Grant, type Receive, releasesOf, type Settle } from './calls.js'
+import { EXPIRED, type LeasedKey, Leases } from './leases.js'
+import { type AttachedWorker, Workers } from './workers.js'
+
+const MAX_RECEIVERS = 1024
+/** For this long after a crash, leases are saved before their events go out. */
+const CAUTIOUS_MS = 1500
+
+interface Receiver {
+  readonly limit: number
+  readonly worker: AttachedWorker | undefined
+  readonly reportsStart: boolean
+  /** Whether its wait is over, so that an empty answer will do. */
+  isDue: boolean
+  answer(grants: readonly Grant[] | undefined): void
+}
+
+export class LeaseDispatcher implements DeliveryStrategy<Positioned> {
+  readonly #consumer: LogConsumer<Positioned>
+  readonly #attempts: number
+  readonly #workers: Workers
+  readonly #leases: Leases
+  readonly #receivers = new Set<Receiver>()
+  readonly #runBy: (time: number) => void
+  /** Granting and settling both read events in between, and must not see each other half done. */
+  readonly #mutex = new Mutex()
+  /** If the last run crashed, this is undefined until the first event goes out. */
+  #cautiousUntil: number | undefined
+  /** The last key that was given a final attempt after an expiry. */
+  #suspect: LeasedKey | undefined
+  #hasTaken = false
+  #isQueued = false
+  #isStopped = false
+
+  constructor(
+    consumer: LogConsumer<Positioned>,
+    pull: PullRecord,
+    earlier: LeasingRecord | undefined,
+  ) {
+    this.#consumer = consumer
+    this.#attempts = pull.attempts
+    this.#workers = new Workers(() => consumer.alarms.now(), earlier)
+    this.#leases = new Leases(consumer, this.#workers, pull.leaseMs, earlier)
+    this.#runBy = consumer.alarms.earliest(() => this.run())
+    this.#cautiousUntil = earlier !== undefined && earlier.upTo === undefined ? undefined : 0
+  }
+
+  /** Whether somebody waits for events, or has some. */
+  get isBusy(): boolean {
+    return this.#receivers.size + this.#leases.size > 0
+  }
+
+  get workers(): WorkerInfo[] {
+    return this.#workers.infos.map(([, info]) => info)
+  }
+
+  keep({ position }: Positioned): Positioned {
+    return { position }
+  }
+
+  /** Whether an event is hidden is checked when it is leased. */
+  async read(positions: readonly number[]): Promise<Positioned[]> {
+    return positions.map((position) => ({ position }))
+  }
+
+  runState(isClosed: boolean): RunState {
+    return { leasing: this.#leases.record(isClosed) }
+  }
+
+  inherit(): Promise<void> {
+    return this.#mutex.run(() => this.#leases.inherit())
+  }
+
+  /** Returns undefined if the run ends first. */
+  receive(
+    request: Receive,
+    signal: AbortSignal | undefined,
+  ): Promise<readonly Grant[] | undefined> {
+    const { name, limit, waitMs, worker: identity } = request
+    return new Promise((resolve) => {
+      if (this.#isStopped || signal?.aborted) return resolve(undefined)
+      if (this.#receivers.size >= MAX_RECEIVERS) {
+        throw overloaded(
+          `${MAX_RECEIVERS} receivers wait for the consumer '${name}' already: use fewer, with a higher limit.`,
+        )
+      }
+      const leave = (): void => receiver.answer([])
+      const endWait = (): void => {
+        receiver.isDue = true
+        this.run()
+      }
+      const timer = waitMs > 0 ? setTimeout(endWait, waitMs).unref() : undefined
+      const worker = identity && this.#workers.see(identity)
+      const receiver: Receiver = {
+        limit,
+        worker,
+        reportsStart: identity?.reportsStart === true,
+        isDue: waitMs === 0,
+        answer: (grants) => {
+          if (!this.#receivers.delete(receiver)) return
+          if (worker !== undefined) worker.busy--
+          if (worker !== undefined && !signal?.aborted) worker.seenAt = this.#consumer.alarms.now()
+          clearTimeout(timer)
+          offAbort(signal, leave)
+          resolve(grants)
+        },
+      }
+      if (worker !== undefined) worker.busy++
+      onAbort(signal, leave)
+      this.#receivers.add(receiver)
+      this.run()
+    })
+  }
+
+  /** Returns undefined if the run has ended. */
+  settle({ entries, worker, leaving }: Settle): Promise<EntryResult[] | undefined> {
+    return this.#mutex.run(async () => {
+      if (this.#isStopped) return undefined
+      if (worker !== undefined) this.#workers.see(worker)
+      const results = await this.#leases.settle(entries)
+      if (leaving !== undefined) {
+        for (const receiver of this.#receivers)
+          if (receiver.worker?.id === leaving) receiver.answer([])
+        this.#leases.releaseAllOf(leaving)
+        this.#workers.remove(leaving)
+      }
+      this.#consumer.onChange()
+      return results
+    })
+  }
+
+  run(): void {
+    if (this.#isQueued || this.#receivers.size === 0) return
+    const { state, onFailure } = this.#consumer
+    this.#isQueued = true
+    state.context.time.during(this.#mutex.run(() => this.#serve()).catch(onFailure))
+  }
+
+  stop(): Promise<void> {
+    this.#isStopped = true
+    for (const receiver of this.#receivers) receiver.answer(undefined)
+    return this.#mutex.run(() => {})
+  }
+
+  async #serve(): Promise<void> {
+    this.#isQueued = false
+    this.#hasTaken = false
+    const isFailing = ({ worker }: Receiver): number => Number(worker?.isFailing === true)
+    const receivers = [...this.#receivers].sort((one, other) => isFailing(one) - isFailing(other))
+    for (const receiver of receivers) {
+      const { worker, reportsStart } = receiver
+      const backsOffUntil = worker && this.#workers.backsOffUntil(worker)
+      if (backsOffUntil !== undefined && backsOffUntil > this.#consumer.alarms.now()) {
+        this.#runBy(backsOffUntil)
+        continue
+      }
+      const keys = await this.#take(receiver, backsOffUntil !== undefined)
+      if (keys.length === 0) break
+      const grants = keys.map((key) => this.#leases.grant(key, worker, reportsStart))
+      // A save that fails is repeated with the next change.
+      if (worker !== undefined && this.#mayCrash(keys))
+        await this.#consumer.state.save().catch(() => {})
+      if (this.#receivers.has(receiver)) receiver.answer(grants)
+      else await this.#leases.settle(releasesOf(grants))
+    }
+    for (const receiver of receivers) if (receiver.isDue) receiver.answer([])
+    if (this.#hasTaken) this.#consumer.onChange()
+  }
+
+  /** A handler may run in the writer's process, and crash it. Only a saved lease lets that count as an attempt. */
+  #mayCrash(keys: readonly LeasedKey[]): boolean {
+    this.#cautiousUntil ??= now() + CAUTIOUS_MS
+    return now() < this.#cautiousUntil || keys.some(({ record }) => record?.error === EXPIRED)
+  }
+
+  /** A worker that backs off is probed with a single event, a new one if there is any. */
+  async #take({ limit, worker }: Receiver, isProbe: boolean): Promise<LeasedKey[]> {
+    const { state, retries } = this.#consumer
+    const { native } = state.context.session
+    const mayBeHidden = native.deletionEpoch > 0 || native.hasExpired
+    const keys: LeasedKey[] = []
+    const postponed: LeasedKey[] = []
+    for (let hasLoaded = false; keys.length < (isProbe ? 1 : limit) && !this.#isStopped; ) {
+      const key = retries.take(isProbe)
+      if (key === undefined) {
+        const loading = hasLoaded ? undefined : this.#consumer.loadDue()
+        if (loading === undefined) break
+        await loading
+      } else if (worker !== undefined && !this.#admit(key)) {
+        postponed.push(key)
+      } else {
+        this.#hasTaken = true
+        if ((key.events.length > 0 && !mayBeHidden) || (await this.#load(key))) keys.push(key)
+      }
+      hasLoaded = key === undefined
+    }
+    for (const key of postponed) state.schedule.release(key)
+    return keys
+  }
+
+  /** Events whose workers have died get their final attempts one at a time, so that only the one that kills is parked. */
+  #admit(key: LeasedKey): boolean {
+    const isSuspect = ({ state, record }: LeasedKey): boolean =>
+      state === 'running' && record?.error === EXPIRED && record.counted + 1 >= this.#attempts
+    if (!isSuspect(key)) return true
+    if (this.#suspect !== undefined && this.#suspect !== key && isSuspect(this.#suspect))
+      return false
+    this.#suspect = key
+    return true
+  }
+
+  /** Returns whether the next event of a key can be delivered. A hidden one is passed over. */
+  async #load(key: LeasedKey): Promise<boolean> {
+    const { state } = this.#consumer
+    if (key.events.length === 0) {
+      const { events, readTo } = await state.readAgain(key, false)
+      return state.schedule.load(key, events.map(this.keep), readTo)
+    }
+    const [event] = await readEvents(state.context.session, [key.nextPosition], false)
+    if (event !== undefined) return true
+    await state.countIfExpired(key.nextPosition)
+    state.schedule.done(key)
+    return false
+  }
+}

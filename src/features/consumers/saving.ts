@@ -1,0 +1,85 @@
+// Writes a consumer's record together with its changed keys and pages, so that a crash at any moment loses no event.
+
+import { COMMIT_VALUES } from '../../log/state/state-log.js'
+import type { NewValue } from '../../log/writer.js'
+import { type ConsumerRecord, encodeConsumer, keyRecordName, pageName } from './records.js'
+
+/** New values by name. Undefined removes one. */
+export type Changes = Map<string, Uint8Array | undefined>
+type Change = readonly [name: string, value: Uint8Array | undefined]
+
+/** One atomic write. */
+export interface Saved {
+  readonly keys?: readonly Change[]
+  readonly pages?: readonly Change[]
+  readonly record?: Uint8Array
+  /** The position that the values depend on. */
+  readonly restsOn: number
+}
+
+/** `needsCurrentWriter` is set if the writer of an earlier release would drop a part, or not write it atomically. */
+export type SaveCall = (saved: Saved, needsCurrentWriter?: boolean) => Promise<void>
+
+/** Stays well below what a journal entry and an RPC message can hold. */
+const MAX_COMMIT_BYTES = 6 << 20
+
+export async function writeChanges(
+  write: SaveCall,
+  stored: ConsumerRecord | undefined,
+  changes: { record: ConsumerRecord; keys: Changes; pages: Changes; restsOn: number },
+): Promise<void> {
+  const { restsOn } = changes
+  const [keys, pages, record] = [
+    [...changes.keys],
+    [...changes.pages],
+    encodeConsumer(changes.record),
+  ]
+  const { timers, waiting } = changes.record
+  const needsCurrentWriter =
+    timers !== undefined || waiting?.index !== undefined || pages.length > 0
+  if (chunksOf([...keys, ...pages]).length <= 1)
+    return write({ keys, pages, record, restsOn }, needsCurrentWriter)
+
+  // This takes several commits, and between them the summary would not match the keys. Without one, the next run reads all keys.
+  if (stored?.waiting !== undefined)
+    await write({ record: encodeConsumer({ ...stored, waiting: undefined }), restsOn })
+  const [added, removed] = [pages.filter(([, page]) => page), pages.filter(([, page]) => !page)]
+  for (const chunk of chunksOf(added)) await write({ pages: chunk, restsOn }, true)
+  for (const chunk of chunksOf(keys)) await write({ keys: chunk, restsOn })
+  await write({ record, restsOn }, needsCurrentWriter)
+  for (const chunk of chunksOf(removed)) await write({ pages: chunk, restsOn }, true)
+}
+
+function chunksOf(changes: readonly Change[]): Change[][] {
+  const chunks: Change[][] = []
+  let bytes = Infinity
+  for (const change of changes) {
+    const size = change[0].length + (change[1]?.length ?? 0)
+    bytes += size
+    if (bytes <= MAX_COMMIT_BYTES && (chunks.at(-1)?.length ?? 0) < 2 * COMMIT_VALUES)
+      chunks.at(-1)?.push(change)
+    else {
+      chunks.push([change])
+      bytes = size
+    }
+  }
+  return chunks
+}
+
+/** Returns the values that the writer sets for one write. */
+export function valuesOf(
+  consumer: string,
+  { keys = [], pages = [], record, restsOn }: Saved,
+): NewValue[] {
+  const waiting = (name: string, value: Change[1]): NewValue => ({
+    kind: 'waiting',
+    name,
+    value,
+    restsOn,
+  })
+  return [
+    ...keys.map(([key, value]) => waiting(keyRecordName(consumer, key), value)),
+    ...pages.map(([page, value]) => waiting(pageName(consumer, page), value)),
+    ...(record ? [{ kind: 'consumer', name: consumer, value: record, restsOn } as const] : []),
+  ]
+}

@@ -1,0 +1,45 @@
+// Paths to a member of an event's payload or metadata, such as 'payload.customer.id'.
+import { describe } from '../../base/describe.js'
+import { invalidArgument, limitExceeded } from '../../base/errors.js'
+import { wellFormed } from '../../base/validate/text.js'
+import { checkStrings } from './filter.js'
+
+/** As deep as a filter can ask. */
+const MAX_DEPTH = 100
+const PATH_MAX_BYTES = 4096
+
+/** What an option accepts, for its error messages. */
+export interface PathRules {
+  /** The one field of an event that may stand alone. */
+  readonly field: string
+  readonly examples: string
+  /** What to say of a path with brackets or stars. */
+  readonly aboutArrays: string
+}
+
+/** Validates a path, which is a text with dots or a list of names. */
+export function checkMemberPath(
+  value: unknown,
+  argument: string,
+  rules: PathRules,
+): readonly string[] {
+  const isList = Array.isArray(value)
+  const path = isList ? checkStrings(value, argument) : wellFormed(value, argument).split('.')
+  const [field, ...members] = path
+  const isKnown =
+    members.length === 0 ? field === rules.field : field === 'payload' || field === 'metadata'
+  if (!isKnown || (!isList && members.includes(''))) {
+    const problem = `must be '${rules.field}', or a path like ${rules.examples}, not ${describe(value)}`
+    throw invalidArgument(argument, problem)
+  }
+  if (!isList && members.some((name) => /^\*$|\[[\d*]*\]$/.test(name)))
+    throw invalidArgument(argument, rules.aboutArrays)
+  if (members.length > MAX_DEPTH) throw limitExceeded(argument, 'levels', MAX_DEPTH, members.length)
+  const bytes = Buffer.byteLength(path.join('.'))
+  if (bytes > PATH_MAX_BYTES) throw limitExceeded(argument, 'bytes', PATH_MAX_BYTES, bytes)
+  return path
+}
+
+/** Returns a path in the form that options take. */
+export const shownPath = (path: readonly string[]): string | readonly string[] =>
+  path.some((name) => /^$|[.*[]/.test(name)) ? path : path.join('.')

@@ -1,0 +1,270 @@
+// A priority queue of (due time, position) pairs, which lives in the state log and may be far larger than memory.
+//
+// It is a small LSM tree. New entries collect in a heap. A save writes them as a sorted run, merged with the runs of a similar size,
+// so a million entries make only a few runs. A run is split into pages, and only the page at its front is ever in memory.
+//
+// The queue writes nothing itself. Its owner stores `unsavedPages` and `snapshot()`, together with whatever must be atomic with
+// them. Calls of the async methods must not overlap.
+import { Heap } from '../../base/heap.js'
+
+export type DueEntry = readonly [dueAt: number, position: number]
+
+interface SavedRun {
+  readonly id: string
+  readonly length: number
+  /** The index of the first entry that is still in the queue, and its due time. */
+  next: number
+  dueAt: number
+  /** The lowest position among the remaining entries. */
+  minPosition: number
+}
+
+interface Run extends SavedRun {
+  /** The page that holds the entry `next`, once that was needed. */
+  page?: Float64Array | undefined
+}
+
+export interface SavedQueue {
+  readonly runs: readonly SavedRun[]
+  /** The entries that are in no run yet. */
+  readonly entries: readonly DueEntry[]
+}
+
+/** A page starts with one pair about the rest of its run: the next due time, and the lowest position. */
+const HEADER = 2
+const PAGE_ENTRIES = 2048
+/** A few entries are cheaper to save in the snapshot than as a run. */
+const MAX_INLINE_ENTRIES = 64
+const MAX_HEAP_ENTRIES = 65_536
+/** Runs are not merged beyond this size, which limits a save to 4 MiB of pages. */
+const MAX_RUN_ENTRIES = 262_144
+
+const compare = (one: DueEntry, other: DueEntry): number => one[0] - other[0] || one[1] - other[1]
+const remaining = (run: Run): number => run.length - run.next
+const offsetOf = (index: number): number => HEADER + 2 * (index % PAGE_ENTRIES)
+const pairAt = (pairs: Float64Array, at: number): DueEntry => [
+  pairs[at] as number,
+  pairs[at + 1] as number,
+]
+
+export class DueQueue {
+  /** The pages that the next save has to write, by name. Undefined removes one. */
+  readonly unsavedPages = new Map<string, Uint8Array | undefined>()
+  readonly #prefix: string
+  readonly #readPage: (name: string) => Promise<Uint8Array>
+  readonly #heap = new Heap(compare)
+  #runs: Run[]
+  #minPosition: number | undefined
+
+  /** The names of its pages begin with `prefix`. */
+  constructor(
+    prefix: string,
+    readPage: (name: string) => Promise<Uint8Array>,
+    saved: SavedQueue | undefined,
+  ) {
+    this.#prefix = prefix
+    this.#readPage = readPage
+    this.#runs = saved?.runs.map((run) => ({ ...run })) ?? []
+    for (const entry of saved?.entries ?? []) this.#heap.push(entry)
+  }
+
+  get size(): number {
+    return this.#runs.reduce((sum, run) => sum + remaining(run), this.#heap.items.length)
+  }
+
+  /** Infinity if the queue is empty. */
+  get nextDueAt(): number {
+    let dueAt = this.#heap.first?.[0] ?? Infinity
+    for (const run of this.#runs) dueAt = Math.min(dueAt, run.dueAt)
+    return dueAt
+  }
+
+  /** The lowest position in the queue, or Infinity. */
+  get minPosition(): number {
+    this.#minPosition ??= this.#heap.items.reduce(
+      (min, [, position]) => Math.min(min, position),
+      Math.min(...this.#runs.map(minPositionOf)),
+    )
+    return this.#minPosition
+  }
+
+  /** Whether so much is unsaved that the owner should save before it adds more. */
+  get isFull(): boolean {
+    return this.unsavedPages.size * PAGE_ENTRIES > 2 * MAX_RUN_ENTRIES
+  }
+
+  push(entry: DueEntry): void {
+    this.#heap.push(entry)
+    this.#minPosition = undefined
+    if (this.#heap.items.length === MAX_HEAP_ENTRIES) this.#addRun(this.#drainHeap())
+  }
+
+  /** Moves the entries that are due to a list, earliest first, until that has `limit` items. An error loses none of them. */
+  async takeDue(now: number, taken: DueEntry[], limit: number): Promise<void> {
+    while (taken.length < limit) {
+      let [entry, from]: [DueEntry | undefined, Run | undefined] = [this.#heap.first, undefined]
+      const unread = this.#runs.find((run) => run.page === undefined && run.dueAt <= now)
+      if (unread !== undefined) {
+        unread.page = await this.#pageOf(unread, unread.next)
+        continue
+      }
+      for (const run of this.#runs) {
+        const front = run.page && pairAt(run.page, offsetOf(run.next))
+        if (front && (entry === undefined || compare(front, entry) < 0))
+          [entry, from] = [front, run]
+      }
+      if (entry === undefined || entry[0] > now) return
+      taken.push(entry)
+      this.#minPosition = undefined
+      if (from === undefined) this.#heap.shift()
+      else this.#advance(from)
+    }
+  }
+
+  #advance(run: Run): void {
+    const page = run.page as Float64Array
+    const offset = offsetOf(run.next++) + 2
+    if (offset < page.length) {
+      run.dueAt = page[offset] as number
+      return
+    }
+    this.unsavedPages.set(this.#nameOf(run, run.next - 1), undefined)
+    ;[run.dueAt, run.minPosition] = pairAt(page, 0)
+    run.page = undefined
+    if (remaining(run) === 0) this.#runs = this.#runs.filter((other) => other !== run)
+  }
+
+  /** Counts the entries that are due, with a binary search in each run. */
+  async countDue(now: number): Promise<number> {
+    let count = this.#heap.items.filter(([dueAt]) => dueAt <= now).length
+    for (const run of this.#runs.filter(({ dueAt }) => dueAt <= now)) {
+      let [low, high] = [run.next + 1, run.length]
+      while (low < high) {
+        const middle = Math.floor((low + high) / 2)
+        const page = await this.#pageOf(run, middle)
+        if ((page[offsetOf(middle)] as number) <= now) low = middle + 1
+        else high = middle
+      }
+      count += low - run.next
+    }
+    return count
+  }
+
+  clear(): void {
+    for (const run of [...this.#runs]) this.#removeRun(run)
+    this.#heap.items.length = 0
+    this.#minPosition = undefined
+  }
+
+  /** Turns the new entries into a run. Call it before `snapshot()`. */
+  async flush(): Promise<void> {
+    let size = this.#heap.items.length
+    if (size <= MAX_INLINE_ENTRIES) return
+    const merged = new Map<Run, Float64Array>()
+    for (const run of this.#runs.toSorted((one, other) => remaining(one) - remaining(other))) {
+      if (remaining(run) > 2 * size || size + remaining(run) > MAX_RUN_ENTRIES) break
+      size += remaining(run)
+      merged.set(run, await this.#restOf(run))
+    }
+    for (const run of merged.keys()) this.#removeRun(run)
+    this.#addRun([...merged.values()].reduce(merge, this.#drainHeap()))
+  }
+
+  snapshot(): SavedQueue {
+    return {
+      runs: this.#runs.map((run) => {
+        const { id, length, next, dueAt } = run
+        return { id, length, next, dueAt, minPosition: minPositionOf(run) }
+      }),
+      entries: [...this.#heap.items],
+    }
+  }
+
+  /** Notes that these pages are stored. */
+  saved(pages: Iterable<readonly [name: string, page: Uint8Array | undefined]>): void {
+    for (const [name, page] of pages)
+      if (this.unsavedPages.get(name) === page) this.unsavedPages.delete(name)
+  }
+
+  #drainHeap(): Float64Array {
+    const pairs = new Float64Array(2 * this.#heap.items.length)
+    for (let at = 0; at < pairs.length; at += 2) pairs.set(this.#heap.shift() as DueEntry, at)
+    return pairs
+  }
+
+  #addRun(pairs: Float64Array): void {
+    const [id, length] = [crypto.randomUUID().replaceAll('-', '').slice(0, 12), pairs.length / 2]
+    if (length === 0) return
+    const run: Run = { id, length, next: 0, dueAt: Infinity, minPosition: Infinity }
+    // Backwards, because each header describes the pages after it.
+    for (
+      let index = length - 1 - ((length - 1) % PAGE_ENTRIES);
+      index >= 0;
+      index -= PAGE_ENTRIES
+    ) {
+      const own = pairs.subarray(2 * index, 2 * (index + PAGE_ENTRIES))
+      const page = new Float64Array(HEADER + own.length)
+      page.set([run.dueAt, run.minPosition])
+      page.set(own, HEADER)
+      this.unsavedPages.set(this.#nameOf(run, index), new Uint8Array(page.buffer))
+      run.dueAt = own[0] as number
+      run.minPosition = minPositionOf({ ...run, page })
+    }
+    this.#runs.push(run)
+  }
+
+  #removeRun(run: Run): void {
+    for (const index of pageStarts(run)) this.unsavedPages.set(this.#nameOf(run, index), undefined)
+    this.#runs = this.#runs.filter((other) => other !== run)
+  }
+
+  async #restOf(run: Run): Promise<Float64Array> {
+    const pairs = new Float64Array(2 * remaining(run))
+    const read = async (index: number): Promise<void> => {
+      const page = await this.#pageOf(run, index)
+      pairs.set(page.subarray(offsetOf(index)), 2 * (index - run.next))
+    }
+    await Promise.all(pageStarts(run).map(read))
+    return pairs
+  }
+
+  /** Returns the page that holds an entry. */
+  async #pageOf(run: Run, index: number): Promise<Float64Array> {
+    const name = this.#nameOf(run, index)
+    if (run.page !== undefined && name === this.#nameOf(run, run.next)) return run.page
+    // The copy is aligned, which the bytes may not be.
+    const bytes = new Uint8Array(this.unsavedPages.get(name) ?? (await this.#readPage(name)))
+    return new Float64Array(bytes.buffer)
+  }
+
+  #nameOf({ id }: Run, index: number): string {
+    return `${this.#prefix}${id}/${Math.floor(index / PAGE_ENTRIES)}`
+  }
+}
+
+/** Returns the index of the first remaining entry in each page of a run. */
+function pageStarts({ next, length }: Run): number[] {
+  const starts: number[] = []
+  for (let at = next; at < length; at += PAGE_ENTRIES - (at % PAGE_ENTRIES)) starts.push(at)
+  return starts
+}
+
+function minPositionOf({ page, next, minPosition }: Run): number {
+  if (page === undefined) return minPosition
+  let min = page[1] as number
+  for (let at = offsetOf(next) + 1; at < page.length; at += 2)
+    min = Math.min(min, page[at] as number)
+  return min
+}
+
+function merge(one: Float64Array, other: Float64Array): Float64Array {
+  const pairs = new Float64Array(one.length + other.length)
+  for (let [at, inOne, inOther] = [0, 0, 0]; at < pairs.length; ) {
+    const takesOne =
+      inOther === other.length ||
+      (inOne < one.length && compare(pairAt(one, inOne), pairAt(other, inOther)) <= 0)
+    pairs[at++] = (takesOne ? one[inOne++] : other[inOther++]) as number
+    pairs[at++] = (takesOne ? one[inOne++] : other[inOther++]) as number
+  }
+  return pairs
+}
