@@ -18,7 +18,10 @@ const SHIFTED = `
     static int (*real)(clockid_t, struct timespec *);
     if (!real) real = dlsym(RTLD_NEXT, "clock_gettime");
     int result = real(id, time);
-    if (id == CLOCK_REALTIME) time->tv_sec += SECONDS;
+    struct timespec uptime;
+    if (id != CLOCK_REALTIME) return result;
+    real(CLOCK_MONOTONIC, &uptime);
+    time->tv_sec += SECONDS + (JUMPS_FROM ? (uptime.tv_sec - JUMPS_FROM) / 5 * 3 : 0);
     return result;
   }
   int gettimeofday(struct timeval *value, void *zone) {
@@ -31,12 +34,15 @@ const SHIFTED = `
 
 export const IS_LINUX = process.platform === 'linux'
 
-/** Gives the environment of a process whose clock is ahead, for the engine and for `Date`. Only Linux follows it. */
-export function clockAhead(seconds: number): NodeJS.ProcessEnv {
-  if (!IS_LINUX || seconds === 0) return {}
+/**
+ * Gives the environment of a process whose clock is ahead, for the engine and for `Date`. Only Linux follows it. From the second
+ * `jumpsFrom` of `process.hrtime()` on, the clock also jumps three seconds forward every five seconds.
+ */
+export function clockAhead(seconds: number, jumpsFrom = 0): NodeJS.ProcessEnv {
+  if (!IS_LINUX || (seconds === 0 && jumpsFrom === 0)) return {}
   const cwd = temporaryFolder()
   writeFileSync(join(cwd, 'clock.c'), SHIFTED)
-  const words = `-shared -fPIC -DSECONDS=${seconds} -o clock.so clock.c -ldl`
+  const words = `-shared -fPIC -DSECONDS=${seconds} -DJUMPS_FROM=${jumpsFrom} -o clock.so clock.c -ldl`
   execFileSync('cc', words.split(' '), { cwd })
   return { LD_PRELOAD: join(cwd, 'clock.so') }
 }

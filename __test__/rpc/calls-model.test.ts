@@ -1,5 +1,6 @@
 // Every writing call takes effect exactly once and in real-time order, through relays that lose its answer, drop it, or deliver it
 // after its retry. TETRALOG_SEED selects the choices of a run, though not its timing, and TETRALOG_CASES multiplies its rounds.
+import { randomUUID } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import type { Journal, Store } from '../../index.js'
@@ -126,6 +127,11 @@ async function useFolds(client: Store): Promise<number> {
   if (index !== undefined) await writer.call(NOTE_BACKUP, index)
   if (index !== undefined) expect(await client.removeNode('0'.repeat(32))).toBe(false)
   await client.consumers.create('pulled', { fact: 'never' })
+  await client.consumers.create('timed', { fact: 'never' }, { due: {} })
+  const timed = await client.consume(`timed/${randomUUID()}`, { fact: 'never' }, () => {}, {
+    due: {},
+  })
+  await timed.close()
   return 1
 }
 

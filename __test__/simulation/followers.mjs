@@ -1,10 +1,13 @@
 // All that follows the log in one process: subscriptions, projections, consumers and workers. If one stops, the process fails.
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
+import { PermanentError, RetryLater } from '../../dist/index.js'
 import { PEOPLE, people, SAMPLES, samples, tenantOf } from './domain.mjs'
 import schemas from './schemas.mjs'
 
 const ASKED = { fact: 'asked' }
+const SET = { fact: 'set' }
+const DUE = { due: { at: 'payload.at' } }
 const PATIENT = { concurrency: 3, retryDelayMs: [1, 20], attempts: 1000, onRetry() {} }
 
 /** A projection without a filter, which relies on the schemas for the facts that it gets. */
@@ -47,6 +50,14 @@ export async function startFollowers(store, tenants, random, despiteOutages) {
     if (position % 3 === 0) throw new Error(`cannot welcome ${payload?.name}`)
   }
 
+  /** Leaves thousands of keys waiting or parked, which must hold up no others. */
+  function refuse(event, delivery) {
+    const { fate } = event.payload
+    if (fate === 'declined') throw new PermanentError('declined')
+    if (fate === 'deferred') throw new RetryLater(30 * 86_400_000)
+    return effectOf('refusing')(event, delivery)
+  }
+
   const projections = [
     store.project(samples, SAMPLES),
     store.project(people, PEOPLE),
@@ -62,6 +73,20 @@ export async function startFollowers(store, tenants, random, despiteOutages) {
       leaseMs: 2000,
     }),
   ]
+  await despiteOutages(() =>
+    store.retention.set({ name: 'lapsing', match: { fact: 'lapsing' }, maxAgeMs: 500 }),
+  )
+  consumers.push(
+    await consume('timed', SET, effectOf('timed'), { ...PATIENT, ...DUE }),
+    await consume('timed workers', SET, effectOf('timed workers'), {
+      ...PATIENT,
+      ...DUE,
+      distribute: true,
+      leaseMs: 2000,
+    }),
+    await consume('lapsing', { fact: 'lapsing' }, effectOf('lapsing'), { ...PATIENT, ...DUE }),
+  )
+  const refusing = await consume('refusing', SET, refuse, PATIENT)
   const failing = await consume('welcome', { fact: 'registered' }, welcome, {
     ...PATIENT,
     attempts: 1,
@@ -74,7 +99,7 @@ export async function startFollowers(store, tenants, random, despiteOutages) {
     ...Object.entries(tenants).map(([name, tenant]) =>
       follow(tenant.subscribe({}), ({ entity }) => assert.equal(tenantOf(entity), name)),
     ),
-    ...[...projections, ...consumers, failing].map(({ stopped }) => stopped),
+    ...[...projections, ...consumers, failing, refusing].map(({ stopped }) => stopped),
   ]
 
   /** Handles some events as a worker in another language would. Returns their number. */
@@ -96,6 +121,10 @@ export async function startFollowers(store, tenants, random, despiteOutages) {
     /** Resolves with whether all jobs are done. */
     async catchUp() {
       await Promise.all([...consumers, ...projections].map((one) => one.upTo()))
+      const { unfinished, position } = await store.consumers.get('refusing')
+      const newest = await store.query(SET, { backwards: true }).first()
+      const deferred = await store.query({ ...SET, payload: { fate: 'deferred' } }).count()
+      if (unfinished > deferred || position < (newest?.position ?? -1)) return false
       return (await pull()) === 0 && (await store.consumers.get('pulled')).unfinished === 0
     },
   }

@@ -12,6 +12,7 @@ import { secretsIn } from './domain.mjs'
 import { historyOf } from './lanes.mjs'
 import { checkCounts, expected, observe, project } from './model.mjs'
 import type { Run } from './run.js'
+import { checkTimers } from './timers-check.js'
 import { checkCalls, checkEffects } from './traffic-check.js'
 
 /** A copy of the store from some moment between two times. */
@@ -30,6 +31,9 @@ export const EXPECTED_WARNINGS = [
   ...OUTAGE_WARNINGS,
   'TETRALOG_CLOCK_OFF',
   'TETRALOG_RECORDED_AHEAD',
+  // A rule expires some timers on purpose.
+  'TETRALOG_TIMERS_MAY_EXPIRE',
+  'TETRALOG_EVENTS_MISSED',
 ]
 
 const stepsBefore = ({ steps }: History, member: 'begunAt' | 'endedAt', time: number): number =>
@@ -127,6 +131,7 @@ export class Judge {
       await checkCounts(store)
       await checkCalls(store, this.#notes)
       await checkEffects(store)
+      await checkTimers(store, this.#notes, this.#run.way !== 'nodes')
       const heads = this.#notes.filter(({ is }) => is === 'head').map(({ head }) => head)
       const sizeOf = (head: string): number => verifyHead(head, signing.verifier).size
       const newest = heads.sort((one, other) => sizeOf(one) - sizeOf(other)).at(-1)

@@ -53,7 +53,7 @@ export function operatorOf(store, given, { random, note, onWriting }) {
 
   async function manageDeadLetters() {
     if ((await store.consumers.get('welcome')) === undefined) return
-    const parked = await store.consumers.parked('welcome')
+    const parked = await store.consumers.parked('welcome').toArray()
     const { consumers } = store
     const call =
       parked.length > 3 ? consumers.skip('welcome', parked[0].key) : consumers.retry('welcome')

@@ -73,6 +73,7 @@ export class Run {
   #fail = (_: unknown): void => {}
   #toServer: Relay | undefined
   #started = 0
+  readonly #begunAt = process.hrtime()[0]
 
   constructor(way: Way, seed: number, counts: Record<string, number>) {
     this.way = way
@@ -172,7 +173,10 @@ export class Run {
       isOn: () => this.hasFaults,
     })
     const given = this.#settingsOf(slot, relay)
-    const clock = isNode ? clockAhead(this.pick([0, 0, 0, 3, -4, 3600, -86_400])) : {}
+    // A client's clock is ahead of its server's, by which timers are due.
+    const clock = isNode
+      ? clockAhead(this.pick([0, 0, 0, 3, -4, 3600, -86_400]))
+      : clockAhead(slot.folder === undefined ? 2 : 0, this.#begunAt)
     const child = new Child(journal, given, clock)
     const running: Running = { child, journal, relay, ready: Promise.resolve() }
     const begin = async (): Promise<void> => {

@@ -16,7 +16,10 @@ export default {
   sampled: z.object({ place: z.string() }),
   removed: z.undefined(),
   ...Object.fromEntries(
-    ['noted', 'counted', 'reserved', 'asked', 'done'].map((fact) => [fact, anything]),
+    ['noted', 'counted', 'reserved', 'asked', 'set', 'lapsing', 'done'].map((fact) => [
+      fact,
+      anything,
+    ]),
   ),
 }
 

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 
+const YEAR_MS = 365 * 86_400_000
 const counter = { name: 'counter', snapshotEvery: 5, initial: () => 0, apply: (n) => n + 1 }
 
 /** Returns each kind of call, with the longest pause between two of them. */
@@ -79,7 +80,25 @@ export function trafficOf(store, { by, options }, { random, note, isOutage }) {
     await noted(key, store.append(job))
   }
 
+  /** Sets timers. A burst of distant ones fills pages on disk, and makes more waiting keys than stay in memory. */
+  async function setTimers() {
+    const timer = (fact, inMs, fate) => ({
+      entity: `timer:${by}-${keys++}`,
+      fact,
+      payload: { at: Date.now() + inMs, fate },
+    })
+    const soon = () => random(3000) - 500
+    const distant = () =>
+      timer('set', YEAR_MS + random(YEAR_MS), random(2) === 0 ? 'declined' : 'deferred')
+    const [deleted, lapsing] = [timer('set', 1000 + soon(), 'deleted'), timer('lapsing', soon())]
+    const burst = Array.from({ length: random(5) === 0 ? 400 : 0 }, distant)
+    await store.append([timer('set', soon()), deleted, lapsing, ...burst])
+    note('lapsing', { entity: lapsing.entity })
+    await store.delete(deleted.entity)
+  }
+
   return [
+    [setTimers, 1500],
     [append, 200],
     [decide, 300],
     [reserve, 500],

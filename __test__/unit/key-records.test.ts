@@ -28,8 +28,8 @@ test('a key that the first version has set aside is read, and written with the s
   const [[key, record] = []] = await read('a')
   expect([key, record]).toEqual([
     'order:1',
-    expect.objectContaining({ countedAttempts: 2, failedInOutage: true, position: 3 }),
+    expect.objectContaining({ counted: 2, isAlone: true, position: 3 }),
   ])
   expect(JSON.parse(Buffer.from(encodeKey(record as KeyRecord, 'a')).toString())).toEqual(stored)
-  expect(await read('b')).toEqual([['order:1', undefined]])
+  expect(await read('b')).toEqual([])
 })

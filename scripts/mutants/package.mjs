@@ -30,9 +30,9 @@ export const packageMutants = [
     ),
     edits: [
       [
-        'src/features/consumers/retries.ts',
-        'found.filter((event) => event.position <= seen)',
-        'found',
+        'src/features/consumers/state.ts',
+        '(await query.toArray()).filter((event) => event.position <= seen)',
+        'await query.toArray()',
       ],
     ],
   },
@@ -40,7 +40,7 @@ export const packageMutants = [
     name: 'a consumer forgets what came for a key that was aside',
     ...typescript('unit/schedule', 'reads a key again that got events while it was aside'),
     edits: [
-      ['src/features/consumers/schedule.ts', 'key.seen = Math.max(key.seen, event.position)', ''],
+      ['src/features/consumers/waiting-keys.ts', 'key.seen = Math.max(key.seen, position)', ''],
     ],
   },
   {

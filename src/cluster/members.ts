@@ -148,6 +148,18 @@ export class Members {
     return others.length > 0 && others.every(([, known]) => isFar(known))
   }
 
+  /** The time by which timers are due. A node whose clock is wrong goes by the median of all clocks, so that no timer fires early. */
+  get trustedTime(): number {
+    const others = [...this.#known].filter(
+      ([id, { seenAt }]) => id !== this.id && now() - seenAt < AWAY_MS,
+    )
+    if (this.isClockInDoubt)
+      return Math.min(dateNow(), Math.max(...others.map(([, { report }]) => report.at)))
+    if (!this.isClockOff) return dateNow()
+    const offsets = [0, ...others.flatMap(([, { aheadMs }]) => aheadMs ?? [])].sort((a, b) => a - b)
+    return dateNow() + (offsets[(offsets.length - 1) >> 1] as number)
+  }
+
   list(): NodeInfo[] {
     const nodes = [...this.#known].map(([id, known]) => {
       const { host, url, item, at } = known.report

@@ -166,7 +166,10 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handle(consumerCalls.HOLD_CONSUMER, consumers.hold),
   handle(consumerCalls.SAVE_CONSUMER, consumers.save),
   handle(consumerCalls.COMMIT_CONSUMER, consumers.save),
-  handle(consumerCalls.READ_CLOCK, async ({ time }) => time.now()),
+  handle(
+    consumerCalls.READ_CLOCK,
+    async ({ time, cluster }) => cluster?.members.trustedTime ?? time.now(),
+  ),
   handle(consumerCalls.FLUSH_CONSUMER, consumers.flush),
   handle(consumerCalls.NOTE_HANDOVER, noteHandover),
   handle(consumerCalls.SAVE_CONSUMERS, consumers.saveAll),

@@ -111,7 +111,8 @@ test('readers take turns, and get what one of them leaves unanswered', async () 
   await one.next('1@s 0', '3@s 0')
   await two.next('2@s 0')
   await one.subscription.unsubscribe()
-  await two.next('1@s 1', '3@s 1')
+  // They may only have waited in its buffer, so that was no attempt.
+  await two.next('1@s 0', '3@s 0')
 })
 
 test('a pinned stream stays with its reader and in order, and a full reader holds up no other', async () => {

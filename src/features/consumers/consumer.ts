@@ -149,7 +149,7 @@ export class LogConsumer<E extends Positioned, D extends DeliveryStrategy<E> = D
     if (this.#timers)
       await within(SCHEDULING_MS, this.#readTo(context.session.native.newest()), undefined)
     return state.lock.run(() =>
-      progressOf(state.timers, context.time.now(), {
+      progressOf(state.timers, context.time.now() + (this.#timers?.clockOffset ?? 0), {
         position: this.position,
         waiting: waiting.summary('memory'),
         missed: { events: state.missed + this.#follower.missed.found, upTo: waiting.logReadTo },

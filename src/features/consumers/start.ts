@@ -6,7 +6,7 @@ import { pid, stringifyJson, timeOrigin } from '../../base/platform.js'
 import { RESERVED_PREFIX } from '../../base/system-events.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../log/context.js'
-import { readEvents } from '../../log/read/by-position.js'
+import { checkpointAt } from '../../log/read/by-position.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { readHead, readVersion } from '../../log/read/single-events.js'
 import { checkpointBefore, Follower, type FollowStart } from '../../log/subscribe/follower.js'
@@ -87,6 +87,7 @@ export async function prepare<E extends Positioned>(
   const { session, writer, time } = context
   const { order, due, concurrency } = options
   const stored = await readRecord(context.state, name)
+  await checkStart(context, stored?.after ?? start)
   const after = stored?.after ?? (await checkpointOf(context, start))
   const since = stored?.since ?? crypto.randomUUID()
   const record: ConsumerRecord = {
@@ -112,7 +113,6 @@ export async function prepare<E extends Positioned>(
     state.extra.keys.set(PLACEHOLDER_KEY, due && encodeKey(PLACEHOLDER, since))
 
   const generation = (await readVersion(session, resetsOf(name))) + 1
-  await checkStart(context, stored?.after ?? start)
   const handover = await readHandover(context.state, name, since)
   const hasOtherFilters = stored !== undefined && idOf(stored.filters) !== idOf(filters)
   const ended = hasOtherFilters && (await periodOf(job, stored))
@@ -170,5 +170,5 @@ export async function checkpointOf(
 ): Promise<number | Checkpoint> {
   const checkpoint = checkpointBefore(start)
   if (typeof checkpoint === 'string' || checkpoint < 0) return checkpoint
-  return (await readEvents(session, [checkpoint], false))[0]?.checkpoint ?? checkpoint
+  return checkpointAt(session, checkpoint)
 }

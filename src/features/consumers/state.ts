@@ -7,7 +7,7 @@ import { Mutex } from '../../base/loop/mutex.js'
 import { stringifyJson } from '../../base/platform.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../log/context.js'
-import { readEvents } from '../../log/read/by-position.js'
+import { checkpointAt } from '../../log/read/by-position.js'
 import { countMissed } from '../../log/read/missed.js'
 import { readHead } from '../../log/read/single-events.js'
 import { DueQueue, type SavedQueue } from '../../log/state/due-queue.js'
@@ -262,10 +262,8 @@ export class ConsumerState<E extends Positioned> {
     const { session } = this.context
     await this.hooks?.sync()
     const restsOn = await readHead(session)
-    let { after } = planned.record
-    // A deleted event has no checkpoint.
-    if (checkpoint > positionOf(after))
-      after = (await readEvents(session, [checkpoint], false))[0]?.checkpoint ?? checkpoint
+    const hasMoved = checkpoint > positionOf(planned.record.after)
+    const after = hasMoved ? await checkpointAt(session, checkpoint) : planned.record.after
     const record = { ...planned.record, after }
     await writeChanges(this.#write, this.#stored, { record, keys, pages, restsOn })
     this.#stored = record

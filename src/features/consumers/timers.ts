@@ -41,7 +41,7 @@ export class Timers<E extends Positioned> {
   /** The due timers whose events are being read. */
   #loading: DueEntry[] = []
   /** The writer's clock minus this process's. */
-  #clockOffset = 0
+  clockOffset = 0
 
   constructor(
     state: ConsumerState<E>,
@@ -53,12 +53,12 @@ export class Timers<E extends Positioned> {
     this.#limit = Math.max(Math.min(2 * concurrency, window), MIN_BATCH)
   }
 
-  /** Returns the time on the writer's clock. A connected process asks for it, because its own clock may be ahead. */
+  /** Returns the time on the writer's clock. A connected process or a node has to ask, because its own clock may be wrong. */
   async writerTime(): Promise<number> {
-    const { session, writer, time } = this.#state.context
-    if (!session.isRemote) return time.now()
+    const { session, info, writer, time } = this.#state.context
+    if (!session.isRemote && !info.isNode) return time.now()
     const now = await writer.call(READ_CLOCK, undefined)
-    this.#clockOffset = now - time.now()
+    this.clockOffset = now - time.now()
     return now
   }
 
@@ -71,7 +71,7 @@ export class Timers<E extends Positioned> {
   get nextLoadAt(): number {
     const { schedule, timers } = this.#state
     const hasRoom = schedule.keys.size <= this.#limit / 2
-    return hasRoom && !this.isBehind ? timers.nextDueAt - this.#clockOffset : Infinity
+    return hasRoom && !this.isBehind ? timers.nextDueAt - this.clockOffset : Infinity
   }
 
   /** Whether all timers that are due by a time have been delivered, and are finished or waiting. */

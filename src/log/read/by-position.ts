@@ -1,6 +1,6 @@
 // Reads events by their positions.
 
-import type { RecordedEvent } from '../../types/index.js'
+import type { Checkpoint, RecordedEvent } from '../../types/index.js'
 import { eventRequest } from './event-request.js'
 import { PlainReading } from './reading.js'
 import type { Session } from './session.js'
@@ -31,4 +31,12 @@ export async function readEvents(
   )
   const found = new Map((await Promise.all(reads)).flat().map((event) => [event.position, event]))
   return positions.map((position) => found.get(position))
+}
+
+/** Returns the checkpoint of the event at a position. A hidden event has none, so then it returns the position. */
+export async function checkpointAt(
+  session: Session,
+  position: number,
+): Promise<Checkpoint | number> {
+  return (await readEvents(session, [position], false))[0]?.checkpoint ?? position
 }

@@ -1,0 +1,60 @@
+// Checks that every timer was delivered once and not early, or was deleted, counted as missed, or is still scheduled.
+import { expect } from 'vitest'
+import type { ConsumerInfo, RecordedEvent, Store } from '../../index.js'
+
+interface Effect {
+  readonly consumer: string
+  readonly of: number
+  readonly count: number
+}
+
+const timerOf = ({ payload }: RecordedEvent) => payload as { at: number; fate?: string }
+
+/** With `hasOneClock`, the clock that records events is also the one by which timers are due. */
+export async function checkTimers(
+  store: Store,
+  notes: readonly { is: string }[],
+  hasOneClock: boolean,
+): Promise<void> {
+  const effects = new Map<string, RecordedEvent[]>()
+  for await (const event of store.query({ fact: 'done' })) {
+    const { consumer, of } = event.payload as Effect
+    effects.set(`${consumer} ${of}`, [...(effects.get(`${consumer} ${of}`) ?? []), event])
+  }
+  for (const [what, own] of effects) {
+    const { count = 1 } = (own[0] as RecordedEvent).payload as Effect
+    expect(own.length, `the effect of ${what} is stored once`).toBe(count)
+  }
+  const infoOf = async (name: string) => (await store.consumers.get(name)) as ConsumerInfo
+  const timers = await store.query({ fact: 'set' }).toArray()
+
+  for (const name of ['timed', 'timed workers']) {
+    const { scheduled, nextDueAt, parked, unfinished, missed } = await infoOf(name)
+    const pending = timers.filter(({ position }) => !effects.has(`${name} ${position}`))
+    // Closing may interrupt a timer that has just become due. It is then scheduled again, or waits for a retry.
+    const early = pending.filter((timer) => timerOf(timer).at < +(nextDueAt ?? Infinity))
+    expect(early.length, `timers that ${name} has lost`).toBeLessThanOrEqual(unfinished)
+    expect(scheduled + unfinished).toBeGreaterThanOrEqual(pending.length)
+    expect([parked, missed]).toEqual([0, 0])
+    for (const timer of timers) {
+      const [effect] = effects.get(`${name} ${timer.position}`) ?? []
+      const { at, fate } = timerOf(timer)
+      if (fate === 'declined' || fate === 'deferred')
+        expect(effect, 'a timer of next year').toBeUndefined()
+      if (effect && hasOneClock)
+        expect(+effect.recordedAt, `${name} is early`).toBeGreaterThanOrEqual(at)
+    }
+  }
+
+  const { missed, scheduled, unfinished } = await infoOf('lapsing')
+  const delivered = [...effects.keys()].filter((what) => what.startsWith('lapsing ')).length
+  const acknowledged = notes.filter(({ is }) => is === 'lapsing').length
+  expect(delivered + missed + scheduled + unfinished).toBeGreaterThanOrEqual(acknowledged)
+
+  const countOf = (fate: string) => timers.filter((timer) => timerOf(timer).fate === fate).length
+  const waiting = { parked: countOf('declined'), unfinished: countOf('deferred') }
+  expect(await infoOf('refusing')).toMatchObject(waiting)
+  expect(await store.consumers.parked('refusing').count()).toBe(waiting.parked)
+  for (const timer of timers.filter((one) => timerOf(one).fate === undefined))
+    expect(effects.has(`refusing ${timer.position}`), 'a good event among failing ones').toBe(true)
+}
